@@ -9,9 +9,10 @@
 
 passed=0
 qemu_pid=
+failure=
 
 say() { printf '[%4ds] %s\n' "$SECONDS" "$*"; }
-fail() { say "FAILED: $*"; exit 1; }
+fail() { failure=$*; say "FAILED: $*"; exit 1; }
 ok() { say "ok: $*"; passed=$((passed + 1)); }
 
 # Seconds. Guests may be emulated, on a machine that does something else too.
@@ -99,6 +100,8 @@ ended() {
             echo "--- $console"
             tr -d '\r' <"$console" | tail -n 40
         done
+        # Again at the end, which may be all that is kept of a log.
+        [[ -z $failure ]] || say "FAILED: $failure"
     fi
     exit "$code"
 }

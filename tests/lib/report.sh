@@ -35,6 +35,14 @@ systemctl restart systemd-networkd
 sleep 5
 kill $!
 say addresses-lost "$(sed -nE 's/^Deleted .* inet ([^ ]+).*/\1/p' /run/addresses | xargs)"
+# Whether a chronyd that dies is started again.
+chronyd=$(systemctl show -P MainPID chrony.service)
+systemctl kill --signal=KILL chrony.service
+for _ in {1..60}; do
+    sleep 2
+    if systemctl is-active --quiet chrony.service && [[ $(systemctl show -P MainPID chrony.service) != "$chronyd" ]]; then break; fi
+done
+say chrony-killed "$(systemctl is-active chrony.service)"
 say mounts "$(findmnt -rno TARGET,OPTIONS /tmp | xargs)"
 say banner "$(sed -n 's/^Kindling: //p' /run/issue.d/kindling.issue)"
 seconds() { awk '{ printf "%.2f", $1 / 1000000 }'; }
