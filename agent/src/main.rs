@@ -1,9 +1,9 @@
 //! The command line: the only file that sees both sides.
 
 mod completion;
+mod end;
 
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 use model::eprintln;
@@ -177,15 +177,15 @@ fn run() -> u8 {
     }
 }
 
-fn main() -> ExitCode {
+fn main() {
     host::memory::without_dumps();
     completion::complete(Cli::command);
     let code = run();
     match model::text::output::finish() {
         Some(error) if code == exit::DONE => {
             eprintln!("kindling: standard output was not written: {error}");
-            ExitCode::from(exit::FAILED)
+            end::end(exit::FAILED)
         }
-        _ => ExitCode::from(code),
+        _ => end::end(code),
     }
 }
