@@ -56,6 +56,14 @@ impl Machines {
         self.names.machine(&machine.name)
     }
 
+    /// Copies the image's /var. containerd never changes a layer that it has unpacked, so those are hard links where the file system
+    /// allows it: half a gigabyte less to write for each machine, and all of them run their programs from the same memory.
+    fn copy_var(&self, var: &Path) -> Result<(), UpError> {
+        let from = self.state.plan.image.join("var");
+        let copy = ["sh", "-c", include_str!("var.sh"), "var", &text(&from), &text(var)].map(str::to_owned);
+        process::help(&self.state_folder, &copy, 600).map(|_| ())
+    }
+
     /// The disk of a machine: an upper folder for all but /var, and a /var of its own.
     fn fill(&self, machine: &Machine, folder: &Path) -> Result<(), UpError> {
         for name in ["upper", "work", "root"] {
@@ -70,9 +78,7 @@ impl Machines {
         let var = folder.join("var");
         let _ = fs::remove_dir_all(&var);
         slots::make(&folder.join("boot"), &self.state.plan.image).map_err(failed)?;
-        let from = text(&self.state.plan.image.join("var"));
-        let copy = ["cp", "-a", "--reflink=auto", &from, &text(&var)].map(str::to_owned);
-        process::help(&self.state_folder, &copy, 600)?;
+        self.copy_var(&var)?;
         let seed = var.join("lib/cloud/seed/nocloud");
         fs::create_dir_all(&seed).map_err(failed)?;
         fs::set_permissions(&seed, fs::Permissions::from_mode(0o700)).map_err(failed)?;
