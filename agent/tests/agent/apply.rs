@@ -319,6 +319,15 @@ fn the_members_of_a_new_etcd_begin_with_one_list_and_a_token_and_an_empty_one_ne
 }
 
 #[test]
+fn an_etcd_member_that_runs_with_other_settings_is_restarted_in_one_run() {
+    let (spec, host) = (spec("etcd1"), machine("etcd1"));
+    run(&spec, &host);
+    host.put("/etc/default/etcd", "ETCD_NAME=other\n");
+    let status = run(&spec, &host);
+    assert_eq!(status.state, State::Done, "{:?}", status.failure);
+}
+
+#[test]
 fn an_etcd_member_that_the_others_wait_for_changes_nothing_there() {
     let (spec, host) = (spec("etcd1"), machine("etcd1"));
     host.etcd_is_up.set(true);

@@ -152,6 +152,8 @@ struct Running {
     runs_with: String,
     /// The time until which systemd calls it `reloading`.
     reloads_until: Duration,
+    /// The time until which the process before it ends, where the restart was not waited for.
+    ends_until: Duration,
 }
 
 /// A static pod's container: how often it was started, when, and with which certificate of the API server.

@@ -105,6 +105,7 @@ impl Fake {
             started_with: configuration.clone(),
             runs_with: configuration,
             reloads_until: Duration::ZERO,
+            ends_until: Duration::ZERO,
         });
     }
 
@@ -140,6 +141,9 @@ impl Fake {
                 return Err("activating\n".into());
             }
             "is-active" if self.active.borrow().contains_key(&unit) => {
+                if self.clock.get() < self.active.borrow()[&unit].ends_until {
+                    return Err("deactivating\n".into());
+                }
                 let reloads = self.clock.get() < self.active.borrow()[&unit].reloads_until;
                 return Ok(if reloads { "reloading\n" } else { "active\n" }.into());
             }
@@ -168,13 +172,17 @@ impl Fake {
                 self.cri_restarts.set(self.cri_restarts.get() - 1);
             }
             "start" | "restart" => {
-                if verb == "restart" {
-                    self.active.borrow_mut().remove(&unit);
-                }
+                let ran = verb == "restart" && self.active.borrow_mut().remove(&unit).is_some();
                 if unit == "etcd.service" {
                     self.start_etcd();
                 }
                 self.start_unit(&unit);
+                if ran
+                    && args[1] == "--no-block"
+                    && let Some(running) = self.active.borrow_mut().get_mut(&unit)
+                {
+                    running.ends_until = self.clock.get() + Duration::from_secs(1);
+                }
             }
             "try-restart" => {
                 if self.active.borrow_mut().remove(&unit).is_some() {

@@ -80,6 +80,7 @@ impl Work for EtcdMember {
         refuse_foreign(host, data)?;
         if data {
             files::write(host, &self.config)?;
+            stop(host)?;
             start(cx)?;
             return Ok(None);
         }
@@ -87,9 +88,7 @@ impl Work for EtcdMember {
             host.write(Path::new(ETCD_BEGUN), b"etcd was started on this disk\n", 0o644)
                 .map_err(|e| StepError::file("write", Path::new(ETCD_BEGUN), &e))?;
         }
-        if state(host) != "inactive" {
-            host.run(&Command::new("systemctl", ["stop", UNIT]).timeout(Duration::from_secs(120)))?;
-        }
+        stop(host)?;
         // A start that failed may have left files without a log, or with a blank one, in the way of the next start.
         files::remove(host, ETCD_MEMBER)?;
         // The package makes this folder, but /var may have begun empty.
@@ -159,6 +158,14 @@ fn state(host: &dyn Host) -> String {
         state @ ("active" | "activating" | "reloading" | "deactivating" | "failed") => state.to_owned(),
         _ => "inactive".to_owned(),
     }
+}
+
+/// Stops etcd and waits for its end. A unit that is still ending after this step fails it, and the next run would restart it again.
+fn stop(host: &dyn Host) -> Result<(), StepError> {
+    if state(host) != "inactive" {
+        host.run(&Command::new("systemctl", ["stop", UNIT]).timeout(Duration::from_secs(120)))?;
+    }
+    Ok(())
 }
 
 /// Starts etcd and waits for its log, which it begins before a majority is there.
