@@ -121,6 +121,11 @@ pub trait Host {
     fn clock(&self) -> Clock {
         Clock { at: self.wall_clock() as f64, up: self.now().as_secs_f64() }
     }
+    /// Notes the clock by which certificates are made and judged from now on: [`retry::wait`] ends when it is set back.
+    fn rely_on(&self, _clock: Option<Clock>) {}
+    fn relied_on(&self) -> Option<Clock> {
+        None
+    }
     fn sleep(&self, duration: Duration);
     /// A random number in 0..1, for jitter.
     fn random(&self) -> f64;

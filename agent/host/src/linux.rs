@@ -36,11 +36,12 @@ const SHORTEST: Duration = Duration::from_millis(2);
 pub struct Linux {
     start: Instant,
     asked: Mutex<Option<Question>>,
+    relied_on: Mutex<Option<Clock>>,
 }
 
 impl Default for Linux {
     fn default() -> Self {
-        Self { start: Instant::now(), asked: Mutex::new(None) }
+        Self { start: Instant::now(), asked: Mutex::new(None), relied_on: Mutex::new(None) }
     }
 }
 
@@ -229,6 +230,14 @@ impl Host for Linux {
         // This clock counts the seconds in which the machine slept.
         let up = clock_gettime(ClockId::CLOCK_BOOTTIME);
         Clock { at, up: up.map_or(0.0, |t| t.tv_sec() as f64 + t.tv_nsec() as f64 / 1e9) }
+    }
+
+    fn rely_on(&self, clock: Option<Clock>) {
+        *self.relied_on.lock().expect("no thread panics with it") = clock;
+    }
+
+    fn relied_on(&self) -> Option<Clock> {
+        *self.relied_on.lock().expect("no thread panics with it")
     }
 
     fn sleep(&self, duration: Duration) {

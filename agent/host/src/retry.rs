@@ -139,6 +139,7 @@ pub fn wait<T>(
                 reason
             }
         };
+        clock_holds(host)?;
         if host.now().saturating_sub(start) >= patience.deadline {
             let late = |text: &str| format!("{text} (waited {} s)", patience.deadline.as_secs());
             return Err(reason.reworded(late).or_remedy(remedy).into());
@@ -152,4 +153,21 @@ pub fn wait<T>(
         host.sleep(pause.mul_f64(0.5 + host.random()));
         pause = (pause * 3 / 2).min(patience.longest);
     }
+}
+
+/// Fails where the clock was set back so far that this run's certificates may not be valid yet: they begin an hour before they are made.
+/// Whoever is shown one closes the connection, which looks like any other reason to wait.
+fn clock_holds(host: &dyn Host) -> Result<(), StepError> {
+    let Some(before) = host.relied_on() else { return Ok(()) };
+    let now = host.clock();
+    let minutes = ((before.at - before.up) - (now.at - now.up)) / 60.0;
+    if minutes < 30.0 {
+        return Ok(());
+    }
+    Err(StepError::passing(
+        format!(
+            "this machine's clock was set back by {minutes:.0} minutes: the certificates that it made before may not be valid yet"
+        ),
+        "it is tried again with new ones; with servers under [network] ntp in cluster.toml the clock is set before any is made",
+    ))
 }

@@ -328,6 +328,22 @@ fn an_etcd_member_that_runs_with_other_settings_is_restarted_in_one_run() {
 }
 
 #[test]
+fn a_clock_that_is_set_back_ends_the_wait_and_the_next_run_has_new_certificates() {
+    let (spec, host) = (spec("etcd1"), machine("etcd1"));
+    // It waits for a majority when its clock is set right.
+    etcd_members(&host, "etcd1", true);
+    let ahead = host::Host::wall_clock(&host) + 3 * 3600;
+    host.wrong_clock.set(Some((ahead, std::time::Duration::from_secs(120))));
+    let failure = run(&spec, &host).failure.expect("it must not wait on");
+    assert!(failure.retry && failure.cause.contains("clock was set back by 180 minutes"), "{failure:?}");
+    let certificate = || host.text("/etc/etcd/pki/client.crt").expect("it was issued");
+    let too_early = certificate();
+    host.etcd_is_up.set(true);
+    assert_eq!(run(&spec, &host).state, State::Done);
+    assert_ne!(certificate(), too_early);
+}
+
+#[test]
 fn an_etcd_member_that_the_others_wait_for_changes_nothing_there() {
     let (spec, host) = (spec("etcd1"), machine("etcd1"));
     host.etcd_is_up.set(true);

@@ -34,6 +34,7 @@ pub use formation::control_plane;
 use model::formation::{PATH as FORMATION_PATH, Voter};
 use model::role::S3;
 use model::role::types::KubernetesVersion;
+use model::status::Clock;
 
 /// What happens to the effect at which the power is cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +66,7 @@ pub struct Fake {
     /// What a power cut does to files that no sync has reached.
     pub unsynced: Cell<Unsynced>,
     before: RefCell<Before>,
+    relied_on: Cell<Option<Clock>>,
     /// The units that run.
     active: RefCell<BTreeMap<String, Running>>,
     /// The drop-ins that systemd has read: those of its start or of its last reload.
@@ -530,6 +532,14 @@ impl Host for Fake {
             Some((seconds, until)) if self.clock.get() < until => seconds + self.clock.get().as_secs(),
             _ => 1_900_000_000 + self.clock.get().as_secs(),
         }
+    }
+
+    fn rely_on(&self, clock: Option<Clock>) {
+        self.relied_on.set(clock);
+    }
+
+    fn relied_on(&self) -> Option<Clock> {
+        self.relied_on.get()
     }
 
     fn sleep(&self, duration: Duration) {

@@ -56,10 +56,9 @@ impl Clock {
             "set the clock of the hypervisor or of the VM (UTC), or name servers that this machine reaches under [network] ntp in cluster.toml and render again; it is tried again",
         )
     }
-}
 
-impl Work for Clock {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+    /// Waits for the best time that can be had.
+    fn wait_until_right(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
         self.wait_until_possible(cx)?;
         let host = cx.host;
         // The certificates were made at the first boot. Later boots need no more than a possible time, unless a certificate
@@ -85,6 +84,16 @@ impl Work for Clock {
         let alone =
             || format!("no time server answered within {ANSWERED_WITHIN} s: the machine's own clock counts");
         Ok(Found::Matches(answered.err().map(|_| alone())))
+    }
+}
+
+impl Work for Clock {
+    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        // Here it may be set at will.
+        cx.host.rely_on(None);
+        let found = self.wait_until_right(cx)?;
+        cx.host.rely_on(Some(cx.host.clock()));
+        Ok(found)
     }
 
     fn act(&self, _: &mut Context<'_>) -> Result<Option<String>, StepError> {
