@@ -220,15 +220,8 @@ impl Kube {
             return Ok(response);
         }
         let body = response.text().map_err(|error| self.classify(&error))?;
-        // A Status of the API, or an error of etcd's gateway.
-        #[derive(serde::Deserialize)]
-        struct Refusal {
-            message: String,
-        }
-        let message = serde_json::from_str(&body).map_or_else(
-            |_| status.canonical_reason().unwrap_or("").to_owned(),
-            |Refusal { message }| message,
-        );
+        let message = serde_json::from_str(&body)
+            .map_or_else(|_| status.canonical_reason().unwrap_or("").to_owned(), Refusal::words);
         Err(KubeError::Status {
             address: self.server.address,
             status: status.as_u16(),
@@ -248,6 +241,25 @@ impl Kube {
             None if is_of_another_time(why) => KubeError::Clock { address, reason },
             None => KubeError::Untrusted { address, reason },
         }
+    }
+}
+
+/// A Status of the API, or an error of etcd's gateway.
+#[derive(serde::Deserialize)]
+struct Refusal {
+    message: String,
+    /// An object in the API, a list in etcd.
+    #[serde(default)]
+    details: serde_json::Value,
+}
+
+impl Refusal {
+    /// The message, and the causes that it leaves out: only they name the budget that forbids an eviction.
+    fn words(self) -> String {
+        let causes = self.details["causes"].as_array().into_iter().flatten();
+        let more =
+            causes.filter_map(|cause| cause["message"].as_str()).filter(|it| !self.message.contains(it));
+        [self.message.as_str()].into_iter().chain(more).collect::<Vec<_>>().join(" ")
     }
 }
 
@@ -299,4 +311,19 @@ pub fn chain(error: &reqwest::Error) -> String {
         parts.push(if error.is_timeout() { "timed out".into() } else { error.to_string() });
     }
     parts.join(": ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_has_each_of_its_causes_once() {
+        let words = |body: &str| serde_json::from_str(body).map(Refusal::words).expect("a refusal");
+        let budget = r#"{"message":"Cannot evict pod.","details":{"causes":[{"message":"The disruption budget db needs 1"}]}}"#;
+        assert_eq!(words(budget), "Cannot evict pod. The disruption budget db needs 1");
+        let invalid = r#"{"message":"a is invalid: too long","details":{"causes":[{"message":"too long"}]}}"#;
+        assert_eq!(words(invalid), "a is invalid: too long");
+        assert_eq!(words(r#"{"message":"etcdserver: no leader","details":[]}"#), "etcdserver: no leader");
+    }
 }

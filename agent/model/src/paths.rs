@@ -85,6 +85,8 @@ pub const UPGRADING: &str = "/var/lib/kindling/upgrading";
 pub const MANIFESTS_KEPT: &str = "/var/lib/kindling/manifests";
 /// The upgrade for which this machine was started with another image, so that it knows when it was left again.
 pub const UPGRADE_BOOTED: &str = "/var/lib/kindling/upgrade-booted";
+/// What the slot that an upgrade left worked with, for the case that it runs again.
+pub const SLOT_KEPT: &str = "/var/lib/kindling/slot-before.json";
 /// What a machine without a Node last reported of an upgrade.
 pub const UPGRADE_REPORT: &str = "/var/lib/kindling/upgrade-report.json";
 /// Archives of images that the operator put there.
@@ -307,6 +309,7 @@ impl Removal {
                 ETCD_BEFORE,
                 UPGRADING,
                 MANIFESTS_KEPT,
+                SLOT_KEPT,
                 UPGRADE_BOOTED,
                 UPGRADE_REPORT,
                 FETCHED,

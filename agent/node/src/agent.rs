@@ -76,6 +76,9 @@ pub fn run(role_file: &Path) -> u8 {
     let host = Linux::default();
     let mut lines = Lines::new();
     let Some(_lock) = lock("apply") else { return exit::FAILED };
+    if let Err(error) = upgrade::restore_slot(&host) {
+        log::warn!("{error}");
+    }
     let spec = match load_here(role_file, &host) {
         Ok((spec, warnings)) => {
             if !warnings.problems.is_empty() {

@@ -185,7 +185,7 @@ fn other_image(kubeadm: KubernetesVersion, wanted: KubernetesVersion, found: &mu
     let (remark, remedy) = if kubeadm > wanted {
         (
             "its kubelet is newer than the API servers may be, and pods may fail on it",
-            "upgrade the control planes with `kubeadm upgrade`, then write the new version in cluster.toml; or boot the image of before",
+            "boot the image of before, and bring the whole cluster to the new one with `kindling upgrade`",
         )
     } else {
         (

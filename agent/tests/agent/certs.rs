@@ -214,6 +214,19 @@ fn a_power_cut_at_any_effect_is_recovered_from() {
     }
 }
 
+#[test]
+fn nothing_is_renewed_while_an_upgrade_is_or_may_be_under_way() {
+    let host = control_plane(Duration::days(300));
+    let mut upgrade = host::api::upgrade::config_map(&crate::upgrade::order()).data;
+    host.cluster.borrow_mut().upgrade = Some(upgrade.clone());
+    assert!(renew(&host).expect("it is left for later").starts_with("the cluster is being upgraded"));
+    upgrade.insert("wish".into(), "\"of a later version\"".into());
+    host.cluster.borrow_mut().upgrade = Some(upgrade);
+    let error = renew(&host).expect_err("it cannot be read");
+    assert!(error.cause.contains("kindling-upgrade"), "{error}");
+    assert!(!host.log.borrow().iter().any(|line| line.contains("certs renew")));
+}
+
 /// Another control plane may have begun its own restarts.
 #[test]
 fn a_machine_that_was_frozen_for_longer_than_its_lease_restarts_nothing() {

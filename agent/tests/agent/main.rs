@@ -3,6 +3,7 @@
 mod apply;
 mod certs;
 mod client;
+mod conduct;
 mod dns;
 mod formation;
 mod guestinfo;

@@ -6,17 +6,19 @@ use host::api::upgrade;
 use host::download::sha256;
 use host::fake::{Cut, Fake};
 use host::{Host, readable_text};
-use model::paths::{API_SERVER_MANIFEST, ETCD_MANIFEST, ROLE_FILE, SNAPSHOTS, STAGED, UPGRADE_REPORT};
+use model::paths::{
+    API_SERVER_MANIFEST, ETCD_MANIFEST, KUBEADM_FLAGS, ROLE_FILE, SNAPSHOTS, STAGED, UPGRADE_REPORT,
+};
 use model::status::State;
 use model::upgrade::{Machine, Member, Order, Plan, Report, Source, Task, Turn, Wish};
-use node::upgrade::{Follower, put_back};
+use node::upgrade::{Follower, put_back, restore_slot};
 
 use crate::support::{facts, machine, run, spec};
 
 const NEW: &str = "1.37.2-1";
 const URL: &str = "http://images.test/update";
 
-fn order() -> Order {
+pub fn order() -> Order {
     let version = |text: &str| text.parse().expect("a version");
     let source = Source { url: URL.into(), sums: sha256(list().as_bytes()) };
     let plan = Plan::new("a", NEW, version("v1.36.3"), version("v1.37.2"), source);
@@ -29,7 +31,7 @@ fn list() -> String {
 }
 
 /// A node of a cluster of the version before.
-fn node(name: &str) -> Fake {
+pub fn node(name: &str) -> Fake {
     let host = machine(&format!("{name}@v1.36.3"));
     assert_eq!(run(&spec(&format!("{name}@v1.36.3")), &host).state, State::Done);
     host.put("/usr/lib/os-release", "IMAGE_VERSION=\"1.36.3-1\"\n");
@@ -268,4 +270,35 @@ fn a_node_that_runs_the_old_image_again_says_so_once_and_tries_anew_when_it_is_r
     assert!(failed.contains("was left again"), "{failed}");
     order.attempt = 2;
     assert!(follow(&host, "w1", &order), "it starts with the new image again");
+}
+
+#[test]
+fn a_slot_that_runs_again_has_what_it_worked_with_also_when_the_power_is_cut() {
+    const CHECKPOINT: &str = "/var/lib/kubelet/cpu_manager_state";
+    let first = node("w1");
+    let flags = first.text(KUBEADM_FLAGS);
+    let boot = |image: &str| {
+        first.put("/usr/lib/os-release", &format!("IMAGE_VERSION=\"{image}\"\n"));
+        first.boot();
+    };
+    give(&first, Task::Boot);
+    assert!(follow(&first, "w1", &order()));
+    first.put(KUBEADM_FLAGS, "KUBELET_KUBEADM_ARGS=\"--of-the-new-version\"\n");
+    first.put(CHECKPOINT, "of the new version");
+    boot(NEW);
+    restore_slot(&first).expect("the disk can be read");
+    assert!(first.text(CHECKPOINT).is_some() && kubernetes(&first).as_deref() == Some("\"v1.37.2\""));
+    boot("1.36.3-1");
+    for (n, cut) in (1..).flat_map(|n| [(n, Cut::Before), (n, Cut::Half), (n, Cut::After)]) {
+        let host = first.clone();
+        host.cut_power_at(n, cut);
+        let is_past_the_end = restore_slot(&host).is_ok();
+        host.boot();
+        restore_slot(&host).expect("the disk can be written");
+        assert_eq!((&host.text(KUBEADM_FLAGS), host.text(CHECKPOINT)), (&flags, None), "{cut:?} effect {n}");
+        assert_eq!(kubernetes(&host).as_deref(), Some("\"v1.36.3\""), "{cut:?} effect {n}");
+        if is_past_the_end {
+            break;
+        }
+    }
 }

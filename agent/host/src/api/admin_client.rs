@@ -51,20 +51,26 @@ pub fn administrator(
 }
 
 /// A client of the API through the endpoint or, where that does not answer, through any control plane.
+#[derive(Clone)]
 pub struct AdminClient<'a> {
     host: &'a dyn Host,
     servers: Vec<Server>,
     /// The place of the one that answered last: it is asked first, as one that is off costs a deadline each time.
     last: Cell<usize>,
     credentials: Credentials,
+    fence: Option<Fence<'a>>,
 }
+
+/// Fails where this machine may change nothing any more, as it has lost a lease.
+pub type Fence<'a> = &'a dyn Fn() -> Result<(), StepError>;
 
 impl<'a> AdminClient<'a> {
     pub fn new(host: &'a dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Result<Self, StepError> {
         let mut servers = endpoint_servers(host, spec).unwrap_or_default();
         let others = role.peers.iter().copied().chain([spec.address()]);
         servers.extend(others.map(|address| Server::at(&spec.ca, address, API_SERVER)));
-        Ok(Self { host, servers, last: Cell::new(0), credentials: administrator(host, spec, role)? })
+        let credentials = administrator(host, spec, role)?;
+        Ok(Self { host, servers, last: Cell::new(0), credentials, fence: None })
     }
 
     /// A client that asks this machine's own API server first, as the endpoint and the other control planes may be off.
@@ -77,6 +83,11 @@ impl<'a> AdminClient<'a> {
         // The last one of them is this machine's.
         client.servers.rotate_right(1);
         Ok(client)
+    }
+
+    /// The same client, which asks `fence` right before each change.
+    pub fn fenced(&self, fence: Fence<'a>) -> Self {
+        Self { fence: Some(fence), ..self.clone() }
     }
 
     pub fn host(&self) -> &'a dyn Host {
@@ -105,6 +116,10 @@ impl<'a> AdminClient<'a> {
         let mut silence = KubeError::Client("the cluster's endpoint has no address".into());
         let (before, from_last) = self.servers.split_at(self.last.get());
         for (place, server) in (self.last.get()..).zip(from_last).chain((0..).zip(before)) {
+            // For each server anew: one that is silent takes a third of the lease's life.
+            if let Some(fence) = self.fence.filter(|_| request.method != Method::Get) {
+                fence().map_err(|lost| KubeError::Client(lost.cause))?;
+            }
             match self.host.request(server, &self.credentials, request, TIMEOUT) {
                 // This server is not ready, or lacks its etcd: another one may answer.
                 Err(error) if error.status().is_none_or(|s| s >= 500) => silence = error,

@@ -187,6 +187,7 @@ pub fn member(node: &Node) -> Member {
         role: if node.is_control_plane() { RoleName::ControlPlane } else { RoleName::Worker },
         ready: node.is_ready(),
         has_vip: false,
+        zone: node.metadata.labels.get("topology.kubernetes.io/zone").cloned(),
         image: node.metadata.labels.get(VERSION_LABEL).cloned(),
         since: node
             .metadata

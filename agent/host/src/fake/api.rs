@@ -16,6 +16,11 @@ impl Fake {
         if !self.api_runs(address) {
             return Err(Refusal::Silent);
         }
+        if request.method == Method::Get
+            && let Some(answer) = self.cluster.borrow().answers.get(request.path)
+        {
+            return Ok(answer.to_string());
+        }
         if let Some(answer) = self.answer_dns(request) {
             return answer.map_err(Refusal::Status);
         }
@@ -25,7 +30,7 @@ impl Fake {
                 let uid = if foreign { "5c0f" } else { "1d2e" };
                 Ok(json!({ "metadata": { "name": "kube-system", "uid": uid } }).to_string())
             }
-            path if path.ends_with("/kindling-upgrade") => self.upgrade(),
+            path if path.ends_with("/configmaps/kindling-upgrade") => self.upgrade(),
             path if path.ends_with("/kubeadm-config") => self.kubeadm_config(request),
             path if path.ends_with("/kubelet-config") => self.kubelet_config(),
             path if path.ends_with("/kindling-before-upgrade") => self.kept(request),

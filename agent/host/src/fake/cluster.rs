@@ -72,6 +72,8 @@ pub struct ClusterState {
     pub upgrade: Option<BTreeMap<String, String>>,
     /// The copy of kubeadm's ConfigMaps, where one was made.
     pub kept: Option<BTreeMap<String, String>>,
+    /// Answers to a GET by its path, before all others.
+    pub answers: BTreeMap<String, Value>,
     pub(super) leases: BTreeMap<String, Value>,
     pub(super) version: u64,
 }

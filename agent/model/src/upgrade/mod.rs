@@ -34,7 +34,7 @@ pub struct Plan {
     /// The version that the cluster has before.
     pub from: KubernetesVersion,
     pub source: Source,
-    /// The number of workers that change at the same time.
+    /// The number of workers that change at the same time, all in one zone.
     pub workers: usize,
     /// Minutes that the pods of a node have to leave it.
     pub drain: u64,
@@ -172,6 +172,9 @@ pub struct Member {
     /// Whether it is known that the VIP is on this machine.
     #[serde(default)]
     pub has_vip: bool,
+    /// The label `topology.kubernetes.io/zone` of its Node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
     /// The version of the image that it runs.
     pub image: Option<String>,
     /// When it came into the cluster, in seconds since the epoch; 0 where that is not known.
@@ -189,6 +192,7 @@ impl Member {
             role: machine.role,
             ready: false,
             has_vip: false,
+            zone: None,
             image: None,
             since: 0,
             turn: None,

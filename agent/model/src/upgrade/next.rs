@@ -60,7 +60,11 @@ pub fn next(order: &Order, members: &[Member], conductor: &str, now: u64) -> Nex
         }
     } else {
         let free = plan.workers.saturating_sub(at_work);
-        let waiting = behind.iter().filter(|member| member.turn(plan).is_none());
+        // Replicas are spread over zones so that one zone may be away, not two.
+        let busy = members.iter().find(|member| member.turn(plan).is_some());
+        let zone = busy.map(|member| &member.zone).or_else(|| behind.iter().map(|member| &member.zone).min());
+        let waiting =
+            behind.iter().filter(|member| member.turn(plan).is_none() && Some(&member.zone) == zone);
         acts.extend(waiting.take(free).map(|member| Act::Give(member.name.clone(), Task::Drain)));
     }
     Next::Acts(acts)
@@ -239,6 +243,9 @@ mod tests {
                     those.filter(|m| m.turn.is_some()).count()
                 };
                 assert!(busy(false) <= 1 && busy(true) <= 2 && (busy(false) == 0 || busy(true) == 0));
+                let is_away = |m: &&Member| m.turn.as_ref().is_some_and(|turn| turn.task != Task::Stage);
+                let zones: Vec<_> = members.iter().filter(is_away).map(|m| &m.zone).collect();
+                assert!(zones.windows(2).all(|two| two[0] == two[1]), "{zones:?} after {told:?}");
             }
         }
         panic!("it does not end: {told:?}")
@@ -254,6 +261,16 @@ mod tests {
             changed,
             "cp2 Kubeadm, cp3 Kubeadm, cp1 Kubeadm, cp2 Drain, cp3 Drain, cp1 Drain, w1 Drain, w2 Drain, w3 Drain"
         );
+    }
+
+    #[test]
+    fn workers_change_zone_by_zone() {
+        let mut members = vec![member("cp1")];
+        for (n, zone) in (1..).zip([Some("b"), Some("a"), Some("b"), None, Some("a"), Some("a")]) {
+            members.push(Member { zone: zone.map(str::to_owned), ..member(&format!("w{n}")) });
+        }
+        let told = play(&order(), &mut members, "cp1").join(", ");
+        assert!(told.ends_with("w4 Drain, w2 Drain, w5 Drain, w6 Drain, w1 Drain, w3 Drain"), "{told}");
     }
 
     #[test]

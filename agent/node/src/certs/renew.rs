@@ -95,29 +95,39 @@ impl Renewal<'_> {
         }
         let client = AdminClient::new(self.host, self.spec, role)?;
         let ended = ended(self.host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm);
+        let deadline = if ended.is_some() { WITH_ENDED } else { self.spec.deadlines.cluster };
+        let name = self.spec.name.as_str();
+        let lock = lease::acquire(&client, lease::CONTROL_PLANE, name, deadline, waiting);
+        let lock = lock.map_err(|error| match &ended {
+            Some(ended) => StepError::passing(format!("{ended}; {error}"), RENEW_ENDED),
+            None => error,
+        })?;
         // Two control planes whose API servers are away at once would be too many.
-        let upgrades = || {
-            upgrade::read(&client).is_ok_and(|known| known.is_some_and(|known| known.phase == Phase::Running))
-        };
-        if ended.is_none() && upgrades() {
+        if ended.is_none() && self.is_upgraded(&client, waiting)? {
+            lock.release();
             return Ok(
                 "the cluster is being upgraded, by which kubeadm renews certificates too: nothing was done"
                     .into(),
             );
         }
-        let deadline = if ended.is_some() { WITH_ENDED } else { self.spec.deadlines.cluster };
-        let name = self.spec.name.as_str();
-        let lock = lease::acquire(&client, lease::CONTROL_PLANE, name, deadline, waiting);
-        let lock = lock.map_err(|error| match ended {
-            Some(ended) => StepError::passing(format!("{ended}; {error}"), RENEW_ENDED),
-            None => error,
-        })?;
         self.others_are_ready(role, &client, &lock, &list, waiting)?;
         self.certificates(&lock, waiting)?;
         Restart { host: self.host, spec: self.spec, role, client: &client, lock: &lock }.run(waiting)?;
         files::forget(self.host)?;
         lock.release();
         Ok("renewed, and the control plane's pods restarted with them".into())
+    }
+
+    /// Whether an upgrade is under way; an error where the cluster does not say.
+    fn is_upgraded(
+        &self,
+        client: &AdminClient<'_>,
+        waiting: &mut dyn FnMut(&str),
+    ) -> Result<bool, StepError> {
+        let ask = || upgrade::read(client).map_err(Reason::from).into();
+        let remedy = "nothing is renewed during an upgrade: `kindling upgrade status` on the workstation says whether there is one";
+        let known = wait(self.host, Patience::seconds(20), waiting, ask, remedy)?;
+        Ok(known.is_some_and(|known| known.phase == Phase::Running))
     }
 
     /// The other control planes that are in the cluster: those that were Ready once, and those of the role file that

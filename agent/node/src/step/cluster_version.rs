@@ -40,7 +40,7 @@ fn refusal(kubeadm: KubernetesVersion, cluster: KubernetesVersion, control_plane
     Some(StepError::lasting(
         format!("the cluster is of Kubernetes {cluster}, this image has {kubeadm}: {why}"),
         format!(
-            "boot this machine with an image of v{}.{}; or upgrade the cluster with `kubeadm upgrade` first",
+            "boot this machine with an image of v{}.{}; or upgrade the cluster with `kindling upgrade` first",
             cluster.major, cluster.minor
         ),
     ))

@@ -41,7 +41,7 @@ pub struct Conductor<'a> {
 }
 
 /// Why conducting ends here.
-enum End {
+pub enum End {
     /// The upgrade is over, or an operator must look at it.
     Over,
     /// Another control plane must go on.
@@ -85,14 +85,16 @@ impl Conductor<'_> {
         Ok(end)
     }
 
-    /// Looks at the cluster once, and does what is next.
-    fn step(&self, client: &AdminClient<'_>, lock: &Lock<'_>) -> Result<Option<End>, StepError> {
+    /// Looks at the cluster once, and does what is next, as long as this machine holds the lease.
+    pub fn step(&self, client: &AdminClient<'_>, lock: &Lock<'_>) -> Result<Option<End>, StepError> {
+        let holds_it = || lock.check();
+        let client = &client.fenced(&holds_it);
         let Some(known) = read(client).map_err(passing)? else { return Ok(Some(End::Over)) };
         let nodes = client.read::<List<Node>>("/api/v1/nodes").map_err(passing)?.items;
         let machines = known.machines.iter().map(|seen| self.ask(client, &known.order.plan, seen));
         let machines = machines.collect::<Result<Vec<_>, _>>().map_err(passing)?;
         let members = nodes.iter().map(member).chain(machines).collect();
-        let end = self.act(&Scene { client, known: &known, nodes, members }, lock)?;
+        let end = self.act(&Scene { client, lock, known: &known, nodes, members })?;
         if !known.machines.is_empty() {
             publish(client).map_err(passing)?;
         }
@@ -120,7 +122,7 @@ impl Conductor<'_> {
         Ok(now)
     }
 
-    fn act(&self, scene: &Scene<'_>, lock: &Lock<'_>) -> Result<Option<End>, StepError> {
+    fn act(&self, scene: &Scene<'_>) -> Result<Option<End>, StepError> {
         let Scene { client, known, members, .. } = scene;
         let order = &known.order;
         let plan = &order.plan;
@@ -142,7 +144,6 @@ impl Conductor<'_> {
         };
         let mut waits: Vec<String> = Vec::new();
         for act in acts {
-            lock.check()?;
             match act {
                 // It takes nothing from the cluster.
                 Act::Give(node, Task::Stage) => self.give(scene, &node, Task::Stage)?,
@@ -255,8 +256,8 @@ impl Conductor<'_> {
     }
 
     fn give(&self, scene: &Scene<'_>, name: &str, task: Task) -> Result<(), StepError> {
-        let node = scene.nodes.iter().find(|node| node.name() == name);
-        let cordoned_before = task == Task::Drain && node.is_some_and(|node| node.spec.unschedulable);
+        let cordoned_before =
+            task == Task::Drain && scene.node(name).is_some_and(|node| node.spec.unschedulable);
         log::info!("{name}: {task:?}");
         // With the turn in one request: a Node that nobody gives back would stay without pods.
         let cordon = (task == Task::Drain && !cordoned_before).then_some(true);
@@ -289,7 +290,7 @@ impl Conductor<'_> {
             None => None,
         };
         if let Some(change) = change {
-            change.make();
+            change.make(scene.lock)?;
         } else if leaves {
             self.host.sleep(HEARD);
         }
@@ -308,7 +309,8 @@ impl Conductor<'_> {
     fn empty(&self, scene: &Scene<'_>, name: &str) -> Result<Leaving, StepError> {
         let order = &scene.known.order;
         let turn = scene.turn_of(name);
-        let left = leave::empty(scene.client, name).map_err(passing)?;
+        let node = scene.node(name).expect("only Nodes are drained");
+        let left = leave::empty(scene.client, node).map_err(passing)?;
         if left.is_empty() {
             self.hand(scene, name, None, Task::Boot, turn.cordoned_before)?;
             return Ok(Leaving::Gone);
@@ -328,6 +330,7 @@ impl Conductor<'_> {
 /// The cluster at one look.
 struct Scene<'a> {
     client: &'a AdminClient<'a>,
+    lock: &'a Lock<'a>,
     known: &'a Known,
     nodes: Vec<Node>,
     /// All Nodes, and the plan's machines without one.
@@ -340,11 +343,15 @@ impl Scene<'_> {
         self.members.iter().find(|member| member.name == name).expect("it was decided by this list")
     }
 
+    fn node(&self, name: &str) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.name() == name)
+    }
+
     /// The address of the machine, if it has a member of etcd.
     fn etcd_of(&self, name: &str, role: &ControlPlaneRole) -> Option<Ipv4Addr> {
         match &role.etcd {
             Some(members) => members.iter().find(|(member, _)| member.as_str() == name).map(|(_, at)| *at),
-            None => self.nodes.iter().find(|it| it.name() == name && it.is_control_plane())?.address(),
+            None => self.node(name).filter(|node| node.is_control_plane())?.address(),
         }
     }
 

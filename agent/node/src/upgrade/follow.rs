@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::plan::{API, PAUSE, known, told};
-use super::{back, clients, etcd, fetch, kubeadm, leader, machine};
+use super::{back, clients, etcd, fallback, fetch, kubeadm, leader, machine};
 use crate::facts::Facts;
 use crate::image::running;
 use crate::snapshots::Taking;
@@ -214,6 +214,9 @@ impl Follower<'_> {
     fn boot(&self, order: &Order) -> Result<(), StepError> {
         let plan = &order.plan;
         self.alone(|| {
+            if plan.changes_kubernetes() && self.spec.kubernetes().is_some() {
+                fallback::keep(self.host)?;
+            }
             // A control plane has done it at its first turn.
             if plan.changes_kubernetes() && matches!(self.spec.role, Role::Worker(_)) {
                 kubeadm::upgrade(self.host, self.spec, self.facts, plan)?;

@@ -11,6 +11,7 @@ use super::plan::told;
 use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
+use host::api::lease::Lock;
 use host::api::upgrade::{Known, PATH, be_quiet};
 use host::error::StepError;
 use host::kube::{KubeError, Method};
@@ -61,12 +62,16 @@ impl<'a> Change<'a> {
     }
 
     /// Waits for the moment, and has the other member lead. Where that fails etcd does it by itself when the leader stops.
-    pub fn make(self) {
+    pub fn make(self, lock: &Lock<'_>) -> Result<(), StepError> {
+        // As late as the API servers still answer.
+        until(self.host, self.at - 1.0);
+        lock.check()?;
         until(self.host, self.at + STILL.as_secs_f64() / 2.0);
         match self.etcd.follow(self.leader, self.next) {
             Ok(()) => log::info!("another member of etcd leads"),
             Err(error) => told(&format!("etcd keeps its leader: {error}")),
         }
+        Ok(())
     }
 }
 

@@ -2,17 +2,40 @@
 
 use host::api::admin_client::AdminClient;
 use host::api::eviction::evict;
-use host::api::objects::{List, Pod};
+use host::api::objects::{List, Node, Pod};
 use host::api::read::Reader;
 use host::kube::KubeError;
 
-/// Asks each pod that is still on the node to leave it. Returns what is left, each with what keeps it; none when the node is empty.
-pub fn empty(client: &AdminClient<'_>, node: &str) -> Result<Vec<String>, KubeError> {
-    let pods: List<Pod> = client.read(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{node}"))?;
+/// Asks pods to leave the node, those of the lowest priority first: what serves the others, storage for instance, has a higher one.
+/// Returns what is waited for, each with what keeps it; nothing when the node is empty.
+pub fn empty(client: &AdminClient<'_>, node: &Node) -> Result<Vec<String>, KubeError> {
+    let pods: List<Pod> =
+        client.read(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", node.name()))?;
+    let (staying, mut leaving): (Vec<&Pod>, Vec<&Pod>) =
+        pods.items.iter().filter(|pod| !pod.is_over()).partition(|pod| pod.stays());
+    leaving.sort_by_key(|pod| pod.spec.priority);
+    for equals in leaving.chunk_by(|one, next| one.spec.priority == next.spec.priority) {
+        let left = evict_all(client, equals)?;
+        if !left.is_empty() {
+            return Ok(left);
+        }
+    }
+    Ok(attached(node, &staying).into_iter().collect())
+}
+
+/// The node's volumes, while there are more of them than the pods that stay can have. One that is attached to a machine that restarts
+/// keeps its pod from starting elsewhere.
+fn attached(node: &Node, staying: &[&Pod]) -> Option<String> {
+    let volumes: Vec<&str> = node.status.volumes_attached.iter().map(|volume| volume.name.as_str()).collect();
+    (volumes.len() > staying.iter().map(|pod| pod.claims()).sum())
+        .then(|| format!("volumes are still attached: {}", volumes.join(" ")))
+}
+
+fn evict_all(client: &AdminClient<'_>, pods: &[&Pod]) -> Result<Vec<String>, KubeError> {
     let mut left = Vec::new();
-    for pod in pods.items.iter().filter(|pod| !pod.is_over() && !pod.stays()) {
+    for pod in pods {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or("default");
-        let name = format!("{namespace}/{}", pod.name());
+        let name = pod.metadata.full_name();
         if pod.metadata.deletion_timestamp.is_some() {
             left.push(format!("{name} ends"));
             continue;
@@ -21,6 +44,9 @@ pub fn empty(client: &AdminClient<'_>, node: &str) -> Result<Vec<String>, KubeEr
             Ok(()) => left.push(format!("{name} ends")),
             // 404: gone; 409: another pod has its name by now.
             Err(error) if matches!(error.status(), Some(404 | 409)) => {}
+            Err(KubeError::Status { message, .. }) => left.push(format!("{name} stays: {message}")),
+            // The lease is lost.
+            Err(error @ KubeError::Client(_)) => return Err(error),
             Err(error) => left.push(format!("{name} stays: {error}")),
         }
     }

@@ -30,6 +30,7 @@ pub fn here(host: &dyn Host, spec: &NodeSpec, turn: Option<Turn>) -> Member {
         // The agent has seen that its daemons run.
         ready: earlier(host).is_ok_and(|status| status.is_some_and(|status| status.state == State::Done)),
         has_vip: watcher::has_vip(),
+        zone: None,
         image: running(host).map(|image| image.version),
         since: 0,
         turn,

@@ -9,6 +9,7 @@ mod clients;
 mod command;
 mod conduct;
 mod etcd;
+mod fallback;
 mod fetch;
 mod follow;
 mod kubeadm;
@@ -19,5 +20,7 @@ mod manifests;
 mod plan;
 
 pub use command::take_turns;
+pub use conduct::{Conductor, End};
+pub use fallback::restore_slot;
 pub use follow::Follower;
 pub use manifests::put_back;

@@ -53,7 +53,7 @@ impl Judge<'_> {
         let config = self.answers.kubeadm.as_ref().and_then(ClusterConfiguration::of);
         let noted = config.and_then(|config| minor(&config.kubernetes_version?));
         if let Some(noted) = noted.filter(|noted| *noted != api) {
-            self.find("kubeadm-config", format!("has 1.{noted}, the API server is {server}"), "a control plane that joins would be of the noted version; an upgrade that stopped halfway is ended by `kubeadm upgrade apply` once more on a control plane");
+            self.find("kubeadm-config", format!("has 1.{noted}, the API server is {server}"), "a control plane that joins would be of the noted version; an upgrade that stopped halfway goes on with `kindling upgrade resume`, one made by hand with `kubeadm upgrade apply`");
         }
         if self.answers.kubeadm.is_none() {
             self.find("kubeadm-config", "the ConfigMap is missing: no node can join", format!("`kindling plan --cluster cluster.toml --node NAME` for a control plane shows its {KUBEADM_FILE}, which no node keeps: on a control plane, `kubeadm init phase upload-config kubeadm --config FILE` with that"));

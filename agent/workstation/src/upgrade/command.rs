@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use serde_json::json;
 use time::OffsetDateTime;
 
-use super::fits::{KUBELET_CONFIG, removed_apis};
+use super::fits::KUBELET_CONFIG;
 use super::plan::{Before, Pace, back, describe, from, order, refusals, seconds};
 use super::source::{Place, look};
+use super::warnings::warnings;
 use super::{serve, watch};
 use crate::cluster_file::Cluster;
 use crate::survey::{as_administrator, refused};
@@ -44,7 +45,7 @@ pub struct Options {
     /// Do not ask
     #[arg(long)]
     yes: bool,
-    /// The number of workers that change at the same time
+    /// The number of workers that change at the same time, all in one zone
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     workers: u16,
     /// Minutes that the pods of a node have to leave it
@@ -135,15 +136,8 @@ impl Options {
         if !refusals.is_empty() {
             return Ok(exit::CONFIG);
         }
-        if let Some(from) = from(&before).filter(|from| *from != image.kubernetes) {
-            let metrics = kube.get("/metrics").map_err(refused)?;
-            for api in removed_apis(&metrics, from, image.kubernetes) {
-                eprintln!(
-                    "kindling: warning: {} no longer serves {}, and somebody asks for it",
-                    image.kubernetes,
-                    plain(&api)
-                );
-            }
+        for warning in warnings(kube, from(&before), image.kubernetes).map_err(refused)? {
+            eprintln!("kindling: warning: {}", plain(&warning));
         }
         if self.plan || !(self.yes || agrees()) {
             println!("nothing was done");

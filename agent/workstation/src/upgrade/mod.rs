@@ -6,6 +6,7 @@ mod fits;
 mod plan;
 mod serve;
 mod source;
+mod warnings;
 mod watch;
 
 pub use command::Options;

@@ -246,7 +246,7 @@ pub fn describe(before: &Before<'_>, image: &Image, workers: usize) -> String {
         lines.push(format!("3. they start with the new image, one after the other: {planes}"));
     }
     if !others.is_empty() {
-        lines.push(format!("4. then the workers, {workers} at a time: {others}"));
+        lines.push(format!("4. then the workers, zone by zone and {workers} at a time: {others}"));
     }
     let is_plane = |member: &&Member| member.role == RoleName::ControlPlane;
     let planes = members.iter().filter(is_plane).count();

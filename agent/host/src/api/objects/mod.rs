@@ -53,6 +53,13 @@ impl Metadata {
         Self { name: name.to_owned(), namespace: namespace.map(str::to_owned), ..Self::default() }
     }
 
+    /// `NAMESPACE/NAME`, or the name of an object that is in no namespace.
+    pub fn full_name(&self) -> String {
+        self.namespace
+            .as_ref()
+            .map_or_else(|| self.name.clone(), |namespace| format!("{namespace}/{}", self.name))
+    }
+
     /// Whether the object has this label with this value.
     pub fn is_labelled(&self, label: &str, value: &str) -> bool {
         self.labels.get(label).is_some_and(|found| found == value)
@@ -157,6 +164,20 @@ pub struct DeploymentSpec {
 
 fn one() -> u64 {
     1
+}
+
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+pub struct PodDisruptionBudget {
+    pub metadata: Metadata,
+    #[serde(default)]
+    pub status: BudgetStatus,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BudgetStatus {
+    pub disruptions_allowed: i32,
+    pub expected_pods: i32,
 }
 
 /// A part of the addresses that a Service leads to.

@@ -43,6 +43,13 @@ pub struct Status {
     #[serde(deserialize_with = "or_default")]
     pub addresses: Vec<Address>,
     pub node_info: NodeInfo,
+    #[serde(deserialize_with = "or_default")]
+    pub volumes_attached: Vec<AttachedVolume>,
+}
+
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+pub struct AttachedVolume {
+    pub name: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Deserialize)]

@@ -27,6 +27,18 @@ pub struct Spec {
     #[serde(deserialize_with = "or_default")]
     pub tolerations: Vec<Toleration>,
     pub containers: Vec<Container>,
+    /// The value of its PriorityClass.
+    pub priority: i32,
+    #[serde(deserialize_with = "or_default")]
+    pub volumes: Vec<Volume>,
+}
+
+/// The kinds of volume that come from a PersistentVolume.
+#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Volume {
+    pub persistent_volume_claim: Option<IgnoredAny>,
+    pub ephemeral: Option<IgnoredAny>,
 }
 
 /// The kinds of affinity that the pod has.
@@ -155,6 +167,14 @@ impl Pod {
     pub fn stays(&self) -> bool {
         self.metadata.annotations.contains_key("kubernetes.io/config.mirror")
             || self.metadata.owner_references.iter().any(|owner| owner.kind == "DaemonSet")
+    }
+
+    /// The number of PersistentVolumes that the pod claims.
+    pub fn claims(&self) -> usize {
+        let volumes = self.spec.volumes.iter();
+        volumes
+            .filter(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some())
+            .count()
     }
 
     /// Whether the scheduler found no Node for the pod.

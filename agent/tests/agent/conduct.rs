@@ -1,0 +1,86 @@
+//! The control plane that conducts an upgrade, on a host in memory: how it drains a node, and that it changes nothing without its lease.
+
+use host::api::admin_client::AdminClient;
+use host::api::{lease, upgrade};
+use host::fake::Fake;
+use model::upgrade::{Done, REPORT, Report, TURN, Task, Turn};
+use node::upgrade::Conductor;
+use serde_json::{Value, json};
+
+use crate::support::spec;
+use crate::upgrade::{node, order};
+
+const BOOT: &str = "Patch /api/v1/nodes/cp2";
+
+/// The conductor of a cluster in which cp2 is drained, with these pods and volumes on it.
+fn draining(pods: &[Value], volumes: &[&str]) -> Fake {
+    let host = node("cp1");
+    let since = host::Host::wall_clock(&host);
+    let turn = Turn { plan: "a".into(), attempt: 1, task: Task::Drain, since, cordoned_before: false };
+    let report = Report { plan: "a".into(), attempt: 1, done: Done::Kubeadm, failed: None };
+    let drained = json!({
+        "metadata": {
+            "name": "cp2",
+            "uid": "cp2",
+            "labels": { "node-role.kubernetes.io/control-plane": "" },
+            "annotations": { TURN: json!(turn).to_string(), REPORT: json!(report).to_string() },
+        },
+        "status": { "volumesAttached": volumes.iter().map(|name| json!({ "name": name })).collect::<Vec<_>>() },
+    });
+    host.cluster.borrow_mut().upgrade = Some(upgrade::config_map(&order()).data);
+    host.cluster.borrow_mut().answers.extend([
+        ("/api/v1/nodes".into(), json!({ "items": [drained] })),
+        ("/api/v1/pods?fieldSelector=spec.nodeName%3Dcp2".into(), json!({ "items": pods })),
+    ]);
+    host
+}
+
+fn pod(name: &str, owner: &str, priority: i32) -> Value {
+    json!({
+        "metadata": { "name": name, "namespace": "shop", "uid": name, "ownerReferences": [{ "kind": owner }] },
+        "spec": { "priority": priority, "volumes": [{ "persistentVolumeClaim": {} }, { "emptyDir": {} }] },
+    })
+}
+
+/// The effects of one step; the machine is frozen for a minute in the one with this number.
+fn step(host: &Fake, frozen_at: Option<usize>) -> Vec<String> {
+    let spec = spec("cp1@v1.36.3");
+    let role = spec.control_plane().expect("a control plane");
+    let client = AdminClient::own_first(host, &spec, role).expect("a client");
+    let lock = lease::acquire(&client, lease::UPGRADE, "cp1", 60, &mut |_| {}).expect("nobody holds it");
+    host.log.take();
+    host.frozen_at.set(frozen_at.map(|n| host.effects() + n));
+    let ended = Conductor { host, spec: &spec, role }.step(&client, &lock);
+    assert!(frozen_at.is_some() || ended.is_ok(), "{:?}", ended.err());
+    host.log.take()
+}
+
+#[test]
+fn what_serves_other_pods_leaves_after_them() {
+    let pods = [pod("storage", "ReplicaSet", 1000), pod("web", "ReplicaSet", 0), pod("db", "StatefulSet", 0)];
+    let effects = step(&draining(&pods, &[]), None);
+    let evicted = effects.iter().filter_map(|line| line.strip_suffix("/eviction")?.rsplit('/').next());
+    assert_eq!(evicted.collect::<Vec<_>>(), ["web", "db"]);
+}
+
+#[test]
+fn a_node_starts_again_when_only_the_volumes_of_pods_that_stay_are_attached() {
+    let boots = |pods: &[Value], volumes| step(&draining(pods, volumes), None).contains(&BOOT.to_owned());
+    let staying = [pod("logs", "DaemonSet", 0)];
+    assert!(boots(&[], &[]) && boots(&staying, &["of-logs"]));
+    assert!(!boots(&[], &["of-db"]) && !boots(&staying, &["of-logs", "of-db"]));
+}
+
+/// Another one conducts by then, and may have given the next control plane its turn.
+#[test]
+fn a_conductor_that_was_frozen_for_longer_than_its_lease_changes_nothing() {
+    for pods in [vec![], vec![pod("web", "ReplicaSet", 0), pod("db", "StatefulSet", 0)]] {
+        let host = draining(&pods, &[]);
+        let all = step(&host.clone(), None);
+        assert!(all.iter().any(|line| line == BOOT || line.ends_with("/eviction")), "{all:?}");
+        for n in 1..=all.len() {
+            let effects = step(&host.clone(), Some(n));
+            assert_eq!(effects.last().map(String::as_str), Some("frozen"), "{effects:?}");
+        }
+    }
+}

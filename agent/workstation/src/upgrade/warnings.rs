@@ -1,0 +1,46 @@
+//! What may stop an upgrade or be lost by it, and is the operator's to judge.
+
+use super::fits::removed_apis;
+use host::api::objects::{List, Pod, PodDisruptionBudget};
+use host::api::read::Reader;
+use host::kube::{Kube, KubeError};
+use model::role::types::KubernetesVersion;
+
+/// The warnings for an upgrade between these versions, a line each.
+pub fn warnings(
+    kube: &Kube,
+    from: Option<KubernetesVersion>,
+    to: KubernetesVersion,
+) -> Result<Vec<String>, KubeError> {
+    let mut found = Vec::new();
+    if let Some(from) = from.filter(|from| *from != to) {
+        for api in removed_apis(&kube.get("/metrics")?, from, to) {
+            found.push(format!("{to} no longer serves {api}, and somebody asks for it"));
+        }
+    }
+    for budget in kube.read::<List<PodDisruptionBudget>>("/apis/policy/v1/poddisruptionbudgets")?.items {
+        if budget.status.expected_pods > 0 && budget.status.disruptions_allowed == 0 {
+            let name = budget.metadata.full_name();
+            found.push(format!(
+                "the disruption budget {name} lets no pod go now: the upgrade would stop at its node"
+            ));
+        }
+    }
+    // A large cluster's pods may be more than one answer holds, which is no reason to keep it from an upgrade.
+    match kube.read::<List<Pod>>("/api/v1/pods") {
+        Ok(pods) => found.extend(pods.items.iter().filter_map(without_controller)),
+        Err(error) => found.push(format!(
+            "pods without a controller are lost, and it is not known whether there are any: {error}"
+        )),
+    }
+    Ok(found)
+}
+
+fn without_controller(pod: &Pod) -> Option<String> {
+    (pod.metadata.owner_references.is_empty() && !pod.is_over() && !pod.stays()).then(|| {
+        format!(
+            "the pod {} has no controller: nothing makes it again after its node was drained",
+            pod.metadata.full_name()
+        )
+    })
+}
