@@ -20,7 +20,7 @@ def measure(count):
     runs = in_turn(clusters(driver), count)
     result = {"driver": driver, "runs_each": count}
     # Nodes have the one without the operator's commands.
-    return result | report.summary(runs, os.stat(f"{KINDLING}-node").st_size) | {"runs": runs}
+    return result | report.summary(runs, os.stat("target/release/kindling-node").st_size) | {"runs": runs}
 
 
 def clusters(driver):

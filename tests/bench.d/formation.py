@@ -1,14 +1,21 @@
 """Three control planes and a worker in machines, from power-on to all Ready, three ways: Kindling's; plain kubeadm
 joined one after the other, as the lecture does it; plain kubeadm joins all started at once. All have one endpoint, a
 VIP on the control planes, and the CAs are everywhere beforehand, so nobody's copying is in the time. Beside them
-Kindling's with one control plane and a worker: what two more of them cost."""
+Kindling's with one control plane and a worker: what two more of them cost.
 
+One control plane alone has all processors of this host, which three have to share. So those two are measured once more with the
+same part of the processors for each machine, as virtual machines have their own."""
+
+import contextlib
+import hashlib
 import json
 import math
+import os
 import pathlib
 import re
 import subprocess
 import sys
+import threading
 
 import lecture
 from report import cell, spread, table, trust
@@ -17,7 +24,9 @@ from run import KINDLING, Cluster, need_tools, rendered, sandbox
 # One that has not ended by then will not: even on a busy machine it takes two minutes.
 PATIENCE = 600
 TITLES = {"kindling": "Kindling", "in-turn": "kubeadm, one after the other", "at-once": "kubeadm, all at once",
-          "single": "Kindling, one control plane"}
+          "single": "Kindling, one control plane", "shares": "equal shares, three", "single-shares": "equal shares, one"}
+# The processors of each of four machines.
+SHARE = os.cpu_count() / 4
 # The most that three control planes may take, as a multiple of the time of one.
 MOST = 1.25
 SUMS = {"cluster_ready": "all Ready", "all_done": "and every agent or script done"}
@@ -62,7 +71,8 @@ def clusters():
     text = FILE.replace("{version}", version)
     file, seeds = render("build/bench-formation", text)
     alone = render("build/bench-formation-alone", re.sub("cp[23] = .*\n", "", text))
-    ways = [Formation("kindling", file, seeds), Formation("single", *alone)]
+    ways = [Formation("kindling", file, seeds), Formation("single", *alone),
+            WithShares("shares", file, seeds), WithShares("single-shares", *alone)]
     for name in ("in-turn", "at-once"):
         way = Formation(name, file, pathlib.Path(f"build/bench-formation-{name}/seeds"))
         lecture.make(seeds, way.seeds, sandbox(), in_turn=name == "in-turn")
@@ -108,6 +118,33 @@ class Formation(Cluster):
         return figures
 
 
+class WithShares(Formation):
+    """No machine has more than SHARE processors."""
+
+    def start(self, *options):
+        ended, limited = threading.Event(), set()
+        limiting = threading.Thread(target=self.limit, args=(ended, limited))
+        limiting.start()
+        try:
+            done = super().start(*options)
+        finally:
+            ended.set()
+            limiting.join()
+        if done.stdout and len(limited) != len(json.loads(done.stdout)["nodes"]):
+            raise SystemExit(f"bench: {self.name}: the machines' control groups take no limit of processors")
+        return done
+
+    def limit(self, ended, limited):
+        """Limits each control group as soon as it is there, in cgroup v1 or v2; their period is 100 ms."""
+        groups = f"kindling-{hashlib.sha256(str(self.state.resolve()).encode()).hexdigest()[:6]}-*"
+        root = pathlib.Path("/sys/fs/cgroup")
+        while not ended.wait(0.1):
+            for file in {*root.glob(f"cpu/{groups}/cpu.cfs_quota_us"), *root.glob(f"{groups}/cpu.max")} - limited:
+                with contextlib.suppress(OSError):
+                    file.write_text(str(round(SHARE * 100_000)))
+                    limited.add(file)
+
+
 def summary(way, runs):
     mine = [run for run in runs if run["way"] == way]
     ended = [run for run in mine if not run["failed"]]
@@ -130,8 +167,10 @@ def text(result):
     medians = [way["cluster_ready"]["median"] if way["cluster_ready"] else math.inf for way in (ours, theirs)]
     met = not ours["failures"] and medians[0] <= medians[1]
     lines.append(f"Aim, never fails and no slower than all at once: {'met' if met else 'MISSED'}")
-    times = [ways[way]["cluster_ready"] for way in ("kindling", "single")]
-    if all(times):
-        ratio = times[0]["median"] / times[1]["median"]
-        lines.append(f"Aim, three control planes within {MOST} times the time of one: {'met' if ratio <= MOST else 'MISSED'}, {ratio:.2f}")
+    for how, pair in [("all processors shared", ("kindling", "single")), (f"{SHARE:g} processors each", ("shares", "single-shares"))]:
+        three, one = (ways[way]["cluster_ready"] for way in pair)
+        if three and one:
+            ratio = three["median"] / one["median"]
+            lines.append(f"Aim, three control planes within {MOST} times the time of one, {how}: "
+                         f"{'met' if ratio <= MOST else 'MISSED'}, {ratio:.2f}")
     return "\n".join(lines + trust(result["runs"], f"machines, {result['cpus']} CPUs"))

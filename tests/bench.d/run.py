@@ -8,7 +8,7 @@ import subprocess
 import threading
 import time
 
-KINDLING = "target/release/kindling"
+KINDLING = os.environ.get("KINDLING", "target/release/kindling")
 IMAGE = "build/image/test"
 
 # The role file, or the script, is there from the end of this stage on; the agent starts then, while the script's

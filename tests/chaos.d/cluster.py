@@ -1,5 +1,6 @@
 """The cluster that is formed again and again: its cluster file, its secrets and its machines."""
 
+import functools
 import pathlib
 import subprocess
 
@@ -41,12 +42,18 @@ def text_of(topology, version, nodes):
     return text
 
 
-def new_cluster(folder, topology, workers=1):
-    """Machines of a new cluster below this folder, which are not prepared yet."""
+@functools.cache
+def set_up():
+    """Installs what is missing; returns the folder of Kubernetes."""
     packages = ". tests/lib/packages.sh && need_driver machines && need_packages curl:curl faketime:faketime"
     subprocess.run(["bash", "-c", packages], check=True)
     built = subprocess.run(["tests/kubernetes/build"], check=True, stdout=subprocess.PIPE, text=True)
-    kubernetes = pathlib.Path(built.stdout.strip())
+    return pathlib.Path(built.stdout.strip())
+
+
+def new_cluster(folder, topology, workers=1):
+    """Machines of a new cluster below this folder, which are not prepared yet."""
+    kubernetes = set_up()
     folder.mkdir(parents=True, exist_ok=True)
     text, nodes = cluster_file(topology, (kubernetes / "VERSION").read_text().strip(), workers)
     new_secrets(folder)

@@ -1,6 +1,7 @@
 """The machines of one cluster under test, from outside: power, cables, control groups, and commands in them."""
 
 import hashlib
+import itertools
 import json
 import os
 import pathlib
@@ -9,8 +10,10 @@ import shutil
 import subprocess
 import time
 
+from lanes import pause
+
 KINDLING = os.environ.get("KINDLING", "target/release/kindling")
-IMAGE = "build/image/test"
+IMAGE = os.environ.get("TEST_IMAGE", "build/image/test")
 CGROUP = pathlib.Path("/sys/fs/cgroup")
 # Kilobytes that are free on a disk of its own at first: a node writes 500 MB in its first minutes.
 SPACE = 1500 << 10
@@ -22,6 +25,11 @@ def run(*command, check=True, timeout=120):
     if check and done.returncode:
         raise RuntimeError(f"{' '.join(map(str, command))}: {done.returncode}: {done.stdout.strip()[-2000:]}")
     return done.stdout
+
+
+def fill(file):
+    # It ends with an error once nothing is left.
+    run("dd", "if=/dev/zero", f"of={file}", "bs=1M", "oflag=append", "conv=notrunc", check=False)
 
 
 class Machines:
@@ -73,9 +81,19 @@ class Machines:
         return f"{self.bridge}-{name}"
 
     def power(self, what, *names):
-        if what == "on":
-            self.begun |= {name: int(time.time()) for name in names if not self.is_on(name)}
+        off = [name for name in names if what == "on" and not self.is_on(name)]
+        self.begun |= dict.fromkeys(off, int(time.time()))
+        # The driver's own files lie on the machine's disk, and a full disk does not keep a real machine off.
+        full = [file for file in map(self.ballast, off) if file.exists()]
+        for file in full:
+            os.truncate(file, file.stat().st_size - (1 << 20))
         run(KINDLING, "power", "--state", self.state, what, *names)
+        for file in full:
+            fill(file)
+
+    def ballast(self, name):
+        """The file that fills the machine's disk."""
+        return self.state / "nodes" / name / "ballast"
 
     def is_on(self, name):
         return self.first_process(name) is not None
@@ -84,8 +102,13 @@ class Machines:
         """The process that is number 1 in the machine: its namespace lies just below this one."""
         # With cgroup v1 systemd has a hierarchy of its own; with v2 there is one.
         group = self.group(name)
-        for procs in [*CGROUP.glob(f"systemd/{group}/**/cgroup.procs"), *CGROUP.glob(f"{group}/**/cgroup.procs")]:
-            for pid in procs.read_text().split():
+        for folder, _, _ in itertools.chain(os.walk(CGROUP / "systemd" / group), os.walk(CGROUP / group)):
+            try:
+                pids = pathlib.Path(folder, "cgroup.procs").read_text().split()
+            except OSError:
+                # The group of a unit that has just ended.
+                continue
+            for pid in pids:
                 try:
                     status = pathlib.Path(f"/proc/{pid}/status").read_text()
                 except OSError:
@@ -165,7 +188,7 @@ class Machines:
             self.flooding = subprocess.Popen(["ip", "netns", "exec", self.bridge, "python3", "tests/chaos.d/flood.py", *addresses])
 
     def fill_disk(self, name, full):
-        file = self.state / "nodes" / name / "ballast"
+        file = self.ballast(name)
         if full:
             # cloud-init, which writes the role file, runs once a boot: without space nothing else would begin.
             end = time.monotonic() + 30
@@ -173,8 +196,7 @@ class Machines:
                 time.sleep(0.2)
             if not self.status(name):
                 return
-            # It ends with an error once nothing is left.
-            run("dd", "if=/dev/zero", f"of={file}", "bs=1M", check=False)
+            fill(file)
         else:
             file.unlink(missing_ok=True)
 
@@ -209,7 +231,8 @@ class Machines:
 
     def wrong(self):
         """What is wrong with the cluster, in one line; None if all is well."""
-        return (self.kubernetes and self.wrong_nodes()) or self.wrong_machines()
+        # What costs the machines nothing is asked first.
+        return self.wrong_agents() or self.wrong_members() or (self.wrong_nodes() if self.kubernetes else None)
 
     def wrong_nodes(self):
         ready = dict(line.split() for line in self.kubectl(
@@ -223,11 +246,14 @@ class Machines:
             return f"kube-system has {len(uids)} UIDs"
         return None
 
-    def wrong_machines(self):
+    def wrong_members(self):
         for name in self.etcd:
             members = self.members(name)
             if members != sorted(self.etcd):
                 return f"etcd members, asked at {name}: {members}"
+        return None
+
+    def wrong_agents(self):
         for name in self.names:
             status = self.status(name)
             # What it was before its power was cut says nothing. The kernel's time, as the agent's own may be wrong.
@@ -241,18 +267,18 @@ class Machines:
         """A command that reaches what the machine itself reaches."""
         return run("ip", "netns", "exec", self.group(name), *command, **options)
 
-    def ask_etcd(self, name):
-        """The members, read with the help of a majority of them."""
+    def ask_etcd(self, name, by_majority=False):
+        """The members, as this one remembers them or read with the help of a majority."""
         upper = self.state / "nodes" / name / "upper/etc"
         is_external = self.nodes[name]["role"] == "etcd"
         pki, client = (upper / "etcd/pki", "client") if is_external else (upper / "kubernetes/pki/etcd", "healthcheck-client")
         return json.loads(self.in_network_of(
             name, "curl", "-sS", "--fail", "--max-time", "5", "--cacert", pki / "ca.crt", "--cert",
-            pki / f"{client}.crt", "--key", pki / f"{client}.key", "-d", "{}",
+            pki / f"{client}.crt", "--key", pki / f"{client}.key", "-d", json.dumps({"linearizable": by_majority}),
             f"https://{self.nodes[name]['address']}:2379/v3/cluster/member/list"))
 
     def members(self, name):
-        return sorted(member.get("name", "unstarted") for member in self.ask_etcd(name)["members"])
+        return sorted(member.get("name", "unstarted") for member in self.ask_etcd(name, by_majority=True)["members"])
 
     def status(self, name):
         try:
@@ -302,7 +328,7 @@ class Machines:
                 wrong = str(error)
             if wrong is None:
                 return None
-            time.sleep(3)
+            pause(2)
         return wrong
 
     def save_logs(self, folder):
