@@ -164,6 +164,26 @@ fn a_silent_api_ends_what_a_lease_guards_after_the_leases_life_alone() {
     assert!(error.retry && error.cause.ends_with("cp3 holds it now"), "{error:?}");
 }
 
+/// kubeadm thaws with the machine, and would go on for as long as a server that is off keeps the question waiting.
+#[test]
+fn after_a_freeze_a_guarded_program_is_ended_before_anybody_is_asked() {
+    let (spec, host) = (spec("cp2"), machine("cp2"));
+    let role = spec.control_plane().expect("cp2 is a control plane");
+    let client = AdminClient::own_first(&host, &spec, role).expect("the CA signs");
+    let lock = lease::acquire(&client, ETCD_JOIN, "cp2", 60, &mut |_| {}).expect("the lease is free");
+    let ended = lock.fence(|meanwhile| {
+        assert!(meanwhile().is_continue());
+        host.sleep(Duration::from_secs(60));
+        host.cluster.borrow_mut().hold_lease(ETCD_JOIN, "cp3");
+        host.cluster.borrow_mut().away = Some(spec.address());
+        let thawed = host.now();
+        assert!(meanwhile().is_break());
+        assert_eq!(host.now(), thawed);
+    });
+    let error = ended.expect_err("the lease is lost");
+    assert!(error.cause.ends_with("cp3 holds it now"), "{error:?}");
+}
+
 /// kubeadm#3310: the certificates of these have no group, and a join makes no binding, as an init does.
 #[test]
 fn a_control_plane_that_joins_a_cluster_of_an_earlier_patch_may_ask_the_kubelets() {

@@ -212,14 +212,21 @@ impl Lock<'_> {
         let too_old = || StepError::passing(self.silent("its last answer is too old"), AGAIN);
         let (mut begun, mut lost) = (false, None);
         let result = run(&mut || {
-            lost = match if begun { self.keep() } else { self.check() } {
-                Ok(()) => (self.age() >= LIFE).then(too_old),
-                Err(error) => Some(error),
+            let held = match begun {
+                false => self.check(),
+                // After a freeze the program would go on for as long as an answer takes.
+                true if self.age() >= LIFE => Ok(()),
+                true => self.keep(),
             };
+            lost = held.err().or_else(|| (self.age() >= LIFE).then(too_old));
             begun = true;
             if lost.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
-        lost.map_or(Ok(result), Err)
+        match lost {
+            None => Ok(result),
+            // Now there is time to ask who holds it.
+            Some(error) => self.keep().and(Err(error)),
+        }
     }
 
     /// Runs a command that must not be ended in the middle, and renews the lease meanwhile. [`Lock::check`] comes
