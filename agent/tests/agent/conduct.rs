@@ -1,5 +1,8 @@
 //! The control plane that conducts an upgrade, on a host in memory: how it drains a node, and that it changes nothing without its lease.
 
+use std::time::Duration;
+
+use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::{lease, upgrade};
 use host::fake::Fake;
@@ -15,7 +18,8 @@ const BOOT: &str = "Patch /api/v1/nodes/cp2";
 /// The conductor of a cluster in which cp2 is drained, with these pods and volumes on it.
 fn draining(pods: &[Value], volumes: &[&str]) -> Fake {
     let host = node("cp1");
-    let since = host::Host::wall_clock(&host);
+    host.cluster_is_up.set(true);
+    let since = host.wall_clock();
     let turn = Turn { plan: "a".into(), attempt: 1, task: Task::Drain, since, cordoned_before: false };
     let report = Report { plan: "a".into(), attempt: 1, done: Done::Kubeadm, failed: None };
     let drained = json!({
@@ -25,7 +29,11 @@ fn draining(pods: &[Value], volumes: &[&str]) -> Fake {
             "labels": { "node-role.kubernetes.io/control-plane": "" },
             "annotations": { TURN: json!(turn).to_string(), REPORT: json!(report).to_string() },
         },
-        "status": { "volumesAttached": volumes.iter().map(|name| json!({ "name": name })).collect::<Vec<_>>() },
+        "status": {
+            "addresses": [{ "type": "InternalIP", "address": "10.0.0.12" }],
+            "conditions": [{ "type": "Ready", "status": "True" }],
+            "volumesAttached": volumes.iter().map(|name| json!({ "name": name })).collect::<Vec<_>>(),
+        },
     });
     host.cluster.borrow_mut().upgrade = Some(upgrade::config_map(&order()).data);
     host.cluster.borrow_mut().answers.extend([
@@ -65,10 +73,36 @@ fn what_serves_other_pods_leaves_after_them() {
 
 #[test]
 fn a_node_starts_again_when_only_the_volumes_of_pods_that_stay_are_attached() {
-    let boots = |pods: &[Value], volumes| step(&draining(pods, volumes), None).contains(&BOOT.to_owned());
+    let boots = |pods: &[Value], volumes| boots(&draining(pods, volumes));
     let staying = [pod("logs", "DaemonSet", 0)];
     assert!(boots(&[], &[]) && boots(&staying, &["of-logs"]));
     assert!(!boots(&[], &["of-db"]) && !boots(&staying, &["of-logs", "of-db"]));
+}
+
+fn boots(host: &Fake) -> bool {
+    step(host, None).contains(&BOOT.to_owned())
+}
+
+#[test]
+fn a_drained_control_plane_is_not_restarted_while_etcd_is_not_whole() {
+    let host = draining(&[], &[]);
+    host.cluster.borrow_mut().members.push(("cp4".into(), "https://10.0.0.14:2380".into()));
+    host.cluster.borrow_mut().learner = Some("https://10.0.0.14:2380".into());
+    assert!(!boots(&host));
+    host.cluster.borrow_mut().learner = None;
+    assert!(boots(&host));
+}
+
+#[test]
+fn a_renewal_or_a_join_that_is_under_way_is_waited_for_and_one_that_died_is_not() {
+    for name in [lease::CONTROL_PLANE, lease::ETCD_JOIN] {
+        let (host, spec) = (draining(&[], &[]), spec("cp1@v1.36.3"));
+        let client = AdminClient::new(&host, &spec, spec.control_plane().expect("one")).expect("a client");
+        lease::acquire(&client, name, "cp3", 60, &mut |_| {}).expect("nobody holds it");
+        assert!(!boots(&host));
+        host.sleep(Duration::from_secs(90));
+        assert!(boots(&host));
+    }
 }
 
 /// Another one conducts by then, and may have given the next control plane its turn.
@@ -79,7 +113,9 @@ fn a_conductor_that_was_frozen_for_longer_than_its_lease_changes_nothing() {
         let all = step(&host.clone(), None);
         assert!(all.iter().any(|line| line == BOOT || line.ends_with("/eviction")), "{all:?}");
         for n in 1..=all.len() {
-            let effects = step(&host.clone(), Some(n));
+            let mut effects = step(&host.clone(), Some(n));
+            // etcd takes this question by POST.
+            effects.retain(|line| line != "Post /v3/maintenance/status");
             assert_eq!(effects.last().map(String::as_str), Some("frozen"), "{effects:?}");
         }
     }

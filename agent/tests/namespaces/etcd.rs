@@ -14,7 +14,7 @@ use crate::disk::Disk;
 use crate::world::World;
 use crate::world::here::{self, kubeadms};
 use host::api::etcd::{Etcd, member_at};
-use host::kube::{Credentials, KubeError, Server};
+use host::kube::{Credentials, KubeError, Method, Request, Server};
 use host::{Command, Host};
 use model::role::NodeSpec;
 use model::role::etcd_version::EtcdVersion;
@@ -25,6 +25,7 @@ use node::plan::plan;
 use node::step::certificates::Certificates;
 use node::step::etcd_health::{ASK, identity};
 use node::waiting_room;
+use serde_json::json;
 
 const CLUSTER: &str = r#"
 version = 1
@@ -205,6 +206,37 @@ fn kubeadm_takes_it(world: &World, spec: &NodeSpec, disk: &Disk) {
     }
 }
 
+/// With each of these faults all three members answer a read.
+fn an_upgrade_sees_what_is_amiss(world: &World, disk: &Disk, client: &str) {
+    let machines = ETCDS.map(|name| world.spec(name).address());
+    let sees = |what: &str| {
+        let look = || Etcd::new(disk, &world.secrets.etcd_ca).unwrap().check_whole(&machines.into());
+        world.wait_for(what, || world.inside("cp1", look).err().as_deref().unwrap_or("whole").contains(what));
+    };
+    // etcd changes its members only when all have seen each other for some seconds.
+    let ctl = |args: &[&str]| {
+        world.wait_for(&args.join(" "), || etcdctl(world, "cp1", disk, machines[0], client, args).is_ok());
+    };
+    let listed = || world.inside("cp1", || ask_first(world, disk, |etcd, at| etcd.members(at))).unwrap();
+    sees("whole");
+
+    for (flag, why) in [("--learner=true", "has no vote yet"), ("--learner=false", "does not answer")] {
+        ctl(&["member", "add", "stray", "--peer-urls=https://10.77.0.11:2380", flag]);
+        sees(&format!("the etcd member https://10.77.0.11:2380 {why}"));
+        let stray = listed().into_iter().find(|member| !member.started).unwrap();
+        ctl(&["member", "remove", &format!("{:x}", stray.id)]);
+    }
+
+    let alarm = json!({ "action": "ACTIVATE", "alarm": "NOSPACE", "memberID": listed()[0].id.to_string() });
+    let request = Request { method: Method::Post, path: "/v3/maintenance/alarm", body: Some(&alarm) };
+    let server = Server::at(&world.secrets.etcd_ca.certificate, machines[0], 2379);
+    let own = identity(disk, client).unwrap();
+    world.inside("cp1", || disk.request(&server, &own, &request, Duration::from_secs(10))).unwrap();
+    sees("NOSPACE");
+    ctl(&["alarm", "disarm"]);
+    sees("whole");
+}
+
 #[test]
 fn three_members_form_survive_and_take_a_rebuilt_one_back() {
     twice_at_most(possible, || {
@@ -288,6 +320,8 @@ fn three_members_form_survive_and_take_a_rebuilt_one_back() {
         assert!(world.inside("cp1", healthy).unwrap());
 
         kubeadm_takes_it(&world, &control_plane, &cp);
+
+        an_upgrade_sees_what_is_amiss(&world, &cp, client);
 
         // The leader changes before an upgrade stops it.
         let authority = world.secrets.etcd_ca.clone();

@@ -2,6 +2,7 @@
 //! certificates that it asks with: for the API as an administrator, for etcd as a client.
 
 use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -56,7 +57,8 @@ pub struct AdminClient<'a> {
     host: &'a dyn Host,
     servers: Vec<Server>,
     /// The place of the one that answered last: it is asked first, as one that is off costs a deadline each time.
-    last: Cell<usize>,
+    /// Clones share it.
+    last: Rc<Cell<usize>>,
     credentials: Credentials,
     fence: Option<Fence<'a>>,
 }
@@ -70,7 +72,7 @@ impl<'a> AdminClient<'a> {
         let others = role.peers.iter().copied().chain([spec.address()]);
         servers.extend(others.map(|address| Server::at(&spec.ca, address, API_SERVER)));
         let credentials = administrator(host, spec, role)?;
-        Ok(Self { host, servers, last: Cell::new(0), credentials, fence: None })
+        Ok(Self { host, servers, last: Rc::default(), credentials, fence: None })
     }
 
     /// A client that asks this machine's own API server first, as the endpoint and the other control planes may be off.

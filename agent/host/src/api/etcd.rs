@@ -1,6 +1,7 @@
 //! A client of etcd: what its members answer by HTTP, and its JSON gateway
 //! (<https://etcd.io/docs/v3.5/dev-guide/api_grpc_gateway/>), whose status says what etcd refuses and why.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -61,6 +62,22 @@ pub fn member_at(members: &[Member], address: Ipv4Addr) -> Option<&Member> {
     members.iter().find(|member| member.is_at(address))
 }
 
+/// What a member says of itself. The gateway leaves out what is 0 or empty.
+#[derive(Deserialize)]
+struct Status {
+    header: Header,
+    #[serde(default)]
+    leader: String,
+    /// The cluster's alarms, and that it has no leader.
+    #[serde(default)]
+    errors: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Header {
+    member_id: String,
+}
+
 pub struct Etcd<'a> {
     host: &'a dyn Host,
     ca: String,
@@ -114,20 +131,45 @@ impl<'a> Etcd<'a> {
 
     /// Whether the member at this address leads the others.
     pub fn leads(&self, at: Ipv4Addr) -> Result<bool, KubeError> {
-        #[derive(Deserialize)]
-        struct Status {
-            header: Header,
-            // Without a leader it is 0, which the gateway leaves out.
-            #[serde(default)]
-            leader: String,
-        }
-        #[derive(Deserialize)]
-        struct Header {
-            member_id: String,
-        }
-        let path = "/v3/maintenance/status";
-        let status: Status = parse(path, &self.ask(at, path, &json!({}), self.timeout)?)?;
+        let status = self.status(at)?;
         Ok(status.leader == status.header.member_id)
+    }
+
+    fn status(&self, at: Ipv4Addr) -> Result<Status, KubeError> {
+        let path = "/v3/maintenance/status";
+        parse(path, &self.ask(at, path, &json!({}), self.timeout)?)
+    }
+
+    /// Checks that these machines list the same members, and that each member has its vote, answers, and has no alarm. One
+    /// without a known machine counts for the quorum all the same. The error says what is amiss.
+    pub fn check_whole(&self, machines: &BTreeSet<Ipv4Addr>) -> Result<(), String> {
+        let mut lists = Vec::new();
+        for at in machines {
+            let mut list =
+                self.members(*at).map_err(|error| format!("etcd at {at} does not answer: {error}"))?;
+            list.sort_by_key(|member| member.id);
+            lists.push((at, list));
+        }
+        let (first, members) = lists.first().ok_or("no machine has a member of etcd")?;
+        if let Some((other, _)) = lists.iter().find(|(_, list)| list != members) {
+            return Err(format!("etcd at {first} and at {other} list different members"));
+        }
+        members.iter().try_for_each(|member| {
+            let name = if member.name.is_empty() { &member.peer_urls.concat() } else { &member.name };
+            self.check_member(member).map_err(|why| format!("the etcd member {name} {why}"))
+        })
+    }
+
+    fn check_member(&self, member: &Member) -> Result<(), String> {
+        if member.learner {
+            return Err("has no vote yet".into());
+        }
+        let at = member.address().ok_or("has no IPv4 address")?;
+        let status = self.answers(at).and_then(|()| self.status(at));
+        match status.map_err(|error| format!("does not answer: {error}"))?.errors.first() {
+            Some(error) => Err(format!("reports {}", error.trim())),
+            None => Ok(()),
+        }
     }
 
     /// Has the member with this id lead from now on; `at` is the address of the one that leads. What is written in that instant is lost.

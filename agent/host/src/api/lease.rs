@@ -83,20 +83,12 @@ pub fn acquire<'a>(
                     holder: holder.to_owned(),
                     renewed: Cell::new(asked),
                 }),
-                Ok(Some(other)) => {
-                    let what = match name {
-                        ETCD_JOIN => "adding its etcd member",
-                        FORMATION => "making the cluster's tokens, DNS and kube-proxy",
-                        UPGRADE => "conducting the upgrade",
-                        _ => "renewing its certificates",
-                    };
-                    Attempt::NotYet(Reason::new(
-                        format!("{other} is {what}"),
-                        format!(
-                            "`kubectl -n kube-system get lease {name}` shows the holder: its console shows what it waits for"
-                        ),
-                    ))
-                }
+                Ok(Some(other)) => Attempt::NotYet(Reason::new(
+                    work(name, &other),
+                    format!(
+                        "`kubectl -n kube-system get lease {name}` shows the holder: its console shows what it waits for"
+                    ),
+                )),
                 Err(error) => {
                     // While the API is silent its holder cannot renew, so that time does not count.
                     seen = Seen::default();
@@ -108,6 +100,26 @@ pub fn acquire<'a>(
         },
         "see the control planes' consoles: the API answers once most of their etcd members run",
     )
+}
+
+/// What the holder of the lease `name` does, in words.
+fn work(name: &str, holder: &str) -> String {
+    let what = match name {
+        ETCD_JOIN => "adding its etcd member",
+        FORMATION => "making the cluster's tokens, DNS and kube-proxy",
+        UPGRADE => "conducting the upgrade",
+        _ => "renewing its certificates",
+    };
+    format!("{holder} is {what}")
+}
+
+/// What a machine does under the lease `name` now, for one that cannot wait to [`acquire`] it. A single look has to
+/// believe the holder's clock, which may be behind by a lease's life.
+pub fn work_under(api: &AdminClient<'_>, name: &str) -> Result<Option<String>, KubeError> {
+    let oldest = (date(api.host()) - 2 * LIFE).unix_timestamp();
+    let lease = api.find::<Lease>(&path(name))?;
+    let lease = lease.filter(|lease| lease.spec.renew_time.is_some_and(|renewed| renewed.is_since(oldest)));
+    Ok(lease.as_ref().and_then(Lease::holder).map(|holder| work(name, holder)))
 }
 
 fn path(name: &str) -> String {

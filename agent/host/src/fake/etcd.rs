@@ -44,6 +44,9 @@ impl Fake {
                 self.cluster.borrow_mut().learner = None;
                 Ok("{}".into())
             }
+            "/v3/maintenance/status" => {
+                Ok(json!({ "header": { "member_id": "1" }, "leader": "2" }).to_string())
+            }
             _ if is_own && self.own_is_learner() => Err(Refusal::Status(501)),
             _ => Ok("{}".into()),
         }

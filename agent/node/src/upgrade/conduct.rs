@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::gate::Gate;
 use super::leader::Change;
 use super::leave;
 use super::plan::{PAUSE, told};
 use crate::step::dns::spread_again;
-use host::api::admin_client::{AdminClient, administrator};
+use host::api::admin_client::AdminClient;
 use host::api::control_planes::set_leaving;
 use host::api::etcd::Etcd;
 use host::api::lease::{self, Lock};
@@ -18,9 +19,9 @@ use host::api::objects::{List, Node};
 use host::api::read::Reader;
 use host::api::upgrade::{Known, PATH, annotate, member, note, publish, read, say, take_kubelets};
 use host::error::StepError;
-use host::kube::{KubeError, Method, Server};
+use host::kube::{KubeError, Method};
 use host::{Host, date};
-use model::ports::{API_SERVER, UPGRADE};
+use model::ports::UPGRADE;
 use model::role::etcd_version::etcd_before;
 use model::role::types::RoleName;
 use model::role::{ControlPlaneRole, NodeSpec};
@@ -208,35 +209,8 @@ impl Conductor<'_> {
         client.send(Method::Patch, PATH, Some(&say(phase, said).body())).map_err(passing)
     }
 
-    /// Whether the cluster is as well as it can be without one more machine: all control planes, their API servers, all members of etcd, and
-    /// the machines without a Node.
     fn may_do_without(&self, scene: &Scene<'_>) -> Result<(), String> {
-        let planes: Vec<&Node> = scene.nodes.iter().filter(|node| node.is_control_plane()).collect();
-        let is_needed = |member: &&Member| member.role != RoleName::Worker && !member.ready;
-        if let Some(member) = scene.members.iter().find(is_needed) {
-            return Err(format!("{} is not ready", member.name));
-        }
-        let credentials =
-            administrator(self.host, self.spec, self.role).map_err(|error| error.to_string())?;
-        let mut members = self.role.etcd.clone().unwrap_or_default();
-        for plane in planes {
-            let Some(address) = plane.address() else {
-                return Err(format!("{} has no address", plane.name()));
-            };
-            let server = Server::at(&self.spec.ca, address, API_SERVER);
-            let ready = self.host.get(&server, &credentials, "/readyz", Duration::from_secs(5));
-            ready.map_err(|error| format!("the API server of {} is not ready: {error}", plane.name()))?;
-            if self.role.etcd.is_none()
-                && let Ok(name) = plane.name().parse()
-            {
-                members.insert(name, address);
-            }
-        }
-        let etcd = Etcd::of_control_plane(self.host, self.role).map_err(|error| error.to_string())?;
-        for (name, address) in members {
-            etcd.answers(address).map_err(|error| format!("etcd of {name} does not answer: {error}"))?;
-        }
-        Ok(())
+        Gate { client: scene.client, spec: self.spec, role: self.role }.check(&scene.nodes, &scene.members)
     }
 
     /// Why an external etcd must not go to its next minor version yet: the image brings no patch version to it.
@@ -311,19 +285,22 @@ impl Conductor<'_> {
         let turn = scene.turn_of(name);
         let node = scene.node(name).expect("only Nodes are drained");
         let left = leave::empty(scene.client, node).map_err(passing)?;
-        if left.is_empty() {
+        let (late, why) = if !left.is_empty() {
+            ("pods did not leave it", left.join(", "))
+        } else if node.is_control_plane()
+            // Another one may have failed in the minutes of the drain: without both, etcd has no quorum.
+            && let Err(why) = self.may_do_without(scene)
+        {
+            ("it could not be restarted", why)
+        } else {
             self.hand(scene, name, None, Task::Boot, turn.cordoned_before)?;
             return Ok(Leaving::Gone);
-        }
+        };
         if self.host.wall_clock().saturating_sub(turn.since) < order.plan.drain * 60 {
-            return Ok(Leaving::Left(format!("{name}: {}", left.join(", "))));
+            return Ok(Leaving::Left(format!("{name}: {why}")));
         }
         self.release(scene, name)?;
-        Ok(Leaving::TooLate(format!(
-            "{name}: pods did not leave it in {} minutes: {}",
-            order.plan.drain,
-            left.join(", ")
-        )))
+        Ok(Leaving::TooLate(format!("{name}: {late} in {} minutes: {why}", order.plan.drain)))
     }
 }
 
@@ -377,7 +354,7 @@ impl Scene<'_> {
 
 enum Leaving {
     Gone,
-    /// What is still there.
+    /// What is waited for.
     Left(String),
     TooLate(String),
 }

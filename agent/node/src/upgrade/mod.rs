@@ -12,6 +12,7 @@ mod etcd;
 mod fallback;
 mod fetch;
 mod follow;
+mod gate;
 mod kubeadm;
 mod leader;
 mod leave;

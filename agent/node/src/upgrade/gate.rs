@@ -1,0 +1,56 @@
+//! Whether the cluster is as well as it can be, and so can do without one more machine.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use host::api::admin_client::{AdminClient, administrator};
+use host::api::etcd::Etcd;
+use host::api::lease;
+use host::api::objects::Node;
+use host::kube::Server;
+use model::ports::API_SERVER;
+use model::role::types::RoleName;
+use model::role::{ControlPlaneRole, NodeSpec};
+use model::upgrade::Member;
+
+pub struct Gate<'a> {
+    pub client: &'a AdminClient<'a>,
+    pub spec: &'a NodeSpec,
+    pub role: &'a ControlPlaneRole,
+}
+
+impl Gate<'_> {
+    /// Looks at all machines but the workers, the API servers, etcd, and the Leases. The error says what is waited for.
+    pub fn check(&self, nodes: &[Node], members: &[Member]) -> Result<(), String> {
+        let is_missed = |member: &&Member| member.role != RoleName::Worker && !member.ready;
+        if let Some(member) = members.iter().find(is_missed) {
+            return Err(format!("{} is not ready", member.name));
+        }
+        let planes = nodes.iter().filter(|node| node.is_control_plane());
+        let planes = planes.map(|plane| self.api_server(plane)).collect::<Result<BTreeSet<_>, _>>()?;
+        let machines =
+            self.role.etcd.as_ref().map_or(planes, |external| external.values().copied().collect());
+        let etcd =
+            Etcd::of_control_plane(self.client.host(), self.role).map_err(|error| error.to_string())?;
+        etcd.check_whole(&machines)?;
+        // These may have begun before the upgrade did.
+        for name in [lease::CONTROL_PLANE, lease::ETCD_JOIN] {
+            if let Some(work) = lease::work_under(self.client, name).map_err(|error| error.to_string())? {
+                return Err(work);
+            }
+        }
+        Ok(())
+    }
+
+    /// The address of this control plane, if its API server is ready.
+    fn api_server(&self, plane: &Node) -> Result<Ipv4Addr, String> {
+        let host = self.client.host();
+        let address = plane.address().ok_or_else(|| format!("{} has no address", plane.name()))?;
+        let credentials = administrator(host, self.spec, self.role).map_err(|error| error.to_string())?;
+        let server = Server::at(&self.spec.ca, address, API_SERVER);
+        let ready = host.get(&server, &credentials, "/readyz", Duration::from_secs(5));
+        ready.map_err(|error| format!("the API server of {} is not ready: {error}", plane.name()))?;
+        Ok(address)
+    }
+}
