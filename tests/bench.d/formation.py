@@ -52,7 +52,10 @@ w1 = { role = "worker", address = "10.0.0.21/24" }
 
 def measure(count):
     need_tools("machines")
-    ways, runs = clusters(), []
+    named = os.environ.get("WAYS", "").split() or TITLES
+    if unknown := set(named) - set(TITLES):
+        raise SystemExit(f"bench: WAYS has {' '.join(unknown)}; there are: {' '.join(TITLES)}")
+    ways, runs = [way for way in clusters() if way.name in {"kindling", *named}], []
     for n in range(count):
         # Who comes later finds warmer caches, so they take turns in that, too.
         for way in ways[n % len(ways):] + ways[:n % len(ways)]:
@@ -158,17 +161,18 @@ def summary(way, runs):
 def text(result):
     ways, count = result["ways"], result["runs_each"]
     nodes = [key for key in ways["kindling"] if key not in ("failures", *SUMS)]
-    rows = [["", *TITLES.values()], ["never ended", *(f"{ways[way]['failures']} of {count}" for way in TITLES)]]
+    rows = [["", *map(TITLES.get, ways)], ["never ended", *(f"{ways[way]['failures']} of {count}" for way in ways)]]
     for key in [*nodes, *SUMS]:
-        rows.append([SUMS.get(key, f"{key} Ready"), *(cell(ways[way].get(key), 1) for way in TITLES)])
+        rows.append([SUMS.get(key, f"{key} Ready"), *(cell(ways[way].get(key), 1) for way in ways)])
     lines = [f"Three control planes and a worker, seconds from power-on, median (worst) of {count} runs each, in turn",
              *table(rows), f"Never ended: not within {result['patience']} s. Its times are not in the medians."]
-    ours, theirs = ways["kindling"], ways["at-once"]
-    medians = [way["cluster_ready"]["median"] if way["cluster_ready"] else math.inf for way in (ours, theirs)]
-    met = not ours["failures"] and medians[0] <= medians[1]
-    lines.append(f"Aim, never fails and no slower than all at once: {'met' if met else 'MISSED'}")
+    if "at-once" in ways:
+        ours, theirs = ways["kindling"], ways["at-once"]
+        medians = [way["cluster_ready"]["median"] if way["cluster_ready"] else math.inf for way in (ours, theirs)]
+        met = not ours["failures"] and medians[0] <= medians[1]
+        lines.append(f"Aim, never fails and no slower than all at once: {'met' if met else 'MISSED'}")
     for how, pair in [("all processors shared", ("kindling", "single")), (f"{SHARE:g} processors each", ("shares", "single-shares"))]:
-        three, one = (ways[way]["cluster_ready"] for way in pair)
+        three, one = (ways.get(way, {}).get("cluster_ready") for way in pair)
         if three and one:
             ratio = three["median"] / one["median"]
             lines.append(f"Aim, three control planes within {MOST} times the time of one, {how}: "
