@@ -1,5 +1,6 @@
 """The machines of one cluster under test, from outside: power, cables, control groups, and commands in them."""
 
+import concurrent.futures
 import hashlib
 import itertools
 import json
@@ -8,6 +9,7 @@ import pathlib
 import re
 import shutil
 import subprocess
+import threading
 import time
 
 from lanes import pause
@@ -27,6 +29,12 @@ def run(*command, check=True, timeout=120):
     return done.stdout
 
 
+def at_once(work, names):
+    """The result of work(name) for each name."""
+    with concurrent.futures.ThreadPoolExecutor(len(names)) as threads:
+        return dict(zip(names, threads.map(work, names)))
+
+
 def fill(file):
     # It ends with an error once nothing is left.
     run("dd", "if=/dev/zero", f"of={file}", "bs=1M", "oflag=append", "conv=notrunc", check=False)
@@ -44,6 +52,7 @@ class Machines:
         # Those that have a member of etcd.
         self.etcd = [name for name, node in nodes.items() if node["role"] == "etcd"] or self.control_planes
         self.flooding = None
+        self.freezers, self.frozen_holders, self.is_over = [], [], threading.Event()
 
     def prepare(self, own_disks=()):
         """Machines that are off. Those with a disk of their own can be without space on it."""
@@ -68,9 +77,27 @@ class Machines:
             console.touch(mode=0o600)
             (disk / "console.log").unlink(missing_ok=True)
             (disk / "console.log").symlink_to(console.resolve())
+        if os.environ.get("LEAN"):
+            self.make_lean()
+
+    def make_lean(self):
+        """Go's programs get one thread and collect garbage less often: dozens of them share this host's processors."""
+        for name in self.names:
+            units = self.state / "nodes" / name / "upper/etc/systemd"
+            settings = {"system.conf.d": "[Manager]\nDefaultEnvironment=GOGC=300 GOMAXPROCS=1\n",
+                        "system/containerd.service.d": "[Service]\nEnvironment=PATH=/etc/lean:/usr/local/bin:/usr/sbin:/usr/bin\n"}
+            for folder, text in settings.items():
+                (units / folder).mkdir(parents=True, exist_ok=True)
+                (units / folder / "lean.conf").write_text(text)
+            units.with_name("lean").mkdir()
+            shutil.copy("tests/chaos.d/lean-runc", units.with_name("lean") / "runc")
 
     def down(self):
         self.flood(False)
+        self.is_over.set()
+        while self.freezers:
+            self.freezers.pop().join()
+        self.is_over.clear()
         for disk in (self.state / "nodes").glob("*"):
             if disk.is_mount():
                 run(KINDLING, "power", "--state", self.state, "off", disk.name, check=False)
@@ -201,16 +228,21 @@ class Machines:
             file.unlink(missing_ok=True)
 
     def freeze_holder(self, seconds):
-        """Freezes the machine that holds one of the agents' Leases, once there is one; says so where none is held for a minute."""
-        end = time.monotonic() + 60
-        while time.monotonic() < end:
-            for holder in (holder for name in self.control_planes for holder in self.holders(name)):
-                self.freeze(holder, True)
-                time.sleep(seconds)
-                self.freeze(holder, False)
-                return
-            time.sleep(0.2)
-        print("nobody was frozen: no Lease was held", flush=True)
+        """Freezes the machine that holds one of the agents' Leases, once there is one. Other events go on meanwhile: a Lease may
+        need the machine that one of them powers on."""
+        def lie_in_wait():
+            for name in itertools.cycle(self.control_planes):
+                if not self.wrong_agents() or self.is_over.wait(0.7):
+                    return
+                for holder in self.holders(name):
+                    self.freeze(holder, True)
+                    self.frozen_holders.append(holder)
+                    self.is_over.wait(seconds)
+                    self.freeze(holder, False)
+                    return
+
+        self.freezers.append(threading.Thread(target=lie_in_wait, daemon=True))
+        self.freezers[-1].start()
 
     def holders(self, name):
         """Who holds one of the agents' Leases, as this machine's API server knows it."""
@@ -308,12 +340,15 @@ class Machines:
             'jsonpath={range .items[*]}{.spec.nodeName}{" "}{.metadata.name}{"\\n"}{end}').splitlines())
         if sorted(pods) != sorted(self.kubernetes):
             return f"test pods run on {sorted(pods)}"
-        for name, pod in pods.items():
-            answers = self.kubectl("exec", pod, "--", "sh", "-c",
-                                   "for n in 1 2 3 4 5; do timeout 5 wget -qO- http://web/; done").split()
-            if not set(answers) & (set(self.kubernetes) - {name}):
-                return f"from {name} the name web leads to: {answers}"
-            self.on_the_bridge("tests/lib/streams", 1, name, pod, *self.client(), timeout=60)
+        wrong = at_once(lambda name: self.no_way_from(name, pods[name]), pods)
+        return next(filter(None, wrong.values()), None)
+
+    def no_way_from(self, name, pod):
+        answers = self.kubectl("exec", pod, "--", "sh", "-c",
+                               "for n in 1 2 3 4 5; do timeout 5 wget -qO- http://web/; done").split()
+        if not set(answers) & (set(self.kubernetes) - {name}):
+            return f"from {name} the name web leads to: {answers}"
+        self.on_the_bridge("tests/lib/streams", 1, name, pod, *self.client(), timeout=60)
         return None
 
     def wait(self, seconds, look=None):
