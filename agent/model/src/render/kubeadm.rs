@@ -127,6 +127,8 @@ fn cluster_configuration(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Environme
         .with("kubernetesVersion", kubernetes.version.to_string())
         .with("controlPlaneEndpoint", spec.control_plane_endpoint())
         .with_some("imageRepository", kubernetes.images.image_repository.clone())
+        // With kubeadm's RSA, keys and handshakes take a tenth of the processors' time in a formation.
+        .with("encryptionAlgorithm", "ECDSA-P256")
         .with(
             "networking",
             Map::new()
