@@ -100,13 +100,14 @@ def while_changing_members(proof):
     """A reset removes no member; with a new disk the machine adds none, and gives no vote to the one that it has added."""
     form(proof)
     leave(proof)
-    old = members(proof)
-    proof.machines.power("off", "cp3")
-    proof.until("the two others have a leader", lambda: proof.has_note("cp1"))
-    proof.machines.power("new-disk", "cp3")
     moments = {"the old member is removed": lambda: old.keys() - members(proof).keys(),
                "the new member is announced": lambda: members(proof).keys() - old.keys()}
     for moment, has_come in moments.items():
+        # A disk for each moment: a freeze that comes late is past both, and the next run needs no Lease for a learner that runs.
+        proof.machines.power("off", "cp3")
+        proof.until("the two others have a leader", lambda: proof.has_note("cp1"))
+        old = members(proof)
+        proof.machines.power("new-disk", "cp3")
         proof.until(moment, has_come)
         with frozen(proof, "cp3"):
             give(proof, MEMBERS, "another")
@@ -130,7 +131,6 @@ def leave(proof):
     with frozen(proof, "cp3"):
         proof.machines.inside("cp3", "iptables", "-D", *silence)
         give(proof, MEMBERS, "another")
-    # It stops at the Lease, or before it where a member's answer did not come in time.
-    reset.ends_with("remedy: ")
+    reset.ends_with(f"lost the lease {MEMBERS}")
     proof.expect(members(proof) == before, "the reset removed its member")
     give(proof, MEMBERS, "")

@@ -401,7 +401,7 @@ fn remove_member(spec: &NodeSpec, host: &dyn Host, tell: &mut dyn FnMut(&str)) -
     let client = AdminClient::new(host, spec, role)?;
     let lock = lease::acquire(&client, lease::ETCD_JOIN, spec.name.as_str(), spec.deadlines.cluster, tell)?;
     let removed = leave(tell, &|| lock.check());
-    lock.release();
+    lock.release_after(removed)?;
     // A removed member ends, and its kubelet would start it again for ever.
-    removed.and_then(|()| remove(host, ETCD_MANIFEST))
+    remove(host, ETCD_MANIFEST)
 }

@@ -251,6 +251,28 @@ impl Lock<'_> {
         })
     }
 
+    /// The error to report for work that failed under this lease. A freeze lets whatever was waited for run out of time,
+    /// so where the lease is lost that is the cause.
+    pub fn explain(&self, error: StepError) -> StepError {
+        if self.age() < LIFE {
+            return error;
+        }
+        let ask = || match self.renew() {
+            Ok(()) => Attempt::Ready(None),
+            Err(Gap::Lost(other)) => Attempt::Ready(Some(self.lost(&other))),
+            Err(Gap::Silent(error)) => Attempt::not_yet(error.to_string()),
+        };
+        let lost = wait(self.api.host(), Patience::seconds(EFFECT.as_secs()), &mut |_| {}, ask, AGAIN);
+        lost.ok().flatten().unwrap_or(error)
+    }
+
+    /// Releases the lease after this work, whose failure is [explained](Lock::explain).
+    pub fn release_after<T>(self, work: Result<T, StepError>) -> Result<T, StepError> {
+        let work = work.map_err(|error| self.explain(error));
+        self.release();
+        work
+    }
+
     pub fn release(self) {
         // If that fails the lease ends by itself.
         let _ = self.change(|spec| spec.holder_identity = Some(String::new()));

@@ -110,9 +110,11 @@ impl Renewal<'_> {
                     .into(),
             );
         }
-        self.others_are_ready(role, &client, &lock, &list, waiting)?;
-        self.certificates(&lock, waiting)?;
-        Restart { host: self.host, spec: self.spec, role, client: &client, lock: &lock }.run(waiting)?;
+        let restart = Restart { host: self.host, spec: self.spec, role, client: &client, lock: &lock };
+        self.others_are_ready(role, &client, &lock, &list, waiting)
+            .and_then(|()| self.certificates(&lock, waiting))
+            .and_then(|()| restart.run(waiting))
+            .map_err(|error| lock.explain(error))?;
         files::forget(self.host)?;
         lock.release();
         Ok("renewed, and the control plane's pods restarted with them".into())

@@ -1,15 +1,17 @@
 //! Add-ons: manifests of the image, applied by the control plane that makes the cluster.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::files;
 use super::work::{Context, Found};
+use host::api::lease::Lock;
 use host::error::StepError;
-use host::retry::{Patience, wait};
+use host::retry::{Attempt, Patience, wait};
 use host::{Command, Host, exists, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{ADDONS, ADMIN_CONF, APPLIED_ADDONS};
+use model::ports::API_SERVER;
 use model::render;
 use model::role::Kubernetes;
 
@@ -61,9 +63,10 @@ impl Addons {
         Ok(Found::differing(&files::differing(cx.host, &manifests)?))
     }
 
-    pub fn apply(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
+    /// `lock`: the lease under which the cluster is made; without it nothing more is applied.
+    pub fn apply(&self, cx: &mut Context<'_>, lock: Option<&Lock<'_>>) -> Result<(), StepError> {
         let manifests = self.manifests(cx.host, cx.spec.kubernetes().expect(NODES_ALONE))?;
-        manifests.iter().try_for_each(|file| apply(cx, &file.path, &file.content))
+        manifests.iter().try_for_each(|file| apply(cx, file, lock))
     }
 
     pub fn commands(&self) -> Vec<String> {
@@ -73,17 +76,26 @@ impl Addons {
 
 const NODES_ALONE: &str = "only Kubernetes nodes have add-ons";
 
-fn apply(cx: &mut Context<'_>, path: &Path, content: &str) -> Result<(), StepError> {
-    files::write(cx.host, &FileSpec::public(path, content))?;
-    let path = path.display().to_string();
-    let command = Command::new("kubectl", ["--kubeconfig", ADMIN_CONF, "apply", "-f", &path])
+fn apply(cx: &mut Context<'_>, file: &FileSpec, lock: Option<&Lock<'_>>) -> Result<(), StepError> {
+    files::write(cx.host, file)?;
+    let path = file.path.display().to_string();
+    // Not the endpoint: the VIP moves while control planes start, and kubectl waits for half a minute where it was.
+    let server = format!("--server=https://{}:{API_SERVER}", cx.spec.address());
+    let command = Command::new("kubectl", ["--kubeconfig", ADMIN_CONF, "apply", "-f", &path, &server])
         .timeout(Duration::from_secs(90));
     let host = cx.host;
+    let run = || match lock {
+        Some(lock) => {
+            lock.check()?;
+            lock.fence(|meanwhile| host.run_watched(&command, Duration::from_secs(1), meanwhile))
+        }
+        None => Ok(host.run(&command)),
+    };
     wait(
         host,
         Patience::seconds(cx.spec.deadlines.ready),
         cx.waiting,
-        || host.run(&command).map(|_| ()).map_err(|error| error.to_string()).into(),
+        || run().map_or_else(Attempt::Never, |ran| ran.map(|_| ()).map_err(|error| error.to_string()).into()),
         &format!("apply {path} by hand to see what the API server says of it"),
     )
 }

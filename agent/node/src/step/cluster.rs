@@ -35,8 +35,7 @@ impl Cluster {
         files::write(cx.host, &self.config)?;
         lock.fence(|meanwhile| kubeadm::run_part(cx, "init", &kubeadm::init_of_one(), meanwhile))??;
         let remark = dns::without_servers(cx, client)?;
-        lock.check()?;
-        self.addons.apply(cx)?;
+        self.addons.apply(cx, Some(lock))?;
         lock.check()?;
         let name = &cx.spec.name;
         patiently(cx, SILENT, || note_made(client, name, formation))?;
@@ -62,7 +61,7 @@ impl Work for Cluster {
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         if cx.completed {
-            self.addons.apply(cx)?;
+            self.addons.apply(cx, None)?;
             return Ok(None);
         }
         // Only those that form the cluster find something to do here.
@@ -71,8 +70,7 @@ impl Work for Cluster {
         let (name, deadline) = (cx.spec.name.as_str(), cx.spec.deadlines.cluster);
         let lock = lease::acquire(&client, lease::FORMATION, name, deadline, cx.waiting)?;
         let made = self.make(cx, &client, &lock, &formation);
-        lock.release();
-        made
+        lock.release_after(made)
     }
 
     fn files(&self) -> Vec<&FileSpec> {
