@@ -73,6 +73,8 @@ pub const SNAPSHOT_BEGUN: &str = "/var/lib/kindling/snapshots/.begun";
 pub const RESTORED: &str = "/var/lib/kindling/restored";
 /// A mark that [`RESTORED`] is whole and takes the place of etcd's data.
 pub const RESTORING: &str = "/var/lib/kindling/restoring";
+/// Names the last restore of the cluster after which this machine's kubelet was started.
+pub const RESTORE_SEEN: &str = "/var/lib/kindling/restore-seen";
 /// The data that etcd had before a restore.
 pub const ETCD_BEFORE: &str = "/var/lib/kindling/etcd-before";
 /// The files of an image that the machine changes to, until they are in the other slot.
@@ -306,6 +308,7 @@ impl Removal {
                 SNAPSHOTS,
                 RESTORED,
                 RESTORING,
+                RESTORE_SEEN,
                 ETCD_BEFORE,
                 UPGRADING,
                 MANIFESTS_KEPT,

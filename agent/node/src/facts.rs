@@ -113,9 +113,16 @@ impl Facts {
             .map(|i| i.name.as_str())
     }
 
+    /// What files and programs say, without the network and the hardware.
+    pub fn of_system(spec: &NodeSpec, host: &dyn Host) -> Self {
+        let mut facts = Self::gather_files(host);
+        facts.gather_versions(spec, host);
+        facts
+    }
+
     pub fn gather(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Self> {
         let (interfaces, default_gateway) = network()?;
-        let mut facts = Self { interfaces, default_gateway, ..Self::gather_files(host) };
+        let mut facts = Self { interfaces, default_gateway, ..Self::of_system(spec, host) };
         facts.memory_mb = host::memory::memory_mb()?;
         facts.emulated = host::emulated::here();
         let mut system = sysinfo::System::new().map_err(std::io::Error::other)?;
@@ -125,7 +132,6 @@ impl Facts {
             let percent = disk.blocks_available() * 100 / disk.blocks().max(1);
             Disk { bytes: disk.blocks() * disk.fragment_size(), free: u8::try_from(percent).unwrap_or(100) }
         });
-        facts.gather_versions(spec, host);
         facts.firewalls = firewalls(host);
         Ok(facts)
     }

@@ -94,6 +94,23 @@ fn a_drained_control_plane_is_not_restarted_while_etcd_is_not_whole() {
 }
 
 #[test]
+fn an_upgrade_stops_when_no_node_could_begin_for_half_an_hour() {
+    let host = draining(&[], &[]);
+    if let Some(nodes) = host.cluster.borrow_mut().answers.get_mut("/api/v1/nodes") {
+        nodes["items"][0]["metadata"]["annotations"][TURN] = "".into();
+        nodes["items"][0]["status"]["conditions"][0]["status"] = "False".into();
+    }
+    let after = |minutes: u64| {
+        host.sleep(Duration::from_secs(minutes * 60));
+        step(&host, None);
+        let data = host.cluster.borrow().upgrade.clone().expect("it stays");
+        format!("{} {}", data["phase"], data["said"])
+    };
+    assert_eq!([after(0), after(29)], ["\"running\" cp2 is not ready"; 2]);
+    assert_eq!(after(2), "\"stopped\" no node could begin for 30 minutes: cp2 is not ready");
+}
+
+#[test]
 fn a_renewal_or_a_join_that_is_under_way_is_waited_for_and_one_that_died_is_not() {
     for name in [lease::CONTROL_PLANE, lease::ETCD_JOIN] {
         let (host, spec) = (draining(&[], &[]), spec("cp1@v1.36.3"));
@@ -113,9 +130,7 @@ fn a_conductor_that_was_frozen_for_longer_than_its_lease_changes_nothing() {
         let all = step(&host.clone(), None);
         assert!(all.iter().any(|line| line == BOOT || line.ends_with("/eviction")), "{all:?}");
         for n in 1..=all.len() {
-            let mut effects = step(&host.clone(), Some(n));
-            // etcd takes this question by POST.
-            effects.retain(|line| line != "Post /v3/maintenance/status");
+            let effects = step(&host.clone(), Some(n));
             assert_eq!(effects.last().map(String::as_str), Some("frozen"), "{effects:?}");
         }
     }

@@ -385,3 +385,21 @@ fn an_etcd_that_the_others_know_and_that_lost_its_data_joins() {
     assert_eq!(host.cluster.borrow().members.len(), 3);
     assert_eq!(run(&spec("cp1"), &host).state, State::Done, "and stays so");
 }
+
+/// kubectl hangs where the VIP moves, and another control plane takes the lease meanwhile.
+#[test]
+fn add_ons_are_not_applied_again_by_one_that_lost_the_lease_over_it() {
+    let applies = |line: &&String| line.contains("kubectl") && line.contains(" apply ");
+    let host = machine("cp1");
+    host.real.set(Some(|host, command| {
+        let mut cluster = host.cluster.borrow_mut();
+        let holder = &mut cluster.leases.get_mut("kindling-formation")?["spec"]["holderIdentity"];
+        (command.to_string().starts_with("kubectl") && *holder == "cp1").then(|| {
+            *holder = "cp2".into();
+            Err("Client.Timeout exceeded while awaiting headers".into())
+        })
+    }));
+    let status = run(&spec("cp1"), &host);
+    assert!(format!("{status:?}").contains("lost the lease kindling-formation"), "{status:?}");
+    assert_eq!(host.log.borrow().iter().filter(applies).count(), 1);
+}

@@ -4,7 +4,9 @@
 use std::path::Path;
 
 use crate::support::{machine, run, spec};
+use crate::upgrade::order;
 use host::Host;
+use host::api::upgrade;
 use host::error::StepError;
 use host::fake::{Cut, Fake, Unsynced};
 use model::paths::{ETCD_BEFORE, ETCD_MEMBER, RESTORED, RESTORING, SNAPSHOTS};
@@ -12,7 +14,7 @@ use model::role::shared::Snapshots;
 use model::role::types::Secret;
 use model::role::{NodeSpec, S3};
 use model::status::State;
-use node::snapshots::{Restore, Snapshot, Taking, all, copy, finish};
+use node::snapshots::{Restore, Snapshot, Taking, Unseen, all, copy, finish};
 use std::time::Duration;
 
 fn control_plane() -> Fake {
@@ -172,13 +174,20 @@ fn assert_restored(host: &Fake, why: &str) {
     assert_eq!(host.text(ETCD_BEFORE).as_deref(), Some("what came later"), "{why}");
     assert!([RESTORED, RESTORING].iter().all(|path| host.text(path).is_none()), "{why}");
     assert!(host.disk.borrow().enabled.contains("kubelet.service"), "{why}");
-    assert_eq!(host.cluster.borrow().members.len(), 1, "{why}");
+    let cluster = host.cluster.borrow();
+    assert_eq!(cluster.members.len(), 1, "{why}");
+    assert_eq!(cluster.kubernetes, spec("cp1").kubernetes().map(|own| own.version), "{why}");
+    assert_eq!(cluster.upgrade.as_ref().expect("it stays")["phase"], "\"done\"", "{why}");
+    assert!(cluster.restored.is_some(), "{why}");
 }
 
+/// The snapshot is the one that an upgrade took before it began.
 fn after_a_snapshot() -> (Fake, Snapshot) {
     let host = control_plane();
     let snapshot = take(&host, 2).expect("etcd runs");
     host.put(ETCD_MEMBER, "what came later");
+    host.cluster.borrow_mut().kubernetes = Some(order().plan.from);
+    host.cluster.borrow_mut().upgrade = Some(upgrade::config_map(&order()).data);
     (host, snapshot)
 }
 
@@ -205,6 +214,30 @@ fn nothing_is_changed_while_another_control_plane_is_on_or_the_snapshot_is_not_w
     assert_eq!(error.cause, "/root/none.db is not there");
     host.disk.borrow_mut().files.remove(Path::new("/root/cut.db"));
     assert!(*host.disk.borrow() == before, "it changed the disk");
+}
+
+#[test]
+fn a_snapshot_of_a_newer_kubernetes_is_refused() {
+    let (host, snapshot) = after_a_snapshot();
+    let restore = Restore { host: &host, spec: &spec("cp1@v1.36.3"), snapshot: &snapshot.folder };
+    let error = restore.run(&mut |_| {}).expect_err("it is newer");
+    assert!(error.cause.contains("is of Kubernetes v1.37"), "{error}");
+    assert_eq!(host.text(ETCD_MEMBER).as_deref(), Some("what came later"));
+}
+
+#[test]
+fn a_kubelet_starts_anew_once_for_each_restore_after_its_node_joined() {
+    let (host, spec) = (machine("w1"), spec("w1"));
+    assert_eq!(run(&spec, &host).state, State::Done);
+    let restarts = |id: &str| {
+        host.cluster.borrow_mut().restored = Some(serde_json::json!({ "etcdCluster": id }));
+        host.log.take();
+        if let Some(restore) = Unseen::look(&host, &spec).expect("the disk is well") {
+            restore.start_anew().expect("the kubelet starts");
+        }
+        host.log.take().iter().any(|line| line.contains("restart kubelet"))
+    };
+    assert_eq!(["1", "1", "2", "2", "3"].map(restarts), [false, false, true, false, true]);
 }
 
 #[test]

@@ -51,6 +51,11 @@ impl Member {
         self.peer_urls.contains(&peer_url(address))
     }
 
+    /// Its name, or its URL while it has none.
+    pub fn label(&self) -> String {
+        if self.name.is_empty() { self.peer_urls.concat() } else { self.name.clone() }
+    }
+
     /// The address in its peer URL.
     pub fn address(&self) -> Option<Ipv4Addr> {
         self.peer_urls.first()?.strip_prefix("https://")?.split(':').next()?.parse().ok()
@@ -75,6 +80,7 @@ struct Status {
 
 #[derive(Deserialize)]
 struct Header {
+    cluster_id: String,
     member_id: String,
 }
 
@@ -135,6 +141,11 @@ impl<'a> Etcd<'a> {
         Ok(status.leader == status.header.member_id)
     }
 
+    /// The ID of the cluster of the member at this address. A restore makes another one.
+    pub fn cluster_id(&self, at: Ipv4Addr) -> Result<String, KubeError> {
+        Ok(self.status(at)?.header.cluster_id)
+    }
+
     fn status(&self, at: Ipv4Addr) -> Result<Status, KubeError> {
         let path = "/v3/maintenance/status";
         parse(path, &self.ask(at, path, &json!({}), self.timeout)?)
@@ -155,8 +166,7 @@ impl<'a> Etcd<'a> {
             return Err(format!("etcd at {first} and at {other} list different members"));
         }
         members.iter().try_for_each(|member| {
-            let name = if member.name.is_empty() { &member.peer_urls.concat() } else { &member.name };
-            self.check_member(member).map_err(|why| format!("the etcd member {name} {why}"))
+            self.check_member(member).map_err(|why| format!("the etcd member {} {why}", member.label()))
         })
     }
 

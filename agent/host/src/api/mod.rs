@@ -14,4 +14,5 @@ pub mod lease;
 pub mod objects;
 mod public;
 pub mod read;
+pub mod restored;
 pub mod upgrade;

@@ -19,7 +19,7 @@ use super::read::Reader;
 use crate::kube::KubeError;
 use model::image::VERSION_LABEL;
 use model::role::types::{KubernetesVersion, RoleName};
-use model::upgrade::{Member, Order, Phase, Plan, REPORT, TURN};
+use model::upgrade::{Member, Order, Phase, Plan, REPORT, TURN, Wish};
 
 pub const NAME: &str = "kindling-upgrade";
 pub const FOLDER: &str = "/api/v1/namespaces/kube-system/configmaps";
@@ -32,6 +32,7 @@ const SAID: &str = "said";
 const KUBELETS: &str = "kubelets";
 const SINCE: &str = "since";
 const QUIET: &str = "quiet";
+const HELD: &str = "held";
 /// What the keys of machines without a Node begin with; the name follows.
 const MACHINE: &str = "machine.";
 
@@ -48,6 +49,8 @@ pub struct Known {
     pub machines: Vec<Member>,
     /// When all API servers stand still for a moment, in seconds since the epoch.
     pub quiet: Option<f64>,
+    /// Since when the next turn waits for the cluster to be well, in seconds since the epoch.
+    pub held: Option<u64>,
 }
 
 /// Reads the upgrade; `None` where there never was one. A text that cannot be read is an error: another version may have
@@ -75,6 +78,7 @@ fn read_at(api: &impl Reader, path: &str) -> Result<Option<Known>, KubeError> {
         kubelets,
         machines,
         quiet: data.contains_key(QUIET).then(|| parse(&data, QUIET)).transpose()?,
+        held: if data.contains_key(HELD) { parse(&data, HELD)? } else { None },
     }))
 }
 
@@ -154,6 +158,16 @@ pub fn wish(order: &Order) -> Patch {
 /// The patch by which the control plane that conducts says how it stands.
 pub fn say(phase: Phase, said: &str) -> Patch {
     change([(PHASE, text(&phase)), (SAID, said.to_owned())])
+}
+
+/// The patch that ends an upgrade wherever its nodes are.
+pub fn given_up() -> Patch {
+    change([(WISH, text(&Wish::Abort)), (PHASE, text(&Phase::Done)), (SAID, String::new())])
+}
+
+/// The patch by which the control plane that conducts notes [`Known::held`].
+pub fn hold(since: Option<u64>) -> Patch {
+    change([(HELD, text(&since))])
 }
 
 /// The patch by which it says that every API server takes kubelets of this version.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde_json::{Map, Value, json};
 
 use super::Fake;
-use super::cluster::{Answer, Refusal, metadata};
+use super::cluster::{Answer, Refusal, metadata, patch};
 use crate::Host;
 use crate::kube::{Method, Request};
 
@@ -30,7 +30,8 @@ impl Fake {
                 let uid = if foreign { "5c0f" } else { "1d2e" };
                 Ok(json!({ "metadata": { "name": "kube-system", "uid": uid } }).to_string())
             }
-            path if path.ends_with("/configmaps/kindling-upgrade") => self.upgrade(),
+            path if path.ends_with("/configmaps/kindling-upgrade") => self.upgrade(request),
+            path if path.ends_with("/configmaps/kindling-restored") => self.restored(request),
             path if path.ends_with("/kubeadm-config") => self.kubeadm_config(request),
             path if path.ends_with("/kubelet-config") => self.kubelet_config(),
             path if path.ends_with("/kindling-before-upgrade") => self.kept(request),
@@ -88,10 +89,15 @@ impl Fake {
     fn kept(&self, request: &Request<'_>) -> Answer {
         let mut cluster = self.cluster.borrow_mut();
         let kept = cluster.kept.as_mut().ok_or(MISSING)?;
-        for (name, text) in request.body.and_then(|body| body["data"].as_object()).into_iter().flatten() {
-            kept.insert(name.clone(), text.as_str().unwrap_or_default().to_owned());
-        }
+        patch(kept, request);
         Ok(json!({ "metadata": metadata("kindling-before-upgrade"), "data": kept }).to_string())
+    }
+
+    fn restored(&self, request: &Request<'_>) -> Answer {
+        let note = &mut self.cluster.borrow_mut().restored;
+        *note = request.body.map(|body| body["data"].clone()).or(note.take());
+        Ok(json!({ "metadata": metadata("kindling-restored"), "data": note.as_ref().ok_or(MISSING)? })
+            .to_string())
     }
 
     /// The version in the manifest that the kubelet starts.
@@ -198,18 +204,9 @@ impl Fake {
     /// The list of control planes: read, made, or patched; `None` where it is not there.
     fn publish(&self, request: &Request<'_>) -> Option<String> {
         let list = &mut self.cluster.borrow_mut().control_planes;
-        match (request.method, request.body) {
-            (Method::Post, _) => *list = Some(list.take().unwrap_or_default()),
-            (Method::Patch, Some(body)) => {
-                let list = list.as_mut()?;
-                for (name, address) in body["data"].as_object().into_iter().flatten() {
-                    match address.as_str() {
-                        Some(address) => list.insert(name.clone(), address.to_owned()),
-                        None => list.remove(name),
-                    };
-                }
-            }
-            _ => {}
+        match request.method {
+            Method::Post => *list = Some(list.take().unwrap_or_default()),
+            _ => patch(list.as_mut()?, request),
         }
         Some(json!({ "metadata": metadata("kindling-endpoints"), "data": list.as_ref()? }).to_string())
     }
@@ -219,6 +216,10 @@ impl Fake {
         let cluster = &mut *self.cluster.borrow_mut();
         if request.body.is_some_and(|body| body["metadata"]["name"] == "kindling-before-upgrade") {
             cluster.kept.get_or_insert_default();
+            return Ok("{}".into());
+        }
+        if let Some(body) = request.body.filter(|body| body["metadata"]["name"] == "kindling-restored") {
+            cluster.restored.get_or_insert(body["data"].clone());
             return Ok("{}".into());
         }
         if let Some(body) = request.body {

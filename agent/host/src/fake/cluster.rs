@@ -70,12 +70,25 @@ pub struct ClusterState {
     pub dns: Option<FakeDns>,
     /// The data of the upgrade's ConfigMap.
     pub upgrade: Option<BTreeMap<String, String>>,
+    /// The data of the note on a restore.
+    pub restored: Option<Value>,
     /// The copy of kubeadm's ConfigMaps, where one was made.
     pub kept: Option<BTreeMap<String, String>>,
     /// Answers to a GET by its path, before all others.
     pub answers: BTreeMap<String, Value>,
-    pub(super) leases: BTreeMap<String, Value>,
+    /// The Leases by their names.
+    pub leases: BTreeMap<String, Value>,
     pub(super) version: u64,
+}
+
+/// Changes the data of a ConfigMap as this request does.
+pub(super) fn patch(data: &mut BTreeMap<String, String>, request: &Request<'_>) {
+    for (key, text) in request.body.and_then(|body| body["data"].as_object()).into_iter().flatten() {
+        match text.as_str() {
+            Some(text) => data.insert(key.clone(), text.to_owned()),
+            None => data.remove(key),
+        };
+    }
 }
 
 /// The metadata that every object of the API has at least.

@@ -45,7 +45,7 @@ impl Fake {
                 Ok("{}".into())
             }
             "/v3/maintenance/status" => {
-                Ok(json!({ "header": { "member_id": "1" }, "leader": "2" }).to_string())
+                Ok(json!({ "header": { "cluster_id": "7", "member_id": "1" }, "leader": "2" }).to_string())
             }
             _ if is_own && self.own_is_learner() => Err(Refusal::Status(501)),
             _ => Ok("{}".into()),

@@ -127,6 +127,11 @@ impl Fake {
                 self.write_kubelet_settings();
                 Ok(String::new())
             }
+            ["upgrade", "apply", "phase", "upload-config", "kubeadm"] => {
+                self.cluster.borrow_mut().kubernetes = Some(self.kubeadm_version());
+                Ok(String::new())
+            }
+            ["upgrade", "apply", "phase", ..] => Ok(String::new()),
             ["init"] => self.init(args, half),
             ["join"] => self.join(args, half),
             _ => Err(format!("unknown command {words:?} for \"kubeadm\"")),

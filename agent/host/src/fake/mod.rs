@@ -500,7 +500,8 @@ impl Host for Fake {
         }
         let cut = match request.method {
             Method::Get => Cut::Before,
-            _ if request.path == "/v3/kv/range" => Cut::Before,
+            // etcd takes these questions by POST.
+            _ if ["/v3/kv/range", "/v3/maintenance/status"].contains(&request.path) => Cut::Before,
             _ if request.path == FORMATION_PATH && request.body.is_some_and(|body| *body == "state") => {
                 Cut::Before
             }

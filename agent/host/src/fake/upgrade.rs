@@ -3,8 +3,9 @@
 use serde_json::json;
 
 use super::Fake;
-use super::cluster::{Answer, Refusal, metadata};
+use super::cluster::{Answer, Refusal, metadata, patch};
 use crate::Host;
+use crate::kube::Request;
 
 const STAGED: &str = "/var/lib/kindling/slot";
 /// What the loader takes at the next boot.
@@ -13,9 +14,10 @@ const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 const ETCD: &str = "/etc/kubernetes/manifests/etcd.yaml";
 
 impl Fake {
-    pub(super) fn upgrade(&self) -> Answer {
-        let cluster = self.cluster.borrow();
-        let data = cluster.upgrade.as_ref().ok_or(Refusal::Status(404))?;
+    pub(super) fn upgrade(&self, request: &Request<'_>) -> Answer {
+        let mut cluster = self.cluster.borrow_mut();
+        let data = cluster.upgrade.as_mut().ok_or(Refusal::Status(404))?;
+        patch(data, request);
         Ok(json!({ "metadata": metadata("kindling-upgrade"), "data": data }).to_string())
     }
 

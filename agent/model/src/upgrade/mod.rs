@@ -139,6 +139,13 @@ pub struct Turn {
     pub cordoned_before: bool,
 }
 
+impl Turn {
+    /// Whether the upgrade has taken the node out of scheduling, and has to undo that.
+    pub fn has_cordoned(&self) -> bool {
+        matches!(self.task, Task::Drain | Task::Boot) && !self.cordoned_before
+    }
+}
+
 /// How far a node has come, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

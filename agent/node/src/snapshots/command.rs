@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::afterwards::{Unseen, apply_again};
 use super::copy::copy;
 use super::list::all;
 use super::restore::Restore;
@@ -9,6 +10,7 @@ use super::take::Taking;
 use crate::agent::{failed, lock, spec_here};
 use host::linux::Linux;
 use model::paths::ROLE_FILE;
+use model::role::NodeSpec;
 use model::status::exit;
 use model::text::table;
 
@@ -115,8 +117,10 @@ pub fn restore(options: &RestoreOptions) -> u8 {
             Err(error) => failed(&error),
         };
     }
-    let Some(_lock) = lock("restore") else { return exit::FAILED };
-    match restore.run(&mut |line| println!("waiting: {line}")) {
+    let Some(lock) = lock("restore") else { return exit::FAILED };
+    let restored = restore.run(&mut |line| println!("waiting: {line}"));
+    drop(lock);
+    match restored.and_then(|()| apply_again(&host, &spec)) {
         Ok(()) => {
             println!(
                 "{} is back, with {} as its only member of etcd: power the others on with new disks",
@@ -126,4 +130,16 @@ pub fn restore(options: &RestoreOptions) -> u8 {
         }
         Err(error) => failed(&error),
     }
+}
+
+/// Starts this node's programs anew if another machine has restored the cluster. Returns the exit code, or `None` where none has.
+pub fn after_a_restore(host: &Linux, spec: &NodeSpec) -> Option<u8> {
+    let restore = match Unseen::look(host, spec) {
+        Ok(unseen) => unseen?,
+        Err(error) => return Some(failed(&error)),
+    };
+    let Some(lock) = lock("restore") else { return Some(exit::FAILED) };
+    let started = restore.start_anew();
+    drop(lock);
+    Some(started.and_then(|()| apply_again(host, spec)).map_or_else(|error| failed(&error), |()| exit::DONE))
 }

@@ -3,6 +3,7 @@
 //!
 //! etcd's own programs write, check and restore them: those of the image, which fit the etcd that its kubeadm asks for.
 
+mod afterwards;
 mod command;
 mod copy;
 mod list;
@@ -11,7 +12,8 @@ mod restore;
 mod take;
 mod tools;
 
-pub use command::{Now, RestoreOptions, restore, show};
+pub use afterwards::Unseen;
+pub use command::{Now, RestoreOptions, after_a_restore, restore, show};
 pub use copy::copy;
 pub use list::{Record, Snapshot, all};
 pub use restore::{Restore, finish};

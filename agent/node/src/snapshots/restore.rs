@@ -11,9 +11,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use super::list::{DATA, record};
+use super::afterwards::{seen, settle};
+use super::list::{DATA, Record, record};
 use super::tools::{LONG, check};
 use crate::step::{files, kubeadm};
+use crate::upgrade::{answered, unanswered};
 use host::api::admin_client::{AdminClient, administrator};
 use host::api::control_planes;
 use host::api::etcd::Etcd;
@@ -22,7 +24,7 @@ use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::{KubeError, Method, Server};
 use host::retry::{Attempt, Patience, wait};
-use host::{Command, Host, date, exists};
+use host::{Command, Host, exists};
 use model::file_spec::FileSpec;
 use model::paths::{ETCD_BEFORE, ETCD_BEGUN, ETCD_MANIFEST, ETCD_MEMBER, RESTORED, RESTORING, unit};
 use model::ports::{API_SERVER, ETCD_PEER};
@@ -32,7 +34,9 @@ use model::role::{ControlPlaneRole, EtcdRole, NodeSpec, Role};
 /// The time that etcd's unit has to start or to end.
 const STOP: Duration = Duration::from_secs(120);
 /// More changes than a cluster makes in a second: a later restore must get higher numbers than an earlier one.
-const CHANGES_A_SECOND: i64 = 10_000;
+const CHANGES_A_SECOND: u64 = 10_000;
+/// The jump that etcd's documents name, for a snapshot whose numbers are ahead of the clock.
+const LEAST_JUMP: u64 = 1_000_000_000;
 
 pub struct Restore<'a> {
     pub host: &'a dyn Host,
@@ -66,15 +70,7 @@ impl Restore<'_> {
         }
         let data = self.data()?;
         let record = record(host, self.snapshot)?;
-        if let Some(other) = record.as_ref().filter(|record| record.cluster != spec.cluster.as_str()) {
-            return Err(StepError::lasting(
-                format!(
-                    "{data} is of the cluster {}, and this machine is of {}",
-                    other.cluster, spec.cluster
-                ),
-                "choose a snapshot of this cluster",
-            ));
-        }
+        record.iter().try_for_each(|record| self.fits(&data, record))?;
         let content = check(host, &data)?;
         others_are_off(host, spec, &place)?;
         let from = record.map_or(String::new(), |record| format!(" at {}", record.taken));
@@ -87,6 +83,27 @@ impl Restore<'_> {
         ))
     }
 
+    /// Whether the snapshot is of this cluster, and of a version whose data this machine's API server reads.
+    fn fits(&self, data: &str, record: &Record) -> Result<(), StepError> {
+        let cluster = &self.spec.cluster;
+        if record.cluster != cluster.as_str() {
+            return Err(StepError::lasting(
+                format!("{data} is of the cluster {}, and this machine is of {cluster}", record.cluster),
+                "choose a snapshot of this cluster",
+            ));
+        }
+        let own = self.spec.kubernetes().map(|kubernetes| kubernetes.version);
+        match own.zip(record.kubernetes.parse().ok()) {
+            Some((own, taken)) if !own.reads_data_of(taken) => Err(StepError::lasting(
+                format!("{data} is of Kubernetes {taken}, whose data this machine's {own} need not read"),
+                format!(
+                    "let machines with an image of {taken} form the cluster from new disks, and restore there"
+                ),
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Restores the snapshot; `waiting` gets a line for each thing that takes long.
     pub fn run(&self, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
         let (host, spec) = (self.host, self.spec);
@@ -96,15 +113,18 @@ impl Restore<'_> {
             files::remove(host, path)?;
         }
         waiting("etcdutl makes the new member's data");
-        host.run(&self.restored(&data))?;
+        host.run(&self.restored(&data, check(host, &data)?.revision))?;
         host.sync();
         files::write(host, &FileSpec::public(RESTORING, format!("{data} is restored\n")))?;
         finish(host, spec, waiting).map(|_| ())
     }
 
-    fn restored(&self, data: &str) -> Command {
+    fn restored(&self, data: &str, revision: u64) -> Command {
         let (name, url) = (&self.spec.name, peer_url(self.spec.address()));
-        let now = date(self.host).unix_timestamp();
+        let now = self.host.wall_clock();
+        // To a number that the clock alone gives: the snapshot may have the jump of an earlier restore, and the next one may not.
+        let jump =
+            (now * CHANGES_A_SECOND).checked_sub(revision).filter(|jump| *jump > 0).unwrap_or(LEAST_JUMP);
         let options = [
             format!("--name={name}"),
             format!("--initial-cluster={name}={url}"),
@@ -112,7 +132,7 @@ impl Restore<'_> {
             // No other cluster has the token, the old one neither: etcd's members refuse those of another.
             format!("--initial-cluster-token={}-{now}", self.spec.cluster),
             format!("--data-dir={RESTORED}"),
-            format!("--bump-revision={}", now * CHANGES_A_SECOND),
+            format!("--bump-revision={jump}"),
             "--mark-compacted".to_owned(),
         ];
         let begin = ["snapshot", "restore", data].map(str::to_owned);
@@ -236,7 +256,13 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
     }
     place.start(host, spec, waiting)?;
     if let Place::Stacked(role) = place {
-        forget_others(&AdminClient::own_first(host, spec, role)?, spec, waiting)?;
+        let client = AdminClient::own_first(host, spec, role)?;
+        forget_others(&client, spec, waiting)?;
+        let etcd = Etcd::of_control_plane(host, role)?;
+        let id = answered(host, || etcd.cluster_id(spec.address()).map_err(unanswered))?;
+        waiting("the cluster gets this machine's version, and its nodes hear of the restore");
+        settle(&client, spec, &id)?;
+        seen(host, &id)?;
     }
     // What systemctl and mv changed must outlive the mark.
     host.sync();
@@ -273,6 +299,10 @@ fn forget_others(
         let others =
             nodes.items.iter().filter(|node| node.is_control_plane() && node.name() != spec.name.as_str());
         for node in others {
+            // Kubernetes would keep them for a minute: CoreDNS among them, and the API servers by which kubeadm tells the version.
+            let pods =
+                "/api/v1/namespaces/kube-system/pods?gracePeriodSeconds=0&fieldSelector=spec.nodeName%3D";
+            client.send(Method::Delete, &format!("{pods}{}", node.name()), None)?;
             match client.send(Method::Delete, &format!("/api/v1/nodes/{}", node.name()), None) {
                 Err(error) if error.status() != Some(404) => return Err(error),
                 _ => {}

@@ -61,8 +61,7 @@ pub fn join(
     let lock = acquire(cx, &client)?;
     let result =
         may_write_etcd(cx, &client, &etcd, version, Some(&lock)).and_then(|()| add(cx, &etcd, part, &lock));
-    lock.release();
-    result
+    lock.release_after(result)
 }
 
 /// Waits until no other machine changes etcd's members.
@@ -156,7 +155,7 @@ fn wait_for_the_others(
                 Err(reason) => return Attempt::NotYet(reason),
             };
             for other in members.iter().filter(|m| !m.is_at(spec.address())) {
-                let name = if other.name.is_empty() { &other.peer_urls.concat() } else { &other.name };
+                let name = other.label();
                 let answers = other.address().map(|address| etcd.answers(address));
                 if !other.started || !matches!(answers, Some(Ok(()))) {
                     return Attempt::NotYet(Reason::new(
@@ -239,7 +238,8 @@ fn wait_until_it_runs(
 /// Gives the member its vote, which kubeadm does unless it was interrupted before.
 fn promoted(etcd: &Etcd<'_>, spec: &NodeSpec, lock: Option<&Lock<'_>>) -> Result<bool, StepError> {
     let Some((teller, own)) = own_member(etcd, spec).filter(|(_, own)| own.learner) else { return Ok(false) };
-    // etcd gives no vote to a member that has not caught up, so without the lease nothing is lost by it.
+    // etcd gives no vote to a member that has not caught up, so without the lease nothing is lost by it. A later run must not wait
+    // for the lease: its holder waits for this vote.
     lock.map_or(Ok(()), Lock::check)?;
     Ok(etcd.promote(teller, own.id).is_ok())
 }

@@ -69,7 +69,7 @@ pub fn put_back(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) ->
     }
     let is_here = running(host).is_some_and(|image| image.version == plan.image);
     let program: &[&str] = if is_here { &["kubeadm"] } else { &["kindling-slot", "run", "kubeadm"] };
-    run(host, spec, facts, plan, program, &["node", "phase", "kubelet-config"])?;
+    run(host, spec, facts, version, program, &["node", "phase", "kubelet-config"])?;
     host.sync();
     note(host, version)?;
     files::remove(host, UPGRADING)

@@ -6,7 +6,7 @@ use super::machine;
 use super::plan::known;
 use crate::agent::{failed, lock, spec_here};
 use crate::facts::Facts;
-use crate::snapshots::Taking;
+use crate::snapshots::{Taking, after_a_restore};
 use crate::step::files;
 use host::api::upgrade::Known;
 use host::error::StepError;
@@ -30,6 +30,9 @@ pub fn take_turns() -> u8 {
         return exit::DONE;
     }
     // This is what asks the cluster once a minute.
+    if is_node && let Some(code) = after_a_restore(&host, &spec) {
+        return code;
+    }
     if (Taking { host: &host, spec: &spec }).is_wanted()
         && let Err(error) = host.run(&Command::new("systemctl", ["start", "--no-block", unit::SNAPSHOT]))
     {

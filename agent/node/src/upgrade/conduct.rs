@@ -17,7 +17,7 @@ use host::api::etcd::Etcd;
 use host::api::lease::{self, Lock};
 use host::api::objects::{List, Node};
 use host::api::read::Reader;
-use host::api::upgrade::{Known, PATH, annotate, member, note, publish, read, say, take_kubelets};
+use host::api::upgrade::{Known, PATH, annotate, hold, member, note, publish, read, say, take_kubelets};
 use host::error::StepError;
 use host::kube::{KubeError, Method};
 use host::{Host, date};
@@ -32,6 +32,8 @@ const LEASE: u64 = 60;
 /// The time in which every proxy has heard which control plane leaves, and every control plane when etcd changes its leader: they ask every
 /// three seconds.
 const HEARD: Duration = Duration::from_secs(8);
+/// Minutes for which a turn waits for the cluster to be well.
+const HELD: u64 = 30;
 /// The most bytes that a machine without a Node says of itself.
 const LONGEST: usize = 8 << 10;
 
@@ -143,7 +145,7 @@ impl Conductor<'_> {
             Next::Stopped(why) => return self.end(client, known, Phase::Stopped, &why),
             Next::Acts(acts) => acts,
         };
-        let mut waits: Vec<String> = Vec::new();
+        let (mut waits, mut held) = (Vec::new(), None);
         for act in acts {
             match act {
                 // It takes nothing from the cluster.
@@ -157,7 +159,7 @@ impl Conductor<'_> {
                         }
                         self.give(scene, &node, task)?;
                     }
-                    Err(why) => waits.push(why),
+                    Err(why) => held = Some(why),
                 },
                 Act::Renew(node) => {
                     let turn = scene.turn_of(&node);
@@ -172,6 +174,10 @@ impl Conductor<'_> {
                 },
             }
         }
+        if let Some(why) = self.held_too_long(scene, held.as_deref())? {
+            return self.end(client, known, Phase::Stopped, &why);
+        }
+        waits.extend(held);
         let busy = members.iter().filter(|member| member.turn.is_some());
         waits.extend(busy.map(|member| format!("{}: {}", member.name, member.state(order))));
         if !plan.is_open(self.host.wall_clock()) {
@@ -180,6 +186,17 @@ impl Conductor<'_> {
         }
         self.say(client, known, Phase::Running, &waits.join("; "))?;
         Ok(None)
+    }
+
+    /// Notes since when the next turn is held back, and says so when that is too long. `why`: what holds it back now.
+    fn held_too_long(&self, scene: &Scene<'_>, why: Option<&str>) -> Result<Option<String>, StepError> {
+        let (known, now) = (scene.known, self.host.wall_clock());
+        let since = why.map(|_| known.held.unwrap_or(now).max(known.order.since));
+        if since != known.held {
+            scene.client.send(Method::Patch, PATH, Some(&hold(since).body())).map_err(passing)?;
+        }
+        let is_late = since.is_some_and(|since| now.saturating_sub(since) > HELD * 60);
+        Ok(why.filter(|_| is_late).map(|why| format!("no node could begin for {HELD} minutes: {why}")))
     }
 
     fn end(
@@ -273,10 +290,8 @@ impl Conductor<'_> {
 
     /// Takes the turn back, and lets pods come again unless an operator keeps them away.
     fn release(&self, scene: &Scene<'_>, name: &str) -> Result<(), StepError> {
-        let turn = scene.turn_of(name);
-        let schedules = matches!(turn.task, Task::Drain | Task::Boot) && !turn.cordoned_before;
         log::info!("{name} is done at {}", date(self.host));
-        scene.patch(name, schedules.then_some(false), None)
+        scene.patch(name, scene.turn_of(name).has_cordoned().then_some(false), None)
     }
 
     /// Has pods leave the node; once all have, the node may boot.

@@ -46,24 +46,24 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
     files::write(host, &FileSpec::public(UPGRADING, "by kubeadm\n"))?;
     // The first one changes what the cluster keeps, too.
     let what: &[&str] = if applies { &["apply", "--yes"] } else { &["node"] };
-    run(host, spec, facts, plan, &["kindling-slot", "run", "kubeadm"], what)?;
+    run(host, spec, facts, plan.kubernetes, &["kindling-slot", "run", "kubeadm"], what)?;
     host.sync();
     forget_copies(host)?;
     note(host, plan.kubernetes)?;
     files::remove(host, UPGRADING)
 }
 
-/// Runs `kubeadm upgrade`. `program`: the kubeadm of the plan's version.
+/// Runs `kubeadm upgrade`. `program`: the kubeadm of the version `to`.
 pub fn run(
     host: &dyn Host,
     spec: &NodeSpec,
     facts: &Facts,
-    plan: &Plan,
+    to: KubernetesVersion,
     program: &[&str],
     what: &[&str],
 ) -> Result<(), StepError> {
     let kubernetes = spec.kubernetes().expect("only Kubernetes nodes have turns");
-    let text = render::kubeadm_upgrade(kubernetes, &environment(spec, kubernetes, facts), plan.kubernetes);
+    let text = render::kubeadm_upgrade(kubernetes, &environment(spec, kubernetes, facts), to);
     files::write(host, &FileSpec::public(UPGRADE_CONFIG, text))?;
     let args = program[1..].iter().chain(&["upgrade"]).chain(what).chain(&["--config", UPGRADE_CONFIG]);
     // Each of four components has its own deadline in kubeadm.
@@ -96,7 +96,7 @@ fn forget_copies(host: &dyn Host) -> Result<(), StepError> {
     copies.map(|name| folder.join(name)).try_for_each(|copy| files::remove(host, copy))
 }
 
-fn cluster_version(client: &AdminClient<'_>) -> Result<KubernetesVersion, StepError> {
+pub fn cluster_version(client: &AdminClient<'_>) -> Result<KubernetesVersion, StepError> {
     let config: ConfigMap = client.read(PATH).map_err(unanswered)?;
     ClusterConfiguration::of(&config).and_then(|config| config.version()).ok_or_else(|| {
         StepError::lasting(

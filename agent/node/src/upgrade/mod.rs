@@ -19,9 +19,13 @@ mod leave;
 mod machine;
 mod manifests;
 mod plan;
+mod restored;
 
 pub use command::take_turns;
 pub use conduct::{Conductor, End};
 pub use fallback::restore_slot;
 pub use follow::Follower;
+pub(crate) use kubeadm::unanswered;
 pub use manifests::put_back;
+pub(crate) use plan::answered;
+pub(crate) use restored::{catch_up, give_up};

@@ -286,6 +286,7 @@ mod tests {
             kubelets: from,
             machines: vec![],
             quiet: None,
+            held: None,
         };
         (known, members)
     }

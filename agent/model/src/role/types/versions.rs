@@ -40,6 +40,11 @@ impl KubernetesVersion {
     pub fn of_program(output: &str) -> Option<Self> {
         output.trim().split(['-', '+']).next()?.parse().ok()
     }
+
+    /// Whether an API server of this version reads what one of the other wrote: as after an upgrade, by one minor version at most.
+    pub fn reads_data_of(self, other: Self) -> bool {
+        self.major == other.major && (other.minor..=other.minor + 1).contains(&self.minor)
+    }
 }
 
 impl fmt::Display for KubernetesVersion {
