@@ -1,21 +1,27 @@
 // A client of the cluster's API while the cluster changes: it reads and writes every 20 ms, until it is ended by SIGTERM.
 //
-//	client HOST:PORT KUBECONFIG > FIGURES
+//	client HOST:PORT KUBECONFIG [NODEPORT] > FIGURES
 //
 // Prints, as JSON, how many requests of each kind were lost, the longest time without an answer, and acknowledged writes that are not there
 // any more. It uses client-go, as Kubernetes' own components, kubectl and most operators do: that asks again where a server says
 // that it took nothing, and goes to another one when it is told to.
+//
+// With NODEPORT it also asks that Service, each time by a new connection and only once.
 package main
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -38,6 +44,7 @@ const (
 
 type client struct {
 	maps     typed.ConfigMapInterface
+	nodes    typed.NodeInterface
 	answered time.Time
 	longest  time.Duration
 	Requests int      `json:"requests"`
@@ -59,7 +66,8 @@ func connect(where, kubeconfig string) *client {
 	config.QPS = -1
 	// client-go shares connections between clients that dial alike.
 	config.Dial = (&net.Dialer{Timeout: patience}).DialContext
-	return &client{maps: kubernetes.NewForConfigOrDie(config).CoreV1().ConfigMaps("default")}
+	api := kubernetes.NewForConfigOrDie(config).CoreV1()
+	return &client{maps: api.ConfigMaps("default"), nodes: api.Nodes()}
 }
 
 func (c *client) ask(request func(context.Context) error) bool {
@@ -104,6 +112,47 @@ func (c *client) write(n int) bool {
 	})
 }
 
+func fetch(ctx context.Context, url string) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	answer, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return err
+	}
+	defer answer.Body.Close()
+	if answer.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s", url, answer.Status)
+	}
+	_, err = io.Copy(io.Discard, answer.Body)
+	return err
+}
+
+// entrance is the URL of the Service. As a load balancer in front of the cluster would, it leaves a node that is cordoned for
+// one that answers.
+func (c *client) entrance(port, before string) string {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	nodes, err := c.nodes.List(ctx, meta.ListOptions{FieldSelector: "spec.unschedulable=false"})
+	if err != nil {
+		return before
+	}
+	urls := []string{}
+	for _, node := range nodes.Items {
+		urls = append(urls, "http://"+net.JoinHostPort(node.Status.Addresses[0].Address, port))
+	}
+	if slices.Contains(urls, before) {
+		return before
+	}
+	for _, url := range urls {
+		if fetch(ctx, url) == nil {
+			return url
+		}
+	}
+	return before
+}
+
 func main() {
 	where, kubeconfig, parent := os.Args[1], os.Args[2], os.Getppid()
 	ended, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
@@ -113,27 +162,38 @@ func main() {
 		_, _ = writer.maps.Create(ended, &core.ConfigMap{ObjectMeta: meta.ObjectMeta{Name: name(n)}}, meta.CreateOptions{})
 	}
 	acknowledged := map[int]int{}
-	var both sync.WaitGroup
-	repeat := func(act func(int)) {
-		both.Go(func() {
-			tick := time.NewTicker(every)
+	var all sync.WaitGroup
+	repeat := func(pause time.Duration, act func(int)) {
+		all.Go(func() {
+			tick := time.NewTicker(pause)
 			for n := 0; ended.Err() == nil; n++ {
 				act(n)
 				<-tick.C
 			}
 		})
 	}
-	repeat(func(int) { reader.read(0) })
-	repeat(func(n int) {
+	repeat(every, func(int) { reader.read(0) })
+	repeat(every, func(n int) {
 		if writer.write(n) {
 			acknowledged[n%objects] = n
 		}
 	})
+	clients := map[string]*client{"reads": reader, "writes": writer}
+	if len(os.Args) > 3 {
+		customer := connect(where, kubeconfig)
+		clients["service"] = customer
+		var url atomic.Value
+		url.Store(customer.entrance(os.Args[3], ""))
+		repeat(time.Second, func(int) { url.Store(customer.entrance(os.Args[3], url.Load().(string))) })
+		repeat(every, func(int) {
+			customer.ask(func(ctx context.Context) error { return fetch(ctx, url.Load().(string)) })
+		})
+	}
 	for ended.Err() == nil && os.Getppid() == parent {
 		time.Sleep(every)
 	}
 	stop()
-	both.Wait()
+	all.Wait()
 	forgotten := []string{}
 	for n, last := range acknowledged {
 		text, ok := connect(where, kubeconfig).read(n)
@@ -141,10 +201,12 @@ func main() {
 			forgotten = append(forgotten, fmt.Sprintf("%s: %q is there, %d was acknowledged", name(n), text, last))
 		}
 	}
-	for _, c := range []*client{reader, writer} {
+	figures := map[string]any{"forgotten": forgotten}
+	for kind, c := range clients {
+		figures[kind] = c
 		c.LongestS = c.longest.Round(10 * time.Millisecond).Seconds()
 	}
 	out := json.NewEncoder(os.Stdout)
 	out.SetIndent("", " ")
-	_ = out.Encode(map[string]any{"reads": reader, "writes": writer, "forgotten": forgotten})
+	_ = out.Encode(figures)
 }

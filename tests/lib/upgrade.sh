@@ -1,0 +1,142 @@
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034  # shared with tests/ha
+# The scenarios of tests/ha in which a cluster goes to another image, or back.
+
+# The cluster goes to the image whose update is in UPDATE_FROM (tests/upgrade bakes both).
+upgrade() {
+    # It waits for its turn with the image in its other slot, and must still have it after a power cut.
+    (
+        for _ in {1..600}; do
+            ! grep -q 'node1: has the image' "$work/upgrade" 2>/dev/null || break
+            sleep 1
+        done
+        power off node1
+        power on node1
+    ) >/dev/null &
+    upgrade_under_clients
+}
+
+# The same without a fault, while a Service is asked too. Its budget needs WORKERS=2.
+serving_upgrade() {
+    kubectl apply -f tests/lib/service.yaml
+    eventually "the Service has its two pods" 10 kubectl rollout status deployment/shop --timeout=15s
+    upgrade_under_clients 30080
+}
+
+# The same with a power cut at each of its points, at moments by SEED=.
+cut_upgrade() {
+    local cutter
+    : >"$work/upgrade"
+    tests/lib/cutter "${SEED:-1}" "$kindling" "$work/state" "kindling-$(id)" "$work/upgrade" >"$work/cuts" &
+    cutter=$!
+    upgrade_under_clients
+    kill "$cutter" || fail "the power could not be cut"
+    cat "$work/cuts"
+    eventually "$(wc -l <"$work/cuts") power cuts, also inside of programs" 1 grep -q systemd-sysupda "$work/cuts"
+}
+
+upgrade_under_clients() { # [NODEPORT]
+    local update=${UPDATE_FROM:?the folder update of the next image} image program client
+    image=$(basename "$update"/kindling_*.efi .efi)
+    image=${image#kindling_}
+    kubectl create configmap written-before
+    program=$(tests/kubernetes/client)
+    beside=yes on_the_bridge "$program" "$vip:$port" "$work/seeds/admin.conf" "$@" >"$work/requests.json" &
+    client=$!
+    upgrade_command "$update" --yes >"$work/upgrade" ||
+        fail "the upgrade ended with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
+    cat "$work/upgrade"
+    kill "$client"
+    wait "$client" || fail "the client of the API ended badly"
+    cat "$work/requests.json"
+    eventually "every acknowledged write is there" 1 grep -q '"forgotten": \[\]' "$work/requests.json"
+    etcd_stays=''
+    version=v${image%%-*}
+    bin=${NEXT_BIN:-$bin}
+    eventually "each machine runs $image" 1 images_are "$image"
+    eventually "every node takes pods" 1 all_take_pods
+    eventually "what was written before is there" 1 kubectl get configmap written-before -o name
+    all_asserted "after the upgrade"
+    eventually "a second run changes nothing" 1 clean_second_run
+}
+
+# A disruption budget keeps a pod on the worker: the plan warns of it, the upgrade stops and names it, and goes on without it.
+blocked_drain() {
+    local update=${UPDATE_FROM:?the folder update of the next image} code=0
+    kubectl run lonely --image kindling.test/tools:1 --image-pull-policy Never \
+        --overrides '{"spec": {"nodeName": "node1", "terminationGracePeriodSeconds": 1}}' --command -- sleep 9999
+    kubectl create poddisruptionbudget keeps-it --selector run=lonely --min-available 1
+    eventually "the budget counts its pod" 10 kubectl wait pdb/keeps-it '--for=jsonpath={.status.currentHealthy}=1' --timeout=8s
+    kubectl cordon master1
+    upgrade_command "$update" --yes --drain 1 >"$work/upgrade" 2>&1 || code=$?
+    cat "$work/upgrade"
+    eventually "the plan warned of the budget" 1 grep -q 'warning: .*budget default/keeps-it' "$work/upgrade"
+    eventually "and of the pod that nothing makes again" 1 grep -q 'warning: .*pod default/lonely' "$work/upgrade"
+    eventually "the upgrade stopped" 1 test "$code" = 1
+    eventually "it names the pod and its budget" 1 grep -q 'it stopped: node1: .*default/lonely stays: .*budget keeps-it' "$work/upgrade"
+    eventually "its own cordon is undone, the operator's is kept" 1 test "$(cordoned)" = master1
+    kubectl uncordon master1
+    kubectl delete pdb keeps-it
+    upgrade_command resume || true
+    upgrade_command watch || fail "the upgrade did not go on"
+    eventually "each machine runs the new image" 1 images_are "$(<"$update/../version")"
+    eventually "every node takes pods" 1 all_take_pods
+}
+
+# Kubeadm has changed a control plane, when the operator wants the version back that the cluster had.
+turn_back() {
+    local update=${UPDATE_FROM:?the folder update of the next image} before watching
+    before=$(<"$image/version")
+    kubectl create configmap written-before
+    beside=yes upgrade_command "$update" --yes >"$work/upgrade" &
+    watching=$!
+    within "the first control plane is upgraded" 1200 grep -q 'its control plane is upgraded' "$work/upgrade"
+    upgrade_command pause || true
+    kubectl create configmap written-meanwhile
+    within "the cluster goes back" 900 upgrade_command rollback --yes
+    wait "$watching" || fail "who watched the upgrade did not see its end"
+    cat "$work/upgrade"
+    eventually "each API server is of $version" 1 api_servers_are "$version"
+    eventually "so is what kubeadm keeps" 1 kubeadm_keeps "$version"
+    eventually "each machine still runs $before" 1 images_are "$before"
+    eventually "every node takes pods" 1 all_take_pods
+    eventually "what was written is there" 1 kubectl get configmap written-before written-meanwhile -o name
+    # The last patch before its next minor version, to which it goes first.
+    etcd_stays=$(ask_etcd "${members[0]}" /version | sed 's/.*"etcdserver":"\([^"]*\)".*/\1/')
+    eventually "etcd is of the minor version before" 1 grep -q "^${etcd_stays%.*}" <("$bin/etcd" --version | sed -n 's/^etcd Version: //p')
+    all_asserted "after the way back"
+    eventually "a second run changes nothing" 1 clean_second_run
+    etcd_stays=''
+    kubectl delete configmap written-before
+}
+upgrade_command() { on_the_bridge "$kindling" upgrade "$@" --cluster "$work/cluster.toml" --kubeconfig "$work/seeds/admin.conf"; }
+api_servers_are() { # VERSION
+    local got
+    got=$(for node in "${control_planes[@]}"; do api_at "${address[$node]}:6443" get --raw /version | grep gitVersion; done)
+    echo "$got"
+    [[ $(sort -u <<<"$got") == *"\"$1\""* && $(sort -u <<<"$got" | wc -l) == 1 ]]
+}
+kubeadm_keeps() { kubectl -n kube-system get configmap kubeadm-config -o yaml | tee /dev/stderr | grep -q "kubernetesVersion: $1\$"; }
+
+# It goes back to the image before, which is still in the other slots.
+rollback() {
+    local before
+    before=$(<"$image/version")
+    upgrade_command rollback --yes >"$work/rollback" ||
+        fail "the way back ended with $?"$'\n'"$(tail -n 20 "$work/rollback")"
+    cat "$work/rollback"
+    eventually "each machine runs $before again" 1 images_are "$before"
+    eventually "every node takes pods" 1 all_take_pods
+    all_asserted "after the way back"
+}
+images_are() { # VERSION
+    local got machine
+    got=$(kubectl get nodes -o jsonpath='{range .items[*]}{.metadata.labels.kindling/image}{"\n"}{end}')
+    echo "$got"
+    [[ $(sort -u <<<"$got") == "$1" ]] || return 1
+    for machine in "${machines[@]}"; do
+        [[ $(inside "$machine" sed -n 's/^IMAGE_VERSION="\?\([^"]*\)"\?$/\1/p' /usr/lib/os-release | tee /dev/stderr) == "$1" ]] || return 1
+    done
+}
+cordoned() { kubectl get nodes -o jsonpath='{.items[?(@.spec.unschedulable)].metadata.name}'; }
+all_take_pods() { [[ -z $(cordoned | tee /dev/stderr) ]]; }
