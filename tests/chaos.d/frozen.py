@@ -97,7 +97,7 @@ def while_renewing(proof):
 
 
 def while_changing_members(proof):
-    """A reset removes no member; with a new disk the machine adds none, and gives no vote to the one that it has added."""
+    """A reset removes no member; with a new disk the machine adds none with a vote, and gives none to its learner."""
     form(proof)
     leave(proof)
     moments = {"the old member is removed": lambda: old.keys() - members(proof).keys(),
@@ -113,7 +113,9 @@ def while_changing_members(proof):
             give(proof, MEMBERS, "another")
             before, said = members(proof), len(proof.console("cp3"))
         proof.until("cp3 says that it lost the lease", lambda: f"lost the lease {MEMBERS}" in proof.console("cp3")[said:], 60)
-        proof.expect(members(proof) == before, f"frozen when {moment}, it changed {before} to {members(proof)}")
+        # A kubeadm that ran before the freeze thaws with the agent, and may announce its learner before it is ended.
+        after = {member: votes for member, votes in members(proof).items() if votes or member in before}
+        proof.expect(after == before, f"frozen when {moment}, it changed {before} to {after}")
         give(proof, MEMBERS, "")
 
 
