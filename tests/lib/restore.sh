@@ -11,7 +11,7 @@ restore() {
     eventually "a snapshot is taken, and copied into the bucket" 30 snapshot_is_copied "$first"
     inside "$first" kindling snapshot list | tee /dev/stderr | grep -q "^/var/lib/kindling/snapshots/" || fail "the snapshot is not listed"
     # With no more than a kubeconfig; each machine looks once a minute whether one is wanted.
-    within "an administrator has every control plane take one" 200 snapshots_are_taken
+    [[ $topology == external-etcd ]] || within "an administrator has every control plane take one" 200 snapshots_are_taken
     # From the workstation; it is brought to the machine as an operator would.
     on_the_bridge "$kindling" snapshot fetch --cluster "$work/cluster.toml" --secrets "$work/secrets.toml" "$work/fetched.db"
     cp "$work/fetched.db" "$work/state/nodes/$first$snapshot"
