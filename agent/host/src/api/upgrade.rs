@@ -16,10 +16,10 @@ use super::admin_client::AdminClient;
 use super::objects::{ConfigMap, Metadata, MetadataPatch, Node, Patch};
 use super::public;
 use super::read::Reader;
-use crate::kube::KubeError;
+use crate::kube::{KubeError, Method};
 use model::image::VERSION_LABEL;
 use model::role::types::{KubernetesVersion, RoleName};
-use model::upgrade::{Member, Order, Phase, Plan, REPORT, TURN, Wish};
+use model::upgrade::{Member, Order, Phase, Plan, REPORT, TURN, Turn, Wish};
 
 pub const NAME: &str = "kindling-upgrade";
 pub const FOLDER: &str = "/api/v1/namespaces/kube-system/configmaps";
@@ -189,6 +189,20 @@ pub fn annotate(key: &str, value: Option<&impl Serialize>) -> Patch {
     let metadata =
         MetadataPatch { annotations: [(key.to_owned(), value.map(text))].into(), ..MetadataPatch::default() };
     Patch { metadata, ..Patch::default() }
+}
+
+/// Gives a Node this turn, or none, and cordons or uncordons it in the same request.
+pub fn set_turn(
+    api: &AdminClient<'_>,
+    node: &str,
+    unschedulable: Option<bool>,
+    turn: Option<&Turn>,
+) -> Result<(), KubeError> {
+    let mut body = annotate(TURN, turn).body();
+    if let Some(unschedulable) = unschedulable {
+        body["spec"] = serde_json::json!({ "unschedulable": unschedulable });
+    }
+    api.send(Method::Patch, &format!("/api/v1/nodes/{node}"), Some(&body))
 }
 
 /// A Node as [`model::upgrade::next`] sees it. An annotation that cannot be read counts as none: what it says of is done again.

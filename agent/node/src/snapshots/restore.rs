@@ -60,6 +60,11 @@ impl Restore<'_> {
 
     /// Finds all that would stop the restore, and says what it would do. Changes nothing.
     pub fn plan(&self) -> Result<String, StepError> {
+        self.examine().map(|(plan, _)| plan)
+    }
+
+    /// The plan, and the snapshot's revision: for both etcd reads the whole database.
+    fn examine(&self) -> Result<(String, u64), StepError> {
         let (host, spec) = (self.host, self.spec);
         let place = Place::of(spec)?;
         if !exists(host, ETCD_MANIFEST)? && !exists(host, ETCD_BEGUN)? {
@@ -74,13 +79,14 @@ impl Restore<'_> {
         let content = check(host, &data)?;
         others_are_off(host, spec, &place)?;
         let from = record.map_or(String::new(), |record| format!(" at {}", record.taken));
-        Ok(format!(
+        let plan = format!(
             "the cluster {} would go back to what it was{from}: revision {}, {} keys in {data}\n\
              - whatever was written later is lost\n\
              - {} becomes its only member of etcd; what etcd has now is kept in {ETCD_BEFORE}\n\
              - power the other machines that had one on with new disks, and they join; Nodes of such control planes are removed\n",
             spec.cluster, content.revision, content.total_key, spec.name
-        ))
+        );
+        Ok((plan, content.revision))
     }
 
     /// Whether the snapshot is of this cluster, and of a version whose data this machine's API server reads.
@@ -107,13 +113,13 @@ impl Restore<'_> {
     /// Restores the snapshot; `waiting` gets a line for each thing that takes long.
     pub fn run(&self, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
         let (host, spec) = (self.host, self.spec);
-        self.plan()?;
+        let (_, revision) = self.examine()?;
         let data = self.data()?;
         for path in [RESTORED, ETCD_BEFORE] {
             files::remove(host, path)?;
         }
         waiting("etcdutl makes the new member's data");
-        host.run(&self.restored(&data, check(host, &data)?.revision))?;
+        host.run(&self.restored(&data, revision))?;
         host.sync();
         files::write(host, &FileSpec::public(RESTORING, format!("{data} is restored\n")))?;
         finish(host, spec, waiting).map(|_| ())

@@ -4,8 +4,6 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use serde_json::json;
-
 use super::gate::Gate;
 use super::leader::Change;
 use super::leave;
@@ -17,7 +15,7 @@ use host::api::etcd::Etcd;
 use host::api::lease::{self, Lock};
 use host::api::objects::{List, Node};
 use host::api::read::Reader;
-use host::api::upgrade::{Known, PATH, annotate, hold, member, note, publish, read, say, take_kubelets};
+use host::api::upgrade::{Known, PATH, hold, member, note, publish, read, say, set_turn, take_kubelets};
 use host::error::StepError;
 use host::kube::{KubeError, Method};
 use host::{Host, date};
@@ -25,7 +23,7 @@ use model::ports::UPGRADE;
 use model::role::etcd_version::etcd_before;
 use model::role::types::RoleName;
 use model::role::{ControlPlaneRole, NodeSpec};
-use model::upgrade::{Act, Member, Next, Order, Phase, Plan, TURN, Task, Turn, next};
+use model::upgrade::{Act, Member, Next, Order, Phase, Plan, Task, Turn, next};
 
 /// Seconds for which the Lease is waited for before the plan is looked at again.
 const LEASE: u64 = 60;
@@ -358,12 +356,7 @@ impl Scene<'_> {
             let given = Member { turn: turn.cloned(), ..member.clone() };
             return self.client.send(Method::Patch, PATH, Some(&note(&given).body())).map_err(passing);
         }
-        let mut body = annotate(TURN, turn).body();
-        if let Some(unschedulable) = unschedulable {
-            body["spec"] = json!({ "unschedulable": unschedulable });
-        }
-        let path = format!("/api/v1/nodes/{name}");
-        self.client.send(Method::Patch, &path, Some(&body)).map_err(passing)
+        set_turn(self.client, name, unschedulable, turn).map_err(passing)
     }
 }
 

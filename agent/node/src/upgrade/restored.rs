@@ -1,18 +1,16 @@
 //! Upgrades and a restore: a snapshot has the version of its day, and the one that is taken before an upgrade has its plan.
 
-use serde_json::json;
-
 use super::kubeadm::{cluster_version, run};
 use super::plan::answered;
 use crate::facts::Facts;
 use host::api::admin_client::AdminClient;
 use host::api::objects::{List, Node};
 use host::api::read::Reader;
-use host::api::upgrade::{PATH, annotate, given_up, member, publish, read};
+use host::api::upgrade::{PATH, given_up, member, publish, read, set_turn};
 use host::error::StepError;
 use host::kube::{KubeError, Method};
 use model::role::NodeSpec;
-use model::upgrade::{Phase, TURN, Turn};
+use model::upgrade::Phase;
 
 /// Ends the upgrade that the snapshot has, which would go on by itself, and may be what the operator wants to be rid of.
 pub fn give_up(client: &AdminClient<'_>) -> Result<(), KubeError> {
@@ -23,11 +21,7 @@ pub fn give_up(client: &AdminClient<'_>) -> Result<(), KubeError> {
     }
     for node in client.read::<List<Node>>("/api/v1/nodes")?.items {
         let Some(turn) = member(&node).turn else { continue };
-        let mut body = annotate(TURN, None::<&Turn>).body();
-        if turn.has_cordoned() {
-            body["spec"] = json!({ "unschedulable": false });
-        }
-        client.send(Method::Patch, &format!("/api/v1/nodes/{}", node.name()), Some(&body))?;
+        set_turn(client, node.name(), turn.has_cordoned().then_some(false), None)?;
     }
     if known.machines.is_empty() { Ok(()) } else { publish(client) }
 }
