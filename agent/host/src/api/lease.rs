@@ -215,23 +215,19 @@ impl Lock<'_> {
         )
     }
 
-    /// Runs a program that may be ended anywhere, and ends it when the lease is lost or too old. `run` calls its
-    /// argument right before the program, which does not begin without the lease, and while the program runs.
+    /// Runs a program that may be ended anywhere, and ends it when the lease is lost or too old. It does not begin
+    /// without the lease. `run` calls its argument while the program runs.
     pub fn fence<T>(
         &self,
         run: impl FnOnce(&mut dyn FnMut() -> ControlFlow<()>) -> T,
     ) -> Result<T, StepError> {
         let too_old = || StepError::passing(self.silent("its last answer is too old"), AGAIN);
-        let (mut begun, mut lost) = (false, None);
+        self.check()?;
+        let mut lost = None;
         let result = run(&mut || {
-            let held = match begun {
-                false => self.check(),
-                // After a freeze the program would go on for as long as an answer takes.
-                true if self.age() >= LIFE => Ok(()),
-                true => self.keep(),
-            };
+            // After a freeze the program would go on for as long as an answer takes.
+            let held = if self.age() >= LIFE { Ok(()) } else { self.keep() };
             lost = held.err().or_else(|| (self.age() >= LIFE).then(too_old));
-            begun = true;
             if lost.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         match lost {

@@ -85,10 +85,7 @@ fn apply(cx: &mut Context<'_>, file: &FileSpec, lock: Option<&Lock<'_>>) -> Resu
         .timeout(Duration::from_secs(90));
     let host = cx.host;
     let run = || match lock {
-        Some(lock) => {
-            lock.check()?;
-            lock.fence(|meanwhile| host.run_watched(&command, Duration::from_secs(1), meanwhile))
-        }
+        Some(lock) => lock.fence(|meanwhile| host.run_watched(&command, Duration::from_secs(1), meanwhile)),
         None => Ok(host.run(&command)),
     };
     wait(
