@@ -155,6 +155,11 @@ pub fn wish(order: &Order) -> Patch {
     ])
 }
 
+/// The patch by which an operator names another place of the same image.
+pub fn move_source(plan: &Plan) -> Patch {
+    change([(PLAN, text(plan))])
+}
+
 /// The patch by which the control plane that conducts says how it stands.
 pub fn say(phase: Phase, said: &str) -> Patch {
     change([(PHASE, text(&phase)), (SAID, said.to_owned())])

@@ -7,16 +7,16 @@ use serde_json::json;
 use time::OffsetDateTime;
 
 use super::fits::KUBELET_CONFIG;
-use super::plan::{Before, Pace, back, describe, from, order, refusals, seconds};
-use super::source::{Place, look};
+use super::plan::{Before, Pace, back, describe, from, must_fetch, order, refusals, seconds};
+use super::source::{Image, Place, look};
 use super::warnings::warnings;
 use super::{serve, watch};
 use crate::cluster_file::Cluster;
 use crate::survey::{as_administrator, refused};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
-use host::api::objects::{ConfigMap, List, Node, Object, Reference, readers};
+use host::api::objects::{ConfigMap, List, Node, Object, Patch, Reference, readers};
 use host::api::read::Reader;
-use host::api::upgrade::{FOLDER, Known, NAME, PATH, config_map, read, wish};
+use host::api::upgrade::{FOLDER, Known, NAME, PATH, config_map, move_source, read, wish};
 use host::error::StepError;
 use host::kube::{Kube, KubeError, Method, Request};
 use model::status::exit;
@@ -77,7 +77,10 @@ enum What {
     /// Have no other node begin
     Pause,
     /// Go on after a pause or a failure
-    Resume,
+    Resume {
+        /// The same folder or URL again, where the nodes no longer find the image at its first place
+        source: Option<String>,
+    },
     /// Have no other node begin, for good
     Abort,
     /// Bring all nodes back to the image before, where there is a way back
@@ -98,14 +101,10 @@ impl Options {
             None => self.begin(kube, cluster),
             Some(What::Watch) => watch_to_the_end(kube),
             Some(What::Status { json }) => status(kube, *json),
-            Some(What::Pause) => change(kube, |order| order.wish = Wish::Pause),
-            Some(What::Abort) => change(kube, |order| order.wish = Wish::Abort),
+            Some(What::Pause) => change(kube, Wish::Pause),
+            Some(What::Abort) => change(kube, Wish::Abort),
             Some(What::Rollback { yes }) => roll_back(kube, *yes),
-            Some(What::Resume) => change(kube, |order| {
-                order.wish = Wish::Run;
-                order.attempt += 1;
-                order.since = seconds(OffsetDateTime::now_utc());
-            }),
+            Some(What::Resume { source }) => resume(kube, source.as_deref()),
         }
     }
 
@@ -143,17 +142,7 @@ impl Options {
             println!("nothing was done");
             return Ok(if self.plan { exit::DONE } else { exit::USAGE });
         }
-        let url = match &image.place {
-            Place::Url(url) => url.clone(),
-            Place::Folder { path, files } => {
-                let node = nodes.iter().find_map(Node::address).ok_or_else(|| {
-                    StepError::lasting("no Node has an address", "see `kubectl get nodes -o wide`")
-                })?;
-                let url = serve::serve(path, files.clone(), node.into())?;
-                println!("the nodes fetch it from here ({url}): leave this running until all have it");
-                url
-            }
-        };
+        let url = offer(&image, &nodes)?;
         let pace = Pace { workers: self.workers.into(), drain: self.drain, windows: self.windows.clone() };
         let order = order(&before, &image, url, pace, OffsetDateTime::now_utc());
         write(kube, &order).map_err(refused)?;
@@ -199,19 +188,57 @@ fn known(kube: &Kube) -> Result<Known, StepError> {
         .ok_or_else(|| StepError::lasting("there is no upgrade", "`kindling upgrade SOURCE` begins one"))
 }
 
-fn change(kube: &Kube, change: impl FnOnce(&mut Order)) -> Result<u8, StepError> {
-    let mut order = known(kube)?.order;
-    change(&mut order);
-    let body = wish(&order).body();
-    kube.send(&Request { method: Method::Patch, path: PATH, body: Some(&body) }).map_err(refused)?;
+/// The URL at which nodes find the image; a folder is served until this process ends.
+fn offer(image: &Image, nodes: &[Node]) -> Result<String, StepError> {
+    let (path, files) = match &image.place {
+        Place::Url(url) => return Ok(url.clone()),
+        Place::Folder { path, files } => (path, files),
+    };
+    let node = nodes.iter().find_map(Node::address);
+    let node =
+        node.ok_or_else(|| StepError::lasting("no Node has an address", "see `kubectl get nodes -o wide`"))?;
+    let url = serve::serve(path, files.clone(), node.into())?;
+    println!("the nodes fetch it from here ({url}): leave this running until all have it");
+    Ok(url)
+}
+
+fn tell(kube: &Kube, patch: &Patch) -> Result<(), StepError> {
+    let body = patch.body();
+    kube.send(&Request { method: Method::Patch, path: PATH, body: Some(&body) }).map(drop).map_err(refused)
+}
+
+fn change(kube: &Kube, to: Wish) -> Result<u8, StepError> {
+    tell(kube, &wish(&Order { wish: to, ..known(kube)?.order }))?;
     status(kube, false)
+}
+
+/// With a source it watches to the end, as the nodes may fetch from this process.
+fn resume(kube: &Kube, source: Option<&str>) -> Result<u8, StepError> {
+    let known = known(kube)?;
+    let mut plan = known.order.plan.clone();
+    let sums = Some(plan.source.sums.as_str());
+    if let Some(source) = source {
+        let nodes = kube.read::<List<Node>>("/api/v1/nodes").map_err(refused)?.items;
+        plan.source.url = offer(&look(source, sums)?, &nodes)?;
+        tell(kube, &move_source(&plan))?;
+    } else if let Some(member) = must_fetch(&known, &watch::members(kube, &known).map_err(refused)?) {
+        look(&plan.source.url, sums).map_err(|error| {
+            StepError::lasting(
+                format!("{} has to fetch the image, which is no longer where it was: {error}", member.name),
+                "name its folder or URL again: `kindling upgrade resume SOURCE`",
+            )
+        })?;
+    }
+    let (attempt, since) = (known.order.attempt + 1, seconds(OffsetDateTime::now_utc()));
+    tell(kube, &wish(&Order { plan, wish: Wish::Run, attempt, since }))?;
+    if source.is_some() { watch_to_the_end(kube) } else { status(kube, false) }
 }
 
 fn roll_back(kube: &Kube, yes: bool) -> Result<u8, StepError> {
     let known = known(kube)?;
     let members = watch::members(kube, &known).map_err(refused)?;
     let Some(order) = back(&known, &members, OffsetDateTime::now_utc())? else {
-        return change(kube, |order| order.wish = Wish::Abort);
+        return change(kube, Wish::Abort);
     };
     println!("back to image {}", order.plan.image);
     if order.plan.puts_back() {

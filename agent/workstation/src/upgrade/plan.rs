@@ -135,6 +135,16 @@ fn image_of(nodes: &[Node]) -> Option<String> {
     images.all(|image| image.as_ref() == Some(&first)).then_some(first)
 }
 
+/// A machine that needs the source when the upgrade is resumed: it never had the image, fell back from it, or forgot it at an abort.
+pub fn must_fetch<'a>(known: &Known, members: &'a [Member]) -> Option<&'a Member> {
+    let (order, plan) = (&known.order, &known.order.plan);
+    members.iter().filter(|member| !plan.goes_back && !member.has(plan)).find(|member| {
+        let boots = member.turn(plan).is_some_and(|turn| turn.task == Task::Boot);
+        let fell_back = boots && member.failed(order).is_some();
+        member.done(plan) < Done::Staged || fell_back || order.wish == Wish::Abort
+    })
+}
+
 /// The way back from an upgrade: another order, or none where nothing has changed yet. It is an error where there is no way back.
 pub fn back(known: &Known, members: &[Member], now: OffsetDateTime) -> Result<Option<Order>, StepError> {
     let plan = &known.order.plan;
@@ -309,6 +319,18 @@ mod tests {
         // A patch version reads what a later one wrote.
         let (known, members) = stopped("v1.36.4", 3);
         assert!(way(&known, &members).is_ok_and(|plan| plan.is_some()));
+    }
+
+    #[test]
+    fn the_source_is_needed_again_by_a_node_that_fell_back_or_never_had_the_image() {
+        let (known, mut members) = stopped("v1.37.2", 3);
+        assert_eq!(must_fetch(&known, &members), None);
+        members[3].report = None;
+        assert_eq!(must_fetch(&known, &members), Some(&members[3]));
+        members[0].turn =
+            Some(Turn { plan: "a".into(), attempt: 1, task: Task::Boot, since: 0, cordoned_before: false });
+        members[0].report.as_mut().expect("it has one").failed = Some("it was left again".into());
+        assert_eq!(must_fetch(&known, &members), Some(&members[0]));
     }
 
     #[test]

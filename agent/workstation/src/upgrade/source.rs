@@ -53,7 +53,7 @@ pub fn look(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     if let Some(expected) = sums.filter(|expected| !expected.eq_ignore_ascii_case(&found)) {
         return Err(StepError::lasting(
             format!("{source}: the SHA-256 of its {SUMS} is {found}, not {expected}"),
-            "compare with the folder that was baked: the server has another one",
+            "compare with the folder that was baked: this is another one",
         ));
     }
     let files: Vec<String> =
