@@ -79,6 +79,8 @@ pub const RESTORE_SEEN: &str = "/var/lib/kindling/restore-seen";
 pub const ETCD_BEFORE: &str = "/var/lib/kindling/etcd-before";
 /// The files of an image that the machine changes to, until they are in the other slot.
 pub const FETCHED: &str = "/var/lib/kindling/fetched";
+/// Its container images as one archive, until they are in [`ARCHIVES`].
+pub const UNPACKED: &str = "/var/lib/kindling/update";
 /// The kernel of an image that is in the other slot and is not booted yet (`kindling-slot stage`).
 pub const STAGED: &str = "/var/lib/kindling/slot";
 /// A mark that the kubeadm of another version changes this control plane.
@@ -316,6 +318,7 @@ impl Removal {
                 UPGRADE_BOOTED,
                 UPGRADE_REPORT,
                 FETCHED,
+                UNPACKED,
                 STAGED,
                 STATUS_FILE,
             ],

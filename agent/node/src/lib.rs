@@ -26,6 +26,7 @@ pub mod reset;
 pub mod runtime;
 pub mod show;
 pub mod snapshots;
+mod space;
 pub mod step;
 pub mod upgrade;
 pub mod waiting_room;

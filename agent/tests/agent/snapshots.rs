@@ -9,7 +9,7 @@ use host::Host;
 use host::api::upgrade;
 use host::error::StepError;
 use host::fake::{Cut, Fake, Unsynced};
-use model::paths::{ETCD_BEFORE, ETCD_MEMBER, RESTORED, RESTORING, SNAPSHOTS};
+use model::paths::{ETCD_BEFORE, ETCD_MEMBER, RESTORE_SEEN, RESTORED, RESTORING, SNAPSHOTS};
 use model::role::shared::Snapshots;
 use model::role::types::Secret;
 use model::role::{NodeSpec, S3};
@@ -238,6 +238,22 @@ fn a_kubelet_starts_anew_once_for_each_restore_after_its_node_joined() {
         host.log.take().iter().any(|line| line.contains("restart kubelet"))
     };
     assert_eq!(["1", "1", "2", "2", "3"].map(restarts), [false, false, true, false, true]);
+}
+
+#[test]
+fn a_control_plane_starts_anew_once_however_often_the_rest_of_a_restore_fails() {
+    let (host, spec) = (machine("xcp1"), spec("xcp1"));
+    assert_eq!(run(&spec, &host).state, State::Done);
+    host.cluster_is_up.set(true);
+    host.put(RESTORE_SEEN, "an earlier one");
+    host.cluster.borrow_mut().upgrade = Some([("plan".into(), "unreadable".into())].into());
+    let restarts = |()| {
+        host.log.take();
+        let restore = Unseen::look(&host, &spec).expect("the disk is well").expect("it is not settled");
+        restore.start_anew().expect_err("the snapshot's upgrade cannot be read");
+        host.log.take().iter().any(|line| line.contains("restart kubelet"))
+    };
+    assert_eq!([(); 3].map(restarts), [true, false, false]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use host::download::sha256;
 use host::fake::{Cut, Fake};
 use host::{Host, readable_text};
 use model::paths::{
-    API_SERVER_MANIFEST, ETCD_MANIFEST, KUBEADM_FLAGS, ROLE_FILE, SNAPSHOTS, STAGED, UPGRADE_REPORT,
+    API_SERVER_MANIFEST, ARCHIVES, ETCD_MANIFEST, KUBEADM_FLAGS, ROLE_FILE, SNAPSHOTS, STAGED, UPGRADE_REPORT,
 };
 use model::status::State;
 use model::upgrade::{Machine, Member, Order, Plan, Report, Source, Task, Turn, Wish};
@@ -256,6 +256,42 @@ fn another_image_than_the_operator_saw_is_refused_and_leaves_nothing() {
     let failed = report(&host).failed.expect("it is refused");
     assert!(failed.contains("is not what was there when the upgrade began"), "{failed}");
     assert!(host.list(STAGED.as_ref()).expect("no folder").is_empty());
+}
+
+#[test]
+fn nothing_begins_that_would_fill_the_disk() {
+    for (task, free, cause) in
+        [(Task::Stage, 12, "for the image"), (Task::Kubeadm, 2, "for kubeadm's copies")]
+    {
+        let (host, order) = (node("cp1"), order());
+        if task == Task::Kubeadm {
+            give(&host, Task::Stage);
+            follow(&host, "cp1", &order);
+        }
+        let state = || (host.text(API_SERVER_MANIFEST), host.list(STAGED.as_ref()).expect("a list"));
+        let before = state();
+        host.free.set(free << 30);
+        give(&host, task);
+        follow(&host, "cp1", &order);
+        let failed = report(&host).failed.expect("there is no room");
+        assert!(failed.contains(cause) && failed.contains("free space in /var"), "{failed}");
+        assert_eq!(state(), before);
+    }
+}
+
+#[test]
+fn an_image_that_turns_out_too_large_is_removed_again() {
+    let (host, mut order) = (node("w1"), order());
+    let list = format!("{}{}  kindling_{NEW}.images.tar.xz\n", list(), sha256(b"many"));
+    host.put(&format!("/fake/web/{URL}/SHA256SUMS"), &list);
+    host.put(&format!("/fake/web/{URL}/kindling_{NEW}.images.tar.xz"), "many");
+    host.put(&format!("{ARCHIVES}/operators.tar"), "theirs");
+    order.plan.source.sums = sha256(list.as_bytes());
+    give(&host, Task::Stage);
+    follow(&host, "w1", &order);
+    let failed = report(&host).failed.expect("there is no room");
+    assert!(failed.contains("for more of the image"), "{failed}");
+    assert_eq!(host.list(ARCHIVES.as_ref()).expect("a list"), ["operators.tar"]);
 }
 
 #[test]

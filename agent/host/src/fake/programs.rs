@@ -350,6 +350,7 @@ impl Fake {
             "etcdctl" => self.etcdctl(&command.args),
             "etcdutl" => self.etcdutl(&command.args),
             "df" => Ok(format!("1B-blocks Avail\n100000000000 {}\n", self.free.get())),
+            "du" => Ok(format!("1000000000\t{}\n", command.args[2])),
             "mv" => {
                 self.rename(&command.args[1], &command.args[2]);
                 Ok(String::new())

@@ -32,7 +32,11 @@ impl Fake {
             ["stage", folder] => {
                 let names = self.list(folder.as_ref()).unwrap_or_default();
                 let kernel = names.iter().find(|name| name.ends_with(".efi")).ok_or("no kernel")?;
-                if !half {
+                // Container images of an operator's own, far more than kubeadm's.
+                if let Some(name) = names.iter().find_map(|name| name.strip_suffix(".images.tar.xz")) {
+                    self.leave(&format!("/var/lib/kindling/images/{name}-1.tar"), "half of it");
+                    self.free.set(0);
+                } else if !half {
                     self.leave(&format!("{STAGED}/{kernel}"), "a kernel\n");
                 }
             }

@@ -4,14 +4,11 @@
 //! state in memory starts anew: API servers (<https://github.com/kubernetes/kubernetes/issues/118501>) and kubelets, which keep
 //! pods that nobody knows (<https://github.com/kubernetes/kubernetes/issues/131115>) and register their Node only when they start.
 
-use std::time::Duration;
-
-use crate::step::ready::kubelet;
+use crate::step::ready::as_kubelet;
 use crate::step::{files, kubeadm};
 use crate::upgrade::{answered, catch_up, give_up, unanswered};
 use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
-use host::api::read::OneServer;
 use host::api::restored;
 use host::error::StepError;
 use host::{Command, Host, read_text};
@@ -59,11 +56,19 @@ impl<'a> Unseen<'a> {
     /// Starts anew what knew the cluster before; may be repeated.
     pub fn start_anew(&self) -> Result<(), StepError> {
         let Self { host, spec, id } = self;
-        log::info!("the cluster was restored from a snapshot: the kubelet starts anew");
-        host.run(&Command::new("systemctl", ["restart", unit::KUBELET]))?;
-        if let Some(role) = with_external_etcd(spec) {
-            // The kubelet starts it again.
-            kubeadm::stop_control_plane(*host)?;
+        let role = with_external_etcd(spec);
+        // What follows may fail for long, and must not cost the control plane a restart at each try.
+        let started = format!("{id}, not settled");
+        if read_text(*host, RESTORE_SEEN)?.as_ref() != Some(&started) {
+            log::info!("the cluster was restored from a snapshot: the kubelet starts anew");
+            host.run(&Command::new("systemctl", ["restart", unit::KUBELET]))?;
+            if role.is_some() {
+                // The kubelet starts it again.
+                kubeadm::stop_control_plane(*host)?;
+                seen(*host, &started)?;
+            }
+        }
+        if let Some(role) = role {
             settle(&AdminClient::own_first(*host, spec, role)?, spec, id)?;
         }
         seen(*host, id)
@@ -91,7 +96,6 @@ fn last(host: &dyn Host, spec: &NodeSpec) -> Option<String> {
         let mut members = role.etcd.iter().flatten().filter(|(_, at)| etcd.answers(**at).is_ok());
         return members.find_map(|(_, at)| etcd.cluster_id(*at).ok());
     }
-    let (server, credentials) = kubelet(host, spec).ok()?;
-    let api = OneServer { host, server, credentials, timeout: Duration::from_secs(10) };
+    let api = as_kubelet(host, spec).ok()?;
     Some(restored::read(&api).ok()?.unwrap_or_else(|| NEVER.to_owned()))
 }

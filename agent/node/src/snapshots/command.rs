@@ -8,6 +8,8 @@ use super::list::all;
 use super::restore::Restore;
 use super::take::Taking;
 use crate::agent::{failed, lock, spec_here};
+use host::error::StepError;
+use host::exists;
 use host::linux::Linux;
 use model::paths::ROLE_FILE;
 use model::role::NodeSpec;
@@ -103,6 +105,12 @@ pub fn show(json: bool) -> u8 {
 /// Without `--yes` it only prints what would be done.
 pub fn restore(options: &RestoreOptions) -> u8 {
     let host = Linux::default();
+    if matches!(exists(&host, &options.role_file), Ok(false)) {
+        return failed(&StepError::lasting(
+            format!("this machine is of no cluster: it has no {}", options.role_file.display()),
+            "bring the snapshot to a control plane, or to a machine of an external etcd, and run the command there",
+        ));
+    }
     let spec = match spec_here(&options.role_file, &host) {
         Ok(spec) => spec,
         Err(code) => return code,

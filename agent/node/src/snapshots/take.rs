@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 
 use super::list::{COPIED, DATA, KEYS, RECORD, Record, Snapshot, VERSION, all, record};
 use super::member::Member;
 use super::tools::check;
+use crate::space::{LEAST, Space};
 use crate::step::files;
-use crate::step::ready::kubelet;
+use crate::step::ready::as_kubelet;
 use host::api::admin_client::AdminClient;
 use host::api::objects::{MetadataPatch, Node, Patch, Time};
-use host::api::read::{OneServer, Reader};
+use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::Method;
 use host::{Command, Host, date, exists};
@@ -23,8 +23,6 @@ use model::role::types::Timestamp;
 /// The part of /var in percent that stays free as long as there are old snapshots to remove: the kubelet removes images and pods where it
 /// has less than 15.
 const FREE: u64 = 15;
-/// The part that stays free in any case.
-const LEAST: u64 = 2;
 
 pub struct Taking<'a> {
     pub host: &'a dyn Host,
@@ -43,12 +41,7 @@ impl Taking<'_> {
     /// Whether an administrator wants one more; where the API is silent nobody can.
     pub fn is_wanted(&self) -> bool {
         self.spec.control_plane().is_some_and(|role| role.etcd.is_none()) && {
-            let api = kubelet(self.host, self.spec).map(|(server, credentials)| OneServer {
-                host: self.host,
-                server,
-                credentials,
-                timeout: Duration::from_secs(10),
-            });
+            let api = as_kubelet(self.host, self.spec);
             let node =
                 api.ok().and_then(|api| api.read::<Node>(&format!("/api/v1/nodes/{}", self.spec.name)).ok());
             node.is_some_and(|node| node.metadata.annotations.contains_key(SNAPSHOT_WANTED))
@@ -160,40 +153,15 @@ impl Taking<'_> {
     /// not enough, another one is worth more than that part.
     fn make_room(&self, bytes: u64) -> Result<(), StepError> {
         loop {
-            let (all, free) = self.space()?;
-            if free >= bytes + all / 100 * FREE {
-                return Ok(());
-            }
-            let needed = bytes + all / 100 * LEAST;
-            if !self.forget_oldest(1)? {
-                if free >= needed {
-                    return Ok(());
-                }
-                let mib = |bytes: u64| bytes >> 20;
-                return Err(StepError::passing(
-                    format!(
-                        "/var has {} MiB free, and {} are needed: {} for a snapshot, and {LEAST} % that stay free",
-                        mib(free),
-                        mib(needed),
-                        mib(bytes)
-                    ),
-                    "free space in /var, or give the machine a larger disk; defragmenting etcd makes its snapshots smaller",
-                ));
+            let space = Space::of_var(self.host)?;
+            let has_room = |percent| space.has_room("a snapshot", bytes, percent);
+            if has_room(FREE).is_ok() || !self.forget_oldest(1)? {
+                return has_room(LEAST).map_err(|error| {
+                    let remedy = format!("{}; defragmenting etcd makes its snapshots smaller", error.remedy);
+                    StepError { remedy, ..error }
+                });
             }
         }
-    }
-
-    /// The size of /var and its free part, in bytes.
-    fn space(&self) -> Result<(u64, u64), StepError> {
-        let output =
-            self.host.run(&Command::query("df", ["--block-size=1", "--output=size,avail", "/var"]))?;
-        let mut numbers = output.stdout.split_whitespace().filter_map(|word| word.parse().ok());
-        numbers.next().zip(numbers.next()).ok_or_else(|| {
-            StepError::lasting(
-                format!("`df` says nothing of /var: {}", output.stdout.trim()),
-                "see `df /var`",
-            )
-        })
     }
 
     /// Removes the oldest snapshot where there are more than `keep`. Returns whether there were.

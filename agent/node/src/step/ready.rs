@@ -97,10 +97,8 @@ fn node_state(
     name: &DnsName,
     network_addon: bool,
 ) -> Attempt<Option<String>> {
-    let api = match kubelet(host, spec) {
-        Ok((server, credentials)) => {
-            OneServer { host, server, credentials, timeout: Duration::from_secs(10) }
-        }
+    let api = match as_kubelet(host, spec) {
+        Ok(api) => api,
         Err(reason) => return Attempt::NotYet(reason),
     };
     let unready = |error| Attempt::NotYet(unready(error, spec));
@@ -194,6 +192,12 @@ pub fn kubelet(host: &dyn Host, spec: &NodeSpec) -> Result<(Server, Credentials)
         .map_err(|error| Reason::new(error.cause, error.remedy))?
         .ok_or("the kubelet has no certificate yet")?;
     Ok((server(host, spec)?, Credentials::Certificate(Secret::new(identity))))
+}
+
+/// Reads the API as the kubelet does.
+pub fn as_kubelet<'a>(host: &'a dyn Host, spec: &NodeSpec) -> Result<OneServer<'a>, Reason> {
+    let (server, credentials) = kubelet(host, spec)?;
+    Ok(OneServer { host, server, credentials, timeout: Duration::from_secs(10) })
 }
 
 /// A control plane's own API server, a worker's endpoint.

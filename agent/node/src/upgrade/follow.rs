@@ -6,11 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::plan::{API, PAUSE, known, told};
-use super::{back, clients, etcd, fallback, fetch, kubeadm, leader, machine};
+use super::{back, clients, etcd, fallback, kubeadm, leader, machine, stage};
 use crate::facts::Facts;
 use crate::image::running;
 use crate::snapshots::Taking;
-use crate::step::files;
 use crate::step::kubeadm::stop_control_plane;
 use crate::step::ready::kubelet;
 use host::api::objects::Node;
@@ -156,11 +155,7 @@ impl Follower<'_> {
 
     fn stage(&self, order: &Order) -> Result<(), StepError> {
         log::info!("fetching {} from {}", order.plan.image, order.plan.source.url);
-        let folder = fetch::fetch(self.host, &order.plan.source)?;
-        let stage = Command::new("kindling-slot", ["stage", folder]).timeout(Duration::from_secs(3600));
-        let staged = self.host.run(&stage);
-        files::remove(self.host, folder)?;
-        staged?;
+        stage::stage(self.host, &order.plan)?;
         if self.is_staged(order)? {
             return Ok(());
         }
@@ -206,6 +201,7 @@ impl Follower<'_> {
     fn kubeadm(&self, order: &Order) -> Result<(), StepError> {
         let change = if order.plan.puts_back() { back::put_back } else { kubeadm::upgrade };
         self.alone(|| {
+            kubeadm::check_room(self.host, self.spec)?;
             clients::without(self.host, self.spec, || change(self.host, self.spec, self.facts, &order.plan))
         })
     }

@@ -8,6 +8,7 @@ use super::plan::answered;
 use super::{etcd, manifests};
 use crate::facts::Facts;
 use crate::plan::environment;
+use crate::space::{LEAST, Space, size_of};
 use crate::step::{files, kubeadm, kubeconfig};
 use host::api::admin_client::AdminClient;
 use host::api::cluster_configuration::{ClusterConfiguration, PATH};
@@ -19,7 +20,7 @@ use host::kube::KubeError;
 use host::retry::Reason;
 use host::{Command, Host, read_text, readable_text};
 use model::file_spec::FileSpec;
-use model::paths::{ETCD_MANIFEST, KUBEADM_COPIES, ROLE_FILE, UPGRADE_CONFIG, UPGRADING};
+use model::paths::{ETCD_DATA, ETCD_MANIFEST, KUBEADM_COPIES, ROLE_FILE, UPGRADE_CONFIG, UPGRADING};
 use model::render;
 use model::role::types::KubernetesVersion;
 use model::role::{NodeSpec, RoleFile};
@@ -86,6 +87,12 @@ pub fn run(
 
 pub fn unanswered(error: KubeError) -> StepError {
     Reason::from(error).into()
+}
+
+/// An error where kubeadm's copy of etcd's data would fill /var.
+pub fn check_room(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+    let bytes = if spec.has_etcd() { size_of(host, ETCD_DATA)? } else { 0 };
+    Space::of_var(host)?.has_room("kubeadm's copies", bytes, LEAST)
 }
 
 /// Removes kubeadm's copies of etcd's data, which it keeps for ever.

@@ -10,7 +10,6 @@ mod command;
 mod conduct;
 mod etcd;
 mod fallback;
-mod fetch;
 mod follow;
 mod gate;
 mod kubeadm;
@@ -20,6 +19,7 @@ mod machine;
 mod manifests;
 mod plan;
 mod restored;
+mod stage;
 
 pub use command::take_turns;
 pub use conduct::{Conductor, End};

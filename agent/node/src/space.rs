@@ -1,0 +1,54 @@
+//! Room in /var, which etcd, the kubelet and the changes of /etc share.
+
+use host::error::StepError;
+use host::{Command, Host};
+
+/// The percent of /var that stay free in any case: etcd ends at a write that finds no room.
+pub const LEAST: u64 = 2;
+/// The percent below which a kubelet evicts pods by default (`nodefs.available`).
+pub const EVICTION: u64 = 10;
+
+/// The size of /var and its free part, in bytes.
+pub struct Space {
+    all: u64,
+    free: u64,
+}
+
+impl Space {
+    pub fn of_var(host: &dyn Host) -> Result<Self, StepError> {
+        let [all, free] =
+            numbers(host, &Command::query("df", ["--block-size=1", "--output=size,avail", "/var"]))?;
+        Ok(Self { all, free })
+    }
+
+    /// An error unless `percent` of /var are still free when `what` has taken its `bytes`.
+    pub fn has_room(&self, what: &str, bytes: u64, percent: u64) -> Result<(), StepError> {
+        let needed = bytes + self.all / 100 * percent;
+        if self.free >= needed {
+            return Ok(());
+        }
+        let [free, needed, taken] = [self.free, needed, bytes].map(|bytes| bytes >> 20);
+        Err(StepError::passing(
+            format!(
+                "/var has {free} MiB free, and {needed} are needed: {taken} for {what}, and {percent} % that stay free"
+            ),
+            "free space in /var, or give the machine a larger disk",
+        ))
+    }
+}
+
+/// The bytes that a copy of this folder takes.
+pub fn size_of(host: &dyn Host, folder: &str) -> Result<u64, StepError> {
+    numbers(host, &Command::query("du", ["--summarize", "--bytes", folder])).map(|[bytes]| bytes)
+}
+
+fn numbers<const N: usize>(host: &dyn Host, command: &Command) -> Result<[u64; N], StepError> {
+    let said = host.run(command)?.stdout;
+    let numbers: Vec<u64> = said.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+    numbers.try_into().map_err(|_| {
+        StepError::lasting(
+            format!("`{command}` names no size: {}", said.trim()),
+            "run it on that machine to see why",
+        )
+    })
+}
