@@ -111,6 +111,23 @@ fn an_upgrade_stops_when_no_node_could_begin_for_half_an_hour() {
 }
 
 #[test]
+fn no_drain_begins_while_nothing_would_replace_its_pods() {
+    for (name, silent) in
+        ["kube-controller-manager", "kube-scheduler"].into_iter().flat_map(|it| [(it, 0), (it, 60)])
+    {
+        let (host, spec) = (draining(&[], &[]), spec("cp1@v1.36.3"));
+        if let Some(nodes) = host.cluster.borrow_mut().answers.get_mut("/api/v1/nodes") {
+            nodes["items"][0]["metadata"]["annotations"][TURN] = "".into();
+        }
+        let client = AdminClient::new(&host, &spec, spec.control_plane().expect("one")).expect("a client");
+        lease::acquire(&client, name, "cp3", 60, &mut |_| {}).expect("nobody holds it");
+        host.sleep(Duration::from_secs(silent));
+        let has_turn = step(&host, None).iter().any(|line| line.ends_with("/nodes/cp2"));
+        assert_eq!(has_turn, silent == 0, "{name}");
+    }
+}
+
+#[test]
 fn a_renewal_or_a_join_that_is_under_way_is_waited_for_and_one_that_died_is_not() {
     for name in [lease::CONTROL_PLANE, lease::ETCD_JOIN] {
         let (host, spec) = (draining(&[], &[]), spec("cp1@v1.36.3"));

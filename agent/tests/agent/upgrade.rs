@@ -259,6 +259,18 @@ fn another_image_than_the_operator_saw_is_refused_and_leaves_nothing() {
 }
 
 #[test]
+fn kubeadm_runs_again_only_where_it_found_the_cluster_not_well_yet() {
+    let unwell = "error execution phase preflight: [ERROR CreateJob]: Job did not complete in 1m0s";
+    for (said, version) in [(unwell, "\"v1.37.2\""), ("error execution phase control-plane", "\"v1.36.3\"")] {
+        let host = node("cp1");
+        host.kubeadm_fails.borrow_mut().insert("upgrade".into(), format!("error: {said}"));
+        give(&host, Task::Kubeadm);
+        follow(&host, "cp1", &order());
+        assert_eq!(kubernetes(&host).as_deref(), Some(version), "{:?}", report(&host));
+    }
+}
+
+#[test]
 fn nothing_begins_that_would_fill_the_disk() {
     for (task, free, cause) in
         [(Task::Stage, 12, "for the image"), (Task::Kubeadm, 2, "for kubeadm's copies")]

@@ -122,6 +122,16 @@ pub fn work_under(api: &AdminClient<'_>, name: &str) -> Result<Option<String>, K
     Ok(lease.as_ref().and_then(Lease::holder).map(|holder| work(name, holder)))
 }
 
+/// Whether none of the instances of this component of Kubernetes leads, by one look at its Lease and the holder's clock. Without a
+/// Lease it elects nobody, and works.
+pub fn is_leaderless(api: &AdminClient<'_>, component: &str) -> Result<bool, KubeError> {
+    let oldest = (date(api.host()) - LIFE).unix_timestamp();
+    let is_held = |lease: Lease| {
+        lease.holder().is_some() && lease.spec.renew_time.is_some_and(|time| time.is_since(oldest))
+    };
+    Ok(!api.find::<Lease>(&path(component))?.is_none_or(is_held))
+}
+
 fn path(name: &str) -> String {
     format!("{LEASES}/{name}")
 }

@@ -58,6 +58,10 @@ impl Fake {
     }
 
     fn upgrade_kubeadm(&self, applies: bool, half: bool) -> Result<String, String> {
+        // Only once.
+        if let Some(said) = self.kubeadm_fails.borrow_mut().remove("upgrade") {
+            return Err(said);
+        }
         let is_control_plane = self.has("/etc/kubernetes/pki/ca.key");
         if is_control_plane && !self.is_whole(API_SERVER) {
             // It would take this machine for a worker, and succeed.

@@ -148,7 +148,7 @@ impl Conductor<'_> {
             match act {
                 // It takes nothing from the cluster.
                 Act::Give(node, Task::Stage) => self.give(scene, &node, Task::Stage)?,
-                Act::Give(node, task) => match self.may_do_without(scene) {
+                Act::Give(node, task) => match self.may_begin(scene, task) {
                     Ok(()) => {
                         if scene.member(&node).role == RoleName::Etcd
                             && let Some(why) = self.too_old(plan)?
@@ -224,8 +224,10 @@ impl Conductor<'_> {
         client.send(Method::Patch, PATH, Some(&say(phase, said).body())).map_err(passing)
     }
 
-    fn may_do_without(&self, scene: &Scene<'_>) -> Result<(), String> {
-        Gate { client: scene.client, spec: self.spec, role: self.role }.check(&scene.nodes, &scene.members)
+    fn may_begin(&self, scene: &Scene<'_>, task: Task) -> Result<(), String> {
+        let gate = Gate { client: scene.client, spec: self.spec, role: self.role };
+        gate.check(&scene.nodes, &scene.members)?;
+        if task == Task::Drain { gate.replaces_pods() } else { Ok(()) }
     }
 
     /// Why an external etcd must not go to its next minor version yet: the image brings no patch version to it.
@@ -302,7 +304,7 @@ impl Conductor<'_> {
             ("pods did not leave it", left.join(", "))
         } else if node.is_control_plane()
             // Another one may have failed in the minutes of the drain: without both, etcd has no quorum.
-            && let Err(why) = self.may_do_without(scene)
+            && let Err(why) = self.may_begin(scene, Task::Boot)
         {
             ("it could not be restarted", why)
         } else {

@@ -70,7 +70,7 @@ impl Follower<'_> {
         let result = match task {
             _ if self.fell_back(order)? => Err(StepError::lasting(
                 format!("{} did not make this node Ready in three boots, and was left again", plan.image),
-                "`journalctl -b -1 -u kindling` on it says why",
+                "its console says why, or `journalctl -b -1 -u kindling` on it",
             )),
             _ if has_image && done < Done::Staged => Ok(Some(Done::Staged)),
             _ if plan.goes_back && done < Done::Staged => {

@@ -10,6 +10,7 @@ use host::api::lease;
 use host::api::objects::Node;
 use host::kube::Server;
 use model::ports::API_SERVER;
+use model::role::components::Component;
 use model::role::types::RoleName;
 use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::Member;
@@ -38,6 +39,16 @@ impl Gate<'_> {
         for name in [lease::CONTROL_PLANE, lease::ETCD_JOIN] {
             if let Some(work) = lease::work_under(self.client, name).map_err(|error| error.to_string())? {
                 return Err(work);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that pods which leave a node come again elsewhere. What sees to that waits for its Lease after a restart.
+    pub fn replaces_pods(&self) -> Result<(), String> {
+        for name in [Component::ControllerManager, Component::Scheduler].map(Component::name) {
+            if lease::is_leaderless(self.client, name).map_err(|error| error.to_string())? {
+                return Err(format!("no {name} renews its Lease, or its machine's clock is behind"));
             }
         }
         Ok(())

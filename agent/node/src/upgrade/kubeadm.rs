@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 
-use super::plan::answered;
+use super::plan::{API, answered, told};
 use super::{etcd, manifests};
 use crate::facts::Facts;
 use crate::plan::environment;
@@ -17,7 +17,7 @@ use host::api::objects::ConfigMap;
 use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::KubeError;
-use host::retry::Reason;
+use host::retry::{Attempt, Patience, Reason, wait};
 use host::{Command, Host, read_text, readable_text};
 use model::file_spec::FileSpec;
 use model::paths::{ETCD_DATA, ETCD_MANIFEST, KUBEADM_COPIES, ROLE_FILE, UPGRADE_CONFIG, UPGRADING};
@@ -26,6 +26,10 @@ use model::role::types::KubernetesVersion;
 use model::role::{NodeSpec, RoleFile};
 use model::text::input::Source;
 use model::upgrade::Plan;
+
+/// kubeadm's checks of the cluster, before it changes anything. They fail for a while after etcd or the machine was restarted: the
+/// controller manager and the scheduler wait for their Leases then.
+const HEALTH_CHECKS: [&str; 2] = ["[ERROR CreateJob]", "[ERROR ControlPlaneNodesReady]"];
 
 /// Runs the new version's kubeadm on this node, and notes the version in the role file. All of it may be repeated.
 pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> Result<(), StepError> {
@@ -47,7 +51,16 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
     files::write(host, &FileSpec::public(UPGRADING, "by kubeadm\n"))?;
     // The first one changes what the cluster keeps, too.
     let what: &[&str] = if applies { &["apply", "--yes"] } else { &["node"] };
-    run(host, spec, facts, plan.kubernetes, &["kindling-slot", "run", "kubeadm"], what)?;
+    let attempt = || match run(host, spec, facts, plan.kubernetes, &["kindling-slot", "run", "kubeadm"], what)
+    {
+        Ok(()) => Attempt::Ready(()),
+        Err(error) if HEALTH_CHECKS.iter().any(|check| error.cause.contains(check)) => {
+            Attempt::not_yet(error.cause)
+        }
+        Err(error) => Attempt::Never(error),
+    };
+    let remedy = "the cluster must be able to run a pod: `kindling status --cluster` says what is amiss";
+    wait(host, Patience::seconds(API), &mut told, attempt, remedy)?;
     host.sync();
     forget_copies(host)?;
     note(host, plan.kubernetes)?;
