@@ -45,6 +45,7 @@ def text(result):
         values = list(map(of, runs))
         rows.append([title, f"{median(values):g} ({max(values):g})", f"<= {most:g} {'met' if max(values) <= most else 'MISSED'}"])
     sent = sum(run[kind]["requests"] for run in runs for kind in (*API, "service"))
+    slowest = max(run[kind]["slowest_request_s"] for run in runs for kind in API)
     forgotten = sum(len(run["forgotten"]) for run in runs)
     return "\n".join([f"An upgrade of {median(run['seconds'] for run in runs)} s, median (worst) of {len(runs)}", *table(rows),
-                      f"{sent} requests; {forgotten} acknowledged writes were not there afterwards"])
+                      f"{sent} requests, the slowest to the API {slowest:g} s; {forgotten} acknowledged writes were not there afterwards"])

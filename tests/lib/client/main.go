@@ -2,9 +2,10 @@
 //
 //	client HOST:PORT KUBECONFIG [NODEPORT] > FIGURES
 //
-// Prints, as JSON, how many requests of each kind were lost, the longest time without an answer, and acknowledged writes that are not there
-// any more. It uses client-go, as Kubernetes' own components, kubectl and most operators do: that asks again where a server says
-// that it took nothing, and goes to another one when it is told to.
+// Prints, as JSON, how many requests of each kind were lost, the longest time without an answer, the slowest request, and acknowledged
+// writes that are not there any more. It uses client-go, as Kubernetes' own components, kubectl and most operators do: that asks again where a server says
+// that it took nothing, and goes to another one when it is told to. It sleeps for a second before it asks again, so the next request
+// does not wait for the one before.
 //
 // With NODEPORT it also asks that Service, each time by a new connection and only once.
 package main
@@ -37,19 +38,23 @@ const (
 	every = 20 * time.Millisecond
 	// The time for one request, with all that client-go tries.
 	patience = 10 * time.Second
-	objects  = 20
+	// As many requests of a kind may be under way, each write to an object of its own.
+	objects = 20
 	// Shorter silences are not listed.
 	noticed = 500 * time.Millisecond
 )
 
 type client struct {
+	counting sync.Mutex
 	maps     typed.ConfigMapInterface
 	nodes    typed.NodeInterface
 	answered time.Time
 	longest  time.Duration
+	slowest  time.Duration
 	Requests int      `json:"requests"`
 	Lost     int      `json:"lost"`
 	LongestS float64  `json:"longest_silence_s"`
+	SlowestS float64  `json:"slowest_request_s"`
 	Silences []string `json:"silences"`
 	Faults   []string `json:"faults"`
 }
@@ -73,8 +78,12 @@ func connect(where, kubeconfig string) *client {
 func (c *client) ask(request func(context.Context) error) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
+	begun := time.Now()
 	err := request(ctx)
+	c.counting.Lock()
+	defer c.counting.Unlock()
 	now := time.Now()
+	c.slowest = max(c.slowest, now.Sub(begun))
 	c.Requests++
 	if err != nil {
 		c.Lost++
@@ -161,19 +170,22 @@ func main() {
 		// It may be there since an earlier run.
 		_, _ = writer.maps.Create(ended, &core.ConfigMap{ObjectMeta: meta.ObjectMeta{Name: name(n)}}, meta.CreateOptions{})
 	}
-	acknowledged := map[int]int{}
+	var acknowledged [objects]int
 	var all sync.WaitGroup
-	repeat := func(pause time.Duration, act func(int)) {
-		all.Go(func() {
-			tick := time.NewTicker(pause)
-			for n := 0; ended.Err() == nil; n++ {
-				act(n)
-				<-tick.C
-			}
-		})
+	// Each tick goes to a lane that is free. A lane has the numbers of one object, rising.
+	repeat := func(pause time.Duration, lanes int, act func(int)) {
+		tick := time.NewTicker(pause)
+		for lane := range lanes {
+			all.Go(func() {
+				for n := lane; ended.Err() == nil; n += lanes {
+					<-tick.C
+					act(n)
+				}
+			})
+		}
 	}
-	repeat(every, func(int) { reader.read(0) })
-	repeat(every, func(n int) {
+	repeat(every, objects, func(int) { reader.read(0) })
+	repeat(every, objects, func(n int) {
 		if writer.write(n) {
 			acknowledged[n%objects] = n
 		}
@@ -184,8 +196,8 @@ func main() {
 		clients["service"] = customer
 		var url atomic.Value
 		url.Store(customer.entrance(os.Args[3], ""))
-		repeat(time.Second, func(int) { url.Store(customer.entrance(os.Args[3], url.Load().(string))) })
-		repeat(every, func(int) {
+		repeat(time.Second, 1, func(int) { url.Store(customer.entrance(os.Args[3], url.Load().(string))) })
+		repeat(every, objects, func(int) {
 			customer.ask(func(ctx context.Context) error { return fetch(ctx, url.Load().(string)) })
 		})
 	}
@@ -204,6 +216,7 @@ func main() {
 	figures := map[string]any{"forgotten": forgotten}
 	for kind, c := range clients {
 		figures[kind] = c
+		c.SlowestS = c.slowest.Round(10 * time.Millisecond).Seconds()
 		c.LongestS = c.longest.Round(10 * time.Millisecond).Seconds()
 	}
 	out := json.NewEncoder(os.Stdout)
