@@ -83,12 +83,14 @@ e2e-operator: test-build test-tree ## What takes long of the operator's day: lib
 	tests/ha direct form certs restore
 	tests/ha external-etcd form restore
 	tests/upgrade
+	tests/upgrade stacked form troubles
 
 .PHONY: e2e-image
 e2e-image: test-build test-image ## The disk in QEMU: sealed, updated, rolled back, under Secure Boot, with docker; baked twice to the same bytes, with an operator's options, from packages
 	tests/sealed another-card
 	tests/update
 	tests/update control-plane
+	tests/upgrade qemu
 	tests/secure-boot
 	tests/image-twice
 	tests/kubernetes/check-same

@@ -63,9 +63,9 @@ END
     # The key of a test is no secret.
     beside=yes on_the_bridge "$program" --host "${bucket_inside%:*}" --port "${bucket_inside#*:}" --access-key writer \
         --secret-key "$(<"$work/bucket/secret")" "$work/bucket/data" >"$work/bucket/log" 2>&1 &
-    registry_processes+=($!)
+    helpers+=($!)
     beside=yes on_the_bridge haproxy -f "$work/bucket/haproxy.cfg" >"$work/bucket/haproxy.log" 2>&1 &
-    registry_processes+=($!)
+    helpers+=($!)
 }
 
 # The copy in the bucket is the machine's own newest snapshot.

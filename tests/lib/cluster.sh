@@ -22,7 +22,7 @@ passed=0
 ended=unknown
 # Where this test prints, while what is tried prints into a file.
 shown=
-registry_processes=()
+helpers=()
 
 say() { printf '[%4ds] %s\n' "$SECONDS" "$*"; }
 fail() {
@@ -183,7 +183,7 @@ cleanup() {
     # A command that was being tried printed into a file: from here on print where the test does.
     [[ -z $shown ]] || exec >&"$shown" 2>&1
     if ((code)) && [[ -z ${KEEP-} ]]; then tell_why; fi
-    ((${#registry_processes[@]} == 0)) || kill "${registry_processes[@]}" 2>/dev/null || true
+    ((${#helpers[@]} == 0)) || kill "${helpers[@]}" 2>/dev/null || true
     [[ -n ${KEEP-} ]] || "$kindling" down --cluster "$work/cluster.toml" --state "$work/state" || code=1
     # Printed once more at the end, because people read the end of a long log first.
     if ((code)); then
@@ -239,4 +239,18 @@ take_version() { sed -i "s/^kubernetes = .*/kubernetes = \"$version\"/" "$work/c
 
 render() {
     "$kindling" render --cluster "$work/cluster.toml" --secrets "$work/secrets.toml" --out "$work/seeds" >"$work/rendered"
+}
+
+# Has a script run in the background of a node's first boot, from early on; the seed becomes a CD, which is as good.
+at_first_boot() {
+    local folder=$work/seeds/$1 script
+    # The image's cloud-init runs no commands, unless a seed names the module too.
+    echo 'cloud_init_modules: [bootcmd, write-files, set_hostname, users-groups]' >>"$folder/user-data"
+    script=$(cat)
+    # shellcheck disable=SC2016
+    jq -nc --arg script "$script" '["sh", "-c", "[ ! -e /var/lib/staged ] || exit 0; touch /var/lib/staged; sync
+        cat >/run/staged.sh <<\"END\"\n" + $script + "\nEND\nsystemd-run --no-block --unit=staged sh /run/staged.sh"]' |
+        sed '1i bootcmd:' | sed '2s/^/- /' >>"$folder/user-data"
+    (cd "$folder" && xorriso -as mkisofs -quiet -V CIDATA -J -r -o seed.new meta-data network-config user-data)
+    mv "$folder/seed.new" "$folder/seed.img"
 }

@@ -79,12 +79,12 @@ END
 # Starts the registry, for which the machines' network must be there. It ends with the test.
 serve_registry() {
     beside=yes on_the_bridge docker-registry serve "$work/registry/config.yml" >"$work/registry/log" 2>&1 &
-    registry_processes+=($!)
+    helpers+=($!)
     beside=yes on_the_bridge docker-registry serve "$work/registry/open.yml" >"$work/registry/open.log" 2>&1 &
-    registry_processes+=($!)
+    helpers+=($!)
     on_the_bridge ip address replace "${outside%:*}/32" dev lo
     beside=yes on_the_bridge tinyproxy -d -c "$work/registry/proxy.conf" >"$work/registry/proxy.log" 2>&1 &
-    registry_processes+=($!)
+    helpers+=($!)
     eventually "the operator's registry refuses strangers" 10 strangers_are_refused
     another_image "$folder/images/tools-1.tar" "$work/registry/private.tar"
     push "$work/registry/private.tar" private/tools:1

@@ -36,16 +36,25 @@ cut_upgrade() {
 }
 
 upgrade_under_clients() { # [NODEPORT]
-    local update=${UPDATE_FROM:?the folder update of the next image} image program client
-    image=$(basename "$update"/kindling_*.efi .efi)
-    image=${image#kindling_}
+    start_clients "$@"
+    upgrade_command "${UPDATE_FROM:?the folder update of the next image}" --yes >"$work/upgrade" ||
+        fail "the upgrade ended with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
+    cat "$work/upgrade"
+    is_upgraded
+}
+
+start_clients() { # [NODEPORT]
+    local program
     kubectl create configmap written-before
     program=$(tests/kubernetes/client)
     beside=yes on_the_bridge "$program" "$vip:$port" "$work/seeds/admin.conf" "$@" >"$work/requests.json" &
     client=$!
-    upgrade_command "$update" --yes >"$work/upgrade" ||
-        fail "the upgrade ended with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
-    cat "$work/upgrade"
+}
+
+# Ends the clients, and asserts all that holds after an upgrade.
+is_upgraded() {
+    local image
+    image=$(<"$UPDATE_FROM/../version")
     kill "$client"
     wait "$client" || fail "the client of the API ended badly"
     cat "$work/requests.json"
@@ -140,3 +149,27 @@ images_are() { # VERSION
 }
 cordoned() { kubectl get nodes -o jsonpath='{.items[?(@.spec.unschedulable)].metadata.name}'; }
 all_take_pods() { [[ -z $(cordoned | tee /dev/stderr) ]]; }
+
+# `kindling upgrade` ends with this code, and says this.
+ends_with() { # CODE PATTERN ARGUMENT...
+    local code=0
+    upgrade_command "${@:3}" 2>&1 | tee "$work/said" || code=$?
+    eventually "it ends with $1" 1 test "$code" = "$1"
+    eventually "and says: $2" 1 grep -q "$2" "$work/said"
+}
+
+# A script for a machine: its kubelet does not start while the loader counts tries, until that has given a version up. Each try is
+# much shorter than half an hour.
+failing_kubelet() {
+    echo "deadline=$((40 * slow))"
+    cat <<'SCRIPT'
+cd /etc/systemd/system
+mkdir -p kubelet.service.d kindling-boot-deadline.timer.d
+printf '[Timer]\nOnBootSec=\nOnBootSec=%s\n' "$deadline" >kindling-boot-deadline.timer.d/99-test.conf
+printf '[Service]\nExecStartPre=sh /etc/failing-kubelet\n' >kubelet.service.d/99-test.conf
+cat >/etc/failing-kubelet <<'CHECK'
+[ ! -e /boot/counted ] && ! ls /sys/firmware/efi/efivars/LoaderBootCountPath-* || exit 1
+! ls "$(bootctl --print-boot-path || echo /boot)"/EFI/Linux/*+0-3.efi || rm -f /etc/systemd/system/*/99-test.conf
+CHECK
+SCRIPT
+}
