@@ -1,9 +1,11 @@
 //! `kindling take-turns`.
 
+use std::time::Duration;
+
 use super::conduct::Conductor;
 use super::follow::Follower;
 use super::machine;
-use super::plan::known;
+use super::plan::{PAUSE, known};
 use crate::agent::{failed, lock, spec_here};
 use crate::facts::Facts;
 use crate::snapshots::{Taking, after_a_restore};
@@ -14,8 +16,12 @@ use host::linux::Linux;
 use host::{Command, Host, exists};
 use model::paths::{KUBELET_CONF, ROLE_FILE, STAGED, unit};
 use model::ports::UPGRADE;
+use model::role::NodeSpec;
 use model::status::exit;
 use model::upgrade::{Phase, Wish};
+
+/// The time in which the conductor tells machines without a Node of the end, and gives its Lease back.
+const LAST_WORDS: Duration = Duration::from_secs(10);
 
 /// Takes part until nothing is left to do; the unit's timer looks again later. Returns the exit code.
 pub fn take_turns() -> u8 {
@@ -63,13 +69,22 @@ pub fn take_turns() -> u8 {
             format!("`ss -tlnp sport = :{UPGRADE}` shows who listens there; it is tried again"),
         ));
     }
-    std::thread::scope(|scope| {
-        if let Some(role) = spec.control_plane() {
-            // A host of its own, as one is not shared between threads.
-            scope.spawn(|| Conductor { host: &Linux::default(), spec: &spec, role }.run());
-        }
-        let alone = || lock("upgrade").map(|lock| -> Box<dyn std::any::Any> { Box::new(lock) });
-        Follower { host: &host, spec: &spec, facts: &facts, alone: &alone }.run();
-    });
+    let copy = spec.clone();
+    std::thread::spawn(move || conduct(&copy));
+    let alone = || lock("upgrade").map(|lock| -> Box<dyn std::any::Any> { Box::new(lock) });
+    Follower { host: &host, spec: &spec, facts: &facts, alone: &alone }.run();
+    host.sleep(LAST_WORDS);
     exit::DONE
+}
+
+/// On a control plane, conducts until this process ends. An upgrade may go on so soon after a stop that only one of the two threads saw
+/// it: neither may outlive the other, as the timer starts no unit that still runs.
+fn conduct(spec: &NodeSpec) {
+    let Some(role) = spec.control_plane() else { return };
+    // A host of its own, as one is not shared between threads.
+    let host = Linux::default();
+    loop {
+        Conductor { host: &host, spec, role }.run();
+        host.sleep(PAUSE);
+    }
 }
