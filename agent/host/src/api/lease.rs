@@ -116,20 +116,20 @@ fn work(name: &str, holder: &str) -> String {
 /// What a machine does under the lease `name` now, for one that cannot wait to [`acquire`] it. A single look has to
 /// believe the holder's clock, which may be behind by a lease's life.
 pub fn work_under(api: &AdminClient<'_>, name: &str) -> Result<Option<String>, KubeError> {
-    let oldest = (date(api.host()) - 2 * LIFE).unix_timestamp();
     let lease = api.find::<Lease>(&path(name))?;
-    let lease = lease.filter(|lease| lease.spec.renew_time.is_some_and(|renewed| renewed.is_since(oldest)));
-    Ok(lease.as_ref().and_then(Lease::holder).map(|holder| work(name, holder)))
+    Ok(lease.and_then(|lease| Some(work(name, holder_within(api, &lease, 2 * LIFE)?))))
 }
 
 /// Whether none of the instances of this component of Kubernetes leads, by one look at its Lease and the holder's clock. Without a
 /// Lease it elects nobody, and works.
 pub fn is_leaderless(api: &AdminClient<'_>, component: &str) -> Result<bool, KubeError> {
-    let oldest = (date(api.host()) - LIFE).unix_timestamp();
-    let is_held = |lease: Lease| {
-        lease.holder().is_some() && lease.spec.renew_time.is_some_and(|time| time.is_since(oldest))
-    };
-    Ok(!api.find::<Lease>(&path(component))?.is_none_or(is_held))
+    Ok(api.find::<Lease>(&path(component))?.is_some_and(|lease| holder_within(api, &lease, LIFE).is_none()))
+}
+
+/// The holder, if it renewed the lease no longer ago than `time`.
+fn holder_within<'l>(api: &AdminClient<'_>, lease: &'l Lease, time: Duration) -> Option<&'l str> {
+    let oldest = (date(api.host()) - time).unix_timestamp();
+    lease.holder().filter(|_| lease.spec.renew_time.is_some_and(|renewed| renewed.is_since(oldest)))
 }
 
 fn path(name: &str) -> String {
