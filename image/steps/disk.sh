@@ -203,6 +203,7 @@ update_folder() {
         slots_for_update "$new"
     fi
     images_for_update
+    etcd_for_update "$new"
     ((${#IMAGE_ARCHIVES[@]} == 0)) || update_images | xz -0 --threads=0 >"$new/kindling_$VERSION.images.tar.xz"
     (cd "$new" && sha256sum -- * >SHA256SUMS)
     mv "$new" "$OUT/update"

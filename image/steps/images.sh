@@ -121,6 +121,17 @@ images_for_update() {
     fi
 }
 
+# The program in that image of etcd, for machines of an external one: they run no containers.
+etcd_for_update() { # FOLDER
+    local before archive
+    before=$(etcd_before "$(wanted_images | sed -n 's|.*/etcd:||p')")
+    [[ -n $before ]] || return 0
+    for archive in "${IMAGE_ARCHIVES[@]}"; do
+        "$IMAGE/steps/image-file" "$archive" "/etcd:$before" usr/local/bin/etcd "$1/etcd_${before%-*}" ||
+            say "the update goes without the program of etcd $before: machines of an external etcd that need it refuse it"
+    done
+}
+
 fetch_image() { # NAME
     local from options=(--override-os linux --override-arch "$ARCHITECTURE") archive
     archive=$CACHE/images/$(combine "$1" "$ARCHITECTURE").tar

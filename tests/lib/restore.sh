@@ -47,6 +47,26 @@ has_started_anew() {
     inside "$1" journalctl -u kindling-upgrade --grep 'the kubelet starts anew'
 }
 
+# Snapshots are copied into a mounted folder, and a copy brings a cluster of one control plane back.
+copies() {
+    local backup=/var/mnt/backup newest
+    kubectl create configmap known-to-the-copy
+    inside master1 mkdir -p "$backup"
+    inside master1 kindling snapshot now 2>"$work/refused" && fail "copied where nothing is mounted"
+    eventually "it says that nothing is mounted there" 1 grep 'no folder of a mounted file system' "$work/refused"
+    inside master1 mount -t tmpfs -o size=64K backup "$backup"
+    inside master1 systemctl start kindling-snapshot && fail "copied where there is no room"
+    eventually "half a copy does not stay" 1 test -z "$(inside master1 find "$backup" -type f)"
+    inside master1 mount -o remount,size=100M "$backup"
+    eventually "the timer's service copies it later" 1 inside master1 sh -ec "systemctl start kindling-snapshot; ls $backup/*/master1/*/record.json"
+    inside master1 sh -ec 'for n in 1 2; do sleep 1; kindling snapshot now; done'
+    eventually "two copies are kept, for root alone" 1 test "$(inside master1 find "$backup" -name etcd.db -printf '%m ')" = '600 600 '
+    kubectl create configmap later-than-the-copy
+    newest=$(inside master1 find "$backup" -name "$(basename "$(snapshots_of master1 | tail -n 1)")")
+    inside master1 kindling restore --yes "$newest"
+    eventually "the data is the copy's" 15 has_only known-to-the-copy later-than-the-copy
+}
+
 # The loss of the majority ROUNDS= times, each member in turn being the one that is left. Every other snapshot is made to look like one
 # of the patch version before, of which no machine has an image.
 restores() {

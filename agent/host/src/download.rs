@@ -17,8 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(3600);
 const CHUNK: usize = 1 << 20;
 
 /// Writes what the URL leads to into a new file. The file comes to be only with this SHA-256, in hexadecimal, so the server's certificate
-/// needs not be trusted.
-pub fn download(url: &str, digest: &str, to: &Path) -> Result<(), StepError> {
+/// needs not be trusted. No more than `room` bytes are written, however many the server sends.
+pub fn download(url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
     let failed = |error: &dyn std::fmt::Display| {
         StepError::passing(
             format!("cannot fetch {url}: {}", shown(&error.to_string())),
@@ -38,19 +38,22 @@ pub fn download(url: &str, digest: &str, to: &Path) -> Result<(), StepError> {
     let mut context = Context::new(&SHA256);
     let mut broken = None;
     let written = atomic::write_new_by(to, 0o644, |file| {
-        let mut chunk = vec![0; CHUNK];
+        let mut give_up = |error| {
+            broken = Some(error);
+            io::Error::from(io::ErrorKind::InvalidData)
+        };
+        let (mut chunk, mut bytes) = (vec![0; CHUNK], 0);
         loop {
-            let read = answer.read(&mut chunk).inspect_err(|error| broken = Some(failed(error)))?;
+            let read = answer.read(&mut chunk).map_err(|error| give_up(failed(&error)))?;
             if read == 0 {
                 break;
             }
+            bytes += read as u64;
+            fits(url, bytes, room).map_err(&mut give_up)?;
             context.update(&chunk[..read]);
             file.write_all(&chunk[..read])?;
         }
-        check(url, digest, &hex(context.finish().as_ref())).map_err(|error| {
-            broken = Some(error);
-            io::ErrorKind::InvalidData.into()
-        })
+        check(url, digest, &hex(context.finish().as_ref())).map_err(give_up)
     });
     match (written, broken) {
         (_, Some(error)) => Err(error),
@@ -75,6 +78,16 @@ pub fn read(url: &str, anybody: bool, timeout: Duration) -> Result<String, StepE
     Ok(text)
 }
 
+pub(crate) fn fits(url: &str, bytes: u64, room: u64) -> Result<(), StepError> {
+    if bytes <= room {
+        return Ok(());
+    }
+    Err(StepError::lasting(
+        format!("{url} has more than the {} MiB that the disk can spare", room >> 20),
+        "free space in /var, or give the machine a larger disk",
+    ))
+}
+
 /// Fails where something has another digest than it should have.
 pub fn check(url: &str, expected: &str, found: &str) -> Result<(), StepError> {
     if found == expected {
@@ -97,4 +110,27 @@ pub fn sha256(bytes: &[u8]) -> String {
 /// Bytes in hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_server_that_sends_too_much_does_not_fill_the_disk() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let url = format!("http://{}/image", listener.local_addr().expect("its address"));
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept()?;
+            let _request = stream.read(&mut [0; 4096])?;
+            stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n")?;
+            io::copy(&mut io::repeat(0).take(64 << 20), &mut stream)
+        });
+        let folder = std::env::temp_dir().join(format!("kindling-download-{}", std::process::id()));
+        let error = download(&url, "", &folder.join("image"), 2 << 20).expect_err("too much");
+        assert!(error.cause.contains("more than the 2 MiB") && !error.retry, "{error}");
+        std::fs::remove_dir(folder).expect("nothing of it stays");
+    }
 }

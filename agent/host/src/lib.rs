@@ -89,9 +89,9 @@ pub trait Host {
     ) -> Result<String, KubeError> {
         self.request(server, credentials, &Request::get(path), timeout)
     }
-    /// Fetches what a URL leads to, into a file; it comes to be only with this SHA-256, in hexadecimal.
-    fn download(&self, url: &str, digest: &str, to: &Path) -> Result<(), StepError> {
-        download::download(url, digest, to)
+    /// Fetches what a URL leads to, into a file; it comes to be only with this SHA-256, in hexadecimal, and `room` bytes at most.
+    fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
+        download::download(url, digest, to, room)
     }
     /// Copies a file into a bucket, under this name.
     fn upload(&self, to: &S3, name: &str, file: &Path) -> Result<(), StepError> {

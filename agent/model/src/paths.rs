@@ -77,6 +77,10 @@ pub const RESTORING: &str = "/var/lib/kindling/restoring";
 pub const RESTORE_SEEN: &str = "/var/lib/kindling/restore-seen";
 /// The data that etcd had before a restore.
 pub const ETCD_BEFORE: &str = "/var/lib/kindling/etcd-before";
+/// Later patch versions of etcd's program, each named as the image whose own it replaces in etcd.service.
+pub const ETCD_PATCHES: &str = "/var/lib/kindling/etcd-patches";
+/// The folder below which a file system for copies of snapshots is mounted; kindling-snapshot.service may write there.
+pub const MOUNTS: &str = "/var/mnt";
 /// The files of an image that the machine changes to, until they are in the other slot.
 pub const FETCHED: &str = "/var/lib/kindling/fetched";
 /// Its container images as one archive, until they are in [`ARCHIVES`].
@@ -319,6 +323,7 @@ impl Removal {
                 UPGRADE_REPORT,
                 FETCHED,
                 UNPACKED,
+                ETCD_PATCHES,
                 STAGED,
                 STATUS_FILE,
             ],
@@ -347,6 +352,7 @@ impl Removal {
                 SWAP_TARGET,
                 ARCHIVES,
                 IMPORTED_ARCHIVES,
+                MOUNTS,
                 KUBEADM_LOG,
                 SEED,
                 SEED_IS_READ,
@@ -401,7 +407,8 @@ mod tests {
     fn code(file: &Path) -> String {
         let text = fs::read_to_string(file).expect("a source file");
         let code = text.split("#[cfg(test)]\nmod tests").next().expect("a first part");
-        let lines = code.lines().filter(|line| !line.trim_start().starts_with("//"));
+        let comment = if file.extension().is_some_and(|it| it == "toml") { "#" } else { "//" };
+        let lines = code.lines().filter(|line| !line.trim_start().starts_with(comment));
         lines.collect::<Vec<_>>().join("\n")
     }
 

@@ -21,6 +21,11 @@ impl Space {
         Ok(Self { all, free })
     }
 
+    /// The bytes that may be taken so that `percent` of /var stay free.
+    pub fn spare(&self, percent: u64) -> u64 {
+        self.free.saturating_sub(self.all / 100 * percent)
+    }
+
     /// An error unless `percent` of /var are still free when `what` has taken its `bytes`.
     pub fn has_room(&self, what: &str, bytes: u64, percent: u64) -> Result<(), StepError> {
         let needed = bytes + self.all / 100 * percent;
@@ -42,12 +47,19 @@ pub fn size_of(host: &dyn Host, folder: &str) -> Result<u64, StepError> {
     numbers(host, &Command::query("du", ["--summarize", "--bytes", folder])).map(|[bytes]| bytes)
 }
 
+/// Whether this folder is on the file system of /var.
+pub fn is_in_var(host: &dyn Host, folder: &str) -> Result<bool, StepError> {
+    // The last slash has a link followed, and an automount mounted.
+    let command = Command::query("stat", ["--format=%d", "/var", &format!("{folder}/")]);
+    numbers(host, &command).map(|[var, other]| var == other)
+}
+
 fn numbers<const N: usize>(host: &dyn Host, command: &Command) -> Result<[u64; N], StepError> {
     let said = host.run(command)?.stdout;
     let numbers: Vec<u64> = said.split_whitespace().filter_map(|word| word.parse().ok()).collect();
     numbers.try_into().map_err(|_| {
         StepError::lasting(
-            format!("`{command}` names no size: {}", said.trim()),
+            format!("`{command}` names no number: {}", said.trim()),
             "run it on that machine to see why",
         )
     })

@@ -5,9 +5,10 @@ use std::any::Any;
 use host::api::upgrade;
 use host::download::sha256;
 use host::fake::{Cut, Fake};
-use host::{Host, readable_text};
+use host::{Command, Host, readable_text};
 use model::paths::{
-    API_SERVER_MANIFEST, ARCHIVES, ETCD_MANIFEST, KUBEADM_FLAGS, ROLE_FILE, SNAPSHOTS, STAGED, UPGRADE_REPORT,
+    API_SERVER_MANIFEST, ARCHIVES, ETCD_MANIFEST, ETCD_PATCHES, KUBEADM_FLAGS, ROLE_FILE, SNAPSHOTS, STAGED,
+    UPGRADE_REPORT,
 };
 use model::status::State;
 use model::upgrade::{Machine, Member, Order, Plan, Report, Source, Task, Turn, Wish};
@@ -127,6 +128,8 @@ fn a_control_plane_goes_back_over_kubeadm_also_when_the_power_is_cut() {
     assert_ne!(manifests(), before);
     let back = way_back(&order);
     give_of(&first, "b", Task::Kubeadm);
+    // Too little for the way forward.
+    first.free.set(1 << 30);
     let total = {
         let host = first.clone();
         let begun = host.effects();
@@ -181,32 +184,60 @@ fn the_way_back_fetches_nothing_and_takes_the_image_before() {
 }
 
 /// A load balancer has no Node and no credentials: it reads the copy of the plan, and keeps its report here.
+/// Gives a machine without a Node its turn, and has it follow.
+fn machine_follows(host: &Fake, name: &str, mut order: Order, task: Task) -> bool {
+    let spec = spec(&format!("{name}@v1.36.3"));
+    let machine = Machine { role: spec.role_name(), address: spec.address() };
+    let turn = Some(Turn { plan: "a".into(), attempt: 1, task, since: 0, cordoned_before: false });
+    let seen = Member { turn, ..Member::unheard(name, &machine) };
+    order.plan.machines = [(name.to_owned(), machine)].into();
+    host.cluster_is_up.set(true);
+    let mut data = upgrade::config_map(&order).data;
+    data.extend(upgrade::note(&seen).data.into_iter().map(|(k, v)| (k, v.expect("a text"))));
+    host.cluster.borrow_mut().upgrade = Some(data);
+    follow(host, name, &order)
+}
+
 #[test]
 fn a_machine_without_a_node_takes_its_turn_too() {
     for name in ["ha1", "etcd1"] {
-        let (host, mut order) = (node(name), order());
-        let spec = spec(&format!("{name}@v1.36.3"));
-        let machine = Machine { role: spec.role_name(), address: spec.address() };
-        let mut seen = Member::unheard(name, &machine);
-        order.plan.machines = [(name.to_owned(), machine)].into();
-        host.cluster_is_up.set(true);
-        let publish = |seen: &Member| {
-            let mut data = upgrade::config_map(&order).data;
-            data.extend(upgrade::note(seen).data.into_iter().map(|(k, v)| (k, v.expect("a text"))));
-            host.cluster.borrow_mut().upgrade = Some(data);
-        };
-        let turn = |task| Some(Turn { plan: "a".into(), attempt: 1, task, since: 0, cordoned_before: false });
-        seen.turn = turn(Task::Stage);
-        publish(&seen);
-        assert!(!follow(&host, name, &order));
+        let host = node(name);
+        assert!(!machine_follows(&host, name, order(), Task::Stage));
         let report = host.text(UPGRADE_REPORT).expect("a report");
         assert!(report.contains(r#""done":"staged""#) && host.armed().is_none(), "{report}");
         assert_eq!(!host.list(SNAPSHOTS.as_ref()).expect("a list").is_empty(), name == "etcd1");
-        seen.turn = turn(Task::Boot);
-        publish(&seen);
-        assert!(follow(&host, name, &order), "it starts again");
+        assert!(machine_follows(&host, name, order(), Task::Boot), "it starts again");
         assert_eq!(host.armed().as_deref(), Some(NEW));
     }
+}
+
+#[test]
+fn an_update_without_the_patch_that_an_external_etcd_needs_is_not_staged() {
+    let host = node("etcd1");
+    host.etcd_version.replace("3.6.8".into());
+    machine_follows(&host, "etcd1", order(), Task::Stage);
+    let report = host.text(UPGRADE_REPORT).expect("a report");
+    assert!(report.contains("the update has no etcd_3.6.11"), "{report}");
+    assert!(host.list(STAGED.as_ref()).expect("no folder").is_empty());
+}
+
+#[test]
+fn an_external_etcd_that_does_not_come_with_its_patch_runs_the_images_program_again() {
+    let (host, mut order) = (node("etcd1"), order());
+    host.etcd_version.replace("3.6.8".into());
+    add_file(&host, &mut order, "etcd_3.6.11");
+    machine_follows(&host, "etcd1", order, Task::Etcd);
+    let report = host.text(UPGRADE_REPORT).expect("a report");
+    assert!(report.contains("journalctl -u etcd"), "{report}");
+    assert_eq!(host.list(ETCD_PATCHES.as_ref()).expect("a list"), ["staged"]);
+    assert!(host.run(&Command::query("systemctl", ["is-active", "etcd.service"])).is_ok());
+}
+
+fn add_file(host: &Fake, order: &mut Order, name: &str) {
+    let list = format!("{}{}  {name}\n", list(), sha256(b"more"));
+    host.put(&format!("/fake/web/{URL}/SHA256SUMS"), &list);
+    host.put(&format!("/fake/web/{URL}/{name}"), "more");
+    order.plan.source.sums = sha256(list.as_bytes());
 }
 
 /// Whatever was cut off is done at the next look, and no machine boots the new image before its kubeadm ran.
@@ -294,11 +325,8 @@ fn nothing_begins_that_would_fill_the_disk() {
 #[test]
 fn an_image_that_turns_out_too_large_is_removed_again() {
     let (host, mut order) = (node("w1"), order());
-    let list = format!("{}{}  kindling_{NEW}.images.tar.xz\n", list(), sha256(b"many"));
-    host.put(&format!("/fake/web/{URL}/SHA256SUMS"), &list);
-    host.put(&format!("/fake/web/{URL}/kindling_{NEW}.images.tar.xz"), "many");
+    add_file(&host, &mut order, &format!("kindling_{NEW}.images.tar.xz"));
     host.put(&format!("{ARCHIVES}/operators.tar"), "theirs");
-    order.plan.source.sums = sha256(list.as_bytes());
     give(&host, Task::Stage);
     follow(&host, "w1", &order);
     let failed = report(&host).failed.expect("there is no room");

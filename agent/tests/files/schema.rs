@@ -202,6 +202,7 @@ gateway = "10.0.0.2"
 [snapshots]
 every_hours = 6
 keep = 10
+folder = "/var/mnt/backup"
 [snapshots.s3]
 endpoint = "https://s3.test"
 bucket = "backups"
@@ -234,6 +235,7 @@ fn the_schema_has_the_keys_that_the_reader_reads() {
     file.node.labels.insert("zone".into(), "a".into());
     file.flannel.vxlan_port = 4789;
     file.snapshots.keep = 9;
+    file.snapshots.folder = Some("/var/mnt/backup".into());
     file.snapshots.s3 = Some(S3 {
         endpoint: "https://s3.test".into(),
         bucket: "backups".into(),

@@ -152,8 +152,8 @@ fn a_bucket_that_gets_no_snapshots_is_told() {
         })
     };
     assert!(with(Some(13)).is_empty());
-    assert_eq!(with(Some(40)), ["etcd: the bucket for its snapshots has none of the last 40 h"]);
-    assert_eq!(with(None), ["etcd: the bucket for its snapshots has none of them"]);
+    assert_eq!(with(Some(40)), ["etcd: no snapshot of the last 40 h was copied into the bucket"]);
+    assert_eq!(with(None), ["etcd: no snapshot was copied into the bucket"]);
 }
 
 /// What a node says of itself is on one line, and steers no terminal.

@@ -14,7 +14,8 @@ use model::role::components::etcd_minor;
 impl Fake {
     pub(super) fn answer_as_etcd(&self, address: SocketAddr, request: &Request<'_>) -> Answer {
         let asks_external = address.port() == ETCD_CLIENT
-            && matches!(request.path, "/health" | "/version")
+            && (matches!(request.path, "/health" | "/version")
+                || request.path == "/v3/kv/range" && self.active.borrow().contains_key("etcd.service"))
             && !self.has(ETCD_MANIFEST);
         if asks_external || self.etcd_members.borrow().is_some() {
             return self.answer_as_external_etcd(request);
@@ -109,6 +110,7 @@ impl Fake {
         match request.path {
             "/version" => Ok(json!({ "etcdserver": self.etcd_version.borrow().as_str() }).to_string()),
             "/health" => Ok(r#"{"health":"true"}"#.into()),
+            "/v3/kv/range" => Ok("{}".into()),
             _ => self.change_members(request).map_err(Refusal::Status),
         }
     }

@@ -354,10 +354,11 @@ impl Host for Fake {
     }
 
     /// What a URL leads to lies in `/fake/web`.
-    fn download(&self, url: &str, digest: &str, to: &Path) -> Result<(), StepError> {
+    fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
         let there = self.read(Path::new(&format!("/fake/web/{url}")));
         let content =
             there.ok().flatten().ok_or_else(|| StepError::passing(format!("cannot fetch {url}: 404"), ""))?;
+        crate::download::fits(url, content.len() as u64, room)?;
         crate::download::check(url, digest, &crate::download::sha256(&content))?;
         self.write(to, &content, 0o644).map_err(|error| StepError::file("write", to, &error))
     }

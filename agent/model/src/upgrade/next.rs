@@ -82,10 +82,12 @@ fn to_stage(plan: &Plan, behind: &[&Member], at_work: usize) -> Vec<Act> {
     let waiting = behind.iter().filter(|member| {
         member.done(plan) < Done::Staged && member.turn(plan).is_none() && member.image.is_some()
     });
-    let (needed, others): (Vec<&Member>, Vec<&Member>) = waiting.copied().partition(|it| is_needed(it));
+    let (mut needed, others): (Vec<&Member>, Vec<&Member>) = waiting.copied().partition(|it| is_needed(it));
+    // They find out whether the update has what their etcd needs.
+    needed.sort_by_key(|member| member.role != RoleName::Etcd);
     let is_alone = behind.iter().any(|member| member.turn(plan).is_some() && is_needed(member));
     let free = match needed.len() {
-        _ if is_alone => 0,
+        _ if is_alone || behind.iter().any(|it| it.role == RoleName::Etcd && it.image.is_none()) => 0,
         0 => plan.workers.saturating_sub(at_work),
         _ => usize::from(at_work == 0),
     };
@@ -94,19 +96,20 @@ fn to_stage(plan: &Plan, behind: &[&Member], at_work: usize) -> Vec<Act> {
 }
 
 /// The next task of those that change one after the other, all but the workers.
-fn alone(plan: &Plan, members: &[Member], conductor: &str) -> Option<(String, Task)> {
+fn alone<'a>(plan: &Plan, members: &'a [Member], conductor: &str) -> Option<(String, Task)> {
     let with = |role: RoleName| members.iter().filter(move |member| member.role == role);
     // What the new image does to a machine shows at the one that nobody needs now.
     let mut balancers: Vec<&Member> = with(RoleName::LoadBalancer).collect();
     balancers.sort_by_key(|member| member.has_vip);
-    let machine = balancers.into_iter().chain(with(RoleName::Etcd)).find(|member| !member.has(plan));
     let mut planes: Vec<&Member> = with(RoleName::ControlPlane).collect();
     planes.sort_by_key(|member| member.name == conductor);
     let plane =
         |task, is_behind: &dyn Fn(&Member) -> bool| Some((*planes.iter().find(|m| is_behind(m))?, task));
-    let next = machine.map(|member| (member, Task::Boot));
-    let next = next
-        .or_else(|| plane(Task::Etcd, &|m| plan.etcd.is_some() && !m.has(plan) && m.done(plan) < Done::Etcd));
+    let boot = |those: &[&'a Member]| Some((*those.iter().find(|m| !m.has(plan))?, Task::Boot));
+    let external: Vec<&Member> = with(RoleName::Etcd).collect();
+    let of_etcd = if external.is_empty() { &planes } else { &external };
+    let unpatched = of_etcd.iter().find(|m| plan.etcd.is_some() && !m.has(plan) && m.done(plan) < Done::Etcd);
+    let next = boot(&balancers).or(unpatched.map(|member| (*member, Task::Etcd))).or_else(|| boot(&external));
     // No kubelet may be newer than any API server that it asks.
     let next = next.or_else(|| plane(Task::Kubeadm, &|m| plan.changes_kubernetes() && !m.has_new_api(plan)));
     let next = next.or_else(|| plane(Task::Drain, &|m| !m.has(plan)));
@@ -329,6 +332,15 @@ mod tests {
         say(&mut members[6], Done::Staged);
         let told = play(&order(), &mut members, "cp1").join(", ");
         assert!(told.starts_with("ha2 Boot, ha1 Boot, etcd1 Boot, etcd2 Boot, cp2 Kubeadm"), "{told}");
+    }
+
+    #[test]
+    fn an_external_etcd_has_its_last_patch_before_the_first_member_boots() {
+        let mut order = order();
+        order.plan.etcd = Some("3.6.11-0".into());
+        let told = play(&order, &mut ["cp1", "etcd1", "etcd2"].map(member).into(), "cp1").join(", ");
+        let changed = "etcd1 Etcd, etcd2 Etcd, etcd1 Boot, etcd2 Boot, cp1 Kubeadm, cp1 Drain";
+        assert_eq!(told, format!("etcd1 Stage, etcd2 Stage, cp1 Stage, {changed}"));
     }
 
     /// Etcd's documents want it of all members before the first one goes to the next minor version.

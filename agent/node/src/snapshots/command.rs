@@ -63,10 +63,10 @@ fn now(role_file: &Path, if_due: bool) -> u8 {
         Ok(None) => println!("no snapshot is due"),
         Err(error) => return failed(error),
     }
-    // The timer tries again in an hour what the bucket does not have by then.
+    // The timer tries again in an hour what is not copied by then.
     let copied = copy(&host, &spec);
-    if let Ok(count @ 1..) = copied {
-        println!("{count} copied into the bucket");
+    if let (Ok(count @ 1..), Some(target)) = (&copied, spec.snapshots.target()) {
+        println!("{count} copied into {target}");
     }
     if (matches!(taken, Ok(Some(_))) || matches!(copied, Ok(1..)))
         && let Err(error) = taking.announce()

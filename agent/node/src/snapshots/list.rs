@@ -18,7 +18,7 @@ pub const DATA: &str = "etcd.db";
 /// The keys by which API servers encrypt what is in it.
 pub const KEYS: &str = "encryption.yaml";
 pub const RECORD: &str = "record.json";
-/// A mark that the bucket has the snapshot.
+/// A mark that the snapshot is copied off this machine.
 pub const COPIED: &str = "copied";
 
 /// What is known of a snapshot.
@@ -54,7 +54,11 @@ impl fmt::Display for Snapshot {
 
 /// The snapshots on this machine, the newest last. What has no record is none.
 pub fn all(host: &dyn Host) -> Result<Vec<Snapshot>, StepError> {
-    let folder = Path::new(SNAPSHOTS);
+    all_in(host, Path::new(SNAPSHOTS))
+}
+
+/// The same of any folder.
+pub fn all_in(host: &dyn Host, folder: &Path) -> Result<Vec<Snapshot>, StepError> {
     let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
     let mut all = Vec::new();
     let is_done = |folder: &PathBuf| folder != Path::new(SNAPSHOT_BEGUN);

@@ -6,6 +6,7 @@ use std::path::Path;
 use super::list::{COPIED, DATA, KEYS, RECORD, Record, Snapshot, VERSION, all, record};
 use super::member::Member;
 use super::tools::check;
+use crate::image::running;
 use crate::space::{LEAST, Space};
 use crate::step::files;
 use crate::step::ready::as_kubelet;
@@ -78,12 +79,15 @@ impl Taking<'_> {
         host.run(&member.save(&data))?;
         let content = check(host, &data)?;
         let version = spec.kubernetes().map(|kubernetes| kubernetes.version);
+        // No upgrade changes the role file of a machine without a kubelet.
+        let of_image = || running(host)?.version.split('-').next()?.parse().ok();
         let record = Record {
             version: VERSION,
             cluster: spec.cluster.to_string(),
             node: spec.name.to_string(),
             taken: Time(date(host)),
             kubernetes: version
+                .or_else(of_image)
                 .or(spec.etcd().map(|etcd| etcd.kubernetes))
                 .map_or(String::new(), |v| v.to_string()),
             etcd,
@@ -97,7 +101,7 @@ impl Taking<'_> {
         Ok(record)
     }
 
-    /// Notes the times of the newest snapshot, and of the newest one in the bucket, at this control plane's Node, where `kindling status
+    /// Notes the times of the newest snapshot, and of the newest one that is copied, at this control plane's Node, where `kindling status
     /// --cluster` finds them.
     pub fn announce(&self) -> Result<(), StepError> {
         let Some(role) = self.spec.control_plane() else { return Ok(()) };

@@ -11,7 +11,6 @@ use super::plan::{PAUSE, told};
 use crate::step::dns::spread_again;
 use host::api::admin_client::AdminClient;
 use host::api::control_planes::set_leaving;
-use host::api::etcd::Etcd;
 use host::api::lease::{self, Lock};
 use host::api::objects::{List, Node};
 use host::api::read::Reader;
@@ -20,7 +19,6 @@ use host::error::StepError;
 use host::kube::{KubeError, Method};
 use host::{Host, date};
 use model::ports::UPGRADE;
-use model::role::etcd_version::etcd_before;
 use model::role::types::RoleName;
 use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::{Act, Member, Next, Order, Phase, Plan, Task, Turn, next};
@@ -149,14 +147,7 @@ impl Conductor<'_> {
                 // It takes nothing from the cluster.
                 Act::Give(node, Task::Stage) => self.give(scene, &node, Task::Stage)?,
                 Act::Give(node, task) => match self.may_begin(scene, task) {
-                    Ok(()) => {
-                        if scene.member(&node).role == RoleName::Etcd
-                            && let Some(why) = self.too_old(plan)?
-                        {
-                            return self.end(client, known, Phase::Stopped, &why);
-                        }
-                        self.give(scene, &node, task)?;
-                    }
+                    Ok(()) => self.give(scene, &node, task)?,
                     Err(why) => held = Some(why),
                 },
                 Act::Renew(node) => {
@@ -228,22 +219,6 @@ impl Conductor<'_> {
         let gate = Gate { client: scene.client, spec: self.spec, role: self.role };
         gate.check(&scene.nodes, &scene.members)?;
         if task == Task::Drain { gate.replaces_pods() } else { Ok(()) }
-    }
-
-    /// Why an external etcd must not go to its next minor version yet: the image brings no patch version to it.
-    fn too_old(&self, plan: &Plan) -> Result<Option<String>, StepError> {
-        let Some(needed) = etcd_before(plan.from, plan.kubernetes) else { return Ok(None) };
-        let etcd = Etcd::of_control_plane(self.host, self.role)?;
-        for (name, address) in self.role.etcd.iter().flatten() {
-            let version = etcd.version(*address).map_err(passing)?;
-            if version < needed {
-                return Ok(Some(format!(
-                    "{name} runs etcd {version}, and its next minor version wants {needed} before: upgrade to an image of {} first that was baked with IMAGES=registry.k8s.io/etcd:{needed}-0",
-                    plan.from
-                )));
-            }
-        }
-        Ok(None)
     }
 
     fn give(&self, scene: &Scene<'_>, name: &str, task: Task) -> Result<(), StepError> {

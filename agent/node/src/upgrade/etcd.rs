@@ -37,13 +37,13 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole, tag: &st
     };
     let etcd = Etcd::of_control_plane(host, role)?;
     if version >= wanted {
-        return runs(host, &etcd, spec, &|_| true);
+        return runs(host, &etcd, spec, &|_| true).map(|_| ());
     }
     log::info!("etcd goes from {version} to {wanted}");
     files::write(host, &FileSpec::secret(ETCD_MANIFEST, text))?;
     host.sync();
     start_at_once(host, spec);
-    runs(host, &etcd, spec, &|version| version >= wanted).inspect_err(|_| {
+    runs(host, &etcd, spec, &|version| version >= wanted).map(|_| ()).inspect_err(|_| {
         // Both versions read the same data.
         if let Err(error) = files::write(host, &FileSpec::secret(ETCD_MANIFEST, before)) {
             log::error!("{error}");
@@ -64,22 +64,25 @@ pub fn start_at_once(host: &dyn Host, spec: &NodeSpec) {
     }
 }
 
-/// Waits until this machine's member has a version that fits, and takes part.
+/// Waits until this machine's member has a version that fits, and takes part. Returns that version.
 pub fn runs(
     host: &dyn Host,
     etcd: &Etcd<'_>,
     spec: &NodeSpec,
     fits: &dyn Fn(EtcdVersion) -> bool,
-) -> Result<(), StepError> {
+) -> Result<EtcdVersion, StepError> {
     let address = spec.address();
     let attempt = || {
         let version = etcd.version(address).map_err(|error| format!("etcd does not answer: {error}"))?;
         if !fits(version) {
             return Err(format!("etcd {version} still runs"));
         }
-        etcd.answers(address).map_err(|error| format!("etcd has no quorum: {error}"))
+        etcd.answers(address).map(|()| version).map_err(|error| format!("etcd has no quorum: {error}"))
     };
     let patience = Patience { first: Duration::from_secs(1), ..Patience::seconds(START) };
-    let remedy = "`crictl images` must have its image, or the registry; `crictl logs` says why it ended";
+    let remedy = match spec.etcd() {
+        Some(_) => "`journalctl -u etcd` on that machine says why",
+        None => "`crictl images` must have its image, or the registry; `crictl logs` says why it ended",
+    };
     wait(host, patience, &mut told, || Attempt::from(attempt()), remedy)
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::plan::{API, PAUSE, known, told};
-use super::{back, clients, etcd, fallback, kubeadm, leader, machine, stage};
+use super::{back, clients, etcd, etcd_service, fallback, kubeadm, leader, machine, stage};
 use crate::facts::Facts;
 use crate::image::running;
 use crate::snapshots::Taking;
@@ -155,7 +155,7 @@ impl Follower<'_> {
 
     fn stage(&self, order: &Order) -> Result<(), StepError> {
         log::info!("fetching {} from {}", order.plan.image, order.plan.source.url);
-        stage::stage(self.host, &order.plan)?;
+        stage::stage(self.host, self.spec, &order.plan)?;
         if self.is_staged(order)? {
             return Ok(());
         }
@@ -194,14 +194,17 @@ impl Follower<'_> {
             (Some(role), Some(tag)) => self.alone(|| {
                 clients::without(self.host, self.spec, || etcd::bring(self.host, self.spec, role, tag))
             }),
-            _ => Ok(()),
+            _ => self.alone(|| etcd_service::bring(self.host, self.spec, &order.plan)),
         }
     }
 
     fn kubeadm(&self, order: &Order) -> Result<(), StepError> {
         let change = if order.plan.puts_back() { back::put_back } else { kubeadm::upgrade };
         self.alone(|| {
-            kubeadm::check_room(self.host, self.spec)?;
+            // The way back copies nothing, and must be open to a machine that stopped for its full disk.
+            if !order.plan.puts_back() {
+                kubeadm::check_room(self.host, self.spec)?;
+            }
             clients::without(self.host, self.spec, || change(self.host, self.spec, self.facts, &order.plan))
         })
     }

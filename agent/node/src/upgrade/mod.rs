@@ -9,6 +9,7 @@ mod clients;
 mod command;
 mod conduct;
 mod etcd;
+mod etcd_service;
 mod fallback;
 mod follow;
 mod gate;

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 
+use super::etcd_service;
 use super::plan::told;
 use crate::space::{EVICTION, Space};
 use crate::step::files;
@@ -13,6 +14,7 @@ use host::error::StepError;
 use host::retry::{Attempt, Patience, wait};
 use host::{Command, Host, read_text};
 use model::paths::{ARCHIVES, FETCHED, UNPACKED};
+use model::role::NodeSpec;
 use model::upgrade::{Plan, Source};
 
 const SUMS: &str = "SHA256SUMS";
@@ -24,11 +26,13 @@ const ROOM: u64 = 3 << 30;
 const MARGIN: u64 = 512 << 20;
 
 /// Fetches the image and has `kindling-slot` stage it. Nothing of its files stays beside that, also after a failure.
-pub fn stage(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
+pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     // What an earlier attempt left may be half a file.
     clear(host, plan)?;
     Space::of_var(host)?.has_room("the image", ROOM, EVICTION)?;
-    let staged = fetch_all(host, &plan.source).and_then(|()| unpack(host));
+    let staged = fetch_all(host, &plan.source)
+        .and_then(|()| etcd_service::stage(host, spec, plan))
+        .and_then(|()| unpack(host));
     staged.and(clear(host, plan))
 }
 
@@ -73,11 +77,12 @@ fn fetch_all(host: &dyn Host, source: &Source) -> Result<(), StepError> {
 
 fn one(host: &dyn Host, source: &Source, name: &str, digest: &str) -> Result<(), StepError> {
     let url = format!("{}/{name}", source.url.trim_end_matches('/'));
+    let room = Space::of_var(host)?.spare(EVICTION);
     wait(
         host,
         Patience::seconds(AGAIN),
         &mut told,
-        || match host.download(&url, digest, &Path::new(FETCHED).join(name)) {
+        || match host.download(&url, digest, &Path::new(FETCHED).join(name), room) {
             Ok(()) => Attempt::Ready(()),
             Err(error) if error.retry => Attempt::NotYet(error.cause.into()),
             Err(error) => Attempt::Never(error),

@@ -154,6 +154,19 @@ fn who_has_a_member_of_etcd_knows_the_bucket_and_its_key_and_nobody_else_does() 
     }
 }
 
+#[test]
+fn the_folder_for_snapshots_is_one_that_their_service_may_write() {
+    let parse = |folder: &str| {
+        let key = format!("[snapshots]\nfolder = {folder:?}");
+        let text = cluster_file(&[BASE, &head(37, 1, RuntimeName::Containerd), &key]);
+        Cluster::parse(Source::new("cluster.toml", text))
+    };
+    assert!(parse("/var/mnt/share/etcd/").is_ok());
+    for wrong in ["", "backup", "/var/mnt/", "/var/mnt2/a", "/var/mnt/../lib", "/var/mnt/a\nb"] {
+        assert!(parse(wrong).expect_err(wrong).to_string().contains("snapshots.folder"), "{wrong}");
+    }
+}
+
 /// A containerd that has no place for logins any more gets none in silence.
 #[test]
 fn a_login_that_containerd_would_not_read_is_refused() {

@@ -111,8 +111,9 @@ impl Row {
 /// What is in no file and no step: how long a machine waits, see `a_machine_waits_as_long_as_its_deadlines_say`.
 pub const WAITS: [&str; 2] = ["deadlines.cluster", "deadlines.ready"];
 /// What a timer goes by, see `who_has_a_member_of_etcd_knows_what_to_keep_of_it`.
-pub const OF_SNAPSHOTS: [&str; 7] = [
+pub const OF_SNAPSHOTS: [&str; 8] = [
     "snapshots.every_hours",
+    "snapshots.folder",
     "snapshots.keep",
     "snapshots.s3.access_key",
     "snapshots.s3.bucket",

@@ -27,14 +27,13 @@ impl Judge<'_> {
         let late = 2 * i64::from(settings.every_hours) + 1;
         const REMEDY: &str = "on a control plane `journalctl -u kindling-snapshot` says why; `kindling snapshot now` takes one";
         let copied = newest(COPIED_ANNOTATION).map(|(taken, _)| hours(taken));
-        if settings.s3.is_some()
+        if let Some(target) = settings.target()
             && newest(SNAPSHOT_ANNOTATION).is_some()
             && copied.is_none_or(|hours| hours > late)
         {
-            let age = copied
-                .map_or_else(|| "none of them".to_owned(), |hours| format!("none of the last {hours} h"));
+            let age = copied.map_or_else(String::new, |hours| format!(" of the last {hours} h"));
             let remedy = "on a control plane `journalctl -u kindling-snapshot` says why; `kindling snapshot now` tries it again";
-            self.find("etcd", format!("the bucket for its snapshots has {age}"), remedy);
+            self.find("etcd", format!("no snapshot{age} was copied into {target}"), remedy);
         }
         match newest(SNAPSHOT_ANNOTATION) {
             Some((taken, node)) if hours(taken) > late => {

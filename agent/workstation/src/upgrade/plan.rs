@@ -101,7 +101,8 @@ pub fn refusals(before: &Before<'_>, image: &Image) -> Refusals {
 fn etcd(before: &Before<'_>, image: &Image) -> Option<String> {
     let kept = before.kubeadm.as_ref()?;
     let version = etcd_before(kept.version()?, image.kubernetes)?;
-    (!kept.has_external_etcd()).then(|| format!("{version}-0"))
+    let takes_part = machines(before).values().any(|machine| machine.role == RoleName::Etcd);
+    (takes_part || !kept.has_external_etcd()).then(|| format!("{version}-0"))
 }
 
 /// The machines without a Node, by their names.
@@ -237,17 +238,18 @@ pub fn describe(before: &Before<'_>, image: &Image, workers: usize) -> String {
     );
     let (planes, others) = (names(RoleName::ControlPlane), names(RoleName::Worker));
     let machines = machines(before);
-    if !machines.is_empty() {
-        let names: Vec<&str> = machines.keys().map(String::as_str).collect();
-        lines.push(format!(
-            "   load balancers and machines of an external etcd start with it, one after the other: {}",
-            names.join(", ")
-        ));
+    let boot = |role, what| {
+        let names: Vec<&str> =
+            machines.iter().filter(|(_, it)| it.role == role).map(|(name, _)| &**name).collect();
+        (!names.is_empty())
+            .then(|| format!("   {what} start with it, one after the other: {}", names.join(", ")))
+    };
+    lines.extend(boot(RoleName::LoadBalancer, "the load balancers"));
+    if let Some(tag) = etcd(before, image) {
+        lines.push(format!("   etcd's members go to {tag} or later, one after the other: etcd wants it before its next version"));
     }
+    lines.extend(boot(RoleName::Etcd, "the machines of the external etcd"));
     if !planes.is_empty() {
-        if let Some(tag) = etcd(before, image) {
-            lines.push(format!("   etcd's members go to {tag} or later, one after the other: etcd wants it before its next version"));
-        }
         if from != Some(image.kubernetes) {
             lines.push(format!(
                 "2. the new kubeadm upgrades the control planes, one after the other: {planes}"

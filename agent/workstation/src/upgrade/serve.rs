@@ -87,11 +87,13 @@ mod tests {
             }
         });
         let to = folder.join("fetched/a.raw");
-        download(&format!("{url}/a.raw"), &sha256(content.as_bytes()), &to).expect("it is served");
+        download(&format!("{url}/a.raw"), &sha256(content.as_bytes()), &to, u64::MAX).expect("it is served");
         assert_eq!(std::fs::read_to_string(&to).expect("the file"), content);
-        let error = download(&format!("{url}/other"), "", &folder.join("b")).expect_err("it is in no list");
+        let error =
+            download(&format!("{url}/other"), "", &folder.join("b"), u64::MAX).expect_err("it is in no list");
         assert!(error.cause.contains("404"), "{error}");
-        let error = download(&format!("{url}/a.raw"), "0", &folder.join("b")).expect_err("another digest");
+        let error =
+            download(&format!("{url}/a.raw"), "0", &folder.join("b"), u64::MAX).expect_err("another digest");
         assert!(!error.retry && !folder.join("b").exists(), "{error}");
         std::fs::remove_dir_all(folder).expect("remove");
     }

@@ -5,11 +5,12 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{Passwords, S3};
+use crate::paths::MOUNTS;
 use crate::text::input::Section;
 
 /// Annotation of a control plane's Node: when its newest snapshot was taken (RFC 3339).
 pub const SNAPSHOT_ANNOTATION: &str = "kindling/snapshot";
-/// Annotation of a control plane's Node: when the newest snapshot was taken that is in the bucket (RFC 3339).
+/// Annotation of a control plane's Node: when the newest snapshot was taken that is copied off the machine (RFC 3339).
 pub const COPIED_ANNOTATION: &str = "kindling/snapshot-copied";
 /// Annotation of a control plane's Node: an administrator wants one more snapshot.
 pub const SNAPSHOT_WANTED: &str = "kindling/snapshot-wanted";
@@ -28,19 +29,34 @@ pub struct Snapshots {
     /// The number of snapshots that a machine keeps. It keeps fewer where /var has no room for them.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = MOST), example = 10))]
     pub keep: u32,
+    /// A folder below /var/mnt that gets a copy of each snapshot. It must be on a file system of its own, which the image mounts: a
+    /// share, or a second disk. Each machine keeps as many copies there as `keep` says.
+    #[cfg_attr(feature = "schema", schemars(example = format!("{MOUNTS}/backup"), extend("x-default" = "none")))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub folder: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3>,
 }
 
 impl Default for Snapshots {
     fn default() -> Self {
-        Self { every_hours: 12, keep: 5, s3: None }
+        Self { every_hours: 12, keep: 5, folder: None, s3: None }
     }
 }
 
 impl Snapshots {
     pub fn is_default(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// What gets copies of the snapshots, in words.
+    pub fn target(&self) -> Option<&'static str> {
+        match (&self.s3, &self.folder) {
+            (Some(_), Some(_)) => Some("the bucket and the folder"),
+            (Some(_), None) => Some("the bucket"),
+            (None, Some(_)) => Some("the folder"),
+            (None, None) => None,
+        }
     }
 
     pub fn read(root: &mut Section<'_, '_>, secrets: Passwords) -> Self {
@@ -61,8 +77,20 @@ fn read(mut s: Section<'_, '_>, secrets: Passwords) -> Snapshots {
     let snapshots = Snapshots {
         every_hours: number("every_hours", default.every_hours, LONGEST),
         keep: number("keep", default.keep, MOST),
+        folder: folder(&mut s),
         s3: s.section("s3").and_then(|section| S3::read(section, secrets)),
     };
     s.finish();
     snapshots
+}
+
+fn folder(s: &mut Section<'_, '_>) -> Option<String> {
+    let remedy = format!("write a path such as \"{MOUNTS}/backup\"");
+    let folder: String = s.optional("folder", &remedy)?;
+    let is_name = |name: &str| !["", ".", ".."].contains(&name) && !name.contains(char::is_control);
+    let below = folder.trim_end_matches('/').strip_prefix(&format!("{MOUNTS}/"));
+    if !below.is_some_and(|below| below.split('/').all(is_name)) {
+        s.error("folder", format!("it is no folder below {MOUNTS}, where copies may be written"), remedy);
+    }
+    Some(folder)
 }
