@@ -156,6 +156,36 @@ fn a_control_plane_goes_back_over_kubeadm_also_when_the_power_is_cut() {
     }
 }
 
+/// The power went when kubeadm was through, and before the node had said so.
+#[test]
+fn a_turn_that_is_done_twice_keeps_the_way_back() {
+    let (host, order) = (node("cp1"), order());
+    let before = host.text(API_SERVER_MANIFEST);
+    give(&host, Task::Kubeadm);
+    follow(&host, "cp1", &order);
+    host.cluster.borrow_mut().node_says.remove("annotations kindling/upgrade");
+    follow(&host, "cp1", &order);
+    give_of(&host, "b", Task::Kubeadm);
+    follow(&host, "cp1", &way_back(&order));
+    assert_eq!(host.text(API_SERVER_MANIFEST), before);
+}
+
+/// kubeadm failed on the last control plane, but after its etcd.
+#[test]
+fn no_control_plane_goes_back_once_all_of_etcd_has_the_next_version() {
+    let (host, order) = (node("cp1"), order());
+    give(&host, Task::Kubeadm);
+    follow(&host, "cp1", &order);
+    host.etcd_cluster_version.replace("3.7.0".into());
+    let state = || (host.text(ETCD_MANIFEST), host.cluster.borrow().kubernetes);
+    let before = state();
+    give_of(&host, "b", Task::Kubeadm);
+    follow(&host, "cp1", &way_back(&order));
+    let failed = report(&host).failed.expect("it is refused");
+    assert!(failed.contains("all members of etcd have had 3.7"), "{failed}");
+    assert_eq!(state(), before);
+}
+
 /// It has nothing to put back, and says at once that it is through.
 #[test]
 fn a_control_plane_that_kubeadm_has_not_reached_stays_as_it_is() {

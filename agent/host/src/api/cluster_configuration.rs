@@ -62,7 +62,7 @@ impl ClusterConfiguration {
 
     /// The cluster's version without a suffix such as `-rc.1`, which does not matter for compatibility.
     pub fn version(&self) -> Option<KubernetesVersion> {
-        self.kubernetes_version.as_ref()?.split(['-', '+']).next()?.parse().ok()
+        KubernetesVersion::of_program(self.kubernetes_version.as_ref()?)
     }
 
     pub fn has_dns(&self) -> bool {

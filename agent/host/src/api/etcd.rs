@@ -204,18 +204,28 @@ impl<'a> Etcd<'a> {
 
     /// The version of the member at this address, asked at its port for clients.
     pub fn version(&self, at: Ipv4Addr) -> Result<EtcdVersion, KubeError> {
-        self.version_at(at, ports::ETCD_CLIENT)
+        self.version_at(at, ports::ETCD_CLIENT, EtcdVersion::of_member)
+    }
+
+    /// The version that all members have agreed on, as the one at this address knows it.
+    pub fn cluster_version(&self, at: Ipv4Addr) -> Result<EtcdVersion, KubeError> {
+        self.version_at(at, ports::ETCD_CLIENT, EtcdVersion::of_cluster)
     }
 
     /// The version of the member at this address, asked at its port for peers, where it answers without a quorum.
     pub fn version_without_quorum(&self, at: Ipv4Addr) -> Result<EtcdVersion, KubeError> {
-        self.version_at(at, ports::ETCD_PEER)
+        self.version_at(at, ports::ETCD_PEER, EtcdVersion::of_member)
     }
 
-    fn version_at(&self, at: Ipv4Addr, port: u16) -> Result<EtcdVersion, KubeError> {
+    fn version_at(
+        &self,
+        at: Ipv4Addr,
+        port: u16,
+        read: fn(&str) -> Option<EtcdVersion>,
+    ) -> Result<EtcdVersion, KubeError> {
         let path = "/version";
         let text = self.host.get(&Server::at(&self.ca, at, port), &self.credentials, path, self.timeout)?;
-        EtcdVersion::of_member(&text)
+        read(&text)
             .ok_or_else(|| KubeError::Answer { path: path.into(), reason: "it names no version".into() })
     }
 

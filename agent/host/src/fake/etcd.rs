@@ -29,7 +29,8 @@ impl Fake {
                 let version = self.cluster.borrow().kubernetes.unwrap_or(self.kubeadm_version());
                 let own = is_own.then(|| self.etcd_image()).flatten();
                 let version = own.unwrap_or_else(|| format!("3.{}.0", etcd_minor(version)));
-                Ok(json!({ "etcdserver": version }).to_string())
+                Ok(json!({ "etcdserver": version, "etcdcluster": *self.etcd_cluster_version.borrow() })
+                    .to_string())
             }
             // An etcd that was started again without a quorum does not answer.
             _ if !self.has_quorum() => Err(Refusal::Silent),

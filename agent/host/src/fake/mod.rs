@@ -101,6 +101,8 @@ pub struct Fake {
     pub etcd_is_up: Cell<bool>,
     /// The version that every member of an external etcd reports.
     pub etcd_version: RefCell<String>,
+    /// The version that all members of the control planes' etcd have agreed on.
+    pub etcd_cluster_version: RefCell<String>,
     /// The list that the other members of an external etcd keep; with `None` no member answers.
     pub etcd_members: RefCell<Option<Vec<serde_json::Value>>>,
     /// The guestinfo variables of a VM on VMware.
@@ -171,6 +173,7 @@ impl Fake {
     pub fn new() -> Self {
         let fake = Self {
             etcd_version: RefCell::new("3.7.0".into()),
+            etcd_cluster_version: RefCell::new("3.6.0".into()),
             control_planes: Cell::new(3),
             free: Cell::new(50_000_000_000),
             ..Self::default()

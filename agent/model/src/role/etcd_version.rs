@@ -41,6 +41,12 @@ pub fn etcd_before(from: KubernetesVersion, to: KubernetesVersion) -> Option<Etc
     Some(EtcdVersion { major: 3, minor: etcd_minor(from), patch })
 }
 
+#[derive(serde::Deserialize)]
+struct Versions {
+    etcdserver: String,
+    etcdcluster: Option<String>,
+}
+
 impl EtcdVersion {
     /// Reads `3.7.0`; what follows a `-` is left out.
     pub fn read(text: &str) -> Option<Self> {
@@ -57,11 +63,13 @@ impl EtcdVersion {
 
     /// Reads what a member answers at `/version`.
     pub fn of_member(answer: &str) -> Option<Self> {
-        #[derive(serde::Deserialize)]
-        struct Versions {
-            etcdserver: String,
-        }
         Self::read(&serde_json::from_str::<Versions>(answer).ok()?.etcdserver)
+    }
+
+    /// Reads the cluster's version from the same answer. It rises when all members have a later minor version, and an older
+    /// program ends at it.
+    pub fn of_cluster(answer: &str) -> Option<Self> {
+        Self::read(&serde_json::from_str::<Versions>(answer).ok()?.etcdcluster?)
     }
 
     /// Whether experimental features have flags or gates of their own: from 3.6 on. 3.7 no longer has the old flags.

@@ -38,6 +38,10 @@ const START: u64 = 600;
 pub fn put_back(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> Result<(), StepError> {
     let Some(role) = spec.control_plane() else { return Ok(()) };
     let version = plan.kubernetes;
+    let is_kept = manifests::version(host)? == Some(version);
+    if is_kept {
+        check_etcd(host, spec, role)?;
+    }
     let client = AdminClient::new(host, spec, role)?;
     if !answered(host, || kept::put_back(&client, version).map_err(unanswered))? {
         return Err(lost(format!("the cluster has no copy of its configuration of {version}")));
@@ -45,7 +49,7 @@ pub fn put_back(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) ->
     if noted(host)? == version && !exists(host, UPGRADING)? {
         return Ok(());
     }
-    if manifests::version(host)? != Some(version) {
+    if !is_kept {
         return Err(lost(format!("this control plane has no copy of its manifests of {version}")));
     }
     files::write(host, &FileSpec::public(UPGRADING, "back to the version before\n"))?;
@@ -75,6 +79,22 @@ pub fn put_back(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) ->
     files::remove(host, UPGRADING)
 }
 
+/// An error where the etcd of the kept manifest would not start any more. kubeadm changes etcd first, so one that failed on the last
+/// control plane may have done that.
+fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Result<(), StepError> {
+    let kept = manifests::kept(host, Component::Etcd.name())?;
+    let Some(old) = kept.and_then(|text| manifest::etcd_version(&text)) else { return Ok(()) };
+    let etcd = Etcd::of_control_plane(host, role)?;
+    let agreed = answered(host, || etcd.cluster_version(spec.address()).map_err(unanswered))?;
+    if agreed.minor <= old.minor {
+        return Ok(());
+    }
+    Err(lost(format!(
+        "all members of etcd have had 3.{}, and {old} does not start with their data",
+        agreed.minor
+    )))
+}
+
 fn lost(cause: String) -> StepError {
     StepError::lasting(
         cause,
@@ -98,7 +118,7 @@ fn api_server_is(
     let attempt = || {
         let silent = |error: KubeError| format!("the API server is not ready: {error}");
         let Version { git_version } = api.read("/version").map_err(silent)?;
-        if git_version.split(['-', '+']).next() != Some(&wanted.to_string()) {
+        if KubernetesVersion::of_program(&git_version) != Some(wanted) {
             return Err(format!("the API server of {git_version} still runs"));
         }
         api.text("/readyz").map(|_| ()).map_err(silent)

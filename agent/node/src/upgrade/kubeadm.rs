@@ -37,7 +37,11 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
         None => false,
         Some(role) => {
             manifests::put_back(host)?;
-            manifests::keep(host, plan.from)?;
+            // A turn may come again when kubeadm is through, and the manifests are the new ones then.
+            let before = noted(host)?;
+            if before != plan.kubernetes {
+                manifests::keep(host, before)?;
+            }
             let client = AdminClient::new(host, spec, role)?;
             answered(host, || {
                 let applies = cluster_version(&client)? < plan.kubernetes;
