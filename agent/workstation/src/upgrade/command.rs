@@ -57,6 +57,9 @@ pub struct Options {
     /// Leave load balancers and machines of an external etcd as they are
     #[arg(long)]
     nodes_only: bool,
+    /// Print the plan, and each status, as one line of JSON; all other text goes to standard error
+    #[arg(long, global = true)]
+    json: bool,
     /// The cluster file, where there is one: the API is found by its addresses, too
     #[arg(long, default_value = "cluster.toml", global = true)]
     cluster: PathBuf,
@@ -68,10 +71,7 @@ pub struct Options {
 #[derive(Debug, clap::Subcommand)]
 enum What {
     /// Show how the upgrade stands
-    Status {
-        #[arg(long)]
-        json: bool,
-    },
+    Status,
     /// Watch it until it is over or has stopped
     Watch,
     /// Have no other node begin
@@ -97,14 +97,15 @@ impl Options {
     }
 
     fn act(&self, kube: &Kube, cluster: Option<&Cluster>) -> Result<u8, StepError> {
+        let json = self.json;
         match &self.what {
             None => self.begin(kube, cluster),
-            Some(What::Watch) => watch_to_the_end(kube),
-            Some(What::Status { json }) => status(kube, *json),
-            Some(What::Pause) => change(kube, Wish::Pause),
-            Some(What::Abort) => change(kube, Wish::Abort),
-            Some(What::Rollback { yes }) => roll_back(kube, *yes),
-            Some(What::Resume { source }) => resume(kube, source.as_deref()),
+            Some(What::Watch) => watch_to_the_end(kube, json),
+            Some(What::Status) => status(kube, json),
+            Some(What::Pause) => change(kube, Wish::Pause, json),
+            Some(What::Abort) => change(kube, Wish::Abort, json),
+            Some(What::Rollback { yes }) => roll_back(kube, *yes, json),
+            Some(What::Resume { source }) => resume(kube, source.as_deref(), json),
         }
     }
 
@@ -127,27 +128,51 @@ impl Options {
             last: last.as_ref(),
             cluster: cluster.filter(|_| !self.nodes_only),
         };
-        println!("{}", describe(&before, &image, self.workers.into()));
-        let refusals = refusals(&before, &image);
-        for (what, remedy) in &refusals {
-            eprintln!("kindling: {what}\n  remedy: {remedy}");
-        }
-        if !refusals.is_empty() {
+        let json = self.json;
+        if !self.show(kube, &before, &image)? {
             return Ok(exit::CONFIG);
         }
-        for warning in warnings(kube, from(&before), image.kubernetes).map_err(refused)? {
-            eprintln!("kindling: warning: {}", plain(&warning));
-        }
         if self.plan || !(self.yes || agrees()) {
-            println!("nothing was done");
+            say(json, "nothing was done");
             return Ok(if self.plan { exit::DONE } else { exit::USAGE });
         }
-        let url = offer(&image, &nodes)?;
+        let url = offer(&image, &nodes, json)?;
         let pace = Pace { workers: self.workers.into(), drain: self.drain, windows: self.windows.clone() };
         let order = order(&before, &image, url, pace, OffsetDateTime::now_utc());
         write(kube, &order).map_err(refused)?;
-        watch_to_the_end(kube)
+        watch_to_the_end(kube, json)
     }
+
+    /// Prints the plan, and what speaks against it; returns whether it may begin.
+    fn show(&self, kube: &Kube, before: &Before<'_>, image: &Image) -> Result<bool, StepError> {
+        let text = describe(before, image, self.workers.into());
+        say(self.json, &text);
+        let refusals = refusals(before, image);
+        for (what, remedy) in &refusals {
+            eprintln!("kindling: {what}\n  remedy: {remedy}");
+        }
+        let warnings = if refusals.is_empty() {
+            warnings(kube, from(before), image.kubernetes).map_err(refused)?
+        } else {
+            Vec::new()
+        };
+        for warning in &warnings {
+            eprintln!("kindling: warning: {}", plain(warning));
+        }
+        if self.json {
+            let refusals: Vec<_> =
+                refusals.iter().map(|(cause, remedy)| json!({ "cause": cause, "remedy": remedy })).collect();
+            let plan = json!({ "version": 1, "image": image.version, "from": from(before), "to": image.kubernetes,
+                "plan": text, "refusals": refusals, "warnings": warnings });
+            println!("{plan}");
+        }
+        Ok(refusals.is_empty())
+    }
+}
+
+/// Prints text for people where it disturbs no reader of JSON.
+fn say(json: bool, text: &str) {
+    if json { eprintln!("{text}") } else { println!("{text}") }
 }
 
 /// Asks the operator; nobody is there to answer where there is no terminal.
@@ -189,7 +214,7 @@ fn known(kube: &Kube) -> Result<Known, StepError> {
 }
 
 /// The URL at which nodes find the image; a folder is served until this process ends.
-fn offer(image: &Image, nodes: &[Node]) -> Result<String, StepError> {
+fn offer(image: &Image, nodes: &[Node], json: bool) -> Result<String, StepError> {
     let (path, files) = match &image.place {
         Place::Url(url) => return Ok(url.clone()),
         Place::Folder { path, files } => (path, files),
@@ -198,7 +223,7 @@ fn offer(image: &Image, nodes: &[Node]) -> Result<String, StepError> {
     let node =
         node.ok_or_else(|| StepError::lasting("no Node has an address", "see `kubectl get nodes -o wide`"))?;
     let url = serve::serve(path, files.clone(), node.into())?;
-    println!("the nodes fetch it from here ({url}): leave this running until all have it");
+    say(json, &format!("the nodes fetch it from here ({url}): leave this running until all have it"));
     Ok(url)
 }
 
@@ -207,19 +232,19 @@ fn tell(kube: &Kube, patch: &Patch) -> Result<(), StepError> {
     kube.send(&Request { method: Method::Patch, path: PATH, body: Some(&body) }).map(drop).map_err(refused)
 }
 
-fn change(kube: &Kube, to: Wish) -> Result<u8, StepError> {
+fn change(kube: &Kube, to: Wish, json: bool) -> Result<u8, StepError> {
     tell(kube, &wish(&Order { wish: to, ..known(kube)?.order }))?;
-    status(kube, false)
+    status(kube, json)
 }
 
 /// With a source it watches to the end, as the nodes may fetch from this process.
-fn resume(kube: &Kube, source: Option<&str>) -> Result<u8, StepError> {
+fn resume(kube: &Kube, source: Option<&str>, json: bool) -> Result<u8, StepError> {
     let known = known(kube)?;
     let mut plan = known.order.plan.clone();
     let sums = Some(plan.source.sums.as_str());
     if let Some(source) = source {
         let nodes = kube.read::<List<Node>>("/api/v1/nodes").map_err(refused)?.items;
-        plan.source.url = offer(&look(source, sums)?, &nodes)?;
+        plan.source.url = offer(&look(source, sums)?, &nodes, json)?;
         tell(kube, &move_source(&plan))?;
     } else if let Some(member) = must_fetch(&known, &watch::members(kube, &known).map_err(refused)?) {
         look(&plan.source.url, sums).map_err(|error| {
@@ -231,37 +256,32 @@ fn resume(kube: &Kube, source: Option<&str>) -> Result<u8, StepError> {
     }
     let (attempt, since) = (known.order.attempt + 1, seconds(OffsetDateTime::now_utc()));
     tell(kube, &wish(&Order { plan, wish: Wish::Run, attempt, since }))?;
-    if source.is_some() { watch_to_the_end(kube) } else { status(kube, false) }
+    if source.is_some() { watch_to_the_end(kube, json) } else { status(kube, json) }
 }
 
-fn roll_back(kube: &Kube, yes: bool) -> Result<u8, StepError> {
+fn roll_back(kube: &Kube, yes: bool, json: bool) -> Result<u8, StepError> {
     let known = known(kube)?;
     let members = watch::members(kube, &known).map_err(refused)?;
     let Some(order) = back(&known, &members, OffsetDateTime::now_utc())? else {
-        return change(kube, Wish::Abort);
+        return change(kube, Wish::Abort, json);
     };
-    println!("back to image {}", order.plan.image);
+    say(json, &format!("back to image {}", order.plan.image));
     if order.plan.puts_back() {
-        println!("and from Kubernetes {} to {}", order.plan.from, order.plan.kubernetes);
+        say(json, &format!("and from Kubernetes {} to {}", order.plan.from, order.plan.kubernetes));
     }
     if !(yes || agrees()) {
-        println!("nothing was done");
+        say(json, "nothing was done");
         return Ok(exit::USAGE);
     }
     write(kube, &order).map_err(refused)?;
-    watch_to_the_end(kube)
+    watch_to_the_end(kube, json)
 }
 
 fn status(kube: &Kube, json: bool) -> Result<u8, StepError> {
     let known = known(kube)?;
     let states = watch::states(kube, &known).map_err(refused)?;
     if json {
-        let plan = &known.order.plan;
-        let status = json!({ "version": 1, "image": plan.image, "wish": known.order.wish, "phase": known.phase, "said": known.said, "nodes": states });
-        println!(
-            "{}",
-            serde_json::to_string_pretty(&status).expect("a status has only types that JSON knows")
-        );
+        println!("{}", watch::status(&known, &states));
     } else {
         println!("to {}: {}", known.order.plan.image, words(&known));
         for (name, state) in &states {
@@ -271,9 +291,9 @@ fn status(kube: &Kube, json: bool) -> Result<u8, StepError> {
     Ok(code(&known))
 }
 
-fn watch_to_the_end(kube: &Kube) -> Result<u8, StepError> {
-    let known = watch::watch(kube).map_err(refused)?;
-    println!("{}", words(&known));
+fn watch_to_the_end(kube: &Kube, json: bool) -> Result<u8, StepError> {
+    let known = watch::watch(kube, json).map_err(refused)?;
+    say(json, &words(&known));
     Ok(code(&known))
 }
 

@@ -41,9 +41,15 @@ pub struct Pace {
 /// Why the upgrade is refused: each with its remedy.
 pub type Refusals = Vec<(String, String)>;
 
-/// The version that the cluster has.
-pub fn from(before: &Before<'_>) -> Option<KubernetesVersion> {
+/// The version that kubeadm keeps in the cluster. The first control plane of an upgrade changes it.
+fn newest(before: &Before<'_>) -> Option<KubernetesVersion> {
     before.kubeadm.as_ref()?.version()
+}
+
+/// The oldest version in the cluster: after an upgrade that was given up, kubeadm has still to come to some nodes.
+pub fn from(before: &Before<'_>) -> Option<KubernetesVersion> {
+    let of_kubelet = |node: &Node| KubernetesVersion::of_program(&node.status.node_info.kubelet_version);
+    before.nodes.iter().filter_map(of_kubelet).chain([newest(before)?]).min()
 }
 
 /// All that speaks against it.
@@ -68,24 +74,24 @@ pub fn refusals(before: &Before<'_>, image: &Image) -> Refusals {
             "`kindling status --cluster` says why; or remove its Node".to_owned(),
         ));
     }
-    match from(before) {
+    match from(before).zip(newest(before)) {
         None => found.push((
             "the ConfigMap kubeadm-config names no version of Kubernetes".into(),
             "`kindling status --cluster` says how to make it again".to_owned(),
         )),
-        Some(from) if image.kubernetes < from => found.push((
+        Some((_, newest)) if image.kubernetes < newest => found.push((
             format!(
-                "the cluster is of {from}, the image of {}: Kubernetes has no way back",
+                "the cluster is of {newest}, the image of {}: Kubernetes has no way back",
                 image.kubernetes
             ),
             "bake an image of this version or the next one; `kindling restore` brings an old state back"
                 .to_owned(),
         )),
-        Some(from) if image.kubernetes.minor > from.minor + 1 => found.push((
+        Some((from, _)) if image.kubernetes.minor > from.minor + 1 => found.push((
             format!("from {from} to {} a minor version would be left out", image.kubernetes),
             "upgrade to each minor version in between".to_owned(),
         )),
-        Some(from) => {
+        Some((from, _)) => {
             if let Some(kept) = &before.kubeadm {
                 found.extend(fits::flags(kept, from, image.kubernetes));
             }
@@ -100,7 +106,7 @@ pub fn refusals(before: &Before<'_>, image: &Image) -> Refusals {
 /// The tag of the image to which every member of etcd goes before Kubernetes is upgraded.
 fn etcd(before: &Before<'_>, image: &Image) -> Option<String> {
     let kept = before.kubeadm.as_ref()?;
-    let version = etcd_before(kept.version()?, image.kubernetes)?;
+    let version = etcd_before(from(before)?, image.kubernetes)?;
     let takes_part = machines(before).values().any(|machine| machine.role == RoleName::Etcd);
     (takes_part || !kept.has_external_etcd()).then(|| format!("{version}-0"))
 }
@@ -321,6 +327,33 @@ mod tests {
         // A patch version reads what a later one wrote.
         let (known, members) = stopped("v1.36.4", 3);
         assert!(way(&known, &members).is_ok_and(|plan| plan.is_some()));
+    }
+
+    /// The first control plane's kubeadm has written the new version into the cluster, and then the upgrade was aborted.
+    #[test]
+    fn an_upgrade_that_is_begun_anew_does_what_the_last_one_left_undone() {
+        let node = r#"{"metadata": {"name": "cp2", "uid": "1"}, "status": {"nodeInfo": {"kubeletVersion": "v1.36.3"},
+            "conditions": [{"type": "Ready", "status": "True"}]}}"#;
+        let kept = r#"{"metadata": {"name": "kubeadm-config", "uid": "2"}, "data": {"ClusterConfiguration": "kubernetesVersion: v1.37.2"}}"#;
+        let before = Before {
+            nodes: &[serde_json::from_str(node).expect("a Node")],
+            kubeadm: ClusterConfiguration::of(&serde_json::from_str(kept).expect("a ConfigMap")),
+            kubelet: None,
+            last: None,
+            cluster: None,
+        };
+        let image = |version: &str| Image {
+            version: "new".into(),
+            kubernetes: version.parse().expect("a version"),
+            sums: String::new(),
+            place: crate::upgrade::source::Place::Url(String::new()),
+        };
+        let pace = Pace { workers: 1, drain: 15, windows: vec![] };
+        let plan = order(&before, &image("v1.37.2"), String::new(), pace, OffsetDateTime::UNIX_EPOCH).plan;
+        assert!(plan.changes_kubernetes() && plan.etcd.is_some(), "{plan:?}");
+        assert_eq!(refusals(&before, &image("v1.37.2")), []);
+        assert!(refusals(&before, &image("v1.38.0"))[0].0.contains("a minor version would be left out"));
+        assert!(refusals(&before, &image("v1.36.3"))[0].0.contains("no way back"));
     }
 
     #[test]

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use serde_json::{Value, json};
+
 use host::api::objects::{List, Node};
 use host::api::read::Reader;
 use host::api::upgrade::{Known, member, read};
@@ -26,11 +28,18 @@ pub fn states(kube: &Kube, known: &Known) -> Result<BTreeMap<String, String>, Ku
     Ok(members.iter().map(|member| (member.name.clone(), member.state(&known.order))).collect())
 }
 
-/// Prints what changes until the upgrade is over or has stopped; returns how it stands then.
-pub fn watch(kube: &Kube) -> Result<Known, KubeError> {
+/// How the upgrade stands, for a machine.
+pub fn status(known: &Known, states: &BTreeMap<String, String>) -> Value {
+    let Known { order, phase, said, .. } = known;
+    json!({ "version": 1, "image": order.plan.image, "wish": order.wish, "phase": phase, "said": said, "nodes": states })
+}
+
+/// Prints what changes until the upgrade is over or has stopped; returns how it stands then. As JSON each change is a whole [`status`].
+pub fn watch(kube: &Kube, json: bool) -> Result<Known, KubeError> {
     let begun = Instant::now();
     let mut heard = Instant::now();
     let mut said = BTreeMap::new();
+    let mut last = Value::Null;
     loop {
         let answer = read(kube).and_then(|known| match known {
             Some(known) => Ok((states(kube, &known)?, known)),
@@ -39,12 +48,16 @@ pub fn watch(kube: &Kube) -> Result<Known, KubeError> {
         match answer {
             Ok((states, known)) => {
                 heard = Instant::now();
-                for (name, state) in states {
-                    if said.get(&name) != Some(&state) {
-                        println!("[{:5} s] {name}: {}", begun.elapsed().as_secs(), plain(&state));
-                        said.insert(name, state);
+                let now = status(&known, &states);
+                if !json {
+                    for (name, state) in states.iter().filter(|(name, state)| said.get(*name) != Some(*state))
+                    {
+                        println!("[{:5} s] {name}: {}", begun.elapsed().as_secs(), plain(state));
                     }
+                } else if now != last {
+                    println!("{now}");
                 }
+                (said, last) = (states, now);
                 if known.phase != Phase::Running {
                     return Ok(known);
                 }
