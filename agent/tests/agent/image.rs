@@ -4,13 +4,14 @@ use crate::support::{Told, facts, machine, spec};
 use host::fake::{Cut, Fake, Unsynced};
 use host::{Command, Host};
 use model::image::Image;
+use model::paths::{ARCHIVES, PRELOADED_IMAGES};
 use model::role::NodeSpec;
 use model::status::{State, Status, StepState};
 use node::apply::apply;
 use node::banner;
 use node::facts::Facts;
 use node::plan::plan;
-use node::step::images::import;
+use node::step::images::{import, unpin_earlier};
 
 fn run(spec: &NodeSpec, host: &Fake, version: &str, root: Option<&str>) -> Status {
     let image = Some(Image { version: version.into(), root_hash: root.map(str::to_owned) });
@@ -110,4 +111,30 @@ fn no_power_cut_leaves_an_archive_that_counts_as_imported_without_its_layers() {
         import(&host).expect("it is imported now");
         assert!(has_layers(&host), "effect {n}");
     }
+}
+
+/// The fake names an image as its archive.
+#[test]
+fn an_update_leaves_pinned_what_runs_what_comes_and_the_operators_own() {
+    let host = machine("w1");
+    let bring = |name: &str| {
+        host.put(&format!("{ARCHIVES}/{name}.tar"), "");
+        import(&host).expect("it is imported");
+        host.remove(format!("{ARCHIVES}/{name}.tar").as_ref()).expect("as kindling-slot does");
+    };
+    let update = |from: &str, to: &str| {
+        host.put(PRELOADED_IMAGES, &format!(r#"[{{"name": "{from}"}}]"#));
+        unpin_earlier(&host).expect("containerd answers");
+        bring(to);
+        let images = host.disk.borrow().images.clone().into_iter();
+        let pinned = images.filter(|(_, labels)| labels.contains("io.cri-containerd.pinned=pinned"));
+        pinned.map(|(name, _)| name).collect::<Vec<_>>()
+    };
+    host.disk.borrow_mut().images.clear();
+    bring("baked");
+    bring("own");
+    assert_eq!(update("baked", "kindling_2"), ["baked", "kindling_2", "own"]);
+    assert_eq!(update("baked", "kindling_2"), ["baked", "kindling_2", "own"], "the same one again");
+    assert_eq!(update("kindling_2", "kindling_3"), ["kindling_2", "kindling_3", "own"]);
+    assert_eq!(update("kindling_2", "kindling_4"), ["kindling_2", "kindling_4", "own"], "one was given up");
 }

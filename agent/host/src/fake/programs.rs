@@ -212,14 +212,21 @@ impl Fake {
             Some("ls") => {
                 let mut text = String::from("REF TYPE DIGEST SIZE PLATFORMS LABELS\n");
                 for (name, labels) in &self.disk.borrow().images {
-                    text +=
-                        &format!("{name} t d s p {}\n", labels.iter().cloned().collect::<Vec<_>>().join(","));
+                    text += &format!(
+                        "{name} t {name} s p {}\n",
+                        labels.iter().cloned().collect::<Vec<_>>().join(",")
+                    );
                 }
                 Ok(text)
             }
             Some("label") => {
                 let mut disk = self.disk.borrow_mut();
-                disk.images.get_mut(&args[3]).ok_or("no such image")?.insert(args[4].clone());
+                let labels = disk.images.get_mut(&args[3]).ok_or("no such image")?;
+                if args[4].ends_with('=') {
+                    labels.retain(|label| !label.starts_with(&args[4]));
+                } else {
+                    labels.insert(args[4].clone());
+                }
                 Ok(String::new())
             }
             // containerd syncs its database, and not the layers.

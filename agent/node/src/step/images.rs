@@ -13,13 +13,26 @@ use model::paths::{ARCHIVES, IMPORT_BEGUN, IMPORTED_ARCHIVES, PRELOADED_IMAGES};
 /// The label that makes containerd's CRI plugin report an image as pinned
 /// (<https://kubernetes.io/docs/concepts/architecture/garbage-collection/#container-image-lifecycle>).
 const PIN: &str = "io.cri-containerd.pinned=pinned";
+/// ctr removes a label without a value.
+const NO_PIN: &str = "io.cri-containerd.pinned=";
+/// The label of an image that came with a version of the system, baked in or by an update.
+const OF_SYSTEM: &str = "kindling/system=true";
+/// What the names of an update's archives begin with.
+const OF_UPDATE: &str = "kindling_";
 
 fn ctr<'a>(args: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     ["--namespace=k8s.io", "images"].into_iter().chain(args).map(str::to_owned).collect()
 }
 
-/// Images in the store as (name, whether pinned).
-fn stored(host: &dyn Host) -> Result<Vec<(String, bool)>, StepError> {
+/// A name in the store. An image has several, with one digest.
+struct Stored {
+    name: String,
+    digest: String,
+    pinned: bool,
+    of_system: bool,
+}
+
+fn stored(host: &dyn Host) -> Result<Vec<Stored>, StepError> {
     let output = host.run(&Command::query("ctr", ctr(["ls"])))?;
     Ok(output
         .stdout
@@ -27,10 +40,45 @@ fn stored(host: &dyn Host) -> Result<Vec<(String, bool)>, StepError> {
         .skip(1)
         .filter_map(|line| {
             let mut columns = line.split_whitespace();
-            let (name, labels) = (columns.next()?, columns.last().unwrap_or_default());
-            Some((name.to_owned(), labels.split(',').any(|label| label == PIN)))
+            let (name, digest) = (columns.next()?.to_owned(), columns.nth(1)?.to_owned());
+            let labels = columns.last().unwrap_or_default();
+            let has = |wanted| labels.split(',').any(|label| label == wanted);
+            Some(Stored { name, digest, pinned: has(PIN), of_system: has(OF_SYSTEM) })
         })
         .collect())
+}
+
+fn label(host: &dyn Host, name: &str, label: &str) -> Result<(), StepError> {
+    host.run(&Command::new("ctr", ctr(["label", name, label])))?;
+    Ok(())
+}
+
+/// Leaves the container images of earlier versions of the system to the kubelet's garbage collection; each upgrade would else take more of
+/// /var for good. Those of the running version stay pinned for the way back, and so do the operator's own.
+pub fn unpin_earlier(host: &dyn Host) -> Result<(), StepError> {
+    let (stored, wanted) = (stored(host)?, preloaded(host));
+    // Without the list the running version's images are not known from earlier ones.
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    // First, so that an update which comes again is imported and pinned again.
+    let imported = read_text(host, IMPORTED_ARCHIVES)?.unwrap_or_default();
+    let own = imported.split_inclusive('\n').filter(|name| !name.starts_with(OF_UPDATE));
+    note_imported(host, &own.collect::<String>())?;
+    for image in &stored {
+        let names = || stored.iter().filter(|other| other.digest == image.digest);
+        if names().any(|it| wanted.contains(&it.name)) {
+            label(host, &image.name, OF_SYSTEM)?;
+        } else if image.pinned && names().any(|it| it.of_system) {
+            label(host, &image.name, NO_PIN)?;
+        }
+    }
+    Ok(())
+}
+
+fn note_imported(host: &dyn Host, names: &str) -> Result<(), StepError> {
+    let path = Path::new(IMPORTED_ARCHIVES);
+    host.write(path, names.as_bytes(), 0o644).map_err(|e| StepError::file("write", path, &e))
 }
 
 /// The names of the images that were baked in.
@@ -47,12 +95,9 @@ pub fn preloaded(host: &dyn Host) -> Vec<String> {
 fn unpinned(host: &dyn Host) -> Result<(Vec<String>, Vec<String>), StepError> {
     let stored = stored(host)?;
     let wanted = preloaded(host);
-    let missing = wanted.iter().filter(|w| !stored.iter().any(|(name, _)| name == *w)).cloned().collect();
-    let unpinned = stored
-        .into_iter()
-        .filter(|(name, pinned)| !pinned && wanted.contains(name))
-        .map(|(name, _)| name)
-        .collect();
+    let missing = wanted.iter().filter(|w| !stored.iter().any(|it| it.name == **w)).cloned().collect();
+    let unpinned =
+        stored.into_iter().filter(|it| !it.pinned && wanted.contains(&it.name)).map(|it| it.name).collect();
     Ok((unpinned, missing))
 }
 
@@ -100,7 +145,7 @@ impl Work for Images {
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let (unpinned, _) = unpinned(cx.host)?;
         for name in unpinned {
-            cx.host.run(&Command::new("ctr", ctr(["label", &name, PIN])))?;
+            label(cx.host, &name, PIN)?;
         }
         let archives = new_archives(cx.host)?;
         if archives.is_empty() {
@@ -196,15 +241,17 @@ fn import_one(host: &dyn Host, name: &str) -> Result<(), StepError> {
         .lines()
         .filter_map(|line| line.strip_prefix("unpacking ")?.split_whitespace().next())
         .collect();
-    for (image, pinned) in stored(host)? {
-        let is_new = !before.iter().any(|(name, _)| *name == image);
-        if !pinned && (is_new || printed.contains(&image.as_str())) {
-            host.run(&Command::new("ctr", ctr(["label", &image, PIN])))?;
+    let came = |it: &Stored| printed.contains(&&*it.name) || !before.iter().any(|old| old.name == it.name);
+    for image in stored(host)?.into_iter().filter(came) {
+        if name.starts_with(OF_UPDATE) && !image.of_system {
+            label(host, &image.name, OF_SYSTEM)?;
+        }
+        if !image.pinned {
+            label(host, &image.name, PIN)?;
         }
     }
     // containerd syncs no layer of an import, and an archive that is recorded here is not imported again.
     host.sync();
     let imported = read_text(host, IMPORTED_ARCHIVES)?.unwrap_or_default() + name + "\n";
-    host.write(Path::new(IMPORTED_ARCHIVES), imported.as_bytes(), 0o644)
-        .map_err(|e| StepError::file("write", Path::new(IMPORTED_ARCHIVES), &e))
+    note_imported(host, &imported)
 }

@@ -5,7 +5,7 @@ use std::any::Any;
 use std::path::Path;
 use std::time::Duration;
 
-use super::plan::{API, PAUSE, known, told};
+use super::plan::{API, PAUSE, UNANSWERED, known, told};
 use super::{back, clients, etcd, etcd_service, fallback, kubeadm, leader, machine, stage};
 use crate::facts::Facts;
 use crate::image::running;
@@ -128,13 +128,7 @@ impl Follower<'_> {
             let answer = self.host.request(&server, &credentials, &request, Duration::from_secs(10));
             Ok(answer.and_then(|text| parse(&path, &text))?)
         };
-        wait(
-            self.host,
-            Patience::seconds(API),
-            &mut told,
-            || Attempt::from(attempt()),
-            "the endpoint must answer",
-        )
+        wait(self.host, Patience::seconds(API), &mut told, || Attempt::from(attempt()), UNANSWERED)
     }
 
     /// Whether the new image is in the other slot, and its kernel waits to be put before the loader.

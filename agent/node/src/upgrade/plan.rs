@@ -16,6 +16,8 @@ use model::role::NodeSpec;
 pub const PAUSE: Duration = Duration::from_secs(2);
 /// Seconds for which the API is asked again.
 pub const API: u64 = 600;
+/// The remedy after that time.
+pub const UNANSWERED: &str = "`kindling status --cluster` on the workstation says which API server or load balancer fails; if none does, check this machine's network";
 
 /// The upgrade, asked for as the kubelet, or as anybody where there is none; `None` where there is no upgrade, and where the API does not
 /// say.
@@ -43,7 +45,7 @@ pub fn answered<T>(host: &dyn Host, ask: impl Fn() -> Result<T, StepError>) -> R
         Err(error) if error.retry => Attempt::not_yet(error.cause),
         Err(error) => Attempt::Never(error),
     };
-    wait(host, Patience::seconds(API), &mut told, attempt, "the endpoint must answer")
+    wait(host, Patience::seconds(API), &mut told, attempt, UNANSWERED)
 }
 
 /// Notes what is waited for in the journal.

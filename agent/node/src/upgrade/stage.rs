@@ -9,12 +9,13 @@ use std::time::Duration;
 use super::etcd_service;
 use super::plan::told;
 use crate::space::{EVICTION, Space};
-use crate::step::files;
+use crate::step::{files, images};
 use host::error::StepError;
 use host::retry::{Attempt, Patience, wait};
 use host::{Command, Host, read_text};
 use model::paths::{ARCHIVES, FETCHED, UNPACKED};
 use model::role::NodeSpec;
+use model::role::types::RuntimeName;
 use model::upgrade::{Plan, Source};
 
 const SUMS: &str = "SHA256SUMS";
@@ -29,6 +30,10 @@ const MARGIN: u64 = 512 << 20;
 pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     // What an earlier attempt left may be half a file.
     clear(host, plan)?;
+    // CRI-O has a store of its own, in which nothing is pinned.
+    if spec.kubernetes().is_some_and(|it| it.runtime != RuntimeName::Crio) {
+        images::unpin_earlier(host)?;
+    }
     Space::of_var(host)?.has_room("the image", ROOM, EVICTION)?;
     let staged = fetch_all(host, &plan.source)
         .and_then(|()| etcd_service::stage(host, spec, plan))
