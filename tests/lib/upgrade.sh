@@ -21,11 +21,29 @@ serving_upgrade() {
     kubectl apply -f tests/lib/service.yaml
     eventually "the Service has its two pods" 10 kubectl rollout status deployment/shop --timeout=15s
     upgrade_under_clients 30080
+    next_update_unpins
+}
+
+# The images of the version before are pinned until another update begins. This one fails at its first file.
+next_update_unpins() {
+    mkdir "$work/later"
+    echo another >"$work/later/kindling_${version#v}-991231.0000-0000000.efi"
+    (cd "$work/later" && echo "0  $(ls)") >"$work/sums"
+    mv "$work/sums" "$work/later/SHA256SUMS"
+    ends_with 1 'it stopped: master1' "$work/later" --yes
+    eventually "only the running version's images are pinned then" 1 pinned_are master1 "$version"
+}
+pinned_are() { # MACHINE VERSION...
+    local got
+    got=$(inside "$1" crictl images -o json | jq -r '.images[] | select(.pinned) | .repoTags[]' | sed -n 's,.*/kube-proxy:,,p' | sort -V)
+    echo "$got"
+    [[ ${got//$'\n'/ } == "${*:2}" ]]
 }
 
 # The same with a power cut at each of its points, at moments by SEED=.
 cut_upgrade() {
-    local cutter
+    # Nothing is timed, and the machines need the processors.
+    local cutter every=500ms
     : >"$work/upgrade"
     tests/lib/cutter "${SEED:-1}" "$kindling" "$work/state" "kindling-$(id)" "$work/upgrade" >"$work/cuts" &
     cutter=$!
@@ -47,7 +65,7 @@ start_clients() { # [NODEPORT]
     local program
     kubectl create configmap written-before
     program=$(tests/kubernetes/client)
-    beside=yes on_the_bridge "$program" "$vip:$port" "$work/seeds/admin.conf" "$@" >"$work/requests.json" &
+    beside=yes on_the_bridge "$program" -every "${every:-20ms}" "$vip:$port" "$work/seeds/admin.conf" "$@" >"$work/requests.json" &
     client=$!
 }
 
@@ -60,13 +78,27 @@ is_upgraded() {
     cat "$work/requests.json"
     eventually "every acknowledged write is there" 1 grep -q '"forgotten": \[\]' "$work/requests.json"
     etcd_stays=''
+    [[ $version == "v${image%%-*}" ]] || eventually "the images of both versions are pinned" 1 pinned_are master1 "$version" "v${image%%-*}"
     version=v${image%%-*}
     bin=${NEXT_BIN:-$bin}
     eventually "each machine runs $image" 1 images_are "$image"
+    within "the loader counts no machine's tries any more" 120 all_are_blessed
+    [[ $topology != external-etcd ]] || eventually "etcd went by its last patch, where it had to" 1 went_by_patch
+    eventually "a snapshot names the new version" 10 takes_snapshot_of "$version"
     eventually "every node takes pods" 1 all_take_pods
     eventually "what was written before is there" 1 kubectl get configmap written-before -o name
     all_asserted "after the upgrade"
     eventually "a second run changes nothing" 1 clean_second_run
+}
+
+all_are_blessed() { ! compgen -G "$work/state/nodes/*/boot/EFI/Linux/*+*"; }
+takes_snapshot_of() { inside "${members[0]}" kindling snapshot now && snapshots_of "${members[0]}" "$1"; }
+went_by_patch() {
+    local machine
+    grep -q "etcd's members go to" "$work/upgrade" || return 0
+    for machine in "${members[@]}"; do
+        [[ $(inside "$machine" journalctl -u etcd | grep -o '"etcd-version":"[^"]*"' | uniq | tee /dev/stderr | wc -l) == 3 ]] || return 1
+    done
 }
 
 # A disruption budget keeps a pod on the worker: the plan warns of it, the upgrade stops and names it, and goes on without it.
@@ -91,6 +123,23 @@ blocked_drain() {
     eventually "each machine runs the new image" 1 images_are "$(<"$update/../version")"
     eventually "every node takes pods" 1 all_take_pods
 }
+
+# The upgrade is aborted when kubeadm has changed a control plane, and begun anew. All of it is read as JSON.
+begun_anew() {
+    local watching
+    every=500ms start_clients
+    beside=yes upgrade_command "$UPDATE_FROM" --yes --json >"$work/upgrade" &
+    watching=$!
+    within "kubeadm changes the first control plane" 1200 grep -q 'kubeadm changes' "$work/upgrade"
+    within "it is aborted" 60 wish abort
+    wait "$watching" || fail "who watched the upgrade did not see its end"
+    eventually "the last line says so" 1 jq -se '.[-1] | .wish == "abort" and .phase == "done"' "$work/upgrade"
+    upgrade_command "$UPDATE_FROM" --plan --json >"$work/plan"
+    eventually "the next plan goes from the old version" 1 jq -e ".from == \"$version\" and .refusals == []" "$work/plan"
+    ends_with 0 '^done' "$UPDATE_FROM" --yes
+    is_upgraded
+}
+wish() { upgrade_command "$1" || (($? == 3)); } # pause|abort
 
 # Kubeadm has changed a control plane, when the operator wants the version back that the cluster had.
 turn_back() {

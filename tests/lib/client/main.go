@@ -1,6 +1,6 @@
 // A client of the cluster's API while the cluster changes: it reads and writes every 20 ms, until it is ended by SIGTERM.
 //
-//	client HOST:PORT KUBECONFIG [NODEPORT] > FIGURES
+//	client [-every 20ms] HOST:PORT KUBECONFIG [NODEPORT] > FIGURES
 //
 // Prints, as JSON, how many requests of each kind were lost, the longest time without an answer, the slowest request, and acknowledged
 // writes that are not there any more. It uses client-go, as Kubernetes' own components, kubectl and most operators do: that asks again where a server says
@@ -13,6 +13,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -35,7 +36,6 @@ import (
 )
 
 const (
-	every = 20 * time.Millisecond
 	// The time for one request, with all that client-go tries.
 	patience = 10 * time.Second
 	// As many requests of a kind may be under way, each write to an object of its own.
@@ -163,7 +163,10 @@ func (c *client) entrance(port, before string) string {
 }
 
 func main() {
-	where, kubeconfig, parent := os.Args[1], os.Args[2], os.Getppid()
+	var every time.Duration
+	flag.DurationVar(&every, "every", 20*time.Millisecond, "the time between two requests of a kind")
+	flag.Parse()
+	where, kubeconfig, parent := flag.Arg(0), flag.Arg(1), os.Getppid()
 	ended, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	reader, writer := connect(where, kubeconfig), connect(where, kubeconfig)
 	for n := range objects {
@@ -191,12 +194,12 @@ func main() {
 		}
 	})
 	clients := map[string]*client{"reads": reader, "writes": writer}
-	if len(os.Args) > 3 {
+	if flag.NArg() > 2 {
 		customer := connect(where, kubeconfig)
 		clients["service"] = customer
 		var url atomic.Value
-		url.Store(customer.entrance(os.Args[3], ""))
-		repeat(time.Second, 1, func(int) { url.Store(customer.entrance(os.Args[3], url.Load().(string))) })
+		url.Store(customer.entrance(flag.Arg(2), ""))
+		repeat(time.Second, 1, func(int) { url.Store(customer.entrance(flag.Arg(2), url.Load().(string))) })
 		repeat(every, objects, func(int) {
 			customer.ask(func(ctx context.Context) error { return fetch(ctx, url.Load().(string)) })
 		})
