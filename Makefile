@@ -82,7 +82,10 @@ e2e-operator: test-build test-tree ## What takes long of the operator's day: lib
 	tests/ha later
 	tests/ha direct form certs restore
 	tests/ha external-etcd form restore
+	tests/ha single form copies
 	tests/upgrade
+	tests/upgrade external-etcd form upgrade
+	tests/upgrade single form begun_anew
 	tests/upgrade stacked form troubles
 
 .PHONY: e2e-image
