@@ -26,10 +26,10 @@ serving_upgrade() {
 
 # The images of the version before are pinned until another update begins. This one fails at its first file.
 next_update_unpins() {
+    local kernel=kindling_${version#v}-991231.0000-0000000.efi
     mkdir "$work/later"
-    echo another >"$work/later/kindling_${version#v}-991231.0000-0000000.efi"
-    (cd "$work/later" && echo "0  $(ls)") >"$work/sums"
-    mv "$work/sums" "$work/later/SHA256SUMS"
+    echo another >"$work/later/$kernel"
+    echo "0  $kernel" >"$work/later/SHA256SUMS"
     ends_with 1 'it stopped: master1' "$work/later" --yes
     eventually "only the running version's images are pinned then" 1 pinned_are master1 "$version"
 }

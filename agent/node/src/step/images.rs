@@ -67,9 +67,10 @@ pub fn unpin_earlier(host: &dyn Host) -> Result<(), StepError> {
     note_imported(host, &own.collect::<String>())?;
     for image in &stored {
         let names = || stored.iter().filter(|other| other.digest == image.digest);
-        if names().any(|it| wanted.contains(&it.name)) {
+        let runs = names().any(|it| wanted.contains(&it.name));
+        if runs && !image.of_system {
             label(host, &image.name, OF_SYSTEM)?;
-        } else if image.pinned && names().any(|it| it.of_system) {
+        } else if !runs && image.pinned && names().any(|it| it.of_system) {
             label(host, &image.name, NO_PIN)?;
         }
     }
