@@ -350,12 +350,15 @@ impl World {
     /// A new connection from `client` to the VIP: the name of the API server that answers, verified
     /// against the cluster's CA.
     pub fn ask(&self, client: &str) -> Result<String, String> {
+        self.client(client).get("/whoami").map_err(|error| error.to_string())
+    }
+
+    /// A client of the VIP on this machine, which keeps its connection between requests.
+    pub fn client(&self, machine: &str) -> Kube {
         let vip = self.cluster.endpoint.vip.unwrap();
         let server = Server::at(&self.secrets.ca.certificate, vip, self.cluster.endpoint.port);
-        self.inside(client, || {
-            let kube = Kube::new(server, Credentials::Anonymous, Duration::from_secs(3));
-            kube.and_then(|kube| kube.get("/whoami")).map_err(|error| error.to_string())
-        })
+        // Its own thread connects, and stays in the network namespace of the one that made it.
+        self.inside(machine, || Kube::new(server, Credentials::Anonymous, Duration::from_secs(3)).unwrap())
     }
 
     /// Enough connections, one after the other, to meet every server that is in use: who answered, and how

@@ -1,9 +1,12 @@
 //! A control plane that came later, and one that left: the real haproxy, nginx and watcher, in network namespaces,
 //! learn of them without a restart, while a client connects every 20 ms. Outcomes are asserted, never times.
 
+use std::time::Duration;
+
 use crate::traffic::Traffic;
 use crate::tries::alone;
 use crate::world::{BALANCED, Certificate, World};
+use host::kube::Kube;
 use model::text::input::Source;
 use workstation::cluster_file::Cluster;
 
@@ -77,6 +80,36 @@ fn haproxy_learns_of_a_later_api_server_without_a_restart_and_of_one_that_left()
             }
         }
         world.wait_for_answers(&["api2", "api3"], "after a restart of both");
+    });
+}
+
+#[test]
+fn haproxy_cuts_no_connection_to_an_api_server_that_leaves_and_checks_it_again_afterwards() {
+    alone(crate::world::possible, || {
+        let mut world = grown("haproxy");
+        let (both, list) = (["api1", "api2"], "list api1=10.77.0.11 api2=10.77.0.12");
+        let stays = |client: &Kube| client.get("/whoami").is_ok_and(|name| name == "api1");
+        let client = (0..50).map(|_| world.client("client")).find(stays).expect("api1 answers some");
+        name_them(&mut world, &both, &format!("{list} _leaving=api1"));
+        for balancer in ["lb1", "lb2"] {
+            // The server would close a connection that is idle.
+            world.wait_for(&format!("api1 drains at {balancer}"), || {
+                stays(&client) && !is_up(&world, balancer, "api1")
+            });
+        }
+        world.wait_for_answers(&["api2"], "api1 leaves");
+
+        // As a real one that was told to stop: it answers all but /readyz, here for longer than three checks take.
+        world.tell("api1-api", "500");
+        for _ in 0..30 {
+            assert!(stays(&client), "the connection was cut");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+
+        name_them(&mut world, &both, list);
+        world.wait_for("api1 is found unwell", || !stays(&client));
+        world.tell("api1-api", "200");
+        world.wait_for_answers(&both, "api1 is back");
     });
 }
 

@@ -1,6 +1,7 @@
 //! haproxy's servers at run time (<https://docs.haproxy.org/2.6/management.html>, section 9.3): one that came later is
 //! added, checked as those of the configuration are, and one that left is put into maintenance. One that is about to stop
-//! drains: it gets no new connections, and ends those that it has by itself, between two requests. No restart, no reload.
+//! drains: it gets no new connections, and ends those that it has by itself, between two requests. It is not checked meanwhile: its
+//! `/readyz` fails as soon as it is told to stop, and haproxy would cut the requests that it still answers. No restart, no reload.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -109,12 +110,14 @@ fn changes(current: &BTreeMap<String, Current>, servers: &List, leaving: Option<
                 if known.address != Some(*address) {
                     line.push(format!("set server {server} addr {address}"));
                 }
-                let (mode, word) = match leaving {
-                    Some(leaving) if leaving == name => (Mode::Drain, "drain"),
-                    _ => (Mode::Ready, "ready"),
+                // In this order no server gets new connections without being checked, should only half of a line be done.
+                let (mode, command) = if leaving == Some(name) {
+                    (Mode::Drain, format!("set server {server} state drain; disable health {server}"))
+                } else {
+                    (Mode::Ready, format!("enable health {server}; set server {server} state ready"))
                 };
                 if known.mode != mode {
-                    line.push(format!("set server {server} state {word}"));
+                    line.push(command);
                 }
                 if !line.is_empty() {
                     commands.push(line.join("; "));
@@ -152,12 +155,14 @@ mod tests {
             let current = current(state);
             changes(&current, &all, draining(&current, leaving))
         };
-        assert_eq!(told(STATE, Some(&leaving)), ["set server control-planes/api1 state drain"]);
+        let drain = "set server control-planes/api1 state drain; disable health control-planes/api1";
+        let ready = "enable health control-planes/api1; set server control-planes/api1 state ready";
+        assert_eq!(told(STATE, Some(&leaving)), [drain]);
         let drains = STATE.replace("10.0.0.1 2 0", "10.0.0.1 2 8");
         assert_eq!(told(&drains, Some(&leaving)), Vec::<String>::new());
-        assert_eq!(told(&drains, None), ["set server control-planes/api1 state ready"]);
+        assert_eq!(told(&drains, None), [ready]);
         let alone = drains.replace("10.0.0.3 2 0", "10.0.0.3 0 0");
-        assert_eq!(told(&alone, Some(&leaving)), ["set server control-planes/api1 state ready"]);
+        assert_eq!(told(&alone, Some(&leaving)), [ready]);
     }
 
     #[test]
@@ -166,7 +171,7 @@ mod tests {
         assert_eq!(changes(&current, &servers(&[("api1", 1), ("api3", 3)]), None), Vec::<String>::new());
         let told = changes(&current, &servers(&[("api1", 9), ("api2", 2), ("api4", 4)]), None);
         assert_eq!(told[0], "set server control-planes/api1 addr 10.0.0.9");
-        assert_eq!(told[1], "set server control-planes/api2 state ready");
+        assert_eq!(told[1], "enable health control-planes/api2; set server control-planes/api2 state ready");
         assert!(told[2].starts_with("add server control-planes/api4 10.0.0.4:6443 check check-ssl verify"));
         assert!(told[2].contains(" verifyhost api4; "), "{}", told[2]);
         assert_eq!(told[3], "set server control-planes/api3 state maint");
