@@ -15,6 +15,8 @@ use model::text::hidden::shown;
 /// The most that one file takes.
 const TIMEOUT: Duration = Duration::from_secs(3600);
 const CHUNK: usize = 1 << 20;
+/// The most bytes that wait for the disk: whoever else syncs a file, etcd above all, waits for them too.
+const UNSYNCED: u64 = 16 << 20;
 
 /// Writes what the URL leads to into a new file. The file comes to be only with this SHA-256, in hexadecimal, so the server's certificate
 /// needs not be trusted. No more than `room` bytes are written, however many the server sends.
@@ -42,7 +44,7 @@ pub fn download(url: &str, digest: &str, to: &Path, room: u64) -> Result<(), Ste
             broken = Some(error);
             io::Error::from(io::ErrorKind::InvalidData)
         };
-        let (mut chunk, mut bytes) = (vec![0; CHUNK], 0);
+        let (mut chunk, mut bytes, mut synced) = (vec![0; CHUNK], 0, 0);
         loop {
             let read = answer.read(&mut chunk).map_err(|error| give_up(failed(&error)))?;
             if read == 0 {
@@ -52,6 +54,10 @@ pub fn download(url: &str, digest: &str, to: &Path, room: u64) -> Result<(), Ste
             fits(url, bytes, room).map_err(&mut give_up)?;
             context.update(&chunk[..read]);
             file.write_all(&chunk[..read])?;
+            if bytes - synced >= UNSYNCED {
+                file.sync_data()?;
+                synced = bytes;
+            }
         }
         check(url, digest, &hex(context.finish().as_ref())).map_err(give_up)
     });

@@ -45,6 +45,14 @@ pub fn units(runtime: RuntimeName) -> &'static [&'static str] {
     }
 }
 
+/// Whether the runtime uses containerd's store, in which the image's container images are pinned. CRI-O has one of its own, and pulls.
+pub fn has_pinned_images(runtime: RuntimeName) -> bool {
+    match runtime {
+        RuntimeName::Containerd | RuntimeName::Docker => true,
+        RuntimeName::Crio => false,
+    }
+}
+
 /// The steps from a machine that has the programs to one whose runtime the kubelet can use.
 pub fn steps(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Vec<Step> {
     let pause = facts.pause_image.clone().unwrap_or_else(|| pause_image(kubernetes));
@@ -57,8 +65,7 @@ pub fn steps(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Vec<Ste
     };
     let file = FileSpec::public(CRICTL_CONFIG, crictl(socket(kubernetes.runtime)));
     steps.push(step("crictl", "crictl knows the runtime", Files(vec![file])));
-    // Docker shares containerd's store; CRI-O has one of its own, and pulls.
-    if kubernetes.runtime != RuntimeName::Crio {
+    if has_pinned_images(kubernetes.runtime) {
         steps.push(step("images", "preloaded images pinned", Images));
     }
     steps

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::etcd_service;
 use super::plan::told;
+use crate::runtime::has_pinned_images;
 use crate::space::{EVICTION, Space};
 use crate::step::{files, images};
 use host::error::StepError;
@@ -15,7 +16,6 @@ use host::retry::{Attempt, Patience, wait};
 use host::{Command, Host, read_text};
 use model::paths::{ARCHIVES, FETCHED, UNPACKED};
 use model::role::NodeSpec;
-use model::role::types::RuntimeName;
 use model::upgrade::{Plan, Source};
 
 const SUMS: &str = "SHA256SUMS";
@@ -25,13 +25,15 @@ const AGAIN: u64 = 600;
 const ROOM: u64 = 3 << 30;
 /// The bytes that may be written between two looks at /var.
 const MARGIN: u64 = 512 << 20;
+/// The time between two syncs while the image is unpacked. The kernel would collect a tenth of the memory before it writes, and etcd,
+/// which syncs each of its own writes, would then wait for all of that.
+const SYNC: Duration = Duration::from_millis(100);
 
 /// Fetches the image and has `kindling-slot` stage it. Nothing of its files stays beside that, also after a failure.
 pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     // What an earlier attempt left may be half a file.
     clear(host, plan)?;
-    // CRI-O has a store of its own, in which nothing is pinned.
-    if spec.kubernetes().is_some_and(|it| it.runtime != RuntimeName::Crio) {
+    if spec.kubernetes().is_some_and(|it| has_pinned_images(it.runtime)) {
         images::unpin_earlier(host)?;
     }
     Space::of_var(host)?.has_room("the image", ROOM, EVICTION)?;
@@ -52,7 +54,8 @@ fn clear(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
 fn unpack(host: &dyn Host) -> Result<(), StepError> {
     let command = Command::new("kindling-slot", ["stage", FETCHED]).timeout(Duration::from_secs(3600));
     let mut room = Ok(());
-    let ran = host.run_watched(&command, Duration::from_secs(1), &mut || {
+    let ran = host.run_watched(&command, SYNC, &mut || {
+        host.sync();
         room = Space::of_var(host).and_then(|space| space.has_room("more of the image", MARGIN, EVICTION));
         if room.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
