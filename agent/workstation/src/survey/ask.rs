@@ -69,8 +69,15 @@ pub fn ask(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Answers, Ku
 
 /// What an administrator is told of an API that gives no answer.
 pub fn refused(error: KubeError) -> StepError {
-    let remedy =
-        error.remedy().unwrap_or("the endpoint must answer, and take this administrator's certificate");
+    let remedy = error.remedy().unwrap_or(match error {
+        KubeError::Unreachable { .. } => {
+            "check this machine's route to that address, and that the control planes and load balancers are on: their consoles say what they wait for"
+        }
+        KubeError::Status { status: 401 | 403, .. } => {
+            "name an administrator's kubeconfig of this cluster with --kubeconfig: `kindling render` writes seeds/admin.conf"
+        }
+        _ => "try again; `kindling status` on a control plane's console says what is amiss there",
+    });
     StepError::passing(error.to_string(), remedy)
 }
 
