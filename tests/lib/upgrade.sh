@@ -149,7 +149,7 @@ turn_back() {
     beside=yes upgrade_command "$update" --yes >"$work/upgrade" &
     watching=$!
     within "the first control plane is upgraded" 1200 grep -q 'its control plane is upgraded' "$work/upgrade"
-    upgrade_command pause || true
+    wish pause
     kubectl create configmap written-meanwhile
     within "the cluster goes back" 900 upgrade_command rollback --yes
     wait "$watching" || fail "who watched the upgrade did not see its end"

@@ -97,19 +97,19 @@ impl Options {
     }
 
     fn act(&self, kube: &Kube, cluster: Option<&Cluster>) -> Result<u8, StepError> {
-        let json = self.json;
+        let desk = Desk { kube, json: self.json };
         match &self.what {
-            None => self.begin(kube, cluster),
-            Some(What::Watch) => watch_to_the_end(kube, json),
-            Some(What::Status) => status(kube, json),
-            Some(What::Pause) => change(kube, Wish::Pause, json),
-            Some(What::Abort) => change(kube, Wish::Abort, json),
-            Some(What::Rollback { yes }) => roll_back(kube, *yes, json),
-            Some(What::Resume { source }) => resume(kube, source.as_deref(), json),
+            None => self.begin(&desk, cluster),
+            Some(What::Watch) => desk.watch_to_the_end(),
+            Some(What::Status) => desk.status(),
+            Some(What::Pause) => desk.change(Wish::Pause),
+            Some(What::Abort) => desk.change(Wish::Abort),
+            Some(What::Rollback { yes }) => desk.roll_back(*yes),
+            Some(What::Resume { source }) => desk.resume(source.as_deref()),
         }
     }
 
-    fn begin(&self, kube: &Kube, cluster: Option<&Cluster>) -> Result<u8, StepError> {
+    fn begin(&self, desk: &Desk<'_>, cluster: Option<&Cluster>) -> Result<u8, StepError> {
         let Some(source) = &self.source else {
             return Err(StepError::lasting(
                 "no image is named",
@@ -117,6 +117,7 @@ impl Options {
             ));
         };
         let image = look(source, self.sums.as_deref())?;
+        let kube = desk.kube;
         let nodes = kube.read::<List<Node>>("/api/v1/nodes").map_err(refused)?.items;
         let kubeadm: Option<ConfigMap> = kube.find(cluster_configuration::PATH).map_err(refused)?;
         let last = read(kube).map_err(refused)?;
@@ -128,38 +129,37 @@ impl Options {
             last: last.as_ref(),
             cluster: cluster.filter(|_| !self.nodes_only),
         };
-        let json = self.json;
-        if !self.show(kube, &before, &image)? {
+        if !self.show(desk, &before, &image)? {
             return Ok(exit::CONFIG);
         }
         if self.plan || !(self.yes || agrees()) {
-            say(json, "nothing was done");
+            desk.say("nothing was done");
             return Ok(if self.plan { exit::DONE } else { exit::USAGE });
         }
-        let url = offer(&image, &nodes, json)?;
+        let url = desk.offer(&image, &nodes)?;
         let pace = Pace { workers: self.workers.into(), drain: self.drain, windows: self.windows.clone() };
         let order = order(&before, &image, url, pace, OffsetDateTime::now_utc());
         write(kube, &order).map_err(refused)?;
-        watch_to_the_end(kube, json)
+        desk.watch_to_the_end()
     }
 
     /// Prints the plan, and what speaks against it; returns whether it may begin.
-    fn show(&self, kube: &Kube, before: &Before<'_>, image: &Image) -> Result<bool, StepError> {
+    fn show(&self, desk: &Desk<'_>, before: &Before<'_>, image: &Image) -> Result<bool, StepError> {
         let text = describe(before, image, self.workers.into());
-        say(self.json, &text);
+        desk.say(&text);
         let refusals = refusals(before, image);
         for (what, remedy) in &refusals {
             eprintln!("kindling: {what}\n  remedy: {remedy}");
         }
         let warnings = if refusals.is_empty() {
-            warnings(kube, from(before), image.kubernetes).map_err(refused)?
+            warnings(desk.kube, from(before), image.kubernetes).map_err(refused)?
         } else {
             Vec::new()
         };
         for warning in &warnings {
             eprintln!("kindling: warning: {}", plain(warning));
         }
-        if self.json {
+        if desk.json {
             let refusals: Vec<_> =
                 refusals.iter().map(|(cause, remedy)| json!({ "cause": cause, "remedy": remedy })).collect();
             let plan = json!({ "version": 1, "image": image.version, "from": from(before), "to": image.kubernetes,
@@ -170,9 +170,115 @@ impl Options {
     }
 }
 
-/// Prints text for people where it disturbs no reader of JSON.
-fn say(json: bool, text: &str) {
-    if json { eprintln!("{text}") } else { println!("{text}") }
+/// An administrator's way to the cluster, and to whoever reads what is printed.
+struct Desk<'a> {
+    kube: &'a Kube,
+    /// Whether standard output is for JSON alone.
+    json: bool,
+}
+
+impl Desk<'_> {
+    /// Prints text for people where it disturbs no reader of JSON.
+    fn say(&self, text: &str) {
+        if self.json { eprintln!("{text}") } else { println!("{text}") }
+    }
+
+    /// The URL at which nodes find the image; a folder is served until this process ends.
+    fn offer(&self, image: &Image, nodes: &[Node]) -> Result<String, StepError> {
+        let (path, files) = match &image.place {
+            Place::Url(url) => return Ok(url.clone()),
+            Place::Folder { path, files } => (path, files),
+        };
+        let node = nodes.iter().find_map(Node::address);
+        let node = node
+            .ok_or_else(|| StepError::lasting("no Node has an address", "see `kubectl get nodes -o wide`"))?;
+        let url = serve::serve(path, files.clone(), node.into())?;
+        self.say(&format!("the nodes fetch it from here ({url}): leave this running until all have it"));
+        Ok(url)
+    }
+
+    fn tell(&self, patch: &Patch) -> Result<(), StepError> {
+        let body = patch.body();
+        self.kube
+            .send(&Request { method: Method::Patch, path: PATH, body: Some(&body) })
+            .map(drop)
+            .map_err(refused)
+    }
+
+    fn known(&self) -> Result<Known, StepError> {
+        read(self.kube)
+            .map_err(refused)?
+            .ok_or_else(|| StepError::lasting("there is no upgrade", "`kindling upgrade SOURCE` begins one"))
+    }
+
+    fn change(&self, to: Wish) -> Result<u8, StepError> {
+        self.tell(&wish(&Order { wish: to, ..self.known()?.order }))?;
+        self.status()
+    }
+
+    /// With a source it watches to the end, as the nodes may fetch from this process.
+    fn resume(&self, source: Option<&str>) -> Result<u8, StepError> {
+        let known = self.known()?;
+        let mut plan = known.order.plan.clone();
+        let sums = Some(plan.source.sums.as_str());
+        if let Some(source) = source {
+            let nodes = self.kube.read::<List<Node>>("/api/v1/nodes").map_err(refused)?.items;
+            plan.source.url = self.offer(&look(source, sums)?, &nodes)?;
+            self.tell(&move_source(&plan))?;
+        } else if let Some(member) = must_fetch(&known, &watch::members(self.kube, &known).map_err(refused)?)
+        {
+            look(&plan.source.url, sums).map_err(|error| {
+                StepError::lasting(
+                    format!(
+                        "{} has to fetch the image, which is no longer where it was: {error}",
+                        member.name
+                    ),
+                    "name its folder or URL again: `kindling upgrade resume SOURCE`",
+                )
+            })?;
+        }
+        let (attempt, since) = (known.order.attempt + 1, seconds(OffsetDateTime::now_utc()));
+        self.tell(&wish(&Order { plan, wish: Wish::Run, attempt, since }))?;
+        if source.is_some() { self.watch_to_the_end() } else { self.status() }
+    }
+
+    fn roll_back(&self, yes: bool) -> Result<u8, StepError> {
+        let known = self.known()?;
+        let members = watch::members(self.kube, &known).map_err(refused)?;
+        let Some(order) = back(&known, &members, OffsetDateTime::now_utc())? else {
+            return self.change(Wish::Abort);
+        };
+        self.say(&format!("back to image {}", order.plan.image));
+        if order.plan.puts_back() {
+            self.say(&format!("and from Kubernetes {} to {}", order.plan.from, order.plan.kubernetes));
+        }
+        if !(yes || agrees()) {
+            self.say("nothing was done");
+            return Ok(exit::USAGE);
+        }
+        write(self.kube, &order).map_err(refused)?;
+        self.watch_to_the_end()
+    }
+
+    fn status(&self) -> Result<u8, StepError> {
+        let known = self.known()?;
+        let states = watch::states(self.kube, &known).map_err(refused)?;
+        if self.json {
+            println!("{}", watch::status(&known, &states));
+        } else {
+            println!("to {}: {}", known.order.plan.image, words(&known));
+            for (name, state) in &states {
+                println!("  {name}: {}", plain(state));
+            }
+        }
+        Ok(code(&known))
+    }
+
+    fn watch_to_the_end(&self) -> Result<u8, StepError> {
+        let known = watch::watch(self.kube, self.json).map_err(refused)?;
+        self.say(&words(&known));
+        Ok(code(&known))
+    }
 }
 
 /// Asks the operator; nobody is there to answer where there is no terminal.
@@ -205,96 +311,6 @@ fn put(kube: &Kube, folder: &str, object: &impl Object) -> Result<(), KubeError>
             .map(|_| ()),
         answer => answer.map(|_| ()),
     }
-}
-
-fn known(kube: &Kube) -> Result<Known, StepError> {
-    read(kube)
-        .map_err(refused)?
-        .ok_or_else(|| StepError::lasting("there is no upgrade", "`kindling upgrade SOURCE` begins one"))
-}
-
-/// The URL at which nodes find the image; a folder is served until this process ends.
-fn offer(image: &Image, nodes: &[Node], json: bool) -> Result<String, StepError> {
-    let (path, files) = match &image.place {
-        Place::Url(url) => return Ok(url.clone()),
-        Place::Folder { path, files } => (path, files),
-    };
-    let node = nodes.iter().find_map(Node::address);
-    let node =
-        node.ok_or_else(|| StepError::lasting("no Node has an address", "see `kubectl get nodes -o wide`"))?;
-    let url = serve::serve(path, files.clone(), node.into())?;
-    say(json, &format!("the nodes fetch it from here ({url}): leave this running until all have it"));
-    Ok(url)
-}
-
-fn tell(kube: &Kube, patch: &Patch) -> Result<(), StepError> {
-    let body = patch.body();
-    kube.send(&Request { method: Method::Patch, path: PATH, body: Some(&body) }).map(drop).map_err(refused)
-}
-
-fn change(kube: &Kube, to: Wish, json: bool) -> Result<u8, StepError> {
-    tell(kube, &wish(&Order { wish: to, ..known(kube)?.order }))?;
-    status(kube, json)
-}
-
-/// With a source it watches to the end, as the nodes may fetch from this process.
-fn resume(kube: &Kube, source: Option<&str>, json: bool) -> Result<u8, StepError> {
-    let known = known(kube)?;
-    let mut plan = known.order.plan.clone();
-    let sums = Some(plan.source.sums.as_str());
-    if let Some(source) = source {
-        let nodes = kube.read::<List<Node>>("/api/v1/nodes").map_err(refused)?.items;
-        plan.source.url = offer(&look(source, sums)?, &nodes, json)?;
-        tell(kube, &move_source(&plan))?;
-    } else if let Some(member) = must_fetch(&known, &watch::members(kube, &known).map_err(refused)?) {
-        look(&plan.source.url, sums).map_err(|error| {
-            StepError::lasting(
-                format!("{} has to fetch the image, which is no longer where it was: {error}", member.name),
-                "name its folder or URL again: `kindling upgrade resume SOURCE`",
-            )
-        })?;
-    }
-    let (attempt, since) = (known.order.attempt + 1, seconds(OffsetDateTime::now_utc()));
-    tell(kube, &wish(&Order { plan, wish: Wish::Run, attempt, since }))?;
-    if source.is_some() { watch_to_the_end(kube, json) } else { status(kube, json) }
-}
-
-fn roll_back(kube: &Kube, yes: bool, json: bool) -> Result<u8, StepError> {
-    let known = known(kube)?;
-    let members = watch::members(kube, &known).map_err(refused)?;
-    let Some(order) = back(&known, &members, OffsetDateTime::now_utc())? else {
-        return change(kube, Wish::Abort, json);
-    };
-    say(json, &format!("back to image {}", order.plan.image));
-    if order.plan.puts_back() {
-        say(json, &format!("and from Kubernetes {} to {}", order.plan.from, order.plan.kubernetes));
-    }
-    if !(yes || agrees()) {
-        say(json, "nothing was done");
-        return Ok(exit::USAGE);
-    }
-    write(kube, &order).map_err(refused)?;
-    watch_to_the_end(kube, json)
-}
-
-fn status(kube: &Kube, json: bool) -> Result<u8, StepError> {
-    let known = known(kube)?;
-    let states = watch::states(kube, &known).map_err(refused)?;
-    if json {
-        println!("{}", watch::status(&known, &states));
-    } else {
-        println!("to {}: {}", known.order.plan.image, words(&known));
-        for (name, state) in &states {
-            println!("  {name}: {}", plain(state));
-        }
-    }
-    Ok(code(&known))
-}
-
-fn watch_to_the_end(kube: &Kube, json: bool) -> Result<u8, StepError> {
-    let known = watch::watch(kube, json).map_err(refused)?;
-    say(json, &words(&known));
-    Ok(code(&known))
 }
 
 fn words(known: &Known) -> String {
