@@ -97,19 +97,19 @@ impl Options {
     }
 
     fn act(&self, kube: &Kube, cluster: Option<&Cluster>) -> Result<u8, StepError> {
-        let desk = Desk { kube, json: self.json };
+        let session = Session { kube, json: self.json };
         match &self.what {
-            None => self.begin(&desk, cluster),
-            Some(What::Watch) => desk.watch_to_the_end(),
-            Some(What::Status) => desk.status(),
-            Some(What::Pause) => desk.change(Wish::Pause),
-            Some(What::Abort) => desk.change(Wish::Abort),
-            Some(What::Rollback { yes }) => desk.roll_back(*yes),
-            Some(What::Resume { source }) => desk.resume(source.as_deref()),
+            None => self.begin(&session, cluster),
+            Some(What::Watch) => session.watch_to_the_end(),
+            Some(What::Status) => session.status(),
+            Some(What::Pause) => session.change(Wish::Pause),
+            Some(What::Abort) => session.change(Wish::Abort),
+            Some(What::Rollback { yes }) => session.roll_back(*yes),
+            Some(What::Resume { source }) => session.resume(source.as_deref()),
         }
     }
 
-    fn begin(&self, desk: &Desk<'_>, cluster: Option<&Cluster>) -> Result<u8, StepError> {
+    fn begin(&self, session: &Session<'_>, cluster: Option<&Cluster>) -> Result<u8, StepError> {
         let Some(source) = &self.source else {
             return Err(StepError::lasting(
                 "no image is named",
@@ -117,7 +117,7 @@ impl Options {
             ));
         };
         let image = look(source, self.sums.as_deref())?;
-        let kube = desk.kube;
+        let kube = session.kube;
         let nodes = kube.read::<List<Node>>("/api/v1/nodes").map_err(refused)?.items;
         let kubeadm: Option<ConfigMap> = kube.find(cluster_configuration::PATH).map_err(refused)?;
         let last = read(kube).map_err(refused)?;
@@ -129,37 +129,37 @@ impl Options {
             last: last.as_ref(),
             cluster: cluster.filter(|_| !self.nodes_only),
         };
-        if !self.show(desk, &before, &image)? {
+        if !self.show(session, &before, &image)? {
             return Ok(exit::CONFIG);
         }
         if self.plan || !(self.yes || agrees()) {
-            desk.say("nothing was done");
+            session.say("nothing was done");
             return Ok(if self.plan { exit::DONE } else { exit::USAGE });
         }
-        let url = desk.offer(&image, &nodes)?;
+        let url = session.offer(&image, &nodes)?;
         let pace = Pace { workers: self.workers.into(), drain: self.drain, windows: self.windows.clone() };
         let order = order(&before, &image, url, pace, OffsetDateTime::now_utc());
         write(kube, &order).map_err(refused)?;
-        desk.watch_to_the_end()
+        session.watch_to_the_end()
     }
 
     /// Prints the plan, and what speaks against it; returns whether it may begin.
-    fn show(&self, desk: &Desk<'_>, before: &Before<'_>, image: &Image) -> Result<bool, StepError> {
+    fn show(&self, session: &Session<'_>, before: &Before<'_>, image: &Image) -> Result<bool, StepError> {
         let text = describe(before, image, self.workers.into());
-        desk.say(&text);
+        session.say(&text);
         let refusals = refusals(before, image);
         for (what, remedy) in &refusals {
             eprintln!("kindling: {what}\n  remedy: {remedy}");
         }
         let warnings = if refusals.is_empty() {
-            warnings(desk.kube, from(before), image.kubernetes).map_err(refused)?
+            warnings(session.kube, from(before), image.kubernetes).map_err(refused)?
         } else {
             Vec::new()
         };
         for warning in &warnings {
             eprintln!("kindling: warning: {}", plain(warning));
         }
-        if desk.json {
+        if session.json {
             let refusals: Vec<_> =
                 refusals.iter().map(|(cause, remedy)| json!({ "cause": cause, "remedy": remedy })).collect();
             let plan = json!({ "version": 1, "image": image.version, "from": from(before), "to": image.kubernetes,
@@ -171,13 +171,13 @@ impl Options {
 }
 
 /// An administrator's way to the cluster, and to whoever reads what is printed.
-struct Desk<'a> {
+struct Session<'a> {
     kube: &'a Kube,
     /// Whether standard output is for JSON alone.
     json: bool,
 }
 
-impl Desk<'_> {
+impl Session<'_> {
     /// Prints text for people where it disturbs no reader of JSON.
     fn say(&self, text: &str) {
         if self.json { eprintln!("{text}") } else { println!("{text}") }
