@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use host::Host;
 use host::api::admin_client::AdminClient;
-use host::api::{lease, upgrade};
+use host::api::{dns, lease, upgrade};
 use host::fake::Fake;
 use model::upgrade::{Done, REPORT, Report, TURN, Task, Turn};
 use node::upgrade::Conductor;
@@ -72,6 +72,40 @@ fn what_serves_other_pods_leaves_after_them() {
 }
 
 #[test]
+fn the_last_pod_of_cluster_dns_stays_while_another_one_is_on_its_way() {
+    let of_dns = |name: &str, kind: &str, status: &str| {
+        let mut pod = pod(name, "ReplicaSet", 0);
+        pod["metadata"]["namespace"] = "kube-system".into();
+        pod["status"] = json!({ "conditions": [{ "type": kind, "status": status }] });
+        pod
+    };
+    let (here, ready) = (of_dns("here", "Ready", "True"), of_dns("other", "Ready", "True"));
+    let mut ending = ready.clone();
+    ending["metadata"]["deletionTimestamp"] = "2030-01-01T00:00:00Z".into();
+    let (starting, homeless) = (of_dns("other", "Ready", "False"), of_dns("other", "PodScheduled", "False"));
+    for (other, leaves) in [(ready, true), (ending, false), (starting, false), (homeless, true)] {
+        let host = draining(std::slice::from_ref(&here), &[]);
+        host.cluster.borrow_mut().answers.insert(dns::PODS.into(), json!({ "items": [here, other] }));
+        assert_eq!(step(&host, None).iter().any(|line| line.ends_with("/here/eviction")), leaves, "{other}");
+    }
+}
+
+#[test]
+fn a_conductor_goes_on_after_more_days_than_its_certificate_lasts() {
+    let (said, ended) = std::sync::mpsc::channel();
+    // One that does not go on never returns.
+    std::thread::spawn(move || {
+        let (host, spec) = (not_ready(), spec("cp1@v1.36.3"));
+        let before = host.wall_clock() - host.now().as_secs() - 7 * 24 * 3600;
+        host.wrong_clock.set(Some((before, host.now() + Duration::from_secs(60))));
+        Conductor { host: &host, spec: &spec, role: spec.control_plane().expect("one") }.run();
+        said.send(host.cluster.borrow().upgrade.clone().expect("it stays")["said"].clone())
+    });
+    let said = ended.recv_timeout(Duration::from_secs(120)).expect("it comes to an end");
+    assert_eq!(said, "no node could begin for 30 minutes: cp2 is not ready");
+}
+
+#[test]
 fn a_node_starts_again_when_only_the_volumes_of_pods_that_stay_are_attached() {
     let boots = |pods: &[Value], volumes| boots(&draining(pods, volumes));
     let staying = [pod("logs", "DaemonSet", 0)];
@@ -93,13 +127,19 @@ fn a_drained_control_plane_is_not_restarted_while_etcd_is_not_whole() {
     assert!(boots(&host));
 }
 
-#[test]
-fn an_upgrade_stops_when_no_node_could_begin_for_half_an_hour() {
+/// The conductor of a cluster in which cp2 would be next, and is not Ready.
+fn not_ready() -> Fake {
     let host = draining(&[], &[]);
     if let Some(nodes) = host.cluster.borrow_mut().answers.get_mut("/api/v1/nodes") {
         nodes["items"][0]["metadata"]["annotations"][TURN] = "".into();
         nodes["items"][0]["status"]["conditions"][0]["status"] = "False".into();
     }
+    host
+}
+
+#[test]
+fn an_upgrade_stops_when_no_node_could_begin_for_half_an_hour() {
+    let host = not_ready();
     let after = |minutes: u64| {
         host.sleep(Duration::from_secs(minutes * 60));
         step(&host, None);

@@ -486,7 +486,7 @@ impl Host for Fake {
     fn request(
         &self,
         server: &Server,
-        _: &Credentials,
+        credentials: &Credentials,
         request: &Request<'_>,
         timeout: Duration,
     ) -> Result<String, KubeError> {
@@ -501,6 +501,12 @@ impl Host for Fake {
         };
         if self.dead.get() {
             return Err(gone());
+        }
+        if let Credentials::Certificate(pair) = credentials
+            && model::pki::end_of(pair.expose()).is_some_and(|end| end < crate::date(self))
+        {
+            let (address, path) = (server.address, request.path.into());
+            return Err(KubeError::Status { address, status: 401, path, message: "Unauthorized".into() });
         }
         let cut = match request.method {
             Method::Get => Cut::Before,

@@ -73,7 +73,11 @@ impl Conductor<'_> {
             match self.step(&client, &lock) {
                 Ok(None) => {}
                 Ok(Some(end)) => break end,
-                Err(error) if error.retry => told(&error.cause),
+                Err(error) if error.retry => {
+                    told(&error.cause);
+                    // A pause or the wait for a window may outlast the client's certificate: the next round issues another one.
+                    lock.check()?;
+                }
                 Err(error) => return Err(error),
             }
             // Another one holds the Lease where this fails.

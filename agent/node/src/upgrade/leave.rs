@@ -1,6 +1,7 @@
 //! Pods leave a node before it starts again: by the Eviction API, so that disruption budgets hold.
 
 use host::api::admin_client::AdminClient;
+use host::api::dns;
 use host::api::eviction::evict;
 use host::api::objects::{List, Node, Pod};
 use host::api::read::Reader;
@@ -40,6 +41,10 @@ fn evict_all(client: &AdminClient<'_>, pods: &[&Pod]) -> Result<Vec<String>, Kub
             left.push(format!("{name} ends"));
             continue;
         }
+        if namespace == "kube-system" && is_last_of_dns(client, pod)? {
+            left.push(format!("{name} stays: no other pod of cluster DNS is ready yet"));
+            continue;
+        }
         match evict(client, namespace, pod.name(), &pod.metadata.uid) {
             Ok(()) => left.push(format!("{name} ends")),
             // 404: gone; 409: another pod has its name by now.
@@ -51,4 +56,14 @@ fn evict_all(client: &AdminClient<'_>, pods: &[&Pod]) -> Result<Vec<String>, Kub
         }
     }
     Ok(left)
+}
+
+/// Whether this pod alone resolves names, and another one is on its way. kubeadm gives CoreDNS no disruption budget, and one of Kindling's
+/// would keep a cluster's only node from being drained.
+fn is_last_of_dns(client: &AdminClient<'_>, pod: &Pod) -> Result<bool, KubeError> {
+    let all = client.read::<List<Pod>>(dns::PODS)?.items;
+    let works = |it: &&Pod| it.metadata.deletion_timestamp.is_none() && it.is_ready();
+    let placed = all.iter().filter(|it| !it.is_over() && !it.has_no_place());
+    let (working, others): (Vec<&Pod>, Vec<&Pod>) = placed.partition(works);
+    Ok(matches!(working[..], [only] if only.metadata.uid == pod.metadata.uid) && !others.is_empty())
 }
