@@ -301,7 +301,7 @@ pub fn may_start() -> u8 {
         return exit::DONE;
     }
     let Ok((spec, _)) = load_here(Path::new(ROLE_FILE), &host) else { return exit::DONE };
-    match left_behind::check(&host, &spec) {
+    match left_behind::check(&host, &spec).and_then(|()| upgrade::keep_up(&host, &spec)) {
         Err(error) if !error.retry => failed(&error),
         _ => exit::DONE,
     }

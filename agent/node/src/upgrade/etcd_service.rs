@@ -2,6 +2,7 @@
 //!
 //! The update has the patch version as a program. etcd.service mounts the file in [`ETCD_PATCHES`] that is named as the running image
 //! over that image's own program. So the next image runs its own etcd, and a slot that falls back has the patch again.
+//! Where that is too old for the cluster by then, the other slot's program takes its place.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,13 +13,15 @@ use crate::step::files;
 use host::api::etcd::Etcd;
 use host::error::StepError;
 use host::{Command, Host, exists};
-use model::paths::{ETCD_PATCHES, FETCHED, unit};
+use model::paths::{ETCD_PATCHES, FETCHED, UPGRADE_BOOTED, unit};
 use model::role::NodeSpec;
 use model::role::etcd_version::EtcdVersion;
 use model::upgrade::Plan;
 
 /// The name of the program until it is this machine's turn.
 const STAGED: &str = "staged";
+/// The other slot's program, as `kindling-slot run` sees it.
+const OTHER_SLOT: &str = "/run/kindling/slot/usr/bin/etcd";
 
 /// Keeps the program from the fetched files, where this machine's member needs it. An error where the update lacks it.
 pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
@@ -64,6 +67,38 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
         }
     })?;
     files::remove(host, staged)
+}
+
+/// Gives a slot that runs again the etcd of the slot that was left, where all members have had its minor version: the cluster's version
+/// has risen then, and an older program ends at it. Called before each start of etcd; members that do not answer are asked at the next.
+pub fn keep_up(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+    let Some(role) = spec.etcd() else { return Ok(()) };
+    if !exists(host, UPGRADE_BOOTED)? {
+        return Ok(());
+    }
+    let etcd = Etcd::new(host, &role.authority())?;
+    let mut others = role.members.values().filter(|at| **at != spec.address());
+    let Some(agreed) = others.find_map(|at| etcd.cluster_version(*at).ok()) else { return Ok(()) };
+    let in_use = in_use(host)?;
+    let program = if exists(host, &in_use)? { in_use.to_string_lossy() } else { "etcd".into() };
+    let fits = |command: Command| -> Result<bool, StepError> {
+        let version = EtcdVersion::of_program(&host.run(&command)?.stdout);
+        Ok(version.is_some_and(|version| version.minor >= agreed.minor))
+    };
+    if fits(Command::query(&program, ["--version"]))? {
+        return Ok(());
+    }
+    if !fits(Command::query("kindling-slot", ["run", "etcd", "--version"]))? {
+        return Err(StepError::lasting(
+            format!("the other members have etcd 3.{}, and neither slot of this machine has", agreed.minor),
+            "boot it with a new disk of the cluster's image and its seed: it joins again",
+        ));
+    }
+    let copy = Path::new(ETCD_PATCHES).join("of-other-slot");
+    let args = ["run", "install", "-D", OTHER_SLOT, &copy.to_string_lossy()];
+    host.run(&Command::new("kindling-slot", args))?;
+    install(host, &copy, &in_use)?;
+    files::remove(host, copy)
 }
 
 fn wanted(plan: &Plan) -> Option<EtcdVersion> {

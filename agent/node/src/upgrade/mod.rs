@@ -24,6 +24,7 @@ mod stage;
 
 pub use command::take_turns;
 pub use conduct::{Conductor, End};
+pub(crate) use etcd_service::keep_up;
 pub use fallback::restore_slot;
 pub use follow::Follower;
 pub(crate) use kubeadm::unanswered;
