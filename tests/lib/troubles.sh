@@ -68,11 +68,8 @@ disk_too_small() {
 
 # The machines share the host's file system, so the unit that upgrades one gets a /var of its own with this size; without, the machine's.
 small_var() { # MACHINE [SIZE]
-    # shellcheck disable=SC2016  # the machine's
-    inside "$1" sh -ec 'mkdir -p "$0"; rm -f "$0/small.conf"
-        [ -z "$1" ] || printf "[Service]\nTemporaryFileSystem=/var:size=$1\nBindPaths=/var/lib /var/log\n" >"$0/small.conf"
-        systemctl daemon-reload
-        systemctl restart kindling-upgrade' /run/systemd/system/kindling-upgrade.service.d "${2-}"
+    local binds=$'\nBindPaths=/var/lib /var/log'
+    upgrade_unit "$1" "${2:+TemporaryFileSystem=/var:size=$2$binds}"
 }
 
 # Prints each look at the cluster that breaks a rule.

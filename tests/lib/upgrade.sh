@@ -94,10 +94,12 @@ is_upgraded() {
 all_are_blessed() { ! compgen -G "$work/state/nodes/*/boot/EFI/Linux/*+*"; }
 takes_snapshot_of() { inside "${members[0]}" kindling snapshot now && snapshots_of "${members[0]}" "$1"; }
 went_by_patch() {
-    local machine
+    local machine ran
     grep -q "etcd's members go to" "$work/upgrade" || return 0
     for machine in "${members[@]}"; do
-        [[ $(inside "$machine" journalctl -u etcd | grep -o '"etcd-version":"[^"]*"' | uniq | tee /dev/stderr | wc -l) == 3 ]] || return 1
+        # After a fault it may have gone back to the first one for a while.
+        ran=$(inside "$machine" journalctl -u etcd | grep -o '"etcd-version":"[^"]*"' | uniq | tail -n 3 | tee /dev/stderr)
+        [[ $(sort -uV <<<"$ran") == "$ran" && $(wc -l <<<"$ran") == 3 ]] || return 1
     done
 }
 
@@ -139,7 +141,80 @@ begun_anew() {
     ends_with 0 '^done' "$UPDATE_FROM" --yes
     is_upgraded
 }
-wish() { upgrade_command "$1" || (($? == 3)); } # pause|abort
+wish() { upgrade_command "$1" || (($? == 3)); } # pause|resume|abort
+
+# The cluster stays half upgraded for longer than a conductor's certificate lasts, and then both workers go at once. Only the agent's
+# clock can be set: it is put back by nearly those two days, and right again when the agent has issued the certificate.
+long_pause() {
+    local clock=$work/state/nodes/master1/var/lib/clock watching looking
+    need_packages faketime:faketime
+    every=500ms start_clients
+    beside=yes upgrade_command "$UPDATE_FROM" --workers 2 --yes >"$work/upgrade" &
+    watching=$!
+    within "kubeadm changes the control plane" 1800 grep -q 'kubeadm changes' "$work/upgrade"
+    within "it is paused" 300 wish pause
+    within "the control plane comes to an end" 900 nobody_has_a_turn
+    mkdir "$clock"
+    cp /usr/lib/*/faketime/libfaketimeMT.so.1 "$clock/libfaketime.so"
+    # The agent must trust the API server at that time.
+    inside master1 sh -ec 'cd /etc/kubernetes/pki
+        LD_PRELOAD=/var/lib/clock/libfaketime.so FAKETIME=-3d openssl x509 -in apiserver.crt -CA ca.crt -CAkey ca.key -days 365 -out older.crt
+        mv older.crt apiserver.crt'
+    within "the API server's certificate is three days old" 90 inside master1 sh -c \
+        '! openssl s_client -connect localhost:6443 </dev/null | openssl x509 -noout -checkend 31400000'
+    echo "-$((2 * 24 * 3600 - 90))" >"$clock/offset"
+    upgrade_unit master1 "Environment=LD_PRELOAD=/var/lib/clock/libfaketime.so FAKETIME_TIMESTAMP_FILE=/var/lib/clock/offset \
+        FAKETIME_NO_CACHE=1 DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1"
+    within "it conducts two days ago" 80 renewed_at "$(date -u -d '2 days ago' +%F)"
+    echo +0 >"$clock/offset"
+    kubectl -n kube-system delete secrets --field-selector type=bootstrap.kubernetes.io/token
+    within "its certificate has ended" 150 inside master1 journalctl -u kindling-upgrade --grep Unauthorized
+    eventually "the timers of a day end well" 1 inside master1 sh -ec 'systemctl start kindling-snapshot; systemctl start kindling-certs'
+    within "with both versions a Service's name leads to a pod of another node" 120 names_lead_elsewhere "${nodes[@]}"
+    eventually "no node began meanwhile" 1 nobody_has_a_turn
+    within "it is resumed" 60 wish resume
+    within "the conductor goes on" 300 grep -q 'master1: its pods leave' "$work/upgrade"
+    within "the control plane has the new image" 900 grep -q 'node.: its pods leave' "$work/upgrade"
+    count_dns >"$work/dns" &
+    looking=$!
+    wait "$watching" || fail "the upgrade ended with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
+    kill "$looking"
+    cat "$work/upgrade"
+    uniq -c "$work/dns"
+    eventually "a pod of cluster DNS was ready all the time" 1 test "$(sort -n "$work/dns" | head -n 1)" -ge 1
+    is_upgraded
+}
+renewed_at() { kubectl -n kube-system get lease kindling-upgrade -o 'jsonpath={.spec.renewTime}' | grep "^$1"; } # DAY
+count_dns() {
+    while sleep 0.5; do
+        kubectl -n kube-system get pods -l k8s-app=kube-dns -o json |
+            jq '[.items[] | select(.metadata.deletionTimestamp == null and .status.containerStatuses[0].ready)] | length' || true
+    done
+}
+
+# Starts the unit that upgrades a machine anew, with this setting until the next boot; without one, as the image has it.
+upgrade_unit() { # MACHINE [SETTING]
+    # shellcheck disable=SC2016  # the machine's
+    inside "$1" sh -ec 'mkdir -p "$0"
+        printf "[Service]\n%s\n" "$1" >"$0/test.conf"
+        systemctl daemon-reload
+        systemctl restart kindling-upgrade' /run/systemd/system/kindling-upgrade.service.d "${2-}"
+}
+
+# After an upgrade to etcd's next minor version the loader gives the new image up on a machine of an external etcd.
+etcd_falls_back() {
+    local before
+    before=$(<"$image/version")
+    inside etcd3 kindling-slot back "$before"
+    power off etcd3
+    power on etcd3
+    within "it runs the image before" 120 inside etcd3 grep "$before" /usr/lib/os-release
+    within "its member has the others' version all the same" 120 etcd_is_right
+    within "and takes part" 60 ask_etcd etcd3 /health
+    ends_with 0 '^done' "$UPDATE_FROM" --yes
+    eventually "each machine runs the new image again" 1 images_are "$(<"$UPDATE_FROM/../version")"
+    all_asserted "after a machine of etcd fell back"
+}
 
 # Kubeadm has changed a control plane, when the operator wants the version back that the cluster had.
 turn_back() {
