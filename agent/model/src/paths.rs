@@ -79,6 +79,8 @@ pub const RESTORE_SEEN: &str = "/var/lib/kindling/restore-seen";
 pub const ETCD_BEFORE: &str = "/var/lib/kindling/etcd-before";
 /// Later patch versions of etcd's program, each named as the image whose own it replaces in etcd.service.
 pub const ETCD_PATCHES: &str = "/var/lib/kindling/etcd-patches";
+/// The other slot's etcd, as a program of `kindling-slot run` sees it.
+pub const OTHER_SLOTS_ETCD: &str = "/run/kindling/slot/usr/bin/etcd";
 /// The folder below which a file system for copies of snapshots is mounted; kindling-snapshot.service may write there.
 pub const MOUNTS: &str = "/var/mnt";
 /// The files of an image that the machine changes to, until they are in the other slot.
@@ -344,7 +346,7 @@ impl Removal {
             ],
             Self::ResetOfRegistries => &[CONTAINERD_REGISTRIES, DOCKER_REGISTRIES, CRIO_REGISTRIES],
             Self::ResetAtLast => &[ROLE_FILE],
-            Self::Boot => &[LOCK, RUN_FOLDER, IMPORT_BEGUN, HAPROXY_SOCKET],
+            Self::Boot => &[LOCK, RUN_FOLDER, IMPORT_BEGUN, HAPROXY_SOCKET, OTHER_SLOTS_ETCD],
             Self::Nothing => &[
                 HOSTNAME,
                 LOCALTIME,

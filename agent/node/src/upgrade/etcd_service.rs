@@ -13,15 +13,13 @@ use crate::step::files;
 use host::api::etcd::Etcd;
 use host::error::StepError;
 use host::{Command, Host, exists};
-use model::paths::{ETCD_PATCHES, FETCHED, UPGRADE_BOOTED, unit};
+use model::paths::{ETCD_PATCHES, FETCHED, OTHER_SLOTS_ETCD, UPGRADE_BOOTED, unit};
 use model::role::NodeSpec;
 use model::role::etcd_version::EtcdVersion;
 use model::upgrade::Plan;
 
 /// The name of the program until it is this machine's turn.
 const STAGED: &str = "staged";
-/// The other slot's program, as `kindling-slot run` sees it.
-const OTHER_SLOT: &str = "/run/kindling/slot/usr/bin/etcd";
 
 /// Keeps the program from the fetched files, where this machine's member needs it. An error where the update lacks it.
 pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
@@ -95,7 +93,7 @@ pub fn keep_up(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
         ));
     }
     let copy = Path::new(ETCD_PATCHES).join("of-other-slot");
-    let args = ["run", "install", "-D", OTHER_SLOT, &copy.to_string_lossy()];
+    let args = ["run", "install", "-D", OTHER_SLOTS_ETCD, &copy.to_string_lossy()];
     host.run(&Command::new("kindling-slot", args))?;
     install(host, &copy, &in_use)?;
     files::remove(host, copy)
