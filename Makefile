@@ -87,6 +87,9 @@ e2e-operator: test-build test-tree ## What takes long of the operator's day: lib
 	tests/upgrade external-etcd form upgrade
 	tests/upgrade single form begun_anew
 	tests/upgrade stacked form troubles
+	tests/upgrade stacked form cut_upgrade
+	PLANES=1 tests/upgrade external-etcd form cut_upgrade etcd_falls_back
+	WORKERS=2 tests/upgrade single form long_pause
 
 .PHONY: e2e-image
 e2e-image: test-build test-image ## The disk in QEMU: sealed, updated, rolled back, under Secure Boot, with docker; baked twice to the same bytes, with an operator's options, from packages
