@@ -24,11 +24,34 @@ use model::role::{NodeSpec, emulated};
 use model::status::{ConsoleLine, Event, Failure, Moment, State, Status, exit};
 use model::text::input::Report;
 
+/// Seconds for which a timer's command waits for the machine's lock.
+const LOCK_WITHIN: u64 = 600;
+const WHEN_IT_IS_DONE: &str = "try again when it is done; what a unit or a timer began is tried again by it";
+
 /// Takes the machine's lock for `kindling COMMAND`, or prints why it cannot. Each command that changes the machine has the
-/// lock while it runs: the agent's run, a renewal of certificates, a reset. None waits for it.
+/// lock while it runs: the agent's run, a renewal of certificates, a reset. It is not waited for.
 pub fn lock(command: &str) -> Option<Flock<File>> {
     let lock = lock_at(Path::new(LOCK), command);
     lock.inspect_err(|error| eprintln!("kindling: {error}\n  remedy: {}", error.remedy)).ok()
+}
+
+/// As [`lock`], for the commands of timers, which wait for it: timers that are overdue all elapse at once, and the next try of a renewal
+/// would be a day later.
+pub fn lock_in_turn(host: &dyn Host, command: &str) -> Result<Flock<File>, StepError> {
+    await_lock(host, Path::new(LOCK), command, &mut |line| eprintln!("waiting: {line}"))
+}
+
+fn await_lock(
+    host: &dyn Host,
+    path: &Path,
+    command: &str,
+    waiting: &mut dyn FnMut(&str),
+) -> Result<Flock<File>, StepError> {
+    let attempt = || match lock_at(path, command) {
+        Ok(lock) => Attempt::Ready(lock),
+        Err(error) => Attempt::not_yet(error.cause),
+    };
+    wait(host, Patience::seconds(LOCK_WITHIN), waiting, attempt, WHEN_IT_IS_DONE)
 }
 
 /// Prints why a command failed and what helps, and returns its exit code.
@@ -65,7 +88,7 @@ fn lock_at(path: &Path, command: &str) -> Result<Flock<File>, StepError> {
                 format!(
                     "`kindling {holder}` runs on this machine, and changes it: `kindling {command}` must wait"
                 ),
-                "try again when it is done; what a unit or a timer began is tried again by it",
+                WHEN_IT_IS_DONE,
             ))
         }
     }
@@ -303,7 +326,11 @@ pub fn may_start() -> u8 {
     let Ok((spec, _)) = load_here(Path::new(ROLE_FILE), &host) else { return exit::DONE };
     match left_behind::check(&host, &spec).and_then(|()| upgrade::keep_up(&host, &spec)) {
         Err(error) if !error.retry => failed(&error),
-        _ => exit::DONE,
+        Err(error) => {
+            eprintln!("kindling: {error}; the unit starts all the same");
+            exit::DONE
+        }
+        Ok(()) => exit::DONE,
     }
 }
 
@@ -347,6 +374,21 @@ mod tests {
         let error = lock_at(&path, "apply").expect_err("a reset has it");
         assert!(error.cause.starts_with("`kindling reset` runs on this machine"), "{error}");
         drop(reset);
+        std::fs::remove_file(&path).expect("it was made here");
+    }
+
+    #[test]
+    fn a_timer_that_meets_another_goes_on_after_it_and_does_not_wait_for_ever() {
+        let host = host::fake::Fake::new();
+        let path = std::env::temp_dir().join(format!("kindling-timers-{}", std::process::id()));
+        let mut snapshot = lock_at(&path, "snapshot now").ok();
+        let mut ends_it = |line: &str| {
+            assert!(line.starts_with("`kindling snapshot now` runs on this machine"), "{line}");
+            snapshot = None;
+        };
+        let _renewal = await_lock(&host, &path, "certs renew", &mut ends_it).expect("the snapshot has ended");
+        let error = await_lock(&host, &path, "snapshot now", &mut |_| ()).expect_err("the renewal goes on");
+        assert!(error.retry && error.cause.ends_with("must wait (waited 600 s)"), "{error}");
         std::fs::remove_file(&path).expect("it was made here");
     }
 }

@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 
 use super::list::{Entry, Renewer, entries};
 use super::renew::{RENEW_ENDED, Renewal};
-use crate::agent::{failed, lock, spec_here};
+use crate::agent::{failed, lock_in_turn, spec_here};
 use host::date;
 use host::linux::Linux;
 use model::paths::ROLE_FILE;
@@ -95,7 +95,10 @@ fn days(entry: &Entry, now: OffsetDateTime) -> Option<i64> {
 fn renew(role_file: &Path, left: u8, now: bool) -> u8 {
     let host = Linux::default();
     // First, as a reset may be removing what is read next.
-    let Some(_lock) = lock("certs renew") else { return exit::FAILED };
+    let _lock = match lock_in_turn(&host, "certs renew") {
+        Ok(lock) => lock,
+        Err(error) => return failed(&error),
+    };
     let spec = match spec_here(role_file, &host) {
         Ok(spec) => spec,
         Err(code) => return code,

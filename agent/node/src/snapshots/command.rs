@@ -7,7 +7,7 @@ use super::copy::copy;
 use super::list::all;
 use super::restore::Restore;
 use super::take::Taking;
-use crate::agent::{failed, lock, spec_here};
+use crate::agent::{failed, lock, lock_in_turn, spec_here};
 use host::error::StepError;
 use host::exists;
 use host::linux::Linux;
@@ -47,7 +47,10 @@ impl Now {
 
 fn now(role_file: &Path, if_due: bool) -> u8 {
     let host = Linux::default();
-    let Some(_lock) = lock("snapshot now") else { return exit::FAILED };
+    let _lock = match lock_in_turn(&host, "snapshot now") {
+        Ok(lock) => lock,
+        Err(error) => return failed(&error),
+    };
     let spec = match spec_here(role_file, &host) {
         Ok(spec) => spec,
         Err(code) => return code,
