@@ -121,8 +121,11 @@ impl KubeError {
     }
 }
 
+#[derive(Clone)]
 pub struct Kube {
     client: Client,
+    /// The deadline of a request that has none of its own.
+    timeout: Duration,
     server: Server,
     bearer: Option<model::role::types::Secret>,
 }
@@ -153,7 +156,12 @@ impl Kube {
                 builder = builder.identity(identity);
             }
         }
-        Ok(Self { client: builder.build().map_err(broken)?, server, bearer })
+        Ok(Self { client: builder.build().map_err(broken)?, timeout, server, bearer })
+    }
+
+    /// The same client with another deadline for its requests; that of a connection stays.
+    pub fn within(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
     }
 
     fn url(&self, path: &str) -> String {
@@ -169,7 +177,7 @@ impl Kube {
 
     /// As [`Kube::get`], with a deadline of its own.
     pub fn get_within(&self, path: &str, timeout: Duration) -> Result<String, KubeError> {
-        self.send_within(&Request::get(path), Some(timeout))
+        self.send_within(&Request::get(path), timeout)
     }
 
     /// The server's clock, to the second, as each of its answers has it (RFC 9110, section 6.6.1).
@@ -183,20 +191,20 @@ impl Kube {
 
     /// The body of a 2xx answer.
     pub fn send(&self, what: &Request<'_>) -> Result<String, KubeError> {
-        self.send_within(what, None)
+        self.send_within(what, self.timeout)
     }
 
     /// The body of a 2xx answer, read as it comes; `timeout` bounds all of it.
     pub fn stream(&self, what: &Request<'_>, timeout: Duration) -> Result<impl Read + use<>, KubeError> {
-        self.answer(what, Some(timeout))
+        self.answer(what, timeout)
     }
 
-    fn send_within(&self, what: &Request<'_>, timeout: Option<Duration>) -> Result<String, KubeError> {
+    fn send_within(&self, what: &Request<'_>, timeout: Duration) -> Result<String, KubeError> {
         self.answer(what, timeout)?.text().map_err(|error| self.classify(&error))
     }
 
     /// An answer that is no refusal.
-    fn answer(&self, what: &Request<'_>, timeout: Option<Duration>) -> Result<Response, KubeError> {
+    fn answer(&self, what: &Request<'_>, timeout: Duration) -> Result<Response, KubeError> {
         let url = self.url(what.path);
         let mut request = match what.method {
             Method::Get => self.client.get(url),
@@ -205,9 +213,7 @@ impl Kube {
             Method::Patch => self.client.patch(url).header(CONTENT_TYPE, "application/merge-patch+json"),
             Method::Delete => self.client.delete(url),
         };
-        if let Some(timeout) = timeout {
-            request = request.timeout(timeout);
-        }
+        request = request.timeout(timeout);
         if let Some(token) = &self.bearer {
             request = request.bearer_auth(token.expose());
         }

@@ -1,6 +1,7 @@
 //! What an operator writes and what is made of it: cluster file, secrets, role files, seeds, rendered files, pictures, and
 //! what the command line prints.
 
+mod administrator;
 mod canary;
 mod cloud_init;
 mod components;

@@ -18,8 +18,8 @@ use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
 use time::{Duration, OffsetDateTime};
 use workstation::secrets::Secrets;
 
-/// An API server for one request of an administrator; its thread ends with the request.
-fn api(ca: &Pair, status: &'static str) -> (SocketAddr, JoinHandle<String>) {
+/// The TLS of an API server that wants a client's certificate.
+pub fn tls(ca: &Pair) -> Arc<ServerConfig> {
     let names = ["kubernetes".to_owned(), "10.0.0.10".to_owned()];
     let leaf = Leaf {
         common_name: "kube-apiserver",
@@ -42,11 +42,17 @@ fn api(ca: &Pair, status: &'static str) -> (SocketAddr, JoinHandle<String>) {
         .with_client_cert_verifier(clients)
         .with_single_cert(vec![certificate], key)
         .unwrap();
+    Arc::new(config)
+}
+
+/// An API server for one request of an administrator; its thread ends with the request.
+fn api(ca: &Pair, status: &'static str) -> (SocketAddr, JoinHandle<String>) {
+    let config = tls(ca);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let thread = std::thread::spawn(move || {
         let stream = asked_within_a_minute(&listener);
-        let mut stream = StreamOwned::new(ServerConnection::new(Arc::new(config)).unwrap(), stream);
+        let mut stream = StreamOwned::new(ServerConnection::new(config).unwrap(), stream);
         let mut asked = String::new();
         let mut bytes = [0; 4096];
         let ends = |asked: &str| {
@@ -69,7 +75,7 @@ fn api(ca: &Pair, status: &'static str) -> (SocketAddr, JoinHandle<String>) {
 }
 
 /// A command that never asks must fail the test, not stop it.
-fn asked_within_a_minute(listener: &TcpListener) -> TcpStream {
+pub fn asked_within_a_minute(listener: &TcpListener) -> TcpStream {
     let minute = std::time::Duration::from_secs(60);
     listener.set_nonblocking(true).unwrap();
     let begun = std::time::Instant::now();
@@ -87,7 +93,7 @@ fn asked_within_a_minute(listener: &TcpListener) -> TcpStream {
 }
 
 /// A folder with a cluster file and secrets whose token was made so long ago.
-fn folder(made: Duration) -> (Scratch, Secrets) {
+pub fn folder(made: Duration) -> (Scratch, Secrets) {
     let scratch = Scratch::new();
     let secrets = Secrets::generate(OffsetDateTime::now_utc()).unwrap();
     let old = Secrets { token_made: OffsetDateTime::now_utc() - made, ..secrets.clone() };

@@ -1,6 +1,7 @@
 //! `kindling status --cluster`.
 
 use std::path::Path;
+use std::time::Duration;
 
 use super::ask::{reach, refused};
 use super::{ask, judge};
@@ -9,6 +10,9 @@ use host::api::kubeconfig::Kubeconfig;
 use host::error::StepError;
 use host::kube::Kube;
 use model::status::exit;
+
+/// The deadline of a request that a command cannot do without. It is the API server's own (`--request-timeout`): a busy one is no silent one.
+const ANSWER: Duration = Duration::from_secs(60);
 
 /// Checks a cluster and prints the survey. Without a cluster file only what the API knows is checked.
 pub fn run(cluster_file: &Path, kubeconfig: &Path, json: bool) -> u8 {
@@ -72,7 +76,7 @@ pub fn as_administrator(
         Err(code) => return code,
     };
     let reached = reach(&config, cluster.as_ref()).map_err(refused);
-    reached.and_then(|(kube, ..)| act(&kube, cluster.as_ref())).unwrap_or_else(|error| {
+    reached.and_then(|(kube, ..)| act(&kube.within(ANSWER), cluster.as_ref())).unwrap_or_else(|error| {
         eprintln!("kindling: {error}\n  remedy: {}", error.remedy);
         if error.retry { exit::FAILED } else { exit::CONFIG }
     })

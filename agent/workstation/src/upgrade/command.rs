@@ -139,7 +139,7 @@ impl Options {
         let url = session.offer(&image, &nodes)?;
         let pace = Pace { workers: self.workers.into(), drain: self.drain, windows: self.windows.clone() };
         let order = order(&before, &image, url, pace, OffsetDateTime::now_utc());
-        write(kube, &order).map_err(refused)?;
+        write(kube, &order).map_err(unconfirmed)?;
         session.watch_to_the_end()
     }
 
@@ -202,7 +202,7 @@ impl Session<'_> {
         self.kube
             .send(&Request { method: Method::Patch, path: PATH, body: Some(&body) })
             .map(drop)
-            .map_err(refused)
+            .map_err(unconfirmed)
     }
 
     fn known(&self) -> Result<Known, StepError> {
@@ -256,7 +256,7 @@ impl Session<'_> {
             self.say("nothing was done");
             return Ok(exit::USAGE);
         }
-        write(self.kube, &order).map_err(refused)?;
+        write(self.kube, &order).map_err(unconfirmed)?;
         self.watch_to_the_end()
     }
 
@@ -278,6 +278,17 @@ impl Session<'_> {
         let known = watch::watch(self.kube, self.json).map_err(refused)?;
         self.say(&words(&known));
         Ok(code(&known))
+    }
+}
+
+/// The error of an order or a wish: the API may have kept one that it did not answer.
+fn unconfirmed(error: KubeError) -> StepError {
+    match error {
+        KubeError::Unreachable { .. } => StepError::passing(
+            error.to_string(),
+            "the cluster may have got it all the same: `kindling upgrade status` says so, when the API answers again",
+        ),
+        _ => refused(error),
     }
 }
 

@@ -13,6 +13,8 @@ use model::text::output::plain;
 use model::upgrade::{Member, Phase};
 
 const PAUSE: Duration = Duration::from_secs(2);
+/// The deadline of one request.
+const LOOK: Duration = Duration::from_secs(10);
 /// An upgrade restarts the API servers one after the other, and a single one is away for longer.
 const SILENCE: Duration = Duration::from_secs(900);
 
@@ -36,6 +38,8 @@ pub fn status(known: &Known, states: &BTreeMap<String, String>) -> Value {
 
 /// Prints what changes until the upgrade is over or has stopped; returns how it stands then. As JSON each change is a whole [`status`].
 pub fn watch(kube: &Kube, json: bool) -> Result<Known, KubeError> {
+    // A request may be led to a machine that has just gone down, and is asked again anyway.
+    let kube = &kube.within(LOOK);
     let begun = Instant::now();
     let mut heard = Instant::now();
     let mut said = BTreeMap::new();
