@@ -41,8 +41,10 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
     if facts.emulated {
         // containerd runs since the boot; the other units are started later, by their own steps.
         let unit = unit::CONTAINERD;
-        let drop_ins = Reread { files: model::render::emulated::drop_ins(), unit };
-        steps.push(step("emulated", "few switches between processes on emulated processors", drop_ins));
+        // A worker has the patches too: kubeadm refuses a folder of them that is not there.
+        let files = [render::emulated::drop_ins(), render::emulated::patient_probes()].concat();
+        let what = "few switches between processes, and patient probes, on emulated processors";
+        steps.push(step("emulated", what, Reread { files, unit }));
     }
     if spec.kubernetes().is_some() && facts.container.is_none() {
         steps.push(step("swap", "swap off for good", SwapOff));

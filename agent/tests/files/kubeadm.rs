@@ -121,6 +121,7 @@ fn each_component_of_an_emulated_control_plane_has_one_processor_and_more_time()
             "  - name: \"etcd-healthcheck-timeout\"\n    value: \"10s\"\n",
             "  - name: \"node-monitor-grace-period\"\n    value: \"120s\"\n",
             "    - name: \"election-timeout\"\n      value: \"5000\"\n",
+            "patches:\n  directory: \"/etc/kindling/patches\"\n",
         ],
     );
     assert_eq!(processors(&own), 4, "{own}");

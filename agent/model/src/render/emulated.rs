@@ -3,8 +3,9 @@
 //! The agent detects such a processor by itself, so that a cluster file for real machines works unchanged in any
 //! QEMU. The components' flags are the whole cluster's, whose machines are all of one kind.
 
+use super::yaml::{Map, documents};
 use crate::file_spec::FileSpec;
-use crate::paths::EMULATED_DROP_INS;
+use crate::paths::{EMULATED_DROP_INS, PATCHES};
 use crate::render::WRITTEN_BY;
 
 /// The variable that limits each Go program to one running thread. Several threads wake each other up, and every
@@ -22,4 +23,16 @@ pub fn drop_ins() -> Vec<FileSpec> {
          ExecStartPre=-+/bin/sh -c 'echo 20000000 >/sys/kernel/debug/sched/base_slice_ns'\n"
     );
     EMULATED_DROP_INS.map(|path| FileSpec::public(path, text.clone())).into()
+}
+
+/// kubeadm's patches by which a component of the control plane may fail its liveness probe for 15 minutes, not for 80 s. One that is
+/// only short of a processor needs minutes of it to start again, and is then ended once more.
+pub fn patient_probes() -> Vec<FileSpec> {
+    let patch = |name: &str| {
+        let probe = Map::new().with("failureThreshold", 90);
+        let container = Map::new().with("name", name).with("livenessProbe", probe);
+        let pod = Map::new().with("spec", Map::new().with("containers", vec![container]));
+        FileSpec::public(format!("{PATCHES}/{name}0+strategic.yaml"), documents([pod]))
+    };
+    ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"].map(patch).into()
 }

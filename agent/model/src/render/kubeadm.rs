@@ -94,7 +94,7 @@ pub fn kubeadm_join(
         .with("discovery", discovery)
         .with_some("controlPlane", cp.map(|_| Map::new().with("localAPIEndpoint", local_endpoint(spec))))
         .with("nodeRegistration", registration(spec, kubernetes, env))
-        .with_some("patches", patches(kubernetes))
+        .with_some("patches", patches(kubernetes, env))
         .with("timeouts", timeouts(env))])
 }
 
@@ -111,7 +111,7 @@ fn init_configuration(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Environment)
         .with_some("bootstrapTokens", (!spec.scrubbed).then(|| vec![token]))
         .with("localAPIEndpoint", local_endpoint(spec))
         .with("nodeRegistration", registration(spec, &cp.kubernetes, env))
-        .with_some("patches", patches(&cp.kubernetes))
+        .with_some("patches", patches(&cp.kubernetes, env))
         .with("timeouts", timeouts(env))
 }
 
@@ -224,9 +224,9 @@ pub fn kubelet_patch(kubernetes: &Kubernetes) -> Option<String> {
 }
 
 /// The folder of patches, which kubeadm applies in init and in join to what it read from the cluster.
-pub(super) fn patches(kubernetes: &Kubernetes) -> Option<Map> {
+pub(super) fn patches(kubernetes: &Kubernetes, env: &Environment) -> Option<Map> {
     let own = &kubernetes.node.kubelet;
-    (!own.is_empty()).then(|| Map::new().with("directory", PATCHES))
+    (!own.is_empty() || env.emulated).then(|| Map::new().with("directory", PATCHES))
 }
 
 /// Thresholds for a node in a system container, whose disk is the host's: a percentage of it does not show what is

@@ -13,7 +13,7 @@ pub fn kubeadm_upgrade(kubernetes: &Kubernetes, env: &Environment, to: Kubernete
         Map::new()
             .with_some("ignorePreflightErrors", ignored.clone())
             .with("imagePullPolicy", "IfNotPresent")
-            .with_some("patches", patches(kubernetes))
+            .with_some("patches", patches(kubernetes, env))
     };
     documents([document("UpgradeConfiguration")
         .with("apply", both().with("kubernetesVersion", to.to_string()))

@@ -28,6 +28,8 @@ const MARGIN: u64 = 512 << 20;
 /// The time between two syncs while the image is unpacked. The kernel would collect a tenth of the memory before it writes, and etcd,
 /// which syncs each of its own writes, would then wait for all of that.
 const SYNC: Duration = Duration::from_millis(100);
+/// The same on an emulated machine, which writes little in that time, and whose control plane needs what a look costs.
+const EMULATED_SYNC: Duration = Duration::from_secs(5);
 
 /// Fetches the image and has `kindling-slot` stage it. Nothing of its files stays beside that, also after a failure.
 pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
@@ -54,7 +56,8 @@ fn clear(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
 fn unpack(host: &dyn Host) -> Result<(), StepError> {
     let command = Command::new("kindling-slot", ["stage", FETCHED]).timeout(Duration::from_secs(3600));
     let mut room = Ok(());
-    let ran = host.run_watched(&command, SYNC, &mut || {
+    let every = if host::emulated::here() { EMULATED_SYNC } else { SYNC };
+    let ran = host.run_watched(&command, every, &mut || {
         host.sync();
         room = Space::of_var(host).and_then(|space| space.has_room("more of the image", MARGIN, EVICTION));
         if room.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
