@@ -55,6 +55,14 @@ fn as_many_are_kept_as_the_operator_wants_and_only_root_reads_them() {
 }
 
 #[test]
+fn a_busy_member_is_waited_for() {
+    let host = control_plane();
+    host.etcd_answers_after.set(20);
+    let taken = take(&host, 2).expect("etcd runs");
+    assert_eq!(all(&host).expect("they can be read"), [taken]);
+}
+
+#[test]
 fn one_is_due_when_the_newest_is_as_old_as_the_operator_lets_it_become() {
     let host = control_plane();
     let spec = spec("cp1");

@@ -99,6 +99,8 @@ pub struct Fake {
     pub dies_before_promotion: Cell<bool>,
     /// Whether a majority of an external etcd's members answers without this machine.
     pub etcd_is_up: Cell<bool>,
+    /// The seconds that this machine's member takes to tell etcdctl its status.
+    pub etcd_answers_after: Cell<u64>,
     /// The version that every member of an external etcd reports.
     pub etcd_version: RefCell<String>,
     /// The version that all members of the control planes' etcd have agreed on.

@@ -24,6 +24,11 @@ impl Fake {
         let words: Vec<&str> = args.iter().map(String::as_str).filter(|arg| !arg.starts_with("--")).collect();
         match words[..] {
             ["endpoint", "status"] => {
+                let given =
+                    args.iter().find_map(|arg| arg.strip_prefix("--command-timeout=")?.strip_suffix('s'));
+                if self.etcd_answers_after.get() > given.map_or(5, |it| it.parse().expect("seconds")) {
+                    return Err("context deadline exceeded".into());
+                }
                 let status = json!({ "version": *self.etcd_version.borrow(), "dbSize": 1 << 30 });
                 Ok(json!([{ "Endpoint": "https://127.0.0.1:2379", "Status": status }]).to_string())
             }

@@ -11,7 +11,7 @@ use model::role::NodeSpec;
 
 pub struct Member {
     /// How etcdctl asks it.
-    options: [String; 4],
+    options: [String; 5],
 }
 
 /// What it says of itself.
@@ -39,6 +39,8 @@ impl Member {
                 format!("--cacert={ca}"),
                 format!("--cert={pair}.crt"),
                 format!("--key={pair}.key"),
+                // etcdctl's own 2 s, and 5 s for an answer, are too few on a machine that has just unpacked an image.
+                "--dial-timeout=20s".to_owned(),
             ],
         })
     }
@@ -59,8 +61,10 @@ impl Member {
             version: String,
             db_size: u64,
         }
+        // Not among the options, as it would bound the whole of a snapshot, too.
+        let args = self.etcdctl(&["--command-timeout=30s", "endpoint", "status", "--write-out=json"]);
         let [Answer { status: Told { version, db_size } }]: [Answer; 1] =
-            ask(host, Command::query("etcdctl", self.etcdctl(&["endpoint", "status", "--write-out=json"])))?;
+            ask(host, Command::query("etcdctl", args))?;
         Ok(Status { version, bytes: db_size })
     }
 
