@@ -97,8 +97,9 @@ went_by_patch() {
     local machine ran
     grep -q "etcd's members go to" "$work/upgrade" || return 0
     for machine in "${members[@]}"; do
-        # After a fault it may have gone back to the first one for a while.
-        ran=$(inside "$machine" journalctl -u etcd | grep -o '"etcd-version":"[^"]*"' | uniq | tail -n 3 | tee /dev/stderr)
+        ran=$(inside "$machine" journalctl -u etcd | grep -o '"etcd-version":"[^"]*"' | uniq | tee /dev/stderr)
+        # After a power cut it may have gone back to the first one for a while.
+        [[ ! -s $work/cuts ]] || ran=$(tail -n 3 <<<"$ran")
         [[ $(sort -uV <<<"$ran") == "$ran" && $(wc -l <<<"$ran") == 3 ]] || return 1
     done
 }
@@ -161,7 +162,7 @@ long_pause() {
         LD_PRELOAD=/var/lib/clock/libfaketime.so FAKETIME=-3d openssl x509 -in apiserver.crt -CA ca.crt -CAkey ca.key -days 365 -out older.crt
         mv older.crt apiserver.crt'
     within "the API server's certificate is three days old" 90 inside master1 sh -c \
-        '! openssl s_client -connect localhost:6443 </dev/null | openssl x509 -noout -checkend 31400000'
+        'openssl s_client -connect localhost:6443 </dev/null | openssl x509 -noout -checkend 31400000 | grep "will expire"'
     echo "-$((2 * 24 * 3600 - 90))" >"$clock/offset"
     upgrade_unit master1 "Environment=LD_PRELOAD=/var/lib/clock/libfaketime.so FAKETIME_TIMESTAMP_FILE=/var/lib/clock/offset \
         FAKETIME_NO_CACHE=1 DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1"
@@ -185,10 +186,11 @@ long_pause() {
     is_upgraded
 }
 renewed_at() { kubectl -n kube-system get lease kindling-upgrade -o 'jsonpath={.spec.renewTime}' | grep "^$1"; } # DAY
+# A look that the API does not answer counts as no pod.
 count_dns() {
     while sleep 0.5; do
         kubectl -n kube-system get pods -l k8s-app=kube-dns -o json |
-            jq '[.items[] | select(.metadata.deletionTimestamp == null and .status.containerStatuses[0].ready)] | length' || true
+            jq '[.items[] | select(.metadata.deletionTimestamp == null and .status.containerStatuses[0].ready)] | length' || echo 0
     done
 }
 
