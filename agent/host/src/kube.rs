@@ -175,11 +175,6 @@ impl Kube {
         self.send(&Request::get(path))
     }
 
-    /// As [`Kube::get`], with a deadline of its own.
-    pub fn get_within(&self, path: &str, timeout: Duration) -> Result<String, KubeError> {
-        self.send_within(&Request::get(path), timeout)
-    }
-
     /// The server's clock, to the second, as each of its answers has it (RFC 9110, section 6.6.1).
     pub fn clock(&self) -> Result<OffsetDateTime, KubeError> {
         const PATH: &str = "/version";
@@ -191,16 +186,12 @@ impl Kube {
 
     /// The body of a 2xx answer.
     pub fn send(&self, what: &Request<'_>) -> Result<String, KubeError> {
-        self.send_within(what, self.timeout)
+        self.answer(what, self.timeout)?.text().map_err(|error| self.classify(&error))
     }
 
     /// The body of a 2xx answer, read as it comes; `timeout` bounds all of it.
     pub fn stream(&self, what: &Request<'_>, timeout: Duration) -> Result<impl Read + use<>, KubeError> {
         self.answer(what, timeout)
-    }
-
-    fn send_within(&self, what: &Request<'_>, timeout: Duration) -> Result<String, KubeError> {
-        self.answer(what, timeout)?.text().map_err(|error| self.classify(&error))
     }
 
     /// An answer that is no refusal.

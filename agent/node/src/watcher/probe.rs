@@ -127,7 +127,7 @@ fn judge(answer: io::Result<[u8; 12]>) -> Outcome {
 }
 
 fn api_server(kube: &Kube, deadline: Duration) -> Outcome {
-    match kube.get_within("/readyz", deadline) {
+    match kube.within(deadline).get("/readyz") {
         Ok(_) => Outcome::Healthy,
         // A server that refuses anonymous requests has at least answered, with the cluster's certificate.
         Err(KubeError::Status { status: 401 | 403, .. }) => Outcome::Healthy,

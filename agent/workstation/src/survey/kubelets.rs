@@ -21,7 +21,7 @@ const LEFT: &str = "kubelet_certificate_manager_client_ttl_seconds ";
 pub(super) fn ends(kube: &Kube, nodes: &[Node]) -> Vec<KubeletEnd> {
     let ask = |node: &Node| {
         let path = format!("/api/v1/nodes/{}/proxy/metrics", node.name());
-        let left = kube.get_within(&path, DEADLINE).ok().and_then(|metrics| seconds_left(&metrics));
+        let left = kube.within(DEADLINE).get(&path).ok().and_then(|metrics| seconds_left(&metrics));
         (node.name().to_owned(), left.and_then(|left| OffsetDateTime::now_utc().checked_add(left)))
     };
     let ready: Vec<&Node> = nodes.iter().filter(|node| node.is_ready()).collect();

@@ -16,7 +16,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 pub(super) fn reached(kube: &Kube, pods: &[Pod]) -> Vec<Reached> {
     let ask = |pod: &Pod| {
         let path = format!("/api/v1/namespaces/kube-system/pods/{}:{READY}/proxy/ready", pod.name());
-        let error = match kube.get_within(&path, DEADLINE) {
+        let error = match kube.within(DEADLINE).get(&path) {
             Ok(_) => None,
             Err(KubeError::Unreachable { timed_out: true, .. }) => {
                 Some(format!("no answer within {} s", DEADLINE.as_secs()))
