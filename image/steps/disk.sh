@@ -183,13 +183,14 @@ slots_for_update() { # FOLDER
     while read -r part label uuid start size; do
         [[ $label == "kindling_$VERSION" ]] || continue
         dd if="$OUT/kindling.raw" bs=1M iflag=skip_bytes,count_bytes skip=$((start * 512)) count=$((size * 512)) status=none |
-            xz -0 --threads=0 >"$1/${label}_$uuid.$part.raw.xz"
+            gzip -n >"$1/${label}_$uuid.$part.raw.gz"
     done <<<"$table"
     cp "$OUT/kindling.efi" "$1/kindling_$VERSION.efi"
 }
 
 # What machines that run an older version take: the root, its hashes, the kernel and the images, as systemd-sysupdate wants
-# them named.
+# them named. They are packed with gzip: nodes unpack them beside their pods, xz takes five times as long for that and saves 6 %, and
+# the systemd of these distributions does not read zstd.
 update_folder() {
     [[ ! -d $OUT/update ]] || return 0
     say "writing what machines are updated from"
@@ -204,7 +205,7 @@ update_folder() {
     fi
     images_for_update
     etcd_for_update "$new"
-    ((${#IMAGE_ARCHIVES[@]} == 0)) || update_images | xz -0 --threads=0 >"$new/kindling_$VERSION.images.tar.xz"
+    ((${#IMAGE_ARCHIVES[@]} == 0)) || update_images | gzip -n >"$new/kindling_$VERSION.images.tar.gz"
     (cd "$new" && sha256sum -- * >SHA256SUMS)
     mv "$new" "$OUT/update"
 }

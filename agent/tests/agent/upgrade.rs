@@ -355,7 +355,7 @@ fn nothing_begins_that_would_fill_the_disk() {
 #[test]
 fn an_image_that_turns_out_too_large_is_removed_again() {
     let (host, mut order) = (node("w1"), order());
-    add_file(&host, &mut order, &format!("kindling_{NEW}.images.tar.xz"));
+    add_file(&host, &mut order, &format!("kindling_{NEW}.images.tar.gz"));
     host.put(&format!("{ARCHIVES}/operators.tar"), "theirs");
     give(&host, Task::Stage);
     follow(&host, "w1", &order);

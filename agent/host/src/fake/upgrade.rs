@@ -33,7 +33,7 @@ impl Fake {
                 let names = self.list(folder.as_ref()).unwrap_or_default();
                 let kernel = names.iter().find(|name| name.ends_with(".efi")).ok_or("no kernel")?;
                 // Container images of an operator's own, far more than kubeadm's.
-                if let Some(name) = names.iter().find_map(|name| name.strip_suffix(".images.tar.xz")) {
+                if let Some(name) = names.iter().find_map(|name| name.strip_suffix(".images.tar.gz")) {
                     self.leave(&format!("/var/lib/kindling/images/{name}-1.tar"), "half of it");
                     self.free.set(0);
                 } else if !half {
