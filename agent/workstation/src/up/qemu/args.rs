@@ -54,6 +54,12 @@ impl Translation {
     }
 }
 
+/// All that QEMU emulates, but for what is fast only in hardware.
+///
+/// - `erms`, `fsrm` tell the kernel and libraries to copy with `rep movsb`, which QEMU does byte by byte: files take twice as long.
+/// - `la57` adds a fifth level to the page tables, which QEMU walks at each miss of its TLB.
+const EMULATED_CPU: &str = "max,erms=off,fsrm=off,la57=off";
+
 /// Parameters of an emulated machine's kernel (kernel-parameters.txt), which systemd-stub(7) takes from the firmware.
 ///
 /// - `highres=off`: timers end at the kernel's tick. A control plane's many short sleeps would end some thousand times a
@@ -82,7 +88,7 @@ pub fn machine(machine: &Machine, uuid: &str, accelerator: Accelerator, firmware
                 Threads::Multi => "multi",
                 Threads::Single => "single",
             };
-            (format!("tcg,thread={threads},tb-size={buffer_mb}"), "max", Some(EMULATED))
+            (format!("tcg,thread={threads},tb-size={buffer_mb}"), EMULATED_CPU, Some(EMULATED))
         }
     };
     let mut args = Args::new("qemu-system-x86_64");
@@ -224,8 +230,8 @@ mod tests {
         let line = machine(&node(0, "cp1", 3), "0-0", Accelerator::Tcg(translation), &firmware).join(" ");
         assert_eq!(
             line,
-            "qemu-system-x86_64 -name cp1 -no-user-config -nodefaults -machine q35 -accel tcg,thread=multi,tb-size=1930 -cpu max \
-             -smp 2 -m 2048 -uuid 0-0 \
+            "qemu-system-x86_64 -name cp1 -no-user-config -nodefaults -machine q35 -accel tcg,thread=multi,tb-size=1930 \
+             -cpu max,erms=off,fsrm=off,la57=off -smp 2 -m 2048 -uuid 0-0 \
              -smbios type=11,value=io.systemd.stub.kernel-cmdline-extra=highres=off tsc=reliable -display none \
              -drive if=pflash,unit=0,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE_4M.fd \
              -drive if=pflash,unit=1,format=raw,file=nodes/cp1/vars.fd \
