@@ -249,6 +249,11 @@ impl Member {
         self.has(plan) && self.has_new_api(plan)
     }
 
+    /// Whether its last report of this plan is a failure, of whichever attempt.
+    fn has_failed_before(&self, plan: &Plan) -> bool {
+        self.report.as_ref().is_some_and(|report| report.plan == plan.id && report.failed.is_some())
+    }
+
     /// What the node does now, in words.
     pub fn state(&self, order: &Order) -> String {
         if let Some(why) = self.failed(order) {
@@ -265,6 +270,10 @@ impl Member {
             (Some(Task::Drain), _) => "its pods leave it".into(),
             (Some(Task::Boot), _) if self.has(&order.plan) => {
                 "it runs the new image and is not Ready yet".into()
+            }
+            // A slot that fell back is written anew, which takes longer than the boot.
+            (Some(Task::Boot), _) if self.has_failed_before(&order.plan) => {
+                "it starts with the new image again, and may have to fetch it first".into()
             }
             (Some(Task::Boot), _) => "it starts with the new image".into(),
             (None, _) if self.is_through(&order.plan) => "upgraded".into(),

@@ -412,6 +412,17 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_fell_back_is_not_said_to_boot_at_once() {
+        let (order, mut member) = (Order { attempt: 2, ..order() }, cluster().remove(3));
+        say(&mut member, Done::Staged);
+        member.turn =
+            Some(Turn { plan: "a".into(), attempt: 2, task: Task::Boot, since: 0, cordoned_before: false });
+        assert_eq!(member.state(&order), "it starts with the new image");
+        member.report.as_mut().expect("a report").failed = Some("it was left again".into());
+        assert!(member.state(&order).ends_with("may have to fetch it first"));
+    }
+
+    #[test]
     fn what_is_given_up_leaves_no_node_without_pods() {
         let (mut order, mut members) = (order(), cluster());
         members.iter_mut().for_each(|member| say(member, Done::Staged));
