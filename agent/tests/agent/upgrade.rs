@@ -93,6 +93,16 @@ fn a_node_does_each_part_at_its_turn() {
 }
 
 #[test]
+fn the_cluster_knows_of_the_snapshot_before_an_upgrade() {
+    let host = node("cp1");
+    give(&host, Task::Stage);
+    follow(&host, "cp1", &order());
+    let newest = node::snapshots::all(&host).expect("a list").pop().expect("a snapshot");
+    let said = host.cluster.borrow().node_says.get("annotations kindling/snapshot").cloned();
+    assert_eq!(said, Some(newest.record.taken.to_string().into()));
+}
+
+#[test]
 fn an_etcd_that_does_not_start_with_its_new_image_has_the_old_one_again() {
     let (host, order) = (node("cp1"), order());
     let before = host.text(ETCD_MANIFEST).expect("a manifest");

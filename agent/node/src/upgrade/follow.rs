@@ -164,7 +164,13 @@ impl Follower<'_> {
         if !self.spec.has_etcd() {
             return Ok(());
         }
-        self.alone(|| Taking { host: self.host, spec: self.spec }.take().map(|_| ()))
+        let taking = Taking { host: self.host, spec: self.spec };
+        self.alone(|| taking.take().map(|_| ()))?;
+        // The timer will not tell of it: it finds that none is due.
+        if let Err(error) = taking.announce() {
+            log::warn!("the cluster does not know of the snapshot: {error}");
+        }
+        Ok(())
     }
 
     /// Holds this machine's lock while `work` changes it; certificates may be renewed at this moment.
