@@ -214,17 +214,12 @@ impl Member {
 
     /// How far the node has come with this plan.
     pub fn done(&self, plan: &Plan) -> Done {
-        self.report
-            .as_ref()
-            .filter(|report| report.plan == plan.id)
-            .map_or(Done::Nothing, |report| report.done)
+        self.report(plan).map_or(Done::Nothing, |report| report.done)
     }
 
     /// Why the node does not go on, unless the upgrade was resumed since.
     pub fn failed(&self, order: &Order) -> Option<&str> {
-        let report = self.report.as_ref()?;
-        let counts = report.plan == order.plan.id && report.attempt == order.attempt;
-        report.failed.as_deref().filter(|_| counts)
+        self.report(&order.plan).filter(|report| report.attempt == order.attempt)?.failed.as_deref()
     }
 
     pub fn turn(&self, plan: &Plan) -> Option<&Turn> {
@@ -249,9 +244,9 @@ impl Member {
         self.has(plan) && self.has_new_api(plan)
     }
 
-    /// Whether its last report of this plan is a failure, of whichever attempt.
-    fn has_failed_before(&self, plan: &Plan) -> bool {
-        self.report.as_ref().is_some_and(|report| report.plan == plan.id && report.failed.is_some())
+    /// Its last report, if that is of this plan, of whichever attempt.
+    fn report(&self, plan: &Plan) -> Option<&Report> {
+        self.report.as_ref().filter(|report| report.plan == plan.id)
     }
 
     /// What the node does now, in words.
@@ -272,7 +267,7 @@ impl Member {
                 "it runs the new image and is not Ready yet".into()
             }
             // A slot that fell back is written anew, which takes longer than the boot.
-            (Some(Task::Boot), _) if self.has_failed_before(&order.plan) => {
+            (Some(Task::Boot), _) if self.report(&order.plan).is_some_and(|it| it.failed.is_some()) => {
                 "it starts with the new image again, and may have to fetch it first".into()
             }
             (Some(Task::Boot), _) => "it starts with the new image".into(),
