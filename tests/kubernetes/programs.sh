@@ -11,8 +11,12 @@ command -v go >/dev/null || [ ! -x /usr/local/go/bin/go ] || export PATH=$PATH:/
 
 # Those that are the same for every Kubernetes.
 shared_programs=(cri-tools-v1.37.0 flannel-v0.28.10 flannel-cni-v0.9.1)
-[ -z "${CONTAINERD-}" ] || shared_programs+=("containerd-$CONTAINERD")
 [ -z "${CRIO-}" ] || shared_programs+=("crio-$CRIO")
+
+# An upgrade to these minor versions changes etcd's minor version, so it first needs an intermediate etcd patch release (see
+# etcd_before in image/steps/images.sh). Each entry has the image tag that the upgrade requests, then the later patch release
+# that the test image contains.
+declare -A intermediate_etcd=([v1.34]='3.5.26-0 v3.5.37' [v1.37]='3.6.11-0 v3.6.17')
 
 # The user's own settings say where modules come from; everything that could change the bytes is fixed here.
 go_here() {
@@ -30,7 +34,15 @@ source_key() {
 	check_go
 	declare -f fetch_source
 	program_key "kubernetes-$version"
-	for program in "${shared_programs[@]}"; do program_key "$program"; done
+	companions_key
+}
+
+# The cache key inputs of compile_companions and copy_node_programs.
+companions_key() {
+	local program intermediate=${intermediate_etcd[${version%.*}]-}
+	declare -f compile_companions copy_node_programs
+	echo "$intermediate"
+	for program in "${shared_programs[@]}" ${intermediate:+"etcd-${intermediate#* }"}; do program_key "$program"; done
 }
 
 check_go() {
@@ -132,14 +144,12 @@ constant() {
 
 # fetch_source WORK OUT: all programs in WORK/programs, those of nodes in OUT/bin; sets `epoch`.
 fetch_source() {
-	local name etcd coredns before=
+	local etcd coredns
 	mkdir -p "$1/programs" "$cache/programs"
 	say "kubernetes $version from Go modules, with Go $(go env GOVERSION)"
 	(cd "$here" && go_here mod download -modcacherw "k8s.io/kubernetes@$version") || die "the module proxy has no k8s.io/kubernetes $version"
 	epoch=$(date -d "$(sed -E 's/.*"Time":"([^"]+)".*/\1/' "$cache/go/mod/cache/download/k8s.io/kubernetes/@v/$version.info")" +%s)
 	etcd=$(constant DefaultEtcdVersion) coredns=$(constant CoreDNSVersion)
-	# What an update brings besides: etcd goes to 3.7 from 3.6.11 or later. This one is a later one.
-	[[ $etcd != 3.7.* ]] || before='etcd-v3.6.17'
 	# What all need first, or both below would compile it at the same moment.
 	(cd "$here/modules/kubernetes-$version" && go_build std) || die "Go's own packages do not compile"
 	# Two at once: the end of each is linking, which keeps one processor busy. Etcd comes first: the others share libraries
@@ -148,14 +158,29 @@ fetch_source() {
 	set -m
 	(compile "kubernetes-$version" "$1/programs") 9>&- &
 	lanes+=($!)
-	(for name in "etcd-v${etcd%-*}" "coredns-$coredns" "${shared_programs[@]}"; do compile "$name" "$1/programs"; done
-		[ -z "$before" ] || { mkdir -p "$1/programs/update/etcd-3.6.11-0" && compile "$before" "$1/programs/update/etcd-3.6.11-0"; }) 9>&- &
+	(compile_companions "$1/programs" "etcd-v${etcd%-*}" "coredns-$coredns") 9>&- &
 	lanes+=($!)
 	set +m
 	# Whichever ends first.
 	for _ in "${lanes[@]}"; do wait -n || die "not compiled; the cause is above"; done
 	lanes=()
-	for name in kubeadm kubelet kubectl crictl etcd etcdctl etcdutl containerd containerd-shim-runc-v2 ctr; do
+	copy_node_programs "$1" "$2"
+}
+
+# compile_companions DIRECTORY ETCD COREDNS: compiles everything but Kubernetes itself. ETCD and COREDNS are names in modules/.
+compile_companions() {
+	local name tag intermediate
+	for name in "$2" "$3" "${shared_programs[@]}"; do compile "$name" "$1"; done
+	read -r tag intermediate <<<"${intermediate_etcd[${version%.*}]-}"
+	[ -n "$tag" ] || return 0
+	mkdir -p "$1/update/etcd-$tag"
+	compile "etcd-$intermediate" "$1/update/etcd-$tag"
+}
+
+# copy_node_programs WORK OUT: copies what a node installs from WORK/programs to OUT.
+copy_node_programs() {
+	local name
+	for name in kubeadm kubelet kubectl crictl etcd etcdctl etcdutl; do
 		[ ! -e "$1/programs/$name" ] || cp "$1/programs/$name" "$2/bin/"
 	done
 	[ -z "${CRIO-}" ] || "$here/crio-package" "$1/programs" "$CRIO" "$epoch" "$2/debs"
