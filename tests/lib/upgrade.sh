@@ -13,7 +13,63 @@ upgrade() {
         power off node1
         power on node1
     ) >/dev/null &
+    local recorder minimum
+    minimum=$(required_etcd_patch)
+    if [[ -n $minimum ]]; then
+        record_etcd_versions >"$work/etcd-versions" 2>/dev/null &
+        recorder=$!
+    fi
     upgrade_under_clients
+    [[ -n $minimum ]] || return 0
+    kill "$recorder"
+    cat "$work/etcd-versions"
+    eventually "every etcd member ran $minimum or later before any ran the next minor version" 1 etcd_was_patched_first "$minimum"
+}
+
+# Prints the etcd patch release that this upgrade must pass through, or nothing if etcd keeps its minor version.
+required_etcd_patch() {
+    local from to
+    from=$("$bin/etcd" --version | sed -n 's/^etcd Version: //p')
+    to=$("${NEXT_BIN:-$bin}/etcd" --version | sed -n 's/^etcd Version: //p')
+    # From etcd's upgrade guides. Not read from the product, which is under test.
+    case ${from%.*}-${to%.*} in
+        3.5-3.6) echo 3.5.26 ;;
+        3.6-3.7) echo 3.6.11 ;;
+    esac
+}
+
+# Prints "MEMBER VERSION" whenever an etcd member reports a different version.
+record_etcd_versions() {
+    local member now
+    local -A last
+    trap - ERR
+    while kill -0 $$; do
+        for member in "${members[@]}"; do
+            now=$(ask_etcd "$member" /version --max-time 2) || continue
+            [[ $now =~ \"etcdserver\":\"([^\"]+) && ${BASH_REMATCH[1]} != "${last[$member]-}" ]] || continue
+            last[$member]=${BASH_REMATCH[1]}
+            echo "$member ${last[$member]}"
+        done
+        sleep 1
+    done
+}
+
+etcd_was_patched_first() { # MINIMUM
+    local member now
+    local -A last
+    while read -r member now; do
+        if [[ ${now%.*} == "${1%.*}" ]]; then
+            last[$member]=$now
+            continue
+        fi
+        for member in "${members[@]}"; do
+            echo "$member ran ${last[$member]:-no known version} when $now first appeared"
+            [[ -n ${last[$member]-} ]] && ((${last[$member]##*.} >= ${1##*.})) || return 1
+        done
+        return 0
+    done <"$work/etcd-versions"
+    echo "no etcd member reported the next minor version"
+    return 1
 }
 
 # The same without a fault, while a Service is asked too. Its budget needs WORKERS=2.
