@@ -9,7 +9,7 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-cluster='' nodes='' cpus='' memory_mb='' disk_gb=''
+about='' cluster='' nodes='' cpus='' memory_mb='' disk_gb=''
 # shellcheck source=/dev/null
 . "$here/settings"
 
@@ -37,7 +37,14 @@ check() {
     grep -Eq '^ +-f[ =]' <<<"$usage" ||
         die "this govc ($(govc version)) cannot read a value from a file (vm.change -f): take v0.27.0 or newer"
     [[ -n ${GOVC_NETWORK-} ]] || die "no network: write it into [vsphere] network of the cluster file, or set GOVC_NETWORK"
-    govc about >/dev/null || die "the vCenter does not answer, or refuses the login: see the line above"
+    about=$(govc about) || die "the vCenter does not answer, or refuses the login: see the line above"
+}
+
+# A standalone ESXi host accepts the OVA but has no CloneVM method, with any licence.
+require_vcenter() {
+    ! grep -Eq '^API type: +HostAgent$' <<<"$about" ||
+        die "GOVC_URL points to an ESXi host, which cannot clone VMs; nothing was uploaded.
+Set GOVC_URL to the vCenter that manages this host, then run deploy.sh again"
 }
 
 # The template that all VMs are clones of; a new version of the image is a new template.
@@ -61,6 +68,16 @@ template() { # OVA
     # The disk grows as it is written, and nothing is powered on yet.
     printf '{"DiskProvisioning": "thin", "NetworkMapping": [{"Name": "VM Network", "Network": "%s"}], "MarkAsTemplate": true}' \
         "${network//\"/\\\"}" | govc import.ova -options - -name "kindling-$version" "$1"
+}
+
+# The seed finds its network interface by MAC address. The vSphere API does not promise that a clone request sets the address.
+set_mac_address() { # PATH MAC
+    local actual
+    govc vm.network.change -vm "$1" -net "$GOVC_NETWORK" -net.address "$2" ethernet-0
+    actual=$(govc device.info -vm "$1" ethernet-0 | sed -n 's/^ *MAC Address: *//p')
+    [[ ${actual,,} == "${2,,}" ]] ||
+        die "$1 has the MAC address ${actual:-(none)} instead of $2, so the node would have no network; no VM was powered on.
+Set the address of its first network adapter in the vSphere client, then run deploy.sh again"
 }
 
 # A VM says in its notes whose it is. One that was begun and not ended, by a run that was interrupted, says this:
@@ -91,6 +108,7 @@ make_vm() {
         say "$vm: cloning"
         govc vm.clone -vm "$template" -on=false -annotation "$unfinished" -net "$GOVC_NETWORK" -net.address "$mac" "$vm" >/dev/null
     fi
+    set_mac_address "$path" "$mac"
     govc vm.disk.change -vm "$path" -disk.label "Hard disk 1" -size "${disk_gb}G"
     for key in metadata userdata; do
         values+=(-f "guestinfo.$key=$here/$node/guestinfo.$key" -f "guestinfo.$key.encoding=$here/$node/guestinfo.$key.encoding")
@@ -117,6 +135,7 @@ power_on() {
 
 deploy() { # [OVA]
     local node vm mac instance
+    require_vcenter
     template "${1-}"
     while read -r node vm mac instance <&3; do make_vm "$node" "$vm" "$mac" "$instance"; done 3<<<"$nodes"
     power_on
