@@ -30,23 +30,10 @@ find_mkosi() {
     local home=$CACHE/mkosi
     if [[ ! -x $home/usr/bin/mkosi ]]; then
         say "fetching mkosi from Debian 13"
-        local apt=$CACHE/apt
-        rm -rf "$apt" "$home" "$home.new"
-        # The URL of a mirror may have a password in it.
-        mkdir -m 0700 "$apt"
-        mkdir -p "$apt"/{sources,lists/partial,cache/archives/partial}
-        debian_sources >"$apt/sources/debian.sources"
-        : >"$apt/status"
-        local options=(-q -o "Dir::Etc::sourcelist=/dev/null" -o "Dir::Etc::sourceparts=$apt/sources"
-            -o "Dir::State::lists=$apt/lists" -o "Dir::State::status=$apt/status" -o "Dir::Cache=$apt/cache"
-            -o "APT::Sandbox::User=root" -o "Acquire::IndexTargets::deb::DEP-11::DefaultEnabled=false")
-        [[ -z ${EXTRA_CA-} ]] || { ca_bundle && options+=(-o "Acquire::https::CaInfo=$CACHE/ca-bundle.pem"); }
-        (apt-get "${options[@]}" update && cd "$apt" && apt-get "${options[@]}" download mkosi) >&2 ||
+        find_mirrors debian
+        download_mkosi "$home" "$(debian_sources)" ||
             die "cannot fetch mkosi from $(debian_mirror), Debian's archive ($(debian_mirror_option) names another, PROXY= the way there,
 EXTRA_CA= the CA of its certificate)"
-        dpkg-deb -x "$apt"/mkosi_*.deb "$home.new"
-        mv "$home.new" "$home"
-        rm -rf "$apt"
     fi
     MKOSI=(env "PYTHONPATH=$home/usr/lib/python3/dist-packages" /usr/bin/python3 -m mkosi)
 }

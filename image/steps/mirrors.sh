@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Where packages come from: the distribution's archives, and Kubernetes'. Read by `image/bake`.
-# Each function that looks for something succeeds, also where it found nothing: whoever calls it says what is missing.
+# A distribution's repository is chosen in this order: an option such as MIRROR=, the host's apt sources, mkosi's default.
 
 # The options that name mirrors, as everything below wants them: a URL of http or https, without slashes at its end.
 check_mirrors() {
@@ -21,33 +21,104 @@ check_mirrors() {
 
 # What is baked, as `image/release` and `image/tools` have it.
 DEBIAN_RELEASE=trixie UBUNTU_RELEASE=noble
+UBUNTU_KEYRING=/usr/share/keyrings/ubuntu-archive-keyring.gpg
 
-# Whose archives are named like a distribution's, or no longer carry what is baked: not taken where nothing can be reached and asked.
-OTHERS='docker|yarnpkg\.com|virtualbox\.org|launchpad|microsoft\.com|old-releases\.ubuntu\.com|archive\.debian\.org'
+# Repositories that look like a distribution's but belong to a vendor or hold only retired releases. If no repository is reachable,
+# so that none can be checked, these are never chosen.
+OTHERS='docker|yarnpkg|virtualbox|launchpad|microsoft|//old-releases\.|//archive\.debian\.'
 
-# Which archive is which of this machine's apt sources, filled by `find_archive`.
+# The repository chosen for each NAME by `find_archive`.
 declare -A HOST_ARCHIVES=()
 
-# The archive NAME among this machine's apt sources: the first that is the distribution's, or else the distribution's own host. Asks
-# each once; what is passed over is said.
-find_archive() { # NAME SUITE ORIGIN DEFAULT
-    local uri why code unreachable='' list='' parts=''
-    [[ -z ${HOST_ARCHIVES[$1]-} ]] || return 0
+host_sources() { # NAME
+    local list='' parts=''
     eval "$(apt-config shell list Dir::Etc::sourcelist/f parts Dir::Etc::sourceparts/d 2>/dev/null || true)"
+    "$IMAGE/steps/apt-sources" "$1" "$list" "$parts" || true
+}
+
+# Chooses the repository NAME: the first of the host's apt sources that belongs to the distribution, otherwise mkosi's default.
+# Probes each source once and logs why it is skipped. OPTION is the remedy if there is no repository at all.
+find_archive() { # NAME SUITE ORIGIN OPTION
+    local uri why code default unreachable=''
+    [[ -z ${HOST_ARCHIVES[$1]-} ]] || return 0
     while read -r uri; do
         code=0
         why=$(ask_archive "$uri" "$2" "$3") || code=$?
         ((code != 0)) || { HOST_ARCHIVES[$1]=$uri && return 0; }
         say "not used of this machine's apt sources: $uri: $why"
         ((code != 2)) || [[ -n $unreachable || $uri =~ $OTHERS ]] || unreachable=$uri
-    done < <("$IMAGE/steps/apt-sources" "$1" "$list" "$parts" || true)
-    HOST_ARCHIVES[$1]=$4
-    [[ -n $unreachable ]] || return 0
-    # Where nothing can be reached, such as without a network, what this machine has been given is the better guess.
-    why=$(ask_archive "$4" "$2" "$3") || {
-        say "used all the same, as $4 is no better ($why): $unreachable"
+    done < <(host_sources "$1")
+    default=$(default_archive "$1")
+    [[ -n $default$unreachable ]] ||
+        die "no package repository for $3 $2: this host's apt sources have none, and mkosi's default is unknown because mkosi
+is neither installed nor available from those sources. Pass ${4}URL, or install mkosi (any version)."
+    HOST_ARCHIVES[$1]=${default:-$unreachable}
+    [[ -n $default && -n $unreachable ]] || return 0
+    # If neither is reachable, for example without a network, the host's own source is the better guess.
+    why=$(ask_archive "$default" "$2" "$3") || {
+        say "used all the same, as $default is no better ($why): $unreachable"
         HOST_ARCHIVES[$1]=$unreachable
     }
+}
+
+# Prints mkosi's default for the repository NAME, or nothing. The bake still writes the sources itself: mkosi's own list is all or
+# nothing, adds source and debug packages, and is of no use for downloading mkosi.
+default_archive() { # NAME
+    local name=${1%-security} uri
+    uri=$(read_mkosi_default "$name")
+    if [[ -z $uri ]] && download_host_mkosi; then uri=$(read_mkosi_default "$name"); fi
+    # Security updates come from the same host, as with MIRROR=, so a firewall has to allow only one.
+    [[ -z $uri ]] || printf '%s\n' "$uri${1#"$name"}"
+}
+
+# Reads the default from the first mkosi that has one: downloaded for the bake, installed (package, venv or git checkout), or
+# downloaded by `download_host_mkosi`.
+read_mkosi_default() { # NAME
+    local packages=("$CACHE/mkosi/usr/lib/python3/dist-packages/mkosi") package prefix
+    if prefix=$(type -P mkosi); then
+        prefix=$(realpath -m "$(realpath "$prefix")/../..")
+        packages+=("$prefix"/lib/python3*/*-packages/mkosi "$prefix/mkosi")
+    fi
+    for package in "${packages[@]}" "$CACHE/mkosi-of-host/usr/lib/python3/dist-packages/mkosi"; do
+        [[ ! -d $package ]] || ! "$IMAGE/steps/mkosi-mirror" "$1" "$package" || return 0
+    done
+}
+
+# The host distribution's mkosi may be too old to bake with (20.2 in Ubuntu 24.04), but it has the URL of Debian's repository, which
+# has a newer one.
+download_host_mkosi() {
+    local uri
+    say "downloading this host's mkosi package to read its default package repositories"
+    ! download_mkosi "$CACHE/mkosi-of-host" || return 0
+    # Ubuntu has mkosi in universe, which the host may have disabled.
+    for uri in $(host_sources ubuntu) $(host_sources ubuntu-ports); do
+        ! download_mkosi "$CACHE/mkosi-of-host" "$(source_entry "$uri" "$UBUNTU_RELEASE" universe "$UBUNTU_KEYRING")" || return 0
+    done
+    return 1
+}
+
+# Unpacks the mkosi package from SOURCES (deb822; default: the host's) into DIRECTORY. Installs nothing, needs no root, and leaves
+# the host's package lists unchanged.
+download_mkosi() { # DIRECTORY [SOURCES]
+    local apt=$CACHE/apt code=0
+    local options=(-q -o "Dir::State::lists=$apt/lists" -o "Dir::State::status=$apt/status" -o "Dir::Cache=$apt/cache"
+        -o APT::Sandbox::User=root -o Acquire::Languages=none -o Acquire::IndexTargets::deb::DEP-11::DefaultEnabled=false)
+    rm -rf "$apt" "$1" "$1.new"
+    mkdir -p "$CACHE"
+    # The URL of a mirror may contain a password.
+    mkdir -m 0700 "$apt"
+    mkdir -p "$apt"/{sources,lists/partial,cache/archives/partial}
+    : >"$apt/status"
+    if (($# > 1)); then
+        printf '%s\n' "$2" >"$apt/sources/mkosi.sources"
+        options+=(-o Dir::Etc::sourcelist=/dev/null -o "Dir::Etc::sourceparts=$apt/sources")
+    fi
+    [[ -z ${EXTRA_CA-} ]] || { ca_bundle && options+=(-o "Acquire::https::CaInfo=$CACHE/ca-bundle.pem"); }
+    # One broken source fails the update, but mkosi may be in another. apt downloads only from sources that it verified.
+    apt-get "${options[@]}" update >&2 || true
+    (cd "$apt" && apt-get "${options[@]}" download mkosi >&2) && dpkg-deb -x "$apt"/mkosi_*.deb "$1.new" && mv "$1.new" "$1" || code=1
+    rm -rf "$apt"
+    return "$code"
 }
 
 # Whether an archive is the distribution's and carries the release; prints why not. Fails with 2 where it did not answer, with 1
@@ -84,7 +155,7 @@ debian_mirror() {
     if [[ -n $given ]]; then
         printf '%s\n' "$given"
     else
-        find_archive debian "$DEBIAN_RELEASE" Debian http://deb.debian.org/debian
+        find_archive debian "$DEBIAN_RELEASE" Debian "$(debian_mirror_option)"
         printf '%s\n' "${HOST_ARCHIVES[debian]}"
     fi
 }
@@ -106,7 +177,7 @@ debian_security_mirror() {
     if [[ -n ${SECURITY_MIRROR-} ]]; then
         printf '%s\n' "$SECURITY_MIRROR"
     elif [[ -z $mirror ]]; then
-        find_archive debian-security "$DEBIAN_RELEASE-security" Debian http://deb.debian.org/debian-security
+        find_archive debian-security "$DEBIAN_RELEASE-security" Debian SECURITY_MIRROR=
         printf '%s\n' "${HOST_ARCHIVES[debian-security]}"
     elif [[ $mirror == */debian ]]; then
         # Mirrors keep both archives side by side.
@@ -116,12 +187,12 @@ debian_security_mirror() {
 
 # Ubuntu keeps amd64 in one archive and all other architectures in another.
 ubuntu_mirror() {
-    local name=ubuntu default=http://archive.ubuntu.com/ubuntu
-    [[ $ARCHITECTURE == amd64 ]] || name=ubuntu-ports default=http://ports.ubuntu.com/ubuntu-ports
+    local name=ubuntu
+    [[ $ARCHITECTURE == amd64 ]] || name=ubuntu-ports
     if [[ -n ${MIRROR-} ]]; then
         printf '%s\n' "$MIRROR"
     else
-        find_archive "$name" "$UBUNTU_RELEASE" Ubuntu "$default"
+        find_archive "$name" "$UBUNTU_RELEASE" Ubuntu MIRROR=
         printf '%s\n' "${HOST_ARCHIVES[$name]}"
     fi
 }
@@ -164,7 +235,7 @@ debian_sources() {
 ubuntu_sources() {
     local release=$UBUNTU_RELEASE
     find_mirrors ubuntu
-    source_entry "$(ubuntu_mirror)" "$release $release-updates $release-security" 'main universe' /usr/share/keyrings/ubuntu-archive-keyring.gpg
+    source_entry "$(ubuntu_mirror)" "$release $release-updates $release-security" 'main universe' "$UBUNTU_KEYRING"
 }
 
 # A sandbox tree: what mkosi's apt finds in /etc. Its sources replace those that mkosi would make up.
