@@ -72,9 +72,12 @@ template() { # OVA
 
 # The seed finds its network interface by MAC address. The vSphere API does not promise that a clone request sets the address.
 set_mac_address() { # PATH MAC
-    local actual
-    govc vm.network.change -vm "$1" -net "$GOVC_NETWORK" -net.address "$2" ethernet-0
-    actual=$(govc device.info -vm "$1" ethernet-0 | sed -n 's/^ *MAC Address: *//p')
+    local adapter actual
+    # govc derives the name from the unit number, so the first adapter is not always ethernet-0.
+    adapter=$(govc device.ls -vm "$1" | awk '/^ethernet-/ && !seen++ { print $1 }')
+    [[ -n $adapter ]] || die "$1 has no network adapter: add one to it and to its template, then run deploy.sh again"
+    govc vm.network.change -vm "$1" -net "$GOVC_NETWORK" -net.address "$2" "$adapter"
+    actual=$(govc device.info -vm "$1" "$adapter" | sed -n 's/^ *MAC Address: *//p')
     [[ ${actual,,} == "${2,,}" ]] ||
         die "$1 has the MAC address ${actual:-(none)} instead of $2, so the node would have no network; no VM was powered on.
 Set the address of its first network adapter in the vSphere client, then run deploy.sh again"
