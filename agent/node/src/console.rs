@@ -1,8 +1,9 @@
 //! The output of a run: lines on the machine's console, and in the journal with fields of its own.
 
-use std::fs::OpenOptions;
+use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
 
 use log::Level;
 
@@ -42,17 +43,34 @@ impl Default for Lines {
     }
 }
 
-/// Prints a line to the console, with the kernel's clock in front: `kindling report` reads the times from a serial log.
-/// The line is lost where the console is gone, full or in use.
+/// Prints a line to the console and the screen, prefixed with the uptime: `kindling report` reads the times from a
+/// serial log. The line is dropped on a device that is missing, full or busy.
 pub fn print(text: &str) {
-    const O_NOCTTY: i32 = nix::libc::O_NOCTTY;
-    const O_NONBLOCK: i32 = nix::libc::O_NONBLOCK;
-    if let Ok(mut console) =
-        OpenOptions::new().write(true).custom_flags(O_NOCTTY | O_NONBLOCK).open("/dev/console")
-    {
-        let up = Linux::default().clock().up;
-        let _ = console.write_all(format!("[{up:12.6}] {text}\r\n").as_bytes());
+    let up = Linux::default().clock().up;
+    print_below(Path::new("/"), &format!("[{up:12.6}] {text}\r\n"));
+}
+
+fn print_below(root: &Path, line: &str) {
+    let screen = screen_is_separate(root).then_some("dev/tty0");
+    for device in ["dev/console"].into_iter().chain(screen) {
+        let flags = nix::libc::O_NOCTTY | nix::libc::O_NONBLOCK;
+        if let Ok(mut device) = OpenOptions::new().append(true).custom_flags(flags).open(root.join(device)) {
+            let _ = device.write_all(line.as_bytes());
+        }
     }
+}
+
+/// Whether /dev/tty0 needs its own copy of each line. The image makes the serial port /dev/console, and a VM without
+/// a serial port (vSphere) shows only its screen.
+fn screen_is_separate(root: &Path) -> bool {
+    // A container's screen, if it has one, belongs to its host.
+    if root.join("run/systemd/container").exists() {
+        return false;
+    }
+    // The last entry is the device behind /dev/console (the kernel's Documentation/ABI/testing/sysfs-tty).
+    let active = fs::read_to_string(root.join("sys/class/tty/console/active")).unwrap_or_default();
+    let number = active.split_whitespace().last().and_then(|name| name.strip_prefix("tty"));
+    number.is_none_or(|number| number.parse::<u8>().is_err())
 }
 
 impl Observer for Lines {
@@ -82,5 +100,54 @@ impl Observer for Lines {
             KINDLING_CAUSE = cause, KINDLING_REMEDY = remedy;
             "{line}"
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ACTIVE: &str = "sys/class/tty/console/active";
+    const LINE: &str = "step done\r\n";
+
+    /// Prints one line on a root with these files, and returns what the console and the screen received.
+    fn printed(case: &str, files: &[(&str, &str)]) -> [Option<String>; 2] {
+        let root = std::env::temp_dir().join(format!("kindling-console-{}-{case}", std::process::id()));
+        for (path, text) in files {
+            let path = root.join(path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        print_below(&root, LINE);
+        let received = ["dev/console", "dev/tty0"].map(|device| fs::read_to_string(root.join(device)).ok());
+        fs::remove_dir_all(root).unwrap();
+        received
+    }
+
+    #[test]
+    fn screen_gets_a_copy_unless_it_is_the_console() {
+        for (case, active, screen) in [
+            ("serial", "tty0 ttyS0\n", LINE),
+            ("arm", "tty0 ttyAMA0\n", LINE),
+            ("none", "\n", LINE),
+            ("screen", "tty0\n", ""),
+            ("screen-last", "ttyS0 tty1\n", ""),
+        ] {
+            let received = printed(case, &[("dev/console", ""), ("dev/tty0", ""), (ACTIVE, active)]);
+            assert_eq!(received, [Some(LINE.into()), Some(screen.into())], "{case}");
+        }
+    }
+
+    #[test]
+    fn missing_device_does_not_affect_the_other() {
+        let active = (ACTIVE, "tty0 ttyS0\n");
+        assert_eq!(printed("no-port", &[("dev/tty0", ""), active]), [None, Some(LINE.into())]);
+        assert_eq!(printed("no-screen", &[("dev/console", ""), active]), [Some(LINE.into()), None]);
+    }
+
+    #[test]
+    fn container_does_not_write_to_the_screen_of_its_host() {
+        let files = [("dev/console", ""), ("dev/tty0", ""), ("run/systemd/container", "systemd-nspawn\n")];
+        assert_eq!(printed("container", &files), [Some(LINE.into()), Some(String::new())]);
     }
 }
