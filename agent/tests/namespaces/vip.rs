@@ -179,6 +179,30 @@ fn the_vip_leaves_a_machine_whose_haproxy_does_not_answer() {
     });
 }
 
+/// keepalived 2.2.8 (Ubuntu 24.04) resets the track file at every start. A healthy backup that kept that penalty
+/// would never outrank a VRRP master whose proxy is dead.
+#[test]
+fn vip_fails_over_after_keepalived_overwrote_the_track_file() {
+    alone(crate::world::possible, || {
+        let mut scene = Scene::balanced(BALANCED);
+        let (master, backup) = scene.settled();
+        let stopped = scene.world.pids(backup, "keepalived");
+        for command in ["emulate 2.2.8", "kill keepalived", "start keepalived"] {
+            scene.world.tell(backup, command);
+        }
+        let world = &scene.world;
+        world.wait_for("keepalived restarts", || {
+            world.pids(backup, "keepalived").iter().filter(|pid| !stopped.contains(pid)).count() == 2
+        });
+        assert_eq!(scene.settled(), (master, backup));
+
+        scene.world.tell(master, "kill haproxy");
+        let world = &scene.world;
+        world.wait_for("the backup takes the VIP", || world.holders() == [backup]);
+        world.wait_for("the API is reachable", || world.ask("client").is_ok());
+    });
+}
+
 #[test]
 fn one_machine_is_left_with_the_vip_after_a_partition_and_a_cold_start() {
     alone(crate::world::possible, || {

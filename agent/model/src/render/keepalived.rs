@@ -45,11 +45,10 @@ global_defs {{
 }}
 
 # What the watcher adds to the priority: a penalty where the check fails, a bonus where the VIP is.
-# Until it has spoken, nothing is known to be healthy.
+# The watcher creates the file. Do not let keepalived initialize it: 2.2.8 would overwrite it at every start.
 track_file watcher {{
     file {WEIGHT_FILE}
     weight 1
-    init_file -{PENALTY}
 "
         );
     }

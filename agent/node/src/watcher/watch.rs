@@ -74,6 +74,10 @@ pub fn run(ca_file: &Path) -> io::Result<()> {
         toml::from_str(&config).map_err(|error| other(format!("{WATCHER_FILE}: {error}")))?;
     let ca = fs::read_to_string(ca_file)?;
     fs::create_dir_all(WATCHER_FOLDER)?;
+    // keepalived reads a missing file as 0, which means healthy.
+    if !Path::new(WEIGHT_FILE).exists() {
+        ensure_weight(weight(false, None))?;
+    }
     if let Some(servers) = config.servers {
         let ca = ca.clone();
         thread::spawn(move || learn::run(&servers, &ca));
@@ -152,7 +156,6 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
     let systemd = Systemd::new();
     let mut state = State::load();
     let mut health = Health::new(rules, state.healthy);
-    let mut number = None;
     let mut checked = now();
     let mut before = state.clone();
     systemd.tell("READY=1");
@@ -160,11 +163,7 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
         // Written before the change is logged and saved: a MASTER without its bonus loses to one that wakes up.
         let master = state.master_since.map(|since| Duration::from_secs_f64((now() - since).max(0.0)));
         let leaves = Path::new(VIP_LEAVES).exists();
-        let next = weight(health.healthy && !leaves, master.filter(|_| !leaves));
-        if number != Some(next) {
-            write_number(next)?;
-            number = Some(next);
-        }
+        ensure_weight(weight(health.healthy && !leaves, master.filter(|_| !leaves)))?;
         if state != before {
             state.tell_since(&before);
             state.save()?;
@@ -239,11 +238,18 @@ impl State {
     }
 }
 
-/// Writes the number over the old one and never shorter, so that keepalived, which reads at the end of a write, never
-/// finds an empty file.
-fn write_number(number: i32) -> io::Result<()> {
+/// Writes the weight unless the track file already holds it. The file is compared each time because keepalived 2.2.8
+/// overwrites it at every start if the configuration has `init_file`, as that of previous Kindling versions does.
+///
+/// The file is not truncated first, so keepalived never reads it empty.
+fn ensure_weight(weight: i32) -> io::Result<()> {
+    let text = format!("{weight:4}\n");
+    if fs::read(WEIGHT_FILE).is_ok_and(|current| current == text.as_bytes()) {
+        return Ok(());
+    }
     let mut file = OpenOptions::new().create(true).truncate(false).write(true).open(WEIGHT_FILE)?;
-    file.write_all(format!("{number:4}\n").as_bytes())
+    file.write_all(text.as_bytes())?;
+    file.set_len(text.len() as u64)
 }
 
 /// Seconds since boot, those in which the machine slept included.
