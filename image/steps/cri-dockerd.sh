@@ -10,8 +10,6 @@ declare -A CRI_DOCKERD_SHA256_OF=(
 )
 WITHOUT_CRI_DOCKERD='without it nodes refuse runtime = "docker"; containerd and CRI-O do not need it'
 
-is_url() { [[ ${1,,} == http?(s)://* ]]; }
-
 # Sets CRI_DOCKERD_FROM, a file, a URL or nothing, CRI_DOCKERD_SUM, which may be empty for a file, and CRI_DOCKERD_LEFT_OUT.
 # Fetches nothing.
 check_cri_dockerd() {
@@ -83,23 +81,15 @@ given_cri_dockerd() {
 fetch_cri_dockerd() {
     CRI_DOCKERD_PROGRAM=
     [[ -n $CRI_DOCKERD_FROM ]] || return 0
-    local folder=$CACHE/cri-dockerd file=$CRI_DOCKERD_FROM sum why
+    local folder=$CACHE/cri-dockerd file=$CRI_DOCKERD_FROM sum
     mkdir -p "$folder"
     if is_url "$CRI_DOCKERD_FROM"; then
         file=$folder/$CRI_DOCKERD_SUM
-        if [[ ! -s $file ]]; then
-            say "fetching cri-dockerd: $CRI_DOCKERD_FROM"
-            rm -f "$file.new"
-            why=$(fetch_url "$CRI_DOCKERD_FROM" "$file.new" 2>&1) || die "cannot fetch cri-dockerd from $CRI_DOCKERD_FROM: $why
-- fetch it elsewhere and name the file: CRI_DOCKERD=FILE (sha256 $CRI_DOCKERD_SUM)
+        download_verified cri-dockerd "$CRI_DOCKERD_FROM" "$CRI_DOCKERD_SUM" "$file" \
+            "- fetch it elsewhere and name the file: CRI_DOCKERD=FILE (sha256 $CRI_DOCKERD_SUM)
 - PROXY= names the way there, EXTRA_CA= the CA of its certificate
 - CRI_DOCKERD=none leaves it out: $WITHOUT_CRI_DOCKERD"
-            cri_dockerd_sum "$file.new" "$CRI_DOCKERD_FROM"
-            mv "$file.new" "$file"
-        fi
     fi
-    # Also what was kept: a disk may have lost a part of it.
-    cri_dockerd_sum "$file" "$CRI_DOCKERD_FROM"
     sum=$(sha256sum "$file")
     CRI_DOCKERD_PROGRAM=$folder/${sum%% *}.program
     unpack_cri_dockerd "$file" "$CRI_DOCKERD_PROGRAM.new"
@@ -107,16 +97,7 @@ fetch_cri_dockerd() {
 }
 
 cri_dockerd_sum() { # FILE WHERE-IT-IS-FROM
-    local sum
-    [[ -n $CRI_DOCKERD_SUM ]] || return 0
-    sum=$(sha256sum "$1")
-    [[ ${sum%% *} == "$CRI_DOCKERD_SUM" ]] || {
-        # Not kept: the next bake fetches it again.
-        [[ $1 != "$CACHE"/* ]] || rm -f "$1"
-        die "cri-dockerd from $2 is not what was meant:
-  its sha256 is  ${sum%% *}
-  it should be   $CRI_DOCKERD_SUM"
-    }
+    [[ -z $CRI_DOCKERD_SUM ]] || verify_sha256 cri-dockerd "$1" "$2" "$CRI_DOCKERD_SUM"
 }
 
 # The program out of a package, an archive, or as it is; told apart by their first bytes.

@@ -22,6 +22,10 @@ check_images() {
     if [[ $KUBERNETES == dir && -d $KUBERNETES_DIR/images ]]; then
         add_archives "$(realpath "$KUBERNETES_DIR/images")" || die "$KUBERNETES_DIR/images holds no archive of images (.tar, not compressed)"
     fi
+    UPDATE_IMAGES=${UPDATE_IMAGES-}
+    [[ -z $UPDATE_IMAGES || -n $(compgen -G "$UPDATE_IMAGES/*.tar") ]] ||
+        die "UPDATE_IMAGES=$UPDATE_IMAGES is not a directory with image archives (.tar, not compressed)"
+    [[ -n $UPDATE_IMAGES || $KUBERNETES != dir || ! -d $KUBERNETES_DIR/update-images ]] || UPDATE_IMAGES=$KUBERNETES_DIR/update-images
     for word in ${IMAGE_MIRRORS-}; do
         [[ $word =~ ^$name=$name$ ]] ||
             die "IMAGE_MIRRORS=: \"$word\" is not of the form ghcr.io=harbor.example.org/ghcr"
@@ -105,8 +109,8 @@ etcd_before() { # TAG
 # Adds what only machines need that an older version runs on. The image itself is done by then.
 images_for_update() {
     local etcd before
-    if [[ $KUBERNETES == dir && -d $KUBERNETES_DIR/update-images ]]; then
-        add_archives "$(realpath "$KUBERNETES_DIR/update-images")" || die "$KUBERNETES_DIR/update-images holds no archive of images (.tar, not compressed)"
+    if [[ -n $UPDATE_IMAGES ]]; then
+        add_archives "$(realpath "$UPDATE_IMAGES")" || die "$UPDATE_IMAGES holds no archive of images (.tar, not compressed)"
         return
     fi
     [[ -n $IMAGES_OF_KUBEADM ]] || return 0

@@ -13,7 +13,7 @@ node_tree() {
     mkdir -p "$TREE/usr/share/kindling/addons"
     [[ $KUBERNETES != dir ]] || lay_kubernetes
     lay_cri_dockerd
-    lay_cni_links
+    lay_cni_plugins
     lay_store
     lay_etcd
     lay_extras
@@ -25,6 +25,7 @@ node_tree() {
     "$IMAGE/steps/settle-times" "$TREE" "$EPOCH"
     cp "$BASE/tree.manifest" "$OUT/new/manifest.json"
     printf '%s\n' "$VERSION" >"$OUT/new/version"
+    containerd_version chroot "$TREE" containerd >"$OUT/new/.containerd"
     printf '%s\n' "$KEY_TREE" >"$OUT/new/.tree"
 }
 
@@ -41,16 +42,14 @@ lay_kubernetes() {
     done
 }
 
-# Links made anew by systemd-tmpfiles wherever /var is empty, and made here for the first boot.
-lay_cni_links() {
+# Lists the plugins for kindling-cni-plugins.service, and installs them now so that the first boot copies nothing.
+lay_cni_plugins() {
     local plugin
-    mkdir -p "$TREE/var/opt/cni/bin"
+    mkdir -p "$TREE/usr/share/kindling"
     for plugin in "$TREE"/usr/lib/cni/*; do
-        is_program "$plugin" || continue
-        plugin=${plugin##*/}
-        printf 'L /var/opt/cni/bin/%s - - - - /usr/lib/cni/%s\n' "$plugin" "$plugin"
-        ln -sfn "/usr/lib/cni/$plugin" "$TREE/var/opt/cni/bin/$plugin"
-    done >"$TREE/usr/lib/tmpfiles.d/kindling-cni.conf"
+        ! is_program "$plugin" || (cd "${plugin%/*}" && sha256sum -- "${plugin##*/}")
+    done | LC_ALL=C sort >"$TREE/usr/share/kindling/cni-plugins.sha256"
+    "$IMAGE/mkosi.extra/usr/lib/kindling/install-cni-plugins" "$TREE"
 }
 
 # Machines of an external etcd run the one that this kubeadm asks for: the folder's, or that of the preloaded image. What the
