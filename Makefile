@@ -21,7 +21,7 @@ help: ## This list
 
 
 .PHONY: demo
-demo: build ## A control plane and a worker behind a VIP, from nothing to Ready; DRIVER=qemu|machines (default: QEMU where KVM works)
+demo: demo-build ## A control plane and a worker behind a VIP, from nothing to Ready; DRIVER=qemu|machines (default: QEMU where KVM works)
 	tests/demo $(or $(DRIVER),auto)
 
 .PHONY: demo-down
@@ -29,7 +29,7 @@ demo-down: ## Stop the demo's machines and remove them
 	$(KINDLING) down --cluster $(DEMO)/cluster.toml --state $(DEMO)/state
 
 .PHONY: demo-ha
-demo-ha: build ## The lecture's topology in machines: three control planes, two load balancers, a worker (root)
+demo-ha: demo-build ## The lecture's topology in machines: three control planes, two load balancers, a worker (root)
 	tests/demo-ha
 
 .PHONY: demo-ha-down
@@ -40,13 +40,19 @@ demo-ha-down: ## Stop the HA demo's machines and remove them
 build: ## The kindling binary, target/release/kindling, and the image's, without the operator's commands
 	image/build
 
+# The demo compiles one release binary, which serves both as the workstation's and as the image's agent.
+.PHONY: demo-build
+demo-build:
+	image/build workstation
+demo demo-ha: export AGENT ?= $(CURDIR)/$(KINDLING)
+
 # What tests run: the image's binary as it is shipped, the operator's as cargo builds it for tests, as linking it takes minutes.
 .PHONY: test-build node-build
 test-build: node-build
 	image/cargo build --locked
 node-build:
 	image/build node
-e2e e2e-ha e2e-faults e2e-operator e2e-image matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
+e2e e2e-ha e2e-faults e2e-operator e2e-image e2e-upgrade conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
 
 .PHONY: image
 image: build ## The node image: build/image/DISTRO/kindling.{qcow2,raw}
@@ -75,6 +81,18 @@ e2e-ha: test-build test-image ## Three control planes in QEMU, from the baked di
 .PHONY: e2e-faults
 e2e-faults: test-build test-image ## A full disk and a wrong clock in QEMU: the nodes say so, and are Ready once it is mended
 	tests/e2e qemu faults
+
+.PHONY: e2e-upgrade
+e2e-upgrade: test-build ## Upgrade a cluster in QEMU to the next minor version, through two automatic rollbacks (root)
+	tests/upgrade qemu
+
+.PHONY: conformance
+conformance: test-build $(if $(filter qemu,$(DRIVER)),test-image,test-tree) ## The Kubernetes conformance suite on two workers; FOCUS=REGEX runs a subset, DRIVER=qemu uses VMs (root)
+	tests/conformance/run
+
+.PHONY: check-kvm
+check-kvm: ## Fail unless QEMU can use KVM
+	@. tests/lib/kvm.sh; kvm_works || { echo "KVM is not usable: /dev/kvm must be readable and writable, and the CPU needs vmx or svm" >&2; exit 1; }
 
 .PHONY: e2e-operator
 e2e-operator: test-build test-tree ## What takes long of the operator's day: libvirt, later nodes, certificates that are renewed, a cluster that is restored, one that is upgraded (root)
@@ -126,7 +144,7 @@ bench: build test-image ## The figures, beside plain kubeadm by script: WHAT="de
 	tests/bench
 
 .PHONY: lint
-lint: ## rustfmt, clippy, shellcheck, the dependencies' licences and advisories; changes nothing
+lint: ## rustfmt, clippy, shellcheck, ruff, mypy, actionlint, the dependencies' licences and advisories; changes nothing
 	tests/lint
 
 .PHONY: clean
@@ -139,7 +157,7 @@ clean: ## Remove what was built, and clusters that run of it; what is kept in KI
 	done
 	rm -rf build target
 
-# The image that the tests and the demo boot: Debian 13 with the Kubernetes that tests/kubernetes/build makes.
+# The image that the tests and the demo boot; tests/image lists its options.
 .PHONY: test-image
 test-image: node-build
 	tests/image
