@@ -1,0 +1,57 @@
+# Tests the image that users bake: Ubuntu 24.04 from the real package repositories and registries, booted under KVM.
+# Every step is a make target, so a failure can be reproduced on any host with KVM and internet access.
+name: Ubuntu image
+
+on:
+  push:
+    branches: [main]
+  # The repositories change without a commit here.
+  schedule:
+    - cron: "17 3 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ubuntu-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  bake:
+    name: make image
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The image's version comes from commit times.
+          fetch-depth: 0
+          persist-credentials: false
+      - run: sudo make image KUBERNETES_VERSION=1.37.2
+
+  test:
+    name: make ${{ matrix.target }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [e2e, e2e-upgrade, conformance]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: sudo make check-kvm
+      # sudo drops the environment. CI=1 turns a skipped test into a failure.
+      - run: sudo make ${{ matrix.target }} TEST_DISTRO=ubuntu KUBERNETES_SOURCE=release DRIVER=qemu CI=1
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: ${{ matrix.target }}
+          if-no-files-found: ignore
+          path: |
+            build/conformance/*.xml
+            build/conformance/*.json
+            build/*/failed/*.log
