@@ -3,6 +3,9 @@
 # A real cluster under test: what tests/e2e and tests/ha share. A script that sources this sets `work`, `kindling` and `driver`.
 # KUBERNETES_VERSION= names another version than the default of tests/kubernetes/build, TEST_IMAGE= the folder of its image.
 
+# The tests' addresses may exist outside their network namespace, so `kindling render` must not probe the endpoint from here.
+export KINDLING_NO_ENDPOINT_CHECK=1
+
 image=${TEST_IMAGE:-build/image/test}
 folder=$(tests/kubernetes/build)
 bin=$folder/bin
