@@ -3,9 +3,15 @@
 # One virtual machine under test, for what needs a firmware, a boot loader and a disk. A script that sources this sets `work`.
 # UEFI as the qemu driver has it; SECURE=1 takes the firmware that checks signatures, with the keys of VARS;
 # FORWARD=tcp:HOST:PORT-GUEST:PORT leads to a port of the guest; MEMORY is in MiB; CARD is another network card.
+# SCREEN=FILE gives the VM a screen, whose text is collected in FILE, and no first serial port, as on vSphere. CONSOLE is then the second
+# serial port, which is not a console of the kernel.
 
 # shellcheck source=tests/lib/kvm.sh
 . tests/lib/kvm.sh
+
+# For need_packages, in a test that sets SCREEN.
+# shellcheck disable=SC2034
+SCREEN_FONT_PACKAGE=/usr/share/consolefonts/Lat15-VGA16.psf.gz:console-setup-linux
 
 passed=0
 qemu_pid=
@@ -21,10 +27,15 @@ PATIENCE=${PATIENCE:-1800}
 power_on() { # DISK SEED CONSOLE [QEMU ARGUMENTS...]
     local disk=$1 seed=$2 console=$3 code=/usr/share/OVMF/OVMF_CODE_4M.fd machine=q35 accel='tcg,thread=multi' cpu=max
     shift 3
-    local more=()
+    local more=() output=(-serial chardev:console)
     if [[ -n ${SECURE-} ]]; then
         code=/usr/share/OVMF/OVMF_CODE_4M.secboot.fd machine=q35,smm=on
         more=(-global 'driver=cfi.pflash01,property=secure,value=on')
+    fi
+    if [[ -n ${SCREEN-} ]]; then
+        # A fixed slot, so that the disks keep the PCI addresses that the firmware has stored.
+        output=(-device 'isa-serial,index=1,chardev=console' -device 'VGA,addr=0x10' -qmp "unix:$SCREEN.qmp,server=on,wait=off")
+        : >"$SCREEN"
     fi
     if kvm_works; then accel=kvm cpu=host; fi
     : >"$console"
@@ -33,8 +44,10 @@ power_on() { # DISK SEED CONSOLE [QEMU ARGUMENTS...]
         -drive "if=pflash,unit=1,format=raw,file=${VARS:-$work/vars.fd}" \
         -drive "if=virtio,format=qcow2,discard=unmap,file=$disk" -drive "if=virtio,format=raw,readonly=on,file=$seed" \
         -netdev "user,id=net,restrict=on,ipv6=off${FORWARD:+,net=10.0.0.0/24,hostfwd=$FORWARD}" -device "${CARD:-virtio-net-pci},netdev=net,mac=$mac" -device virtio-rng-pci \
-        -chardev "file,id=console,path=$console" -serial chardev:console "$@" >"$console.qemu" 2>&1 &
+        -chardev "file,id=console,path=$console" "${output[@]}" "$@" >"$console.qemu" 2>&1 &
     qemu_pid=$!
+    # It exits when QEMU does.
+    if [[ -n ${SCREEN-} ]]; then tests/lib/screen-text "$SCREEN.qmp" >>"$SCREEN" 2>"$SCREEN.qemu" & fi
 }
 
 power_cut() {
