@@ -9,6 +9,9 @@
 # shellcheck source=tests/lib/kvm.sh
 . tests/lib/kvm.sh
 
+# The VM's addresses exist only inside QEMU: `kindling render` must not look for them on the host's network.
+export KINDLING_NO_ENDPOINT_CHECK=1
+
 # For need_packages, in a test that sets SCREEN.
 # shellcheck disable=SC2034
 SCREEN_FONT_PACKAGE=/usr/share/consolefonts/Lat15-VGA16.psf.gz:console-setup-linux
