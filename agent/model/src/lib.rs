@@ -11,6 +11,7 @@ pub mod text;
 
 pub mod file_spec;
 pub mod formation;
+pub mod identity;
 pub mod image;
 pub mod paths;
 pub mod pki;

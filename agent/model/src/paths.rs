@@ -41,6 +41,9 @@ pub const VIP_LEAVES: &str = "/run/kindling/watcher/vip-leaves";
 pub const FIFO: &str = "/run/kindling/watcher/states";
 
 pub const STATUS_FILE: &str = "/var/lib/kindling/status.json";
+/// A copy of the last role file that was applied, scrubbed. cloud-init replaces [`ROLE_FILE`] before the agent can
+/// refuse a seed, and the CA key of an external etcd is in no other file.
+pub const ACCEPTED_ROLE_FILE: &str = "/var/lib/kindling/accepted-role.toml";
 /// API servers that joined after the role file was written.
 pub const LEARNED_SERVERS: &str = "/var/lib/kindling/servers.json";
 /// [`LEARNED_SERVERS`] in the form that nginx's configuration includes.
@@ -292,6 +295,7 @@ impl Removal {
             ],
             Self::EtcdReset => &[ETCD_FOLDER, ETCD_DATA, ETCD_FILE],
             Self::Reset => &[
+                ACCEPTED_ROLE_FILE,
                 KUBEADM_FILE,
                 DISCOVERY_FILE,
                 ETCD_CONFIG,
@@ -375,6 +379,7 @@ pub const SECRETS: &[&str] = &[
     ETCD_DATA,
     ROOT_KUBE,
     ETCD_FOLDER,
+    ACCEPTED_ROLE_FILE,
     KUBEADM_FILE,
     DISCOVERY_FILE,
     ETCD_CONFIG,

@@ -218,6 +218,8 @@ pub mod step_id {
     pub const PREFLIGHT: &str = "preflight";
     pub const INIT: &str = "init";
     pub const JOIN: &str = "join";
+    pub const ETCD: &str = "etcd";
+    pub const READY: &str = "ready";
 }
 
 /// Exit codes of the agent's commands, documented in `kindling --help`.

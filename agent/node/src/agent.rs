@@ -13,7 +13,7 @@ use crate::facts::Facts;
 use crate::plan::plan;
 use crate::reset::Reset;
 use crate::step::Action;
-use crate::{banner, certs, guestinfo, left_behind, snapshots, upgrade};
+use crate::{banner, certs, guestinfo, identity, left_behind, snapshots, upgrade};
 use host::error::StepError;
 use host::linux::Linux;
 use host::retry::{Attempt, Patience, wait};
@@ -63,7 +63,10 @@ pub fn failed(error: &StepError) -> u8 {
 /// This machine's spec for a command; or the exit code, after every error in the role file was printed.
 pub fn spec_here(role_file: &Path, host: &dyn Host) -> Result<NodeSpec, u8> {
     match load_here(role_file, host) {
-        Ok((spec, _)) => Ok(emulated::suit(spec, host::emulated::here())),
+        Ok((spec, _)) => {
+            let spec = identity::accepted(host, spec).map_err(|error| failed(&error))?;
+            Ok(emulated::suit(spec, host::emulated::here()))
+        }
         Err(report) => {
             eprintln!("{report}");
             Err(exit::CONFIG)
@@ -118,8 +121,12 @@ pub fn run(role_file: &Path) -> u8 {
     if apply::earlier(&host).is_ok_and(|s| s.is_some_and(|s| s.state == State::Failed)) {
         host.sleep(Duration::from_secs_f64(3.0 * host.random()));
     }
+    // Preflight reports a seed of another cluster. Nothing before it may act on that seed.
+    let accepted = identity::accepted(&host, spec.clone()).ok();
     // At once, as other machines wait for the answer.
-    if let Err(error) = crate::waiting_room::open(&spec, Path::new("/")) {
+    if let Some(spec) = &accepted
+        && let Err(error) = crate::waiting_room::open(spec, Path::new("/"))
+    {
         log::warn!(
             "port {} does not answer whether this machine is new: {error}",
             model::ports::WAITING_ROOM
@@ -133,7 +140,9 @@ pub fn run(role_file: &Path) -> u8 {
         log::warn!("{error}");
     }
     // Before anything else starts etcd.
-    if let Err(error) = snapshots::finish(&host, &spec, &mut |what| log::info!("waiting: {what}")) {
+    if let Some(spec) = &accepted
+        && let Err(error) = snapshots::finish(&host, spec, &mut |what| log::info!("waiting: {what}"))
+    {
         let cause = format!("the restore of a snapshot is not done: {error}");
         return failed(&StepError { cause, ..error });
     }
@@ -283,6 +292,12 @@ pub fn reset(reset: &Reset, yes: bool) -> u8 {
     let host = Linux::default();
     let spec = match load(&reset.role_file) {
         Ok((spec, _)) => {
+            let spec = match identity::accepted(&host, spec.clone()) {
+                Ok(accepted) => accepted,
+                // A forced reset contacts no cluster, so it needs no matching keys.
+                Err(_) if reset.force => spec,
+                Err(error) => return failed(&error),
+            };
             let mut spec = emulated::suit(spec, host::emulated::here());
             // Missing keys were removed by an earlier reset that was interrupted, and its later parts need none.
             restore_keys(&mut spec, &host);
@@ -324,6 +339,8 @@ pub fn may_start() -> u8 {
         return exit::DONE;
     }
     let Ok((spec, _)) = load_here(Path::new(ROLE_FILE), &host) else { return exit::DONE };
+    // A refused seed must not keep the cluster's own components from starting.
+    let Ok(spec) = identity::accepted(&host, spec) else { return exit::DONE };
     match left_behind::check(&host, &spec).and_then(|()| upgrade::keep_up(&host, &spec)) {
         Err(error) if !error.retry => failed(&error),
         Err(error) => {
@@ -343,6 +360,9 @@ pub fn plan_here(role_file: &Path, short: bool) -> u8 {
             return exit::CONFIG;
         }
     };
+    if let Err(error) = identity::check(&Linux::default(), &spec) {
+        eprintln!("kindling: warning: preflight would fail: {error}");
+    }
     match Facts::gather(&spec, &Linux::default()) {
         Ok(facts) => {
             let spec = emulated::suit(spec, facts.emulated);

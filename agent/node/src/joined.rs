@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::runtime::socket;
 use crate::step::{Finding, Weight};
+use model::identity::{Identity, Part};
 use model::role::NodeSpec;
 
 /// `kindling reset` goes by the role file: with the new values it would take another Node out of the cluster.
@@ -19,7 +20,7 @@ struct Fixed {
     value: String,
 }
 
-/// All that this machine must keep. Versions, add-ons, certificates, peers and the VIP's settings may change.
+/// All that this machine must keep. Versions, add-ons, peers and the VIP's settings may change.
 fn fixed(spec: &NodeSpec) -> Vec<Fixed> {
     let fixed = |key, name, value| Fixed { key, name, value };
     let mut all = vec![
@@ -40,9 +41,12 @@ fn fixed(spec: &NodeSpec) -> Vec<Fixed> {
     all
 }
 
-/// The record of a machine that has joined with this role file.
+/// The record of a machine that has joined with this role file. `crate::identity` compares the fingerprints.
 pub fn record(spec: &NodeSpec) -> BTreeMap<String, String> {
-    fixed(spec).into_iter().map(|fixed| (fixed.key.to_owned(), fixed.value)).collect()
+    let identity = Identity::of_spec(spec);
+    let fingerprint = |part: Part| Some((part.keys()[0].to_owned(), identity.get(part)?.to_owned()));
+    let settings = fixed(spec).into_iter().map(|fixed| (fixed.key.to_owned(), fixed.value));
+    settings.chain(Part::ALL.into_iter().filter_map(fingerprint)).collect()
 }
 
 /// A finding for each setting that differs from the record. What the record does not have is not compared.

@@ -16,6 +16,7 @@ pub mod cli;
 pub mod console;
 pub mod facts;
 pub mod guestinfo;
+pub mod identity;
 pub mod image;
 pub mod joined;
 pub mod left_behind;

@@ -67,7 +67,11 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
             steps.extend(certificates("this member's certificates", Certificates::of_etcd_member(spec)));
             let title = format!("etcd, one of {} members", role.members.len());
             // Preflight refuses a machine without it, so the fallback is never applied.
-            steps.push(step("etcd", title, EtcdMember::new(spec, role, facts.etcd.unwrap_or(OLDEST_ETCD))));
+            steps.push(step(
+                step_id::ETCD,
+                title,
+                EtcdMember::new(spec, role, facts.etcd.unwrap_or(OLDEST_ETCD)),
+            ));
         }
         Role::Worker(kubernetes) => steps.push(join(spec, kubernetes, facts)),
         Role::ControlPlane(role) => {
@@ -306,19 +310,19 @@ fn build_join(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Join {
 
 fn ready(spec: &NodeSpec) -> Step {
     if let (Role::Etcd(_), Some(healthy)) = (&spec.role, healthy(spec)) {
-        return step("ready", "a majority of etcd's members answers", Ready::Etcd(healthy));
+        return step(step_id::READY, "a majority of etcd's members answers", Ready::Etcd(healthy));
     }
     match spec.kubernetes() {
         Some(kubernetes) => {
             let ready =
                 Ready::Node { name: spec.name.clone(), network_addon: !kubernetes.images.addons.is_empty() };
-            step("ready", format!("Node {} is Ready", spec.name), ready)
+            step(step_id::READY, format!("Node {} is Ready", spec.name), ready)
         }
         None => {
             let watcher = render::watched(spec).map(|_| unit::WATCHER);
             let proxy = spec.proxy().map(|_| unit::proxy(spec.endpoint.proxy));
             let services = proxy.into_iter().chain([unit::KEEPALIVED]).chain(watcher).collect();
-            step("ready", "the proxy and keepalived run", Ready::Services(services))
+            step(step_id::READY, "the proxy and keepalived run", Ready::Services(services))
         }
     }
 }

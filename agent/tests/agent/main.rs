@@ -7,6 +7,7 @@ mod conduct;
 mod dns;
 mod formation;
 mod guestinfo;
+mod identity;
 mod image;
 mod init;
 mod join;

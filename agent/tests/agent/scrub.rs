@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::support::{Told, cloud_init, facts, machine, role_text, run, secrets, spec};
 use host::fake::Fake;
+use model::paths::ACCEPTED_ROLE_FILE;
 use model::role::NodeSpec;
 use model::status::{State, StepState};
 use model::text::input::Source;
@@ -27,7 +28,7 @@ pub fn leaks(host: &Fake, node: &str) -> Vec<String> {
         ("etcd-ca", secrets.etcd_ca.key.expose()),
         ("sa", secrets.service_account.key.expose()),
     ] {
-        // Who issues certificates by an external etcd's CA has its key in the role file, and nowhere else.
+        // Who issues certificates by an external etcd's CA has its key in the role file and its copy, and nowhere else.
         lines.extend(
             pem.lines().filter(|l| l.len() > 40 && !l.starts_with('-')).map(|l| (what, l.to_owned())),
         );
@@ -38,7 +39,10 @@ pub fn leaks(host: &Fake, node: &str) -> Vec<String> {
         let text = decoded(&String::from_utf8_lossy(bytes));
         let needed = path.starts_with("/etc/kubernetes/pki");
         for (what, line) in &lines {
-            let stays = needed || (external && *what == "etcd-ca" && path == Path::new(ROLE_FILE));
+            let stays = needed
+                || (external
+                    && *what == "etcd-ca"
+                    && [ROLE_FILE, ACCEPTED_ROLE_FILE].iter().any(|role| path == Path::new(role)));
             if text.contains(line) && !stays {
                 found.push(format!("{what} in {}", path.display()));
             }

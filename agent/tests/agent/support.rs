@@ -33,7 +33,7 @@ pub fn secrets() -> &'static Secrets {
 }
 
 /// A CA that signs within a tenth of the time that one of RSA takes: thousands of machines have it sign.
-fn authority(now: OffsetDateTime) -> Pair {
+pub fn authority(now: OffsetDateTime) -> Pair {
     let key = KeyPair::generate().expect("P-256");
     let mut params = CertificateParams::default();
     (params.not_before, params.not_after) = (now - Duration::hours(1), now + Duration::days(3650));

@@ -25,7 +25,12 @@ fn all(secrets: &Secrets) -> Vec<String> {
 
 /// Runs the program, and returns all that it printed.
 fn printed(args: &[&str]) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_kindling")).args(args).output().unwrap();
+    // The example's endpoint may be a real host on this machine's network.
+    let output = Command::new(env!("CARGO_BIN_EXE_kindling"))
+        .args(args)
+        .env("KINDLING_NO_ENDPOINT_CHECK", "1")
+        .output()
+        .unwrap();
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 

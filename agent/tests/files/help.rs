@@ -134,7 +134,7 @@ fn shells_complete_commands_options_and_the_names_of_nodes() {
     for shell in ["bash", "zsh", "fish"] {
         for (words, expected) in [
             (&["kindling", "compl"][..], &["completions"][..]),
-            (&["kindling", "render", "--no"], &["--node"]),
+            (&["kindling", "render", "--nod"], &["--node"]),
             (&["kindling", "render", "--node", ""], &["cp1", "w1"]),
             (&["kindling", "power", "off", "c"], &["cp1"]),
             (&["kindling", "secrets", "ro"], &["rotate"]),

@@ -9,6 +9,7 @@ mod formation;
 mod golden;
 mod help;
 mod hypervisors;
+mod identity;
 mod invalid;
 mod json;
 mod keys;

@@ -27,6 +27,8 @@ fn kindling(folder: &Path, args: &[&str]) -> (Option<i32>, String) {
         .args(args)
         .current_dir(folder)
         .env_remove("KINDLING_AGE_IDENTITY")
+        // The example's endpoint may be a real host on this machine's network.
+        .env("KINDLING_NO_ENDPOINT_CHECK", "1")
         .output()
         .unwrap();
     let said = [&output.stdout[..], &output.stderr].concat();

@@ -6,12 +6,15 @@ use clap::builder::PossibleValuesParser;
 use clap_complete::{ArgValueCandidates, ArgValueCompleter};
 use model::role::NodeSpec;
 
-use crate::commands;
+use crate::commands::{self, IdentityCheck};
 use crate::help::{self, shell};
 use crate::secrets::sealed::SecretsFile;
 use crate::seeds::hypervisor::Target;
 use crate::token::Way;
 use crate::up::{DownFlags, PowerOptions, Switch, UpFlags, serve};
+
+/// If set to 1, `render` behaves as with `--no-endpoint-check`.
+const NO_ENDPOINT_CHECK_VARIABLE: &str = "KINDLING_NO_ENDPOINT_CHECK";
 
 /// What every command gets.
 pub struct Context {
@@ -102,6 +105,12 @@ pub struct RenderOptions {
     /// As --server, with the server of this kubeconfig
     #[arg(long, value_name = "FILE", requires = "node")]
     kubeconfig: Option<PathBuf>,
+    /// Render even if the seeds in --out or the endpoint belong to another cluster; such seeds move to a backup
+    #[arg(long, conflicts_with = "node")]
+    new_cluster: bool,
+    /// Do not check which cluster runs at the endpoint; also set by KINDLING_NO_ENDPOINT_CHECK=1
+    #[arg(long)]
+    no_endpoint_check: bool,
 }
 
 #[derive(clap::Args)]
@@ -152,6 +161,21 @@ pub enum SecretsCommand {
     Rotate {
         #[arg(long, default_value = "secrets.toml")]
         secrets: PathBuf,
+    },
+    /// Recreate a lost secrets.toml from the seed of a control plane node
+    Recover {
+        /// The seeds directory, one control plane seed (its directory or one of its files), or a copy of kubeadm's PKI directory
+        #[arg(long, value_name = "PATH", default_value = "seeds")]
+        from: PathBuf,
+        /// The file to create; an existing file is never overwritten
+        #[arg(long, default_value = "secrets.toml")]
+        secrets: PathBuf,
+        /// Encrypt the secrets for this recipient, age1..., into secrets.toml.age; may be given several times
+        #[arg(long, value_name = "AGE1")]
+        age_recipient: Vec<String>,
+        /// As --age-recipient, for each line of a file
+        #[arg(long, value_name = "FILE")]
+        age_recipients_file: Vec<PathBuf>,
     },
 }
 
@@ -238,15 +262,35 @@ impl SecretsOptions {
     fn run(self, cx: &Context) -> u8 {
         match self.what {
             SecretsCommand::Rotate { secrets } => commands::rotate(&cx.secrets(&secrets)),
+            SecretsCommand::Recover { from, secrets, age_recipient, age_recipients_file } => {
+                commands::recover(&from, &secrets, &age_recipient, &age_recipients_file)
+            }
         }
     }
 }
 
 impl RenderOptions {
     fn run(self, cx: &Context) -> u8 {
-        let Self { inputs, out, node, target, server, kubeconfig } = self;
+        let Self { inputs, out, node, target, server, kubeconfig, new_cluster, no_endpoint_check } = self;
+        let check = if new_cluster {
+            IdentityCheck::NewCluster
+        } else if no_endpoint_check
+            || std::env::var_os(NO_ENDPOINT_CHECK_VARIABLE).is_some_and(|it| it == "1")
+        {
+            IdentityCheck::Seeds
+        } else {
+            IdentityCheck::SeedsAndEndpoint
+        };
         let way = server.map(Way::Server).or(kubeconfig.map(Way::Kubeconfig)).unwrap_or_default();
-        commands::render(&inputs.cluster, &cx.secrets(&inputs.secrets), &out, node.as_deref(), target, &way)
+        commands::render(
+            &inputs.cluster,
+            &cx.secrets(&inputs.secrets),
+            &out,
+            node.as_deref(),
+            target,
+            &way,
+            check,
+        )
     }
 }
 

@@ -5,10 +5,13 @@ use std::path::{Path, PathBuf};
 use time::OffsetDateTime;
 
 use crate::cluster_file::{self, Cluster};
+use crate::endpoint::{self, Answer};
 use crate::secrets::sealed::SecretsFile;
 use crate::secrets::{Expired, Secrets};
+use crate::seeds::existing;
 use crate::seeds::hypervisor::Target;
-use crate::token::{self, Way};
+use crate::token::{self, TokenError, Way};
+use host::kube::KubeError;
 use model::role::types::Timestamp;
 use model::role::{NodeSpec, RoleFile};
 use model::status::exit;
@@ -79,6 +82,26 @@ pub fn rotate(secrets: &SecretsFile) -> u8 {
     }
 }
 
+pub fn recover(from: &Path, secrets: &Path, recipients: &[String], files: &[PathBuf]) -> u8 {
+    let recipients = match crate::secrets::sealed::recipients(recipients, files) {
+        Ok(recipients) => recipients,
+        Err(report) => return reject(&report),
+    };
+    match crate::secrets::recover::recover(from, secrets, recipients, OffsetDateTime::now_utc()) {
+        Ok(path) => {
+            println!(
+                "wrote {} with the CAs and the service account key from {}\n\
+                 the bootstrap token and the administrator's certificate are new\n\
+                 next: back up the file; `kindling check cluster.toml --secrets {0}` reports missing passwords",
+                path.display(),
+                from.display()
+            );
+            exit::DONE
+        }
+        Err(error) => fail(&error),
+    }
+}
+
 /// Both files, or the exit code after every error in both was printed.
 fn load(cluster_file: &Path, secrets_file: &SecretsFile) -> Result<(Cluster, Secrets), u8> {
     load_with(cluster_file, secrets_file, Expired::Refused)
@@ -107,6 +130,16 @@ pub(crate) fn load_with(
     }
 }
 
+/// The checks that keep `render` from mixing up two cluster identities.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IdentityCheck {
+    SeedsAndEndpoint,
+    /// `--no-endpoint-check`.
+    Seeds,
+    /// `--new-cluster`: nothing is refused, and seeds of another identity move to a backup.
+    NewCluster,
+}
+
 pub fn render(
     cluster_file: &Path,
     secrets_file: &SecretsFile,
@@ -114,6 +147,7 @@ pub fn render(
     node: Option<&str>,
     target: Option<Target>,
     way: &Way,
+    check: IdentityCheck,
 ) -> u8 {
     // For a single node the cluster may make the token.
     let expired = if node.is_some() { Expired::Token } else { Expired::Refused };
@@ -121,12 +155,18 @@ pub fn render(
         Ok(both) => both,
         Err(code) => return code,
     };
-    let made = match node.and_then(|name| cluster.node(name)).filter(|node| node.role.runs_kubelet()) {
-        Some(node) => match token_for(&cluster, &secrets, node, way) {
-            Ok(made) => made,
-            Err(code) => return code,
-        },
-        None => None,
+    let only = match node.map(|name| cluster.named(name)).transpose() {
+        Ok(only) => only,
+        Err(error) => return fail(&error),
+    };
+    // Before the cluster is contacted: a refused render creates no token.
+    let made = check_seeds(&secrets, out, check).and_then(|()| match only {
+        Some(node) if node.role.runs_kubelet() => token_for(&cluster, &secrets, node, way, check),
+        _ => check_endpoint(&cluster, &secrets, way, check).map(|()| None),
+    });
+    let made = match made {
+        Ok(made) => made,
+        Err(code) => return code,
     };
     let secrets = match made {
         Some(made) => secrets.with_token(made.token, made.expires),
@@ -147,12 +187,51 @@ pub fn render(
     }
 }
 
+fn check_seeds(secrets: &Secrets, out: &Path, check: IdentityCheck) -> Result<(), u8> {
+    let Err(error) = existing::check(out, &secrets.identity()) else { return Ok(()) };
+    if check != IdentityCheck::NewCluster {
+        return Err(fail(&error));
+    }
+    let backup = existing::move_to_backup(out, OffsetDateTime::now_utc()).map_err(|error| fail(&error))?;
+    println!(
+        "moved     the previous seeds to {}; they may be the last copy of that cluster's keys",
+        backup.display()
+    );
+    Ok(())
+}
+
+fn check_endpoint(cluster: &Cluster, secrets: &Secrets, way: &Way, check: IdentityCheck) -> Result<(), u8> {
+    if check != IdentityCheck::SeedsAndEndpoint {
+        return Ok(());
+    }
+    let at = token::address(cluster, way).map_err(|error| fail(&error))?;
+    match endpoint::probe(&at, &secrets.ca.certificate) {
+        Answer::Unreachable | Answer::SameCa => Ok(()),
+        Answer::OtherCa => Err(other_cluster_at(&at)),
+        Answer::Stalled => Err(fail(&format!(
+            "cannot determine which cluster runs at {at}: the TLS handshake timed out; nothing was written\n  \
+             remedy: try again, or add --no-endpoint-check"
+        ))),
+    }
+}
+
+fn other_cluster_at(at: &str) -> u8 {
+    fail(&format!(
+        "the server at {at} does not belong to this cluster: the CA in the secrets file did not sign its certificate; \
+         nothing was written\n  \
+         remedy: to manage the cluster that runs there, restore its secrets.toml from a backup or with `kindling secrets \
+         recover`. To replace it with a new cluster, render all seeds with --new-cluster. If the address is an unrelated \
+         server on this workstation's network, add --no-endpoint-check"
+    ))
+}
+
 /// A token of the cluster that is up. `None` where the cluster does not answer and the token of the secrets is still valid.
 fn token_for(
     cluster: &Cluster,
     secrets: &Secrets,
     node: &cluster_file::Node,
     way: &Way,
+    check: IdentityCheck,
 ) -> Result<Option<token::Created>, u8> {
     let now = OffsetDateTime::now_utc();
     let error = match token::create(cluster, secrets, way, now) {
@@ -170,6 +249,16 @@ fn token_for(
         }
         Err(error) => error,
     };
+    match &error {
+        TokenError::Untrusted { at, .. } if check == IdentityCheck::SeedsAndEndpoint => {
+            return Err(other_cluster_at(at));
+        }
+        // TLS rejects a certificate's dates before it checks the issuer.
+        TokenError::Silent { source: KubeError::Ended { .. } | KubeError::Clock { .. }, .. } => {
+            check_endpoint(cluster, secrets, way, check)?;
+        }
+        _ => {}
+    }
     let again = "render where the API can be reached, or name a way to it with --server or --kubeconfig";
     if *way != Way::Endpoint {
         return Err(fail(&format!("{error}\n  remedy: {again}")));

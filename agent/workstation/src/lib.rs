@@ -7,6 +7,7 @@ extern crate model;
 pub mod cli;
 pub mod cluster_file;
 pub mod commands;
+pub mod endpoint;
 pub mod files;
 pub mod formation;
 pub mod help;

@@ -52,6 +52,8 @@ pub enum TokenError {
     NoServer(String),
     #[error("the cluster does not answer at {at}: {source}")]
     Silent { at: String, source: KubeError },
+    #[error("{source}")]
+    Untrusted { at: String, source: KubeError },
     #[error("the cluster at {at} makes no bootstrap token: {source}")]
     Refused { at: String, source: KubeError },
     #[error(transparent)]
@@ -84,6 +86,7 @@ pub fn create(
         match kube.and_then(|kube| kube.send(&request)) {
             Ok(_) => return Ok(made),
             Err(source @ KubeError::Status { .. }) => return Err(TokenError::Refused { at, source }),
+            Err(source @ KubeError::Untrusted { .. }) => return Err(TokenError::Untrusted { at, source }),
             Err(source) => last = Some(source),
         }
     }
@@ -111,7 +114,7 @@ fn secret(made: &Created) -> objects::Secret {
 }
 
 /// `HOST:PORT` of where the API is asked.
-fn address(cluster: &Cluster, way: &Way) -> Result<String, TokenError> {
+pub fn address(cluster: &Cluster, way: &Way) -> Result<String, TokenError> {
     match way {
         Way::Endpoint => {
             let endpoint = &cluster.endpoint;

@@ -26,6 +26,8 @@ pub struct Preflight(pub Vec<Finding>);
 
 impl Work for Preflight {
     fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        // Reported alone: for a seed of another cluster, the remedies of the other findings would mislead.
+        crate::identity::check(cx.host, cx.spec)?;
         let (warnings, errors): (Vec<_>, Vec<_>) = self.0.iter().partition(|f| f.weight == Weight::Warning);
         for warning in &warnings {
             (cx.working)(&format!("warning: {}", warning.message));

@@ -4,6 +4,8 @@
 //!
 //! The role file stays one, of the same plan: a control plane's keys are read from /etc/kubernetes/pki from then on.
 //! cloud-init's files are not removed, as its last stage reads them after this agent: secrets in them become as many `x`.
+//!
+//! A copy of the scrubbed role file is kept for `crate::identity`.
 
 use std::io;
 use std::ops::Range;
@@ -16,7 +18,8 @@ use super::files;
 use super::work::{Context, Found, Work};
 use host::error::StepError;
 use host::{Host, exists, may_exist, read_text};
-use model::paths::{DISCOVERY_FILE, KUBEADM_FILE, ROLE_FILE};
+use model::file_spec::FileSpec;
+use model::paths::{ACCEPTED_ROLE_FILE, DISCOVERY_FILE, KUBEADM_FILE, ROLE_FILE};
 use model::role::RoleFile;
 use model::text::input::Source;
 
@@ -42,7 +45,7 @@ impl Work for Scrub {
             found.push(ROLE_FILE.to_owned());
         }
         Ok(if found.is_empty() {
-            Found::matches()
+            Found::differing(&files::differing(cx.host, accepted_role_file(cx)?.as_slice())?)
         } else {
             Found::Differs(format!("secrets are in {}", found.join(", ")))
         })
@@ -58,6 +61,7 @@ impl Work for Scrub {
             let path = Path::new(ROLE_FILE);
             host.write(path, text.as_bytes(), 0o600).map_err(|e| StepError::file("write", path, &e))?;
         }
+        files::write_all(host, accepted_role_file(cx)?.as_slice())?;
         Ok(remark)
     }
 }
@@ -85,6 +89,13 @@ fn scrubbed_role_file(host: &dyn Host) -> Result<Option<String>, StepError> {
     let Ok((file, _)) = RoleFile::parse(Source::new(ROLE_FILE, text)) else { return Ok(None) };
     let scrubbed = file.clone().scrub();
     Ok((scrubbed != file).then(|| scrubbed.to_toml()))
+}
+
+/// The copy of the role file. `None` if `kindling apply FILE` applied a role file of another identity.
+fn accepted_role_file(cx: &Context<'_>) -> Result<Option<FileSpec>, StepError> {
+    let Some(text) = read_text(cx.host, ROLE_FILE)? else { return Ok(None) };
+    let Ok((file, _)) = RoleFile::parse(Source::new(ROLE_FILE, text)) else { return Ok(None) };
+    Ok((file.pki.ca == cx.spec.ca).then(|| FileSpec::secret(ACCEPTED_ROLE_FILE, file.scrub().to_toml())))
 }
 
 /// Files of cloud-init with secrets in them, and what is to be in their place.

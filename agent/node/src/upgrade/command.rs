@@ -56,6 +56,12 @@ pub fn take_turns() -> u8 {
         }
         _ => return exit::DONE,
     }
+    // After the reboot the agent would refuse the seed, and the node would roll back.
+    if let Ok((seed, _)) = host::role_file::load(ROLE_FILE.as_ref())
+        && let Err(error) = crate::identity::check(&host, &seed)
+    {
+        return failed(&error);
+    }
     let facts = match Facts::gather(&spec, &host) {
         Ok(facts) => facts,
         Err(error) => {

@@ -20,7 +20,9 @@ use host::kube::KubeError;
 use host::retry::{Attempt, Patience, Reason, wait};
 use host::{Command, Host, read_text, readable_text};
 use model::file_spec::FileSpec;
-use model::paths::{ETCD_DATA, ETCD_MANIFEST, KUBEADM_COPIES, ROLE_FILE, UPGRADE_CONFIG, UPGRADING};
+use model::paths::{
+    ACCEPTED_ROLE_FILE, ETCD_DATA, ETCD_MANIFEST, KUBEADM_COPIES, ROLE_FILE, UPGRADE_CONFIG, UPGRADING,
+};
 use model::render;
 use model::role::types::KubernetesVersion;
 use model::role::{NodeSpec, RoleFile};
@@ -145,5 +147,11 @@ pub fn noted(host: &dyn Host) -> Result<KubernetesVersion, StepError> {
 /// The agent compares the image with the version in its role file, and kubeadm's files are made again by it.
 pub fn note(host: &dyn Host, version: KubernetesVersion) -> Result<(), StepError> {
     let file = RoleFile { kubernetes: version, ..role_file(host)? };
-    files::write(host, &FileSpec::secret(ROLE_FILE, file.to_toml())).map(|_| ())
+    files::write(host, &FileSpec::secret(ROLE_FILE, file.to_toml()))?;
+    let copy = read_text(host, ACCEPTED_ROLE_FILE)?;
+    if let Some(Ok((copy, _))) = copy.map(|text| RoleFile::parse(Source::new(ACCEPTED_ROLE_FILE, text))) {
+        let copy = RoleFile { kubernetes: version, ..copy };
+        files::write(host, &FileSpec::secret(ACCEPTED_ROLE_FILE, copy.to_toml()))?;
+    }
+    Ok(())
 }

@@ -25,7 +25,10 @@ pub use node::{Card, Node};
 
 /// Reads and validates a cluster file. The report holds the warnings, or on failure every mistake.
 pub fn load(path: &Path) -> Result<(Cluster, Report), Report> {
-    Cluster::parse(crate::files::read(path, "make one with `kindling new`, or name it with --cluster")?)
+    Cluster::parse(crate::files::read(
+        path,
+        "pass its path with --cluster, or restore it from a backup; for a new cluster, run `kindling new`",
+    )?)
 }
 
 impl Cluster {

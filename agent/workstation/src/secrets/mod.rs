@@ -3,6 +3,7 @@
 
 pub mod kubeconfig;
 pub mod new;
+pub mod recover;
 pub mod sealed;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use time::{Duration, OffsetDateTime};
 use crate::cluster_file::Cluster;
 use crate::files::FileError;
 use crate::secrets::sealed::{Recipients, SecretsFile};
+use model::identity::{Identity, Part};
 use model::pki::{self, Flaw, KeyPairPem, Pair, PkiError};
 use model::role::types::{BootstrapToken, STATS_PASSWORD, Secret, Timestamp, VRRP_PASSWORD, read_password};
 use model::text::input::{Report, Section, Source};
@@ -25,8 +27,8 @@ const VERSION: i64 = 1;
 
 const RENEW: &str = "before the cluster is formed: make a new one with `kindling new --renew`; for a node of a cluster \
                      that is up: `kindling render --node NAME` has the cluster make one";
-const ANEW: &str = "take the file from a backup, or make a new one in another folder with `kindling new`: \
-                    a cluster that is up already knows only its own keys";
+const ANEW: &str = "restore the file from a backup, or move it away and run `kindling secrets recover`: \
+                    a running cluster accepts only its own keys";
 const ONE_CERTIFICATE: &str = "put one certificate here, and its key under the key of its own; if it is lost, take the file from a \
                                backup: a cluster that is up already knows only its own keys";
 const REGISTRY: &str = "write [registries.\"HOST\"] password = \"...\"";
@@ -85,6 +87,15 @@ impl Secrets {
             recipients: Vec::new(),
             token_ends: None,
         })
+    }
+
+    pub fn identity(&self) -> Identity {
+        let mut identity = Identity::default();
+        identity.add(Part::Ca, &self.ca.certificate);
+        identity.add(Part::FrontProxyCa, &self.front_proxy_ca.certificate);
+        identity.add(Part::EtcdCa, &self.etcd_ca.certificate);
+        identity.add(Part::ServiceAccount, &self.service_account.public);
+        identity
     }
 
     /// Replaces the bootstrap token and the administrator's certificate, the two that expire.

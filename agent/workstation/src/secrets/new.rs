@@ -8,6 +8,7 @@ use crate::files::{self, FileError};
 use crate::help;
 use crate::secrets::sealed::SecretsFile;
 use crate::secrets::{Expired, Secrets};
+use crate::seeds::existing;
 use model::pki::PkiError;
 use model::text::input::Report;
 use model::text::suggest;
@@ -24,6 +25,13 @@ pub enum NewError {
     Secrets(#[from] Box<Report>),
     #[error("{path} is encrypted by hand, or has `age_recipients` and is not encrypted: nothing was changed\n  remedy: an encrypted file has a line age_recipients = [\"age1...\"] below its version, a plain one has none", path = .path.display())]
     Recipients { path: PathBuf },
+    #[error(
+        "{path} holds the seeds of an existing cluster, and new secrets would not work with it\n  remedy: restore \
+         secrets.toml from a backup, or recreate it with `kindling secrets recover`. For a new cluster, choose another \
+         directory",
+        path = .path.display()
+    )]
+    ExistingSeeds { path: PathBuf },
 }
 
 /// The cluster files that `kindling new --example` offers; the first is the default.
@@ -61,6 +69,11 @@ pub fn create_for(
     let cluster = folder.join("cluster.toml");
     let [plain, sealed] = ["secrets.toml", "secrets.toml.age"].map(|name| folder.join(name));
     let remedy = "choose another folder; to replace only what ends, use `kindling new --renew`";
+    let seeds = folder.join("seeds");
+    let has_secrets = plain.exists() || sealed.exists();
+    if !has_secrets && !existing::read_all(&seeds).is_ok_and(|files| files.is_empty()) {
+        return Err(NewError::ExistingSeeds { path: seeds });
+    }
     for path in [&cluster, &plain, &sealed] {
         if path.symlink_metadata().is_ok() {
             return Err(FileError::Exists { path: path.clone(), remedy: remedy.into() }.into());

@@ -18,7 +18,8 @@ use model::text::input::{Report, Source, Unquoted};
 /// The environment variable with the path of an age identity, for commands without `--age-identity`.
 pub const IDENTITY_VARIABLE: &str = "KINDLING_AGE_IDENTITY";
 const NAME_ONE: &str = "name the file of an age identity (AGE-SECRET-KEY-1...) with --age-identity FILE or in KINDLING_AGE_IDENTITY";
-const MAKE: &str = "make one with `kindling new`, or name it with --secrets";
+const RESTORE: &str = "restore it from a backup, or pass its path with --secrets. Without a backup, `kindling secrets recover` \
+                       recreates it from a control plane seed. New secrets do not work with an existing cluster";
 /// The most bytes of an encrypted file, whose armor takes a third more than the text, and of what is in it.
 const LARGEST: u64 = 2 * input_file::WRITTEN;
 
@@ -60,7 +61,10 @@ impl SecretsFile {
                 let text = self.open(&bytes)?;
                 Ok(Source::new(&self.path, text.expose()))
             }
-            _ => files::read_private(&self.path, MAKE),
+            Ok(bytes) if bytes.trim_ascii().is_empty() => {
+                Err(files::problem(&self.path, "the file is empty", RESTORE))
+            }
+            _ => files::read_private(&self.path, RESTORE),
         }
     }
 

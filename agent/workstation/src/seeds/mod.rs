@@ -1,5 +1,6 @@
 //! Renders a role file and a seed for every node, and the administrator's kubeconfig, from the cluster and its secrets.
 
+pub mod existing;
 pub mod hypervisor;
 pub mod seed;
 
