@@ -180,3 +180,15 @@ fn runc_in_a_container_lowers_no_score_and_gives_no_capability_that_it_has_not()
         }
     }
 }
+
+#[test]
+fn plan_promises_pinned_images_only_for_containerd() {
+    let title = |runtime| {
+        let spec = with_runtime("w1", runtime);
+        let steps = plan(&spec, &facts(&spec, &machine("w1")));
+        steps.into_iter().find(|step| step.id == "images").map(|step| step.title)
+    };
+    assert_eq!(title(RuntimeName::Containerd).as_deref(), Some("preloaded images pinned"));
+    assert!(title(RuntimeName::Docker).is_some_and(|title| title.contains("docker does not pin")));
+    assert_eq!(title(RuntimeName::Crio), None);
+}

@@ -45,8 +45,8 @@ pub fn units(runtime: RuntimeName) -> &'static [&'static str] {
     }
 }
 
-/// Whether the runtime uses containerd's store, in which the image's container images are pinned. CRI-O has one of its own, and pulls.
-pub fn has_pinned_images(runtime: RuntimeName) -> bool {
+/// Whether the runtime uses containerd's image store, which holds the preloaded images. CRI-O has a separate store, and pulls.
+pub fn uses_containerd_store(runtime: RuntimeName) -> bool {
     match runtime {
         RuntimeName::Containerd | RuntimeName::Docker => true,
         RuntimeName::Crio => false,
@@ -65,8 +65,13 @@ pub fn steps(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Vec<Ste
     };
     let file = FileSpec::public(CRICTL_CONFIG, crictl(socket(kubernetes.runtime)));
     steps.push(step("crictl", "crictl knows the runtime", Files(vec![file])));
-    if has_pinned_images(kubernetes.runtime) {
-        steps.push(step("images", "preloaded images pinned", Images));
+    if uses_containerd_store(kubernetes.runtime) {
+        // Docker ignores containerd's pins, and Docker 29 lists the preloaded images to the kubelet's garbage collector.
+        let title = match kubernetes.runtime {
+            RuntimeName::Docker => "preloaded images present (docker does not pin them)",
+            _ => "preloaded images pinned",
+        };
+        steps.push(step("images", title, Images));
     }
     steps
 }

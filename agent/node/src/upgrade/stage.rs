@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::etcd_service;
 use super::plan::told;
-use crate::runtime::has_pinned_images;
+use crate::runtime::uses_containerd_store;
 use crate::space::{EVICTION, Space};
 use crate::step::{files, images};
 use host::error::StepError;
@@ -35,7 +35,7 @@ const EMULATED_SYNC: Duration = Duration::from_secs(5);
 pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     // What an earlier attempt left may be half a file.
     clear(host, plan)?;
-    if spec.kubernetes().is_some_and(|it| has_pinned_images(it.runtime)) {
+    if spec.kubernetes().is_some_and(|it| uses_containerd_store(it.runtime)) {
         images::unpin_earlier(host)?;
     }
     Space::of_var(host)?.has_room("the image", ROOM, EVICTION)?;

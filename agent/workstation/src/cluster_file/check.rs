@@ -28,6 +28,10 @@ pub fn cluster(draft: &Draft, findings: &Findings) {
     check_gateway(draft, subnet, findings);
     addresses(draft, subnet, findings);
     endpoint(draft, subnet, findings);
+    // Not among errors: an invalid `image_repository` looks like a missing one.
+    if !findings.has_errors() {
+        check_docker_images(draft, findings);
+    }
 }
 
 /// The subnet that most nodes are in.
@@ -51,6 +55,20 @@ fn check_version(draft: &Draft, findings: &Findings) {
             "kubernetes",
             format!("{version} is newer than v1.{NEWEST_MINOR}, the newest that this kindling knows"),
             "use a newer kindling if there is one; this one treats it as the newest it knows",
+        );
+    }
+}
+
+/// Docker does not pin preloaded images. It supports mirrors for docker.io only, so a mirror cannot supply
+/// Kubernetes' images: only `image_repository` shows that the nodes can pull them again.
+fn check_docker_images(draft: &Draft, findings: &Findings) {
+    if draft.runtime == Some(RuntimeName::Docker) && draft.images.image_repository.is_none() {
+        findings.warning(
+            "runtime",
+            "Docker does not pin preloaded images: the kubelet may delete them when the disk fills up, and a node \
+             without a registry cannot get them back",
+            "set image_repository to a registry that the nodes can reach (\"registry.k8s.io\" with internet access), \
+             and make the add-ons' images available too; or choose runtime = \"containerd\"",
         );
     }
 }

@@ -45,7 +45,8 @@ impl fmt::Display for RoleName {
 pub enum RuntimeName {
     /// containerd, with the images that are baked in.
     Containerd,
-    /// Docker Engine, with the same images. It needs cri-dockerd in the image.
+    /// Docker Engine, with the same images. It needs cri-dockerd in the image, and has no image volumes. The kubelet may
+    /// delete preloaded images when the disk fills up, so the nodes need a registry to pull them from.
     Docker,
     /// CRI-O, if the image was baked with it. Kubernetes' images are then pulled.
     Crio,
