@@ -187,6 +187,11 @@ fn vip_fails_over_after_keepalived_overwrote_the_track_file() {
         let mut scene = Scene::balanced(BALANCED);
         let (master, backup) = scene.settled();
         let stopped = scene.world.pids(backup, "keepalived");
+        // A backup that became healthy only after the restart would write a new weight anyway.
+        let track_file = format!("/proc/{}/root{}", stopped[0], model::paths::WEIGHT_FILE);
+        scene.world.wait_for("the backup is healthy", || {
+            std::fs::read_to_string(&track_file).is_ok_and(|weight| weight.trim() == "0")
+        });
         for command in ["emulate 2.2.8", "kill keepalived", "start keepalived"] {
             scene.world.tell(backup, command);
         }
