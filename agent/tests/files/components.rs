@@ -8,8 +8,10 @@ use std::process::Command;
 use model::role::components::{etcd_minor, gates_of, known, names};
 use model::role::etcd_version::etcd_before;
 
-/// A program of each minor version that `tests/kubernetes/build` made here.
+/// A program of each minor version that `tests/kubernetes/build` made here, and that the tables cover.
 fn programs(of: &str, program: &str) -> BTreeMap<u32, PathBuf> {
+    // `make matrix` also leaves Kubernetes 1.32 and 1.33 and etcd 3.5 in the cache.
+    let oldest = if of == "etcd" { 6 } else { 34 };
     let default = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.cache");
     let cache = std::env::var_os("KINDLING_CACHE").map_or(default, PathBuf::from);
     let folders = std::fs::read_dir(cache.join("kubernetes/programs")).into_iter().flatten().flatten();
@@ -20,7 +22,7 @@ fn programs(of: &str, program: &str) -> BTreeMap<u32, PathBuf> {
             let minor = name.strip_prefix(of)?.strip_prefix("-v")?.split('.').nth(1)?.parse().ok()?;
             Some((minor, folder.path().join(program)))
         })
-        .filter(|(_, program)| program.is_file())
+        .filter(|(minor, program)| *minor >= oldest && program.is_file())
         .collect()
 }
 
