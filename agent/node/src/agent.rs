@@ -105,6 +105,10 @@ pub fn run(role_file: &Path) -> u8 {
     if let Err(error) = upgrade::restore_slot(&host) {
         log::warn!("{error}");
     }
+    // Before the role file can be refused.
+    if let Err(error) = crate::previous_seeds::forget(&host) {
+        log::warn!("{error}");
+    }
     let spec = match load_here(role_file, &host) {
         Ok((spec, warnings)) => {
             if !warnings.problems.is_empty() {

@@ -22,6 +22,7 @@ pub mod joined;
 pub mod left_behind;
 pub mod plan;
 pub mod preflight;
+mod previous_seeds;
 mod request;
 pub mod reset;
 pub mod runtime;
