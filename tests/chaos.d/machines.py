@@ -58,7 +58,7 @@ class Machines:
         """Machines that are off. Those with a disk of their own can be without space on it."""
         self.down()
         run(KINDLING, "render", "--cluster", self.folder / "cluster.toml", "--secrets", self.folder / "secrets.toml",
-            "--out", self.folder / "seeds")
+            "--no-endpoint-check", "--out", self.folder / "seeds")
         run(KINDLING, "up", "--prepare", "--driver", "machines", "--cluster", self.folder / "cluster.toml", "--seeds",
             self.folder / "seeds", "--image", IMAGE, "--state", self.state, timeout=600)
         digest = hashlib.sha256(str(self.state.resolve()).encode()).hexdigest()[:6]
