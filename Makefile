@@ -112,6 +112,7 @@ e2e-operator: test-build test-tree ## What takes long of the operator's day: lib
 .PHONY: e2e-image
 e2e-image: test-build test-image ## The disk in QEMU: sealed, updated, rolled back, under Secure Boot, with docker; baked twice to the same bytes, with an operator's options, from packages
 	tests/sealed another-card
+	tests/initrd-failure
 	tests/update
 	tests/update control-plane
 	tests/upgrade qemu
