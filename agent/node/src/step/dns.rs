@@ -1,6 +1,7 @@
 //! Cluster DNS: kubeadm makes CoreDNS, and these steps check that it works and goes on when a machine dies.
 
 use std::path::Path;
+use std::time::Duration;
 
 use super::ask::{SILENT, patiently};
 use super::init;
@@ -30,6 +31,11 @@ pub enum Dns {
 /// The most seconds that a bring-up waits for pods to be moved: the cluster works without it.
 const MOVE: u64 = 120;
 
+/// How long a bootstrap asks the kubelets to resync CoreDNS. Pods that take longer have a fault that a resync cannot fix.
+const RESYNC_PERIOD: Duration = Duration::from_secs(30);
+/// The longest interval between two checks of cluster DNS, which is the last thing that a bootstrap waits for.
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(700);
+
 impl Work for Dns {
     fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
         let client = own_api_first(cx)?;
@@ -44,7 +50,7 @@ impl Work for Dns {
             }),
             // One that joined comes to a cluster whose names are not its doing.
             Self::Available { .. } if init::begun(cx.host)?.is_none() => Ok(Found::matches()),
-            Self::Available { network_addon } => Ok(match available(cx, &client, network_addon) {
+            Self::Available { network_addon } => Ok(match available(cx, &client, network_addon, false) {
                 Attempt::Ready(remark) => Found::Matches(remark),
                 Attempt::NotYet(reason) | Attempt::Silent(reason) => Found::Differs(reason.text),
                 Attempt::Never(error) => return Err(error),
@@ -188,7 +194,12 @@ pub fn spread_again(host: &dyn Host, spec: &NodeSpec, client: &AdminClient<'_>) 
     }
 }
 
-fn available(cx: &Context<'_>, client: &AdminClient<'_>, network_addon: bool) -> Attempt<Option<String>> {
+fn available(
+    cx: &Context<'_>,
+    client: &AdminClient<'_>,
+    network_addon: bool,
+    resync: bool,
+) -> Attempt<Option<String>> {
     let boot = boot_time(cx.host);
     let name = cx.spec.name.as_str();
     // After a power cut the API still shows the old state of all pods, and all machines may have lost theirs.
@@ -207,7 +218,16 @@ fn available(cx: &Context<'_>, client: &AdminClient<'_>, network_addon: bool) ->
         Ok(answers) => match answers.judge(counts) {
             dns::Dns::Available => return Attempt::Ready(None),
             dns::Dns::Disabled => return Attempt::Ready(Some("kubeadm was told to make no DNS".into())),
-            dns::Dns::Unavailable(why) => why,
+            dns::Dns::Unavailable(why) => {
+                if resync {
+                    let nonce = format!("{name}-{}", cx.host.now().as_millis());
+                    // Without the resync, CoreDNS only starts later.
+                    if let Err(error) = dns::resync_unready_pods(client, &answers, &nonce) {
+                        log::debug!("cannot resync the CoreDNS pods: {error}");
+                    }
+                }
+                why
+            }
         },
         Err(error) => return silent(error),
     };
@@ -233,14 +253,15 @@ fn wait_available(
 ) -> Result<Option<String>, StepError> {
     let (host, spec, completed) = (cx.host, cx.spec, cx.completed);
     let (mut waiting, mut working) = (|_: &str| {}, |_: &str| {});
+    let resync_until = host.now() + RESYNC_PERIOD;
     let waited = wait(
         host,
-        Patience::seconds(spec.deadlines.ready),
+        Patience { longest: MAX_POLL_INTERVAL, ..Patience::seconds(spec.deadlines.ready) },
         cx.waiting,
         || {
             let (waiting, working) = (&mut waiting, &mut working);
             let cx = Context { host, spec, completed, interrupted: false, waiting, working };
-            available(&cx, client, network_addon)
+            available(&cx, client, network_addon, !completed && host.now() < resync_until)
         },
         dns::REMEDY,
     );

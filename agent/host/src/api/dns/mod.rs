@@ -1,6 +1,7 @@
 //! Cluster DNS as the API shows it: the Deployment that kubeadm makes of CoreDNS, and its pods.
 
 mod corefile;
+mod resync;
 mod spread;
 
 use crate::api::cluster_configuration::{self, ClusterConfiguration};
@@ -9,6 +10,7 @@ use crate::api::read::Reader;
 use crate::kube::KubeError;
 
 pub use corefile::{has_upstream, without_upstream};
+pub use resync::resync_unready_pods;
 use spread::taints;
 pub use spread::{Spread, spread};
 
