@@ -36,9 +36,9 @@ build_suite() { # WORK OUT
 
     say 'downloading packages for the images'
     debian_open "$1/apt"
-    # Each call also unpacks the packages of the previous calls.
+    # Each call also unpacks the packages of the previous calls. The DNS tests run getent, from libc-bin.
     debian_unpack_with_dependencies "$1/roots/shell" bash busybox-static
-    debian_unpack_with_dependencies "$1/roots/tools" bind9-dnsutils curl iproute2 netbase netcat-openbsd nginx socat wget
+    debian_unpack_with_dependencies "$1/roots/tools" bind9-dnsutils curl iproute2 libc-bin netbase netcat-openbsd nginx socat wget
 
     say 'building the images'
     images=$(required_images "$2/bin/e2e.test")
