@@ -30,6 +30,15 @@ http {
     }
 }
 """
+# /bin/sh of the busybox image. One test compares an error message of busybox's shell. Four others need environment variables
+# with a dash in their name, which upstream's build of that shell passes on and Debian's drops.
+BUSYBOX_SH = b"""#!/bin/bash
+shell=/bin/busybox
+while IFS= read -r -d '' variable; do
+    [[ ${variable%%=*} != *[^A-Za-z0-9_]* ]] || shell=/bin/bash
+done </proc/self/environ
+exec -a "$0" "$shell" "$@"
+"""
 # The image volume test mounts the kitten image and expects the name of upstream's base image in this file.
 KITTEN_OS_RELEASE = b'NAME="Substitute for an image based on Alpine Linux"\n'
 
@@ -51,8 +60,7 @@ def root_file_system(unpacked: Path) -> Files:
         else:
             files[path] = File(source.read_bytes(), source.stat().st_mode & 0o755)
     files |= {name: Symlink(f"usr/{name}") for name in MERGED_INTO_USR}
-    # Not busybox: Debian's build of its shell drops environment variables with a dash in their name, and prefers its
-    # own applets to the commands on PATH. Tests of ConfigMaps, Secrets and Services depend on both.
+    # Debian's busybox shell prefers its own applets to the commands on PATH, and the Service tests need OpenBSD's nc.
     files["usr/bin/sh"] = Symlink("bash")
     if "usr/bin/nc.openbsd" in files:
         files["usr/bin/nc"] = Symlink("nc.openbsd")
@@ -80,7 +88,7 @@ def recipes(layout: Layout, roots: Path, binaries: Path, sources: Path) -> dict[
     def web_page(name: str) -> Files:
         return {file: File((sources / name / "html" / file).read_bytes()) for file in ("data.json", f"{name}.jpg")}
 
-    shell = layout.add_layer(root_file_system(roots / "shell"))
+    shell = layout.add_layer(root_file_system(roots / "shell") | {"usr/bin/sh": File(BUSYBOX_SH, 0o755)})
     tools = layout.add_layer(root_file_system(roots / "tools"))
     agnhost = layout.add_layer(
         {
