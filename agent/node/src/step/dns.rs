@@ -145,11 +145,16 @@ fn judge_spread(client: &AdminClient<'_>) -> Result<(Answers, Spread), KubeError
 /// the node's bring-up goes on.
 fn act_spread(cx: &mut Context<'_>, client: &AdminClient<'_>) -> Option<String> {
     let mut moved: Option<String> = None;
+    let (host, completed) = (cx.host, cx.completed);
+    let resync_until = host.now() + RESYNC_PERIOD;
     let attempt = || {
         let (answers, spread) = match judge_spread(client) {
             Ok(found) => found,
             Err(error) => return Attempt::not_yet(error),
         };
+        if !completed && host.now() < resync_until {
+            resync_pods(host, client, &answers);
+        }
         if let Some(node) = &moved
             && answers.ready_pods() < answers.wanted()
         {
@@ -177,7 +182,8 @@ fn act_spread(cx: &mut Context<'_>, client: &AdminClient<'_>) -> Option<String> 
             },
         }
     };
-    let patience = Patience::seconds(MOVE.min(cx.spec.deadlines.ready));
+    let patience =
+        Patience { longest: MAX_POLL_INTERVAL, ..Patience::seconds(MOVE.min(cx.spec.deadlines.ready)) };
     match wait(cx.host, patience, cx.waiting, attempt, "") {
         Ok(where_) => Some(where_),
         Err(error) => Some(format!("warning: {}", error.cause)),
@@ -191,6 +197,14 @@ pub fn spread_again(host: &dyn Host, spec: &NodeSpec, client: &AdminClient<'_>) 
     let mut cx = Context { host, spec, completed: true, interrupted: false, waiting, working };
     if let Some(said) = act_spread(&mut cx, client) {
         log::info!("cluster DNS: {said}");
+    }
+}
+
+fn resync_pods(host: &dyn Host, client: &AdminClient<'_>, answers: &Answers) {
+    let nonce = format!("{}-{}", host.hostname(), host.now().as_millis());
+    // Without the resync, CoreDNS only starts later.
+    if let Err(error) = dns::resync_unready_pods(client, answers, &nonce) {
+        log::debug!("cannot resync the CoreDNS pods: {error}");
     }
 }
 
@@ -220,11 +234,7 @@ fn available(
             dns::Dns::Disabled => return Attempt::Ready(Some("kubeadm was told to make no DNS".into())),
             dns::Dns::Unavailable(why) => {
                 if resync {
-                    let nonce = format!("{name}-{}", cx.host.now().as_millis());
-                    // Without the resync, CoreDNS only starts later.
-                    if let Err(error) = dns::resync_unready_pods(client, &answers, &nonce) {
-                        log::debug!("cannot resync the CoreDNS pods: {error}");
-                    }
+                    resync_pods(cx.host, client, &answers);
                 }
                 why
             }
