@@ -9,6 +9,7 @@
 #[macro_use]
 pub mod text;
 
+pub mod cri_socket;
 pub mod file_spec;
 pub mod formation;
 pub mod identity;

@@ -2,7 +2,7 @@
 
 use crate::facts::Facts;
 use crate::step::{
-    Addons, Certificates, Clock, Cluster, Dns, EtcdMember, Files, Healthy, Hostname, Init, Join,
+    Addons, Certificates, Clock, Cluster, CriSocket, Dns, EtcdMember, Files, Healthy, Hostname, Init, Join,
     JoinControlPlane, JoinEtcd, JoinPhases, Kernel, Kubeconfig, KubeletAccess, NodeImage, Off, OneCluster,
     Preflight, Publish, Ready, Repair, Reread, Scrub, Service, Step, SwapOff, Timezone, VipFree, step,
 };
@@ -91,6 +91,10 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
     }
     if let Some(role) = spec.control_plane() {
         let kubeadm = facts.kubeadm.unwrap_or(role.kubernetes.version);
+        if model::cri_socket::needs_annotation(kubeadm) {
+            let socket = CriSocket(runtime::socket(role.kubernetes.runtime));
+            steps.push(step("cri-socket", "the Node has the CRI socket annotation for kubeadm", socket));
+        }
         // Also on those that joined.
         if KubeletAccess::is_needed(kubeadm) {
             steps.push(step("kubelet-access", "this API server may ask the kubelets", KubeletAccess));

@@ -44,6 +44,24 @@ fn a_node_says_its_image_once_and_anew_after_an_update() {
 }
 
 #[test]
+fn a_control_plane_node_before_1_34_gets_the_cri_socket_annotation_that_kubeadm_upgrade_needs() {
+    let socket = "unix:///run/containerd/containerd.sock";
+    for (node, expected) in
+        [("cp1@v1.32.3", Some(socket)), ("cp1@v1.33.4", Some(socket)), ("cp1@v1.34.4", None)]
+    {
+        let host = machine(node);
+        assert_eq!(run(&spec(node), &host, "1", None).state, State::Done, "{node}");
+        let annotation = host
+            .cluster
+            .borrow()
+            .node_says
+            .get("annotations kubeadm.alpha.kubernetes.io/cri-socket")
+            .cloned();
+        assert_eq!(annotation, expected.map(Into::into), "{node}");
+    }
+}
+
+#[test]
 fn the_login_banner_names_the_node_its_image_its_state_and_where_to_look() {
     let (spec, host) = (spec("w1"), Fake::new());
     let shown = || {

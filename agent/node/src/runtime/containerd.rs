@@ -15,8 +15,6 @@ use model::render::WRITTEN_BY;
 use model::role::shared::{path_of, quoted};
 use model::role::{Kubernetes, Registry};
 
-pub const SOCKET: &str = "unix:///run/containerd/containerd.sock";
-
 pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<FileSpec>) -> Vec<Step> {
     let (major, minor) = facts.containerd.unwrap_or((1, 7));
     let version = ContainerdVersion { major, minor };

@@ -14,8 +14,6 @@ use model::render::WRITTEN_BY;
 use model::role::shared::{host_of, path_of, quoted};
 use model::role::{Kubernetes, Registry};
 
-pub const SOCKET: &str = "unix:///run/crio/crio.sock";
-
 pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<FileSpec>) -> Vec<Step> {
     let mut files = vec![
         FileSpec::public(CRIO_CONFIG, config(kubernetes, pause, facts.keeps_oom_scores())),

@@ -23,9 +23,6 @@ use model::role::types::KubernetesVersion;
 use model::role::{Kubernetes, NodeSpec, Registry};
 
 const CERTS_D: containerd::Folder = containerd::Folder(DOCKER_REGISTRIES);
-/// The socket of cri-dockerd, as its unit in the image has it.
-pub const SOCKET: &str = "unix:///run/cri-dockerd.sock";
-
 pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<FileSpec>) -> Vec<Step> {
     let below = Service::new(unit::CONTAINERD, vec![FileSpec::public(CONTAINERD_CONFIG, containerd_alone())])
         .answering("ctr", &["version"])

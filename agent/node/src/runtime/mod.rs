@@ -14,17 +14,8 @@ use model::render::{WRITTEN_BY, web_proxies};
 use model::role::types::RuntimeName;
 use model::role::{Kubernetes, NodeSpec};
 
+pub use model::cri_socket::socket;
 pub use registries::registry_logins;
-
-/// The socket at which kubeadm, the kubelet and crictl find the runtime. With several runtimes in the image kubeadm
-/// refuses to guess, so it is always named.
-pub fn socket(runtime: RuntimeName) -> &'static str {
-    match runtime {
-        RuntimeName::Containerd => containerd::SOCKET,
-        RuntimeName::Docker => docker::SOCKET,
-        RuntimeName::Crio => crio::SOCKET,
-    }
-}
 
 /// The sandbox image that kubeadm of this version wants (its constants.PauseVersion), where it could not be asked.
 fn pause_image(kubernetes: &Kubernetes) -> String {

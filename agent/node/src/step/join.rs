@@ -140,7 +140,7 @@ impl Join {
             &Command::new("systemctl", ["enable", "--now", unit::KUBELET]).timeout(Duration::from_secs(120)),
         )?;
         let name = cx.spec.name.as_str();
-        let annotation = format!("kubeadm.alpha.kubernetes.io/cri-socket={}", self.cri_socket);
+        let annotation = format!("{}={}", model::cri_socket::ANNOTATION, self.cri_socket);
         let command = Command::new(
             "kubectl",
             ["--kubeconfig", KUBELET_CONF, "annotate", "--overwrite", "node", name, &annotation],

@@ -7,6 +7,7 @@ mod clock;
 mod cluster;
 mod cluster_version;
 mod crash_log;
+mod cri_socket;
 pub mod dns;
 mod etcd;
 mod etcd_entry;
@@ -126,6 +127,7 @@ actions! {
     kubeconfig::Kubeconfig,
     ready::Ready,
     node_image::NodeImage,
+    cri_socket::CriSocket,
     kubelet_access::KubeletAccess,
     publish::Publish,
     one_cluster::OneCluster,

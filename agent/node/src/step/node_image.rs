@@ -12,20 +12,12 @@ use host::kube::{Method, Request};
 use host::retry::Reason;
 use model::image::{Image, ROOT_ANNOTATION, VERSION_LABEL};
 
-/// Asks as the kubelet, which may change its own Node and no other
+/// Reads this node's Node object, or patches it. It uses the kubelet's credentials, which may change no other Node
 /// (<https://kubernetes.io/docs/reference/access-authn-authz/admission-controllers/#noderestriction>).
-fn ask(cx: &mut Context<'_>, patch: Option<&Image>) -> Result<Node, StepError> {
+pub(super) fn own_node(cx: &mut Context<'_>, patch: Option<MetadataPatch>) -> Result<Node, StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let path = format!("/api/v1/nodes/{}", spec.name);
-    let body = patch.map(|image| {
-        let metadata = MetadataPatch {
-            labels: [(VERSION_LABEL.to_owned(), Some(image.version.clone()))].into(),
-            // A hash that is no longer true is taken away.
-            annotations: [(ROOT_ANNOTATION.to_owned(), image.root_hash.clone())].into(),
-            ..MetadataPatch::default()
-        };
-        Patch { metadata, ..Patch::default() }.body()
-    });
+    let body = patch.map(|metadata| Patch { metadata, ..Patch::default() }.body());
     let method = if body.is_some() { Method::Patch } else { Method::Get };
     let attempt = || -> Result<Node, Reason> {
         let (server, credentials) = kubelet(host, spec)?;
@@ -45,7 +37,7 @@ pub struct NodeImage(pub Image);
 
 impl Work for NodeImage {
     fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
-        let node = ask(cx, None)?.metadata;
+        let node = own_node(cx, None)?.metadata;
         let same = node.labels.get(VERSION_LABEL) == Some(&self.0.version)
             && node.annotations.get(ROOT_ANNOTATION) == self.0.root_hash.as_ref();
         Ok(if same {
@@ -56,7 +48,13 @@ impl Work for NodeImage {
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
-        ask(cx, Some(&self.0))?;
+        let metadata = MetadataPatch {
+            labels: [(VERSION_LABEL.to_owned(), Some(self.0.version.clone()))].into(),
+            // `None` removes the previous image's hash.
+            annotations: [(ROOT_ANNOTATION.to_owned(), self.0.root_hash.clone())].into(),
+            ..MetadataPatch::default()
+        };
+        own_node(cx, Some(metadata))?;
         Ok(Some(self.0.version.clone()))
     }
 }

@@ -10,7 +10,7 @@ use super::fits::KUBELET_CONFIG;
 use super::plan::{Before, Pace, back, describe, from, must_fetch, order, refusals, seconds};
 use super::source::{Image, Place, look};
 use super::warnings::warnings;
-use super::{serve, watch};
+use super::{cri_socket, serve, watch};
 use crate::cluster_file::Cluster;
 use crate::survey::{as_administrator, refused};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
@@ -136,6 +136,7 @@ impl Options {
             session.say("nothing was done");
             return Ok(if self.plan { exit::DONE } else { exit::USAGE });
         }
+        cri_socket::annotate_nodes(kube).map_err(refused)?;
         let url = session.offer(&image, &nodes)?;
         let pace = Pace { workers: self.workers.into(), drain: self.drain, windows: self.windows.clone() };
         let order = order(&before, &image, url, pace, OffsetDateTime::now_utc());
@@ -237,6 +238,7 @@ impl Session<'_> {
                 )
             })?;
         }
+        cri_socket::annotate_nodes(self.kube).map_err(refused)?;
         let (attempt, since) = (known.order.attempt + 1, seconds(OffsetDateTime::now_utc()));
         self.tell(&wish(&Order { plan, wish: Wish::Run, attempt, since }))?;
         if source.is_some() { self.watch_to_the_end() } else { self.status() }

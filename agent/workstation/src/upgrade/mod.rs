@@ -2,6 +2,7 @@
 //! this ends.
 
 mod command;
+mod cri_socket;
 mod fits;
 mod plan;
 mod serve;

@@ -68,6 +68,7 @@ pub struct NodeInfo {
     #[serde(rename = "systemUUID")]
     pub system_uuid: String,
     pub kubelet_version: String,
+    pub container_runtime_version: String,
 }
 
 impl Node {

@@ -1,0 +1,60 @@
+//! Adds the CRI socket annotation that release 121c2fb left off some control plane Nodes.
+//!
+//! The workstation does this because the previous release's agent runs `kubeadm upgrade`, which fails without it.
+
+use host::api::objects::{List, MetadataPatch, Node, Patch};
+use host::api::read::Reader;
+use host::kube::{Kube, KubeError, Method, Request};
+use model::cri_socket::{ANNOTATION, needs_annotation, of_reported_runtime};
+use model::role::types::KubernetesVersion;
+
+pub fn annotate_nodes(kube: &Kube) -> Result<(), KubeError> {
+    for node in kube.read::<List<Node>>("/api/v1/nodes")?.items {
+        let Some(socket) = missing_socket(&node) else { continue };
+        let annotations = [(ANNOTATION.to_owned(), Some(socket.to_owned()))].into();
+        let body =
+            Patch { metadata: MetadataPatch { annotations, ..MetadataPatch::default() }, ..Patch::default() }
+                .body();
+        kube.send(&Request {
+            method: Method::Patch,
+            path: &format!("/api/v1/nodes/{}", node.name()),
+            body: Some(&body),
+        })?;
+    }
+    Ok(())
+}
+
+fn missing_socket(node: &Node) -> Option<&'static str> {
+    let info = &node.status.node_info;
+    let is_needed = needs_annotation(KubernetesVersion::of_program(&info.kubelet_version)?);
+    of_reported_runtime(&info.container_runtime_version)
+        .filter(|_| is_needed && !node.metadata.annotations.contains_key(ANNOTATION))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_nodes_before_1_34_without_the_annotation_get_it() {
+        for (kubelet, runtime, annotations, expected) in [
+            ("v1.33.4", "containerd://1.7.24", json!({}), Some("unix:///run/containerd/containerd.sock")),
+            ("v1.32.3", "docker://26.1.5", json!({}), Some("unix:///run/cri-dockerd.sock")),
+            ("v1.33.4", "cri-o://1.33.0", json!({}), Some("unix:///run/crio/crio.sock")),
+            ("v1.33.4", "containerd://1.7.24", json!({ ANNOTATION: "unix:///other.sock" }), None),
+            ("v1.34.3", "containerd://2.3.4", json!({}), None),
+        ] {
+            let node = json!({
+                "metadata": { "name": "cp2", "uid": "1", "annotations": annotations },
+                "status": { "nodeInfo": { "kubeletVersion": kubelet, "containerRuntimeVersion": runtime } },
+            });
+            assert_eq!(
+                missing_socket(&serde_json::from_value(node).expect("a Node")),
+                expected,
+                "{kubelet} {runtime}"
+            );
+        }
+    }
+}
