@@ -10,8 +10,11 @@ use crate::step::{Context, Found, Step};
 use host::Host;
 use host::error::StepError;
 use model::paths::STATUS_FILE;
+use model::role::types::RoleName;
 use model::role::{Mask, NodeSpec};
-use model::status::{ConsoleLine, Event, Failure, Moment, RecordError, State, Status, StepRecord, StepState};
+use model::status::{
+    ConsoleLine, Event, Failure, Moment, RecordError, State, Status, StepRecord, StepState, step_id,
+};
 
 /// A receiver of each line of the run, as it happens.
 pub trait Observer {
@@ -56,10 +59,11 @@ pub fn apply(
         Ok(before) => (before, None),
         Err(error) => (None, Some(error)),
     };
+    let was_worker = before.as_ref().is_some_and(|before| before.role == RoleName::Worker.to_string());
     let mut status = Status::begin(before, node, role, host.wall_clock());
     status.container = facts.container.clone();
     status.image = facts.image.clone();
-    status.steps = steps.iter().map(|step| record(step, &status)).collect();
+    status.steps = steps.iter().map(|step| record(step, &status, was_worker)).collect();
     if let Some(error) = unreadable {
         return refuse(status, error, observer);
     }
@@ -81,13 +85,17 @@ fn refuse(mut status: Status, error: StepError, observer: &mut dyn Observer) -> 
     status
 }
 
-/// A step's record, with what earlier runs know of it.
-fn record(step: &Step, before: &Status) -> StepRecord {
-    let old = before.steps.iter().find(|r| r.id == step.id);
-    // A machine joins by one of several steps, and a role file that preflight refused has others.
-    let has_joined = step.joins() && !before.joined.is_empty();
+/// Creates a step's record, and carries over its counters from the previous run.
+fn record(step: &Step, before: &Status, was_worker: bool) -> StepRecord {
+    let find = |id: &str| before.steps.iter().find(|record| record.id == id);
+    // Release faf0e18 recorded `join` on all control plane nodes but the first. The ID is kept, because that agent
+    // would try to join again after a rollback.
+    let old =
+        find(step.id).or_else(|| find(step_id::JOIN).filter(|_| step.id == step_id::INIT && !was_worker));
+    // A role file that preflight refused may have replaced the record of the step by which the node joined.
+    let has_joined = step.joins() && before.has_joined();
     StepRecord {
-        id: step.id.to_owned(),
+        id: old.map_or(step.id, |record| &record.id).to_owned(),
         title: step.title.clone(),
         state: StepState::Pending,
         at: None,

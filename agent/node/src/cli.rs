@@ -43,7 +43,7 @@ pub enum Command {
     #[command(hide = true)]
     TakeTurns,
     /// Tell keepalived whether this machine should hold the VIP (run by kindling-watcher.service)
-    #[command(hide = true)]
+    #[command(hide = true, alias = "watch-endpoint")]
     Watch,
 }
 

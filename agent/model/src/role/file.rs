@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::components::Component;
+use super::first_shape::{self, Shape};
 use super::shared::kubelet::{Scope, judge};
 use super::shared::{
     Arguments, ControlPlaneSettings, Deadlines, Endpoint, EndpointKeys, Flannel, Images, KubeletSettings,
@@ -35,6 +36,8 @@ pub struct RoleFile {
     /// The version of this file's format.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = VERSION)))]
     pub version: i64,
+    #[serde(skip)]
+    pub shape: Shape,
     /// The cluster's name.
     pub cluster: ClusterName,
     /// This machine's host name, and its Node's.
@@ -206,7 +209,13 @@ pub struct Pki {
 impl RoleFile {
     /// The text that [`RoleFile::parse`] reads back.
     pub fn to_toml(&self) -> String {
-        let body = toml::to_string(self).expect("a role file has only types that TOML knows");
+        const REPRESENTABLE: &str = "TOML supports every type in a role file";
+        let mut body = toml::to_string(self).expect(REPRESENTABLE);
+        if let Shape::First { first } = self.shape {
+            let mut table = body.parse().expect(REPRESENTABLE);
+            first_shape::convert(&mut table, first);
+            body = table.to_string();
+        }
         format!("# Written by `kindling render`. It holds secrets: keep it 0600.\n{body}")
     }
 
@@ -258,41 +267,67 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Option<RoleFile> {
         Some(version) if version < 1 => root.error("version", "versions start at 1", RENDER),
         _ => {}
     }
+    let findings = root.findings();
+    // The agent of the first shape accepted values that are refused today. A node that runs with them must still boot.
+    let is_first_shape = first_shape::matches(findings);
     let cluster = root.required("cluster", RENDER);
     let name = root.required("name", RENDER);
     let role = root.required("role", RENDER);
     let scrubbed = root.optional("scrubbed", RENDER);
     let kubernetes = root.required("kubernetes", RENDER);
     let runtime = root.required("runtime", RENDER);
-    let networking = Networking::read(root);
+    let networking = findings.lenient_if(is_first_shape, || Networking::read(root));
     let images = Images::read(root);
     let flannel = Flannel::read(root, &images);
     let network = root.required_section("network", RENDER).and_then(read_network);
-    let endpoint =
-        root.required_section("endpoint", RENDER).and_then(|section| EndpointKeys::read(section).whole());
+    let mut proxy = root.section("proxy");
+    let kind = proxy.as_mut().filter(|_| is_first_shape).and_then(|proxy| proxy.required("kind", RENDER));
+    let endpoint = root.required_section("endpoint", RENDER).and_then(|section| {
+        let keys = if is_first_shape {
+            EndpointKeys::read_first_shape(section, kind)
+        } else {
+            EndpointKeys::read(section)
+        };
+        keys.whole()
+    });
     let hosts = root.required("hosts", RENDER).map(Ipv4::by_name);
-    let deadlines = Deadlines::read(root);
+    let deadlines = findings.lenient_if(is_first_shape, || Deadlines::read(root));
     let snapshots = Snapshots::read(root, Passwords::Here);
     let kubelet = KubeletSettings::read(root, "kubelet", Scope::Cluster, kubernetes);
-    let node = root
-        .section("node")
-        .map(|section| read_node(section, name.as_ref(), role, kubernetes))
-        .unwrap_or_default();
+    let node = if is_first_shape {
+        findings.lenient_if(true, || NodeSettings::read(root, name.as_ref(), role, kubernetes))
+    } else {
+        root.section("node")
+            .map(|section| read_node(section, name.as_ref(), role, kubernetes))
+            .unwrap_or_default()
+    };
     if let (Some(version), Some(runtime)) = (kubernetes, runtime) {
         for conflict in judge(&kubelet, &node.kubelet, version, runtime, root.findings(), "node.kubelet") {
             conflict.report(root.findings(), "kubelet", "node.kubelet");
         }
     }
-    let registries = registries(root, Passwords::Here, runtime, images.image_repository.as_deref());
+    let repository = images.image_repository.as_deref();
+    let registries =
+        findings.lenient_if(is_first_shape, || registries(root, Passwords::Here, runtime, repository));
     let vrrp = root.section("vrrp").map(|section| read_vrrp(section, cluster.as_ref()));
-    let proxy = root.section("proxy").map(|section| read_proxy(section, endpoint.as_ref()));
-    let control_plane = root.section("control_plane").map(|section| read_control_plane(section, kubernetes));
-    let etcd = root.section("etcd").map(|section| read_etcd(section, kubernetes));
+    let proxy = proxy.map(|section| read_proxy(section, endpoint.as_ref()));
+    let mut control_plane = root.section("control_plane");
+    let shape = if is_first_shape {
+        let first = control_plane.as_mut().and_then(|section| section.required("first", RENDER));
+        Shape::First { first: first.unwrap_or_default() }
+    } else {
+        Shape::Current
+    };
+    let (control_plane, etcd) = findings.lenient_if(is_first_shape, || {
+        let control_plane = control_plane.map(|section| read_control_plane(section, kubernetes));
+        (control_plane, root.section("etcd").map(|section| read_etcd(section, kubernetes)))
+    });
     let token = root.optional_secret("token", RENDER);
     let token_expires = root.optional_secret("token_expires", RENDER);
     let pki = root.required_section("pki", RENDER).and_then(read_pki);
     Some(RoleFile {
         version: version?,
+        shape,
         cluster: cluster?,
         name: name?,
         role: role?,

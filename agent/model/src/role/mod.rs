@@ -5,6 +5,7 @@ pub mod components;
 pub mod emulated;
 pub mod etcd_version;
 pub mod file;
+mod first_shape;
 mod mask;
 mod read;
 pub mod shared;
@@ -15,6 +16,7 @@ use std::net::Ipv4Addr;
 
 use crate::pki::Pair;
 pub use file::{ControlPlane, Network, Proxy, RoleFile, Vrrp};
+pub use first_shape::Shape;
 pub use mask::Mask;
 pub use shared::{
     Arguments, ControlPlaneSettings, Deadlines, Endpoint, Flannel, Images, KubeletSettings, Networking,

@@ -19,7 +19,8 @@ impl NodeSpec {
 
 /// Checks keys that depend on each other.
 fn validate(file: RoleFile, findings: &Findings) -> Option<NodeSpec> {
-    check_version(&file, findings);
+    // Preflight decides whether the image supports an older cluster.
+    findings.lenient_if(file.shape != Shape::Current, || check_version(&file, findings));
     check_own_name("hosts", &file.hosts, &file, findings);
     if let Some(vip) = file.endpoint.vip {
         let holder = file.hosts.iter().find(|(_, address)| **address == vip).map(|(name, _)| name);
@@ -116,7 +117,10 @@ fn kubernetes(file: &RoleFile, findings: &Findings) -> Option<Kubernetes> {
         networking: file.networking.clone(),
         images: file.images.clone(),
         flannel: file.flannel,
-        registries: file.registries.clone(),
+        registries: match file.shape {
+            Shape::Current => file.registries.clone(),
+            Shape::First { .. } => first_shape::with_mirror_trust(&file.registries, file.runtime),
+        },
         kubelet: file.kubelet.clone(),
         node: file.node.clone(),
         token: token?,

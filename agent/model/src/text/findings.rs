@@ -143,6 +143,7 @@ pub struct Findings {
     /// How many more there were than are kept.
     surplus: Cell<usize>,
     places: BTreeMap<String, Range<usize>>,
+    lenient: Cell<bool>,
 }
 
 impl Findings {
@@ -169,9 +170,32 @@ impl Findings {
         }
     }
 
+    /// Runs `read`. If `lenient` is set, its errors become warnings, except those for malformed input.
+    pub fn lenient_if<T>(&self, lenient: bool, read: impl FnOnce() -> T) -> T {
+        let previous = self.lenient.replace(lenient);
+        let value = read();
+        self.lenient.set(previous);
+        value
+    }
+
+    pub fn is_lenient(&self) -> bool {
+        self.lenient.get()
+    }
+
+    /// Records an error that [`Findings::lenient_if`] does not turn into a warning, because the value cannot be used.
+    pub fn malformed_at(
+        &self,
+        key: &str,
+        span: Range<usize>,
+        message: impl Into<String>,
+        remedy: impl Into<String>,
+    ) {
+        self.push(key, span, message.into(), remedy.into(), Severity::Error);
+    }
+
     /// An error at the place of its key.
     pub fn error(&self, key: &str, message: impl Into<String>, remedy: impl Into<String>) {
-        self.push(key, self.place(key), message.into(), remedy.into(), Severity::Error);
+        self.error_at(key, self.place(key), message, remedy);
     }
 
     /// A warning at the place of its key.
@@ -187,7 +211,8 @@ impl Findings {
         message: impl Into<String>,
         remedy: impl Into<String>,
     ) {
-        self.push(key, span, message.into(), remedy.into(), Severity::Error);
+        let severity = if self.is_lenient() { Severity::Warning } else { Severity::Error };
+        self.push(key, span, message.into(), remedy.into(), severity);
     }
 
     /// A warning that stands elsewhere than its key's value.

@@ -170,6 +170,11 @@ impl<'a, 'i> Section<'a, 'i> {
         self.findings.error_at(&self.path_of(key), self.span_of(key), message, remedy);
     }
 
+    /// Records an error that stays an error for a lenient reader.
+    pub fn malformed(&self, key: &str, message: impl Into<String>, remedy: impl Into<String>) {
+        self.findings.malformed_at(&self.path_of(key), self.span_of(key), message, remedy);
+    }
+
     pub fn warning(&self, key: &str, message: impl Into<String>, remedy: impl Into<String>) {
         self.findings.warning_at(&self.path_of(key), self.span_of(key), message, remedy);
     }
@@ -203,7 +208,7 @@ impl<'a, 'i> Section<'a, 'i> {
 
     fn needed(&mut self, key: &str, remedy: &str) -> Option<()> {
         if self.value(key).is_none() {
-            self.error(key, "missing", remedy);
+            self.malformed(key, "missing", remedy);
             return None;
         }
         Some(())
@@ -213,7 +218,7 @@ impl<'a, 'i> Section<'a, 'i> {
         let value = self.value(key)?;
         if let Some(found) = hidden_of(value.get_ref()).filter(|_| !rules.is_pem) {
             let remedy = "write it anew, on one line: such a character may come along with a copied text";
-            self.error(key, format!("has {found}"), remedy);
+            self.malformed(key, format!("has {found}"), remedy);
             return None;
         }
         let error = match T::deserialize(value.clone().into_deserializer()) {
@@ -233,14 +238,14 @@ impl<'a, 'i> Section<'a, 'i> {
             }
             _ => String::new(),
         };
-        self.findings.error_at(&self.path_of(key), span, message, format!("{hint}{remedy}"));
+        self.findings.malformed_at(&self.path_of(key), span, message, format!("{hint}{remedy}"));
         None
     }
 
     /// A table that must be there.
     pub fn required_section(&mut self, key: &str, remedy: &str) -> Option<Section<'a, 'i>> {
         if self.value(key).is_none() {
-            self.error(key, "missing", remedy);
+            self.malformed(key, "missing", remedy);
             return None;
         }
         self.section(key)
@@ -256,7 +261,7 @@ impl<'a, 'i> Section<'a, 'i> {
     pub fn sections(&mut self, key: &str) -> Vec<Section<'a, 'i>> {
         let Some(value) = self.value(key) else { return Vec::new() };
         let Some(array) = value.get_ref().as_array() else {
-            self.error(
+            self.malformed(
                 key,
                 format!("must be an array of tables, not {}", value.get_ref().type_str()),
                 format!("write [[{}]]", self.path_of(key)),
@@ -274,7 +279,7 @@ impl<'a, 'i> Section<'a, 'i> {
         match value.get_ref() {
             DeValue::Table(table) => Some(Section::new(path, value.span(), table, self.findings)),
             other => {
-                self.findings.error_at(
+                self.findings.malformed_at(
                     &path,
                     value.span(),
                     format!("must be a table, not {}", other.type_str()),
@@ -297,7 +302,7 @@ impl<'a, 'i> Section<'a, 'i> {
                     format!("known keys here: {}", self.asked.iter().cloned().collect::<Vec<_>>().join(", "))
                 }
             };
-            self.findings.error_at(&self.path_of(key.get_ref()), key.span(), "unknown key", remedy);
+            self.findings.malformed_at(&self.path_of(key.get_ref()), key.span(), "unknown key", remedy);
         }
     }
 }

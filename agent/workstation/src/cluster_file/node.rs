@@ -101,6 +101,14 @@ impl NodeDraft {
             s.optional("mac", "write the MAC address of the VM's network card, as in 52:54:00:12:34:56");
         let cards = s.sections("cards").into_iter().filter_map(Card::read).collect();
         let settings = NodeSettings::read(&mut s, name.as_ref(), role, version);
+        // Release faf0e18 had this key. It is read only if present, so errors never suggest it.
+        if s.has("first") && s.optional::<bool>("first", "remove this key").is_some() {
+            s.warning(
+                "first",
+                "has no effect: the control plane nodes bootstrap the cluster together",
+                "remove this key",
+            );
+        }
         s.finish();
         Some(Self { name: name?, role, address, mac, cards, settings })
     }

@@ -101,6 +101,7 @@ pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::Rol
     let etcd = etcd(cluster, node.role);
     file::RoleFile {
         version: file::VERSION,
+        shape: model::role::Shape::Current,
         cluster: cluster.name.clone(),
         name: node.name.clone(),
         role: node.role,

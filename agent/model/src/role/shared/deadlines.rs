@@ -51,7 +51,8 @@ fn read(mut s: Section<'_, '_>) -> Deadlines {
             1..=LONGEST_DEADLINE => {}
             _ => s.error(key, "is more than a day", remedy),
         }
-        value
+        // A lenient reader continues with this value.
+        value.clamp(1, LONGEST_DEADLINE)
     };
     let deadlines = Deadlines {
         cluster: seconds("cluster", default.cluster),

@@ -75,6 +75,19 @@ const PROXY: &str = "endpoint.proxy";
 impl EndpointKeys {
     /// Reads `[endpoint]`, and checks the keys against each other, not against the machines.
     pub fn read(mut s: Section<'_, '_>) -> Self {
+        Self::read_keys(&mut s).checked(&s)
+    }
+
+    /// Reads `[endpoint]` of a role file in the first shape. `kind` is `proxy.kind`, if the node runs the proxy.
+    pub fn read_first_shape(mut s: Section<'_, '_>, kind: Option<ProxyKind>) -> Self {
+        let keys = Self::read_keys(&mut s);
+        // The port shows that the control plane nodes run a proxy. Other nodes do not depend on its kind.
+        let is_proxied =
+            keys.by == Some(EndpointBy::Stacked) && keys.port.is_some_and(|port| port != API_SERVER);
+        Self { proxy: kind.or(is_proxied.then_some(ProxyKind::Haproxy)), ..keys }.checked(&s)
+    }
+
+    fn read_keys(s: &mut Section<'_, '_>) -> Self {
         let keys = Self {
             host: s.optional("host", "write a DNS name or an address"),
             port: s.optional("port", "write a TCP port, 1 to 65535"),
@@ -88,12 +101,16 @@ impl EndpointKeys {
             s.error("port", "0 is not a port", "write a TCP port, 1 to 65535");
         }
         s.finish();
-        match keys.by {
-            Some(EndpointBy::External) => keys.check_external(s.findings()),
-            Some(by) => keys.check_own(by, s.findings()),
+        keys
+    }
+
+    fn checked(self, s: &Section<'_, '_>) -> Self {
+        match self.by {
+            Some(EndpointBy::External) => self.check_external(s.findings()),
+            Some(by) => self.check_own(by, s.findings()),
             None => {}
         }
-        keys
+        self
     }
 
     /// The endpoint with its defaults. `None` only where a problem is reported already.

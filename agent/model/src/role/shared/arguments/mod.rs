@@ -381,9 +381,15 @@ fn read(s: &mut Section<'_, '_>, refused: fn(&str) -> Option<Refusal>) -> BTreeM
     let mut arguments = BTreeMap::new();
     for key in s.keys() {
         let value: Option<String> = s.optional(&key, QUOTES);
-        if let Some((message, remedy)) = not_a_flag(&key).or_else(|| refused(&key)) {
-            s.error(&key, message, remedy);
+        if let Some((message, remedy)) = not_a_flag(&key) {
+            s.malformed(&key, message, remedy);
             continue;
+        }
+        if let Some((message, remedy)) = refused(&key) {
+            s.error(&key, message, remedy);
+            if !s.findings().is_lenient() {
+                continue;
+            }
         }
         arguments.extend(value.map(|value| (key, value)));
     }

@@ -106,7 +106,7 @@ fn registry(mut s: Section<'_, '_>, passwords: Passwords) -> Option<Registry> {
         }
     };
     if host.as_ref().is_some_and(|h| !is_registry_host(h)) {
-        s.error(
+        s.malformed(
             "host",
             "must be a host with an optional port, without `https://` or a path",
             "write harbor.example.org or harbor.example.org:8443",
@@ -151,9 +151,13 @@ fn check_mirror(s: &Section<'_, '_>, mirror: &str) {
     let of_web = mirror.starts_with("https://") || mirror.starts_with("http://");
     let graphic = mirror.bytes().all(|b| b.is_ascii_graphic() && b != b'"');
     if !of_web || !graphic {
-        s.error("mirrors", format!("{} not a URL", quoted_is(mirror)), "write https://mirror.example.org");
+        s.malformed(
+            "mirrors",
+            format!("{} not a URL", quoted_is(mirror)),
+            "write https://mirror.example.org",
+        );
     } else if !is_registry_host(host_of(mirror)) {
-        s.error(
+        s.malformed(
             "mirrors",
             "has a URL with something else than a host, an optional port and a path",
             "write https://mirror.example.org; a login stands in a [[registries]] with the mirror's host",
