@@ -98,7 +98,7 @@ publish() {
     tree_is_used || rm -rf "$OUT"/old "$OUT"/old-*
     [[ -d $new ]] || return 0
     # Of the disk before this one: another root, or a kernel with another signature.
-    rm -rf "$OUT/update"
+    rm -rf "$OUT"/{update,update-xz}
     if [[ -d $new/tree ]]; then
         if tree_is_used; then
             say "machines run of $OUT/tree: it stays until they are gone, as $OUT/old-$$"
@@ -208,4 +208,13 @@ update_folder() {
     ((${#IMAGE_ARCHIVES[@]} == 0)) || update_images | gzip -n >"$new/kindling_$VERSION.images.tar.gz"
     (cd "$new" && sha256sum -- * >SHA256SUMS)
     mv "$new" "$OUT/update"
+}
+
+# A separate directory, because `kindling upgrade` has each node download every file in update/SHA256SUMS.
+xz_update_folder() {
+    [[ ! -d $OUT/update-xz ]] || return 0
+    say "recompressing the update with xz"
+    clear_folder "$OUT/new"
+    "$IMAGE/steps/xz-update" "$OUT/update" "$OUT/new"
+    mv "$OUT/new" "$OUT/update-xz"
 }

@@ -35,6 +35,7 @@ check_options() {
             ;;
         *) die "KUBERNETES=$KUBERNETES: apt or dir" ;;
     esac
+    [[ -z ${UPDATE_XZ-} || -z ${TREE_ONLY-} ]] || die "UPDATE_XZ=1 needs the disk's partitions: remove TREE_ONLY=1"
     check_mirrors
     SECURE_BOOT=()
     if [[ -n ${SECURE_BOOT_KEY-}${SECURE_BOOT_CERTIFICATE-} ]]; then
@@ -155,6 +156,7 @@ refresh() {
 up_to_date() {
     [[ -d $OUT/tree && $(cat "$OUT/.tree" 2>/dev/null) == "$KEY_TREE" ]] || return 1
     [[ -z ${UPDATE-} || -d $OUT/update ]] || return 1
+    [[ -z ${UPDATE_XZ-} || -d $OUT/update-xz ]] || return 1
     [[ -n ${TREE_ONLY-} ]] || disk_up_to_date
 }
 

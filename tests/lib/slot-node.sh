@@ -6,13 +6,13 @@
 ROOT_TYPE=4f68bce3-e8cd-4db1-96e7-fbcaf984b709 VERITY_TYPE=2c7357ed-ebd2-46d9-aec1-23d437ec2bf5
 [[ $(uname -m) != aarch64 ]] || ROOT_TYPE=b921b045-1df0-41c3-af44-4c6f280d3fae VERITY_TYPE=df3300ce-d69f-4c92-978c-9bfb0f38d820
 
-# Mounts ROOT at $node, with this repository's kindling-slot and transfer files.
-mount_node() { # ROOT
-    local layer=$work/layer directory
+# Mounts ROOT at $node, with the kindling-slot and transfer files of this repository or of DIRECTORY.
+mount_node() { # ROOT [DIRECTORY]
+    local layer=$work/layer directory source=${2:-image/mkosi.extra}
     node=$work/node disk=$work/node/var/disk.raw
     mkdir -p "$node" "$layer"/usr/{bin,lib/kindling} "$work"/etc.{upper,work}
-    cp image/mkosi.extra/usr/bin/kindling-slot "$layer/usr/bin/"
-    cp -r image/mkosi.extra/usr/lib/kindling/sysupdate "$layer/usr/lib/kindling/"
+    cp "$source/usr/bin/kindling-slot" "$layer/usr/bin/"
+    cp -r "$source/usr/lib/kindling/sysupdate" "$layer/usr/lib/kindling/"
     sed -i 's|^Path=auto$|Path=/var/disk.raw|' "$layer"/usr/lib/kindling/sysupdate/system/*.conf
     printf '#!/bin/bash\n[[ -e /run/is-container ]]\n' >"$layer/usr/bin/systemd-detect-virt"
     # shellcheck disable=SC2016  # expanded on the node
@@ -20,6 +20,8 @@ mount_node() { # ROOT
     # The node is in memory, and the real command would wait for every disk of the host.
     printf '#!/bin/bash\n' >"$layer/usr/bin/sync"
     chmod +x "$layer"/usr/bin/*
+    # Hides the transfer files of ROOT, whose names may differ.
+    python3 -c 'import os, sys; os.setxattr(sys.argv[1], "trusted.overlay.opaque", b"y")' "$layer/usr/lib/kindling/sysupdate"
     mount -t overlay overlay -o "ro,lowerdir=$layer:$1" "$node"
     mount -t overlay overlay -o "lowerdir=$1/etc,upperdir=$work/etc.upper,workdir=$work/etc.work" "$node/etc"
     touch "$work/os-release"
