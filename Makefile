@@ -40,6 +40,10 @@ demo-ha-down: ## Stop the HA demo's machines and remove them
 build: ## The kindling binary, target/release/kindling, and the image's, without the operator's commands
 	image/build
 
+.PHONY: tools
+tools: ## Check that the Rust toolchain is installed
+	@image/cargo --version
+
 # The demo compiles one release binary, which serves both as the workstation's and as the image's agent.
 .PHONY: demo-build
 demo-build:
@@ -52,7 +56,7 @@ test-build: node-build
 	image/cargo build --locked
 node-build:
 	image/build node
-e2e e2e-ha e2e-faults e2e-operator e2e-image e2e-upgrade conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
+e2e e2e-ha e2e-faults e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
 
 .PHONY: image
 image: build ## The node image: build/image/DISTRO/kindling.{qcow2,raw}
@@ -85,6 +89,11 @@ e2e-faults: test-build test-image ## A full disk and a wrong clock in QEMU: the 
 .PHONY: e2e-upgrade
 e2e-upgrade: test-build ## Upgrade a cluster in QEMU to the next minor version, through two automatic rollbacks (root)
 	tests/upgrade qemu
+
+.PHONY: e2e-released
+e2e-released: test-build ## Upgrade a cluster of each released commit to today's image, and roll it back (root)
+	tests/released/upgrade faf0e18
+	tests/released/upgrade 121c2fb
 
 .PHONY: conformance
 conformance: test-build $(if $(filter qemu,$(DRIVER)),test-image,test-tree) ## The Kubernetes conformance suite on two workers; FOCUS=REGEX runs a subset, DRIVER=qemu uses VMs (root)

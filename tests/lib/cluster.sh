@@ -241,7 +241,7 @@ begin() {
 take_version() { sed -i "s/^kubernetes = .*/kubernetes = \"$version\"/" "$work/cluster.toml"; }
 
 render() {
-    "$kindling" render --cluster "$work/cluster.toml" --secrets "$work/secrets.toml" --out "$work/seeds" >"$work/rendered"
+    "${RELEASED_KINDLING:-$kindling}" render --cluster "$work/cluster.toml" --secrets "$work/secrets.toml" --out "$work/seeds" >"$work/rendered"
 }
 
 # Has a script run in the background of a node's first boot, from early on; the seed becomes a CD, which is as good.

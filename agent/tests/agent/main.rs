@@ -14,6 +14,7 @@ mod join;
 mod joined;
 mod kubeadm;
 mod preflight;
+mod released;
 mod repair;
 mod reset;
 mod retry;

@@ -15,6 +15,7 @@ mod json;
 mod keys;
 mod kubeadm;
 mod output;
+mod released;
 mod render;
 mod role_file;
 mod schema;

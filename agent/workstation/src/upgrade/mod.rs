@@ -11,3 +11,4 @@ mod warnings;
 mod watch;
 
 pub use command::Options;
+pub use watch::status;

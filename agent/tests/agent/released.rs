@@ -1,0 +1,143 @@
+//! The agent continues from what a released agent stored on a node and in the cluster.
+
+use std::fs;
+use std::path::Path;
+
+use host::api::objects::{List, Node};
+use host::api::read::Reader;
+use host::api::upgrade;
+use host::fake::Fake;
+use host::kube::KubeError;
+use model::paths::{FORMATION, JOINING, SNAPSHOTS, STATUS_FILE};
+use model::status::{State, Status};
+use model::upgrade::{REPORT, TURN};
+use serde_json::{Value, json};
+
+use crate::support::{machine, run, spec};
+
+fn fixture(path: &str) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/released").join(path);
+    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+fn parsed(text: &str) -> Value {
+    serde_json::from_str(text).unwrap()
+}
+
+/// The recorded nodes, each with the node of the same role in the test cluster.
+const NODES: [(&str, &str); 5] =
+    [("master1", "xcp1"), ("master2", "xcp2"), ("node1", "w1"), ("ha1", "ha1"), ("etcd1", "etcd1")];
+
+#[test]
+fn released_status_records_are_read_whole() {
+    for release in ["faf0e18", "121c2fb"] {
+        for (node, _) in NODES {
+            let text = fixture(&format!("{release}/nodes/{node}.status.json"));
+            let status = Status::read(text.as_bytes()).unwrap();
+            assert_eq!(json!(status), parsed(&text), "{release} {node}");
+        }
+    }
+}
+
+/// The IDs of the completed steps by which a node joins. The previous agent looks them up after a rollback.
+fn join_steps(status: &Status) -> Vec<&str> {
+    let completed = status.steps.iter().filter(|step| step.completed).map(|step| step.id.as_str());
+    completed.filter(|id| ["init", "join", "etcd"].contains(id)).collect()
+}
+
+#[test]
+fn a_node_of_a_release_does_not_join_again_and_can_roll_back() {
+    for release in ["faf0e18", "121c2fb"] {
+        for (recorded, node) in NODES {
+            let (spec, host) = (spec(node), machine(node));
+            let joined = run(&spec, &host).joined;
+            let mut record =
+                Status::read(fixture(&format!("{release}/nodes/{recorded}.status.json")).as_bytes()).unwrap();
+            // The recorded cluster has other names and addresses.
+            record.joined = joined.into_iter().filter(|(key, _)| record.joined.contains_key(key)).collect();
+            host.put(STATUS_FILE, &json!(record).to_string());
+            if release == "faf0e18" {
+                host.disk
+                    .borrow_mut()
+                    .files
+                    .retain(|path, _| path != Path::new(FORMATION) && path != Path::new(JOINING));
+            }
+
+            for _ in 0..2 {
+                host.boot();
+                host.log.take();
+                let status = run(&spec, &host);
+                assert_eq!(status.state, State::Done, "{release} {node}: {:?}", status.failure);
+                let log = host.log.take();
+                assert!(!log.iter().any(|line| line.starts_with("kubeadm ")), "{release} {node}: {log:?}");
+                assert_eq!(join_steps(&status), join_steps(&record), "{release} {node}");
+            }
+        }
+    }
+}
+
+#[test]
+fn released_snapshot_metadata_is_read_whole() {
+    let (host, text) = (Fake::new(), fixture("121c2fb/snapshot.json"));
+    host.put(&format!("{SNAPSHOTS}/1/record.json"), &text);
+    let snapshots = node::snapshots::all(&host).unwrap();
+    assert_eq!(snapshots.iter().map(|snapshot| json!(snapshot.record)).collect::<Vec<_>>(), [parsed(&text)]);
+}
+
+/// The API server's responses during an upgrade that release 121c2fb coordinates.
+struct RecordedUpgrade;
+
+impl Reader for RecordedUpgrade {
+    fn text(&self, path: &str) -> Result<String, KubeError> {
+        let name = match path {
+            "/api/v1/nodes" => "nodes",
+            "/api/v1/namespaces/kube-system/configmaps/kindling-upgrade" => "kube-system",
+            "/api/v1/namespaces/kube-public/configmaps/kindling-upgrade" => "kube-public",
+            _ => panic!("the release stored nothing at {path}"),
+        };
+        Ok(fixture(&format!("121c2fb/upgrade/{name}.json")))
+    }
+}
+
+/// Nodes of both releases take part in one upgrade, so today's agent must also write what it has read.
+#[test]
+fn released_upgrade_state_is_read_whole_and_written_unchanged() {
+    let state = upgrade::read(&RecordedUpgrade).unwrap().unwrap();
+    let public = upgrade::read_as_anybody(&RecordedUpgrade).unwrap().unwrap();
+    assert_eq!(public.order, state.order);
+
+    let stored = &parsed(&fixture("121c2fb/upgrade/kube-system.json"))["data"];
+    let hosts = state.machines.iter().flat_map(|host| upgrade::note(host).data);
+    let hosts: Vec<_> = hosts
+        .filter(|(key, _)| stored.get(key).is_some())
+        .map(|(key, value)| (key, value.unwrap()))
+        .collect();
+    assert!(!hosts.is_empty());
+    for (key, value) in upgrade::config_map(&state.order).data.into_iter().chain(hosts) {
+        assert_eq!(parsed(&value), parsed(stored[&key].as_str().unwrap()), "{key}");
+    }
+
+    let mut compared = Vec::new();
+    for node in RecordedUpgrade.read::<List<Node>>("/api/v1/nodes").unwrap().items {
+        let member = upgrade::member(&node);
+        for (key, value) in [(TURN, json!(member.turn)), (REPORT, json!(member.report))] {
+            if let Some(stored) = node.metadata.annotations.get(key) {
+                assert_eq!(value, parsed(stored), "{key}");
+                compared.push(key);
+            }
+        }
+    }
+    assert!(compared.contains(&TURN) && compared.contains(&REPORT));
+}
+
+#[test]
+fn upgrade_status_keeps_its_released_json_keys() {
+    let state = upgrade::read(&RecordedUpgrade).unwrap().unwrap();
+    let today = workstation::upgrade::status(&state, &[("master1".to_owned(), "upgraded".to_owned())].into());
+    let released = parsed(&fixture("121c2fb/upgrade/status.json"));
+    for key in ["version", "image", "wish", "phase"] {
+        assert_eq!(today[key], released[key], "{key}");
+    }
+    assert!(released.as_object().unwrap().keys().all(|key| today.get(key).is_some()));
+    assert!(released["nodes"]["master1"].is_string() && today["nodes"]["master1"].is_string());
+}
