@@ -9,7 +9,7 @@ use clap::{CommandFactory, Parser};
 use model::eprintln;
 use model::paths::ROLE_FILE;
 use model::status::exit;
-use node::agent;
+use node::commands::apply as agent;
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -56,7 +56,7 @@ pub enum Command {
         what: Snapshot,
     },
     #[command(flatten)]
-    Node(node::cli::Command),
+    Node(node::commands::Command),
     #[cfg_attr(
         feature = "workstation",
         doc = "Print a script that completes commands, options and the names of nodes"
@@ -83,7 +83,7 @@ pub enum Snapshot {
         #[command(flatten)]
         of: workstation::snapshot::OfCluster,
         #[command(flatten)]
-        here: node::snapshots::Now,
+        here: node::commands::snapshot::Now,
     },
     #[cfg_attr(
         feature = "workstation",
@@ -134,7 +134,11 @@ impl Plan {
         Some(spec.map_or_else(
             |code| code,
             |spec| {
-                node::show::print_plan(&spec, &node::show::assumed(&spec), self.short);
+                node::commands::plan::print_plan(
+                    &spec,
+                    &node::bootstrap::assumed_facts::assumed(&spec),
+                    self.short,
+                );
                 exit::DONE
             },
         ))
@@ -158,7 +162,9 @@ fn run() -> u8 {
         Command::Snapshot { what } => match what {
             Snapshot::Workstation(command) => command.run(&cx),
             Snapshot::Now { of, here } => of.now().unwrap_or_else(|| here.run()),
-            Snapshot::List { of, json } => of.list(json).unwrap_or_else(|| node::snapshots::show(json)),
+            Snapshot::List { of, json } => {
+                of.list(json).unwrap_or_else(|| node::commands::snapshot::show(json))
+            }
         },
         Command::Node(command) => command.run(),
         Command::Completions { shell } => completion::completions(shell),
@@ -171,7 +177,7 @@ fn run() -> u8 {
         Command::Plan(plan) => plan.here(),
         Command::Status(Status { json, wait }) => agent::status(json, wait),
         Command::Snapshot { what: Snapshot::Now { here } } => here.run(),
-        Command::Snapshot { what: Snapshot::List { json } } => node::snapshots::show(json),
+        Command::Snapshot { what: Snapshot::List { json } } => node::commands::snapshot::show(json),
         Command::Node(command) => command.run(),
         Command::Completions { shell } => completion::completions(shell),
     }

@@ -1,35 +1,19 @@
-//! What runs on a node: the agent that brings it up, and the services that it leaves there.
+//! The agent and the services that run on a node. The crate has three layers, and imports only go downwards:
 //!
-//! The agent reads the role file into a *node spec*, takes *facts* of the host, makes a *plan* of *steps* from both
-//! without any I/O, applies it, and keeps a *status*. [`watcher`] decides who holds the VIP; [`certs`] renews
-//! certificates; [`snapshots`] keeps etcd's data and brings it back; [`upgrade`] brings the cluster to another image; [`reset`]
-//! takes a machine out of its cluster.
+//! 1. [`commands`] parses options, prints, and returns exit codes.
+//! 2. The features do not import each other: [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`vip`] and [`reset`].
+//! 3. [`system`] has what several features need.
+//!
+//! `tests/house --check` enforces this.
 
 #[macro_use]
 extern crate model;
 
-pub mod agent;
-pub mod apply;
-pub mod banner;
+pub mod backup;
+pub mod bootstrap;
 pub mod certs;
-pub mod cli;
-pub mod console;
-pub mod facts;
-pub mod guestinfo;
-pub mod identity;
-pub mod image;
-pub mod joined;
-pub mod left_behind;
-pub mod plan;
-pub mod preflight;
-mod previous_seeds;
-mod request;
+pub mod commands;
 pub mod reset;
-pub mod runtime;
-pub mod show;
-pub mod snapshots;
-mod space;
-pub mod step;
-pub mod upgrade;
-pub mod waiting_room;
-pub mod watcher;
+pub mod rollout;
+pub mod system;
+pub mod vip;

@@ -8,10 +8,11 @@ use host::Host;
 use host::fake::{Cut, Fake, Unsynced};
 use model::role::emulated;
 use model::status::{State, StepState};
-use node::apply::{apply, earlier};
-use node::facts::Facts;
-use node::plan::plan;
-use node::step::certificates::Certificates;
+use node::bootstrap::apply::apply;
+use node::bootstrap::plan::plan;
+use node::system::certificates::issue::Certificates;
+use node::system::facts::Facts;
+use node::system::status_record::earlier;
 
 const NODES: [&str; 7] = ["cp1", "cp2", "w1", "ha1", "etcd1", "xcp1", "xcp2"];
 /// Those that an older kubeadm joins in another way: 1.32 has the kubelet's certificate before the etcd member, and 1.34

@@ -15,7 +15,9 @@ use model::pki::{Leaf, Pair, issue};
 use model::role::NodeSpec;
 use model::status::State;
 use model::text::input::Source;
-use node::certs::{Renewal, Renewer, due, ended, entries, put_back};
+use node::certs::renew::{Renewal, due};
+use node::system::certificates::list::{Renewer, ended, entries};
+use node::system::certificates::renewal::put_back;
 use time::Duration;
 
 const PAIRS: &[&str] = &[

@@ -7,7 +7,7 @@ use host::api::admin_client::AdminClient;
 use host::api::{dns, lease, upgrade};
 use host::fake::Fake;
 use model::upgrade::{Done, REPORT, Report, TURN, Task, Turn};
-use node::upgrade::Conductor;
+use node::rollout::coordinator::Conductor;
 use serde_json::{Value, json};
 
 use crate::support::spec;

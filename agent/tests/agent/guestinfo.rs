@@ -3,7 +3,7 @@
 use crate::support::*;
 use host::fake::Fake;
 use model::status::{Failure, State, Status};
-use node::guestinfo;
+use node::bootstrap::guestinfo;
 
 const USER_DATA: &str = "guestinfo.userdata";
 
@@ -30,7 +30,7 @@ fn status_told(host: &Fake) -> String {
     told(host, "guestinfo.kindling.status").unwrap_or_default()
 }
 
-/// As [`node::agent::run`] does.
+/// As [`node::commands::apply::run`] does.
 fn run_and_tell(node: &str, host: &Fake) -> Status {
     guestinfo::running(host);
     assert_eq!(status_told(host), "running");

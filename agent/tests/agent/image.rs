@@ -7,11 +7,11 @@ use model::image::Image;
 use model::paths::{ARCHIVES, PRELOADED_IMAGES};
 use model::role::NodeSpec;
 use model::status::{State, Status, StepState};
-use node::apply::apply;
-use node::banner;
-use node::facts::Facts;
-use node::plan::plan;
-use node::step::images::{import, unpin_earlier};
+use node::bootstrap::apply::apply;
+use node::bootstrap::banner;
+use node::bootstrap::plan::plan;
+use node::system::facts::Facts;
+use node::system::images::{import, unpin_earlier};
 
 fn run(spec: &NodeSpec, host: &Fake, version: &str, root: Option<&str>) -> Status {
     let image = Some(Image { version: version.into(), root_hash: root.map(str::to_owned) });

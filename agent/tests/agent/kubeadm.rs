@@ -15,8 +15,8 @@ use host::{Command, Host, date};
 use model::paths::{CERTS_CONFIG, KUBELET_CERTIFICATE};
 use model::pki::{Leaf, issue};
 use model::status::State;
-use node::certs::ended;
-use node::plan::plan;
+use node::bootstrap::plan::plan;
+use node::system::certificates::list::ended;
 
 const FOLDERS: [&str; 3] = ["etc", "var/lib", "run"];
 /// Runs what follows with the machine's files.

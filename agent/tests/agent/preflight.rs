@@ -9,11 +9,11 @@ use model::role::etcd_version::EtcdVersion;
 use model::role::types::RuntimeName;
 use model::status::{State, StepState};
 use model::text::input::Source;
-use node::apply::apply;
-use node::facts::{Disk, Facts};
-use node::plan::plan;
-use node::preflight;
-use node::step::Weight;
+use node::bootstrap::apply::apply;
+use node::bootstrap::plan::plan;
+use node::bootstrap::preflight;
+use node::bootstrap::steps::preflight::Weight;
+use node::system::facts::{Disk, Facts};
 
 #[test]
 fn a_machine_of_an_external_etcd_refuses_an_image_whose_etcd_is_too_old_or_missing() {

@@ -80,7 +80,7 @@ fn a_node_of_a_release_does_not_join_again_and_can_roll_back() {
 fn released_snapshot_metadata_is_read_whole() {
     let (host, text) = (Fake::new(), fixture("121c2fb/snapshot.json"));
     host.put(&format!("{SNAPSHOTS}/1/record.json"), &text);
-    let snapshots = node::snapshots::all(&host).unwrap();
+    let snapshots = node::system::snapshots::list::all(&host).unwrap();
     assert_eq!(snapshots.iter().map(|snapshot| json!(snapshot.record)).collect::<Vec<_>>(), [parsed(&text)]);
 }
 

@@ -11,10 +11,10 @@ use model::paths::{CERTS_BEFORE, CERTS_CONFIG, CERTS_RENEWAL, KUBEADM_LOG, Remov
 use model::role::types::RuntimeName;
 use model::role::{NodeSpec, Registry};
 use model::status::State;
-use node::apply::apply;
-use node::facts::Facts;
-use node::plan::plan;
+use node::bootstrap::apply::apply;
+use node::bootstrap::plan::plan;
 use node::reset::{Reset, describe};
+use node::system::facts::Facts;
 
 /// What the image starts anyway, or what has nothing to do with the cluster.
 const IMAGES_OWN: [&str; 2] = ["chrony.service", "containerd.service"];

@@ -6,12 +6,12 @@ use crate::scratch::Scratch;
 use crate::support::{Told, facts, machine, run, spec, with_runtime};
 use host::Host;
 use host::fake::Fake;
+use model::cri_socket::socket;
 use model::role::types::RuntimeName;
 use model::status::{State, StepState};
-use node::apply::apply;
-use node::facts::Facts;
-use node::plan::plan;
-use node::runtime::socket;
+use node::bootstrap::apply::apply;
+use node::bootstrap::plan::plan;
+use node::system::facts::Facts;
 
 #[test]
 fn only_the_runtime_that_is_chosen_runs() {

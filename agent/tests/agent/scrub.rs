@@ -11,8 +11,8 @@ use model::paths::ACCEPTED_ROLE_FILE;
 use model::role::NodeSpec;
 use model::status::{State, StepState};
 use model::text::input::Source;
-use node::apply::apply;
-use node::plan::plan;
+use node::bootstrap::apply::apply;
+use node::bootstrap::plan::plan;
 
 const NODES: [&str; 7] = ["cp1", "cp2", "w1", "ha1", "etcd1", "xcp1", "xcp2"];
 const ROLE_FILE: &str = "/etc/kindling/role.toml";
@@ -96,7 +96,7 @@ fn a_scrubbed_role_file_gives_the_same_plan_and_no_step_is_repeated() {
         let after = spec_here(&host);
         let facts = facts(&after, &host);
         let (old, new) = (plan(&before, &facts), plan(&after, &facts));
-        let names = |steps: &[node::step::Step]| -> Vec<(&str, String)> {
+        let names = |steps: &[node::bootstrap::steps::Step]| -> Vec<(&str, String)> {
             steps.iter().map(|s| (s.id, s.title.clone())).collect()
         };
         assert_eq!(names(&old), names(&new), "{node}");

@@ -7,9 +7,9 @@ use host::fake::{Cut, Fake};
 use host::{Command, Host};
 use model::role::{LoadBalancerRole, NodeSpec, Role};
 use model::status::State;
-use node::apply::apply;
-use node::facts::Facts;
-use node::plan::plan;
+use node::bootstrap::apply::apply;
+use node::bootstrap::plan::plan;
+use node::system::facts::Facts;
 
 const HAPROXY: &str = "haproxy.service";
 

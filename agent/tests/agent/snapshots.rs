@@ -14,7 +14,11 @@ use model::role::shared::Snapshots;
 use model::role::types::Secret;
 use model::role::{NodeSpec, S3};
 use model::status::State;
-use node::snapshots::{Restore, Snapshot, Taking, Unseen, all, copy, finish};
+use node::backup::copy::copy;
+use node::backup::post_restore::Unseen;
+use node::backup::restore::{Restore, finish};
+use node::system::snapshots::list::{Snapshot, all};
+use node::system::snapshots::take::Taking;
 use std::time::Duration;
 
 fn control_plane() -> Fake {
@@ -294,7 +298,7 @@ fn the_agent_ends_a_restore_that_a_power_cut_interrupted() {
 #[test]
 fn a_machine_that_its_cluster_left_behind_says_so() {
     let host = control_plane();
-    let check = |host: &Fake| node::left_behind::check(host, &spec("cp1"));
+    let check = |host: &Fake| node::system::split_brain::check(host, &spec("cp1"));
     check(&host).expect("all others are off");
     host.cluster_is_up.set(true);
     check(&host).expect("the others know it");

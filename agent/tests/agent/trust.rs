@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use host::kube::{Credentials, Kube, KubeError, Server};
 use model::pki::{Leaf, Pair, authority};
-use node::waiting_room::server_config;
+use node::system::http::server_config;
 use rustls::ServerConnection;
 use time::{Duration, OffsetDateTime};
 

@@ -12,7 +12,9 @@ use model::paths::{
 };
 use model::status::State;
 use model::upgrade::{Machine, Member, Order, Plan, Report, Source, Task, Turn, Wish};
-use node::upgrade::{Follower, put_back, restore_slot};
+use node::rollout::node::Follower;
+use node::rollout::node::fallback::restore_slot;
+use node::rollout::node::manifests::put_back;
 
 use crate::support::{facts, machine, run, spec};
 
@@ -97,7 +99,7 @@ fn the_cluster_knows_of_the_snapshot_before_an_upgrade() {
     let host = node("cp1");
     give(&host, Task::Stage);
     follow(&host, "cp1", &order());
-    let newest = node::snapshots::all(&host).expect("a list").pop().expect("a snapshot");
+    let newest = node::system::snapshots::list::all(&host).expect("a list").pop().expect("a snapshot");
     let said = host.cluster.borrow().node_says.get("annotations kindling/snapshot").cloned();
     assert_eq!(said, Some(newest.record.taken.to_string().into()));
 }

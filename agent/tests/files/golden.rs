@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use crate::support::{bless, cluster, data, dummies};
 use model::role::NodeSpec;
 use model::text::input::Source;
-use node::plan::plan;
-use node::show::assumed;
+use node::bootstrap::assumed_facts::assumed;
+use node::bootstrap::plan::plan;
 use workstation::seeds;
 use workstation::seeds::seed::Seed;
 

@@ -9,15 +9,14 @@ use model::render::{self, Environment};
 use model::role::types::KubernetesVersion;
 use model::role::{NodeSpec, emulated};
 use model::text::yaml;
-use node::facts::Facts;
-use node::plan::plan;
-use node::runtime;
+use node::bootstrap::plan::plan;
+use node::system::facts::Facts;
 use serde_json::Value;
 
 fn environment(spec: &NodeSpec, container: bool) -> Environment {
     let kubernetes = spec.kubernetes().unwrap();
     Environment {
-        cri_socket: runtime::socket(kubernetes.runtime).into(),
+        cri_socket: model::cri_socket::socket(kubernetes.runtime).into(),
         container,
         kubeadm: kubernetes.version,
         deadlines: spec.deadlines,

@@ -11,7 +11,8 @@ use model::role::etcd_version::EtcdVersion;
 use model::role::types::Secret;
 use model::role::{NodeSpec, Role};
 use model::text::input::Source;
-use node::runtime::{self, containerd, crio, docker};
+use node::bootstrap::runtime;
+use node::bootstrap::runtime::{containerd, crio, docker};
 
 const PAUSE: &str = "registry.k8s.io/pause:3.10";
 
@@ -126,7 +127,7 @@ fn docker_gets_the_registries_their_cas_and_logins() {
         &["\n[host.\"https://docker.m.daocloud.io\"]\ncapabilities = [\"pull\", \"resolve\"]\n"],
     );
     has(&trust[&harbor], &["-----BEGIN CERTIFICATE-----\nMIIBizCCATGg"]);
-    let logins = runtime::registry_logins(kubernetes).expect("harbor has a login");
+    let logins = runtime::registries::registry_logins(kubernetes).expect("harbor has a login");
     has(&logins, &["\"harbor.kang.org\": {\n      \"auth\": \"YWRtaW46ZHVtbXkiaGFyYm9y\"\n    }"]);
 }
 
@@ -360,7 +361,7 @@ fn the_sandbox_image_goes_by_the_version_where_kubeadm_could_not_be_asked() {
         ("v1.37.2", "registry.k8s.io/pause:3.10.2\""),
     ] {
         let spec = control_plane(version, "containerd");
-        let facts = node::facts::Facts { containerd: Some((1, 7)), ..Default::default() };
+        let facts = node::system::facts::Facts { containerd: Some((1, 7)), ..Default::default() };
         let steps = runtime::steps(&spec, spec.kubernetes().unwrap(), &facts);
         let files = steps.iter().flat_map(|step| step.files());
         assert!(files.into_iter().any(|file| file.content.contains(image)), "{version}");
@@ -377,7 +378,7 @@ fn each_runtime_asks_registries_through_the_proxy_and_its_cluster_without() {
             "[network]\nhttps_proxy = \"http://proxy.kang.org:3128\"\nno_proxy = [\".kang.example\"]";
         let files = |role: String| {
             let spec = parse(role);
-            let facts = node::facts::Facts { containerd: Some((2, 0)), ..Default::default() };
+            let facts = node::system::facts::Facts { containerd: Some((2, 0)), ..Default::default() };
             let steps = runtime::steps(&spec, spec.kubernetes().unwrap(), &facts);
             let files = steps
                 .iter()

@@ -14,7 +14,8 @@ use model::role::NodeSpec;
 use model::role::types::ProxyKind;
 use model::text::input::Source;
 use nix::sys::signal::Signal;
-use node::step::{Context, Found, VipFree, Work};
+use node::bootstrap::reconcile::{Context, Found, Work};
+use node::bootstrap::steps::VipFree;
 
 /// Two load balancers before five control planes, of which two are not what they say.
 fn load_balanced() -> String {

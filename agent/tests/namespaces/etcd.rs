@@ -19,12 +19,13 @@ use host::{Command, Host};
 use model::role::NodeSpec;
 use model::role::etcd_version::EtcdVersion;
 use model::status::{ConsoleLine, State, Status, StepState};
-use node::apply::{Observer, apply};
-use node::facts::{Facts, Interface};
-use node::plan::plan;
-use node::step::certificates::Certificates;
-use node::step::etcd_health::{ASK, identity};
-use node::waiting_room;
+use node::bootstrap::apply::apply;
+use node::bootstrap::etcd::health::{ASK, identity};
+use node::bootstrap::peer_server as waiting_room;
+use node::bootstrap::plan::plan;
+use node::system::certificates::issue::Certificates;
+use node::system::console::Observer;
+use node::system::facts::{Facts, Interface};
 use serde_json::json;
 
 const CLUSTER: &str = r#"

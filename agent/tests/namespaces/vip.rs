@@ -128,7 +128,7 @@ fn the_vip_leaves_a_machine_that_is_gone_and_does_not_come_back() {
             |w, m| w.tell(m, "thaw all"),
         );
         // Starved by its hypervisor, it gets a slice of time now and then. Not in the instant in which the other has just
-        // claimed the VIP and has no bonus yet (watcher/weight.rs): that is chance, and may be one move more.
+        // claimed the VIP and has no bonus yet (vip/weight.rs): that is chance, and may be one move more.
         scene.moves(
             "starvation",
             |w, m| {

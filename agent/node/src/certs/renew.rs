@@ -10,18 +10,17 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 
-use super::files::{self, put_back};
-use super::list::{Entry, Renewer, ended, entries};
 use super::restart::Restart;
-use crate::step::ask::SILENT;
-use crate::step::certificates::Certificates;
-use crate::step::kubeadm;
+use crate::system::api::SILENT;
+use crate::system::certificates::issue::Certificates;
+use crate::system::certificates::list::{Entry, Renewer, ended, entries};
+use crate::system::certificates::renewal::put_back;
+use crate::system::kubeadm;
 use host::api::admin_client::{AdminClient, administrator};
-use host::api::control_planes;
-use host::api::lease::{self, Lock};
+use host::api::lease::Lock;
 use host::api::objects::{List, Node};
 use host::api::read::Reader;
-use host::api::upgrade;
+use host::api::{control_planes, lease, upgrade};
 use host::error::StepError;
 use host::kube::{KubeError, Server};
 use host::retry::{Attempt, Patience, Reason, wait};
@@ -115,7 +114,7 @@ impl Renewal<'_> {
             .and_then(|()| self.certificates(&lock, waiting))
             .and_then(|()| restart.run(waiting))
             .map_err(|error| lock.explain(error))?;
-        files::forget(self.host)?;
+        crate::system::certificates::renewal::forget(self.host)?;
         lock.release();
         Ok("renewed, and the control plane's pods restarted with them".into())
     }
@@ -190,13 +189,13 @@ impl Renewal<'_> {
 
     /// Makes the new files, unless that was done before the power was cut.
     fn certificates(&self, lock: &Lock<'_>, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
-        if files::are_new(self.host)? {
+        if crate::system::certificates::renewal::are_new(self.host)? {
             return Ok(());
         }
-        files::renew(self.host, self.spec, || {
+        crate::system::certificates::renewal::renew(self.host, self.spec, || {
             lock.check()?;
             waiting("kubeadm certs renew runs");
-            let command = files::command(None);
+            let command = crate::system::certificates::renewal::command(None);
             // kubeadm changes this machine alone here, and leaves torn files where it is ended in the middle.
             kubeadm::ended(self.host, self.spec, "certs renew", &command, lock.keep_while(&command))
         })

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::step::kubeadm;
+use crate::system::static_pods;
 use host::api::admin_client::{AdminClient, administrator};
 use host::api::etcd::Etcd;
 use host::api::lease::Lock;
@@ -52,7 +52,7 @@ impl Restart<'_> {
             components.push(ETCD);
         }
         // With those that have ended: the API shows such a one until the kubelet has reported the next.
-        let old = self.list(&components, kubeadm::all_containers)?;
+        let old = self.list(&components, static_pods::all_containers)?;
         if has_etcd {
             let etcd = Etcd::of_control_plane(self.host, self.role)?;
             self.stop(&[ETCD], &old, waiting)?;
@@ -83,12 +83,12 @@ impl Restart<'_> {
         old: &[String],
         waiting: &mut dyn FnMut(&str),
     ) -> Result<(), StepError> {
-        let mut running = self.list(components, kubeadm::containers)?;
+        let mut running = self.list(components, static_pods::containers)?;
         running.retain(|container| old.contains(container));
         if !running.is_empty() {
             self.lock.check()?;
             waiting(&format!("starting {} again with the new certificates", components.join(" and ")));
-            self.lock.keep_while(&kubeadm::stop_containers(&running, GRACE))?;
+            self.lock.keep_while(&static_pods::stop_containers(&running, GRACE))?;
         }
         Ok(())
     }

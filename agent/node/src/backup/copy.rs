@@ -1,0 +1,80 @@
+//! Copies of this machine's snapshots in a bucket or a mounted folder, where they outlive the machine's disk.
+
+use std::path::{Path, PathBuf};
+
+use crate::system::disk_space::is_in_var;
+use crate::system::files;
+use crate::system::snapshots::list::{COPIED, DATA, KEYS, RECORD, Snapshot, all, all_in};
+use crate::system::snapshots::tools::LONG;
+use host::error::StepError;
+use host::{Command, Host, exists};
+use model::role::{NodeSpec, S3};
+
+/// Copies the snapshots that are not copied yet, the newest first. Returns their number.
+pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
+    let settings = &spec.snapshots;
+    let mut count = 0;
+    for snapshot in all(host)?.iter().rev() {
+        let mark = snapshot.folder.join(COPIED);
+        if settings.target().is_none() || exists(host, &mark)? {
+            continue;
+        }
+        // One that fails does not keep the newest snapshot from the other.
+        let in_bucket = settings.s3.iter().try_for_each(|bucket| to_bucket(host, bucket, snapshot));
+        let in_folder =
+            settings.folder.iter().try_for_each(|it| to_folder(host, it, settings.keep, snapshot));
+        in_bucket.and(in_folder)?;
+        host.write(&mark, b"", 0o600).map_err(|error| StepError::file("write", &mark, &error))?;
+        count += 1;
+    }
+    Ok(count)
+}
+
+/// CLUSTER/NODE/TIME.
+fn place(snapshot: &Snapshot) -> PathBuf {
+    let time = snapshot.folder.file_name().unwrap_or_default();
+    Path::new(&snapshot.record.cluster).join(&snapshot.record.node).join(time)
+}
+
+/// Has `put` copy each file of the snapshot to its name below `to`.
+fn each_file(
+    host: &dyn Host,
+    snapshot: &Snapshot,
+    to: &Path,
+    put: impl Fn(&Path, &str) -> Result<(), StepError>,
+) -> Result<(), StepError> {
+    // With the record it is whole.
+    for name in [DATA, KEYS, RECORD] {
+        let file = snapshot.folder.join(name);
+        if exists(host, &file)? {
+            put(&file, &to.join(name).to_string_lossy())?;
+        }
+    }
+    Ok(())
+}
+
+fn to_bucket(host: &dyn Host, bucket: &S3, snapshot: &Snapshot) -> Result<(), StepError> {
+    each_file(host, snapshot, &place(snapshot), |file, name| host.upload(bucket, name, file))
+}
+
+fn to_folder(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -> Result<(), StepError> {
+    // A copy there would fill /var, and be lost with it.
+    if !exists(host, folder)? || is_in_var(host, folder)? {
+        return Err(StepError::passing(
+            format!("{folder} is no folder of a mounted file system, so no snapshot is copied there"),
+            "`systemctl --failed` shows a mount that failed; `[snapshots] folder` must exist on it",
+        ));
+    }
+    let to = Path::new(folder).join(place(snapshot));
+    let put = |file: &Path, name: &str| {
+        host.run(&Command::new("install", ["-D", "-m", "600", &file.to_string_lossy(), name]).timeout(LONG))?;
+        host.run(&Command::new("sync", ["--file-system", name]).timeout(LONG))?;
+        Ok(())
+    };
+    each_file(host, snapshot, &to, put).inspect_err(|_| {
+        // Half of a copy would only take the space.
+        let _ = files::remove(host, &to);
+    })?;
+    let there = all_in(host, to.parent().expect("the machine's folder"))?;
+    there.iter().rev().skip(keep as usize).try_for_each(|old| files::remove(host, &old.folder))
+}

@@ -1,0 +1,328 @@
+//! `kindling restore`: the cluster's way back from a snapshot, when a majority of etcd's members is lost, or what they have.
+//!
+//! One member begins anew with the snapshot's data, and the others join it with new disks. Clients have seen later revisions than the
+//! snapshot has, so etcd's number of the next change jumps ahead, and all before it counts as compacted: whoever watches reads anew
+//! (<https://etcd.io/docs/v3.6/op-guide/recovery/#restoring-with-revision-bump>).
+//!
+//! The new data is made beside the old. From the mark on, the agent ends what a power cut interrupted; the old data stays.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use super::post_restore::{seen, settle};
+use crate::system::api::{answered, unanswered};
+use crate::system::snapshots::list::{DATA, Record, record};
+use crate::system::snapshots::tools::{LONG, check};
+use crate::system::{files, static_pods};
+use host::api::admin_client::{AdminClient, administrator};
+use host::api::control_planes;
+use host::api::etcd::Etcd;
+use host::api::objects::{List, Node};
+use host::api::read::Reader;
+use host::error::StepError;
+use host::kube::{KubeError, Method, Server};
+use host::retry::{Attempt, Patience, wait};
+use host::{Command, Host, exists};
+use model::file_spec::FileSpec;
+use model::paths::{ETCD_BEFORE, ETCD_BEGUN, ETCD_MANIFEST, ETCD_MEMBER, RESTORED, RESTORING, unit};
+use model::ports::{API_SERVER, ETCD_PEER};
+use model::render::peer_url;
+use model::role::{ControlPlaneRole, EtcdRole, NodeSpec, Role};
+
+/// The time that etcd's unit has to start or to end.
+const STOP: Duration = Duration::from_secs(120);
+/// More changes than a cluster makes in a second: a later restore must get higher numbers than an earlier one.
+const CHANGES_A_SECOND: u64 = 10_000;
+/// The jump that etcd's documents name, for a snapshot whose numbers are ahead of the clock.
+const LEAST_JUMP: u64 = 1_000_000_000;
+
+pub struct Restore<'a> {
+    pub host: &'a dyn Host,
+    pub spec: &'a NodeSpec,
+    /// The file with etcd's data, or the folder of a snapshot.
+    pub snapshot: &'a Path,
+}
+
+impl Restore<'_> {
+    fn data(&self) -> Result<String, StepError> {
+        let inside = self.snapshot.join(DATA);
+        let path = if exists(self.host, &inside)? { &inside } else { self.snapshot };
+        if !exists(self.host, path)? {
+            return Err(StepError::lasting(
+                format!("{} is not there", path.display()),
+                "`kindling snapshot list` shows the snapshots of this machine",
+            ));
+        }
+        Ok(path.display().to_string())
+    }
+
+    /// Finds all that would stop the restore, and says what it would do. Changes nothing.
+    pub fn plan(&self) -> Result<String, StepError> {
+        self.examine().map(|(plan, _)| plan)
+    }
+
+    /// The plan, and the snapshot's revision: for both etcd reads the whole database.
+    fn examine(&self) -> Result<(String, u64), StepError> {
+        let (host, spec) = (self.host, self.spec);
+        let place = Place::of(spec)?;
+        if !exists(host, ETCD_MANIFEST)? && !exists(host, ETCD_BEGUN)? {
+            return Err(StepError::lasting(
+                format!("{} has never had a member of etcd", spec.name),
+                "restore on a machine that was in the cluster; if none is left, let the machines form a new one from new disks, and restore there",
+            ));
+        }
+        let data = self.data()?;
+        let record = record(host, self.snapshot)?;
+        record.iter().try_for_each(|record| self.fits(&data, record))?;
+        let content = check(host, &data)?;
+        others_are_off(host, spec, &place)?;
+        let from = record.map_or(String::new(), |record| format!(" at {}", record.taken));
+        let plan = format!(
+            "the cluster {} would go back to what it was{from}: revision {}, {} keys in {data}\n\
+             - whatever was written later is lost\n\
+             - {} becomes its only member of etcd; what etcd has now is kept in {ETCD_BEFORE}\n\
+             - power the other machines that had one on with new disks, and they join; Nodes of such control planes are removed\n",
+            spec.cluster, content.revision, content.total_key, spec.name
+        );
+        Ok((plan, content.revision))
+    }
+
+    /// Whether the snapshot is of this cluster, and of a version whose data this machine's API server reads.
+    fn fits(&self, data: &str, record: &Record) -> Result<(), StepError> {
+        let cluster = &self.spec.cluster;
+        if record.cluster != cluster.as_str() {
+            return Err(StepError::lasting(
+                format!("{data} is of the cluster {}, and this machine is of {cluster}", record.cluster),
+                "choose a snapshot of this cluster",
+            ));
+        }
+        let own = self.spec.kubernetes().map(|kubernetes| kubernetes.version);
+        match own.zip(record.kubernetes.parse().ok()) {
+            Some((own, taken)) if !own.reads_data_of(taken) => Err(StepError::lasting(
+                format!("{data} is of Kubernetes {taken}, whose data this machine's {own} need not read"),
+                format!(
+                    "let machines with an image of {taken} form the cluster from new disks, and restore there"
+                ),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Restores the snapshot; `waiting` gets a line for each thing that takes long.
+    pub fn run(&self, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
+        let (host, spec) = (self.host, self.spec);
+        let (_, revision) = self.examine()?;
+        let data = self.data()?;
+        for path in [RESTORED, ETCD_BEFORE] {
+            files::remove(host, path)?;
+        }
+        waiting("etcdutl makes the new member's data");
+        host.run(&self.restored(&data, revision))?;
+        host.sync();
+        files::write(host, &FileSpec::public(RESTORING, format!("{data} is restored\n")))?;
+        finish(host, spec, waiting).map(|_| ())
+    }
+
+    fn restored(&self, data: &str, revision: u64) -> Command {
+        let (name, url) = (&self.spec.name, peer_url(self.spec.address()));
+        let now = self.host.wall_clock();
+        // To a number that the clock alone gives: the snapshot may have the jump of an earlier restore, and the next one may not.
+        let jump =
+            (now * CHANGES_A_SECOND).checked_sub(revision).filter(|jump| *jump > 0).unwrap_or(LEAST_JUMP);
+        let options = [
+            format!("--name={name}"),
+            format!("--initial-cluster={name}={url}"),
+            format!("--initial-advertise-peer-urls={url}"),
+            // No other cluster has the token, the old one neither: etcd's members refuse those of another.
+            format!("--initial-cluster-token={}-{now}", self.spec.cluster),
+            format!("--data-dir={RESTORED}"),
+            format!("--bump-revision={jump}"),
+            "--mark-compacted".to_owned(),
+        ];
+        let begin = ["snapshot", "restore", data].map(str::to_owned);
+        Command::new("etcdutl", begin.into_iter().chain(options)).timeout(LONG)
+    }
+}
+
+/// What has a member of etcd.
+enum Place<'a> {
+    /// kubeadm's pod, beside an API server.
+    Stacked(&'a ControlPlaneRole),
+    /// The service of a machine of an external etcd.
+    External(&'a EtcdRole),
+}
+
+impl<'a> Place<'a> {
+    fn of(spec: &'a NodeSpec) -> Result<Self, StepError> {
+        match &spec.role {
+            Role::ControlPlane(role) if role.etcd.is_none() => Ok(Self::Stacked(role)),
+            Role::Etcd(role) => Ok(Self::External(role)),
+            _ => Err(StepError::lasting(
+                format!("{} has no member of etcd", spec.name),
+                "run it on a machine that has one: a control plane, or with an external etcd one of its machines",
+            )),
+        }
+    }
+
+    /// The other machines that may have one, and their ports that show that they are on.
+    fn others(&self, spec: &NodeSpec) -> (Vec<Ipv4Addr>, &'static [u16]) {
+        match self {
+            Self::Stacked(role) => (role.peers.clone(), &[ETCD_PEER, API_SERVER]),
+            Self::External(role) => {
+                let others = role.members.values().copied().filter(|ip| *ip != spec.address());
+                (others.collect(), &[ETCD_PEER])
+            }
+        }
+    }
+
+    /// Stops the member, and has no boot in the middle start it.
+    fn stop(&self, host: &dyn Host) -> Result<(), StepError> {
+        let unit = match self {
+            Self::Stacked(_) => unit::KUBELET,
+            Self::External(_) => unit::ETCD,
+        };
+        host.run(&Command::new("systemctl", ["disable", "--now", unit]).timeout(STOP))?;
+        match self {
+            Self::Stacked(_) => static_pods::stop_control_plane(host),
+            Self::External(_) => Ok(()),
+        }
+    }
+
+    /// Starts the member, and waits until it answers.
+    fn start(
+        &self,
+        host: &dyn Host,
+        spec: &NodeSpec,
+        waiting: &mut dyn FnMut(&str),
+    ) -> Result<(), StepError> {
+        match self {
+            Self::Stacked(role) => {
+                host.run(&Command::new("systemctl", ["enable", "--now", unit::KUBELET]))?;
+                api_is_ready(host, spec, role, waiting)
+            }
+            Self::External(role) => {
+                host.run(&Command::new("chown", ["-R", "etcd:etcd", ETCD_MEMBER]))?;
+                host.run(&Command::new("systemctl", ["enable", "--now", unit::ETCD]).timeout(STOP))?;
+                let etcd = Etcd::new(host, &role.authority())?;
+                wait(
+                    host,
+                    Patience::seconds(spec.deadlines.ready),
+                    waiting,
+                    || Attempt::from(etcd.answers(spec.address())),
+                    "`journalctl -b -u etcd` shows why it does not start; `systemctl restart kindling` goes on with the restore",
+                )
+            }
+        }
+    }
+}
+
+/// Members that run have the old cluster's data, and would go on with it beside the new one.
+fn others_are_off(host: &dyn Host, spec: &NodeSpec, place: &Place<'_>) -> Result<(), StepError> {
+    let (others, ports) = place.others(spec);
+    let is_on = |ip: &&Ipv4Addr| {
+        ports.iter().any(|port| host.accepts(SocketAddr::from((**ip, *port)), Duration::from_secs(2)))
+    };
+    let on: Vec<String> = others.iter().filter(is_on).map(ToString::to_string).collect();
+    if on.is_empty() {
+        return Ok(());
+    }
+    Err(StepError::lasting(
+        format!("{} is still on, with the old cluster's data", on.join(", ")),
+        "power all other machines with a member of etcd off first. If a majority of them is well, the cluster needs no restore",
+    ))
+}
+
+fn rename(host: &dyn Host, from: &str, to: &str) -> Result<(), StepError> {
+    host.run(&Command::new("mv", ["--no-target-directory", from, to]))?;
+    host.sync();
+    Ok(())
+}
+
+/// Ends a restore that was begun on this machine; may be repeated. Returns whether there was one.
+pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -> Result<bool, StepError> {
+    if !exists(host, RESTORING)? {
+        return Ok(false);
+    }
+    let place = Place::of(spec)?;
+    let restored = format!("{RESTORED}/member");
+    if exists(host, &restored)? {
+        waiting("etcd stops, and what needs it");
+        place.stop(host)?;
+        if !exists(host, ETCD_BEFORE)? {
+            if exists(host, ETCD_MEMBER)? {
+                rename(host, ETCD_MEMBER, ETCD_BEFORE)?;
+            }
+        } else {
+            // Whatever etcd began after the old data was put away.
+            files::remove(host, ETCD_MEMBER)?;
+        }
+        rename(host, &restored, ETCD_MEMBER)?;
+    }
+    place.start(host, spec, waiting)?;
+    if let Place::Stacked(role) = place {
+        let client = AdminClient::own_first(host, spec, role)?;
+        forget_others(&client, spec, waiting)?;
+        let etcd = Etcd::of_control_plane(host, role)?;
+        let id = answered(host, || etcd.cluster_id(spec.address()).map_err(unanswered))?;
+        waiting("the cluster gets this machine's version, and its nodes hear of the restore");
+        settle(&client, spec, &id)?;
+        seen(host, &id)?;
+    }
+    // What systemctl and mv changed must outlive the mark.
+    host.sync();
+    files::remove(host, RESTORED)?;
+    files::remove(host, RESTORING)?;
+    Ok(true)
+}
+
+fn api_is_ready(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    role: &ControlPlaneRole,
+    waiting: &mut dyn FnMut(&str),
+) -> Result<(), StepError> {
+    let credentials = administrator(host, spec, role)?;
+    let server = Server::at(&spec.ca, spec.address(), API_SERVER);
+    wait(
+        host,
+        Patience::seconds(spec.deadlines.ready),
+        waiting,
+        || Attempt::from(host.get(&server, &credentials, "/readyz", Duration::from_secs(5)).map(|_| ())),
+        "`crictl ps -a` and `crictl logs` show why the API server or etcd does not start; `systemctl restart kindling` goes on with the restore",
+    )
+}
+
+/// Removes what the snapshot has of the other control planes: they come back as new machines.
+fn forget_others(
+    client: &AdminClient<'_>,
+    spec: &NodeSpec,
+    waiting: &mut dyn FnMut(&str),
+) -> Result<(), StepError> {
+    let forget = || -> Result<(), KubeError> {
+        let nodes: List<Node> = client.read("/api/v1/nodes")?;
+        let others =
+            nodes.items.iter().filter(|node| node.is_control_plane() && node.name() != spec.name.as_str());
+        for node in others {
+            // Kubernetes would keep them for a minute: CoreDNS among them, and the API servers by which kubeadm tells the version.
+            let pods =
+                "/api/v1/namespaces/kube-system/pods?gracePeriodSeconds=0&fieldSelector=spec.nodeName%3D";
+            client.send(Method::Delete, &format!("{pods}{}", node.name()), None)?;
+            match client.send(Method::Delete, &format!("/api/v1/nodes/{}", node.name()), None) {
+                Err(error) if error.status() != Some(404) => return Err(error),
+                _ => {}
+            }
+        }
+        for name in control_planes::list(client)?.keys().filter(|name| **name != spec.name) {
+            control_planes::set(client, name, None)?;
+        }
+        Ok(())
+    };
+    wait(
+        client.host(),
+        Patience::seconds(60),
+        waiting,
+        || Attempt::from(forget()),
+        "`kubectl get nodes`: delete the Nodes of the other control planes",
+    )
+}

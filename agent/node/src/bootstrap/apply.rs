@@ -1,0 +1,262 @@
+//! Applies a plan: look, act, look again; with a record on stable storage before each act and after it.
+
+use std::cell::RefCell;
+use std::path::Path;
+use std::time::Duration;
+
+use super::joined;
+use super::reconcile::{Context, Found};
+use super::steps::Step;
+use crate::system::console::Observer;
+use crate::system::facts::Facts;
+use crate::system::status_record::earlier;
+use host::Host;
+use host::error::StepError;
+use model::paths::STATUS_FILE;
+use model::role::types::RoleName;
+use model::role::{Mask, NodeSpec};
+use model::status::{ConsoleLine, Event, Failure, Moment, State, Status, StepRecord, StepState, step_id};
+
+struct Run<'a> {
+    host: &'a dyn Host,
+    observer: &'a mut dyn Observer,
+    status: Status,
+    start: Duration,
+    /// Programs may print secrets, and what they say is recorded and shown.
+    mask: Mask,
+}
+
+/// Runs every step. The returned status is also on the disk, and the observer got each line of it.
+pub fn apply(
+    spec: &NodeSpec,
+    facts: &Facts,
+    steps: &[Step],
+    host: &dyn Host,
+    observer: &mut dyn Observer,
+) -> Status {
+    let (node, role) = (spec.name.to_string(), spec.role_name().to_string());
+    let (before, unreadable) = match earlier(host) {
+        Ok(before) => (before, None),
+        Err(error) => (None, Some(error)),
+    };
+    let was_worker = before.as_ref().is_some_and(|before| before.role == RoleName::Worker.to_string());
+    let mut status = Status::begin(before, node, role, host.wall_clock());
+    status.container = facts.container.clone();
+    status.image = facts.image.clone();
+    status.steps = steps.iter().map(|step| record(step, &status, was_worker)).collect();
+    if let Some(error) = unreadable {
+        return refuse(status, error, observer);
+    }
+    let mut run = Run { host, observer, status, start: host.now(), mask: Mask::of(spec) };
+    let begun = run.node_line(Event::Begun { run: run.status.runs, at: host.clock().at });
+    run.remember(&begun);
+    run.observer.tell(&begun);
+    let result = run.steps(spec, steps);
+    run.finish(result)
+}
+
+/// Ends a run before its first step, and leaves the record on the disk as it is.
+fn refuse(mut status: Status, error: StepError, observer: &mut dyn Observer) -> Status {
+    let StepError { cause, remedy, retry } = error;
+    let event = Event::Failed { cause: cause.clone(), remedy: remedy.clone() };
+    observer.tell(&ConsoleLine { n: 0, total: status.steps.len(), step: status.node.clone(), event });
+    status.state = State::Failed;
+    status.failure = Some(Failure { step: "status".into(), cause, remedy, retry });
+    status
+}
+
+/// Creates a step's record, and carries over its counters from the previous run.
+pub fn record(step: &Step, before: &Status, was_worker: bool) -> StepRecord {
+    let find = |id: &str| before.steps.iter().find(|record| record.id == id);
+    // Release faf0e18 recorded `join` on all control plane nodes but the first. The ID is kept, because that agent
+    // would try to join again after a rollback.
+    let old =
+        find(step.id).or_else(|| find(step_id::JOIN).filter(|_| step.id == step_id::INIT && !was_worker));
+    // A role file that preflight refused may have replaced the record of the step by which the node joined.
+    let has_joined = step.joins() && before.has_joined();
+    StepRecord {
+        id: old.map_or(step.id, |record| &record.id).to_owned(),
+        title: step.title.clone(),
+        state: StepState::Pending,
+        at: None,
+        seconds: None,
+        detail: None,
+        begun: old.map_or(0, |r| r.begun),
+        changed: old.map_or(0, |r| r.changed),
+        half: old.is_some_and(|r| r.half),
+        completed: has_joined || old.is_some_and(|r| r.completed),
+    }
+}
+
+impl Run<'_> {
+    fn elapsed(&self) -> f64 {
+        self.host.now().saturating_sub(self.start).as_secs_f64()
+    }
+
+    fn save(&mut self) -> Result<(), StepError> {
+        self.status.seconds = self.elapsed();
+        (self.status.cpu_seconds, self.status.memory_mb) = self.host.usage();
+        let text =
+            serde_json::to_string_pretty(&self.status).expect("a status has only types that JSON knows");
+        let path = Path::new(STATUS_FILE);
+        self.host.write(path, text.as_bytes(), 0o644).map_err(|error| StepError::file("write", path, &error))
+    }
+
+    fn line(&self, n: usize, event: Event) -> ConsoleLine {
+        ConsoleLine { n: n + 1, total: self.status.steps.len(), step: self.status.steps[n].id.clone(), event }
+    }
+
+    fn node_line(&self, event: Event) -> ConsoleLine {
+        ConsoleLine { n: 0, total: self.status.steps.len(), step: self.status.node.clone(), event }
+    }
+
+    /// Adds a line to the record, before that is saved and shown.
+    fn remember(&mut self, line: &ConsoleLine) {
+        let moment = Moment::new(self.status.runs, self.host.clock(), line);
+        self.status.remember(moment);
+    }
+
+    fn steps(&mut self, spec: &NodeSpec, steps: &[Step]) -> Result<(), (usize, StepError)> {
+        for (n, step) in steps.iter().enumerate() {
+            self.step(spec, n, step).map_err(|error| (n, error))?;
+        }
+        // An earlier image recorded nothing of the join, or less.
+        if steps.iter().any(Step::joins) {
+            self.status.joined.extend(joined::record(spec));
+        }
+        Ok(())
+    }
+
+    fn step(&mut self, spec: &NodeSpec, n: usize, step: &Step) -> Result<(), StepError> {
+        let at = self.elapsed();
+        self.status.steps[n].at = Some(at);
+        self.status.steps[n].state = StepState::Running;
+        if let Found::Matches(remark) = self.look(spec, n, step)? {
+            return self.end(n, StepState::Unchanged, remark, at);
+        }
+        let waits = step.only_waits();
+        let interrupted = self.status.steps[n].half;
+        if !waits {
+            let record = &mut self.status.steps[n];
+            record.begun += 1;
+            record.half = true;
+        }
+        let started = self.line(n, Event::Started);
+        self.remember(&started);
+        // The record is on stable storage before the first effect, so that a power cut is known for what it is.
+        self.save()?;
+        self.observer.tell(&started);
+        let remark = self.with_context(spec, n, interrupted, |cx| step.act(cx))?;
+        if !waits {
+            // The second look is that of a later run: the step counts as completed, and not as interrupted.
+            self.status.steps[n].half = false;
+            self.status.steps[n].completed = true;
+            if step.joins() {
+                self.status.joined.extend(joined::record(spec));
+            }
+            if let Found::Differs(what) = self.look(spec, n, step)? {
+                self.status.steps[n].half = true;
+                return Err(StepError::passing(
+                    format!("done, but the machine still differs: {what}"),
+                    "another program may be changing the same thing; it is tried again",
+                ));
+            }
+            self.status.steps[n].changed += 1;
+        }
+        self.end(n, StepState::Done, remark, at)
+    }
+
+    fn end(&mut self, n: usize, state: StepState, remark: Option<String>, at: f64) -> Result<(), StepError> {
+        let seconds = self.elapsed() - at;
+        let record = &mut self.status.steps[n];
+        record.state = state;
+        record.seconds = Some(seconds);
+        record.detail = remark.map(|remark| self.mask.hide(&remark));
+        record.half = false;
+        let news = !record.completed || state == StepState::Done;
+        record.completed = true;
+        let event =
+            if state == StepState::Done { Event::Done { seconds } } else { Event::Unchanged { seconds } };
+        let line = self.line(n, event);
+        self.remember(&line);
+        if news {
+            self.save()?;
+        }
+        self.observer.tell(&line);
+        Ok(())
+    }
+
+    fn look(&mut self, spec: &NodeSpec, n: usize, step: &Step) -> Result<Found, StepError> {
+        self.with_context(spec, n, self.status.steps[n].half, |cx| step.look(cx))
+    }
+
+    fn with_context<T>(
+        &mut self,
+        spec: &NodeSpec,
+        n: usize,
+        interrupted: bool,
+        work: impl FnOnce(&mut Context<'_>) -> T,
+    ) -> T {
+        let completed = self.status.steps[n].completed;
+        let host = self.host;
+        let run = RefCell::new(self);
+        let mut waiting = |what: &str| run.borrow_mut().tell(n, what, Event::Waiting);
+        let mut working = |what: &str| run.borrow_mut().tell(n, what, Event::Working);
+        work(&mut Context {
+            host,
+            spec,
+            completed,
+            interrupted,
+            waiting: &mut waiting,
+            working: &mut working,
+        })
+    }
+
+    /// Records and shows what a step waits for or does.
+    fn tell(&mut self, n: usize, what: &str, event: fn(String) -> Event) {
+        let what = self.mask.hide(what);
+        self.status.steps[n].detail = Some(what.clone());
+        let line = self.line(n, event(what));
+        self.remember(&line);
+        // This record is for people; the next save that matters reports its own failure.
+        let _ = self.save();
+        self.observer.tell(&line);
+    }
+
+    fn finish(mut self, result: Result<(), (usize, StepError)>) -> Status {
+        let event = match result {
+            Ok(()) => {
+                self.status.state = State::Done;
+                Event::Done { seconds: self.elapsed() }
+            }
+            Err((n, StepError { cause, remedy, retry })) => {
+                let (cause, remedy) = (self.mask.hide(&cause), self.mask.hide(&remedy));
+                let record = &mut self.status.steps[n];
+                record.state = StepState::Failed;
+                record.detail = Some(cause.clone());
+                self.status.state = State::Failed;
+                let event = Event::Failed { cause: cause.clone(), remedy: remedy.clone() };
+                let line = self.line(n, event.clone());
+                self.remember(&line);
+                self.observer.tell(&line);
+                self.status.failure =
+                    Some(Failure { step: self.status.steps[n].id.clone(), cause, remedy, retry });
+                event
+            }
+        };
+        let line = self.node_line(event);
+        self.remember(&line);
+        if let Err(error) = self.save() {
+            // The console and the journal get the result all the same.
+            self.status.failure.get_or_insert(Failure {
+                step: "status".into(),
+                cause: error.cause,
+                remedy: error.remedy,
+                retry: true,
+            });
+            self.status.state = State::Failed;
+        }
+        self.observer.tell(&line);
+        self.status
+    }
+}

@@ -1,0 +1,140 @@
+//! Whether this machine's kubeadm fits the cluster. kubeadm starts the etcd of its own version and does not compare it
+//! with the others'.
+
+use super::reconcile::Context;
+use host::api::admin_client::AdminClient;
+use host::api::cluster_configuration::{ClusterConfiguration, PATH};
+use host::api::etcd::Etcd;
+use host::api::lease::Lock;
+use host::api::objects::ConfigMap;
+use host::api::read::Reader;
+use host::error::StepError;
+use host::retry::{Attempt, Patience, Reason, wait};
+use model::role::components::etcd_minor;
+use model::role::types::KubernetesVersion;
+
+/// Whether a machine with this kubeadm may join by the ConfigMap's version. A ConfigMap without a version is waited for.
+pub fn verdict(config: &ConfigMap, kubeadm: KubernetesVersion, control_plane: bool) -> Attempt<()> {
+    let noted = ClusterConfiguration::of(config).and_then(|config| config.version());
+    match noted.map(|cluster| refusal(kubeadm, cluster, control_plane)) {
+        Some(None) => Attempt::Ready(()),
+        Some(Some(error)) => Attempt::Never(error),
+        None => Attempt::NotYet(Reason::new(
+            "the ConfigMap kubeadm-config names no version",
+            "`kubectl -n kube-system edit configmap kubeadm-config`: ClusterConfiguration must have `kubernetesVersion`",
+        )),
+    }
+}
+
+/// Why a machine with this kubeadm may not join a cluster of that version.
+fn refusal(kubeadm: KubernetesVersion, cluster: KubernetesVersion, control_plane: bool) -> Option<StepError> {
+    let newer = (kubeadm.major, kubeadm.minor) > (cluster.major, cluster.minor);
+    let older = (kubeadm.major, kubeadm.minor) < (cluster.major, cluster.minor);
+    let why = if control_plane && (newer || older) {
+        "it would start an etcd member and a control plane of its own version"
+    } else if newer {
+        "its kubelet would be newer than the API servers"
+    } else {
+        return None;
+    };
+    Some(StepError::lasting(
+        format!("the cluster is of Kubernetes {cluster}, this image has {kubeadm}: {why}"),
+        format!(
+            "boot this machine with an image of v{}.{}; or upgrade the cluster with `kindling upgrade` first",
+            cluster.major, cluster.minor
+        ),
+    ))
+}
+
+/// Checks the version before kubeadm writes etcd's manifest, and without an answer fails. Where the API needs this very
+/// member, the versions of the other members count.
+pub fn may_write_etcd(
+    cx: &mut Context<'_>,
+    client: &AdminClient<'_>,
+    etcd: &Etcd<'_>,
+    kubeadm: KubernetesVersion,
+    lock: Option<&Lock<'_>>,
+) -> Result<(), StepError> {
+    let (host, spec) = (cx.host, cx.spec);
+    let peers = &spec.control_plane().expect("only control planes have etcd members").peers;
+    wait(
+        host,
+        Patience::seconds(spec.deadlines.cluster),
+        cx.waiting,
+        || {
+            if let Some(Err(lost)) = lock.map(Lock::keep) {
+                return Attempt::Never(lost);
+            }
+            let error = match client.read::<ConfigMap>(PATH) {
+                Ok(config) => return verdict(&config, kubeadm, true),
+                Err(error) => error,
+            };
+            let theirs = peers.iter().find_map(|peer| Some(etcd.version_without_quorum(*peer).ok()?.minor));
+            match theirs {
+                Some(minor) if minor == etcd_minor(kubeadm) => Attempt::Ready(()),
+                Some(minor) => Attempt::Never(StepError::lasting(
+                    format!(
+                        "the other etcd members are of version 3.{minor}, and kubeadm {kubeadm} starts 3.{}",
+                        etcd_minor(kubeadm)
+                    ),
+                    "boot this machine with the image that the others run",
+                )),
+                None => Attempt::NotYet(
+                    Reason::from(error)
+                        .reworded(|error| format!("the cluster's version is not known: {error}")),
+                ),
+            }
+        },
+        "power the other control planes on: their consoles say what they wait for",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use host::api::objects::Metadata;
+
+    fn config_map(data: &[(&str, &str)]) -> ConfigMap {
+        let data = data.iter().map(|(key, text)| ((*key).to_owned(), (*text).to_owned())).collect();
+        ConfigMap { metadata: Metadata::default(), data }
+    }
+
+    #[test]
+    fn a_version_that_is_not_there_is_waited_for_and_a_suffix_is_read_over() {
+        let said = |line: &str| {
+            let text = format!("kind: ClusterConfiguration\n{line}\n");
+            verdict(
+                &config_map(&[("ClusterConfiguration", &text)]),
+                "v1.36.3".parse().expect("a version"),
+                false,
+            )
+        };
+        for line in ["kubernetesVersion: v1.36.0-rc.1", "kubernetesVersion: \"v1.37.2+vendor.1\""] {
+            assert!(matches!(said(line), Attempt::Ready(())), "{line}");
+        }
+        assert!(matches!(said("kubernetesVersion: v1.35.0-beta.0"), Attempt::Never(_)));
+        for line in ["", "kubernetesVersion: latest", "kubernetesVersion:"] {
+            assert!(matches!(said(line), Attempt::NotYet(_)), "{line}");
+        }
+        assert!(matches!(
+            verdict(&config_map(&[]), "v1.36.3".parse().expect("a version"), true),
+            Attempt::NotYet(_)
+        ));
+    }
+
+    #[test]
+    fn only_a_kubeadm_of_the_clusters_minor_version_makes_a_control_plane() {
+        let refused = |kubeadm: &str, cluster: &str, control_plane| {
+            let version = |text: &str| text.parse().expect("a version");
+            refusal(version(kubeadm), version(cluster), control_plane).is_some()
+        };
+        for (kubeadm, cluster, control_plane, worker) in [
+            ("v1.37.2", "v1.37.0", false, false),
+            ("v1.37.2", "v1.36.3", true, true),
+            ("v1.36.3", "v1.37.2", true, false),
+        ] {
+            assert_eq!(refused(kubeadm, cluster, true), control_plane, "{kubeadm} {cluster}");
+            assert_eq!(refused(kubeadm, cluster, false), worker, "{kubeadm} {cluster}");
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! The etcd member of a control plane that joins: the only part of a join that one machine at a time may do.
+//!
+//! kubeadm announces the member without a vote (a learner), writes its manifest, waits, and gives it its vote once it has
+//! caught up. What remains where kubeadm was interrupted is done here.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::Duration;
+
+use crate::bootstrap::cluster_version::may_write_etcd;
+use crate::bootstrap::kubeadm_phases::Part;
+use crate::bootstrap::reconcile::Context;
+use crate::bootstrap::{crash_log, kubeadm_phases};
+use crate::system::{files, kubeadm, manifest};
+use host::api::admin_client::AdminClient;
+use host::api::etcd::{Etcd, Member, member_at};
+use host::api::lease;
+use host::api::lease::Lock;
+use host::error::StepError;
+use host::kube::KubeError;
+use host::retry::{Attempt, Patience, Reason, wait};
+use host::{Command, Host, exists, read_text};
+use model::file_spec::FileSpec;
+use model::paths::{ETCD_DATA, ETCD_MANIFEST, ETCD_MEMBER, ETCD_REMOVED, unit};
+use model::role::NodeSpec;
+use model::role::types::KubernetesVersion;
+
+const MOST_REMOVALS: usize = 3;
+const OTHERS_ARE_OFF: &str = "power the other control planes on: their consoles say what they wait for";
+const STARVED: &str = "`journalctl -b -u kubelet` and the containers' logs in /var/log/pods say why; the machine may be starved: raise [deadlines] kubeadm";
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct JoinEtcd {
+    /// kubeadm's configuration, for the manifest of an etcd member that a power cut took away.
+    pub config: FileSpec,
+    /// The kubelet's kubeconfig until it has its certificate.
+    pub bootstrap: FileSpec,
+}
+
+/// Adds this machine's etcd member, or completes what an interrupted run had begun, and waits until it runs.
+pub fn join(
+    cx: &mut Context<'_>,
+    join: &JoinEtcd,
+    part: &Part,
+    version: KubernetesVersion,
+) -> Result<(), StepError> {
+    let (host, spec) = (cx.host, cx.spec);
+    let role = spec.control_plane().expect("only control planes have etcd members");
+    let etcd = Etcd::of_control_plane(host, role)?;
+    if manifest_is_whole(host)? {
+        return wait_until_it_runs(cx, &etcd, None);
+    }
+    files::remove(host, ETCD_MANIFEST)?;
+    let client = AdminClient::new(host, spec, role)?;
+    if let Some(members) = has_data(cx, &etcd)? {
+        may_write_etcd(cx, &client, &etcd, version, None)?;
+        (cx.working)(
+            "the etcd member's data is here, and its manifest was lost with the power: writing it again",
+        );
+        write_manifest(cx, join, &members)?;
+        return wait_until_it_runs(cx, &etcd, None);
+    }
+    let lock = acquire(cx, &client)?;
+    let result =
+        may_write_etcd(cx, &client, &etcd, version, Some(&lock)).and_then(|()| add(cx, &etcd, part, &lock));
+    lock.release_after(result)
+}
+
+/// Waits until no other machine changes etcd's members.
+fn acquire<'a>(cx: &mut Context<'_>, client: &'a AdminClient<'a>) -> Result<Lock<'a>, StepError> {
+    let (name, deadline) = (cx.spec.name.as_str(), cx.spec.deadlines.cluster);
+    lease::acquire(client, lease::ETCD_JOIN, name, deadline, cx.waiting)
+}
+
+fn manifest_is_whole(host: &dyn Host) -> Result<bool, StepError> {
+    Ok(read_text(host, ETCD_MANIFEST)?.is_some_and(|text| manifest::is_whole(&text)))
+}
+
+/// The members as another one lists them, and the address of that one.
+fn members(etcd: &Etcd<'_>, spec: &NodeSpec) -> Result<(Ipv4Addr, Vec<Member>), Reason> {
+    let role = spec.control_plane().expect("only control planes have etcd members");
+    let mut reasons: Vec<Reason> = Vec::new();
+    for peer in &role.peers {
+        match etcd.members(*peer) {
+            Ok(members) => return Ok((*peer, members)),
+            // The exact reason differs from one attempt to the next.
+            Err(KubeError::Unreachable { .. }) => reasons.push(format!("{peer} does not answer").into()),
+            Err(error) => reasons.push(Reason::from(error).reworded(|error| format!("{peer}: {error}"))),
+        }
+    }
+    if reasons.is_empty() {
+        return Err("this control plane has no peers".into());
+    }
+    Err(Reason::all(&reasons).reworded(|all| format!("no etcd member answers: {all}")))
+}
+
+/// This machine's member, and the address of the member that lists it.
+fn own_member(etcd: &Etcd<'_>, spec: &NodeSpec) -> Option<(Ipv4Addr, Member)> {
+    let (teller, members) = members(etcd, spec).ok()?;
+    Some((teller, member_at(&members, spec.address())?.clone()))
+}
+
+/// The members, if this machine's is one of them and its data is here. Such a member is started, not removed.
+fn has_data(cx: &mut Context<'_>, etcd: &Etcd<'_>) -> Result<Option<Vec<Member>>, StepError> {
+    let (host, spec) = (cx.host, cx.spec);
+    if !exists(host, ETCD_MEMBER)? {
+        return Ok(None);
+    }
+    let (_, members) = wait(
+        host,
+        Patience::seconds(spec.deadlines.cluster),
+        cx.waiting,
+        || members(etcd, spec).into(),
+        OTHERS_ARE_OFF,
+    )?;
+    Ok(member_at(&members, spec.address()).is_some().then_some(members))
+}
+
+/// Adds the member; called under the lock.
+fn add(cx: &mut Context<'_>, etcd: &Etcd<'_>, part: &Part, lock: &Lock<'_>) -> Result<(), StepError> {
+    let teller = wait_for_the_others(cx, etcd, lock)?;
+    let (host, spec) = (cx.host, cx.spec);
+    let now = etcd.members(teller).unwrap_or_default();
+    if let Some(own) = member_at(&now, spec.address()) {
+        (cx.working)("removing the etcd member that this machine had before");
+        etcd.remove(teller, own.id, cx.waiting, &|| lock.check())?;
+    }
+    files::remove(host, ETCD_DATA)?;
+    let added = lock.fence(|meanwhile| kubeadm_phases::run_part(cx, "join", part, meanwhile))?;
+    match added {
+        // kubeadm gave up or died: the member may start all the same.
+        Err(error) if manifest_is_whole(host)? => {
+            (cx.waiting)(&format!("waiting on for the member: {error}"))
+        }
+        other => other?,
+    }
+    wait_until_it_runs(cx, etcd, Some(lock))
+}
+
+/// Waits until all other members run, as etcd takes no new one before. Returns the address of one of them.
+fn wait_for_the_others(
+    cx: &mut Context<'_>,
+    etcd: &Etcd<'_>,
+    lock: &Lock<'_>,
+) -> Result<Ipv4Addr, StepError> {
+    let (host, spec) = (cx.host, cx.spec);
+    wait(
+        host,
+        Patience::seconds(spec.deadlines.kubeadm),
+        cx.waiting,
+        || {
+            if let Err(lost) = lock.keep() {
+                return Attempt::Never(lost);
+            }
+            let (teller, members) = match members(etcd, spec) {
+                Ok(told) => told,
+                Err(reason) => return Attempt::NotYet(reason),
+            };
+            for other in members.iter().filter(|m| !m.is_at(spec.address())) {
+                let name = other.label();
+                let answers = other.address().map(|address| etcd.answers(address));
+                if !other.started || !matches!(answers, Some(Ok(()))) {
+                    return Attempt::NotYet(Reason::new(
+                        format!("the etcd member {name} does not run"),
+                        "power its machine on; if it is gone for good, run `kindling reset` for it or remove the member with `etcdctl member remove`",
+                    ));
+                }
+            }
+            Attempt::Ready(teller)
+        },
+        OTHERS_ARE_OFF,
+    )
+}
+
+/// Writes the manifest that kubeadm would have written, from the members that the others know: kubeadm itself asks the
+/// API for them, and the API needs this member.
+fn write_manifest(cx: &mut Context<'_>, join: &JoinEtcd, members: &[Member]) -> Result<(), StepError> {
+    let (host, spec) = (cx.host, cx.spec);
+    // A kubelet that sees the manifest before it is complete would start another cluster.
+    host.run(&Command::new("systemctl", ["stop", unit::KUBELET]))?;
+    files::write(host, &join.config)?;
+    let path = join.config.path.display().to_string();
+    let command = Command::new("kubeadm", ["init", "phase", "etcd", "local", "--config", &path]);
+    let written = kubeadm::ended(host, spec, "init phase etcd local", &command, host.run(&command));
+    // The file has the bootstrap token.
+    written.and(files::remove(host, &join.config.path))?;
+    let text = read_text(host, ETCD_MANIFEST)?.unwrap_or_default();
+    let path = Path::new(ETCD_MANIFEST);
+    let text =
+        manifest::of_existing_cluster(&text, &spec.name, spec.address(), members).map_err(|error| {
+            StepError::passing(
+                format!("{} {error}", path.display()),
+                "kubeadm writes it again at the next try",
+            )
+        })?;
+    host.write(path, text.as_bytes(), 0o600).map_err(|e| StepError::file("write", path, &e))?;
+    host.run(&Command::new("systemctl", ["start", unit::KUBELET]))?;
+    Ok(())
+}
+
+fn wait_until_it_runs(
+    cx: &mut Context<'_>,
+    etcd: &Etcd<'_>,
+    lock: Option<&Lock<'_>>,
+) -> Result<(), StepError> {
+    let (host, spec) = (cx.host, cx.spec);
+    host.run(&Command::new("systemctl", ["enable", "--now", unit::KUBELET]))?;
+    let patience =
+        Patience { longest: Duration::from_secs(2), ..Patience::seconds(spec.deadlines.kubeadm / 3) };
+    let waited = wait(
+        host,
+        patience,
+        cx.waiting,
+        || {
+            if let Some(Err(lost)) = lock.map(Lock::keep) {
+                return Attempt::Never(lost);
+            }
+            match etcd.answers(spec.address()).map_err(|error| error.status()) {
+                Ok(()) => Attempt::Ready(()),
+                Err(None) => Attempt::not_yet("this machine's etcd member does not answer yet"),
+                Err(Some(_)) => match promoted(etcd, spec, lock) {
+                    Ok(true) => Attempt::not_yet("this machine's etcd member has got its vote"),
+                    Ok(false) => Attempt::not_yet("this machine's etcd member has no quorum yet"),
+                    Err(lost) => Attempt::Never(lost),
+                },
+            }
+        },
+        STARVED,
+    );
+    match waited {
+        Ok(()) => Ok(()),
+        Err(late) => {
+            // A member is not given up where the lease ended.
+            lock.map_or(Ok(()), Lock::keep)?;
+            Err(give_up(cx, etcd, lock, late)?)
+        }
+    }
+}
+
+/// Gives the member its vote, which kubeadm does unless it was interrupted before.
+fn promoted(etcd: &Etcd<'_>, spec: &NodeSpec, lock: Option<&Lock<'_>>) -> Result<bool, StepError> {
+    let Some((teller, own)) = own_member(etcd, spec).filter(|(_, own)| own.learner) else { return Ok(false) };
+    // etcd gives no vote to a member that has not caught up, so without the lease nothing is lost by it. A later run must not wait
+    // for the lease: its holder waits for this vote.
+    lock.map_or(Ok(()), Lock::check)?;
+    Ok(etcd.promote(teller, own.id).is_ok())
+}
+
+/// Makes the error of a member that did not start in time. One that never started is taken out again, where the others
+/// can do without it.
+fn give_up(
+    cx: &mut Context<'_>,
+    etcd: &Etcd<'_>,
+    lock: Option<&Lock<'_>>,
+    late: StepError,
+) -> Result<StepError, StepError> {
+    let (host, spec) = (cx.host, cx.spec);
+    let cause = format!("{}{}", late.cause, crash_log::of_control_plane(host));
+    let never_started =
+        own_member(etcd, spec).filter(|(teller, own)| !own.started && etcd.answers(*teller).is_ok());
+    let Some((teller, own)) = never_started else { return Ok(StepError { cause, ..late }) };
+    let before = read_text(host, ETCD_REMOVED)?.unwrap_or_default();
+    if before.lines().count() >= MOST_REMOVALS {
+        return Ok(StepError::lasting(
+            format!("{cause}; it was added and taken out again {MOST_REMOVALS} times"),
+            late.remedy,
+        ));
+    }
+    // A run that goes on with an earlier one's member has no lease yet.
+    let role = spec.control_plane().expect("only control planes have etcd members");
+    let client = AdminClient::new(host, spec, role)?;
+    let taken = match lock {
+        Some(_) => None,
+        None => Some(acquire(cx, &client)?),
+    };
+    let lock = lock.or(taken.as_ref()).expect("one of the two is there");
+    lock.check()?;
+    let path = Path::new(ETCD_REMOVED);
+    host.write(path, format!("{before}{}\n", own.id).as_bytes(), 0o644)
+        .map_err(|e| StepError::file("write", path, &e))?;
+    files::remove(host, ETCD_MANIFEST)?;
+    etcd.remove(teller, own.id, cx.waiting, &|| lock.check())?;
+    files::remove(host, ETCD_DATA)?;
+    if let Some(lock) = taken {
+        lock.release();
+    }
+    Ok(StepError { cause: format!("{cause}; it was taken out again, and is added anew"), ..late })
+}

@@ -1,0 +1,362 @@
+//! The waiting room: while the agent runs, a control plane answers the others whether it knows a cluster, and votes on who
+//! forms a new one ([`model::formation`]). So does a member of an external etcd.
+//!
+//! Where machines are powered on at once, no API server answers yet, whether there is a cluster or not. So silence is no
+//! answer: they ask each other's agents, which answer within a second of their start.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::io::Write;
+use std::net::{IpAddr, Ipv4Addr, Shutdown, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use rustls::pki_types::pem::PemObject;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use time::OffsetDateTime;
+
+use crate::system::http::{Until, read_body, reply, server_config};
+use host::api::formation;
+use host::linux::Linux;
+use model::formation::{Answer, Question};
+use model::paths::{ETCD_WAL, KUBEADM_TRACES, VOTES};
+use model::pki::{Leaf, Pair};
+use model::ports::WAITING_ROOM as PORT;
+use model::role::types::{Certificate, DnsName};
+use model::role::{NodeSpec, Role};
+
+/// The deadline of a connection, from its start to the end of the answer.
+const TIMEOUT: Duration = formation::TIMEOUT;
+/// The most connections at the same time; one more ends the oldest.
+const MOST: usize = 64;
+/// The pause after a connection that could not be accepted: without a free file descriptor the next one fails at once,
+/// too.
+const PAUSE: Duration = Duration::from_millis(100);
+/// A clock that moved by more was set right, and the certificate is of the wrong time.
+const CLOCK_MOVED: time::Duration = time::Duration::minutes(10);
+
+/// Answers in threads until this process ends, on a machine that its peers ask. The machine's files are below `root`.
+pub fn open(spec: &NodeSpec, root: &Path) -> io::Result<()> {
+    let (authority, clients, traces, joins, peers): (_, _, _, _, Vec<Ipv4Addr>) = match &spec.role {
+        Role::ControlPlane(role) => {
+            (spec.authority(role), &role.pki.etcd_ca, KUBEADM_TRACES, role.joins, role.peers.clone())
+        }
+        Role::Etcd(role) => {
+            (role.authority(), &role.ca, &[ETCD_WAL][..], false, role.members.values().copied().collect())
+        }
+        Role::Worker(_) | Role::LoadBalancer(_) => return Ok(()),
+    };
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))?;
+    let below = |path: &str| root.join(path.trim_start_matches('/'));
+    let room = Room {
+        authority,
+        clients: clients.clone(),
+        name: spec.name.clone(),
+        address: spec.address(),
+        traces: traces.iter().copied().map(below).collect(),
+        joins,
+        votes: Mutex::new(below(VOTES)),
+        may_form: peers.into_iter().chain([spec.address()]).collect(),
+        tls: Mutex::default(),
+        guests: Mutex::default(),
+    };
+    room.tls(OffsetDateTime::now_utc()).map_err(io::Error::other)?;
+    let room = Arc::new(room);
+    std::thread::Builder::new().name("waiting-room".into()).spawn(move || room.serve(listener.incoming()))?;
+    Ok(())
+}
+
+/// What all connections share.
+struct Room {
+    authority: Pair,
+    /// The CA of those who may ask: etcd's, which signs only for the machines that have its key.
+    clients: Certificate,
+    name: DnsName,
+    address: Ipv4Addr,
+    /// The paths that only a cluster leaves on this machine's disk.
+    traces: Vec<PathBuf>,
+    /// The cluster was up when this machine's seed was rendered.
+    joins: bool,
+    /// The file of this machine's votes. One question is answered after the other.
+    votes: Mutex<PathBuf>,
+    /// The machines that ask, this one among them.
+    may_form: BTreeSet<Ipv4Addr>,
+    /// The settings with the certificate, and when it was issued.
+    tls: Mutex<Option<(OffsetDateTime, Arc<ServerConfig>)>>,
+    /// The open connections, the oldest first.
+    guests: Mutex<Vec<Guest>>,
+}
+
+struct Guest {
+    stream: Arc<TcpStream>,
+    is_peer: bool,
+}
+
+impl Room {
+    fn serve(self: &Arc<Self>, connections: impl Iterator<Item = io::Result<TcpStream>>) {
+        for connection in connections {
+            match connection {
+                Ok(stream) => self.admit(stream),
+                Err(_) => std::thread::sleep(PAUSE),
+            }
+        }
+    }
+
+    /// Answers one connection in a thread of its own.
+    fn admit(self: &Arc<Self>, stream: TcpStream) {
+        let end = Instant::now() + TIMEOUT;
+        let is_peer = stream.peer_addr().is_ok_and(|address| match address.ip() {
+            IpAddr::V4(ip) => self.may_form.contains(&ip),
+            IpAddr::V6(_) => false,
+        });
+        let stream = Arc::new(stream);
+        {
+            let mut guests = self.guests();
+            if guests.len() >= MOST {
+                // A flood of other connections must not end a peer's question.
+                let oldest = guests.iter().position(|guest| !guest.is_peer).unwrap_or(0);
+                let _ = guests.remove(oldest).stream.shutdown(Shutdown::Both);
+            }
+            guests.push(Guest { stream: Arc::clone(&stream), is_peer });
+        }
+        let (room, guest) = (Arc::clone(self), Arc::clone(&stream));
+        let thread = std::thread::Builder::new().name("waiting-room".into()).spawn(move || {
+            // A bad request gets no answer, and the connection ends.
+            let _ = room.answer(&guest, end);
+            room.dismiss(&guest);
+        });
+        if thread.is_err() {
+            self.dismiss(&stream);
+        }
+    }
+
+    fn dismiss(&self, stream: &Arc<TcpStream>) {
+        let _ = stream.shutdown(Shutdown::Both);
+        self.guests().retain(|guest| !Arc::ptr_eq(&guest.stream, stream));
+    }
+
+    fn guests(&self) -> MutexGuard<'_, Vec<Guest>> {
+        self.guests.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The TLS settings at this time. The room opens before the machine's clock is set.
+    fn tls(&self, now: OffsetDateTime) -> Result<Arc<ServerConfig>, String> {
+        let mut tls = self.tls.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((issued, config)) = &*tls
+            && (now - *issued).abs() < CLOCK_MOVED
+        {
+            return Ok(Arc::clone(config));
+        }
+        let names = [self.address.to_string()];
+        let life = time::Duration::days(1);
+        let common_name = self.name.as_str();
+        let leaf = Leaf { common_name, organization: None, names: &names, server: true, life };
+        let config = Arc::new(server_config(&self.authority, Some(&*self.clients), &leaf, now)?);
+        *tls = Some((now, Arc::clone(&config)));
+        Ok(config)
+    }
+
+    fn answer(&self, stream: &TcpStream, end: Instant) -> io::Result<()> {
+        let config = self.tls(OffsetDateTime::now_utc()).map_err(io::Error::other)?;
+        let connection = ServerConnection::new(config).map_err(io::Error::other)?;
+        let mut stream = StreamOwned::new(connection, Until { stream, end });
+        let question = read_body(&mut stream)?;
+        reply(&mut stream, &self.vote(&serde_json::from_slice(&question)?)?)?;
+        stream.conn.send_close_notify();
+        stream.flush()
+    }
+
+    /// A disk that cannot be read is not a new one: then there is no answer.
+    fn has_cluster(&self) -> io::Result<bool> {
+        if self.joins {
+            return Ok(true);
+        }
+        for path in &self.traces {
+            if path.try_exists()? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn vote(&self, question: &Question) -> io::Result<String> {
+        let votes = self.votes.lock().unwrap_or_else(PoisonError::into_inner);
+        let answer = Answer {
+            name: self.name.clone(),
+            may_form: self.may_form.clone(),
+            has_cluster: self.has_cluster()?,
+            voter: formation::hear(&Linux::default(), &votes, question)?,
+        };
+        Ok(serde_json::to_string(&answer)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::net::SocketAddr;
+    use std::sync::LazyLock;
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use super::*;
+    use host::Host;
+    use host::api::admin_client::client_certificate;
+    use host::api::formation::{Heard, ask};
+    use host::kube::Credentials;
+    use model::formation::{Ballot, Voter};
+
+    static AUTHORITY: LazyLock<Pair> =
+        LazyLock::new(|| pki::authority("kubernetes", OffsetDateTime::now_utc()).expect("a CA"));
+    static PEER: LazyLock<Credentials> = LazyLock::new(|| {
+        client_certificate(&Linux::default(), &AUTHORITY, "cp1", None).expect("a certificate")
+    });
+
+    fn room(traces: Vec<PathBuf>) -> (Arc<Room>, SocketAddr) {
+        static ROOMS: AtomicUsize = AtomicUsize::new(0);
+        let folder = format!("kindling-room-{}-{}", std::process::id(), ROOMS.fetch_add(1, Relaxed));
+        let room = Arc::new(Room {
+            authority: AUTHORITY.clone(),
+            clients: AUTHORITY.certificate.clone(),
+            name: "cp2".parse().expect("a name"),
+            address: Ipv4Addr::LOCALHOST,
+            traces,
+            joins: false,
+            votes: Mutex::new(std::env::temp_dir().join(folder).join("votes.json")),
+            may_form: BTreeSet::new(),
+            tls: Mutex::default(),
+            guests: Mutex::default(),
+        });
+        // As an agent has both before it opens its room.
+        room.tls(OffsetDateTime::now_utc()).expect("settings");
+        LazyLock::force(&PEER);
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let server = Arc::clone(&room);
+        std::thread::spawn(move || server.serve(listener.incoming()));
+        (room, address)
+    }
+
+    /// The answer that a peer gets, which asks again where it got none in time.
+    fn answer(address: SocketAddr, question: &Question) -> Option<Answer> {
+        (0..3).find_map(|_| match ask(&Linux::default(), &AUTHORITY.certificate, &PEER, address, question) {
+            Ok(Heard::Answer(answer)) => Some(*answer),
+            Ok(Heard::Mute) => None,
+            other => panic!("the room is open: {other:?}"),
+        })
+    }
+
+    fn idle(address: SocketAddr) -> TcpStream {
+        let stream = TcpStream::connect(address).expect("a connection");
+        stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
+        stream
+    }
+
+    /// How long it takes until the other side has ended this connection.
+    fn ended(mut stream: &TcpStream) -> Duration {
+        let start = Instant::now();
+        while stream.read(&mut [0; 64]).is_ok_and(|read| read > 0) {}
+        start.elapsed()
+    }
+
+    #[test]
+    fn idle_and_dripping_clients_keep_nobody_from_an_answer() {
+        let (_, address) = room(Vec::new());
+        let start = Instant::now();
+        let silent: Vec<TcpStream> = (0..60).map(|_| idle(address)).collect();
+        let mut dripping = idle(address);
+        let drip = std::thread::spawn(move || {
+            // The beginning of a TLS record that is 512 bytes long.
+            for byte in [22, 3, 1, 2, 0].into_iter().chain(std::iter::repeat(1)) {
+                if dripping.write_all(&[byte]).is_err() {
+                    return start.elapsed();
+                }
+                std::thread::sleep(Duration::from_millis(1500));
+            }
+            unreachable!("it drips for ever")
+        });
+        for n in 0..20 {
+            assert!(answer(address, &Question::State).is_some(), "question {n}");
+        }
+        let dripped = drip.join().expect("no panic");
+        assert!(dripped < TIMEOUT * 4, "it dripped for {dripped:?}");
+        silent.iter().for_each(|stream| _ = ended(stream));
+        assert!(start.elapsed() < TIMEOUT * 4, "idle clients stayed for {:?}", start.elapsed());
+    }
+
+    #[test]
+    fn one_connection_too_many_ends_the_oldest() {
+        let (room, address) = room(Vec::new());
+        let silent: Vec<TcpStream> = (0..3 * MOST).map(|_| idle(address)).collect();
+        assert!(answer(address, &Question::State).is_some());
+        assert!(ended(&silent[0]) < TIMEOUT / 2, "the oldest was not ended at once");
+        assert!(room.guests().len() <= MOST);
+    }
+
+    #[test]
+    fn who_speaks_no_tls_is_closed_at_once() {
+        let (_, address) = room(Vec::new());
+        let mut stranger = idle(address);
+        stranger.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("it is sent");
+        assert!(ended(&stranger) < TIMEOUT, "it was kept until the deadline");
+    }
+
+    #[test]
+    fn who_has_no_certificate_of_a_peer_gets_no_answer() {
+        let (room, address) = room(Vec::new());
+        let other = pki::authority("kubernetes", OffsetDateTime::now_utc()).expect("a CA");
+        let foreign = client_certificate(&Linux::default(), &other, "cp1", None).expect("a certificate");
+        for credentials in [Credentials::Anonymous, foreign] {
+            let heard =
+                ask(&Linux::default(), &AUTHORITY.certificate, &credentials, address, &Question::State);
+            assert_eq!(heard.expect("its server is the right one"), Heard::Mute);
+        }
+        assert!(!room.votes.lock().expect("nobody panics with it").exists());
+    }
+
+    #[test]
+    fn a_promise_outlives_the_agent() {
+        let (room, address) = room(Vec::new());
+        let ballot = Ballot { round: 1, by: Ipv4Addr::LOCALHOST };
+        let promised = answer(address, &Question::Promise(ballot)).expect("an answer");
+        assert!(!promised.has_cluster && promised.voter.promised == Some(ballot), "{promised:?}");
+        let file = room.votes.lock().expect("nobody panics with it").clone();
+        let kept: Voter = serde_json::from_slice(&std::fs::read(&file).expect("the votes")).expect("JSON");
+        assert_eq!(kept, promised.voter);
+        // A file of votes that cannot be read is not one without votes.
+        std::fs::write(&file, "{").expect("it is written");
+        assert_eq!(answer(address, &Question::State), None);
+        std::fs::remove_dir_all(file.parent().expect("a folder")).expect("it is removed");
+    }
+
+    #[test]
+    fn a_disk_with_traces_of_a_cluster_is_a_members() {
+        let (_, address) = room(vec!["/nowhere".into(), "/".into()]);
+        assert!(answer(address, &Question::State).expect("an answer").has_cluster);
+    }
+
+    #[test]
+    fn a_disk_that_cannot_be_read_is_not_called_new() {
+        // A name that is too long is an error for every user, root too.
+        let (_, address) = room(vec![Path::new("/").join("x".repeat(300))]);
+        assert_eq!(answer(address, &Question::State), None);
+        assert!(Linux::default().accepts(address, TIMEOUT), "the room is open still");
+    }
+
+    #[test]
+    fn an_error_that_lasts_does_not_spin() {
+        let (room, _) = room(Vec::new());
+        let start = Instant::now();
+        room.serve((0..3).map(|_| Err(io::Error::from_raw_os_error(nix::libc::EMFILE))));
+        assert!(start.elapsed() >= PAUSE * 3);
+    }
+
+    #[test]
+    fn a_clock_that_was_set_gets_a_certificate_of_its_time() {
+        let (room, _) = room(Vec::new());
+        let now = OffsetDateTime::now_utc();
+        let first = room.tls(now).expect("settings");
+        assert!(Arc::ptr_eq(&first, &room.tls(now + time::Duration::minutes(1)).expect("settings")));
+        assert!(!Arc::ptr_eq(&first, &room.tls(now - time::Duration::hours(2)).expect("settings")));
+    }
+}

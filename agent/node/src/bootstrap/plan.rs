@@ -1,0 +1,337 @@
+//! The plan: the ordered steps of one node, made from its spec and the facts without any I/O.
+
+use super::addons::Addons;
+use super::etcd::health::Healthy;
+use super::etcd::stacked_member::JoinEtcd;
+use super::kubeadm_phases::JoinPhases;
+use super::steps::join::JoinControlPlane;
+use super::steps::{
+    Certificates, Clock, Cluster, CriSocket, Dns, EtcdMember, Files, Hostname, Init, Join, Kernel,
+    Kubeconfig, KubeletAccess, NodeImage, Off, OneCluster, Preflight, Publish, Ready, Repair, Reread, Scrub,
+    Service, Step, SwapOff, Timezone, VipFree, step,
+};
+use super::{preflight, runtime};
+use crate::system::facts::Facts;
+use crate::system::kubeadm::environment;
+use model::file_spec::FileSpec;
+use model::paths::{
+    BOOTSTRAP_CONF, CA_FILE, CERTS_CONFIG, CHRONY_CONFIG, DISCOVERY_FILE, ETCD_CLIENT_PAIR, ETCD_CONFIG,
+    ETCD_PKI, HAPROXY_CONFIG, HOSTS, KEEPALIVED_CONFIG, KUBEADM_FILE, KUBELET_CONF, KUBELET_PATCH,
+    MODULES_CONFIG, NGINX_CONFIG, PKI, SYSCTL_CONFIG, VRRP_WAITS, WATCHER_FILE, unit,
+};
+use model::role::etcd_version::{OLDEST_ETCD, oldest_etcd};
+use model::role::types::ProxyKind;
+use model::role::{ControlPlaneRole, Kubernetes, NodeSpec, Role};
+use model::status::step_id;
+use model::{cri_socket, render};
+
+/// The bring-up of a node, in the order in which it happens.
+pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
+    let mut steps = vec![
+        step(
+            step_id::PREFLIGHT,
+            "can this machine be what its role file says",
+            Preflight(preflight::check(spec, facts)),
+        ),
+        step("hostname", format!("host name {}", spec.name), Hostname(spec.name.clone())),
+        step(
+            "hosts",
+            "every node and the endpoint in /etc/hosts",
+            Files(vec![FileSpec::public(HOSTS, render::hosts(spec))]),
+        ),
+    ];
+    steps.extend(time(spec, facts));
+    if !matches!(spec.role, Role::Etcd(_)) {
+        steps.push(step("kernel", "modules and sysctls", kernel(spec, facts)));
+    }
+    if facts.emulated {
+        // containerd runs since the boot; the other units are started later, by their own steps.
+        let unit = unit::CONTAINERD;
+        // A worker has the patches too: kubeadm refuses a folder of them that is not there.
+        let files = [render::emulated::drop_ins(), render::emulated::patient_probes()].concat();
+        let what = "few switches between processes, and patient probes, on emulated processors";
+        steps.push(step("emulated", what, Reread { files, unit }));
+    }
+    if spec.kubernetes().is_some() && facts.container.is_none() {
+        steps.push(step("swap", "swap off for good", SwapOff));
+    }
+    steps.push(step("ca", "the cluster's CA certificate", Files(vec![FileSpec::public(CA_FILE, &*spec.ca)])));
+    if let Some(kubernetes) = spec.kubernetes() {
+        steps.extend(runtime::steps(spec, kubernetes, facts));
+        if let Some(text) = render::kubelet_patch(kubernetes) {
+            let patch = Files(vec![FileSpec::public(KUBELET_PATCH, text)]);
+            steps.push(step("kubelet-settings", "what this machine's kubelet has of its own", patch));
+        }
+    } else {
+        // containerd starts with the image, as most machines need it.
+        steps.push(step("runtime", "no container runtime runs", Off(vec![unit::CONTAINERD])));
+    }
+    steps.extend(endpoint(spec, facts));
+    match &spec.role {
+        Role::LoadBalancer(_) => {}
+        Role::Etcd(role) => {
+            steps.extend(certificates("this member's certificates", Certificates::of_etcd_member(spec)));
+            let title = format!("etcd, one of {} members", role.members.len());
+            // Preflight refuses a machine without it, so the fallback is never applied.
+            steps.push(step(
+                step_id::ETCD,
+                title,
+                EtcdMember::new(spec, role, facts.etcd.unwrap_or(OLDEST_ETCD)),
+            ));
+        }
+        Role::Worker(kubernetes) => steps.push(join(spec, kubernetes, facts)),
+        Role::ControlPlane(role) => {
+            steps.push(step("pki", "the cluster's CAs and service-account keys", Files(pki(spec))));
+            if facts.joined {
+                // After the clock was set, and before anything that needs the API, etcd or the kubelet.
+                steps.push(repair(spec, role, facts));
+            }
+            steps.extend(external_etcd(spec));
+            steps.extend(form_or_join(spec, role, facts));
+            steps.push(step("kubeconfig", "root's kubeconfig", Kubeconfig));
+        }
+    }
+    steps.push(ready(spec));
+    if let (Some(_), Some(image)) = (spec.kubernetes(), &facts.image) {
+        steps.push(step("image", "the Node says which image it runs", NodeImage(image.clone())));
+    }
+    if let Some(role) = spec.control_plane() {
+        let kubeadm = facts.kubeadm.unwrap_or(role.kubernetes.version);
+        if model::cri_socket::needs_annotation(kubeadm) {
+            let socket = CriSocket(cri_socket::socket(role.kubernetes.runtime));
+            steps.push(step("cri-socket", "the Node has the CRI socket annotation for kubeadm", socket));
+        }
+        // Also on those that joined.
+        if KubeletAccess::is_needed(kubeadm) {
+            steps.push(step("kubelet-access", "this API server may ask the kubelets", KubeletAccess));
+        }
+        steps.push(step("publish", "the load balancers learn of this API server", Publish));
+        steps.push(step("one-cluster", "every API server is of one cluster", OneCluster));
+    }
+    steps.extend(dns(spec));
+    steps.push(step("scrub", "no secret stays that this machine needs no more", Scrub));
+    steps
+}
+
+fn time(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
+    let mut steps = Vec::new();
+    if let Some(timezone) = &spec.network.time.timezone {
+        steps.push(step("timezone", format!("time zone {timezone}"), Timezone(timezone.clone())));
+    }
+    // A system container has its host's clock, and chrony.service does not start in one.
+    let chrony = render::chrony(spec).filter(|_| facts.container.is_none());
+    let has_servers = chrony.is_some();
+    if let Some(text) = chrony {
+        let service = Service::new(unit::CHRONY, vec![FileSpec::public(CHRONY_CONFIG, text)]);
+        steps.push(step("time", "chrony with the given servers", service));
+    }
+    steps.push(step(
+        "clock",
+        "a clock that can be right",
+        Clock::new(spec, has_servers, facts.container.is_some()),
+    ));
+    steps
+}
+
+fn kernel(spec: &NodeSpec, facts: &Facts) -> Kernel {
+    Kernel {
+        modules: render::modules(spec).into_iter().map(str::to_owned).collect(),
+        sysctls: render::sysctls(spec),
+        files: vec![
+            FileSpec::public(MODULES_CONFIG, render::modules_conf(spec)),
+            FileSpec::public(SYSCTL_CONFIG, render::sysctl_conf(spec)),
+        ],
+        container: facts.container.is_some(),
+    }
+}
+
+/// The proxy and keepalived, where the endpoint lives on this machine.
+///
+/// Where a proxy cannot listen on a new address, a restart fails, and a reload does not report it. keepalived takes some of
+/// its `global_defs` only when it starts (keepalived.conf(5)).
+fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
+    let mut steps = Vec::new();
+    match spec.proxy().map(|_| spec.endpoint.proxy) {
+        Some(ProxyKind::Haproxy) => {
+            let file = FileSpec::secret(HAPROXY_CONFIG, render::haproxy(spec));
+            let service = Service::new(unit::HAPROXY, vec![file])
+                .checked_by("haproxy", &["-c", "-q", "-f"])
+                .reloaded_but_for(&["bind"])
+                .instead_of(&[unit::NGINX]);
+            steps.push(step("haproxy", "haproxy in front of the API servers", service));
+        }
+        Some(ProxyKind::Nginx) => {
+            let file = FileSpec::public(NGINX_CONFIG, render::nginx(spec));
+            let service = Service::new(unit::NGINX, vec![file])
+                .checked_by("nginx", &["-t", "-q", "-c"])
+                .reloaded_but_for(&["listen"])
+                .instead_of(&[unit::HAPROXY]);
+            steps.push(step("nginx", "nginx in front of the API servers", service));
+        }
+        Some(ProxyKind::None) | None => {}
+    }
+    if let (Some(vrrp), Some(vip)) = (spec.vrrp(), spec.endpoint.vip) {
+        // Preflight refuses a machine without its address, so the fallback is never applied.
+        let interface = facts.interface_of(spec.address()).unwrap_or("eth0");
+        let question =
+            VipFree { interface: interface.into(), vip, vrid: vrrp.settings.vrid, peers: vrrp.peers.clone() };
+        steps.push(step("vip", format!("no other machine holds {vip}"), question));
+        if let Some(text) = render::watched(spec) {
+            let service = Service::new(unit::WATCHER, vec![FileSpec::public(WATCHER_FILE, text)]);
+            steps.push(step(
+                "watcher",
+                "what decides who holds the VIP, and learns of later API servers",
+                service,
+            ));
+        }
+        let files = vec![FileSpec::public(KEEPALIVED_CONFIG, render::keepalived(spec, interface))];
+        let mut service = Service::new(unit::KEEPALIVED, files)
+            .checked_by("keepalived", &["--config-test", "--use-file"])
+            .unless(VRRP_WAITS);
+        // At a reload keepalived 2.2 and 2.3 take all real time from themselves (RLIMIT_RTTIME). Where they may not give it
+        // back, the kernel kills them seconds later.
+        if !facts.no_sys_resource {
+            service = service.reloaded_but_for(&["global_defs"]);
+        }
+        steps.push(step("keepalived", format!("keepalived for {vip}"), service));
+    }
+    steps
+}
+
+fn certificates(title: &str, certificates: Option<Certificates>) -> Option<Step> {
+    certificates.map(|certificates| step("certificates", title, certificates))
+}
+
+/// The steps to an external etcd; none where a control plane has an etcd of its own.
+fn external_etcd(spec: &NodeSpec) -> Vec<Step> {
+    let Some(healthy) = healthy(spec) else { return Vec::new() };
+    let certificates =
+        certificates("the API server's certificate for etcd", Certificates::of_etcd_client(spec));
+    let wait = step("etcd", "the external etcd answers", Ready::Etcd(healthy));
+    certificates.into_iter().chain([wait]).collect()
+}
+
+fn healthy(spec: &NodeSpec) -> Option<Healthy> {
+    match &spec.role {
+        Role::Etcd(role) => Some(Healthy {
+            members: role.members.clone(),
+            own: Some(spec.address()),
+            // Preflight checks this machine's etcd. The others may still run the image before, and be replaced next.
+            oldest: OLDEST_ETCD,
+            ca: role.ca.clone(),
+            identity: format!("{ETCD_PKI}/client"),
+        }),
+        Role::ControlPlane(role) => Some(Healthy {
+            members: role.etcd.clone()?,
+            own: None,
+            oldest: oldest_etcd(role.kubernetes.version),
+            ca: role.pki.etcd_ca.clone(),
+            identity: ETCD_CLIENT_PAIR.into(),
+        }),
+        _ => None,
+    }
+}
+
+fn pki(spec: &NodeSpec) -> Vec<FileSpec> {
+    let Some(role) = spec.control_plane() else { return Vec::new() };
+    let at = |name: &str| format!("{PKI}/{name}");
+    let mut files = vec![
+        FileSpec::public(at("ca.crt"), &*spec.ca),
+        FileSpec::secret(at("ca.key"), role.pki.ca_key.expose()),
+        FileSpec::public(at("front-proxy-ca.crt"), &*role.pki.front_proxy_ca),
+        FileSpec::secret(at("front-proxy-ca.key"), role.pki.front_proxy_ca_key.expose()),
+        FileSpec::public(at("etcd/ca.crt"), &*role.pki.etcd_ca),
+        FileSpec::public(at("sa.pub"), &*role.pki.sa_public),
+        FileSpec::secret(at("sa.key"), role.pki.sa_key.expose()),
+    ];
+    // kubeadm needs this key only for an etcd of its own.
+    if role.etcd.is_none() {
+        files.push(FileSpec::secret(at("etcd/ca.key"), role.pki.etcd_ca_key.expose()));
+    }
+    files
+}
+
+fn repair(spec: &NodeSpec, role: &ControlPlaneRole, facts: &Facts) -> Step {
+    let environment = environment(spec, &role.kubernetes, facts);
+    let repair = Repair {
+        config: FileSpec::secret(CERTS_CONFIG, render::kubeadm_repair(spec, role, &environment)),
+        kubelet: FileSpec::secret(KUBELET_CONF, render::kubelet_kubeconfig(spec)),
+        kubeadm: environment.kubeadm,
+    };
+    step("repair", "kubeadm's files are whole, and no certificate has ended", repair)
+}
+
+/// Every control plane may be one of those that form the cluster, and joins where it exists.
+fn form_or_join(spec: &NodeSpec, role: &ControlPlaneRole, facts: &Facts) -> [Step; 2] {
+    let environment = environment(spec, &role.kubernetes, facts);
+    let config = FileSpec::secret(KUBEADM_FILE, render::kubeadm_init(spec, role, &environment));
+    let join = build_join(spec, &role.kubernetes, facts);
+    let init = Init { config: config.clone(), environment, join, pki: pki(spec) };
+    let cluster = Cluster { config, addons: Addons::new(&role.kubernetes) };
+    let once = ["tokens", "DNS", "kube-proxy"].into_iter().map(str::to_owned);
+    let flannel = role.kubernetes.flannel;
+    let named = |addon: &String| if addon == "flannel" { flannel.named() } else { addon.clone() };
+    let once: Vec<String> = once.chain(role.kubernetes.images.addons.iter().map(named)).collect();
+    [
+        step(step_id::INIT, "kubeadm init with the others, unless the cluster is there already", init),
+        step("cluster", format!("what the cluster has once: {}", once.join(", ")), cluster),
+    ]
+}
+
+fn join(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Step {
+    step(step_id::JOIN, "wait for the cluster, then kubeadm join", build_join(spec, kubernetes, facts))
+}
+
+fn build_join(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Join {
+    let environment = environment(spec, kubernetes, facts);
+    let control_plane = spec.control_plane().map(|role| JoinControlPlane {
+        pki: pki(spec),
+        phases: JoinPhases::of(environment.kubeadm),
+        etcd: role.etcd.is_none().then(|| JoinEtcd {
+            config: FileSpec::secret(ETCD_CONFIG, render::kubeadm_init(spec, role, &environment)),
+            bootstrap: FileSpec::secret(
+                BOOTSTRAP_CONF,
+                render::bootstrap_kubeconfig(spec, &kubernetes.token),
+            ),
+        }),
+    });
+    Join {
+        config: FileSpec::secret(
+            KUBEADM_FILE,
+            render::kubeadm_join(spec, kubernetes, spec.control_plane(), &environment),
+        ),
+        discovery: FileSpec::secret(DISCOVERY_FILE, render::discovery_kubeconfig(spec, &kubernetes.token)),
+        control_plane,
+        kubeadm: environment.kubeadm,
+        cri_socket: environment.cri_socket,
+    }
+}
+
+fn ready(spec: &NodeSpec) -> Step {
+    if let (Role::Etcd(_), Some(healthy)) = (&spec.role, healthy(spec)) {
+        return step(step_id::READY, "a majority of etcd's members answers", Ready::Etcd(healthy));
+    }
+    match spec.kubernetes() {
+        Some(kubernetes) => {
+            let ready =
+                Ready::Node { name: spec.name.clone(), network_addon: !kubernetes.images.addons.is_empty() };
+            step(step_id::READY, format!("Node {} is Ready", spec.name), ready)
+        }
+        None => {
+            let watcher = render::watched(spec).map(|_| unit::WATCHER);
+            let proxy = spec.proxy().map(|_| unit::proxy(spec.endpoint.proxy));
+            let services = proxy.into_iter().chain([unit::KEEPALIVED]).chain(watcher).collect();
+            step(step_id::READY, "the proxy and keepalived run", Ready::Services(services))
+        }
+    }
+}
+
+/// Cluster DNS works, and its pods are not all on one machine.
+fn dns(spec: &NodeSpec) -> Vec<Step> {
+    let Some(role) = spec.control_plane() else { return Vec::new() };
+    let network_addon = !role.kubernetes.images.addons.is_empty();
+    vec![
+        step("dns", "names are resolved in the cluster", Dns::Available { network_addon }),
+        step("dns-spread", "cluster DNS is not on one machine alone", Dns::Spread),
+    ]
+}

@@ -1,0 +1,78 @@
+//! The Node that is in the cluster before this machine joins: that of an earlier machine of this name, or this machine's own
+//! where a power cut ended its join.
+
+use std::time::Duration;
+
+use super::reconcile::Context;
+use crate::system::api::UNREACHED;
+use host::api::admin_client::AdminClient;
+use host::api::endpoint::endpoint_servers;
+use host::api::objects::Node;
+use host::api::read::{OneServer, Reader};
+use host::error::StepError;
+use host::kube::{Credentials, Method};
+use host::retry::{Attempt, Patience, Reason, wait};
+use model::role::types::Secret;
+
+/// The node controller calls a silent Node not Ready after 40 s (`node-monitor-grace-period`); three times that.
+const PATIENCE: u64 = 120;
+
+/// Waits until the Node of this name is not Ready. Removes that of an earlier machine where this one may; `began`: this
+/// machine has begun to join, so the Node is its own.
+pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepError> {
+    let (host, spec) = (cx.host, cx.spec);
+    let path = format!("/api/v1/nodes/{}", spec.name);
+    let client = spec.control_plane().map(|role| AdminClient::new(host, spec, role)).transpose()?;
+    // The bootstrap token may read Nodes, and no more (kubeadm's ClusterRole kubeadm:get-nodes).
+    let kubernetes = spec.kubernetes().expect("only Kubernetes nodes join");
+    let bearer = Credentials::Bearer(Secret::new(kubernetes.token.expose()));
+    let find = || -> Result<Option<Node>, Reason> {
+        let found = if let Some(client) = &client {
+            client.find(&path)
+        } else {
+            let servers = endpoint_servers(host, spec)?;
+            let server = servers.first().ok_or("the endpoint has no address")?;
+            let (server, credentials) = (server.clone(), bearer.clone());
+            match (OneServer { host, server, credentials, timeout: Duration::from_secs(10) }).find(&path) {
+                // A token that may not read Nodes proves nothing: kubeadm checks again.
+                Err(error) if error.status() == Some(403) => Ok(None),
+                found => found,
+            }
+        };
+        found.map_err(|error| {
+            Reason::from(error).reworded(|error| format!("the API does not answer: {error}"))
+        })
+    };
+    let is_ready = if began {
+        format!("the API still calls the Node {} Ready, whose kubelet has stopped", spec.name)
+    } else {
+        format!("a machine that is not this one is Ready as Node {}", spec.name)
+    };
+    let node = wait(
+        host,
+        Patience::shared(PATIENCE, spec.hosts.len()),
+        cx.waiting,
+        || match find() {
+            Ok(Some(node)) if node.is_ready() => Attempt::NotYet(Reason::new(
+                is_ready.clone(),
+                "two machines have one seed: turn one off; a machine that was replaced is not Ready 40 s after its end",
+            )),
+            found => found.into(),
+        },
+        UNREACHED,
+    )?;
+    if let (Some(_), Some(client), false) = (node, client, began) {
+        (cx.working)(&format!("removing the Node {} of the machine that this one replaces", spec.name));
+        match client.send(Method::Delete, &path, None) {
+            Ok(()) => {}
+            Err(error) if error.status() == Some(404) => {}
+            Err(error) => {
+                return Err(StepError::passing(
+                    format!("cannot remove the old Node {}: {error}", spec.name),
+                    "it is tried again; or `kubectl delete node` it",
+                ));
+            }
+        }
+    }
+    Ok(())
+}

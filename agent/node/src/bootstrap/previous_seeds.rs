@@ -1,0 +1,56 @@
+//! Lets cloud-init apply a seed again that this node has booted with before.
+//!
+//! cloud-init writes the role file once for each instance ID, and equal seeds have equal IDs. After a refused seed,
+//! the operator returns to the previous one, and cloud-init would leave the refused role file in place.
+
+use std::path::Path;
+
+use crate::system::files::remove;
+use host::error::StepError;
+use host::{Host, read_text};
+use model::paths::SEED_IS_READ;
+
+const INSTANCES: &str = "/var/lib/cloud/instances";
+const CURRENT_ID: &str = "/var/lib/cloud/data/instance-id";
+/// The directory in which cloud-init records the modules that have run for an instance.
+const SEMAPHORES: &str = "sem";
+
+/// Removes the markers of every instance but the current one.
+pub fn forget(host: &dyn Host) -> Result<(), StepError> {
+    let current = read_text(host, CURRENT_ID)?.unwrap_or_default();
+    let instances = Path::new(INSTANCES);
+    let ids = host.list(instances).map_err(|error| StepError::file("read", instances, &error))?;
+    // Applying the current seed again would revert the Kubernetes version that an upgrade wrote to the role file.
+    if !ids.iter().any(|id| id == current.trim()) {
+        return Ok(());
+    }
+    let synced = Path::new(SEED_IS_READ).file_name().expect("the path names a file");
+    for id in ids.iter().filter(|id| *id != current.trim()) {
+        remove(host, instances.join(id).join(synced))?;
+        remove(host, instances.join(id).join(SEMAPHORES))?;
+    }
+    // The operator's next step may be a power cycle.
+    if ids.len() > 1 {
+        host.sync();
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_previous_seeds_are_applied_again() {
+        let host = host::fake::Fake::new();
+        let semaphore = |id: &str| format!("{INSTANCES}/{id}/sem/config_write_files");
+        let remaining = || ["first", "second"].map(|id| host.text(&semaphore(id)).is_some());
+        host.put(&semaphore("first"), "");
+        host.put(&semaphore("second"), "");
+        forget(&host).unwrap();
+        assert_eq!(remaining(), [true, true], "the current instance is unknown");
+        host.put(CURRENT_ID, "second\n");
+        forget(&host).unwrap();
+        assert_eq!(remaining(), [false, true]);
+    }
+}

@@ -1,0 +1,112 @@
+//! CRI-O (crio.conf.d(5), containers-registries.conf(5)).
+
+use std::fmt::Write;
+
+use super::registries::{logins_file, marked_ca, of_mirror};
+use crate::bootstrap::steps::{Service, Step, step};
+use crate::system::facts::Facts;
+use crate::system::leftovers::Leftover;
+use model::file_spec::FileSpec;
+use model::paths::{
+    CNI, CRIO_CONFIG, CRIO_MIRRORS, CRIO_REGISTRIES, KUBELET_FLAGS, REGISTRY_LOGINS, RUNC_IN_CONTAINER,
+    RUNTIME_PROXY, unit,
+};
+use model::render::WRITTEN_BY;
+use model::role::shared::{host_of, path_of, quoted};
+use model::role::{Kubernetes, Registry};
+
+pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<FileSpec>) -> Vec<Step> {
+    let mut files = vec![
+        FileSpec::public(CRIO_CONFIG, config(kubernetes, pause, facts.keeps_oom_scores())),
+        FileSpec::public(CRIO_MIRRORS, registries(kubernetes)),
+    ];
+    for registry in &kubernetes.registries {
+        files.extend(marked_ca(CRIO_REGISTRIES, registry).map(|(path, text)| FileSpec::public(path, text)));
+    }
+    files.extend(logins_file(kubernetes));
+    files.extend(proxy);
+    let service = Service::new(unit::CRIO, files)
+        .instead_of(unit::ALL_OF_DOCKER)
+        .instead_of(&[unit::CONTAINERD])
+        .without(Leftover::Registries(CRIO_REGISTRIES))
+        .without(Leftover::File(REGISTRY_LOGINS))
+        .without(Leftover::File(RUNTIME_PROXY))
+        .without(Leftover::File(KUBELET_FLAGS));
+    vec![step("crio", "CRI-O with systemd cgroups and the given registries", service)]
+}
+
+pub fn lacking(facts: &Facts) -> Option<(&'static str, &'static str)> {
+    (!facts.crio).then_some((
+        "this image has no CRI-O",
+        "write `runtime = \"containerd\"` in cluster.toml, or bake the image with CRI-O's package: by `PACKAGES=` of `make image` (a .deb, or its name where a repository has it), or in debs/ of the Kubernetes folder",
+    ))
+}
+
+/// CRI-O's configuration: systemd as the only cgroup driver, kubeadm's sandbox image, and the usual folders of CNI.
+///
+/// The kubelet brings the login of an image's own registry; those of mirrors, and of what kubeadm pulls, CRI-O reads
+/// from the same file.
+///
+/// `keeps_oom_scores` is for system containers that may not lower a process's OOM score.
+pub fn config(kubernetes: &Kubernetes, pause: &str, keeps_oom_scores: bool) -> String {
+    let runtime = if keeps_oom_scores {
+        format!(
+            "default_runtime = \"kindling\"
+
+[crio.runtime.runtimes.kindling]
+runtime_path = {}
+runtime_root = \"/run/runc\"
+",
+            quoted(RUNC_IN_CONTAINER)
+        )
+    } else {
+        String::new()
+    };
+    let logins = logins_file(kubernetes).map(|_| format!("global_auth_file = {}\n", quoted(REGISTRY_LOGINS)));
+    format!(
+        "{WRITTEN_BY}
+[crio.runtime]
+cgroup_manager = \"systemd\"
+conmon_cgroup = \"pod\"
+{runtime}
+[crio.image]
+# kubeadm's: with another one the kubelet's garbage collection would take it for unused.
+pause_image = {}
+{}
+[crio.network]
+network_dir = \"{CNI}/\"
+plugin_dirs = [\"/opt/cni/bin/\"]
+",
+        quoted(pause),
+        logins.unwrap_or_default()
+    )
+}
+
+/// registries.conf: mirrors in the order in which they are asked, the registry itself last.
+pub fn registries(kubernetes: &Kubernetes) -> String {
+    let mut text = String::from(WRITTEN_BY);
+    for registry in &kubernetes.registries {
+        let _ = write!(
+            text,
+            "\n[[registry]]\nprefix = {0}\nlocation = {0}\ninsecure = {1}\n",
+            quoted(&registry.host),
+            // Without TLS is what is called insecure here.
+            registry.is_unverified()
+        );
+        for mirror in &registry.mirrors {
+            let (host, path) = (host_of(mirror), path_of(mirror).trim_end_matches('/'));
+            // Harbor's proxy projects are given with the path of the API, which a location has not.
+            let path = if path == "v2" { "" } else { path.strip_prefix("v2/").unwrap_or(path) };
+            let location = if path.is_empty() { host.to_owned() } else { format!("{host}/{path}") };
+            let unverified = of_mirror(mirror, &kubernetes.registries).is_some_and(Registry::is_unverified);
+            // A location has no scheme.
+            let insecure = mirror.starts_with("http://") || unverified;
+            let _ = write!(
+                text,
+                "\n[[registry.mirror]]\nlocation = {}\ninsecure = {insecure}\n",
+                quoted(&location)
+            );
+        }
+    }
+    text
+}

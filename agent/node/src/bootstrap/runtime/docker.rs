@@ -1,0 +1,172 @@
+//! Docker: /etc/docker/daemon.json, containerd below it, and cri-dockerd between it and the kubelet.
+//!
+//! Docker keeps its images in containerd's store (<https://docs.docker.com/engine/storage/containerd/>), in the namespace
+//! that the kubelet's side of containerd uses too, so the images that are baked in are there for both and once.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use serde_json::json;
+
+use super::containerd;
+use super::registries::{is_docker_hub, logins_file, marked_ca, pretty};
+use crate::bootstrap::steps::{Reread, Service, Step, step};
+use crate::system::facts::Facts;
+use crate::system::leftovers::Leftover;
+use model::file_spec::FileSpec;
+use model::paths::{
+    CONTAINERD_CONFIG, CRI_DOCKERD_FILE, DOCKER_CONFIG, DOCKER_REGISTRIES, KUBELET_FLAGS, REGISTRY_LOGINS,
+    RUNC_IN_CONTAINER, RUNTIME_PROXY, unit,
+};
+use model::render::WRITTEN_BY;
+use model::role::shared::host_of;
+use model::role::types::KubernetesVersion;
+use model::role::{Kubernetes, NodeSpec, Registry};
+
+const CERTS_D: containerd::Folder = containerd::Folder(DOCKER_REGISTRIES);
+pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<FileSpec>) -> Vec<Step> {
+    let below = Service::new(unit::CONTAINERD, vec![FileSpec::public(CONTAINERD_CONFIG, containerd_alone())])
+        .answering("ctr", &["version"])
+        .instead_of(&[unit::CRIO]);
+    let mut files = vec![FileSpec::public(DOCKER_CONFIG, config(kubernetes, facts.keeps_oom_scores()))];
+    files.extend(trust(kubernetes).into_iter().map(|(path, text)| FileSpec::public(path, text)));
+    // dockerd keeps no login of its own: the kubelet brings that of the image's registry with each pull.
+    files.extend(logins_file(kubernetes));
+    files.extend(proxy);
+    let docker = Service::new(unit::DOCKER, files)
+        .answering("docker", &["version"])
+        .without(Leftover::Registries(CERTS_D.0))
+        .without(Leftover::File(REGISTRY_LOGINS))
+        .without(Leftover::File(RUNTIME_PROXY));
+    let file = FileSpec::public(CRI_DOCKERD_FILE, environment(pause));
+    let shim = Service::new(unit::CRI_DOCKERD, vec![file]);
+    vec![
+        step("containerd", "containerd, for docker alone", below),
+        step("docker", "docker with systemd cgroups and the given registries", docker),
+        step("cri-dockerd", "cri-dockerd between the kubelet and docker", shim),
+        kubelet(facts.kubeadm.unwrap_or(kubernetes.version)),
+    ]
+}
+
+/// The flags that this machine's kubelet needs for cri-dockerd. They are not in the cluster's KubeletConfiguration, as
+/// kubelets of other versions read that too: on a machine that joins, or after an update or a roll-back of this one.
+fn kubelet(version: KubernetesVersion) -> Step {
+    let text = format!("{WRITTEN_BY}KUBELET_EXTRA_ARGS={}\n", kubelet_flags(version));
+    let action = Reread { files: vec![FileSpec::public(KUBELET_FLAGS, text)], unit: unit::KUBELET };
+    step("kubelet-flags", "exec and attach by a way that cri-dockerd knows", action)
+}
+
+/// cri-dockerd answers exec and attach with a URL without a scheme, which the kubelet's way of 1.36 and newer takes for
+/// https (Mirantis/cri-dockerd#569). An older kubelet does not know the gate, and would not start.
+fn kubelet_flags(version: KubernetesVersion) -> &'static str {
+    if version.minor >= 36 { "--feature-gates=ExtendWebSocketsToKubelet=false" } else { "" }
+}
+
+pub fn lacking(facts: &Facts) -> Option<(&'static str, &'static str)> {
+    if !facts.docker {
+        return Some((
+            "this image has no docker",
+            "write `runtime = \"containerd\"` in cluster.toml, or bake docker into the image",
+        ));
+    }
+    (!facts.cri_dockerd).then_some((
+        "this image has no cri-dockerd, which the kubelet needs for docker",
+        "write `runtime = \"containerd\"` in cluster.toml, or bake the image with cri-dockerd: `CRI_DOCKERD=` of `make image` names its binary, .deb or release archive (https://github.com/Mirantis/cri-dockerd)",
+    ))
+}
+
+/// The images that this machine cannot get: their registry wants a login, kubeadm's pulls bring none, and neither do those of
+/// cri-dockerd, which pulls the sandbox image by itself. All others are the kubelet's to pull.
+pub fn lacking_images(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Option<(String, String)> {
+    let host = host_of(kubernetes.images.image_repository.as_deref()?);
+    let wants_login = |registry: &Registry| registry.host == host && registry.login().is_some();
+    if !kubernetes.registries.iter().any(wants_login) || facts.joined || facts.has_archives {
+        return None;
+    }
+    let is_needed = |image: &&String| match spec.control_plane() {
+        Some(role) => role.etcd.is_none() || !image.contains("/etcd:"),
+        None => facts.pause_image.as_ref() == Some(*image),
+    };
+    let needed = facts.kubeadm_images.iter().filter(is_needed);
+    let lacks: Vec<&str> =
+        needed.filter(|image| !facts.baked_images.contains(image)).map(String::as_str).collect();
+    (!lacks.is_empty()).then(|| {
+        (
+            format!(
+                "with docker, images are pulled without the login to {host} before the kubelet runs, and this image does not have {}",
+                lacks.join(", ")
+            ),
+            "bake them into the image under these names, or write `runtime = \"containerd\"` in cluster.toml".into(),
+        )
+    })
+}
+
+/// containerd as docker's own package has it: without the kubelet's side.
+fn containerd_alone() -> String {
+    format!("{WRITTEN_BY}version = 2\ndisabled_plugins = [\"io.containerd.grpc.v1.cri\"]\n")
+}
+
+/// The environment of cri-dockerd's unit.
+fn environment(pause: &str) -> String {
+    format!("{WRITTEN_BY}PAUSE_IMAGE={pause}\n")
+}
+
+/// dockerd's options (dockerd(8), "daemon configuration file"). Docker knows mirrors of Docker Hub only, refuses to
+/// start with one that has a path, and asks them without a login: a cluster file that says otherwise is refused.
+///
+/// Docker's own bridge and firewall rules are off: pods have their network from CNI, and Docker's DROP
+/// policy for forwarded packets would cut them from the pods of other nodes.
+///
+/// `keeps_oom_scores` is for system containers that may not lower a process's OOM score.
+pub fn config(kubernetes: &Kubernetes, keeps_oom_scores: bool) -> String {
+    let mirrors: Vec<String> =
+        hub(kubernetes).flat_map(|hub| &hub.mirrors).map(|url| with_port(url)).collect();
+    let unverified = kubernetes.registries.iter().filter(|registry| registry.is_unverified());
+    let insecure: BTreeSet<String> = unverified
+        .map(|registry| registry.host.clone())
+        .chain(mirrors.iter().filter(|url| url.starts_with("http://")).map(|url| host_of(url).to_owned()))
+        .collect();
+    let mut options = json!({
+        "exec-opts": ["native.cgroupdriver=systemd"],
+        "features": { "containerd-snapshotter": true },
+        "containerd-namespace": "k8s.io",
+        "log-driver": "json-file",
+        "log-opts": { "max-size": "10m", "max-file": "5" },
+        "bridge": "none",
+        "iptables": false,
+        "ip-masq": false,
+    });
+    if keeps_oom_scores {
+        options["runtimes"] = json!({ "kindling": { "path": RUNC_IN_CONTAINER } });
+        options["default-runtime"] = json!("kindling");
+    }
+    if !mirrors.is_empty() {
+        options["registry-mirrors"] = json!(mirrors);
+    }
+    if !insecure.is_empty() {
+        options["insecure-registries"] = json!(insecure);
+    }
+    pretty(&options)
+}
+
+fn hub(kubernetes: &Kubernetes) -> impl Iterator<Item = &Registry> {
+    kubernetes.registries.iter().filter(|registry| is_docker_hub(&registry.host))
+}
+
+/// Docker asks a mirror by https first, and without TLS only at a port that was named, of a host that is called insecure
+/// (buildkit's util/resolver/resolver.go).
+fn with_port(mirror: &str) -> String {
+    match mirror.strip_prefix("http://") {
+        Some(host) if !host.contains(':') => format!("{mirror}:80"),
+        _ => mirror.to_owned(),
+    }
+}
+
+/// The files by which registries and mirrors are trusted. Docker finds a CA by the host that it asks; from 28 on a mirror
+/// shares docker.io's, unless a hosts.toml has one for each (moby's daemon/hosts.go), which older versions pass over.
+pub fn trust(kubernetes: &Kubernetes) -> Vec<(PathBuf, String)> {
+    let all = &kubernetes.registries;
+    let with_mirrors = hub(kubernetes).filter(|hub| !hub.mirrors.is_empty());
+    let hosts = with_mirrors.map(|hub| CERTS_D.hosts(hub, all));
+    all.iter().filter_map(|registry| marked_ca(CERTS_D.0, registry)).chain(hosts).collect()
+}

@@ -1,0 +1,69 @@
+//! Container runtimes, one file each: its socket, its configuration, its services, and what an image without it lacks.
+//! All are in one image; the role file chooses, and the others do not run.
+
+pub mod containerd;
+pub mod crio;
+pub mod docker;
+pub mod registries;
+
+use super::steps::{Files, Images, Step, step};
+use crate::system::facts::Facts;
+use crate::system::runtime::uses_containerd_store;
+use model::cri_socket::socket;
+use model::file_spec::FileSpec;
+use model::paths::{CRICTL_CONFIG, RUNTIME_PROXY};
+use model::render::{WRITTEN_BY, web_proxies};
+use model::role::types::RuntimeName;
+use model::role::{Kubernetes, NodeSpec};
+
+/// The sandbox image that kubeadm of this version wants (its constants.PauseVersion), where it could not be asked.
+fn pause_image(kubernetes: &Kubernetes) -> String {
+    let tag = match kubernetes.version.minor {
+        ..34 => "3.10",
+        34..36 => "3.10.1",
+        _ => "3.10.2",
+    };
+    format!("{}/pause:{tag}", kubernetes.images.image_repository.as_deref().unwrap_or("registry.k8s.io"))
+}
+
+/// The steps from a machine that has the programs to one whose runtime the kubelet can use.
+pub fn steps(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Vec<Step> {
+    let pause = facts.pause_image.clone().unwrap_or_else(|| pause_image(kubernetes));
+    let pause = pause.as_str();
+    let proxy = web_proxies(spec).map(|text| FileSpec::public(RUNTIME_PROXY, text));
+    let mut steps = match kubernetes.runtime {
+        RuntimeName::Containerd => containerd::steps(kubernetes, facts, pause, proxy),
+        RuntimeName::Docker => docker::steps(kubernetes, facts, pause, proxy),
+        RuntimeName::Crio => crio::steps(kubernetes, facts, pause, proxy),
+    };
+    let file = FileSpec::public(CRICTL_CONFIG, crictl(socket(kubernetes.runtime)));
+    steps.push(step("crictl", "crictl knows the runtime", Files(vec![file])));
+    if uses_containerd_store(kubernetes.runtime) {
+        // Docker ignores containerd's pins, and Docker 29 lists the preloaded images to the kubelet's garbage collector.
+        let title = match kubernetes.runtime {
+            RuntimeName::Docker => "preloaded images present (docker does not pin them)",
+            _ => "preloaded images pinned",
+        };
+        steps.push(step("images", title, Images));
+    }
+    steps
+}
+
+/// What this image lacks for the runtime, and the remedy.
+pub fn lacking(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Option<(String, String)> {
+    let program = match kubernetes.runtime {
+        RuntimeName::Containerd => containerd::lacking(kubernetes, facts),
+        RuntimeName::Docker => docker::lacking(facts),
+        RuntimeName::Crio => crio::lacking(facts),
+    };
+    let images = || match kubernetes.runtime {
+        RuntimeName::Docker => docker::lacking_images(spec, kubernetes, facts),
+        RuntimeName::Containerd | RuntimeName::Crio => None,
+    };
+    program.map(|(message, remedy)| (message.to_owned(), remedy.to_owned())).or_else(images)
+}
+
+/// /etc/crictl.yaml (<https://github.com/kubernetes-sigs/cri-tools/blob/master/docs/crictl.md>).
+fn crictl(socket: &str) -> String {
+    format!("{WRITTEN_BY}runtime-endpoint: {socket}\nimage-endpoint: {socket}\ntimeout: 10\n")
+}

@@ -1,0 +1,45 @@
+//! The step that issues the certificates for an external etcd.
+
+use crate::bootstrap::reconcile::{Context, Found, Work};
+pub use crate::system::certificates::issue::Certificates;
+use crate::system::files;
+use host::error::StepError;
+use model::file_spec::FileSpec;
+
+impl Work for Certificates {
+    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        let mut list = Vec::new();
+        if self.lacks_folder(cx.host)? {
+            list.extend(self.folder.map(|(path, _)| path.to_owned()));
+        }
+        list.extend(files::differing(cx.host, &self.files)?);
+        for leaf in &self.leaves {
+            if let Some(reason) = self.flaw(cx.host, leaf)? {
+                list.push(format!("{} {reason}", leaf.certificate().display()));
+            }
+        }
+        Ok(Found::differing(&list))
+    }
+
+    fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
+        let issued = self.ensure(cx.host)?;
+        Ok((!issued.is_empty()).then(|| format!("issued {}", issued.join(", "))))
+    }
+
+    /// The certificates in words, as no command issues them.
+    fn commands(&self) -> Vec<String> {
+        self.leaves.iter().map(|leaf| format!("(issue) {}", leaf.certificate().display())).collect()
+    }
+
+    fn files(&self) -> Vec<&FileSpec> {
+        self.files.iter().collect()
+    }
+}
+
+/// kubeadm expects the API server's certificate for an external etcd to be there; its own reset takes it away.
+pub fn before_kubeadm(cx: &mut Context<'_>) -> Result<(), StepError> {
+    match Certificates::of_etcd_client(cx.spec) {
+        Some(certificates) => certificates.ensure(cx.host).map(|_| ()),
+        None => Ok(()),
+    }
+}

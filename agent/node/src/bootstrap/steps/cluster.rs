@@ -1,0 +1,91 @@
+//! What a cluster gets once: its configuration, tokens, DNS, kube-proxy and add-ons.
+//!
+//! Whichever of the control planes that form it has its API server first does this, under a Lease, and notes in the cluster
+//! that it is done. Where it dies before that, the next one goes over all of it again.
+
+use super::{dns, init};
+use crate::bootstrap::addons::Addons;
+use crate::bootstrap::kubeadm_phases;
+use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::requests::patiently;
+use crate::system::api::SILENT;
+use crate::system::files;
+use host::api::admin_client::AdminClient;
+use host::api::formation::{made, note_made};
+use host::api::lease;
+use host::api::lease::Lock;
+use host::error::StepError;
+use model::file_spec::FileSpec;
+use model::formation::Formation;
+use model::paths::KUBEADM_FILE;
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Cluster {
+    pub config: FileSpec,
+    pub addons: Addons,
+}
+
+impl Cluster {
+    fn make(
+        &self,
+        cx: &mut Context<'_>,
+        client: &AdminClient<'_>,
+        lock: &Lock<'_>,
+        formation: &Formation,
+    ) -> Result<Option<String>, StepError> {
+        if let Some(made) = patiently(cx, SILENT, || made(client))? {
+            return Ok(Some(format!("{} made it", made.by)));
+        }
+        files::write(cx.host, &self.config)?;
+        lock.fence(|meanwhile| {
+            kubeadm_phases::run_part(cx, "init", &kubeadm_phases::init_of_one(), meanwhile)
+        })??;
+        let remark = dns::without_servers(cx, client)?;
+        self.addons.apply(cx, Some(lock))?;
+        lock.check()?;
+        let name = &cx.spec.name;
+        patiently(cx, SILENT, || note_made(client, name, formation))?;
+        Ok(remark)
+    }
+}
+
+impl Work for Cluster {
+    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        if cx.completed {
+            return self.addons.look_again(cx);
+        }
+        // One that joined came to a cluster that has it all.
+        if init::begun(cx.host)?.is_none() {
+            return Ok(Found::matches());
+        }
+        let client = dns::own_api_first(cx)?;
+        Ok(match patiently(cx, SILENT, || made(&client))? {
+            Some(made) => Found::Matches(Some(format!("{} made it", made.by))),
+            None => Found::Differs("the cluster has no configuration of its own yet".into()),
+        })
+    }
+
+    fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
+        if cx.completed {
+            self.addons.apply(cx, None)?;
+            return Ok(None);
+        }
+        // Only those that form the cluster find something to do here.
+        let Some(formation) = init::begun(cx.host)? else { return Ok(None) };
+        let client = dns::own_api_first(cx)?;
+        let (name, deadline) = (cx.spec.name.as_str(), cx.spec.deadlines.cluster);
+        let lock = lease::acquire(&client, lease::FORMATION, name, deadline, cx.waiting)?;
+        let made = self.make(cx, &client, &lock, &formation);
+        lock.release_after(made)
+    }
+
+    fn files(&self) -> Vec<&FileSpec> {
+        vec![&self.config]
+    }
+
+    fn commands(&self) -> Vec<String> {
+        let skipped = kubeadm_phases::init_of_one().skipped;
+        let init = format!("kubeadm init --config {KUBEADM_FILE} --skip-phases={skipped}");
+        [vec![init], self.addons.commands()].concat()
+    }
+}

@@ -1,0 +1,27 @@
+//! Annotates a control plane Node with its CRI socket, which `kubeadm upgrade` needs before Kubernetes 1.34.
+//!
+//! `kubeadm init` does this in its upload-config phase, which only one of the bootstrapping nodes runs.
+
+use super::node_image::own_node;
+use crate::bootstrap::reconcile::{Context, Found, Work};
+use host::api::objects::MetadataPatch;
+use host::error::StepError;
+use model::cri_socket::ANNOTATION;
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct CriSocket(pub &'static str);
+
+impl Work for CriSocket {
+    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        Ok(if own_node(cx, None)?.metadata.annotations.contains_key(ANNOTATION) {
+            Found::matches()
+        } else {
+            Found::Differs(format!("the Node has no annotation {ANNOTATION}"))
+        })
+    }
+
+    fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
+        let annotations = [(ANNOTATION.to_owned(), Some(self.0.to_owned()))].into();
+        own_node(cx, Some(MetadataPatch { annotations, ..MetadataPatch::default() })).map(|_| None)
+    }
+}

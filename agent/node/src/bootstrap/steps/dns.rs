@@ -1,0 +1,198 @@
+//! Cluster DNS: kubeadm makes CoreDNS, and these steps check that it works and goes on when a machine dies.
+
+use std::path::Path;
+
+use super::init;
+use super::ready::{boot_time, lease_of, renewed_since_boot, runs_since};
+use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::requests::patiently;
+use crate::system::api::SILENT;
+use crate::system::cluster_dns::{MAX_POLL_INTERVAL, RESYNC_PERIOD, act_spread, judge_spread, resync_pods};
+use host::api::admin_client::AdminClient;
+use host::api::dns;
+use host::api::dns::{Answers, COREFILE, Spread, has_upstream, without_upstream};
+use host::api::objects::{ConfigMap, Lease, MetadataPatch, Node, Patch, Pod};
+use host::api::read::Reader;
+use host::error::StepError;
+use host::kube::{KubeError, Method};
+use host::retry::{Attempt, Patience, Reason, wait};
+use host::{Host, read_text};
+use model::paths::KUBELET_CONFIG;
+use model::text::yaml;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Dns {
+    /// Not all pods on one machine.
+    Spread,
+    /// Names are resolved. `network_addon`: whether Kindling gives the cluster a pod network.
+    Available { network_addon: bool },
+}
+
+impl Work for Dns {
+    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        let client = own_api_first(cx)?;
+        match *self {
+            Self::Spread => Ok(match judge_spread(&client) {
+                Ok((_, Spread::Settled(where_))) => Found::Matches(Some(where_)),
+                Ok((_, Spread::Settling(why))) => Found::Differs(why),
+                Ok((_, Spread::Together { node, .. })) => {
+                    Found::Differs(format!("CoreDNS runs on {node} alone"))
+                }
+                Err(error) => Found::Differs(error.to_string()),
+            }),
+            // One that joined comes to a cluster whose names are not its doing.
+            Self::Available { .. } if init::begun(cx.host)?.is_none() => Ok(Found::matches()),
+            Self::Available { network_addon } => Ok(match available(cx, &client, network_addon, false) {
+                Attempt::Ready(remark) => Found::Matches(remark),
+                Attempt::NotYet(reason) | Attempt::Silent(reason) => Found::Differs(reason.text),
+                Attempt::Never(error) => return Err(error),
+            }),
+        }
+    }
+
+    fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
+        let client = own_api_first(cx)?;
+        match *self {
+            Self::Spread => Ok(Some(act_spread(&client, cx.spec, !cx.completed, cx.waiting))),
+            Self::Available { network_addon } => wait_available(cx, &client, network_addon),
+        }
+    }
+
+    /// What it finds afterwards is not its own doing.
+    fn only_waits(&self) -> bool {
+        true
+    }
+}
+
+/// A client of the API that asks the server on this machine first.
+pub fn own_api_first<'a>(cx: &Context<'a>) -> Result<AdminClient<'a>, StepError> {
+    let role = cx.spec.control_plane().expect("only control planes see to cluster DNS");
+    AdminClient::own_first(cx.host, cx.spec, role)
+}
+
+/// The resolv.conf that the kubelet gives to CoreDNS's pods (`dnsPolicy: Default`): kubeadm names systemd-resolved's own
+/// file where that runs.
+fn resolv_conf(host: &dyn Host) -> Result<String, StepError> {
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct KubeletConfiguration {
+        resolv_conf: Option<String>,
+    }
+    let config = read_text(host, KUBELET_CONFIG)?.unwrap_or_default();
+    let config = yaml::read::<KubeletConfiguration>(&config).ok();
+    let named = config.and_then(|config| config.resolv_conf).filter(|path| !path.is_empty());
+    Ok(named.unwrap_or_else(|| "/etc/resolv.conf".into()))
+}
+
+/// Takes `forward` out of the Corefile where this machine has no DNS server to forward to. Returns a remark on it.
+///
+/// kubeadm's Corefile forwards to the machine's resolv.conf, and CoreDNS ends when no server is in it ("plugin/forward:
+/// no valid upstream addresses found"). So this step reads that file and not the cluster file's `dns`: a server may
+/// come from a router's advertisement or be written by hand.
+///
+/// The file of this one machine decides for all, as they share one cluster file, and it decides once, between `kubeadm
+/// init` and the pod network, before the first pod starts. From then on the Corefile is the operator's: `kubeadm upgrade`
+/// keeps one that was changed.
+pub fn without_servers(cx: &mut Context<'_>, client: &AdminClient<'_>) -> Result<Option<String>, StepError> {
+    let path = resolv_conf(cx.host)?;
+    let text =
+        cx.host.read(Path::new(&path)).map_err(|error| StepError::file("read", Path::new(&path), &error))?;
+    // Without the file the kubelet starts no such pod, and reports that.
+    if text.is_none_or(|text| has_upstream(&String::from_utf8_lossy(&text))) {
+        return Ok(None);
+    }
+    let changed = patiently(cx, SILENT, || {
+        let Some(config_map) = client.find::<ConfigMap>(COREFILE)? else { return Ok(false) };
+        let Some(text) = corefile(&config_map).and_then(without_upstream) else { return Ok(false) };
+        // With the version that was read: whoever changes it at the same moment is not overwritten (409).
+        let resource_version = config_map.metadata.resource_version.clone();
+        let patch = Patch {
+            metadata: MetadataPatch { resource_version, ..MetadataPatch::default() },
+            data: [("Corefile".to_owned(), Some(text))].into(),
+        };
+        client.send(Method::Patch, COREFILE, Some(&patch.body()))?;
+        Ok::<_, KubeError>(true)
+    })?;
+    Ok(changed.then(|| {
+        format!(
+            "{path} names no DNS server: CoreDNS answers for the cluster alone. To give it one later: kubectl -n kube-system edit configmap coredns (forward)"
+        )
+    }))
+}
+
+fn corefile(config_map: &ConfigMap) -> Option<&str> {
+    config_map.data.get("Corefile").map(String::as_str)
+}
+
+fn available(
+    cx: &Context<'_>,
+    client: &AdminClient<'_>,
+    network_addon: bool,
+    resync: bool,
+) -> Attempt<Option<String>> {
+    let boot = boot_time(cx.host);
+    let name = cx.spec.name.as_str();
+    // After a power cut the API still shows the old state of all pods, and all machines may have lost theirs.
+    let is_there = |node: &str| {
+        client
+            .find::<Lease>(&lease_of(node))
+            .is_ok_and(|lease| lease.is_some_and(|lease| renewed_since_boot(cx.host, &lease)))
+    };
+    let counts = |pod: &Pod| match pod.node() {
+        Some(node) if node == name => runs_since(pod, boot),
+        Some(node) => is_there(node),
+        None => false,
+    };
+    let silent = |error: KubeError| Attempt::NotYet(Reason::from(error).or_remedy(SILENT));
+    let why = match Answers::ask(client) {
+        Ok(answers) => match answers.judge(counts) {
+            dns::Dns::Available => return Attempt::Ready(None),
+            dns::Dns::Disabled => return Attempt::Ready(Some("kubeadm was told to make no DNS".into())),
+            dns::Dns::Unavailable(why) => {
+                if resync {
+                    resync_pods(cx.host, client, &answers);
+                }
+                why
+            }
+        },
+        Err(error) => return silent(error),
+    };
+    if !network_addon {
+        match client.find::<Node>(&format!("/api/v1/nodes/{name}")) {
+            Ok(Some(node)) if node.is_ready() => {}
+            Ok(_) => {
+                let remark = "cluster DNS waits for the pod network that you apply (addons = [])";
+                return Attempt::Ready(Some(remark.into()));
+            }
+            Err(error) => return silent(error),
+        }
+    }
+    Attempt::not_yet(format!("cluster DNS is not available: {why}"))
+}
+
+/// A cluster is up when its names are resolved. At a later boot the fault need not be this machine's, and an operator's
+/// mistake must not send this machine back to the image before: then there is only a warning.
+fn wait_available(
+    cx: &mut Context<'_>,
+    client: &AdminClient<'_>,
+    network_addon: bool,
+) -> Result<Option<String>, StepError> {
+    let (host, spec, completed) = (cx.host, cx.spec, cx.completed);
+    let (mut waiting, mut working) = (|_: &str| {}, |_: &str| {});
+    let resync_until = host.now() + RESYNC_PERIOD;
+    let waited = wait(
+        host,
+        Patience { longest: MAX_POLL_INTERVAL, ..Patience::seconds(spec.deadlines.ready) },
+        cx.waiting,
+        || {
+            let (waiting, working) = (&mut waiting, &mut working);
+            let cx = Context { host, spec, completed, interrupted: false, waiting, working };
+            available(&cx, client, network_addon, !completed && host.now() < resync_until)
+        },
+        dns::REMEDY,
+    );
+    match waited {
+        Err(error) if completed => Ok(Some(format!("warning: {}", error.cause))),
+        other => other,
+    }
+}

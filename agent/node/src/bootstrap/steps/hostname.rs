@@ -1,0 +1,40 @@
+//! The machine's host name, now and at each boot.
+
+use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::system::files;
+use host::error::StepError;
+use host::{exists, read_text};
+use model::file_spec::FileSpec;
+use model::paths::{HOSTNAME, KUBELET_CONF};
+use model::role::types::DnsName;
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Hostname(pub DnsName);
+
+impl Work for Hostname {
+    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        let name = self.0.as_str();
+        let stored = read_text(cx.host, HOSTNAME)?.unwrap_or_default();
+        let running = cx.host.hostname();
+        Ok(if stored.trim() == name && running == name {
+            Found::matches()
+        } else {
+            Found::Differs(format!("the host name is `{running}`, in {HOSTNAME} `{}`", stored.trim()))
+        })
+    }
+
+    fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
+        let name = self.0.as_str();
+        // A Node keeps the name it registered with: a kubelet under another name is another Node.
+        let joined = exists(cx.host, KUBELET_CONF)?;
+        let running = cx.host.hostname();
+        if joined && cx.completed && running != name {
+            (cx.working)(&format!("the host name was changed to `{running}`: setting it back"));
+        }
+        files::write(cx.host, &FileSpec::public(HOSTNAME, format!("{name}\n")))?;
+        cx.host.set_hostname(name).map_err(|error| {
+            StepError::passing(format!("cannot set the host name: {error}"), "the agent must run as root")
+        })?;
+        Ok(None)
+    }
+}

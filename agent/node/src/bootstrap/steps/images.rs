@@ -1,0 +1,76 @@
+//! The step that pins the preloaded images and starts the import of new archives.
+
+use std::path::Path;
+
+use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::system::images::{PIN, label, new_archives, unpinned};
+use host::error::StepError;
+use host::{Command, Host, read_text};
+use model::paths::IMPORT_BEGUN;
+use model::paths::unit::IMPORT;
+
+fn is_importing(host: &dyn Host) -> bool {
+    host.run(&Command::query("systemctl", ["is-active", "--quiet", IMPORT])).is_ok()
+}
+
+/// Preloaded images pinned, archives imported.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Images;
+
+impl Work for Images {
+    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        let (unpinned, missing) = unpinned(cx.host)?;
+        let archives = new_archives(cx.host)?;
+        let begun = read_text(cx.host, IMPORT_BEGUN)?.unwrap_or_default();
+        let new: Vec<String> =
+            archives.iter().filter(|name| !begun.lines().any(|line| line == *name)).cloned().collect();
+        if !unpinned.is_empty() || !new.is_empty() {
+            return Ok(Found::Differs(unpinned.into_iter().chain(new).collect::<Vec<_>>().join(", ")));
+        }
+        if !archives.is_empty() {
+            let archives = archives.join(", ");
+            return Ok(Found::Matches(Some(if is_importing(cx.host) {
+                format!("{archives} imported in the background")
+            } else {
+                format!(
+                    "warning: {archives} not imported: `journalctl -u {IMPORT}` says why; the next boot tries again"
+                )
+            })));
+        }
+        // Missing images can still be pulled. Where no registry can be reached kubeadm reports it.
+        let remark = (!missing.is_empty())
+            .then(|| format!("baked in, but no longer in the store: {}", missing.join(", ")));
+        Ok(Found::Matches(remark))
+    }
+
+    fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
+        let (unpinned, _) = unpinned(cx.host)?;
+        for name in unpinned {
+            label(cx.host, &name, PIN)?;
+        }
+        let archives = new_archives(cx.host)?;
+        if archives.is_empty() {
+            return Ok(None);
+        }
+        // Written before the import begins: an archive that cannot be imported keeps no machine from being a node.
+        let begun = archives.iter().map(|name| format!("{name}\n")).collect::<String>();
+        cx.host
+            .write(Path::new(IMPORT_BEGUN), begun.as_bytes(), 0o644)
+            .map_err(|e| StepError::file("write", Path::new(IMPORT_BEGUN), &e))?;
+        // An import that an earlier run began goes on by itself, and takes what is new.
+        if !is_importing(cx.host) {
+            cx.host.run(&Command::new(
+                "systemd-run",
+                [
+                    &format!("--unit={IMPORT}"),
+                    "--collect",
+                    "--quiet",
+                    "--property=Nice=10",
+                    "/usr/bin/kindling",
+                    "import-images",
+                ],
+            ))?;
+        }
+        Ok(Some(format!("{} imported in the background", archives.join(", "))))
+    }
+}

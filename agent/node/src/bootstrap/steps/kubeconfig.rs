@@ -1,0 +1,32 @@
+//! root's kubeconfig, a copy of the administrator's.
+
+use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::system::kubeconfig::copy;
+use host::error::StepError;
+use host::{exists, read_text};
+use model::paths::{ADMIN_CONF, ROOT_KUBECONFIG};
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Kubeconfig;
+
+impl Work for Kubeconfig {
+    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        let admin = read_text(cx.host, ADMIN_CONF)?;
+        let root = read_text(cx.host, ROOT_KUBECONFIG)?;
+        Ok(if admin.is_some() && admin == root {
+            Found::matches()
+        } else {
+            Found::Differs(ROOT_KUBECONFIG.into())
+        })
+    }
+
+    fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
+        if !exists(cx.host, ADMIN_CONF)? {
+            return Err(StepError::passing(
+                format!("{ADMIN_CONF} is missing"),
+                "`kubeadm init phase kubeconfig admin` writes it",
+            ));
+        }
+        copy(cx.host).map(|()| None)
+    }
+}

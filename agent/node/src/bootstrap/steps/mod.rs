@@ -1,0 +1,114 @@
+//! The steps of a plan. `actions!` lists the actions; the other files are parts of them, or shared by several.
+
+pub mod certificates;
+pub mod clock;
+pub mod cluster;
+pub mod cri_socket;
+pub mod dns;
+pub mod etcd;
+pub mod files;
+pub mod hostname;
+pub mod images;
+pub mod init;
+pub mod join;
+pub mod kernel;
+pub mod kubeconfig;
+pub mod kubelet_access;
+pub mod node_image;
+pub mod one_cluster;
+pub mod preflight;
+pub mod publish;
+pub mod ready;
+pub mod repair;
+pub mod scrub;
+pub mod service;
+pub mod timezone;
+pub mod vip;
+
+use std::ops::Deref;
+
+use super::reconcile::Work;
+
+/// A step is comparable data, so a plan can be printed, compared with a golden file, and resumed.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Step {
+    pub id: &'static str,
+    pub title: String,
+    pub action: Action,
+}
+
+pub fn step(id: &'static str, title: impl Into<String>, action: impl Into<Action>) -> Step {
+    Step { id, title: title.into(), action: action.into() }
+}
+
+impl Step {
+    /// Whether the machine is in its cluster once this step is done.
+    pub fn joins(&self) -> bool {
+        matches!(self.action, Action::Init(_) | Action::Join(_) | Action::EtcdMember(_))
+    }
+}
+
+/// A step does what its action does.
+impl Deref for Step {
+    type Target = dyn Work;
+
+    fn deref(&self) -> &Self::Target {
+        self.action.work()
+    }
+}
+
+/// The kinds of actions, each a type of its own that does its [`Work`].
+macro_rules! actions {
+    ($($module:ident::$action:ident),* $(,)?) => {
+        $(pub use $module::$action;)*
+
+        #[derive(Debug, Clone, PartialEq)]
+        pub enum Action {
+            $($action(Box<$action>),)*
+        }
+
+        impl Action {
+            fn work(&self) -> &(dyn Work + 'static) {
+                match self {
+                    $(Self::$action(action) => action.as_ref(),)*
+                }
+            }
+        }
+
+        $(impl From<$action> for Action {
+            fn from(action: $action) -> Self {
+                Self::$action(Box::new(action))
+            }
+        })*
+    };
+}
+
+actions! {
+    preflight::Preflight,
+    hostname::Hostname,
+    timezone::Timezone,
+    clock::Clock,
+    files::Files,
+    files::Reread,
+    kernel::Kernel,
+    kernel::SwapOff,
+    service::Service,
+    service::Off,
+    images::Images,
+    vip::VipFree,
+    certificates::Certificates,
+    repair::Repair,
+    etcd::EtcdMember,
+    init::Init,
+    join::Join,
+    cluster::Cluster,
+    dns::Dns,
+    kubeconfig::Kubeconfig,
+    ready::Ready,
+    node_image::NodeImage,
+    cri_socket::CriSocket,
+    kubelet_access::KubeletAccess,
+    publish::Publish,
+    one_cluster::OneCluster,
+    scrub::Scrub,
+}

@@ -1,0 +1,61 @@
+//! One cluster, never two: with a pre-shared CA two clusters that were formed by accident trust each other, and only the
+//! UID of the namespace `kube-system` distinguishes them.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::requests::patiently;
+use crate::system::api::SILENT;
+use host::api::admin_client::administrator;
+use host::api::objects::Namespace;
+use host::api::read::{OneServer, Reader};
+use host::error::StepError;
+use host::kube::{KubeError, Server};
+use model::ports::API_SERVER;
+
+const PATH: &str = "/api/v1/namespaces/kube-system";
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct OneCluster;
+
+impl Work for OneCluster {
+    /// Asks each API server that answers for the cluster's UID. The machine that comes last asks all of them.
+    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        let (host, spec) = (cx.host, cx.spec);
+        let role = spec.control_plane().expect("only control planes have API servers");
+        let credentials = administrator(host, spec, role)?;
+        let uid = |address: Ipv4Addr| -> Result<String, KubeError> {
+            let server = Server::at(&spec.ca, address, API_SERVER);
+            let credentials = credentials.clone();
+            let api = OneServer { host, server, credentials, timeout: Duration::from_secs(5) };
+            Ok(api.read::<Namespace>(PATH)?.metadata.uid)
+        };
+        let own = patiently(cx, SILENT, || uid(spec.address()))?;
+        let mut clusters: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        clusters.entry(own).or_default().push(spec.address().to_string());
+        for peer in &role.peers {
+            // A server that does not answer yet is compared later, by its own machine.
+            if let Ok(uid) = uid(*peer) {
+                clusters.entry(uid).or_default().push(peer.to_string());
+            }
+        }
+        if clusters.len() > 1 {
+            let list: Vec<String> = clusters
+                .iter()
+                .map(|(uid, at)| format!("{} have kube-system {uid}", at.join(", ")))
+                .collect();
+            return Err(StepError::lasting(
+                format!("TWO CLUSTERS under one CA: {}", list.join("; ")),
+                "decide which one stays, and give the control planes of the other fresh disks: booted with their seeds they join",
+            ));
+        }
+        let asked = clusters.values().map(Vec::len).sum::<usize>();
+        Ok(Found::Matches(Some(format!("{asked} of {} API servers asked", role.peers.len() + 1))))
+    }
+
+    fn act(&self, _: &mut Context<'_>) -> Result<Option<String>, StepError> {
+        Ok(None)
+    }
+}

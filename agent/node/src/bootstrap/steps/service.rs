@@ -1,0 +1,327 @@
+//! A system service with its files: checked before it is started; reloaded where that is enough, or restarted, only when
+//! they changed.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::files::RESTARTED_WITHIN;
+use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::system::files;
+use crate::system::leftovers::Leftover;
+use host::error::StepError;
+use host::retry::{Attempt, Patience, wait};
+use host::{Command, CommandError, Host, read_text, readable_text};
+use model::file_spec::FileSpec;
+use model::paths::RUN_FOLDER;
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Service {
+    pub unit: &'static str,
+    /// The first is the one that `checker` reads; the others are what it refers to.
+    pub files: Vec<FileSpec>,
+    /// The daemon's own check of its configuration; the file's path is appended.
+    pub checker: Option<Vec<&'static str>>,
+    /// A command that succeeds when the service answers.
+    pub probe: Option<Vec<&'static str>>,
+    /// What the probe must list as `ok`: the second word of a line that ends so.
+    pub part: Option<&'static str>,
+    /// Other units that must not run beside it, where an earlier role file may have wanted them.
+    pub instead_of: Off,
+    /// A file that keeps the unit from being started; its text is the reason.
+    pub unless: Option<&'static str>,
+    /// What an earlier role file may have left where the service reads it.
+    pub leftovers: Vec<Leftover>,
+    /// The parts of its configuration that a reload does not take, see [`parts`]; `None` for a unit that is only restarted.
+    pub restarted_for: Option<Vec<&'static str>>,
+}
+
+/// The lines that begin with one of these words, each with the deeper lines that follow it. Comments do not count.
+fn parts<'t>(text: &'t str, words: &[&str]) -> Vec<&'t str> {
+    let depth = |line: &str| line.len() - line.trim_start().len();
+    let mut outer = None;
+    let lines = text.lines().filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
+    let is_part = |line: &&str| {
+        if outer.is_some_and(|outer| depth(line) > outer) {
+            return true;
+        }
+        let begins = line.split_whitespace().next().is_some_and(|word| words.contains(&word));
+        outer = begins.then(|| depth(line));
+        begins
+    };
+    lines.filter(is_part).collect()
+}
+
+fn is_enabled(host: &dyn Host, unit: &str) -> bool {
+    host.run(&Command::query("systemctl", ["is-enabled", "--quiet", unit])).is_ok()
+}
+
+/// Units that must not run on this machine, now and at each boot.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Off(pub Vec<&'static str>);
+
+impl Work for Off {
+    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        let on = self.0.iter().find(|unit| is_enabled(cx.host, unit));
+        Ok(on.map_or(Found::matches(), |unit| Found::Differs(format!("{unit} is enabled"))))
+    }
+
+    fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
+        for unit in self.0.iter().filter(|unit| is_enabled(cx.host, unit)) {
+            cx.host.run(&Command::new("systemctl", ["disable", "--now", unit]).timeout(RESTARTED_WITHIN))?;
+        }
+        Ok(None)
+    }
+
+    fn commands(&self) -> Vec<String> {
+        vec![format!("systemctl disable --now {}", self.0.join(" "))]
+    }
+}
+
+impl Service {
+    pub fn new(unit: &'static str, files: Vec<FileSpec>) -> Self {
+        Self {
+            unit,
+            files,
+            checker: None,
+            probe: None,
+            part: None,
+            instead_of: Off(Vec::new()),
+            unless: None,
+            leftovers: Vec::new(),
+            restarted_for: None,
+        }
+    }
+
+    pub fn checked_by(mut self, program: &'static str, args: &[&'static str]) -> Self {
+        self.checker = Some([&[program], args].concat());
+        self
+    }
+
+    pub fn answering(mut self, program: &'static str, args: &[&'static str]) -> Self {
+        self.probe = Some([&[program], args].concat());
+        self
+    }
+
+    pub fn instead_of(mut self, units: &[&'static str]) -> Self {
+        self.instead_of.0.extend(units);
+        self
+    }
+
+    pub fn without(mut self, leftover: Leftover) -> Self {
+        self.leftovers.push(leftover);
+        self
+    }
+
+    fn left_over(&self, host: &dyn Host) -> Result<Vec<PathBuf>, StepError> {
+        let mut all = Vec::new();
+        for leftover in &self.leftovers {
+            all.extend(leftover.found(host, &self.files)?);
+        }
+        Ok(all)
+    }
+
+    pub fn unless(mut self, file: &'static str) -> Self {
+        self.unless = Some(file);
+        self
+    }
+
+    /// New files are taken by a reload, but for a change of these parts of the configuration.
+    pub fn reloaded_but_for(mut self, parts: &[&'static str]) -> Self {
+        self.restarted_for = Some(parts.to_vec());
+        self
+    }
+
+    /// The service must run with this part: some answer without it.
+    pub fn with_part(mut self, part: &'static str) -> Self {
+        self.part = Some(part);
+        self
+    }
+
+    /// The unit's state, once systemd has finished starting it. After a boot that may take place beside the agent.
+    fn settled_state(&self, cx: &mut Context<'_>) -> String {
+        let (host, unit) = (cx.host, self.unit);
+        let state = || match host.run(&Command::query("systemctl", ["is-active", unit])) {
+            Ok(output) => output.stdout.trim().to_owned(),
+            Err(error) => error.output().map(|o| o.stdout.trim().to_owned()).unwrap_or_default(),
+        };
+        let settled = wait(
+            host,
+            Patience { longest: Duration::from_secs(1), ..Patience::seconds(RESTARTED_WITHIN.as_secs()) },
+            cx.waiting,
+            || match state() {
+                state if state == "activating" => Attempt::not_yet(format!("{unit} is starting")),
+                state if state == "reloading" => Attempt::not_yet(format!("{unit} reads its new files")),
+                state => Attempt::Ready(state),
+            },
+            "",
+        );
+        settled.unwrap_or_else(|_| "still starting".to_owned())
+    }
+
+    /// The verb of systemctl by which the unit comes to run with its new files; asked before they are written. A reload
+    /// keeps a proxy's connections, and the VIP where keepalived has it.
+    fn verb(&self, cx: &mut Context<'_>) -> Result<&'static str, StepError> {
+        let (Some(words), Some(file)) = (&self.restarted_for, self.files.first()) else {
+            return Ok("restart");
+        };
+        let before = readable_text(cx.host, &file.path).unwrap_or_default();
+        // After an interruption the daemon may run with an older file than the one on the disk.
+        if cx.interrupted
+            || parts(&before, words) != parts(&file.content, words)
+            || self.settled_state(cx) != "active"
+        {
+            return Ok("restart");
+        }
+        let unread = ["show", "--property=NeedDaemonReload", "--value", self.unit];
+        if cx.host.run(&Command::query("systemctl", unread))?.stdout.trim() != "yes" {
+            return Ok("reload");
+        }
+        // A drop-in is new: a reload does not take it, and neither does a restart before systemd has read it.
+        cx.host.run(&Command::new("systemctl", ["daemon-reload"]))?;
+        Ok("restart")
+    }
+
+    /// Lets the daemon check the new configuration before the old one is replaced.
+    fn check_candidate(&self, host: &dyn Host) -> Result<(), StepError> {
+        let (Some(checker), Some(file)) = (&self.checker, self.files.first()) else { return Ok(()) };
+        let name = file.path.file_name().unwrap_or_default();
+        let candidate = PathBuf::from(RUN_FOLDER).join(name);
+        host.write(&candidate, file.content.as_bytes(), 0o600)
+            .map_err(|e| StepError::file("write", &candidate, &e))?;
+        let mut args: Vec<String> = checker[1..].iter().map(|a| (*a).to_owned()).collect();
+        args.push(candidate.display().to_string());
+        let result = host.run(&Command::query(checker[0], args));
+        files::remove(host, &candidate)?;
+        result.map(|_| ()).map_err(|error| match error {
+            CommandError::Failed { .. } => StepError::lasting(
+                format!("{} would refuse its configuration: {error}", self.unit),
+                "nothing was changed; this is a mistake of Kindling's or a version of the daemon that it does not know: report it",
+            ),
+            // The daemon has not checked the configuration.
+            other => other.into(),
+        })
+    }
+
+    /// The reason why the service does not answer; `None` where it does.
+    fn silent(&self, host: &dyn Host) -> Option<String> {
+        let probe = self.probe.as_ref()?;
+        let command = Command::query(probe[0], probe[1..].iter().copied()).timeout(Duration::from_secs(10));
+        match host.run(&command) {
+            Err(error) => Some(format!("{} does not answer: {error}", self.unit)),
+            Ok(output) => {
+                let part = self.part?;
+                let is_well = |line: &str| {
+                    let words: Vec<&str> = line.split_whitespace().collect();
+                    words.get(1) == Some(&part) && words.last() == Some(&"ok")
+                };
+                let what = format!("{} runs, but without its part `{part}`", self.unit);
+                (!output.stdout.lines().any(is_well)).then_some(what)
+            }
+        }
+    }
+
+    fn wait_for_answer(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
+        let (host, unit) = (cx.host, self.unit);
+        wait(
+            host,
+            Patience::seconds(60),
+            cx.waiting,
+            || self.silent(host).map_or(Attempt::Ready(()), Attempt::not_yet),
+            &format!("`journalctl -b -u {unit}` says why"),
+        )
+    }
+}
+
+impl Work for Service {
+    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        if let Some(file) = self.unless
+            && let Some(why) = read_text(cx.host, file)?
+        {
+            return Ok(Found::Matches(Some(format!("not started: {}", why.trim()))));
+        }
+        let list = files::differing(cx.host, &self.files)?;
+        if !list.is_empty() {
+            return Ok(Found::Differs(list.join(", ")));
+        }
+        if let Some(path) = self.left_over(cx.host)?.last() {
+            return Ok(Found::Differs(format!("{} is not in the role file any more", path.display())));
+        }
+        // The files may be new and the daemon may still run with the old ones.
+        if cx.interrupted {
+            return Ok(Found::Differs("an earlier run was interrupted here".into()));
+        }
+        let others = self.instead_of.look(cx)?;
+        if matches!(others, Found::Differs(_)) {
+            return Ok(others);
+        }
+        if !is_enabled(cx.host, self.unit) {
+            return Ok(Found::Differs(format!("{} is not enabled", self.unit)));
+        }
+        let state = self.settled_state(cx);
+        if state != "active" {
+            return Ok(Found::Differs(format!("{} is {state}", self.unit)));
+        }
+        // A service that was frozen answers again by itself.
+        if let Err(error) = self.wait_for_answer(cx) {
+            return Ok(Found::Differs(error.cause));
+        }
+        Ok(Found::matches())
+    }
+
+    fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
+        let verb = self.verb(cx)?;
+        // What the configuration refers to must be there when the daemon checks it.
+        for file in self.files.iter().skip(1) {
+            files::write(cx.host, file)?;
+        }
+        self.check_candidate(cx.host)?;
+        if let Some(file) = self.files.first() {
+            files::write(cx.host, file)?;
+        }
+        // The CA goes before its hosts.toml, by which a later run knows that the CA is Kindling's.
+        for path in self.left_over(cx.host)? {
+            files::remove(cx.host, &path)?;
+        }
+        self.instead_of.act(cx)?;
+        if !is_enabled(cx.host, self.unit) {
+            cx.host.run(&Command::new("systemctl", ["enable", self.unit]))?;
+        }
+        // restart starts what does not run
+        cx.host.run(&Command::new("systemctl", [verb, self.unit]).timeout(RESTARTED_WITHIN)).map_err(
+            |error| {
+                let log = cx
+                    .host
+                    .run(&Command::query("journalctl", ["-b", "-o", "cat", "-n", "8", "-u", self.unit]))
+                    .map(|o| o.stdout)
+                    .unwrap_or_default();
+                StepError::passing(
+                    format!("{error}\n{log}"),
+                    format!("`journalctl -b -u {}` has the whole of it", self.unit),
+                )
+            },
+        )?;
+        self.wait_for_answer(cx)?;
+        Ok(None)
+    }
+
+    fn files(&self) -> Vec<&FileSpec> {
+        self.files.iter().collect()
+    }
+
+    fn commands(&self) -> Vec<String> {
+        vec![format!("systemctl enable --now {}", self.unit)]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_are_lines_with_what_is_indented_below_them() {
+        let text = "global_defs {\n    # why\n    router_id a\n\n    vrrp_version 3\n}\nvrrp_instance b {\n    priority 1\n}\n";
+        assert_eq!(parts(text, &["global_defs"]), ["global_defs {", "    router_id a", "    vrrp_version 3"]);
+        let text = "frontend a\n    bind :1\n    option b\nfrontend c\n    bind :2\n";
+        assert_eq!(parts(text, &["bind"]), ["    bind :1", "    bind :2"]);
+    }
+}

@@ -1,0 +1,35 @@
+//! The machine's time zone.
+
+use crate::bootstrap::reconcile::{Context, Found, Work};
+use host::error::StepError;
+use host::{Command, exists};
+use model::paths::LOCALTIME;
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Timezone(pub String);
+
+impl Work for Timezone {
+    /// The link's target is compared through `readlink`, as the trait of the host reads files only through links.
+    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+        let link = cx.host.run(&Command::query("readlink", [LOCALTIME]));
+        let target = link.map(|output| output.stdout).unwrap_or_default();
+        Ok(if target.trim().ends_with(&format!("zoneinfo/{}", self.0)) {
+            Found::matches()
+        } else {
+            Found::Differs(format!("{LOCALTIME} is `{}`", target.trim()))
+        })
+    }
+
+    fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
+        let zone = &self.0;
+        let source = format!("/usr/share/zoneinfo/{zone}");
+        if zone.contains("..") || !exists(cx.host, &source)? {
+            return Err(StepError::lasting(
+                format!("there is no time zone `{zone}`"),
+                "use a name of `timedatectl list-timezones`, Asia/Shanghai for instance",
+            ));
+        }
+        cx.host.run(&Command::new("ln", ["-sfn", &source, LOCALTIME]))?;
+        Ok(None)
+    }
+}

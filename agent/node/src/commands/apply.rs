@@ -1,0 +1,179 @@
+//! The agent's run on a real machine: from the role file to the exit code.
+
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+use super::support::{failed, lock};
+use crate::backup::restore;
+use crate::bootstrap::plan::plan;
+use crate::bootstrap::steps::Action;
+use crate::bootstrap::{banner, guestinfo};
+use crate::rollout::node::{fallback, manifests};
+use crate::system::console::{Lines, Observer};
+use crate::system::facts::Facts;
+use crate::system::{identity, status_record};
+use host::error::StepError;
+use host::linux::Linux;
+use host::retry::{Attempt, Patience, wait};
+use host::role_file::load_here;
+use host::{Host, exists};
+use model::paths::{SEED, SEED_IS_READ, STATUS_FILE};
+use model::role::{NodeSpec, emulated};
+use model::status::{ConsoleLine, Event, Failure, Moment, State, Status, exit};
+use model::text::input::Report;
+
+/// Brings this machine up as its role file says; returns the exit code.
+pub fn run(role_file: &Path) -> u8 {
+    let host = Linux::default();
+    let mut lines = Lines::new();
+    let Some(_lock) = lock("apply") else { return exit::FAILED };
+    if let Err(error) = fallback::restore_slot(&host) {
+        log::warn!("{error}");
+    }
+    // Before the role file can be refused.
+    if let Err(error) = crate::bootstrap::previous_seeds::forget(&host) {
+        log::warn!("{error}");
+    }
+    let spec = match load_here(role_file, &host) {
+        Ok((spec, warnings)) => {
+            if !warnings.problems.is_empty() {
+                log::warn!("{warnings}");
+            }
+            spec
+        }
+        Err(report) => return bad_role_file(&host, &mut lines, &report),
+    };
+    if let Err(error) = keep_seed(&host) {
+        log::warn!("{error}");
+    }
+    // After a failure all nodes of a starved cluster would come back at the same moment.
+    if status_record::earlier(&host).is_ok_and(|s| s.is_some_and(|s| s.state == State::Failed)) {
+        host.sleep(Duration::from_secs_f64(3.0 * host.random()));
+    }
+    // Preflight reports a seed of another cluster. Nothing before it may act on that seed.
+    let accepted = identity::accepted(&host, spec.clone()).ok();
+    // At once, as other machines wait for the answer.
+    if let Some(spec) = &accepted
+        && let Err(error) = crate::bootstrap::peer_server::open(spec, Path::new("/"))
+    {
+        log::warn!(
+            "port {} does not answer whether this machine is new: {error}",
+            model::ports::WAITING_ROOM
+        );
+    }
+    // The next renewal may be a day away.
+    if let Err(error) = crate::system::certificates::renewal::put_back(&host) {
+        log::warn!("{error}");
+    }
+    if let Err(error) = manifests::put_back(&host) {
+        log::warn!("{error}");
+    }
+    // Before anything else starts etcd.
+    if let Some(spec) = &accepted
+        && let Err(error) = restore::finish(&host, spec, &mut |what| log::info!("waiting: {what}"))
+    {
+        let cause = format!("the restore of a snapshot is not done: {error}");
+        return failed(&StepError { cause, ..error });
+    }
+    let facts = match facts(&spec, &host) {
+        Ok(facts) => facts,
+        Err(error) => {
+            eprintln!("kindling: cannot read this machine's facts: {error}");
+            return exit::FAILED;
+        }
+    };
+    if let Some(container) = &facts.container {
+        log::info!(
+            "this node runs in a system container ({container}): modules, swap and global sysctls are the host's"
+        );
+    }
+    if facts.emulated {
+        log::info!("this machine's processor is emulated: it gets more time, and so do its components");
+    }
+    let spec = emulated::suit(spec, facts.emulated);
+    guestinfo::running(&host);
+    banner::running(&host, &spec, facts.image.as_ref());
+    let steps = plan(&spec, &facts);
+    // The question takes three seconds, and needs no step before it.
+    for step in &steps {
+        if let Action::VipFree(question) = &step.action {
+            host.ask_link_ahead(&question.interface, question.addresses());
+        }
+    }
+    let status = crate::bootstrap::apply::apply(&spec, &facts, &steps, &host, &mut lines);
+    guestinfo::ended(&host, &status);
+    banner::ended(&host, &status);
+    status.exit_code()
+}
+
+/// Has what cloud-init wrote outlive a power cut. It writes once what the seed has, and syncs nothing.
+fn keep_seed(host: &dyn Host) -> Result<(), StepError> {
+    if exists(host, SEED)? && !exists(host, SEED_IS_READ)? {
+        host.sync();
+        let mark = Path::new(SEED_IS_READ);
+        host.write(mark, b"read\n", 0o644).map_err(|error| StepError::file("write", mark, &error))?;
+    }
+    Ok(())
+}
+
+/// The machine's facts; the network has a minute to give this machine its address.
+pub fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
+    let mut last = Facts::gather(spec, host)?;
+    if last.interface_of(spec.address()).is_none() {
+        let patience = Patience { longest: Duration::from_secs(1), ..Patience::seconds(60) };
+        let address = spec.address();
+        // Preflight reports whether the address came.
+        let _ = wait(
+            host,
+            patience,
+            &mut |what| log::info!("waiting: {what}"),
+            || match Facts::gather(spec, host) {
+                Ok(facts) => {
+                    let there = facts.interface_of(address).is_some();
+                    last = facts;
+                    if there {
+                        Attempt::Ready(())
+                    } else {
+                        Attempt::not_yet(format!("no interface has {address} yet"))
+                    }
+                }
+                Err(error) => Attempt::not_yet(error.to_string()),
+            },
+            "",
+        );
+    }
+    Ok(last)
+}
+
+/// Reports a wrong role file as any other failure: on the console, in the journal, in the status file.
+fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> u8 {
+    let cause = report.to_string();
+    let remedy = "nothing was changed on this machine; render the seed again and boot with it".to_owned();
+    let node = host.hostname();
+    let line = ConsoleLine {
+        n: 0,
+        total: 0,
+        step: node.clone(),
+        event: Event::Failed { cause: cause.clone(), remedy: remedy.clone() },
+    };
+    lines.tell(&line);
+    // A trial by hand does not change this machine's state.
+    if !systemd_journal_logger::connected_to_journal() {
+        return exit::CONFIG;
+    }
+    // A wrong role file must not cost the record of earlier runs, nor one that cannot be read now.
+    let before = status_record::earlier(host);
+    let is_known = before.is_ok();
+    let mut status = Status::begin(before.ok().flatten(), node, String::new(), host.wall_clock());
+    status.state = State::Failed;
+    status.image = crate::system::image::running(host);
+    status.failure = Some(Failure { step: "role-file".into(), cause, remedy, retry: false });
+    status.remember(Moment::new(status.runs, host.clock(), &line));
+    if let (true, Ok(text)) = (is_known, serde_json::to_string_pretty(&status)) {
+        let _ = host.write(Path::new(STATUS_FILE), text.as_bytes(), 0o644);
+    }
+    guestinfo::ended(host, &status);
+    banner::ended(host, &status);
+    exit::CONFIG
+}

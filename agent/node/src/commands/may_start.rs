@@ -1,0 +1,31 @@
+//! `kindling may-start`.
+
+use std::path::Path;
+
+use super::support::failed;
+use crate::rollout::node::etcd_service;
+use crate::system::{identity, split_brain, status_record};
+use host::linux::Linux;
+use host::role_file::load_here;
+use model::paths::ROLE_FILE;
+use model::status::exit;
+
+/// `kindling may-start`: the exit code tells the unit of the kubelet or of etcd whether to go on. What cannot be known is no reason to stay off.
+pub fn may_start() -> u8 {
+    let host = Linux::default();
+    // A join goes through states that look the same.
+    if !status_record::earlier(&host).is_ok_and(|status| status.is_some_and(|status| status.has_joined())) {
+        return exit::DONE;
+    }
+    let Ok((spec, _)) = load_here(Path::new(ROLE_FILE), &host) else { return exit::DONE };
+    // A refused seed must not keep the cluster's own components from starting.
+    let Ok(spec) = identity::accepted(&host, spec) else { return exit::DONE };
+    match split_brain::check(&host, &spec).and_then(|()| etcd_service::keep_up(&host, &spec)) {
+        Err(error) if !error.retry => failed(&error),
+        Err(error) => {
+            eprintln!("kindling: {error}; the unit starts all the same");
+            exit::DONE
+        }
+        Ok(()) => exit::DONE,
+    }
+}

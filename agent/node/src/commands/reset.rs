@@ -1,0 +1,55 @@
+//! `kindling reset`.
+
+use super::support::{failed, lock};
+use crate::reset::Reset;
+use crate::system::identity;
+use host::linux::Linux;
+use host::role_file::{load, restore_keys};
+use host::{Command, Host};
+use model::paths::unit;
+use model::role::emulated;
+use model::status::exit;
+
+/// `kindling reset`: without `yes` it only prints what would be done.
+pub fn reset(reset: &Reset, yes: bool) -> u8 {
+    let host = Linux::default();
+    let spec = match load(&reset.role_file) {
+        Ok((spec, _)) => {
+            let spec = match identity::accepted(&host, spec.clone()) {
+                Ok(accepted) => accepted,
+                // A forced reset contacts no cluster, so it needs no matching keys.
+                Err(_) if reset.force => spec,
+                Err(error) => return failed(&error),
+            };
+            let mut spec = emulated::suit(spec, host::emulated::here());
+            // Missing keys were removed by an earlier reset that was interrupted, and its later parts need none.
+            restore_keys(&mut spec, &host);
+            spec
+        }
+        Err(report) => {
+            eprintln!("{report}");
+            return exit::CONFIG;
+        }
+    };
+    if !yes {
+        return match crate::reset::describe(&spec, &host, reset.force) {
+            Ok(parts) => {
+                println!("{parts}nothing was done: add --yes to do it");
+                exit::USAGE
+            }
+            Err(error) => failed(&error),
+        };
+    }
+    // An agent that still brings this node up would undo it. It has the lock until it has stopped.
+    if let Err(error) = host.run(&Command::new("systemctl", ["stop", unit::AGENT])) {
+        return failed(&error.into());
+    }
+    let Some(_lock) = lock("reset") else { return exit::FAILED };
+    match reset.run(&spec, &host, &mut |line| println!("{line}")) {
+        Ok(()) => {
+            println!("{} is reset; a reboot clears what kube-proxy left in the firewall", spec.name);
+            exit::DONE
+        }
+        Err(error) => failed(&error),
+    }
+}

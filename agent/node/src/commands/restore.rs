@@ -1,0 +1,75 @@
+//! `kindling restore`, and the recovery of the other nodes after it.
+
+use std::path::PathBuf;
+
+use super::support::{failed, lock, spec_here};
+use crate::backup::post_restore::{Unseen, apply_again};
+use crate::backup::restore::Restore;
+use host::error::StepError;
+use host::exists;
+use host::linux::Linux;
+use model::paths::ROLE_FILE;
+use model::role::NodeSpec;
+use model::status::exit;
+
+#[derive(Debug, clap::Args)]
+#[group(id = "restore-options")]
+pub struct RestoreOptions {
+    /// A snapshot of `kindling snapshot list`, or a file that `etcdctl snapshot save` wrote
+    snapshot: PathBuf,
+    /// Do it; without this only print what would be done
+    #[arg(long)]
+    yes: bool,
+    #[arg(long, default_value = ROLE_FILE)]
+    role_file: PathBuf,
+}
+
+/// Without `--yes` it only prints what would be done.
+pub fn restore(options: &RestoreOptions) -> u8 {
+    let host = Linux::default();
+    if matches!(exists(&host, &options.role_file), Ok(false)) {
+        return failed(&StepError::lasting(
+            format!("this machine is of no cluster: it has no {}", options.role_file.display()),
+            "bring the snapshot to a control plane, or to a machine of an external etcd, and run the command there",
+        ));
+    }
+    let spec = match spec_here(&options.role_file, &host) {
+        Ok(spec) => spec,
+        Err(code) => return code,
+    };
+    let restore = Restore { host: &host, spec: &spec, snapshot: &options.snapshot };
+    if !options.yes {
+        return match restore.plan() {
+            Ok(plan) => {
+                println!("{plan}nothing was done: add --yes to do it");
+                exit::USAGE
+            }
+            Err(error) => failed(&error),
+        };
+    }
+    let Some(lock) = lock("restore") else { return exit::FAILED };
+    let restored = restore.run(&mut |line| println!("waiting: {line}"));
+    drop(lock);
+    match restored.and_then(|()| apply_again(&host, &spec)) {
+        Ok(()) => {
+            println!(
+                "{} is back, with {} as its only member of etcd: power the others on with new disks",
+                spec.cluster, spec.name
+            );
+            exit::DONE
+        }
+        Err(error) => failed(&error),
+    }
+}
+
+/// Starts this node's programs anew if another machine has restored the cluster. Returns the exit code, or `None` where none has.
+pub fn after_a_restore(host: &Linux, spec: &NodeSpec) -> Option<u8> {
+    let restore = match Unseen::look(host, spec) {
+        Ok(unseen) => unseen?,
+        Err(error) => return Some(failed(&error)),
+    };
+    let Some(lock) = lock("restore") else { return Some(exit::FAILED) };
+    let started = restore.start_anew();
+    drop(lock);
+    Some(started.and_then(|()| apply_again(host, spec)).map_or_else(|error| failed(&error), |()| exit::DONE))
+}

@@ -1,0 +1,89 @@
+//! `kindling snapshot` and `kindling restore`.
+
+use std::path::{Path, PathBuf};
+
+use super::support::{failed, lock_in_turn, spec_here};
+use crate::backup::copy::copy;
+use crate::system::snapshots::list::all;
+use crate::system::snapshots::take::Taking;
+use host::linux::Linux;
+use model::paths::ROLE_FILE;
+use model::status::exit;
+use model::text::table;
+
+#[derive(Debug, clap::Args)]
+#[group(id = "snapshot-now")]
+pub struct Now {
+    /// Only if the newest one is as old as `[snapshots] every_hours` says (run by kindling-snapshot.timer)
+    #[arg(long)]
+    if_due: bool,
+    #[arg(default_value = ROLE_FILE)]
+    role_file: PathBuf,
+}
+
+impl Now {
+    /// Takes a snapshot of this machine's member of etcd.
+    pub fn run(&self) -> u8 {
+        now(&self.role_file, self.if_due)
+    }
+}
+
+fn now(role_file: &Path, if_due: bool) -> u8 {
+    let host = Linux::default();
+    let _lock = match lock_in_turn(&host, "snapshot now") {
+        Ok(lock) => lock,
+        Err(error) => return failed(&error),
+    };
+    let spec = match spec_here(role_file, &host) {
+        Ok(spec) => spec,
+        Err(code) => return code,
+    };
+    let taking = Taking { host: &host, spec: &spec };
+    let taken = match if_due.then(|| Ok(taking.is_due()? || taking.is_wanted())).transpose() {
+        Ok(Some(false)) => Ok(None),
+        Ok(_) => taking.take().map(Some),
+        Err(error) => Err(error),
+    };
+    match &taken {
+        Ok(Some(snapshot)) => println!("{snapshot}"),
+        Ok(None) => println!("no snapshot is due"),
+        Err(error) => return failed(error),
+    }
+    // The timer tries again in an hour what is not copied by then.
+    let copied = copy(&host, &spec);
+    if let (Ok(count @ 1..), Some(target)) = (&copied, spec.snapshots.target()) {
+        println!("{count} copied into {target}");
+    }
+    if (matches!(taken, Ok(Some(_))) || matches!(copied, Ok(1..)))
+        && let Err(error) = taking.announce()
+    {
+        eprintln!("kindling: the cluster does not know of it: {error}");
+    }
+    copied.map_or_else(|error| failed(&error), |_| exit::DONE)
+}
+
+/// Lists the snapshots on this machine.
+pub fn show(json: bool) -> u8 {
+    let list = match all(&Linux::default()) {
+        Ok(list) => list,
+        Err(error) => return failed(&error),
+    };
+    if json {
+        println!(
+            "{}",
+            serde_json::to_string_pretty(&list).expect("snapshots have only types that JSON knows")
+        );
+    } else if list.is_empty() {
+        println!("there is no snapshot on this machine");
+    } else {
+        let row = |cells: [&str; 5]| cells.map(str::to_owned).to_vec();
+        let mut rows = vec![row(["SNAPSHOT", "TAKEN", "REVISION", "MIB", "KUBERNETES"])];
+        rows.extend(list.iter().map(|snapshot| {
+            let (folder, record) = (snapshot.folder.display().to_string(), &snapshot.record);
+            let size = (record.bytes >> 20).to_string();
+            row([&folder, &record.taken.to_string(), &record.revision.to_string(), &size, &record.kubernetes])
+        }));
+        print!("{}", table(rows, 9));
+    }
+    exit::DONE
+}

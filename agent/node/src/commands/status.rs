@@ -1,0 +1,49 @@
+//! `kindling status` on a node.
+
+use std::time::Duration;
+
+use super::support::failed;
+use crate::system::status_record;
+use host::Host;
+use host::linux::Linux;
+use model::paths::STATUS_FILE;
+use model::status::{State, exit};
+
+/// `kindling status`: prints the record, waiting for its end if asked to.
+pub fn status(json: bool, wait_seconds: Option<u64>) -> u8 {
+    let host = Linux::default();
+    let deadline = Duration::from_secs(wait_seconds.unwrap_or(0));
+    loop {
+        let status = match status_record::earlier(&host) {
+            Ok(status) => status,
+            Err(error) => return failed(&error),
+        };
+        let over = host.now() >= deadline;
+        match status {
+            Some(mut status)
+                if over
+                    || status.state == State::Done
+                    || status.failure.as_ref().is_some_and(|f| !f.retry) =>
+            {
+                if json {
+                    status.vip = crate::system::vip_state::moves();
+                    println!(
+                        "{}",
+                        serde_json::to_string_pretty(&status)
+                            .expect("a status has only types that JSON knows")
+                    );
+                } else {
+                    print!("{status}");
+                }
+                return status.exit_code();
+            }
+            None if over => {
+                eprintln!(
+                    "kindling: {STATUS_FILE} is not there: the agent has not run on this machine\n  remedy: `systemctl status kindling cloud-init` says why"
+                );
+                return exit::NEVER_RAN;
+            }
+            _ => host.sleep(Duration::from_millis(500)),
+        }
+    }
+}

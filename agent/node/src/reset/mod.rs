@@ -1,0 +1,408 @@
+//! `kindling reset`: takes this machine out of its cluster, and removes what Kindling wrote on it.
+//!
+//! The cluster comes first, this machine second, the role file last, so a reset that was interrupted can be repeated.
+//! On the machine keys and passwords go first. Where the image has its own version of a removed file, that one comes
+//! back.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::system::files::remove;
+use crate::system::leftovers::Leftover;
+use crate::system::snapshots::take::Taking;
+use crate::system::{kubeadm, runtime, seed_copies};
+use host::api::admin_client::AdminClient;
+use host::api::etcd::{Etcd, Member, member_at};
+use host::api::{control_planes, lease};
+use host::error::StepError;
+use host::{Command, Host, Output, exists, read_text};
+use model::cri_socket::socket;
+use model::paths::{
+    ADMIN_CONF, ETCD_MANIFEST, ETCD_MEMBER, FACTORY, KUBELET_CONF, Removal, SECRETS, SNAPSHOTS, unit,
+};
+use model::pki::Pair;
+use model::render::is_written_by_us;
+use model::role::{NodeSpec, Role};
+
+/// The services that the image runs without a role file, and that Kindling configures or stops.
+const IMAGES_SERVICES: [&str; 2] = [unit::CONTAINERD, unit::CHRONY];
+const DRAIN: Duration = Duration::from_secs(180);
+
+#[derive(Debug, Clone)]
+pub struct Reset {
+    /// Only this machine: the cluster is gone, or others have removed the Node and the member.
+    pub force: bool,
+    /// An administrator's kubeconfig, for a worker: its own identity may not remove its Node.
+    pub kubeconfig: Option<PathBuf>,
+    pub role_file: PathBuf,
+}
+
+/// One part of a reset. The list that is printed before anything is done is the list that is executed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Part {
+    Drain,
+    /// Takes the machine out of the list that load balancers read.
+    Withdraw,
+    EtcdMember,
+    /// Keeps what the last member of a cluster has: a forced reset asks nobody whether there are others.
+    Snapshot,
+    Node,
+    Kubeadm,
+    Services(Vec<&'static str>),
+    Files(Vec<String>),
+    /// Takes the secrets out of what cloud-init keeps of the seed.
+    Seed,
+    /// Puts the image's own files where others were.
+    PutBack(Vec<&'static str>),
+    /// Starts what the image itself runs, with its own files.
+    Restart,
+    RoleFile,
+}
+
+impl Part {
+    fn title(&self, spec: &NodeSpec) -> String {
+        let name = &spec.name;
+        match self {
+            Self::Drain => format!("drain the Node {name}: its pods go elsewhere"),
+            Self::Withdraw => "take this API server out of the load balancers' list".into(),
+            Self::EtcdMember => {
+                "remove this machine's etcd member, if the others have a quorum without it".into()
+            }
+            Self::Snapshot => format!("take a last snapshot of etcd, if it answers; {SNAPSHOTS} stays"),
+            Self::Node => format!("remove the Node {name} from the cluster"),
+            Self::Kubeadm => "stop the kubelet and all containers (kubeadm reset)".into(),
+            Self::Services(units) => format!("stop and disable {}", units.join(", ")),
+            Self::Files(paths) => format!("remove {}", paths.join(", ")),
+            Self::Seed => "blank the secrets in cloud-init's copies of the seed".into(),
+            Self::PutBack(paths) => format!("put the image's own {} back", paths.join(", ")),
+            Self::Restart => {
+                format!("restart {} as the image has them", IMAGES_SERVICES.join(" and "))
+            }
+            Self::RoleFile => "remove the role file: at the next boot this machine becomes nothing".into(),
+        }
+    }
+}
+
+/// The parts of this machine's reset, in their order.
+pub fn parts(spec: &NodeSpec, host: &dyn Host, force: bool) -> Result<Vec<Part>, StepError> {
+    let mut parts = Vec::new();
+    let is_last = force && exists(host, ETCD_MEMBER)?;
+    if is_last {
+        parts.push(Part::Snapshot);
+    }
+    let joined = exists(host, KUBELET_CONF)? || exists(host, ETCD_MANIFEST)?;
+    if spec.kubernetes().is_some() {
+        if joined && !force {
+            parts.push(Part::Drain);
+            if spec.control_plane().is_some() {
+                parts.push(Part::Withdraw);
+            }
+            if exists(host, ETCD_MANIFEST)? {
+                parts.push(Part::EtcdMember);
+            }
+            parts.push(Part::Node);
+        }
+        parts.push(Part::Kubeadm);
+    }
+    if spec.etcd().is_some() && !force && exists(host, ETCD_MEMBER)? {
+        parts.push(Part::EtcdMember);
+    }
+    let units = units(spec);
+    if !units.is_empty() {
+        parts.push(Part::Services(units));
+    }
+    let Files { mut secret, put_back, others } = files(spec, host)?;
+    secret.retain(|path| !is_last || path != SNAPSHOTS);
+    parts.extend([Part::Files(secret), Part::Seed]);
+    if !put_back.is_empty() {
+        parts.push(Part::PutBack(put_back));
+    }
+    parts.extend([Part::Files(others), Part::Restart, Part::RoleFile]);
+    Ok(parts)
+}
+
+/// The units that Kindling starts on this machine and the image does not, without the kubelet's.
+fn units(spec: &NodeSpec) -> Vec<&'static str> {
+    let mut units = Vec::new();
+    if spec.vrrp().is_some() {
+        // The VIP must leave this machine before the proxy that it leads to.
+        units.extend([unit::KEEPALIVED, unit::WATCHER]);
+    }
+    units.extend(spec.proxy().map(|_| unit::proxy(spec.endpoint.proxy)));
+    units.extend(spec.etcd().map(|_| unit::ETCD));
+    if let Some(kubernetes) = spec.kubernetes() {
+        units.extend(runtime::units(kubernetes.runtime));
+    }
+    units
+}
+
+/// What becomes of the files on this machine.
+#[derive(Default)]
+struct Files {
+    /// Removed before the others.
+    secret: Vec<String>,
+    /// Replaced by the image's own file.
+    put_back: Vec<&'static str>,
+    others: Vec<String>,
+}
+
+fn files(spec: &NodeSpec, host: &dyn Host) -> Result<Files, StepError> {
+    let mut all = Vec::new();
+    if spec.kubernetes().is_some() {
+        all.extend(Removal::KubernetesReset.paths());
+    }
+    if spec.etcd().is_some() {
+        all.extend(Removal::EtcdReset.paths());
+    }
+    all.extend(Removal::Reset.paths());
+    for path in Removal::ResetWhereThere.paths() {
+        all.extend(exists(host, path)?.then_some(path));
+    }
+    for path in Removal::ResetWhereOurs.paths() {
+        all.extend(read_text(host, path)?.is_some_and(|text| is_written_by_us(&text)).then_some(path));
+    }
+    let mut files = Files::default();
+    for path in all {
+        if exists(host, factory(path))? {
+            files.put_back.push(path);
+        } else if SECRETS.contains(&path) {
+            files.secret.push(path.to_owned());
+        } else {
+            files.others.push(path.to_owned());
+        }
+    }
+    files.put_back.sort_by_key(|path| !SECRETS.contains(path));
+    for folder in Removal::ResetOfRegistries.paths() {
+        files.others.extend(registries(host, folder)?);
+    }
+    Ok(files)
+}
+
+/// What Kindling wrote for registries below a folder, and then the folders that have nothing else.
+fn registries(host: &dyn Host, folder: &'static str) -> Result<Vec<String>, StepError> {
+    let ours = Leftover::Registries(folder).found(host, &[])?;
+    let folders: BTreeSet<&Path> = ours.iter().filter_map(|path| path.parent()).collect();
+    let has_nothing_else = |folder: &&Path| {
+        host.list(folder).is_ok_and(|names| names.iter().all(|name| ours.contains(&folder.join(name))))
+    };
+    let folders = folders.into_iter().filter(has_nothing_else);
+    Ok(ours.iter().map(PathBuf::as_path).chain(folders).map(|path| path.display().to_string()).collect())
+}
+
+/// Where the image keeps its own file for a path.
+fn factory(path: &str) -> String {
+    format!("{FACTORY}{path}")
+}
+
+/// The list for people, before anything is done.
+pub fn describe(spec: &NodeSpec, host: &dyn Host, force: bool) -> Result<String, StepError> {
+    let parts = parts(spec, host, force)?;
+    let lines = parts.iter().enumerate().map(|(n, part)| format!("{:>3}. {}\n", n + 1, part.title(spec)));
+    Ok(format!(
+        "{} ({}) of cluster {} would be reset:\n{}",
+        spec.name,
+        spec.role_name(),
+        spec.cluster,
+        lines.collect::<String>()
+    ))
+}
+
+impl Reset {
+    /// Does all parts; `tell` gets a line for each.
+    pub fn run(&self, spec: &NodeSpec, host: &dyn Host, tell: &mut dyn FnMut(&str)) -> Result<(), StepError> {
+        if !self.force {
+            self.check(spec, host)?;
+        }
+        let parts = parts(spec, host, self.force)?;
+        for (n, part) in parts.iter().enumerate() {
+            tell(&format!("[{}/{}] {}", n + 1, parts.len(), part.title(spec)));
+            self.part(part, spec, host, tell)?;
+        }
+        Ok(())
+    }
+
+    /// Finds what would stop a clean reset, before anything is done.
+    fn check(&self, spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
+        if matches!(spec.role, Role::Worker(_)) && self.kubeconfig.is_none() && exists(host, KUBELET_CONF)? {
+            return Err(StepError::lasting(
+                "a worker may not drain and remove its own Node",
+                "give an administrator's kubeconfig (--kubeconfig FILE); or `kubectl drain` and `kubectl delete node` it elsewhere and reset with --force",
+            ));
+        }
+        match parts(spec, host, false)?.contains(&Part::EtcdMember) {
+            true => members_without(spec, host).map(|_| ()),
+            false => Ok(()),
+        }
+    }
+
+    fn kubectl(&self, host: &dyn Host, args: &[&str]) -> Result<Output, StepError> {
+        let kubeconfig = self.kubeconfig.as_deref().unwrap_or(Path::new(ADMIN_CONF)).display().to_string();
+        let all = ["--kubeconfig", kubeconfig.as_str()].into_iter().chain(args.iter().copied());
+        host.run(&Command::new("kubectl", all).timeout(DRAIN + Duration::from_secs(30))).map_err(|error| {
+            StepError::passing(
+                error.to_string(),
+                "repair it and run the reset again; if the cluster is gone for good: --force",
+            )
+        })
+    }
+
+    fn drain(&self, host: &dyn Host, name: &str) -> Result<(), StepError> {
+        let timeout = format!("--timeout={}s", DRAIN.as_secs());
+        let drain = ["drain", name, "--ignore-daemonsets", "--delete-emptydir-data", "--force", &timeout];
+        let Err(error) = self.kubectl(host, &drain) else { return Ok(()) };
+        // An earlier reset may have got that far, and kubectl ends with the same code whatever failed.
+        match self.kubectl(host, &["get", "node", name, "--ignore-not-found", "--output=name"]) {
+            Ok(found) if found.stdout.trim().is_empty() => Ok(()),
+            _ => Err(error),
+        }
+    }
+
+    fn reset_kubeadm(&self, spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
+        let kubernetes = spec.kubernetes().expect("only Kubernetes nodes have a kubelet");
+        let socket = socket(kubernetes.runtime);
+        // The member was removed above, or --force forbids to ask other machines.
+        let skip = "--skip-phases=remove-etcd-member";
+        let reset = Command::new("kubeadm", ["reset", "--force", "--cri-socket", socket, skip])
+            .timeout(Duration::from_secs(300));
+        kubeadm::ended(host, spec, "reset", &reset, host.run(&reset))?;
+        host.run(&Command::new("systemctl", ["disable", "--now", unit::KUBELET]))?;
+        Ok(())
+    }
+
+    fn part(
+        &self,
+        part: &Part,
+        spec: &NodeSpec,
+        host: &dyn Host,
+        tell: &mut dyn FnMut(&str),
+    ) -> Result<(), StepError> {
+        let name = spec.name.as_str();
+        match part {
+            Part::Drain => self.drain(host, name),
+            Part::Withdraw => withdraw(spec, host),
+            Part::EtcdMember => remove_member(spec, host, tell),
+            Part::Snapshot => {
+                match (Taking { host, spec }).take() {
+                    Ok(snapshot) => tell(&snapshot.to_string()),
+                    Err(error) => tell(&format!("there is no last snapshot: {error}")),
+                }
+                Ok(())
+            }
+            Part::Node => self.kubectl(host, &["delete", "node", name, "--ignore-not-found"]).map(|_| ()),
+            Part::Kubeadm => self.reset_kubeadm(spec, host),
+            Part::Services(units) => {
+                for unit in units {
+                    host.run(
+                        &Command::new("systemctl", ["disable", "--now", unit])
+                            .timeout(Duration::from_secs(90)),
+                    )?;
+                }
+                Ok(())
+            }
+            Part::Files(paths) => paths.iter().try_for_each(|path| remove(host, path)),
+            Part::Seed => {
+                if let Some(remark) = seed_copies::seed(host)? {
+                    tell(&remark);
+                }
+                Ok(())
+            }
+            Part::PutBack(paths) => paths.iter().try_for_each(|path| put_back(host, path)),
+            Part::Restart => start_as_the_image_does(host),
+            Part::RoleFile => remove(host, &self.role_file),
+        }
+    }
+}
+
+fn put_back(host: &dyn Host, path: &str) -> Result<(), StepError> {
+    let own = factory(path);
+    let (own, path) = (Path::new(&own), Path::new(path));
+    let failed = |error: &std::io::Error| StepError::file("read", own, error);
+    let text = host.read(own).map_err(|error| failed(&error))?.unwrap_or_default();
+    let mode = host.mode(own).map_err(|error| failed(&error))?.unwrap_or(0o644);
+    host.write(path, &text, mode).map_err(|error| StepError::file("write", path, &error))
+}
+
+/// Restarts the image's own services and does not wait for them: one that does not start must not keep the role file
+/// here.
+fn start_as_the_image_does(host: &dyn Host) -> Result<(), StepError> {
+    for unit in IMAGES_SERVICES {
+        // systemd reads its units' files again with it.
+        host.run(&Command::new("systemctl", ["enable", unit]))?;
+        host.run(&Command::new("systemctl", ["restart", "--no-block", unit]))?;
+    }
+    Ok(())
+}
+
+fn withdraw(spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
+    let Some(role) = spec.control_plane() else { return Ok(()) };
+    let client = AdminClient::new(host, spec, role)?;
+    control_planes::set(&client, &spec.name, None).map_err(|error| {
+        StepError::passing(
+            error.to_string(),
+            "repair it and run the reset again; if the cluster is gone for good: --force",
+        )
+    })
+}
+
+/// etcd's CA, and the machines of its other members.
+fn etcd_of(spec: &NodeSpec) -> Option<(Pair, Vec<Ipv4Addr>)> {
+    match &spec.role {
+        Role::ControlPlane(role) => Some((role.pki.etcd_authority(), role.peers.clone())),
+        Role::Etcd(role) => {
+            let others = role.members.values().copied().filter(|ip| *ip != spec.address()).collect();
+            Some((role.authority(), others))
+        }
+        Role::Worker(_) | Role::LoadBalancer(_) => None,
+    }
+}
+
+/// A member to ask and the list of all, if the others have a quorum without this one, which may be gone already.
+fn members_without<'a>(
+    spec: &NodeSpec,
+    host: &'a dyn Host,
+) -> Result<(Etcd<'a>, Ipv4Addr, Vec<Member>), StepError> {
+    let (ca, peers) = etcd_of(spec).expect("only machines with an etcd member come here");
+    let etcd = Etcd::new(host, &ca)?;
+    // This machine's own member knows those that came after its role file.
+    let known = etcd.members(spec.address()).unwrap_or_default();
+    let later = known.iter().filter_map(Member::address).filter(|ip| *ip != spec.address());
+    let peers: BTreeSet<Ipv4Addr> = peers.into_iter().chain(later).collect();
+    let told = peers.iter().find_map(|peer| Some((*peer, etcd.members(*peer).ok()?)));
+    let Some((teller, members)) = told else {
+        return Err(StepError::lasting(
+            "no other etcd member answers: without this machine the cluster would be gone",
+            "power the others on; to end the cluster on this machine: --force",
+        ));
+    };
+    let others: Vec<&Member> = members.iter().filter(|m| !m.is_at(spec.address())).collect();
+    let healthy =
+        others.iter().filter(|m| m.address().is_some_and(|address| etcd.answers(address).is_ok())).count();
+    if healthy < others.len() / 2 + 1 {
+        return Err(StepError::lasting(
+            format!(
+                "only {healthy} of the {} other etcd members are healthy: without this one they have no quorum",
+                others.len()
+            ),
+            "bring the others back first; to end the cluster on this machine: --force",
+        ));
+    }
+    Ok((etcd, teller, members))
+}
+
+fn remove_member(spec: &NodeSpec, host: &dyn Host, tell: &mut dyn FnMut(&str)) -> Result<(), StepError> {
+    let leave = |tell: &mut dyn FnMut(&str), check: &dyn Fn() -> Result<(), StepError>| {
+        let (etcd, teller, members) = members_without(spec, host)?;
+        let Some(own) = member_at(&members, spec.address()) else { return Ok(()) };
+        etcd.remove(teller, own.id, tell, check)
+    };
+    let Role::ControlPlane(role) = &spec.role else { return leave(tell, &|| Ok(())) };
+    // No other machine may join meanwhile.
+    let client = AdminClient::new(host, spec, role)?;
+    let lock = lease::acquire(&client, lease::ETCD_JOIN, spec.name.as_str(), spec.deadlines.cluster, tell)?;
+    let removed = leave(tell, &|| lock.check());
+    lock.release_after(removed)?;
+    // A removed member ends, and its kubelet would start it again for ever.
+    remove(host, ETCD_MANIFEST)
+}

@@ -1,0 +1,72 @@
+//! Etcd goes to its next minor version only from a late patch of the one before: each member is brought there first.
+
+use std::time::Duration;
+
+use crate::system::api::told;
+use crate::system::static_pods::start_at_once;
+use crate::system::{files, manifest};
+use host::api::etcd::Etcd;
+use host::error::StepError;
+use host::retry::{Attempt, Patience, wait};
+use host::{Host, read_text};
+use model::file_spec::FileSpec;
+use model::paths::ETCD_MANIFEST;
+use model::role::etcd_version::EtcdVersion;
+use model::role::{ControlPlaneRole, NodeSpec};
+
+/// Seconds that the member has to come back; its image may have to be pulled.
+const START: u64 = 600;
+
+/// Gives this machine's member the image with this tag, unless it has a later one, and waits until it takes part again. When it
+/// does not, the image of before is back.
+pub fn bring(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole, tag: &str) -> Result<(), StepError> {
+    if role.etcd.is_some() {
+        // The members run on machines of their own.
+        return Ok(());
+    }
+    let before = read_text(host, ETCD_MANIFEST)?.unwrap_or_default();
+    let wanted = EtcdVersion::read(tag);
+    let Some(((version, text), wanted)) = manifest::with_etcd(&before, tag).zip(wanted) else {
+        return Err(StepError::lasting(
+            format!("{ETCD_MANIFEST} does not say which version of etcd it starts"),
+            "its image must have a tag such as 3.6.8-0, then `kindling upgrade resume`",
+        ));
+    };
+    let etcd = Etcd::of_control_plane(host, role)?;
+    if version >= wanted {
+        return runs(host, &etcd, spec, &|_| true).map(|_| ());
+    }
+    log::info!("etcd goes from {version} to {wanted}");
+    files::write(host, &FileSpec::secret(ETCD_MANIFEST, text))?;
+    host.sync();
+    start_at_once(host, spec);
+    runs(host, &etcd, spec, &|version| version >= wanted).map(|_| ()).inspect_err(|_| {
+        // Both versions read the same data.
+        if let Err(error) = files::write(host, &FileSpec::secret(ETCD_MANIFEST, before)) {
+            log::error!("{error}");
+        }
+    })
+}
+
+/// Waits until this machine's member has a version that fits, and takes part. Returns that version.
+pub fn runs(
+    host: &dyn Host,
+    etcd: &Etcd<'_>,
+    spec: &NodeSpec,
+    fits: &dyn Fn(EtcdVersion) -> bool,
+) -> Result<EtcdVersion, StepError> {
+    let address = spec.address();
+    let attempt = || {
+        let version = etcd.version(address).map_err(|error| format!("etcd does not answer: {error}"))?;
+        if !fits(version) {
+            return Err(format!("etcd {version} still runs"));
+        }
+        etcd.answers(address).map(|()| version).map_err(|error| format!("etcd has no quorum: {error}"))
+    };
+    let patience = Patience { first: Duration::from_secs(1), ..Patience::seconds(START) };
+    let remedy = match spec.etcd() {
+        Some(_) => "`journalctl -u etcd` on that machine says why",
+        None => "`crictl images` must have its image, or the registry; `crictl logs` says why it ended",
+    };
+    wait(host, patience, &mut told, || Attempt::from(attempt()), remedy)
+}

@@ -1,0 +1,84 @@
+//! What belongs to a slot and lies outside of it. /var is the same for both slots, and a kubelet ends at flags and checkpoints of another
+//! version (<https://github.com/kubernetes/kubernetes/issues/139069>): a machine that falls back would be no node with either image.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::kubeadm::{note, noted};
+use crate::system::files;
+use crate::system::image::running;
+use host::error::StepError;
+use host::{Command, Host, read_text};
+use model::file_spec::FileSpec;
+use model::paths::{KUBEADM_FLAGS, KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, SLOT_KEPT, unit};
+use model::role::types::KubernetesVersion;
+
+/// What the kubelet notes of its pods' resources, beside its configuration. The node was drained, and it makes them anew.
+const CHECKPOINTS: [&str; 7] = [
+    "actuated_pods_state",
+    "allocated_pods_state",
+    "cpu_manager_state",
+    "dra_health_state",
+    "dra_manager_state",
+    "memory_manager_state",
+    "pod_status_manager_state",
+];
+
+/// The content of [`SLOT_KEPT`].
+#[derive(Serialize, Deserialize)]
+struct Kept {
+    image: Option<String>,
+    /// The version in the role file.
+    kubernetes: KubernetesVersion,
+    files: BTreeMap<String, String>,
+}
+
+fn image(host: &dyn Host) -> Option<String> {
+    running(host).map(|image| image.version)
+}
+
+/// What was kept for the image that runs.
+fn kept(host: &dyn Host) -> Result<Option<Kept>, StepError> {
+    let kept = read_text(host, SLOT_KEPT)?.map(|text| serde_json::from_str::<Kept>(&text)).transpose();
+    let kept = kept
+        .map_err(|error| StepError::lasting(format!("{SLOT_KEPT} cannot be read: {error}"), "remove it"))?;
+    Ok(kept.filter(|kept| kept.image == image(host)))
+}
+
+/// Keeps what this slot works with, before the machine leaves it for another Kubernetes. A second try keeps what the first one found.
+pub fn keep(host: &dyn Host) -> Result<(), StepError> {
+    if kept(host)?.is_some() {
+        return Ok(());
+    }
+    let mut kept = Kept { image: image(host), kubernetes: noted(host)?, files: BTreeMap::new() };
+    for path in [KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, KUBEADM_FLAGS] {
+        kept.files.extend(read_text(host, path)?.map(|text| (path.to_owned(), text)));
+    }
+    let text = serde_json::to_string(&kept).expect("it has only types that JSON knows");
+    files::write(host, &FileSpec::secret(SLOT_KEPT, text)).map(|_| ())
+}
+
+/// Gives a slot that was left, and runs again, what it worked with. Called when the agent starts, before it reads the role file.
+pub fn restore_slot(host: &dyn Host) -> Result<(), StepError> {
+    let Some(kept) = kept(host)? else { return Ok(()) };
+    log::info!("the image before the upgrade runs again: its kubelet gets the files that it had");
+    host.run(&Command::new("systemctl", ["stop", unit::KUBELET]))?;
+    let restored = write(host, kept);
+    host.run(&Command::new("systemctl", ["start", unit::KUBELET]))?;
+    restored
+}
+
+fn write(host: &dyn Host, kept: Kept) -> Result<(), StepError> {
+    for (path, text) in kept.files {
+        let path = Path::new(&path);
+        let mode = host.mode(path).map_err(|error| StepError::file("read", path, &error))?;
+        files::write(host, &FileSpec { mode: mode.unwrap_or(0o600), ..FileSpec::secret(path, text) })?;
+    }
+    for name in CHECKPOINTS {
+        files::remove(host, Path::new(KUBELET_CONFIG).with_file_name(name))?;
+    }
+    note(host, kept.kubernetes)?;
+    files::remove(host, SLOT_KEPT)
+}

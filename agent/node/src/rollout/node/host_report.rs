@@ -1,0 +1,68 @@
+//! A machine without a Node, a load balancer or a member of an external etcd: it has no credentials for the API, so it says at a port of its
+//! own how far it is with an upgrade.
+
+use std::io;
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use crate::system::http::{Until, read_body, reply};
+use crate::system::image::running;
+use crate::system::status_record::earlier;
+use crate::system::vip_state;
+use host::error::StepError;
+use host::linux::Linux;
+use host::{Host, readable_text};
+use model::paths::UPGRADE_REPORT;
+use model::ports::UPGRADE;
+use model::role::NodeSpec;
+use model::status::State;
+use model::upgrade::{Member, Report, Turn};
+
+/// The deadline of a connection.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// This machine as it sees itself, with the turn that it was given.
+pub fn here(host: &dyn Host, spec: &NodeSpec, turn: Option<Turn>) -> Member {
+    Member {
+        name: spec.name.to_string(),
+        role: spec.role_name(),
+        // The agent has seen that its daemons run.
+        ready: earlier(host).is_ok_and(|status| status.is_some_and(|status| status.state == State::Done)),
+        has_vip: vip_state::has_vip(),
+        zone: None,
+        image: running(host).map(|image| image.version),
+        since: 0,
+        turn,
+        // What cannot be read is done again.
+        report: readable_text(host, UPGRADE_REPORT).and_then(|text| serde_json::from_str(&text).ok()),
+    }
+}
+
+pub fn say(host: &dyn Host, report: &Report) -> Result<(), StepError> {
+    let (path, text) = (Path::new(UPGRADE_REPORT), serde_json::to_vec(report));
+    let text = text.expect("a report has only types that JSON knows");
+    host.write(path, &text, 0o644).map_err(|error| StepError::file("write", path, &error))
+}
+
+/// Answers whoever asks until this process ends.
+pub fn serve(spec: &NodeSpec) -> io::Result<()> {
+    let listener = TcpListener::bind((spec.address(), UPGRADE))?;
+    let spec = spec.clone();
+    std::thread::Builder::new().name("upgrade".into()).spawn(move || {
+        for stream in listener.incoming() {
+            match stream {
+                // Who asked badly gets no answer.
+                Ok(stream) => drop(answer(&stream, &spec)),
+                Err(_) => std::thread::sleep(Duration::from_millis(100)),
+            }
+        }
+    })?;
+    Ok(())
+}
+
+fn answer(stream: &TcpStream, spec: &NodeSpec) -> io::Result<()> {
+    let mut stream = Until { stream, end: Instant::now() + TIMEOUT };
+    read_body(&mut stream)?;
+    reply(&mut stream, &serde_json::to_string(&here(&Linux::default(), spec, None))?)
+}

@@ -1,0 +1,103 @@
+//! The new kubeadm changes what is kept on this disk: manifests and certificates of a control plane, the kubelet's configuration.
+
+use std::path::Path;
+
+use super::manifests;
+use crate::system::api::{API, answered, told, unanswered};
+use crate::system::disk_space::{LEAST, Space, size_of};
+use crate::system::facts::Facts;
+use crate::system::files;
+use crate::system::kubeadm_upgrade::{cluster_version, run};
+use host::api::admin_client::AdminClient;
+use host::api::kept;
+use host::error::StepError;
+use host::retry::{Attempt, Patience, wait};
+use host::{Host, read_text};
+use model::file_spec::FileSpec;
+use model::paths::{ACCEPTED_ROLE_FILE, ETCD_DATA, KUBEADM_COPIES, ROLE_FILE, UPGRADING};
+use model::role::types::KubernetesVersion;
+use model::role::{NodeSpec, RoleFile};
+use model::text::input::Source;
+use model::upgrade::Plan;
+
+/// kubeadm's checks of the cluster, before it changes anything. They fail for a while after etcd or the machine was restarted: the
+/// controller manager and the scheduler wait for their Leases then.
+const HEALTH_CHECKS: [&str; 2] = ["[ERROR CreateJob]", "[ERROR ControlPlaneNodesReady]"];
+
+/// Runs the new version's kubeadm on this node, and notes the version in the role file. All of it may be repeated.
+pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> Result<(), StepError> {
+    let applies = match spec.control_plane() {
+        None => false,
+        Some(role) => {
+            manifests::put_back(host)?;
+            // A turn may come again when kubeadm is through, and the manifests are the new ones then.
+            let before = noted(host)?;
+            if before != plan.kubernetes {
+                manifests::keep(host, before)?;
+            }
+            let client = AdminClient::new(host, spec, role)?;
+            answered(host, || {
+                let applies = cluster_version(&client)? < plan.kubernetes;
+                if applies {
+                    kept::keep(&client).map_err(unanswered)?;
+                }
+                Ok(applies)
+            })?
+        }
+    };
+    files::write(host, &FileSpec::public(UPGRADING, "by kubeadm\n"))?;
+    // The first one changes what the cluster keeps, too.
+    let what: &[&str] = if applies { &["apply", "--yes"] } else { &["node"] };
+    let attempt = || match run(host, spec, facts, plan.kubernetes, &["kindling-slot", "run", "kubeadm"], what)
+    {
+        Ok(()) => Attempt::Ready(()),
+        Err(error) if HEALTH_CHECKS.iter().any(|check| error.cause.contains(check)) => {
+            Attempt::not_yet(error.cause)
+        }
+        Err(error) => Attempt::Never(error),
+    };
+    let remedy = "the cluster must be able to run a pod: `kindling status --cluster` says what is amiss";
+    wait(host, Patience::seconds(API), &mut told, attempt, remedy)?;
+    host.sync();
+    forget_copies(host)?;
+    note(host, plan.kubernetes)?;
+    files::remove(host, UPGRADING)
+}
+
+/// An error where kubeadm's copy of etcd's data would fill /var.
+pub fn check_room(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+    let bytes = if spec.has_etcd() { size_of(host, ETCD_DATA)? } else { 0 };
+    Space::of_var(host)?.has_room("kubeadm's copies", bytes, LEAST)
+}
+
+/// Removes kubeadm's copies of etcd's data, which it keeps for ever.
+fn forget_copies(host: &dyn Host) -> Result<(), StepError> {
+    let folder = Path::new(KUBEADM_COPIES);
+    let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
+    let copies = names.iter().filter(|name| name.starts_with("kubeadm-backup-etcd"));
+    copies.map(|name| folder.join(name)).try_for_each(|copy| files::remove(host, copy))
+}
+
+fn role_file(host: &dyn Host) -> Result<RoleFile, StepError> {
+    let text = read_text(host, ROLE_FILE)?.unwrap_or_default();
+    let (file, _) = RoleFile::parse(Source::new(ROLE_FILE, text))
+        .map_err(|report| StepError::lasting(report.to_string(), "render the seed again and boot with it"))?;
+    Ok(file)
+}
+
+/// The version that this node has: the agent may have been started before it changed.
+pub fn noted(host: &dyn Host) -> Result<KubernetesVersion, StepError> {
+    Ok(role_file(host)?.kubernetes)
+}
+
+/// The agent compares the image with the version in its role file, and kubeadm's files are made again by it.
+pub fn note(host: &dyn Host, version: KubernetesVersion) -> Result<(), StepError> {
+    let file = RoleFile { kubernetes: version, ..role_file(host)? };
+    files::write(host, &FileSpec::secret(ROLE_FILE, file.to_toml()))?;
+    let copy = read_text(host, ACCEPTED_ROLE_FILE)?;
+    if let Some(Ok((copy, _))) = copy.map(|text| RoleFile::parse(Source::new(ACCEPTED_ROLE_FILE, text))) {
+        let copy = RoleFile { kubernetes: version, ..copy };
+        files::write(host, &FileSpec::secret(ACCEPTED_ROLE_FILE, copy.to_toml()))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,129 @@
+//! The way back over kubeadm: the cluster gets the configuration that it had before, and a control plane its manifests.
+//!
+//! While one member of etcd has the old version the others keep to what that one understands
+//! (<https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/>), so `kindling upgrade rollback` refuses it after the last control plane.
+
+use std::time::Duration;
+
+use super::kubeadm::{note, noted};
+use super::{etcd, manifests};
+use crate::system::api::{answered, told, unanswered};
+use crate::system::facts::Facts;
+use crate::system::image::running;
+use crate::system::kubeadm_files::COMPONENTS;
+use crate::system::kubeadm_upgrade::run;
+use crate::system::{files, manifest, static_pods};
+use host::api::admin_client::{AdminClient, administrator};
+use host::api::etcd::Etcd;
+use host::api::kept;
+use host::api::objects::Version;
+use host::api::read::{OneServer, Reader};
+use host::error::StepError;
+use host::kube::{KubeError, Server};
+use host::retry::{Attempt, Patience, wait};
+use host::{Host, exists};
+use model::file_spec::FileSpec;
+use model::paths::UPGRADING;
+use model::ports::API_SERVER;
+use model::role::components::Component;
+use model::role::etcd_version::EtcdVersion;
+use model::role::types::KubernetesVersion;
+use model::role::{ControlPlaneRole, NodeSpec};
+use model::upgrade::Plan;
+
+/// Seconds that an API server has to come back.
+const START: u64 = 600;
+
+/// Gives this control plane, and the cluster, what they had before kubeadm. All of it may be repeated; nothing is done where kubeadm has
+/// not come.
+pub fn put_back(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> Result<(), StepError> {
+    let Some(role) = spec.control_plane() else { return Ok(()) };
+    let version = plan.kubernetes;
+    let is_kept = manifests::version(host)? == Some(version);
+    if is_kept {
+        check_etcd(host, spec, role)?;
+    }
+    let client = AdminClient::new(host, spec, role)?;
+    if !answered(host, || kept::put_back(&client, version).map_err(unanswered))? {
+        return Err(lost(format!("the cluster has no copy of its configuration of {version}")));
+    }
+    if noted(host)? == version && !exists(host, UPGRADING)? {
+        return Ok(());
+    }
+    if !is_kept {
+        return Err(lost(format!("this control plane has no copy of its manifests of {version}")));
+    }
+    files::write(host, &FileSpec::public(UPGRADING, "back to the version before\n"))?;
+    for component in COMPONENTS {
+        let Some(text) = manifests::kept(host, component)? else { continue };
+        let etcd_version = manifest::etcd_version(&text);
+        let changed = files::write(host, &FileSpec::secret(manifests::of_kubelet(component), text))?;
+        host.sync();
+        if changed && component == Component::Etcd.name() {
+            static_pods::start_at_once(host, spec);
+        }
+        if component == Component::ApiServer.name() {
+            api_server_is(host, spec, role, version)?;
+        } else if component == Component::Etcd.name()
+            && let Some(wanted) = etcd_version
+        {
+            // An image's tag may name another patch version than its program.
+            let fits = |version: EtcdVersion| version.minor == wanted.minor;
+            etcd::runs(host, &Etcd::of_control_plane(host, role)?, spec, &fits)?;
+        }
+    }
+    let is_here = running(host).is_some_and(|image| image.version == plan.image);
+    let program: &[&str] = if is_here { &["kubeadm"] } else { &["kindling-slot", "run", "kubeadm"] };
+    run(host, spec, facts, version, program, &["node", "phase", "kubelet-config"])?;
+    host.sync();
+    note(host, version)?;
+    files::remove(host, UPGRADING)
+}
+
+/// An error where the etcd of the kept manifest would not start any more. kubeadm changes etcd first, so one that failed on the last
+/// control plane may have done that.
+fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Result<(), StepError> {
+    let kept = manifests::kept(host, Component::Etcd.name())?;
+    let Some(old) = kept.and_then(|text| manifest::etcd_version(&text)) else { return Ok(()) };
+    let etcd = Etcd::of_control_plane(host, role)?;
+    let agreed = answered(host, || etcd.cluster_version(spec.address()).map_err(unanswered))?;
+    if agreed.minor <= old.minor {
+        return Ok(());
+    }
+    Err(lost(format!(
+        "all members of etcd have had 3.{}, and {old} does not start with their data",
+        agreed.minor
+    )))
+}
+
+fn lost(cause: String) -> StepError {
+    StepError::lasting(
+        cause,
+        "`kindling upgrade SOURCE` goes on to the new version; what the cluster had before is in the snapshots: `kindling restore`",
+    )
+}
+
+/// Waits until this machine's API server is of this version, and ready.
+fn api_server_is(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    role: &ControlPlaneRole,
+    wanted: KubernetesVersion,
+) -> Result<(), StepError> {
+    let api = OneServer {
+        host,
+        server: Server::at(&spec.ca, spec.address(), API_SERVER),
+        credentials: administrator(host, spec, role)?,
+        timeout: Duration::from_secs(5),
+    };
+    let attempt = || {
+        let silent = |error: KubeError| format!("the API server is not ready: {error}");
+        let Version { git_version } = api.read("/version").map_err(silent)?;
+        if KubernetesVersion::of_program(&git_version) != Some(wanted) {
+            return Err(format!("the API server of {git_version} still runs"));
+        }
+        api.text("/readyz").map(|_| ()).map_err(silent)
+    };
+    let remedy = "`crictl ps -a` and `crictl logs` show why it does not start";
+    wait(host, Patience::seconds(START), &mut told, || Attempt::from(attempt()), remedy)
+}

@@ -1,0 +1,69 @@
+//! Access to the Kubernetes API from a node, and retries while it is unavailable.
+
+use std::time::Duration;
+
+use host::api::endpoint::endpoint_servers;
+use host::api::read::OneServer;
+use host::error::StepError;
+use host::kube::{Credentials, KubeError, Server};
+use host::retry::{Attempt, Patience, Reason, wait};
+use host::{Host, read_text};
+use model::paths::KUBELET_CERTIFICATE;
+use model::ports::API_SERVER;
+use model::role::NodeSpec;
+use model::role::types::Secret;
+
+pub fn unanswered(error: KubeError) -> StepError {
+    Reason::from(error).into()
+}
+
+/// Seconds for which the API is asked again.
+pub const API: u64 = 600;
+/// The remedy after that time.
+pub const UNANSWERED: &str = "`kindling status --cluster` on the workstation says which API server or load balancer fails; if none does, check this machine's network";
+
+/// Asks the API until it answers: control planes come and go meanwhile.
+pub fn answered<T>(host: &dyn Host, ask: impl Fn() -> Result<T, StepError>) -> Result<T, StepError> {
+    let attempt = || match ask() {
+        Ok(answer) => Attempt::Ready(answer),
+        Err(error) if error.retry => Attempt::not_yet(error.cause),
+        Err(error) => Attempt::Never(error),
+    };
+    wait(host, Patience::seconds(API), &mut told, attempt, UNANSWERED)
+}
+
+/// Notes what is waited for in the journal.
+pub fn told(what: &str) {
+    log::info!("waiting: {what}");
+}
+
+/// The remedy where this machine's API server does not answer.
+pub const SILENT: &str = "`crictl ps -a` and /var/log/pods say why the API server does not answer";
+/// The remedy where the endpoint does not answer.
+pub const UNREACHED: &str =
+    "the control planes' consoles show what they wait for; check that this machine reaches the endpoint";
+
+/// The server and the credentials with which the kubelet asks the API, once it has its certificate.
+pub fn kubelet(host: &dyn Host, spec: &NodeSpec) -> Result<(Server, Credentials), Reason> {
+    let identity = read_text(host, KUBELET_CERTIFICATE)
+        .map_err(|error| Reason::new(error.cause, error.remedy))?
+        .ok_or("the kubelet has no certificate yet")?;
+    Ok((server(host, spec)?, Credentials::Certificate(Secret::new(identity))))
+}
+
+/// Reads the API as the kubelet does.
+pub fn as_kubelet<'a>(host: &'a dyn Host, spec: &NodeSpec) -> Result<OneServer<'a>, Reason> {
+    let (server, credentials) = kubelet(host, spec)?;
+    Ok(OneServer { host, server, credentials, timeout: Duration::from_secs(10) })
+}
+
+/// A control plane's own API server, a worker's endpoint.
+fn server(host: &dyn Host, spec: &NodeSpec) -> Result<Server, Reason> {
+    if spec.control_plane().is_some() {
+        return Ok(Server::at(&spec.ca, spec.address(), API_SERVER));
+    }
+    endpoint_servers(host, spec)?
+        .into_iter()
+        .next()
+        .ok_or_else(|| "the endpoint's name has no address".into())
+}

@@ -1,0 +1,131 @@
+//! Every certificate that Kindling, kubeadm or the kubelet keep on a node.
+
+use std::fmt;
+
+use Renewer::*;
+use serde::{Serialize, Serializer};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::issue::ETCD_LEAVES;
+use crate::system::kubeadm_files::{AUTHORITIES, CONFS, LEAVES, conf, life};
+use host::{Host, date, may_exist, read_text};
+use model::paths::{
+    CA_FILE, ETCD_CLIENT_PAIR, ETCD_PKI, KUBELET_CERTIFICATE, KUBELET_PKI, PKI, ROOT_KUBECONFIG,
+};
+
+/// The program that renews a certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Renewer {
+    /// `kubeadm certs renew`, which `kindling certs renew` runs.
+    Kubeadm,
+    /// `kindling certs renew`, from the CA in the role file; and each run of the agent.
+    Kindling,
+    /// The kubelet rotates its own.
+    Kubelet,
+    /// The copy of another file.
+    Copy,
+    /// No client verifies it, so it needs no new one.
+    Nobody,
+    /// An operator: a CA lives ten years.
+    Hand,
+}
+
+impl Renewer {
+    pub fn how(self) -> &'static str {
+        match self {
+            Self::Kubeadm => "kindling-certs.timer, by kubeadm certs renew",
+            Self::Kindling => "kindling-certs.timer, from the CA in the role file",
+            Self::Kubelet => "the kubelet, by itself",
+            Self::Copy => "kindling-certs.timer, as a copy of admin.conf",
+            Self::Nobody => "no client verifies it; remove it and restart the kubelet for a new one",
+            Self::Hand => "by hand: a CA lives ten years",
+        }
+    }
+
+    /// Whether `kindling certs renew` makes a new one.
+    pub fn is_ours(self) -> bool {
+        matches!(self, Self::Kubeadm | Self::Kindling | Self::Copy)
+    }
+}
+
+impl Serialize for Renewer {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.how())
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Entry {
+    pub path: String,
+    /// `None` where the file is not a certificate.
+    #[serde(serialize_with = "text")]
+    pub starts: Option<OffsetDateTime>,
+    #[serde(serialize_with = "text")]
+    pub ends: Option<OffsetDateTime>,
+    pub renewed_by: Renewer,
+}
+
+/// The certificate with its end, for one that has ended.
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.ends {
+            Some(ends) => write!(f, "{} ended on {}", self.path, ends.date()),
+            None => write!(f, "{} is not a certificate", self.path),
+        }
+    }
+}
+
+fn text<S: Serializer>(date: &Option<OffsetDateTime>, serializer: S) -> Result<S::Ok, S::Error> {
+    match date.and_then(|date| date.format(&Rfc3339).ok()) {
+        Some(text) => serializer.serialize_some(&text),
+        None => serializer.serialize_none(),
+    }
+}
+
+/// Every path at which a certificate may be.
+fn files(host: &dyn Host) -> Vec<(String, Renewer)> {
+    let certificate = |pair: &str| format!("{pair}.crt");
+    let below = |folder: &str, name: &str| certificate(&format!("{folder}/{name}"));
+    let mut files = vec![
+        (CA_FILE.to_owned(), Hand),
+        (ROOT_KUBECONFIG.to_owned(), Copy),
+        (KUBELET_CERTIFICATE.to_owned(), Kubelet),
+        (format!("{KUBELET_PKI}/kubelet-server-current.pem"), Kubelet),
+        (below(KUBELET_PKI, "kubelet"), Nobody),
+        (below(ETCD_PKI, "ca"), Hand),
+    ];
+    files.extend(AUTHORITIES.map(|name| (below(PKI, name), Hand)));
+    files.extend(ETCD_LEAVES.map(|name| (below(ETCD_PKI, name), Kindling)));
+    files.extend(CONFS.map(|name| (conf(name), Kubeadm)));
+    // kubeadm issues the API server's certificate for etcd only where etcd is local.
+    let client = (!may_exist(host, below(PKI, "etcd/server"))).then(|| certificate(ETCD_CLIENT_PAIR));
+    files.extend(LEAVES.iter().map(|name| {
+        let path = below(PKI, name);
+        let renewer = if client.as_ref() == Some(&path) { Kindling } else { Kubeadm };
+        (path, renewer)
+    }));
+    files
+}
+
+/// The certificates that are there, the first to end first.
+pub fn entries(host: &dyn Host) -> Vec<Entry> {
+    let mut list = Vec::new();
+    for (path, renewed_by) in files(host) {
+        // One that cannot be read is listed as one without a certificate in it.
+        let Some(text) = read_text(host, &path).unwrap_or_else(|_| Some(String::new())) else { continue };
+        let life = life(&text);
+        let (starts, ends) = (life.map(|l| l.0), life.map(|l| l.1));
+        // A file without an end is no certificate, and comes first in the list.
+        list.push(Entry { path, starts, ends, renewed_by });
+    }
+    list.sort_by(|a: &Entry, b| (a.ends, &a.path).cmp(&(b.ends, &b.path)));
+    list
+}
+
+/// The certificates that have ended, and that a program here renews.
+pub fn ended(host: &dyn Host) -> Vec<Entry> {
+    let now = date(host);
+    let is_renewed = |e: &Entry| !matches!(e.renewed_by, Nobody | Hand);
+    entries(host).into_iter().filter(|e| is_renewed(e) && e.ends.is_some_and(|ends| ends <= now)).collect()
+}

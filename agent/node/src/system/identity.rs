@@ -1,0 +1,90 @@
+//! Refuses a seed of another cluster on a node that has joined, and finds the role file to use in its place.
+
+use host::error::StepError;
+use host::role_file::restore_keys;
+use host::{Host, exists, read_text};
+use model::identity::{Identity, Mismatch, Part, fingerprint};
+use model::paths::{ACCEPTED_ROLE_FILE, CA_FILE, ETCD_MEMBER, ETCD_PKI, KUBELET_CONF, PKI, STATUS_FILE};
+use model::role::NodeSpec;
+use model::status::{Status, step_id};
+use model::text::input::Source;
+
+const REMEDY: &str = "nothing was changed. Restore this cluster's secrets.toml from a backup or with `kindling secrets \
+                      recover`, render again, and boot this node with that seed. To move the node to the other \
+                      cluster, boot it from an empty disk";
+
+/// Fails if this node has joined a cluster and `spec` has another identity.
+pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+    let Some(Mismatch { part, ours, theirs }) = of_node(host)?.mismatch(&Identity::of_spec(spec)) else {
+        return Ok(());
+    };
+    let cause =
+        format!("the seed belongs to another cluster: its {part} is {theirs}, but this node has {ours}");
+    Err(StepError::lasting(cause, REMEDY))
+}
+
+/// `spec` if it passes [`check`], otherwise the role file that was last applied. Snapshots, certificate renewal and
+/// the split-brain guard use this, so they keep working while a wrong seed is attached.
+pub fn accepted(host: &dyn Host, spec: NodeSpec) -> Result<NodeSpec, StepError> {
+    let Err(refusal) = check(host, &spec) else { return Ok(spec) };
+    let Some(text) = read_text(host, ACCEPTED_ROLE_FILE)? else { return Err(refusal) };
+    let Ok((mut previous, _)) = NodeSpec::parse(Source::new(ACCEPTED_ROLE_FILE, text)) else {
+        return Err(refusal);
+    };
+    if !restore_keys(&mut previous, host).is_empty() || check(host, &previous).is_err() {
+        return Err(refusal);
+    }
+    super::console::warn(&format!("{}; using the previous role file", refusal.cause));
+    Ok(previous)
+}
+
+/// The identity that this node must keep; empty before the join.
+fn of_node(host: &dyn Host) -> Result<Identity, StepError> {
+    let status = read(host, STATUS_FILE)?.and_then(|text| Status::read(text.as_bytes()).ok());
+    let mut identity = Identity::default();
+    if !has_joined(host, status.as_ref())? {
+        return Ok(identity);
+    }
+    // A torn file has no fingerprint, and a seed may repair it.
+    let in_file = |path: &str| read(host, path).map(|text| fingerprint(&text?));
+    for part in Part::ALL {
+        let [public, private] = part.files().map(|name| format!("{PKI}/{name}"));
+        // Load balancers have no record, and previous agents recorded no fingerprints.
+        let mut known = status.as_ref().and_then(|status| status.joined.get(part.keys()[0]).cloned());
+        let outside_kubeadm = match part {
+            Part::Ca => Some(CA_FILE.to_owned()),
+            Part::EtcdCa => Some(format!("{ETCD_PKI}/ca.crt")),
+            Part::FrontProxyCa | Part::ServiceAccount => None,
+        };
+        for path in [public].into_iter().chain(outside_kubeadm) {
+            if known.is_none() {
+                known = in_file(&path)?;
+            }
+        }
+        // A private key counts whatever the record says: this may be its last copy.
+        for fingerprint in known.into_iter().chain(in_file(&private)?) {
+            identity.add_fingerprint(part, fingerprint);
+        }
+    }
+    Ok(identity)
+}
+
+fn has_joined(host: &dyn Host, status: Option<&Status>) -> Result<bool, StepError> {
+    let steps = || status.iter().flat_map(|status| &status.steps);
+    // A load balancer has no join step. It belongs to its cluster once it was ready.
+    let was_ready = steps().any(|step| step.id == step_id::READY && step.completed);
+    if was_ready || status.is_some_and(Status::has_joined) {
+        return Ok(true);
+    }
+    // Cluster data counts unless it comes from an unfinished join: the status record may have been lost.
+    let joins = [step_id::INIT, step_id::JOIN, step_id::ETCD];
+    let is_joining =
+        steps().any(|step| joins.contains(&step.id.as_str()) && step.begun > 0 && !step.completed);
+    Ok(!is_joining && (exists(host, KUBELET_CONF)? || exists(host, ETCD_MEMBER)?))
+}
+
+/// Reads a file that a power cut may have left with bytes that are not text.
+fn read(host: &dyn Host, path: &str) -> Result<Option<String>, StepError> {
+    let bytes = host.read(path.as_ref()).map_err(|error| StepError::file("read", path.as_ref(), &error))?;
+    Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+}

@@ -1,0 +1,98 @@
+//! Runs kubeadm, keeps its log, and turns its failures into errors.
+
+use std::path::Path;
+
+use super::facts::Facts;
+use host::error::StepError;
+use host::{Command, CommandError, Host, Output, complaint, exists, readable_text};
+use model::paths::{KUBEADM_LOG, KUBEADM_TRACES};
+use model::role::{Kubernetes, Mask, NodeSpec};
+use model::{cri_socket, render};
+
+pub fn environment(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> render::Environment {
+    let kubeadm = facts.kubeadm.unwrap_or(kubernetes.version);
+    render::Environment {
+        cri_socket: cri_socket::socket(kubernetes.runtime).into(),
+        container: facts.container.is_some(),
+        kubeadm,
+        deadlines: spec.deadlines,
+        emulated: facts.emulated,
+    }
+}
+
+/// Bytes of earlier output that stay in the log.
+const LOG_KEPT: usize = 256 << 10;
+
+/// The first trace of an earlier kubeadm, if any.
+pub fn trace(host: &dyn Host) -> Result<Option<&'static str>, StepError> {
+    for path in KUBEADM_TRACES {
+        if exists(host, path)? {
+            return Ok(Some(path));
+        }
+    }
+    Ok(None)
+}
+
+/// The result of a kubeadm command that waits for no part of the control plane. `what` is the command in short.
+pub fn ended(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    what: &str,
+    command: &Command,
+    result: Result<Output, CommandError>,
+) -> Result<(), StepError> {
+    told_of(
+        host,
+        spec,
+        what,
+        command,
+        result,
+        "",
+        "the machine may be starved of CPU or disk: check which programs use them",
+    )
+}
+
+/// Keeps the output of a command in [`KUBEADM_LOG`]. An error has kubeadm's own message first, then `why`.
+pub fn told_of(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    what: &str,
+    command: &Command,
+    result: Result<Output, CommandError>,
+    why: &str,
+    starved: &str,
+) -> Result<(), StepError> {
+    let output = match &result {
+        Ok(output) => Some(output),
+        Err(error) => error.output(),
+    };
+    if let Some(output) = output {
+        // kubeadm prints the token in the join command that it proposes.
+        let text = Mask::of(spec).hide(&format!("$ {command}\n{}{}", output.stdout, output.stderr));
+        // The output of all commands is kept, as many may have followed the one that failed. A log that cannot be
+        // written is no reason to fail.
+        let before = readable_text(host, KUBEADM_LOG).unwrap_or_default();
+        let from = before.len().saturating_sub(LOG_KEPT);
+        let from = (from..before.len()).find(|n| before.is_char_boundary(*n)).unwrap_or(before.len());
+        let _ = host.write(Path::new(KUBEADM_LOG), (before[from..].to_owned() + &text).as_bytes(), 0o600);
+    }
+    result.map(|_| ()).map_err(|error| {
+        let remedy = match &error {
+            CommandError::Start { .. } => "the image lacks this program: bake it with `make image`".to_owned(),
+            CommandError::Timeout { .. } => format!("{starved}; {KUBEADM_LOG} has kubeadm's output"),
+            _ => format!("{KUBEADM_LOG} has kubeadm's output; `journalctl -b -u kubelet` and `crictl ps -a` say what the kubelet did"),
+        };
+        StepError::passing(told(&error, what, why), remedy)
+    })
+}
+
+/// kubeadm's own error first, then the component that ended, last how kubeadm was called.
+pub fn told(error: &CommandError, what: &str, why: &str) -> String {
+    match error {
+        CommandError::Failed { status, output, .. } => match complaint(output) {
+            said if said.is_empty() => format!("kubeadm {what} failed without a message ({status}){why}"),
+            said => format!("{said}{why} (kubeadm {what}: {status})"),
+        },
+        other => format!("{other}{why}"),
+    }
+}

@@ -1,0 +1,61 @@
+//! Runs `kubeadm upgrade`, for an upgrade and after the restore of an older snapshot.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use super::api::unanswered;
+use super::facts::Facts;
+use super::kubeadm::environment;
+use super::{files, kubeadm, kubeconfig, static_pods};
+use host::api::admin_client::AdminClient;
+use host::api::cluster_configuration::{ClusterConfiguration, PATH};
+use host::api::objects::ConfigMap;
+use host::api::read::Reader;
+use host::error::StepError;
+use host::{Command, Host, readable_text};
+use model::file_spec::FileSpec;
+use model::paths::{ETCD_MANIFEST, UPGRADE_CONFIG};
+use model::render;
+use model::role::NodeSpec;
+use model::role::types::KubernetesVersion;
+
+/// Runs `kubeadm upgrade`. `program`: the kubeadm of the version `to`.
+pub fn run(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    facts: &Facts,
+    to: KubernetesVersion,
+    program: &[&str],
+    what: &[&str],
+) -> Result<(), StepError> {
+    let kubernetes = spec.kubernetes().expect("only Kubernetes nodes have turns");
+    let text = render::kubeadm_upgrade(kubernetes, &environment(spec, kubernetes, facts), to);
+    files::write(host, &FileSpec::public(UPGRADE_CONFIG, text))?;
+    let args = program[1..].iter().chain(&["upgrade"]).chain(what).chain(&["--config", UPGRADE_CONFIG]);
+    // Each of four components has its own deadline in kubeadm.
+    let command = Command::new(program[0], args.copied())
+        .timeout(Duration::from_secs(spec.deadlines.kubeadm.saturating_mul(4)));
+    log::info!("kubeadm upgrade {} runs", what[0]);
+    let mut manifest = readable_text(host, ETCD_MANIFEST);
+    let ended = host.run_watched(&command, Duration::from_secs(1), &mut || {
+        let now = readable_text(host, ETCD_MANIFEST);
+        if now.is_some() && now != manifest {
+            static_pods::start_at_once(host, spec);
+            manifest = now;
+        }
+        ControlFlow::Continue(())
+    });
+    kubeadm::ended(host, spec, "upgrade", &command, ended)?;
+    kubeconfig::copy(host)?;
+    files::remove(host, UPGRADE_CONFIG)
+}
+
+pub fn cluster_version(client: &AdminClient<'_>) -> Result<KubernetesVersion, StepError> {
+    let config: ConfigMap = client.read(PATH).map_err(unanswered)?;
+    ClusterConfiguration::of(&config).and_then(|config| config.version()).ok_or_else(|| {
+        StepError::lasting(
+            "the ConfigMap kubeadm-config names no version",
+            "`kubectl -n kube-system edit configmap kubeadm-config`: ClusterConfiguration must have `kubernetesVersion`",
+        )
+    })
+}

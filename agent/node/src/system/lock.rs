@@ -1,0 +1,88 @@
+//! The node lock: only one command at a time changes a node.
+
+use std::fs::{File, OpenOptions};
+use std::io::{Read, Write};
+use std::path::Path;
+
+use nix::fcntl::{Flock, FlockArg};
+
+use host::Host;
+use host::error::StepError;
+use host::retry::{Attempt, Patience, wait};
+
+/// Seconds for which a timer's command waits for the machine's lock.
+const LOCK_WITHIN: u64 = 600;
+const WHEN_IT_IS_DONE: &str = "try again when it is done; what a unit or a timer began is tried again by it";
+
+pub fn await_lock(
+    host: &dyn Host,
+    path: &Path,
+    command: &str,
+    waiting: &mut dyn FnMut(&str),
+) -> Result<Flock<File>, StepError> {
+    let attempt = || match lock_at(path, command) {
+        Ok(lock) => Attempt::Ready(lock),
+        Err(error) => Attempt::not_yet(error.cause),
+    };
+    wait(host, Patience::seconds(LOCK_WITHIN), waiting, attempt, WHEN_IT_IS_DONE)
+}
+
+pub fn lock_at(path: &Path, command: &str) -> Result<Flock<File>, StepError> {
+    let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(path);
+    let file = file.map_err(|error| StepError::file("open", path, &error))?;
+    match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
+        Ok(lock) => {
+            // The name is only for the message of another command.
+            let mut file: &File = &lock;
+            let _ = file.set_len(0).and_then(|()| file.write_all(command.as_bytes()));
+            Ok(lock)
+        }
+        Err((mut file, _)) => {
+            let mut holder = String::new();
+            let _ = file.read_to_string(&mut holder);
+            Err(StepError::passing(
+                format!(
+                    "`kindling {holder}` runs on this machine, and changes it: `kindling {command}` must wait"
+                ),
+                WHEN_IT_IS_DONE,
+            ))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_command_at_a_time_changes_the_machine_and_the_other_says_which() {
+        let path = std::env::temp_dir().join(format!("kindling-lock-{}", std::process::id()));
+        let renewal = lock_at(&path, "certs renew").expect("it is free");
+        let error = lock_at(&path, "reset").expect_err("a renewal has it");
+        assert!(
+            error.retry && error.cause.starts_with("`kindling certs renew` runs on this machine"),
+            "{error}"
+        );
+        drop(renewal);
+        let reset = lock_at(&path, "reset").expect("it is free again");
+        let error = lock_at(&path, "apply").expect_err("a reset has it");
+        assert!(error.cause.starts_with("`kindling reset` runs on this machine"), "{error}");
+        drop(reset);
+        std::fs::remove_file(&path).expect("it was made here");
+    }
+
+    #[test]
+    fn a_timer_that_meets_another_goes_on_after_it_and_does_not_wait_for_ever() {
+        let host = host::fake::Fake::new();
+        let path = std::env::temp_dir().join(format!("kindling-timers-{}", std::process::id()));
+        let mut snapshot = lock_at(&path, "snapshot now").ok();
+        let mut ends_it = |line: &str| {
+            assert!(line.starts_with("`kindling snapshot now` runs on this machine"), "{line}");
+            snapshot = None;
+        };
+        let _renewal = await_lock(&host, &path, "certs renew", &mut ends_it).expect("the snapshot has ended");
+        let error = await_lock(&host, &path, "snapshot now", &mut |_| ()).expect_err("the renewal goes on");
+        assert!(error.retry && error.cause.ends_with("must wait (waited 600 s)"), "{error}");
+        std::fs::remove_file(&path).expect("it was made here");
+    }
+}

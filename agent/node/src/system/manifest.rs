@@ -1,0 +1,136 @@
+//! etcd's static pod, as kubeadm writes it.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use host::api::etcd::Member;
+use model::render::document_of;
+use model::role::etcd_version::EtcdVersion;
+use model::role::types::DnsName;
+use model::text::yaml;
+use model::text::yaml::YamlError;
+
+type Rest = BTreeMap<String, Value>;
+
+#[derive(Serialize, Deserialize)]
+struct StaticPod {
+    spec: Spec,
+    /// The last key: kubeadm writes without a sync, and a file that was cut short lacks it.
+    status: Value,
+    #[serde(flatten)]
+    rest: Rest,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Spec {
+    containers: Vec<Container>,
+    #[serde(flatten)]
+    rest: Rest,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Container {
+    command: Vec<String>,
+    #[serde(flatten)]
+    rest: Rest,
+}
+
+pub fn is_whole(manifest: &str) -> bool {
+    yaml::read::<StaticPod>(manifest).is_ok_and(|pod| pod.status.is_object())
+}
+
+/// The manifest of a first member as that of `own` at `address`, one among `members`.
+pub fn of_existing_cluster(
+    manifest: &str,
+    own: &DnsName,
+    address: Ipv4Addr,
+    members: &[Member],
+) -> Result<String, YamlError> {
+    let name = |m: &Member| match () {
+        () if m.is_at(address) => own.to_string(),
+        () if m.name.is_empty() => m.id.to_string(),
+        () => m.name.clone(),
+    };
+    let cluster: Vec<String> = members
+        .iter()
+        .flat_map(|m| m.peer_urls.iter().map(move |url| format!("{}={url}", name(m))))
+        .collect();
+    let mut pod: StaticPod = yaml::read(manifest)?;
+    for container in &mut pod.spec.containers {
+        let is_replaced = |arg: &String| {
+            matches!(arg.split_once('='), Some(("--initial-cluster" | "--initial-cluster-state", _)))
+        };
+        container.command.retain(|arg| !is_replaced(arg));
+        container.command.push(format!("--initial-cluster={}", cluster.join(",")));
+        container.command.push("--initial-cluster-state=existing".into());
+    }
+    Ok(document_of(serde_json::to_value(pod).expect("every key is a text")))
+}
+
+/// The version of etcd in a manifest's image, and its text with the image of this tag in its place.
+pub fn with_etcd(manifest: &str, tag: &str) -> Option<(EtcdVersion, String)> {
+    let mut pod: StaticPod = yaml::read(manifest).ok()?;
+    let image = pod.spec.containers.first_mut()?.rest.get_mut("image")?;
+    let (name, old) = image.as_str()?.rsplit_once(':')?;
+    let version = EtcdVersion::read(old)?;
+    *image = format!("{name}:{tag}").into();
+    Some((version, document_of(serde_json::to_value(pod).expect("every key is a text"))))
+}
+
+/// The version of etcd in a manifest's image.
+pub fn etcd_version(manifest: &str) -> Option<EtcdVersion> {
+    with_etcd(manifest, "").map(|(version, _)| version)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As kubeadm 1.37.2 writes it.
+    const MANIFEST: &str = include_str!("../../../tests/data/kubeadm/etcd.yaml");
+
+    #[test]
+    fn a_manifest_that_was_cut_short_is_not_whole() {
+        assert!(is_whole(MANIFEST));
+        let end = MANIFEST.len() - "\n".len();
+        for length in 0..end {
+            assert!(!is_whole(&MANIFEST[..length]), "{}", &MANIFEST[..length]);
+        }
+    }
+
+    #[test]
+    fn only_the_tag_of_the_image_is_changed() {
+        let (version, text) = with_etcd(MANIFEST, "3.8.1-0").expect("it is whole");
+        assert_eq!(version.to_string(), "3.7.0");
+        let mut expected: Value = yaml::read(MANIFEST).expect("it is whole");
+        expected["spec"]["containers"][0]["image"] = "registry.k8s.io/etcd:3.8.1-0".into();
+        assert_eq!(yaml::read(&text), Ok(expected));
+        let by_digest = MANIFEST.replace("etcd:3.7.0-0", "etcd@sha256:0123");
+        assert_eq!(with_etcd(&by_digest, "3.8.1-0"), None);
+    }
+
+    #[test]
+    fn only_what_says_who_the_members_are_is_changed() {
+        let member = |id, name: &str, ip: &str| Member {
+            id,
+            name: name.into(),
+            peer_urls: vec![format!("https://{ip}:2380")],
+            started: !name.is_empty(),
+            learner: false,
+        };
+        let members = [member(1, "cp1", "10.0.0.11"), member(2, "", "10.0.0.12"), member(3, "", "10.0.0.13")];
+        let (own, address) = ("cp2".parse().expect("a name"), Ipv4Addr::new(10, 0, 0, 12));
+        let text = of_existing_cluster(MANIFEST, &own, address, &members).expect("it is whole");
+        assert_eq!(of_existing_cluster(&text, &own, address, &members).as_ref(), Ok(&text));
+        let mut expected: Value = yaml::read(MANIFEST).expect("it is whole");
+        let command = expected["spec"]["containers"][0]["command"].as_array_mut().expect("a list");
+        command.retain(|arg| arg != "--initial-cluster=cp2=https://10.0.0.12:2380");
+        let all = "cp1=https://10.0.0.11:2380,cp2=https://10.0.0.12:2380,3=https://10.0.0.13:2380";
+        command.push(format!("--initial-cluster={all}").into());
+        command.push("--initial-cluster-state=existing".into());
+        assert_eq!(yaml::read(&text), Ok(expected));
+    }
+}

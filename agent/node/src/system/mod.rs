@@ -1,0 +1,27 @@
+//! The lowest layer: access to this node and its cluster that several features share. It imports no feature.
+
+pub mod api;
+pub mod certificates;
+pub mod cluster_dns;
+pub mod console;
+pub mod disk_space;
+pub mod facts;
+pub mod files;
+pub mod http;
+pub mod identity;
+pub mod image;
+pub mod images;
+pub mod kubeadm;
+pub mod kubeadm_files;
+pub mod kubeadm_upgrade;
+pub mod kubeconfig;
+pub mod leftovers;
+pub mod lock;
+pub mod manifest;
+pub mod runtime;
+pub mod seed_copies;
+pub mod snapshots;
+pub mod split_brain;
+pub mod static_pods;
+pub mod status_record;
+pub mod vip_state;

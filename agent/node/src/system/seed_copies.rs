@@ -1,0 +1,303 @@
+//! Removes the secrets from cloud-init's copies of the seed.
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+
+use super::files;
+use host::error::StepError;
+use host::{Host, exists};
+
+/// cloud-init's folder, with a copy of the seed on some hypervisors. `instance` in it is a link to one of `instances`.
+const CLOUD_INIT: &str = "/var/lib/cloud";
+/// Files in memory, gone at the next boot. The second has the user-data in base64, and only cloud-init reads it.
+const CLOUD_INIT_MERGED: &str = "/run/cloud-init/combined-cloud-config.json";
+pub const CLOUD_INIT_SENSITIVE: &str = "/run/cloud-init/instance-data-sensitive.json";
+const SEED_DISK: &str = "/dev/disk/by-label/CIDATA";
+const DEEPEST: usize = 8;
+/// The most bytes of a file that is checked: cloud-init writes no larger ones.
+const LARGEST: usize = 4 << 20;
+
+/// Takes the secrets out of what cloud-init keeps of the seed. Returns what is left to an operator.
+pub fn seed(host: &dyn Host) -> Result<Option<String>, StepError> {
+    for (path, blanked) in secret_files(host)? {
+        let path = Path::new(&path);
+        let mode = host.mode(path).map_err(|e| StepError::file("read", path, &e))?.unwrap_or(0o600);
+        host.write(path, &blanked, mode).map_err(|e| StepError::file("write", path, &e))?;
+    }
+    files::remove(host, CLOUD_INIT_SENSITIVE)?;
+    let remark = "the seed's disk still has what was removed here: detach it, or keep it for a rebuild";
+    Ok(exists(host, SEED_DISK)?.then(|| remark.to_owned()))
+}
+
+/// Files of cloud-init with secrets in them, and what is to be in their place.
+pub fn secret_files(host: &dyn Host) -> Result<Vec<(String, Vec<u8>)>, StepError> {
+    let mut paths = vec![PathBuf::from(CLOUD_INIT_MERGED)];
+    walk(host, Path::new(CLOUD_INIT), 0, &mut paths)?;
+    let mut files = Vec::new();
+    for path in paths {
+        let bytes = match host.read(&path) {
+            Ok(bytes) => bytes,
+            // An empty folder.
+            Err(error) if error.kind() == io::ErrorKind::IsADirectory => None,
+            Err(error) => return Err(StepError::file("read", &path, &error)),
+        };
+        let blanked = bytes.filter(|bytes| bytes.len() <= LARGEST).and_then(|bytes| blank(&bytes));
+        files.extend(blanked.map(|blanked| (path.display().to_string(), blanked)));
+    }
+    Ok(files)
+}
+
+/// Collects the files and the empty folders below a folder.
+fn walk(host: &dyn Host, folder: &Path, depth: usize, paths: &mut Vec<PathBuf>) -> Result<(), StepError> {
+    let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
+    for name in names {
+        let path = folder.join(&name);
+        if (depth == 0 && name == "instance") || depth >= DEEPEST {
+            continue;
+        }
+        match host.list(&path) {
+            Ok(children) if !children.is_empty() => walk(host, &path, depth + 1, paths)?,
+            Ok(_) => paths.push(path),
+            Err(error) if error.kind() == io::ErrorKind::NotADirectory => paths.push(path),
+            Err(error) => return Err(StepError::file("read", &path, &error)),
+        }
+    }
+    Ok(())
+}
+
+/// `bytes` with an `x` for each character of a secret of a role file in it; `None` where there is none. The length
+/// stays, so a pickled object of Python's stays whole, and so do quotes and line ends, escaped ones too.
+fn blank(bytes: &[u8]) -> Option<Vec<u8>> {
+    blank_within(bytes, 0)
+}
+
+fn blank_within(bytes: &[u8], depth: usize) -> Option<Vec<u8>> {
+    let mut text = bytes.to_vec();
+    if depth < NESTED {
+        blank_encoded(&mut text, depth);
+    }
+    blank_keys(&mut text);
+    for (key, secret) in [("token = ", true), ("password = ", false)] {
+        let mut from = 0;
+        while let Some(at) = find(&text, key.as_bytes(), from) {
+            from = at + key.len();
+            let quote = text[from..].iter().take_while(|b| matches!(b, b'\\' | b'"' | b'\'')).take(2).count();
+            let start = from + quote;
+            if secret { blank_token(&mut text, start) } else { blank_until_quote(&mut text, from, start) }
+        }
+    }
+    (text != bytes).then_some(text)
+}
+
+/// The place of `what` from `from` on. The search for texts is quicker where both are valid UTF-8.
+fn find(text: &[u8], what: &[u8], from: usize) -> Option<usize> {
+    let rest = text.get(from..)?;
+    let at = match (std::str::from_utf8(rest), std::str::from_utf8(what)) {
+        (Ok(rest), Ok(what)) => rest.find(what),
+        _ => rest.windows(what.len()).position(|window| window == what),
+    };
+    at.map(|at| from + at)
+}
+
+/// A seed is in base64 where a hypervisor hands it over, and so are the files in it.
+const NESTED: usize = 3;
+/// The fewest characters of a text in base64 that may be a role file.
+const SHORTEST: usize = 200;
+/// Lines of base64 that belong together have at least so many characters, but for the last one: MIME has 76, PEM 64.
+const LINE: usize = 60;
+
+/// Blanks the secrets of texts that are in base64, in their place.
+fn blank_encoded(text: &mut [u8], depth: usize) {
+    for lines in encoded(text) {
+        let all: Vec<u8> = lines.iter().flat_map(|line| text[line.clone()].iter().copied()).collect();
+        // Where a letter or a digit stands in front, as a length in a pickled object does, the text begins after it.
+        for start in 0..4.min(all.len()) {
+            // Whole groups: what follows the text may have letters, too.
+            let end = all.len() - (all.len() - start) % 4;
+            let decoded = STANDARD_NO_PAD.decode(&all[start..end]).ok();
+            let Some(blanked) = decoded.and_then(|decoded| blank_within(&decoded, depth + 1)) else {
+                continue;
+            };
+            let written = [&all[..start], STANDARD_NO_PAD.encode(blanked).as_bytes(), &all[end..]].concat();
+            let mut from = 0;
+            for line in lines {
+                let to = from + line.len();
+                text[line].copy_from_slice(&written[from..to]);
+                from = to;
+            }
+            break;
+        }
+    }
+}
+
+/// The places of texts in base64, each with its lines.
+fn encoded(text: &[u8]) -> Vec<Vec<Range<usize>>> {
+    let is_base64 = |b: &u8| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'/');
+    let mut found: Vec<Vec<Range<usize>>> = Vec::new();
+    let mut at = 0;
+    while at < text.len() {
+        let length = text[at..].iter().take_while(|b| is_base64(b)).count();
+        if length == 0 {
+            // A letter after a backslash is none of the text.
+            at += if text[at] == b'\\' { 2 } else { 1 };
+            continue;
+        }
+        let line = at..at + length;
+        at = line.end;
+        // A line end, which may be escaped, and an indentation.
+        let goes_on = |last: &Range<usize>| {
+            last.len() >= LINE
+                && text[last.end..line.start].iter().all(|b| b.is_ascii_whitespace() || b"\\nr".contains(b))
+        };
+        match found.last_mut() {
+            Some(lines) if lines.last().is_some_and(goes_on) => lines.push(line),
+            _ => {
+                found.pop_if(|lines| lines.iter().map(Range::len).sum::<usize>() < SHORTEST);
+                found.push(vec![line]);
+            }
+        }
+    }
+    found.retain(|lines| lines.iter().map(Range::len).sum::<usize>() >= SHORTEST);
+    found
+}
+
+fn blank_keys(text: &mut [u8]) {
+    let mut from = 0;
+    while let Some(begin) = find(text, b"-----BEGIN ", from) {
+        from = begin + b"-----BEGIN ".len();
+        let Some(label_end) = find(text, b"-----", from) else { return };
+        if !text[from..label_end].ends_with(b"PRIVATE KEY") {
+            continue;
+        }
+        let end = find(text, b"-----END", label_end + 5).unwrap_or(text.len());
+        for at in label_end + 5..end {
+            let is_base64 = text[at].is_ascii_alphanumeric() || matches!(text[at], b'+' | b'/' | b'=');
+            if is_base64 && text[at - 1] != b'\\' {
+                text[at] = b'x';
+            }
+        }
+        from = end;
+    }
+}
+
+/// Blanks the secret of a token. The token's id stays, as it is public.
+fn blank_token(text: &mut [u8], start: usize) {
+    let Some(token) = text.get_mut(start..start + 23) else { return };
+    let good = |part: &[u8]| part.iter().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
+    if good(&token[..6]) && token[6] == b'.' && good(&token[7..]) {
+        token[7..].fill(b'x');
+    }
+}
+
+fn blank_until_quote(text: &mut [u8], quote: usize, start: usize) {
+    let opening = text[quote..start].to_vec();
+    // A value without quotes is not from a role file.
+    let Some(closing) = opening.last().copied() else { return };
+    let mut at = start;
+    while at < text.len() && text[at] != closing && text[at] != b'\n' {
+        // An escape and what it escapes; in a JSON text the closing quote has one as well.
+        if text[at] == b'\\' {
+            if text[at..].starts_with(&opening) {
+                return;
+            }
+            at += 1;
+        } else {
+            text[at] = b'x';
+        }
+        at += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base64::engine::general_purpose::STANDARD;
+
+    const ROLE: &str = "token = \"abcdef.0123456789abcdef\"\n[vrrp]\npassword = \"dummyvrr\"\n[proxy]\n\
+                        stats_password = 'dummystats'\n[pki]\nca = \"\"\"\n-----BEGIN CERTIFICATE-----\nMIIC\n\
+                        -----END CERTIFICATE-----\n\"\"\"\nca_key = \"\"\"\n-----BEGIN PRIVATE KEY-----\n\
+                        MIIE+/9=\nabc\n-----END PRIVATE KEY-----\n\"\"\"\n";
+
+    fn blanked(text: &str) -> Option<String> {
+        blank(text.as_bytes()).map(|bytes| String::from_utf8(bytes).unwrap())
+    }
+
+    #[test]
+    fn what_is_secret_becomes_x_and_everything_else_stays() {
+        let expected = ROLE
+            .replace("0123456789abcdef", &"x".repeat(16))
+            .replace("dummyvrr", "xxxxxxxx")
+            .replace("dummystats", "xxxxxxxxxx")
+            .replace("MIIE+/9=\nabc", "xxxxxxxx\nxxx");
+        assert_eq!(blanked(ROLE).as_deref(), Some(expected.as_str()));
+        assert_eq!(blanked(&expected), None, "a second time there is nothing to do");
+    }
+
+    #[test]
+    fn indented_in_yaml_and_escaped_in_json_it_is_found_as_well() {
+        let yaml: String = ROLE.lines().map(|line| format!("      {line}\n")).collect();
+        let json = serde_json::to_string(ROLE).unwrap();
+        for text in [&yaml, &json] {
+            let clean = blanked(text).unwrap();
+            assert_eq!(clean.len(), text.len());
+            for secret in ["0123456789abcdef", "dummyvrr", "dummystats", "MIIE"] {
+                assert!(!clean.contains(secret), "{secret}: {clean}");
+            }
+            assert_eq!(blanked(&clean), None);
+        }
+        let back: String = serde_json::from_str(&blanked(&json).unwrap()).unwrap();
+        assert_eq!(Some(back), blanked(ROLE), "it is the same JSON text otherwise");
+    }
+
+    #[test]
+    fn in_base64_it_is_found_whatever_stands_around() {
+        let once = STANDARD.encode(ROLE);
+        let lines = |text: &str, end: &str| -> String {
+            text.as_bytes()
+                .chunks(76)
+                .map(|line| std::str::from_utf8(line).unwrap().to_owned() + end)
+                .collect()
+        };
+        let twice = STANDARD.encode(format!("#cloud-config\ncontent: {once}\n"));
+        for (text, before) in [
+            (format!("content: {once}\nnext: 1\n"), 9),
+            // A pickled object has the length in front, which may be a letter.
+            (format!("XAA\0\0{once}u."), 5),
+            (format!("X\0\0aa{once}u."), 5),
+        ] {
+            let clean = blanked(&text).unwrap();
+            let decoded = STANDARD.decode(&clean[before..before + once.len()]).unwrap();
+            assert_eq!(Some(String::from_utf8(decoded).unwrap()), blanked(ROLE), "{text}");
+            assert_eq!(clean.len(), text.len());
+            assert_eq!(blanked(&clean), None, "a second time there is nothing to do");
+        }
+        for text in [
+            lines(&once, "\n"),
+            lines(&once, "\r\n"),
+            lines(&once, "\\n"),
+            lines(&once, "\\r\\n"),
+            lines(&twice, "\n    "),
+            twice,
+        ] {
+            let clean = blanked(&text).expect(&text);
+            assert_eq!((clean.len(), blanked(&clean)), (text.len(), None), "{text}");
+        }
+    }
+
+    #[test]
+    fn what_is_no_secret_of_ours_is_left_alone() {
+        for text in [
+            "",
+            "lock_passwd: true",
+            "ssh_pwauth: false\npassword = nobody",
+            "token = \"short\"",
+            "-----BEGIN ",
+        ] {
+            assert_eq!(blanked(text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! haproxy's servers at run time (<https://docs.haproxy.org/2.6/management.html>, section 9.3): one that came later is
+//! added, checked as those of the configuration are, and one that left is put into maintenance. One that is about to stop
+//! drains: it gets no new connections, and ends those that it has by itself, between two requests. It is not checked meanwhile: its
+//! `/readyz` fails as soon as it is told to stop, and haproxy would cut the requests that it still answers. No restart, no reload.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::io::{Read, Write};
+use std::net::Ipv4Addr;
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use super::config::List;
+use model::paths::HAPROXY_SOCKET;
+use model::ports::API_SERVER;
+use model::render::{HAPROXY_BACKEND as BACKEND, haproxy_checks};
+use model::role::types::DnsName;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A server as haproxy has it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Current {
+    address: Option<Ipv4Addr>,
+    mode: Mode,
+    /// Whether its checks pass.
+    runs: bool,
+}
+
+/// The state that commands gave a server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Ready,
+    Drain,
+    Maintenance,
+}
+
+/// Gives haproxy the commands for what differs; `leaving` drains. Its state is read each time, so a restarted haproxy gets them again.
+pub fn lead_to(servers: &List, leaving: Option<&DnsName>) -> io::Result<()> {
+    let state = ask(&format!("show servers state {BACKEND}"))?;
+    let current = current(&state);
+    for commands in changes(&current, servers, draining(&current, leaving)) {
+        log::info!("haproxy gets: {commands}");
+        let said = ask(&commands)?;
+        // haproxy reports no status: after a command that it took it prints nothing, or this.
+        let unexpected = |line: &&str| !line.trim().is_empty() && !line.contains("New server registered");
+        if let Some(line) = said.lines().find(unexpected) {
+            return Err(io::Error::other(line.trim().to_owned()));
+        }
+    }
+    Ok(())
+}
+
+fn ask(commands: &str) -> io::Result<String> {
+    let mut stream = UnixStream::connect(HAPROXY_SOCKET)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
+    writeln!(stream, "{commands}")?;
+    let mut said = String::new();
+    stream.read_to_string(&mut said)?;
+    Ok(said)
+}
+
+/// The servers in the answer to `show servers state`: name, address, operational and administrative state are its columns 4 to 7.
+fn current(state: &str) -> BTreeMap<String, Current> {
+    /// States that were set by a command, as the watcher does.
+    const FORCED_MAINTENANCE: u32 = 1;
+    const FORCED_DRAIN: u32 = 8;
+    const RUNNING: &str = "2";
+    let server = |line: &str| {
+        let columns: Vec<&str> = line.split_whitespace().collect();
+        let admin: u32 = columns.get(6)?.parse().ok()?;
+        let current = Current {
+            address: columns.get(4)?.parse().ok(),
+            mode: match () {
+                () if admin & FORCED_MAINTENANCE != 0 => Mode::Maintenance,
+                () if admin & FORCED_DRAIN != 0 => Mode::Drain,
+                () => Mode::Ready,
+            },
+            runs: columns[5] == RUNNING,
+        };
+        (columns.get(1) == Some(&BACKEND)).then(|| (columns[3].to_owned(), current))
+    };
+    state.lines().filter(|line| !line.starts_with('#')).filter_map(server).collect()
+}
+
+/// The one that drains. Where no other one runs, clients are better off with one that may stop than with none.
+fn draining<'a>(current: &BTreeMap<String, Current>, leaving: Option<&'a DnsName>) -> Option<&'a DnsName> {
+    leaving.filter(|leaving| {
+        current
+            .iter()
+            .any(|(name, other)| name.as_str() != leaving.as_str() && other.runs && other.mode == Mode::Ready)
+    })
+}
+
+/// The commands from the current servers to those that are wanted, those of one server on one line.
+fn changes(current: &BTreeMap<String, Current>, servers: &List, leaving: Option<&DnsName>) -> Vec<String> {
+    let mut commands = Vec::new();
+    for (name, address) in servers {
+        let server = format!("{BACKEND}/{name}");
+        match current.get(name.as_str()) {
+            // Down until its checks have passed: what was named may be off.
+            None => commands.push(format!(
+                "add server {server} {address}:{API_SERVER} {} check-sni {name} verifyhost {name}; \
+                 enable health {server}; enable server {server}; set server {server} health down",
+                haproxy_checks().join(" ")
+            )),
+            Some(known) => {
+                let mut line = Vec::new();
+                if known.address != Some(*address) {
+                    line.push(format!("set server {server} addr {address}"));
+                }
+                // In this order no server gets new connections without being checked, should only half of a line be done.
+                let (mode, command) = if leaving == Some(name) {
+                    (Mode::Drain, format!("set server {server} state drain; disable health {server}"))
+                } else {
+                    (Mode::Ready, format!("enable health {server}; set server {server} state ready"))
+                };
+                if known.mode != mode {
+                    line.push(command);
+                }
+                if !line.is_empty() {
+                    commands.push(line.join("; "));
+                }
+            }
+        }
+    }
+    for (name, known) in current {
+        if known.mode != Mode::Maintenance && !servers.keys().any(|server| server.as_str() == name) {
+            commands.push(format!("set server {BACKEND}/{name} state maint"));
+        }
+    }
+    commands
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STATE: &str = "1
+# be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state srv_uweight
+3 control-planes 1 api1 10.0.0.1 2 0 1 1 1 10 0 3 7 0 0 0 - 6443 - 0 0 - - 0
+3 control-planes 2 api2 10.0.0.2 0 1 1 1 1 10 0 3 7 0 0 0 - 6443 - 0 0 - - 0
+3 control-planes 3 api3 10.0.0.3 2 0 1 1 1 10 0 3 7 0 0 0 - 6443 - 0 0 - - 0
+";
+
+    fn servers(entries: &[(&str, u8)]) -> List {
+        entries.iter().map(|(n, ip)| (n.parse().unwrap(), Ipv4Addr::new(10, 0, 0, *ip))).collect()
+    }
+
+    #[test]
+    fn who_is_about_to_stop_drains_unless_nobody_else_is_there() {
+        let (all, leaving) = (servers(&[("api1", 1), ("api3", 3)]), "api1".parse().unwrap());
+        let told = |state: &str, leaving| {
+            let current = current(state);
+            changes(&current, &all, draining(&current, leaving))
+        };
+        let drain = "set server control-planes/api1 state drain; disable health control-planes/api1";
+        let ready = "enable health control-planes/api1; set server control-planes/api1 state ready";
+        assert_eq!(told(STATE, Some(&leaving)), [drain]);
+        let drains = STATE.replace("10.0.0.1 2 0", "10.0.0.1 2 8");
+        assert_eq!(told(&drains, Some(&leaving)), Vec::<String>::new());
+        assert_eq!(told(&drains, None), [ready]);
+        let alone = drains.replace("10.0.0.3 2 0", "10.0.0.3 0 0");
+        assert_eq!(told(&alone, Some(&leaving)), [ready]);
+    }
+
+    #[test]
+    fn only_what_differs_is_told() {
+        let current = current(STATE);
+        assert_eq!(changes(&current, &servers(&[("api1", 1), ("api3", 3)]), None), Vec::<String>::new());
+        let told = changes(&current, &servers(&[("api1", 9), ("api2", 2), ("api4", 4)]), None);
+        assert_eq!(told[0], "set server control-planes/api1 addr 10.0.0.9");
+        assert_eq!(told[1], "enable health control-planes/api2; set server control-planes/api2 state ready");
+        assert!(told[2].starts_with("add server control-planes/api4 10.0.0.4:6443 check check-ssl verify"));
+        assert!(told[2].contains(" verifyhost api4; "), "{}", told[2]);
+        assert_eq!(told[3], "set server control-planes/api3 state maint");
+        assert_eq!(told.len(), 4);
+    }
+}

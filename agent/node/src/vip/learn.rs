@@ -1,0 +1,186 @@
+//! The API servers that the proxy on this machine leads to: those of the role file, and those that came later.
+//!
+//! The cluster lists its control planes ([`host::api::control_planes`]). The last list is kept on the disk, and the proxy
+//! gets what differs without a restart. A server of the role file stays until the cluster has listed it and lists it no
+//! more: a server that does not answer, or has not joined yet, stays. haproxy leads no new connection to one that is about to stop.
+
+use std::collections::BTreeSet;
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
+
+use super::config::{List, Servers};
+use super::{haproxy, nginx};
+use host::api::control_planes;
+use host::api::read::Reader;
+use host::kube::{Credentials, Kube, KubeError, Server};
+use host::linux::Linux;
+use host::{Host, atomic};
+use model::paths::LEARNED_SERVERS;
+use model::ports::API_SERVER;
+use model::role::types::{DnsName, ProxyKind};
+
+const PAUSE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// After so long without an answer, servers of the role file that had left the list are used again.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Learnt {
+    named: List,
+    /// Servers that were listed once, and are not any more.
+    removed: BTreeSet<DnsName>,
+}
+
+impl Learnt {
+    /// Takes the cluster's list; returns whether it differs. An empty list is ignored, as a cluster has a control
+    /// plane.
+    pub fn hear(&mut self, named: List) -> bool {
+        if named.is_empty() || named == self.named {
+            return false;
+        }
+        self.removed.extend(self.named.keys().cloned());
+        self.removed.retain(|name| !named.contains_key(name));
+        self.named = named;
+        true
+    }
+
+    /// The servers to lead clients to; `silent` is whether none has answered for long.
+    pub fn servers(&self, given: &List, silent: bool) -> List {
+        let stays = |name: &DnsName| silent || !self.removed.contains(name);
+        let mut servers: List =
+            given.iter().filter(|(name, _)| stays(name)).map(|(n, ip)| (n.clone(), *ip)).collect();
+        servers.extend(self.named.iter().map(|(name, ip)| (name.clone(), *ip)));
+        servers
+    }
+
+    fn load() -> Self {
+        let saved = fs::read(LEARNED_SERVERS).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        saved.unwrap_or_default()
+    }
+
+    fn save(&self) -> io::Result<()> {
+        let text = serde_json::to_vec_pretty(self).map_err(io::Error::other)?;
+        atomic::write(Path::new(LEARNED_SERVERS), &text, 0o644)
+    }
+}
+
+/// Reads the list and changes the proxy until the process ends. No failure here may end the process, as it watches the
+/// VIP as well.
+pub fn run(given: &Servers, ca: &str) {
+    let host = Linux::default();
+    let mut learnt = Learnt::load();
+    let mut clients: BTreeMap<Ipv4Addr, Kube> = BTreeMap::new();
+    let mut answered = Instant::now();
+    let mut turn = 0;
+    let mut logged = String::new();
+    let mut leaving = None;
+    loop {
+        let silent = answered.elapsed() > FORGOTTEN_AFTER;
+        let servers = learnt.servers(&given.given, silent);
+        let done = match given.proxy {
+            ProxyKind::Haproxy => haproxy::lead_to(&servers, leaving.as_ref().filter(|_| !silent)),
+            ProxyKind::Nginx => nginx::lead_to(&servers, &given.given, &host),
+            ProxyKind::None => Ok(()),
+        };
+        // The same error is logged once, not at every turn.
+        let error = done.err().map(|error| error.to_string()).unwrap_or_default();
+        if !error.is_empty() && error != logged {
+            log::warn!("{} does not take its API servers: {error}", given.proxy);
+        }
+        logged = error;
+        thread::sleep(PAUSE.mul_f64(0.5 + host.random()));
+        let Some(address) = servers.values().nth(turn % servers.len().max(1)).copied() else { continue };
+        match ask(&mut clients, ca, address) {
+            Ok(Some((list, leaves))) => {
+                answered = Instant::now();
+                leaving = leaves;
+                if learnt.hear(list) {
+                    let names: Vec<&str> = learnt.named.keys().map(DnsName::as_str).collect();
+                    log::info!("the cluster's control planes are {}", names.join(", "));
+                    if let Err(error) = learnt.save() {
+                        log::warn!("{LEARNED_SERVERS}: {error}");
+                    }
+                }
+            }
+            // The server answers, and has no list: the cluster is being formed, or was formed by an older Kindling.
+            Ok(None) => answered = Instant::now(),
+            Err(_) => {
+                clients.remove(&address);
+                turn += 1;
+            }
+        }
+    }
+}
+
+fn ask(
+    clients: &mut BTreeMap<Ipv4Addr, Kube>,
+    ca: &str,
+    address: Ipv4Addr,
+) -> Result<Option<(List, Option<DnsName>)>, KubeError> {
+    let kube = match clients.entry(address) {
+        Entry::Occupied(known) => known.into_mut(),
+        Entry::Vacant(place) => {
+            let server = Server::at(ca, address, API_SERVER);
+            place.insert(Kube::new(server, Credentials::Anonymous, TIMEOUT)?)
+        }
+    };
+    match kube.read(control_planes::PATH) {
+        Ok(map) => Ok(Some((control_planes::read(&map), control_planes::leaving(&map)))),
+        Err(KubeError::Status { status: 401 | 403 | 404, .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list(entries: &[(&str, u8)]) -> List {
+        entries.iter().map(|(n, ip)| (n.parse().unwrap(), Ipv4Addr::new(10, 0, 0, *ip))).collect()
+    }
+
+    fn names(servers: &List) -> String {
+        servers.keys().map(DnsName::as_str).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn who_came_later_is_led_to_and_who_left_is_not() {
+        let given = list(&[("cp1", 1), ("cp2", 2), ("cp3", 3)]);
+        let mut learnt = Learnt::default();
+        assert!(learnt.hear(list(&[("cp1", 1)])));
+        assert_eq!(names(&learnt.servers(&given, false)), "cp1 cp2 cp3", "the others have not joined yet");
+        assert!(learnt.hear(list(&[("cp1", 1), ("cp2", 2), ("cp4", 4)])));
+        assert_eq!(names(&learnt.servers(&given, false)), "cp1 cp2 cp3 cp4");
+        assert!(learnt.hear(list(&[("cp2", 2), ("cp4", 4)])));
+        assert_eq!(
+            names(&learnt.servers(&given, false)),
+            "cp2 cp3 cp4",
+            "cp1 was named, and is not any more"
+        );
+        assert!(!learnt.hear(list(&[("cp2", 2), ("cp4", 4)])));
+        assert!(!learnt.hear(List::new()), "no cluster is without a control plane");
+        assert!(learnt.hear(list(&[("cp1", 1), ("cp2", 2)])));
+        assert_eq!(names(&learnt.servers(&given, false)), "cp1 cp2 cp3", "cp1 is back, cp4 left");
+    }
+
+    #[test]
+    fn where_nobody_answers_the_role_files_servers_are_all_tried() {
+        let given = list(&[("cp1", 1), ("cp2", 2)]);
+        let mut learnt = Learnt::default();
+        learnt.hear(given.clone());
+        learnt.hear(list(&[("cp2", 2)]));
+        assert_eq!(names(&learnt.servers(&given, false)), "cp2");
+        assert_eq!(names(&learnt.servers(&given, true)), "cp1 cp2");
+    }
+
+    #[test]
+    fn an_address_that_changed_is_the_clusters_to_say() {
+        let given = list(&[("cp1", 1)]);
+        let mut learnt = Learnt::default();
+        learnt.hear(list(&[("cp1", 9)]));
+        assert_eq!(learnt.servers(&given, false), list(&[("cp1", 9)]));
+    }
+}
