@@ -6,12 +6,13 @@
 
 use super::restored_upgrade::{catch_up, give_up};
 use crate::system::api::{answered, as_kubelet, unanswered};
+use crate::system::systemd::{self, Action};
 use crate::system::{files, static_pods};
 use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
 use host::api::restored;
 use host::error::StepError;
-use host::{Command, Host, read_text};
+use host::{Host, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{RESTORE_SEEN, unit};
 use model::role::{ControlPlaneRole, NodeSpec};
@@ -61,7 +62,7 @@ impl<'a> Unseen<'a> {
         let started = format!("{id}, not settled");
         if read_text(*host, RESTORE_SEEN)?.as_ref() != Some(&started) {
             log::info!("the cluster was restored from a snapshot: the kubelet starts anew");
-            host.run(&Command::new("systemctl", ["restart", unit::KUBELET]))?;
+            host.run(&systemd::command(Action::Restart, unit::KUBELET))?;
             if role.is_some() {
                 // The kubelet starts it again.
                 static_pods::stop_control_plane(*host)?;
@@ -78,7 +79,7 @@ impl<'a> Unseen<'a> {
 /// Has the agent give this machine's Node its labels again, which are the snapshot's. The machine's lock must be free.
 pub fn apply_again(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     if spec.kubernetes().is_some() {
-        host.run(&Command::new("systemctl", ["restart", "--no-block", unit::AGENT]))?;
+        host.run(&systemd::command(Action::QueueRestart, unit::AGENT))?;
     }
     Ok(())
 }

@@ -14,6 +14,7 @@ use super::post_restore::{seen, settle};
 use crate::system::api::{answered, unanswered};
 use crate::system::snapshots::list::{DATA, Record, record};
 use crate::system::snapshots::tools::{LONG, check};
+use crate::system::systemd::{self, Action};
 use crate::system::{files, static_pods};
 use host::api::admin_client::{AdminClient, administrator};
 use host::api::control_planes;
@@ -182,7 +183,7 @@ impl<'a> Place<'a> {
             Self::Stacked(_) => unit::KUBELET,
             Self::External(_) => unit::ETCD,
         };
-        host.run(&Command::new("systemctl", ["disable", "--now", unit]).timeout(STOP))?;
+        host.run(&systemd::command(Action::DisableAndStop, unit).timeout(STOP))?;
         match self {
             Self::Stacked(_) => static_pods::stop_control_plane(host),
             Self::External(_) => Ok(()),
@@ -198,12 +199,12 @@ impl<'a> Place<'a> {
     ) -> Result<(), StepError> {
         match self {
             Self::Stacked(role) => {
-                host.run(&Command::new("systemctl", ["enable", "--now", unit::KUBELET]))?;
+                host.run(&systemd::command(Action::EnableAndStart, unit::KUBELET))?;
                 api_is_ready(host, spec, role, waiting)
             }
             Self::External(role) => {
                 host.run(&Command::new("chown", ["-R", "etcd:etcd", ETCD_MEMBER]))?;
-                host.run(&Command::new("systemctl", ["enable", "--now", unit::ETCD]).timeout(STOP))?;
+                host.run(&systemd::command(Action::EnableAndStart, unit::ETCD).timeout(STOP))?;
                 let etcd = Etcd::new(host, &role.authority())?;
                 wait(
                     host,

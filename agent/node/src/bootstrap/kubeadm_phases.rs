@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::crash_log;
 use super::reconcile::Context;
 use crate::system::kubeadm::told_of;
+use crate::system::systemd::{self, Action};
 use host::error::StepError;
 use host::{Command, Host};
 use model::paths::{KUBEADM_FILE, unit};
@@ -33,7 +34,7 @@ pub fn run(
 ) -> Result<(), StepError> {
     crate::bootstrap::steps::certificates::before_kubeadm(cx)?;
     // Without this the node would not come back after a reboot.
-    cx.host.run(&Command::new("systemctl", ["enable", unit::KUBELET]))?;
+    cx.host.run(&systemd::command(Action::Enable, unit::KUBELET))?;
     let mut args = vec![verb.to_owned(), "--config".into(), KUBEADM_FILE.into()];
     if let Some(part) = part {
         args.push(format!("--skip-phases={}", part.skipped));

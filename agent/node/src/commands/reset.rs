@@ -3,9 +3,10 @@
 use super::support::{failed, lock};
 use crate::reset::Reset;
 use crate::system::identity;
+use crate::system::systemd::{self, Action};
+use host::Host;
 use host::linux::Linux;
 use host::role_file::{load, restore_keys};
-use host::{Command, Host};
 use model::paths::unit;
 use model::role::emulated;
 use model::status::exit;
@@ -41,7 +42,7 @@ pub fn reset(reset: &Reset, yes: bool) -> u8 {
         };
     }
     // An agent that still brings this node up would undo it. It has the lock until it has stopped.
-    if let Err(error) = host.run(&Command::new("systemctl", ["stop", unit::AGENT])) {
+    if let Err(error) = host.run(&systemd::command(Action::Stop, unit::AGENT)) {
         return failed(&error.into());
     }
     let Some(_lock) = lock("reset") else { return exit::FAILED };

@@ -10,10 +10,11 @@ use crate::rollout::state::{PAUSE, known};
 use crate::system::facts::Facts;
 use crate::system::files;
 use crate::system::snapshots::take::Taking;
+use crate::system::systemd::{self, Action};
 use host::api::upgrade::Known;
 use host::error::StepError;
 use host::linux::Linux;
-use host::{Command, Host, exists};
+use host::{Host, exists};
 use model::paths::{KUBELET_CONF, ROLE_FILE, STAGED, unit};
 use model::ports::UPGRADE;
 use model::role::NodeSpec;
@@ -40,7 +41,7 @@ pub fn take_turns() -> u8 {
         return code;
     }
     if (Taking { host: &host, spec: &spec }).is_wanted()
-        && let Err(error) = host.run(&Command::new("systemctl", ["start", "--no-block", unit::SNAPSHOT]))
+        && let Err(error) = host.run(&systemd::command(Action::QueueStart, unit::SNAPSHOT))
     {
         eprintln!("kindling: {error}");
     }

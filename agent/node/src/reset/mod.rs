@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::system::files::remove;
 use crate::system::leftovers::Leftover;
 use crate::system::snapshots::take::Taking;
+use crate::system::systemd::{self, Action};
 use crate::system::{kubeadm, runtime, seed_copies};
 use host::api::admin_client::AdminClient;
 use host::api::etcd::{Etcd, Member, member_at};
@@ -267,7 +268,7 @@ impl Reset {
         let reset = Command::new("kubeadm", ["reset", "--force", "--cri-socket", socket, skip])
             .timeout(Duration::from_secs(300));
         kubeadm::ended(host, spec, "reset", &reset, host.run(&reset))?;
-        host.run(&Command::new("systemctl", ["disable", "--now", unit::KUBELET]))?;
+        host.run(&systemd::command(Action::DisableAndStop, unit::KUBELET))?;
         Ok(())
     }
 
@@ -295,8 +296,7 @@ impl Reset {
             Part::Services(units) => {
                 for unit in units {
                     host.run(
-                        &Command::new("systemctl", ["disable", "--now", unit])
-                            .timeout(Duration::from_secs(90)),
+                        &systemd::command(Action::DisableAndStop, unit).timeout(Duration::from_secs(90)),
                     )?;
                 }
                 Ok(())
@@ -329,8 +329,8 @@ fn put_back(host: &dyn Host, path: &str) -> Result<(), StepError> {
 fn start_as_the_image_does(host: &dyn Host) -> Result<(), StepError> {
     for unit in IMAGES_SERVICES {
         // systemd reads its units' files again with it.
-        host.run(&Command::new("systemctl", ["enable", unit]))?;
-        host.run(&Command::new("systemctl", ["restart", "--no-block", unit]))?;
+        host.run(&systemd::command(Action::Enable, unit))?;
+        host.run(&systemd::command(Action::QueueRestart, unit))?;
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
 use serde::Serialize;
 
 use super::images;
+use super::systemd;
 use host::{Command, Host, may_exist, readable_text};
 use model::image::Image;
 use model::paths::{
@@ -274,7 +275,7 @@ fn containerd_version(text: &str) -> Option<(u32, u32)> {
 /// Firewalls that block what is not listed: firewalld, ufw, or an input chain whose policy is drop.
 fn firewalls(host: &dyn Host) -> Vec<String> {
     let mut found = Vec::new();
-    if host.run(&Command::query("systemctl", ["is-active", "--quiet", "firewalld.service"])).is_ok() {
+    if systemd::is_active(host, "firewalld.service") {
         found.push("firewalld".to_owned());
     }
     if readable_text(host, "/etc/ufw/ufw.conf")

@@ -24,4 +24,5 @@ pub mod snapshots;
 pub mod split_brain;
 pub mod static_pods;
 pub mod status_record;
+pub mod systemd;
 pub mod vip_state;

@@ -11,6 +11,7 @@ use crate::bootstrap::cluster_version::may_write_etcd;
 use crate::bootstrap::kubeadm_phases::Part;
 use crate::bootstrap::reconcile::Context;
 use crate::bootstrap::{crash_log, kubeadm_phases};
+use crate::system::systemd::{self, Action};
 use crate::system::{files, kubeadm, manifest};
 use host::api::admin_client::AdminClient;
 use host::api::etcd::{Etcd, Member, member_at};
@@ -177,7 +178,7 @@ fn wait_for_the_others(
 fn write_manifest(cx: &mut Context<'_>, join: &JoinEtcd, members: &[Member]) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
     // A kubelet that sees the manifest before it is complete would start another cluster.
-    host.run(&Command::new("systemctl", ["stop", unit::KUBELET]))?;
+    host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
     files::write(host, &join.config)?;
     let path = join.config.path.display().to_string();
     let command = Command::new("kubeadm", ["init", "phase", "etcd", "local", "--config", &path]);
@@ -194,7 +195,7 @@ fn write_manifest(cx: &mut Context<'_>, join: &JoinEtcd, members: &[Member]) -> 
             )
         })?;
     host.write(path, text.as_bytes(), 0o600).map_err(|e| StepError::file("write", path, &e))?;
-    host.run(&Command::new("systemctl", ["start", unit::KUBELET]))?;
+    host.run(&systemd::command(Action::Start, unit::KUBELET))?;
     Ok(())
 }
 
@@ -204,7 +205,7 @@ fn wait_until_it_runs(
     lock: Option<&Lock<'_>>,
 ) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    host.run(&Command::new("systemctl", ["enable", "--now", unit::KUBELET]))?;
+    host.run(&systemd::command(Action::EnableAndStart, unit::KUBELET))?;
     let patience =
         Patience { longest: Duration::from_secs(2), ..Patience::seconds(spec.deadlines.kubeadm / 3) };
     let waited = wait(

@@ -13,6 +13,7 @@ use crate::bootstrap::crash_log;
 use crate::bootstrap::etcd::external_member::{Entry, enter};
 use crate::bootstrap::etcd::wal::Log;
 use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::system::systemd::{self, Action};
 use crate::system::{files, split_brain};
 use host::error::StepError;
 use host::retry::{Attempt, Patience, wait};
@@ -56,7 +57,7 @@ impl Work for EtcdMember {
         if !data {
             return Ok(Found::Differs("it has no data yet".into()));
         }
-        if host.run(&Command::query("systemctl", ["is-enabled", "--quiet", UNIT])).is_err() {
+        if !systemd::is_enabled(host, UNIT) {
             return Ok(Found::Differs(format!("{UNIT} is not enabled")));
         }
         // The unit is "activating" until a majority is there, which does not depend on this machine alone.
@@ -151,11 +152,7 @@ fn refuse_foreign(host: &dyn Host, data: bool) -> Result<(), StepError> {
 
 /// The unit's state, also where systemctl reports it with a failure.
 fn state(host: &dyn Host) -> String {
-    let text = match host.run(&Command::query("systemctl", ["is-active", UNIT])) {
-        Ok(output) => output.stdout,
-        Err(error) => error.output().map(|o| o.stdout.clone()).unwrap_or_default(),
-    };
-    match text.trim() {
+    match systemd::active_state(host, UNIT).as_str() {
         state @ ("active" | "activating" | "reloading" | "deactivating" | "failed") => state.to_owned(),
         _ => "inactive".to_owned(),
     }
@@ -164,7 +161,7 @@ fn state(host: &dyn Host) -> String {
 /// Stops etcd and waits for its end. A unit that is still ending after this step fails it, and the next run would restart it again.
 fn stop(host: &dyn Host) -> Result<(), StepError> {
     if state(host) != "inactive" {
-        host.run(&Command::new("systemctl", ["stop", UNIT]).timeout(Duration::from_secs(120)))?;
+        host.run(&systemd::command(Action::Stop, UNIT).timeout(Duration::from_secs(120)))?;
     }
     Ok(())
 }
@@ -172,11 +169,11 @@ fn stop(host: &dyn Host) -> Result<(), StepError> {
 /// Starts etcd and waits for its log, which it begins before a majority is there.
 fn start(cx: &mut Context<'_>) -> Result<(), StepError> {
     let host = cx.host;
-    if host.run(&Command::query("systemctl", ["is-enabled", "--quiet", UNIT])).is_err() {
-        host.run(&Command::new("systemctl", ["enable", UNIT]))?;
+    if !systemd::is_enabled(host, UNIT) {
+        host.run(&systemd::command(Action::Enable, UNIT))?;
     }
     // The unit's start ends only when the cluster answers, so it is not waited for here.
-    host.run(&Command::new("systemctl", ["restart", "--no-block", UNIT]))?;
+    host.run(&systemd::command(Action::QueueRestart, UNIT))?;
     wait(
         host,
         Patience::seconds(120),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::bootstrap::reconcile::{Context, Found, Work};
 use crate::system::files::{differing, write_all};
+use crate::system::systemd::{self, Action};
 use host::error::StepError;
 use host::{Command, Host};
 use model::file_spec::FileSpec;
@@ -39,8 +40,8 @@ pub struct Reread {
 impl Reread {
     /// Restarts the unit where it runs, and starts nothing.
     fn reread(&self) -> [Command; 2] {
-        let restart = Command::new("systemctl", ["try-restart", self.unit]).timeout(RESTARTED_WITHIN);
-        [Command::new("systemctl", ["daemon-reload"]), restart]
+        let restart = systemd::command(Action::RestartIfRunning, self.unit).timeout(RESTARTED_WITHIN);
+        [systemd::daemon_reload(), restart]
     }
 }
 

@@ -4,13 +4,14 @@ use std::path::Path;
 
 use crate::bootstrap::reconcile::{Context, Found, Work};
 use crate::system::images::{PIN, label, new_archives, unpinned};
+use crate::system::systemd;
 use host::error::StepError;
 use host::{Command, Host, read_text};
 use model::paths::IMPORT_BEGUN;
 use model::paths::unit::IMPORT;
 
 fn is_importing(host: &dyn Host) -> bool {
-    host.run(&Command::query("systemctl", ["is-active", "--quiet", IMPORT])).is_ok()
+    systemd::is_active(host, IMPORT)
 }
 
 /// Preloaded images pinned, archives imported.

@@ -13,6 +13,7 @@ use crate::bootstrap::etcd::wal::Log;
 use crate::bootstrap::kubeadm_phases;
 use crate::bootstrap::quorum::{Voters, refused};
 use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::system::systemd::{self, Action};
 use crate::system::{files, kubeadm, kubeadm_files, static_pods};
 use host::api::admin_client::{AdminClient, client_certificate};
 use host::api::endpoint::endpoint_servers;
@@ -21,7 +22,7 @@ use host::api::formation::made;
 use host::error::StepError;
 use host::kube::{Credentials, KubeError, Server};
 use host::retry::{Attempt, wait};
-use host::{Command, Host, exists};
+use host::{Host, exists};
 use model::file_spec::FileSpec;
 use model::formation::Formation;
 use model::paths::{
@@ -281,7 +282,7 @@ fn remove_blank_log(host: &dyn Host) -> Result<Option<String>, StepError> {
         return Ok(None);
     }
     // kubeadm starts the kubelet again, and writes the manifest.
-    host.run(&Command::new("systemctl", ["stop", unit::KUBELET]))?;
+    host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
     files::remove(host, ETCD_MANIFEST)?;
     let running = static_pods::containers(host, Component::Etcd.name())?;
     if !running.is_empty() {

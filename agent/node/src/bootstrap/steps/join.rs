@@ -11,6 +11,7 @@ use crate::bootstrap::etcd::stacked_member::JoinEtcd;
 use crate::bootstrap::kubeadm_phases::{JoinPhases, Part};
 use crate::bootstrap::reconcile::{Context, Found, Work};
 use crate::bootstrap::{cluster_version, kubeadm_phases, previous_node};
+use crate::system::systemd::{self, Action};
 use crate::system::{files, kubeadm, kubeadm_files};
 use host::api::endpoint::endpoint_servers;
 use host::api::objects::ConfigMap;
@@ -116,7 +117,7 @@ impl Join {
                 return self.finish_kubelet(cx);
             }
             // The kubelet may run with a part of its files, and kubeadm refuses to join a name whose Node is Ready.
-            cx.host.run(&Command::new("systemctl", ["stop", unit::KUBELET]))?;
+            cx.host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
         }
         wait_for_cluster(cx, self.kubeadm)?;
         previous_node::wait_until_gone(cx, began)?;
@@ -139,7 +140,7 @@ impl Join {
             files::remove(cx.host, BOOTSTRAP_CONF)?;
         }
         cx.host.run(
-            &Command::new("systemctl", ["enable", "--now", unit::KUBELET]).timeout(Duration::from_secs(120)),
+            &systemd::command(Action::EnableAndStart, unit::KUBELET).timeout(Duration::from_secs(120)),
         )?;
         let name = cx.spec.name.as_str();
         let annotation = format!("{}={}", model::cri_socket::ANNOTATION, self.cri_socket);
@@ -278,8 +279,7 @@ fn bootstrap(cx: &mut Context<'_>, file: &FileSpec, wait: &Part) -> Result<(), S
         (cx.working)("the kubelet lost its bootstrap token before it had its certificate: giving it again");
         kubeadm_files::mend(cx.host)?;
         files::write(cx.host, file)?;
-        cx.host
-            .run(&Command::new("systemctl", ["restart", unit::KUBELET]).timeout(Duration::from_secs(120)))?;
+        cx.host.run(&systemd::command(Action::Restart, unit::KUBELET).timeout(Duration::from_secs(120)))?;
     }
     run_part(cx, wait)
 }

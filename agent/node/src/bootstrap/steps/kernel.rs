@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use crate::bootstrap::reconcile::{Context, Found, Work};
 use crate::system::files;
+use crate::system::systemd::{self, Action};
 use host::error::StepError;
 use host::{Command, Host, may_exist, read_text, readable_text};
 use model::file_spec::FileSpec;
@@ -138,7 +139,7 @@ impl Work for SwapOff {
             files::write(cx.host, &FileSpec::public(FSTAB, lines.join("\n") + "\n"))?;
         }
         // A swap partition is also found by systemd-gpt-auto-generator(8), which fstab does not stop.
-        cx.host.run(&Command::new("systemctl", ["mask", "swap.target"]))?;
+        cx.host.run(&systemd::command(Action::Mask, "swap.target"))?;
         Ok(None)
     }
 

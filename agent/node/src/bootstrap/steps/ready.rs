@@ -3,6 +3,7 @@
 use crate::bootstrap::etcd::health::Healthy;
 use crate::bootstrap::reconcile::{Context, Found, Work};
 use crate::system::api::{SILENT, UNREACHED, as_kubelet};
+use crate::system::systemd;
 use host::api::objects::{Lease, List, Node, PRESSURES, Pod};
 use host::api::read::Reader;
 use host::error::StepError;
@@ -38,7 +39,7 @@ impl Ready {
                     Err(error) => return Attempt::Never(error),
                 };
                 for unit in units.iter().filter(|unit| !(waits && **unit == unit::KEEPALIVED)) {
-                    if cx.host.run(&Command::query("systemctl", ["is-active", "--quiet", unit])).is_err() {
+                    if !systemd::is_active(cx.host, unit) {
                         return Attempt::NotYet(Reason::new(
                             format!("{unit} does not run"),
                             format!("`systemctl status {unit}` says why"),

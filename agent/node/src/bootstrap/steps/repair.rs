@@ -12,6 +12,7 @@ use super::certificates::before_kubeadm;
 use crate::bootstrap::reconcile::{Context, Found, Work};
 use crate::system::certificates::list::{Entry, Renewer, ended};
 use crate::system::kubeadm_files::kubelet_can_start;
+use crate::system::systemd::{self, Action};
 use crate::system::{files, kubeadm, kubeadm_files, split_brain, static_pods};
 use host::error::StepError;
 use host::{Command, Host, date, exists};
@@ -161,7 +162,7 @@ fn issue_kubelets(cx: &Context<'_>) -> Result<(), StepError> {
 impl Work for Repair {
     fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
         // Its unit may refuse to start it.
-        if cx.host.run(&Command::query("systemctl", ["is-active", "--quiet", unit::KUBELET])).is_err() {
+        if !systemd::is_active(cx.host, unit::KUBELET) {
             split_brain::check(cx.host, cx.spec)?;
         }
         // The new files may be there, and what uses them may still run with the old ones.
@@ -197,7 +198,7 @@ impl Work for Repair {
         host.sync();
         // What runs was started with the old ones. The kubelet starts it again.
         static_pods::stop_control_plane(host)?;
-        host.run(&Command::new("systemctl", ["restart", unit::KUBELET]).timeout(Duration::from_secs(120)))?;
+        host.run(&systemd::command(Action::Restart, unit::KUBELET).timeout(Duration::from_secs(120)))?;
         crate::system::certificates::renewal::forget(host)?;
         Ok(Some("made again without the cluster".into()))
     }

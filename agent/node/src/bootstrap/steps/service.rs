@@ -8,6 +8,7 @@ use super::files::RESTARTED_WITHIN;
 use crate::bootstrap::reconcile::{Context, Found, Work};
 use crate::system::files;
 use crate::system::leftovers::Leftover;
+use crate::system::systemd::{self, Action};
 use host::error::StepError;
 use host::retry::{Attempt, Patience, wait};
 use host::{Command, CommandError, Host, read_text, readable_text};
@@ -51,23 +52,19 @@ fn parts<'t>(text: &'t str, words: &[&str]) -> Vec<&'t str> {
     lines.filter(is_part).collect()
 }
 
-fn is_enabled(host: &dyn Host, unit: &str) -> bool {
-    host.run(&Command::query("systemctl", ["is-enabled", "--quiet", unit])).is_ok()
-}
-
 /// Units that must not run on this machine, now and at each boot.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Off(pub Vec<&'static str>);
 
 impl Work for Off {
     fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
-        let on = self.0.iter().find(|unit| is_enabled(cx.host, unit));
+        let on = self.0.iter().find(|unit| systemd::is_enabled(cx.host, unit));
         Ok(on.map_or(Found::matches(), |unit| Found::Differs(format!("{unit} is enabled"))))
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
-        for unit in self.0.iter().filter(|unit| is_enabled(cx.host, unit)) {
-            cx.host.run(&Command::new("systemctl", ["disable", "--now", unit]).timeout(RESTARTED_WITHIN))?;
+        for unit in self.0.iter().filter(|unit| systemd::is_enabled(cx.host, unit)) {
+            cx.host.run(&systemd::command(Action::DisableAndStop, unit).timeout(RESTARTED_WITHIN))?;
         }
         Ok(None)
     }
@@ -140,10 +137,7 @@ impl Service {
     /// The unit's state, once systemd has finished starting it. After a boot that may take place beside the agent.
     fn settled_state(&self, cx: &mut Context<'_>) -> String {
         let (host, unit) = (cx.host, self.unit);
-        let state = || match host.run(&Command::query("systemctl", ["is-active", unit])) {
-            Ok(output) => output.stdout.trim().to_owned(),
-            Err(error) => error.output().map(|o| o.stdout.trim().to_owned()).unwrap_or_default(),
-        };
+        let state = || systemd::active_state(host, unit);
         let settled = wait(
             host,
             Patience { longest: Duration::from_secs(1), ..Patience::seconds(RESTARTED_WITHIN.as_secs()) },
@@ -160,9 +154,9 @@ impl Service {
 
     /// The verb of systemctl by which the unit comes to run with its new files; asked before they are written. A reload
     /// keeps a proxy's connections, and the VIP where keepalived has it.
-    fn verb(&self, cx: &mut Context<'_>) -> Result<&'static str, StepError> {
+    fn activation(&self, cx: &mut Context<'_>) -> Result<Action, StepError> {
         let (Some(words), Some(file)) = (&self.restarted_for, self.files.first()) else {
-            return Ok("restart");
+            return Ok(Action::Restart);
         };
         let before = readable_text(cx.host, &file.path).unwrap_or_default();
         // After an interruption the daemon may run with an older file than the one on the disk.
@@ -170,15 +164,14 @@ impl Service {
             || parts(&before, words) != parts(&file.content, words)
             || self.settled_state(cx) != "active"
         {
-            return Ok("restart");
+            return Ok(Action::Restart);
         }
-        let unread = ["show", "--property=NeedDaemonReload", "--value", self.unit];
-        if cx.host.run(&Command::query("systemctl", unread))?.stdout.trim() != "yes" {
-            return Ok("reload");
+        if !systemd::needs_daemon_reload(cx.host, self.unit)? {
+            return Ok(Action::Reload);
         }
         // A drop-in is new: a reload does not take it, and neither does a restart before systemd has read it.
-        cx.host.run(&Command::new("systemctl", ["daemon-reload"]))?;
-        Ok("restart")
+        cx.host.run(&systemd::daemon_reload())?;
+        Ok(Action::Restart)
     }
 
     /// Lets the daemon check the new configuration before the old one is replaced.
@@ -254,7 +247,7 @@ impl Work for Service {
         if matches!(others, Found::Differs(_)) {
             return Ok(others);
         }
-        if !is_enabled(cx.host, self.unit) {
+        if !systemd::is_enabled(cx.host, self.unit) {
             return Ok(Found::Differs(format!("{} is not enabled", self.unit)));
         }
         let state = self.settled_state(cx);
@@ -269,7 +262,7 @@ impl Work for Service {
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
-        let verb = self.verb(cx)?;
+        let action = self.activation(cx)?;
         // What the configuration refers to must be there when the daemon checks it.
         for file in self.files.iter().skip(1) {
             files::write(cx.host, file)?;
@@ -283,23 +276,21 @@ impl Work for Service {
             files::remove(cx.host, &path)?;
         }
         self.instead_of.act(cx)?;
-        if !is_enabled(cx.host, self.unit) {
-            cx.host.run(&Command::new("systemctl", ["enable", self.unit]))?;
+        if !systemd::is_enabled(cx.host, self.unit) {
+            cx.host.run(&systemd::command(Action::Enable, self.unit))?;
         }
         // restart starts what does not run
-        cx.host.run(&Command::new("systemctl", [verb, self.unit]).timeout(RESTARTED_WITHIN)).map_err(
-            |error| {
-                let log = cx
-                    .host
-                    .run(&Command::query("journalctl", ["-b", "-o", "cat", "-n", "8", "-u", self.unit]))
-                    .map(|o| o.stdout)
-                    .unwrap_or_default();
-                StepError::passing(
-                    format!("{error}\n{log}"),
-                    format!("`journalctl -b -u {}` has the whole of it", self.unit),
-                )
-            },
-        )?;
+        cx.host.run(&systemd::command(action, self.unit).timeout(RESTARTED_WITHIN)).map_err(|error| {
+            let log = cx
+                .host
+                .run(&Command::query("journalctl", ["-b", "-o", "cat", "-n", "8", "-u", self.unit]))
+                .map(|o| o.stdout)
+                .unwrap_or_default();
+            StepError::passing(
+                format!("{error}\n{log}"),
+                format!("`journalctl -b -u {}` has the whole of it", self.unit),
+            )
+        })?;
         self.wait_for_answer(cx)?;
         Ok(None)
     }

@@ -7,9 +7,10 @@ use std::path::Path;
 
 use crate::bootstrap::reconcile::{Context, Found, Work};
 use crate::system::files;
+use crate::system::systemd;
 use host::error::StepError;
 use host::link::{Advert, Heard};
-use host::{Command, exists, read_text};
+use host::{exists, read_text};
 use model::paths::{VRRP_WAITS, unit};
 use model::role::types::{MacAddress, Vrid};
 
@@ -96,12 +97,8 @@ impl VipFree {
 impl Work for VipFree {
     fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
         // keepalived defends the VIP that it has claimed, and a boot starts it before this check.
-        let state = cx.host.run(&Command::query("systemctl", ["is-active", unit::KEEPALIVED]));
-        let state = match &state {
-            Ok(output) => output.stdout.trim(),
-            Err(error) => error.output().map_or("", |output| output.stdout.trim()),
-        };
-        if matches!(state, "active" | "activating" | "reloading") {
+        let state = systemd::active_state(cx.host, unit::KEEPALIVED);
+        if matches!(state.as_str(), "active" | "activating" | "reloading") {
             return Ok(Found::Matches(Some("keepalived runs already".into())));
         }
         let heard = cx.host.ask_link(&self.interface, &self.addresses()).map_err(|error| {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::etcd::runs;
 use crate::system::files;
 use crate::system::image::running;
+use crate::system::systemd::{self, Action};
 use host::api::etcd::Etcd;
 use host::error::StepError;
 use host::{Command, Host, exists};
@@ -121,7 +122,7 @@ fn install(host: &dyn Host, from: &Path, to: &Path) -> Result<(), StepError> {
 
 /// The stop is waited for, so that the old process answers nobody afterwards. The start ends only with a quorum.
 fn restart(host: &dyn Host) -> Result<(), StepError> {
-    host.run(&Command::new("systemctl", ["stop", unit::ETCD]).timeout(Duration::from_secs(120)))?;
-    host.run(&Command::new("systemctl", ["restart", "--no-block", unit::ETCD]))?;
+    host.run(&systemd::command(Action::Stop, unit::ETCD).timeout(Duration::from_secs(120)))?;
+    host.run(&systemd::command(Action::QueueRestart, unit::ETCD))?;
     Ok(())
 }

@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use super::kubeadm::{note, noted};
 use crate::system::files;
 use crate::system::image::running;
+use crate::system::systemd::{self, Action};
 use host::error::StepError;
-use host::{Command, Host, read_text};
+use host::{Host, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{KUBEADM_FLAGS, KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, SLOT_KEPT, unit};
 use model::role::types::KubernetesVersion;
@@ -64,9 +65,9 @@ pub fn keep(host: &dyn Host) -> Result<(), StepError> {
 pub fn restore_slot(host: &dyn Host) -> Result<(), StepError> {
     let Some(kept) = kept(host)? else { return Ok(()) };
     log::info!("the image before the upgrade runs again: its kubelet gets the files that it had");
-    host.run(&Command::new("systemctl", ["stop", unit::KUBELET]))?;
+    host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
     let restored = write(host, kept);
-    host.run(&Command::new("systemctl", ["start", unit::KUBELET]))?;
+    host.run(&systemd::command(Action::Start, unit::KUBELET))?;
     restored
 }
 

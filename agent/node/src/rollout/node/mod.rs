@@ -22,6 +22,7 @@ use crate::system::facts::Facts;
 use crate::system::image::running;
 use crate::system::snapshots::take::Taking;
 use crate::system::static_pods::stop_control_plane;
+use crate::system::systemd::{self, Action};
 use host::api::objects::Node;
 use host::api::read::parse;
 use host::api::upgrade::{annotate, member};
@@ -246,13 +247,13 @@ impl Follower<'_> {
             if self.spec.kubernetes().is_some() {
                 // The API server ends at once while its etcd is there, and within a minute and a half without. What does not end here is
                 // ended by the reboot.
-                let stopped = self.host.run(&Command::new("systemctl", ["stop", unit::KUBELET]));
+                let stopped = self.host.run(&systemd::command(Action::Stop, unit::KUBELET));
                 let stopped = stopped.map_err(StepError::from).and_then(|_| stop_control_plane(self.host));
                 if let Err(error) = stopped {
                     log::warn!("{error}");
                 }
             }
-            self.host.run(&Command::new("systemctl", ["reboot"]))?;
+            self.host.run(&systemd::reboot())?;
             Ok(())
         })
     }

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use crate::system::files;
 use crate::system::static_pods::stop_component;
+use crate::system::systemd::{self, Action};
 use crate::system::vip_state::has_vip;
+use host::Host;
 use host::error::StepError;
-use host::{Command, Host};
 use model::file_spec::FileSpec;
 use model::paths::{VIP_LEAVES, unit};
 use model::role::NodeSpec;
@@ -23,7 +24,7 @@ const ANSWERS: Duration = Duration::from_secs(5);
 pub fn leave(host: &dyn Host, spec: &NodeSpec) {
     vip_leaves(host, spec);
     if spec.proxy().is_some() {
-        unit_is(host, "stop", unit::proxy(spec.endpoint.proxy));
+        change_unit(host, Action::Stop, unit::proxy(spec.endpoint.proxy));
     }
 }
 
@@ -49,7 +50,7 @@ pub fn without(
         if let Err(error) = files::remove(host, VIP_LEAVES) {
             log::warn!("{error}");
         }
-        unit_is(host, "start", unit::KEEPALIVED);
+        change_unit(host, Action::Start, unit::KEEPALIVED);
     }
     done
 }
@@ -71,12 +72,12 @@ fn vip_leaves(host: &dyn Host, spec: &NodeSpec) {
     }
     if has_vip() {
         // No other one is healthy; one of them takes it all the same.
-        unit_is(host, "stop", unit::KEEPALIVED);
+        change_unit(host, Action::Stop, unit::KEEPALIVED);
     }
 }
 
-fn unit_is(host: &dyn Host, verb: &str, unit: &str) {
-    if let Err(error) = host.run(&Command::new("systemctl", [verb, unit])) {
+fn change_unit(host: &dyn Host, action: Action, unit: &str) {
+    if let Err(error) = host.run(&systemd::command(action, unit)) {
         log::warn!("{error}");
     }
 }
