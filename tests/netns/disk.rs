@@ -211,6 +211,21 @@ impl Host for Disk {
     ) -> Result<String, KubeError> {
         self.linux.request(server, who, request, timeout)
     }
+    fn download(&self, _: &str, _: &str, _: &Path, _: u64) -> Result<(), host::error::StepError> {
+        unreachable!("an etcd node downloads nothing in this test")
+    }
+    fn upload(&self, _: &model::role::S3, _: &str, _: &Path) -> Result<(), host::error::StepError> {
+        unreachable!("an etcd node uploads nothing in this test")
+    }
+    fn hold(&self, _: &str, _: Duration) -> io::Result<()> {
+        unreachable!("an etcd node has no API server to pause")
+    }
+    fn read_url(&self, _: &str, _: Duration) -> Result<String, host::error::StepError> {
+        unreachable!("an etcd node coordinates no upgrade")
+    }
+    fn accepts(&self, address: std::net::SocketAddr, timeout: Duration) -> bool {
+        Linux::default().accepts(address, timeout)
+    }
     fn ask_link(&self, _: &str, _: &[Ipv4Addr]) -> io::Result<host::link::Heard> {
         panic!("an etcd machine claims no VIP")
     }

@@ -120,6 +120,21 @@ impl Host for Worker {
 
     fn sync(&self) {}
 
+    fn download(&self, _: &str, _: &str, _: &Path, _: u64) -> Result<(), host::error::StepError> {
+        unreachable!("a worker downloads nothing in this test")
+    }
+    fn upload(&self, _: &model::role::S3, _: &str, _: &Path) -> Result<(), host::error::StepError> {
+        unreachable!("a worker uploads nothing in this test")
+    }
+    fn hold(&self, _: &str, _: Duration) -> io::Result<()> {
+        unreachable!("a worker has no API server to pause")
+    }
+    fn read_url(&self, _: &str, _: Duration) -> Result<String, host::error::StepError> {
+        unreachable!("a worker coordinates no upgrade")
+    }
+    fn accepts(&self, _: std::net::SocketAddr, _: Duration) -> bool {
+        unreachable!("a worker probes no peer")
+    }
     fn ask_link(&self, _: &str, _: &[Ipv4Addr]) -> io::Result<host::link::Heard> {
         unreachable!("a worker claims no VIP")
     }

@@ -21,7 +21,7 @@ pub mod role_file;
 mod s3;
 
 use std::io;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
@@ -90,25 +90,15 @@ pub trait Host {
         self.request(server, credentials, &Request::get(path), timeout)
     }
     /// Fetches what a URL leads to, into a file; it comes to be only with this SHA-256, in hexadecimal, and `room` bytes at most.
-    fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
-        download::download(url, digest, to, room)
-    }
+    fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError>;
     /// Copies a file into a bucket, under this name.
-    fn upload(&self, to: &S3, name: &str, file: &Path) -> Result<(), StepError> {
-        s3::put(to, name, file)
-    }
+    fn upload(&self, to: &S3, name: &str, file: &Path) -> Result<(), StepError>;
     /// Has a program stand still for so long, if it runs.
-    fn hold(&self, program: &str, time: Duration) -> io::Result<()> {
-        hold::hold(program, time)
-    }
+    fn hold(&self, program: &str, time: Duration) -> io::Result<()>;
     /// A short text from a server to which nothing is trusted.
-    fn read_url(&self, url: &str, timeout: Duration) -> Result<String, StepError> {
-        download::read(url, true, timeout)
-    }
+    fn read_url(&self, url: &str, timeout: Duration) -> Result<String, StepError>;
     /// Whether connections are taken at this address, whatever is answered there.
-    fn accepts(&self, address: SocketAddr, timeout: Duration) -> bool {
-        TcpStream::connect_timeout(&address, timeout).is_ok()
-    }
+    fn accepts(&self, address: SocketAddr, timeout: Duration) -> bool;
     /// The IPv4 addresses of a name.
     fn resolve(&self, name: &str) -> io::Result<Vec<std::net::Ipv4Addr>>;
 

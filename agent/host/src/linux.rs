@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::ops::ControlFlow;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -20,9 +20,11 @@ use nix::time::{ClockId, clock_gettime};
 use nix::unistd::Pid;
 
 use crate::capture::Capture;
+use crate::error::StepError;
 use crate::kube::{Credentials, Kube, KubeError, Request, Server};
 use crate::link::Question;
 use crate::{Command, CommandError, Host, Output, atomic};
+use model::role::S3;
 use model::status::Clock;
 
 /// The least that a command gets where the processor is emulated: `systemctl enable` was seen to take more than a minute on a
@@ -249,6 +251,26 @@ impl Host for Linux {
         use std::hash::{BuildHasher, Hasher};
         let value = std::collections::hash_map::RandomState::new().build_hasher().finish();
         (value >> 11) as f64 / (1u64 << 53) as f64
+    }
+
+    fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
+        crate::download::download(url, digest, to, room)
+    }
+
+    fn upload(&self, to: &S3, name: &str, file: &Path) -> Result<(), StepError> {
+        crate::s3::put(to, name, file)
+    }
+
+    fn hold(&self, program: &str, time: Duration) -> io::Result<()> {
+        crate::hold::hold(program, time)
+    }
+
+    fn read_url(&self, url: &str, timeout: Duration) -> Result<String, StepError> {
+        crate::download::read(url, true, timeout)
+    }
+
+    fn accepts(&self, address: SocketAddr, timeout: Duration) -> bool {
+        TcpStream::connect_timeout(&address, timeout).is_ok()
     }
 
     fn ask_link(&self, interface: &str, addresses: &[Ipv4Addr]) -> io::Result<crate::link::Heard> {

@@ -524,6 +524,10 @@ impl Host for Fake {
         Ok(answer)
     }
 
+    fn read_url(&self, url: &str, _: Duration) -> Result<String, StepError> {
+        Err(StepError::passing(format!("{url}: connection refused"), "the fake host has no HTTP server"))
+    }
+
     fn accepts(&self, address: SocketAddr, _: Duration) -> bool {
         self.takes_connections(address)
     }
