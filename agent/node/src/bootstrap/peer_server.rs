@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use rustls::pki_types::pem::PemObject;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use time::OffsetDateTime;
 
@@ -205,6 +204,7 @@ mod tests {
     use host::api::formation::{Heard, ask};
     use host::kube::Credentials;
     use model::formation::{Ballot, Voter};
+    use model::pki;
 
     static AUTHORITY: LazyLock<Pair> =
         LazyLock::new(|| pki::authority("kubernetes", OffsetDateTime::now_utc()).expect("a CA"));

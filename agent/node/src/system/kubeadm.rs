@@ -96,3 +96,32 @@ pub fn told(error: &CommandError, what: &str, why: &str) -> String {
         other => format!("{other}{why}"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cause_is_kubeadms_error_and_how_it_was_called_comes_last() {
+        let failed = |stderr: &str| CommandError::Failed {
+            command: "kubeadm join --config /etc/kindling/kubeadm.yaml --skip-phases=preflight".into(),
+            status: "exit status: 1".into(),
+            output: Output {
+                stdout: "[preflight] Running pre-flight checks\n".into(),
+                stderr: stderr.into(),
+            },
+        };
+        let error = failed(
+            "\t[WARNING Swap]: swap is on\nerror: error execution phase etcd-join: etcd cluster is not healthy\n\
+             To see the stack trace of this error execute with --v=5 or higher\n",
+        );
+        assert_eq!(
+            told(&error, "etcd-join", "; etcd ended, and said last: no space"),
+            "error execution phase etcd-join: etcd cluster is not healthy; etcd ended, and said last: no space \
+             (kubeadm etcd-join: exit status: 1)"
+        );
+        let late =
+            CommandError::Timeout { command: "kubeadm init".into(), seconds: 9, output: Output::default() };
+        assert_eq!(told(&late, "init", ""), "`kubeadm init` did not end within 9 s");
+    }
+}

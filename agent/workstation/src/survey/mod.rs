@@ -3,6 +3,7 @@
 //! [`ask`] collects the *answers* of the API, of each control plane's TLS and of the neighbour table. [`mod@judge`]
 //! makes the *survey* of them, without any input or output, and [`show`] prints it.
 
+mod admin;
 mod ask;
 mod command;
 mod dns;
@@ -19,8 +20,9 @@ mod writes;
 use serde::{Serialize, Serializer};
 use time::OffsetDateTime;
 
+pub use admin::as_administrator;
 pub use ask::refused;
-pub use command::{as_administrator, run};
+pub use command::run;
 use host::api::dns::Dns;
 use host::api::objects::{ConfigMap, Deployment, EndpointSlice, Lease, Node, Pod};
 pub use judge::judge;

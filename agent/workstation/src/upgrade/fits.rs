@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
-use super::plan::Refusals;
+use super::prechecks::Refusals;
 use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::objects::ConfigMap;
 use model::role::components::{Component, gates_told, objections};

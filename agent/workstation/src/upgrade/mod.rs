@@ -3,10 +3,17 @@
 
 mod command;
 mod cri_socket;
+mod describe;
 mod fits;
 mod plan;
+mod prechecks;
+mod rollback;
 mod serve;
+mod session;
 mod source;
+mod store;
+#[cfg(test)]
+mod tests;
 mod warnings;
 mod watch;
 

@@ -3,19 +3,20 @@
 //! A second run, or a run after a power cut, continues from this record: it is on stable storage before and after
 //! each effect of a step.
 
+mod console;
+pub mod exit;
+mod timestamps;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use time::format_description::BorrowedFormatItem;
-use time::macros::format_description;
-use time::{OffsetDateTime, PrimitiveDateTime};
 
 use crate::image::Image;
 use crate::text::hidden::shown;
 
-const DATE: &[BorrowedFormatItem<'_>] =
-    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
+pub use console::{ConsoleLine, Event, vip_line, vip_of};
+pub use timestamps::{date_text, has_times, is_time};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Status {
@@ -179,40 +180,6 @@ pub struct Failure {
     pub retry: bool,
 }
 
-/// One line on the console, for people and for `kindling up`, which reads a machine's progress from these lines.
-#[derive(Debug, Clone, PartialEq)]
-pub struct ConsoleLine {
-    /// Position of the step, from 1; 0 for the node as a whole.
-    pub n: usize,
-    pub total: usize,
-    /// The step's id, or the node's name for the node as a whole.
-    pub step: String,
-    pub event: Event,
-}
-
-#[derive(Debug, Clone, PartialEq)]
-pub enum Event {
-    /// A run of the agent, with the machine's clock in seconds since the epoch.
-    Begun {
-        run: u32,
-        at: f64,
-    },
-    Started,
-    Waiting(String),
-    /// The step's own work.
-    Working(String),
-    Done {
-        seconds: f64,
-    },
-    Unchanged {
-        seconds: f64,
-    },
-    Failed {
-        cause: String,
-        remedy: String,
-    },
-}
-
 /// Ids of the steps by which something is decided.
 pub mod step_id {
     pub const PREFLIGHT: &str = "preflight";
@@ -220,24 +187,6 @@ pub mod step_id {
     pub const JOIN: &str = "join";
     pub const ETCD: &str = "etcd";
     pub const READY: &str = "ready";
-}
-
-/// Exit codes of the agent's commands, documented in `kindling --help`.
-pub mod exit {
-    pub const DONE: u8 = 0;
-    /// A step failed, and trying again can help.
-    pub const FAILED: u8 = 1;
-    /// The command line is wrong.
-    pub const USAGE: u8 = 2;
-    /// `status`: not finished yet.
-    pub const RUNNING: u8 = 3;
-    /// `status`: the agent has never run here.
-    pub const NEVER_RAN: u8 = 4;
-    /// A file is wrong, or the machine does not suit its role: the operator must change something. The unit does not
-    /// try again (EX_CONFIG of sysexits.h).
-    pub const CONFIG: u8 = 78;
-    /// `up` after Ctrl-C: 128 and the number of SIGINT, as shells have it.
-    pub const INTERRUPTED: u8 = 130;
 }
 
 impl Moment {
@@ -375,127 +324,5 @@ impl fmt::Display for Status {
             )?;
         }
         Ok(())
-    }
-}
-
-impl fmt::Display for ConsoleLine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "kindling[{}/{}] {}: ", self.n, self.total, shown(&self.step))?;
-        match &self.event {
-            Event::Begun { run, at } => write!(f, "started (run {run}, {})", date_text(*at)),
-            Event::Started => write!(f, "started"),
-            Event::Waiting(what) => write!(f, "waiting: {}", shown(what)),
-            // The space at the end distinguishes work from a wait; other versions ignore it.
-            Event::Working(what) => write!(f, "waiting: {} ", shown(what)),
-            Event::Done { seconds } => write!(f, "done ({seconds:.1} s)"),
-            Event::Unchanged { seconds } => write!(f, "unchanged ({seconds:.1} s)"),
-            Event::Failed { cause, remedy } => {
-                write!(f, "FAILED: {} | remedy: {}", shown(cause), shown(remedy))
-            }
-        }
-    }
-}
-
-/// Whether a number can be seconds on a clock or of a run: from 0 to 300 years. What a node says may be damaged, or written to do
-/// harm.
-pub fn is_time(seconds: f64) -> bool {
-    (0.0..1e10).contains(&seconds)
-}
-
-/// Whether every number of a record, most of which are times, can be one.
-pub fn has_times(record: &serde_json::Value) -> bool {
-    match record {
-        serde_json::Value::Number(number) => number.as_f64().is_some_and(|number| is_time(number.abs())),
-        serde_json::Value::Array(items) => items.iter().all(has_times),
-        serde_json::Value::Object(fields) => fields.values().all(has_times),
-        _ => true,
-    }
-}
-
-/// `2026-11-24T23:12:01.250Z`
-pub fn date_text(at: f64) -> String {
-    let date = OffsetDateTime::from_unix_timestamp_nanos((at * 1e3).round() as i128 * 1_000_000);
-    date.ok().and_then(|date| date.format(DATE).ok()).unwrap_or_default()
-}
-
-fn date_of(text: &str) -> Option<f64> {
-    let date = PrimitiveDateTime::parse(text, DATE).ok()?.assume_utc();
-    Some((date.unix_timestamp_nanos() / 1_000_000) as f64 / 1e3)
-}
-
-impl ConsoleLine {
-    /// Finds a console line in a line of a machine's serial log, where other text may stand before it.
-    pub fn parse(line: &str) -> Option<Self> {
-        let line = &line[line.find("kindling[")?..];
-        let (position, rest) = line.strip_prefix("kindling[")?.split_once("] ")?;
-        let (n, total) = position.split_once('/')?;
-        let (step, rest) = rest.split_once(": ")?;
-        let works = rest.trim_end_matches(['\r', '\n']).ends_with(' ');
-        let rest = rest.trim_end();
-        let seconds = |text: &str| {
-            text.strip_prefix('(')?.strip_suffix(" s)")?.parse().ok().filter(|seconds| is_time(*seconds))
-        };
-        let event = if rest == "started" {
-            Event::Started
-        } else if let Some(text) = rest.strip_prefix("started (run ") {
-            let (run, at) = text.strip_suffix(')')?.split_once(", ")?;
-            Event::Begun { run: run.parse().ok()?, at: date_of(at)? }
-        } else if let Some(what) = rest.strip_prefix("waiting: ") {
-            if works { Event::Working(what.to_owned()) } else { Event::Waiting(what.to_owned()) }
-        } else if let Some(text) = rest.strip_prefix("done ") {
-            Event::Done { seconds: seconds(text)? }
-        } else if let Some(text) = rest.strip_prefix("unchanged ") {
-            Event::Unchanged { seconds: seconds(text)? }
-        } else {
-            let (cause, remedy) = rest.strip_prefix("FAILED: ")?.split_once(" | remedy: ")?;
-            Event::Failed { cause: cause.to_owned(), remedy: remedy.to_owned() }
-        };
-        Some(Self { n: n.parse().ok()?, total: total.parse().ok()?, step: step.to_owned(), event })
-    }
-}
-
-const TAKES: &str = "kindling-watcher: this machine holds the VIP";
-const GIVES: &str = "kindling-watcher: this machine no longer holds the VIP";
-
-/// The console line about the VIP, for people and for `kindling report`.
-pub fn vip_line(holds: bool) -> &'static str {
-    if holds { TAKES } else { GIVES }
-}
-
-/// Finds [`vip_line`] in a line of a machine's serial log.
-pub fn vip_of(line: &str) -> Option<bool> {
-    let line = line.trim_end();
-    if line.ends_with(TAKES) { Some(true) } else { line.ends_with(GIVES).then_some(false) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn console_lines_are_read_back_as_they_were_written() {
-        for event in [
-            Event::Begun { run: 2, at: 1_795_559_660.25 },
-            Event::Started,
-            Event::Waiting("the API at 10.0.0.10:6443: connection refused".into()),
-            Event::Working("kubeadm init runs".into()),
-            Event::Done { seconds: 1.5 },
-            Event::Unchanged { seconds: 0.0 },
-            Event::Failed { cause: "kubeadm said: no".into(), remedy: "read its output".into() },
-        ] {
-            let line = ConsoleLine { n: 3, total: 14, step: "kubeadm-init".into(), event };
-            assert_eq!(ConsoleLine::parse(&format!("[   12.3] {line}\r\n")), Some(line));
-        }
-    }
-
-    #[test]
-    fn a_failure_of_several_lines_stays_on_one() {
-        let line = ConsoleLine {
-            n: 1,
-            total: 1,
-            step: "a".into(),
-            event: Event::Failed { cause: "one\n  two".into(), remedy: "three".into() },
-        };
-        assert_eq!(line.to_string(), "kindling[1/1] a: FAILED: one two | remedy: three");
     }
 }

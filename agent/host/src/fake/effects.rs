@@ -1,0 +1,232 @@
+//! The fake's implementation of [`Host`].
+
+use super::*;
+
+impl Host for Fake {
+    fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
+        self.query()?;
+        match self.unreadable.borrow().get(path) {
+            Some(kind) => Err((*kind).into()),
+            None => Ok(self.disk.borrow().files.get(path).map(|(bytes, _)| bytes.clone())),
+        }
+    }
+
+    /// What a URL leads to lies in `/fake/web`.
+    fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
+        let there = self.read(Path::new(&format!("/fake/web/{url}")));
+        let content =
+            there.ok().flatten().ok_or_else(|| StepError::passing(format!("cannot fetch {url}: 404"), ""))?;
+        crate::download::fits(url, content.len() as u64, room)?;
+        crate::download::check(url, digest, &crate::download::sha256(&content))?;
+        self.write(to, &content, 0o644).map_err(|error| StepError::file("write", to, &error))
+    }
+
+    /// The bucket is `/fake/s3`, unless nobody answers there.
+    fn upload(&self, _: &S3, name: &str, file: &Path) -> Result<(), StepError> {
+        if self.s3_is_away.get() {
+            return Err(StepError::passing("the bucket's server does not answer", ""));
+        }
+        let content = self.text(&file.display().to_string()).expect("a file");
+        self.put(&format!("/fake/s3/{name}"), &content);
+        Ok(())
+    }
+
+    fn mode(&self, path: &Path) -> io::Result<Option<u32>> {
+        self.query()?;
+        Ok(self.disk.borrow().files.get(path).map(|(_, mode)| *mode))
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        self.query()?;
+        let disk = self.disk.borrow();
+        let names: BTreeSet<String> = disk
+            .files
+            .keys()
+            .filter_map(|p| {
+                p.strip_prefix(path)
+                    .ok()?
+                    .components()
+                    .next()
+                    .map(|c| c.as_os_str().to_string_lossy().into_owned())
+            })
+            .collect();
+        Ok(names.into_iter().collect())
+    }
+
+    fn hostname(&self) -> String {
+        self.hostname.borrow().clone()
+    }
+
+    fn write(&self, path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+        let cut = self.effect(format!("write {}", path.display()))?;
+        // Writes are atomic: half a write is none.
+        if cut != Cut::Half {
+            self.disk.borrow_mut().files.insert(path.to_owned(), (content.to_vec(), mode));
+            self.before.borrow_mut().reach(path);
+        }
+        self.end(cut)
+    }
+
+    fn write_kernel(&self, path: &Path, value: &str) -> io::Result<()> {
+        let cut = self.effect(format!("set {}", path.display()))?;
+        self.disk.borrow_mut().files.insert(path.to_owned(), (value.into(), 0o644));
+        self.end(cut)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        let cut = self.effect(format!("remove {}", path.display()))?;
+        self.disk.borrow_mut().files.retain(|p, _| !p.starts_with(path));
+        self.before.borrow_mut().reach(path);
+        self.end(cut)
+    }
+
+    fn set_hostname(&self, name: &str) -> io::Result<()> {
+        let cut = self.effect(format!("set host name {name}"))?;
+        *self.hostname.borrow_mut() = name.to_owned();
+        self.end(cut)
+    }
+
+    fn run(&self, command: &Command) -> Result<Output, CommandError> {
+        let failed = |reason: String| CommandError::Failed {
+            command: command.to_string(),
+            status: "exit status: 1".into(),
+            // `systemctl is-active` prints the state on standard output also when it fails.
+            output: if command.args.first().is_some_and(|a| a == "is-active") {
+                Output { stdout: reason, stderr: String::new() }
+            } else {
+                Output { stdout: String::new(), stderr: reason }
+            },
+        };
+        let cut = if command.query {
+            self.log.borrow_mut().push(format!("query {command}"));
+            if self.dead.get() {
+                return Err(failed(self.error().to_string()));
+            }
+            self.query().map_err(|error| failed(error.to_string()))?;
+            Cut::Before
+        } else {
+            self.effect(format!("run {command}")).map_err(|e| failed(e.to_string()))?
+        };
+        if self.hangs.borrow().as_ref() == Some(&command.program) {
+            let (command, seconds) = (command.to_string(), command.timeout.as_secs());
+            return Err(CommandError::Timeout { command, seconds, output: Output::default() });
+        }
+        let stdout = self.program(command, cut == Cut::Half).map_err(failed)?;
+        self.end(cut).map_err(|e| failed(e.to_string()))?;
+        Ok(Output { stdout, stderr: String::new() })
+    }
+
+    fn run_watched(
+        &self,
+        command: &Command,
+        _: Duration,
+        meanwhile: &mut dyn FnMut() -> ControlFlow<()>,
+    ) -> Result<Output, CommandError> {
+        let _ = meanwhile();
+        let result = self.run(command)?;
+        match meanwhile() {
+            ControlFlow::Continue(()) => Ok(result),
+            ControlFlow::Break(()) => {
+                Err(CommandError::Ended { command: command.to_string(), output: result })
+            }
+        }
+    }
+
+    fn sync(&self) {
+        if !self.dead.get() {
+            self.before.take();
+        }
+    }
+
+    fn request(
+        &self,
+        server: &Server,
+        credentials: &Credentials,
+        request: &Request<'_>,
+        timeout: Duration,
+    ) -> Result<String, KubeError> {
+        // Nobody refuses a connection to a machine without power.
+        if self.cluster.borrow().away.is_some_and(|ip| server.address.ip() == ip) {
+            self.sleep(timeout);
+        }
+        let gone = || KubeError::Unreachable {
+            address: server.address,
+            reason: "connection refused".into(),
+            timed_out: false,
+        };
+        if self.dead.get() {
+            return Err(gone());
+        }
+        if let Credentials::Certificate(pair) = credentials
+            && model::pki::end_of(pair.expose()).is_some_and(|end| end < crate::date(self))
+        {
+            let (address, path) = (server.address, request.path.into());
+            return Err(KubeError::Status { address, status: 401, path, message: "Unauthorized".into() });
+        }
+        let cut = match request.method {
+            Method::Get => Cut::Before,
+            // etcd takes these questions by POST.
+            _ if ["/v3/kv/range", "/v3/maintenance/status"].contains(&request.path) => Cut::Before,
+            _ if request.path == FORMATION_PATH && request.body.is_some_and(|body| *body == "state") => {
+                Cut::Before
+            }
+            method => self.effect(format!("{method:?} {}", request.path)).map_err(|_| gone())?,
+        };
+        let answer = self.answer(server, request)?;
+        self.end(cut).map_err(|_| gone())?;
+        Ok(answer)
+    }
+
+    fn read_url(&self, url: &str, _: Duration) -> Result<String, StepError> {
+        Err(StepError::passing(format!("{url}: connection refused"), "the fake host has no HTTP server"))
+    }
+
+    fn accepts(&self, address: SocketAddr, _: Duration) -> bool {
+        self.takes_connections(address)
+    }
+
+    fn resolve(&self, _: &str) -> io::Result<Vec<Ipv4Addr>> {
+        Ok(vec![Ipv4Addr::new(10, 0, 0, 10)])
+    }
+
+    fn usage(&self) -> (f64, f64) {
+        (0.0, 0.0)
+    }
+
+    fn now(&self) -> Duration {
+        self.clock.get()
+    }
+
+    fn wall_clock(&self) -> u64 {
+        match self.wrong_clock.get() {
+            Some((seconds, until)) if self.clock.get() < until => seconds + self.clock.get().as_secs(),
+            _ => 1_900_000_000 + self.clock.get().as_secs(),
+        }
+    }
+
+    fn rely_on(&self, clock: Option<Clock>) {
+        self.relied_on.set(clock);
+    }
+
+    fn relied_on(&self) -> Option<Clock> {
+        self.relied_on.get()
+    }
+
+    fn sleep(&self, duration: Duration) {
+        self.clock.set(self.clock.get() + duration);
+    }
+
+    fn hold(&self, _program: &str, time: Duration) -> io::Result<()> {
+        self.sleep(time);
+        Ok(())
+    }
+
+    fn random(&self) -> f64 {
+        0.5
+    }
+
+    /// Answers as a network without other machines.
+    fn ask_link(&self, _: &str, _: &[Ipv4Addr]) -> io::Result<crate::link::Heard> {
+        Ok(crate::link::Heard::default())
+    }
+}

@@ -1,0 +1,72 @@
+//! Plans the rollback of an upgrade, and decides whether one is still possible.
+
+use super::plan::seconds;
+use host::api::upgrade::Known;
+use host::error::StepError;
+use model::role::components::etcd_minor;
+use model::role::types::{RoleName, Timestamp};
+use model::upgrade::{Done, Member, Order, Phase, Plan, Task, Wish};
+use time::OffsetDateTime;
+
+/// The way back from an upgrade: another order, or none where nothing has changed yet. It is an error where there is no way back.
+pub fn back(known: &Known, members: &[Member], now: OffsetDateTime) -> Result<Option<Order>, StepError> {
+    let plan = &known.order.plan;
+    let is_busy = |member: &&Member| known.phase == Phase::Running && member.turn(plan).is_some();
+    if let Some(busy) = members.iter().find(is_busy) {
+        return Err(StepError::lasting(
+            format!("{} is still at it: {}", busy.name, busy.state(&known.order)),
+            "`kindling upgrade pause`, and when it is done `kindling upgrade rollback`",
+        ));
+    }
+    // What failed in the middle may have changed half of it.
+    let changed = |member: &Member| {
+        let begun = member.turn(plan).is_some_and(|turn| turn.task != Task::Stage);
+        member.has(plan) || member.done(plan) > Done::Staged || begun
+    };
+    if !members.iter().any(changed) {
+        return Ok(None);
+    }
+    if let Some(why) = no_way_back(plan, members) {
+        return Err(StepError::lasting(
+            why,
+            "`kindling upgrade resume` goes on; what the cluster had before is in the snapshots that its members of etcd took: `kindling restore`",
+        ));
+    }
+    let Some(image) = plan.before.clone() else {
+        return Err(StepError::lasting(
+            "the nodes had several images before",
+            "`kindling upgrade SOURCE` brings all to one",
+        ));
+    };
+    let plan = Plan {
+        id: Timestamp(now).in_a_name(),
+        before: Some(plan.image.clone()),
+        image,
+        from: plan.kubernetes,
+        kubernetes: plan.from,
+        etcd: None,
+        goes_back: true,
+        ..plan.clone()
+    };
+    Ok(Some(Order { plan, wish: Wish::Run, attempt: 1, since: seconds(now) }))
+}
+
+/// Why the cluster cannot go back to the version before: all that keep its data have the new one, and write what the old one need not read.
+fn no_way_back(plan: &Plan, members: &[Member]) -> Option<String> {
+    if (plan.from.major, plan.from.minor) == (plan.kubernetes.major, plan.kubernetes.minor) {
+        return None;
+    }
+    let all = |role: RoleName, is_new: &dyn Fn(&Member) -> bool| {
+        let mut those = members.iter().filter(|member| member.role == role).peekable();
+        those.peek().is_some() && those.all(is_new)
+    };
+    if all(RoleName::ControlPlane, &|member| member.has_new_api(plan)) {
+        return Some(format!(
+            "all control planes are of {} already, and Kubernetes has no way back then",
+            plan.kubernetes
+        ));
+    }
+    let changes_etcd = etcd_minor(plan.from) != etcd_minor(plan.kubernetes);
+    (changes_etcd && all(RoleName::Etcd, &|member| member.has(plan)))
+        .then(|| format!("all members of etcd are of {} already, and etcd has no way back then", plan.image))
+}
