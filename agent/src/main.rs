@@ -9,7 +9,6 @@ use clap::{CommandFactory, Parser};
 use model::eprintln;
 use model::paths::ROLE_FILE;
 use model::status::exit;
-use node::commands::apply as agent;
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -145,7 +144,7 @@ impl Plan {
     }
 
     fn here(&self) -> u8 {
-        agent::plan_here(self.role_file.as_deref().unwrap_or(Path::new(ROLE_FILE)), self.short)
+        node::commands::plan::plan_here(self.role_file.as_deref().unwrap_or(Path::new(ROLE_FILE)), self.short)
     }
 }
 
@@ -157,7 +156,7 @@ fn run() -> u8 {
         Command::Workstation(command) => command.run(&cx),
         Command::Plan(plan) => plan.of_cluster(&cx).unwrap_or_else(|| plan.here()),
         Command::Status(Status { of, json, wait }) => {
-            of.run(json).unwrap_or_else(|| agent::status(json, wait))
+            of.run(json).unwrap_or_else(|| node::commands::status::status(json, wait))
         }
         Command::Snapshot { what } => match what {
             Snapshot::Workstation(command) => command.run(&cx),
@@ -175,7 +174,7 @@ fn run() -> u8 {
 fn run() -> u8 {
     match Cli::parse().command {
         Command::Plan(plan) => plan.here(),
-        Command::Status(Status { json, wait }) => agent::status(json, wait),
+        Command::Status(Status { json, wait }) => node::commands::status::status(json, wait),
         Command::Snapshot { what: Snapshot::Now { here } } => here.run(),
         Command::Snapshot { what: Snapshot::List { json } } => node::commands::snapshot::show(json),
         Command::Node(command) => command.run(),

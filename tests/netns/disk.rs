@@ -217,7 +217,7 @@ impl Host for Disk {
     fn upload(&self, _: &model::role::S3, _: &str, _: &Path) -> Result<(), host::error::StepError> {
         unreachable!("an etcd node uploads nothing in this test")
     }
-    fn hold(&self, _: &str, _: Duration) -> io::Result<()> {
+    fn pause_process(&self, _: &str, _: Duration) -> io::Result<()> {
         unreachable!("an etcd node has no API server to pause")
     }
     fn read_url(&self, _: &str, _: Duration) -> Result<String, host::error::StepError> {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
-use crate::complaint::complaint;
+use crate::error_summary::error_summary;
 
 /// A command with a deadline. Secrets never stand in `args`: every user of the machine can read them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,6 +77,6 @@ impl CommandError {
 
 /// The error that a failed command printed, behind a colon; empty where there is none.
 fn tail(output: &Output) -> String {
-    let said = complaint(output);
+    let said = error_summary(output);
     if said.is_empty() { said } else { format!(": {said}") }
 }

@@ -22,7 +22,7 @@ const UNSYNCED: u64 = 16 << 20;
 /// needs not be trusted. No more than `room` bytes are written, however many the server sends.
 pub fn download(url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
     let failed = |error: &dyn std::fmt::Display| {
-        StepError::passing(
+        StepError::transient(
             format!("cannot fetch {url}: {}", shown(&error.to_string())),
             "this machine must reach that server",
         )
@@ -71,7 +71,7 @@ pub fn download(url: &str, digest: &str, to: &Path, room: u64) -> Result<(), Ste
 /// digest is known, or nothing is trusted to it.
 pub fn read(url: &str, anybody: bool, timeout: Duration) -> Result<String, StepError> {
     let failed = |error: &dyn std::fmt::Display| {
-        StepError::passing(
+        StepError::transient(
             format!("cannot fetch {url}: {}", shown(&error.to_string())),
             "see whether this machine reaches that server, and trusts its certificate",
         )
@@ -88,7 +88,7 @@ pub(crate) fn fits(url: &str, bytes: u64, room: u64) -> Result<(), StepError> {
     if bytes <= room {
         return Ok(());
     }
-    Err(StepError::lasting(
+    Err(StepError::permanent(
         format!("{url} has more than the {} MiB that the disk can spare", room >> 20),
         "free space in /var, or give the machine a larger disk",
     ))
@@ -99,7 +99,7 @@ pub fn check(url: &str, expected: &str, found: &str) -> Result<(), StepError> {
     if found == expected {
         return Ok(());
     }
-    Err(StepError::lasting(
+    Err(StepError::permanent(
         format!(
             "{url} is not what was there when the upgrade began: its SHA-256 is {found}, not {}",
             shown(expected)

@@ -16,12 +16,12 @@ pub struct StepError {
 
 impl StepError {
     /// Waiting can help: the unit tries again.
-    pub fn passing(cause: impl Into<String>, remedy: impl Into<String>) -> Self {
+    pub fn transient(cause: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { cause: cause.into(), remedy: remedy.into(), retry: true }
     }
 
     /// Waiting cannot help: the operator must change something.
-    pub fn lasting(cause: impl Into<String>, remedy: impl Into<String>) -> Self {
+    pub fn permanent(cause: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { cause: cause.into(), remedy: remedy.into(), retry: false }
     }
 
@@ -34,7 +34,7 @@ impl StepError {
             io::ErrorKind::PermissionDenied => "only root may do that: run it as root",
             _ => "see the kernel's log for disk errors",
         };
-        Self::passing(format!("cannot {what} {}: {error}", path.display()), remedy)
+        Self::transient(format!("cannot {what} {}: {error}", path.display()), remedy)
     }
 }
 
@@ -47,6 +47,6 @@ impl From<CommandError> for StepError {
                 "read the message above; `journalctl -b` has the whole of it"
             }
         };
-        Self::passing(error.to_string(), remedy)
+        Self::transient(error.to_string(), remedy)
     }
 }

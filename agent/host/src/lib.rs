@@ -4,18 +4,18 @@ pub mod api;
 pub mod atomic;
 mod capture;
 mod command;
-mod complaint;
 pub mod download;
 pub mod emulated;
 pub mod error;
+mod error_summary;
 #[cfg(feature = "fake")]
 pub mod fake;
-mod hold;
 pub mod input_file;
 pub mod kube;
 pub mod link;
 pub mod linux;
 pub mod memory;
+mod pause;
 pub mod retry;
 pub mod role_file;
 mod s3;
@@ -31,7 +31,7 @@ use model::status::Clock;
 use time::OffsetDateTime;
 
 pub use command::{Command, CommandError, Output};
-pub use complaint::complaint;
+pub use error_summary::error_summary;
 
 use crate::error::StepError;
 use crate::kube::{Credentials, KubeError, Request, Server};
@@ -94,7 +94,7 @@ pub trait Host {
     /// Copies a file into a bucket, under this name.
     fn upload(&self, to: &S3, name: &str, file: &Path) -> Result<(), StepError>;
     /// Has a program stand still for so long, if it runs.
-    fn hold(&self, program: &str, time: Duration) -> io::Result<()>;
+    fn pause_process(&self, program: &str, time: Duration) -> io::Result<()>;
     /// A short text from a server to which nothing is trusted.
     fn read_url(&self, url: &str, timeout: Duration) -> Result<String, StepError>;
     /// Whether connections are taken at this address, whatever is answered there.

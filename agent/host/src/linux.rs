@@ -261,8 +261,8 @@ impl Host for Linux {
         crate::s3::put(to, name, file)
     }
 
-    fn hold(&self, program: &str, time: Duration) -> io::Result<()> {
-        crate::hold::hold(program, time)
+    fn pause_process(&self, program: &str, time: Duration) -> io::Result<()> {
+        crate::pause::pause_process(program, time)
     }
 
     fn read_url(&self, url: &str, timeout: Duration) -> Result<String, StepError> {

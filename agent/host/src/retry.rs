@@ -8,14 +8,14 @@ use crate::kube::KubeError;
 
 /// How long to wait, and how often to try.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Patience {
+pub struct RetryPolicy {
     pub deadline: Duration,
     /// The first pause; each next one is half as long again, up to `longest`.
     pub first: Duration,
     pub longest: Duration,
 }
 
-impl Patience {
+impl RetryPolicy {
     pub fn seconds(deadline: u64) -> Self {
         Self {
             deadline: Duration::from_secs(deadline),
@@ -113,7 +113,7 @@ impl From<KubeError> for Reason {
 
 impl From<Reason> for StepError {
     fn from(Reason { text, remedy }: Reason) -> Self {
-        Self::passing(text, remedy.unwrap_or_default())
+        Self::transient(text, remedy.unwrap_or_default())
     }
 }
 
@@ -121,13 +121,13 @@ impl From<Reason> for StepError {
 /// the reason has none of its own.
 pub fn wait<T>(
     host: &dyn Host,
-    patience: Patience,
+    retry_policy: RetryPolicy,
     waiting: &mut dyn FnMut(&str),
     mut attempt: impl FnMut() -> Attempt<T>,
     remedy: &str,
 ) -> Result<T, StepError> {
     let start = host.now();
-    let mut pause = patience.first;
+    let mut pause = retry_policy.first;
     let mut told = String::new();
     loop {
         let reason = match attempt() {
@@ -135,13 +135,13 @@ pub fn wait<T>(
             Attempt::Never(error) => return Err(error),
             Attempt::NotYet(reason) => reason,
             Attempt::Silent(reason) => {
-                pause = patience.first;
+                pause = retry_policy.first;
                 reason
             }
         };
         clock_holds(host)?;
-        if host.now().saturating_sub(start) >= patience.deadline {
-            let late = |text: &str| format!("{text} (waited {} s)", patience.deadline.as_secs());
+        if host.now().saturating_sub(start) >= retry_policy.deadline {
+            let late = |text: &str| format!("{text} (waited {} s)", retry_policy.deadline.as_secs());
             return Err(reason.reworded(late).or_remedy(remedy).into());
         }
         // A reason is reported once, not at every attempt.
@@ -151,7 +151,7 @@ pub fn wait<T>(
         }
         // Half of the pause is random: machines that start together must not ask together.
         host.sleep(pause.mul_f64(0.5 + host.random()));
-        pause = (pause * 3 / 2).min(patience.longest);
+        pause = (pause * 3 / 2).min(retry_policy.longest);
     }
 }
 
@@ -164,7 +164,7 @@ fn clock_holds(host: &dyn Host) -> Result<(), StepError> {
     if minutes < 30.0 {
         return Ok(());
     }
-    Err(StepError::passing(
+    Err(StepError::transient(
         format!(
             "this machine's clock was set back by {minutes:.0} minutes: the certificates that it made before may not be valid yet"
         ),

@@ -46,7 +46,7 @@ pub fn put(to: &S3, name: &str, file: &Path) -> Result<(), StepError> {
     }
     let begun = store.send(&bucket.create_multipart_upload(key, name), Ok)?;
     let begun = CreateMultipartUpload::parse_response(&text(begun)).map_err(|error| {
-        StepError::passing(format!("the bucket's answer cannot be read: {error}"), REMEDY)
+        StepError::transient(format!("the bucket's answer cannot be read: {error}"), REMEDY)
     })?;
     let id = begun.upload_id();
     let copied = (1u16..).zip((0..size).step_by(PART as usize)).map(|(number, from)| {
@@ -73,7 +73,7 @@ const REMEDY: &str =
 
 impl Store {
     fn new(to: &S3) -> Result<Self, StepError> {
-        let wrong = |error: String| StepError::lasting(error, REMEDY);
+        let wrong = |error: String| StepError::permanent(error, REMEDY);
         let url = to.endpoint.parse().map_err(|error| wrong(format!("{}: {error}", to.endpoint)))?;
         let bucket = Bucket::new(url, UrlStyle::Path, to.bucket.clone(), to.region.clone());
         let own = to.ca.as_ref().map(|ca| Certificate::from_pem_bundle(ca.as_bytes())).transpose();
@@ -104,7 +104,7 @@ impl Store {
 /// Errors leave the URL out, as it has the signature.
 fn sent(request: RequestBuilder) -> Result<Response, StepError> {
     let answer = request.send().map_err(|error| {
-        StepError::passing(
+        StepError::transient(
             format!("the bucket's server does not answer: {}", chain(&error.without_url())),
             REMEDY,
         )
@@ -127,5 +127,5 @@ fn refused(status: &str, answer: &str) -> StepError {
         Some(rest.split_once("</")?.0)
     };
     let said = [between("Code"), between("Message")].into_iter().flatten().collect::<Vec<_>>().join(": ");
-    StepError::passing(format!("the bucket's server answered {status} {}", shown(&said)), REMEDY)
+    StepError::transient(format!("the bucket's server answered {status} {}", shown(&said)), REMEDY)
 }

@@ -25,7 +25,7 @@ pub struct Ballot {
 
 /// A machine that takes part, with the mark of its disk: with another disk it is a new machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seat {
+pub struct Participant {
     pub name: DnsName,
     pub disk: String,
 }
@@ -35,7 +35,7 @@ pub struct Seat {
 pub struct Formation {
     /// No other formation has it.
     pub token: String,
-    pub seats: BTreeMap<Ipv4Addr, Seat>,
+    pub seats: BTreeMap<Ipv4Addr, Participant>,
 }
 
 impl Formation {
@@ -47,7 +47,7 @@ impl Formation {
     /// Whether its etcd can never have a majority, as too many machines have another disk now. `disks` are those that are known.
     pub fn is_lost(&self, disks: &BTreeMap<Ipv4Addr, &str>) -> bool {
         let is_replaced =
-            |(ip, seat): (&Ipv4Addr, &Seat)| disks.get(ip).is_some_and(|disk| *disk != seat.disk);
+            |(ip, seat): (&Ipv4Addr, &Participant)| disks.get(ip).is_some_and(|disk| *disk != seat.disk);
         let replaced = self.seats.iter().filter(|seat| is_replaced(*seat)).count();
         self.seats.len() - replaced < majority(self.seats.len())
     }

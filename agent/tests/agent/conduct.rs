@@ -6,12 +6,12 @@ use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::{dns, lease, upgrade};
 use host::fake::Fake;
-use model::upgrade::{Done, REPORT, Report, TURN, Task, Turn};
-use node::rollout::coordinator::Conductor;
+use model::upgrade::{ASSIGNMENT, Assignment, Done, REPORT, Report, Task};
+use node::rollout::coordinator::Coordinator;
 use serde_json::{Value, json};
 
 use crate::support::spec;
-use crate::upgrade::{node, order};
+use crate::upgrade::{node, upgrade_spec};
 
 const BOOT: &str = "Patch /api/v1/nodes/cp2";
 
@@ -20,14 +20,15 @@ fn draining(pods: &[Value], volumes: &[&str]) -> Fake {
     let host = node("cp1");
     host.cluster_is_up.set(true);
     let since = host.wall_clock();
-    let turn = Turn { plan: "a".into(), attempt: 1, task: Task::Drain, since, cordoned_before: false };
+    let assignment =
+        Assignment { plan: "a".into(), attempt: 1, task: Task::Drain, since, cordoned_before: false };
     let report = Report { plan: "a".into(), attempt: 1, done: Done::Kubeadm, failed: None };
     let drained = json!({
         "metadata": {
             "name": "cp2",
             "uid": "cp2",
             "labels": { "node-role.kubernetes.io/control-plane": "" },
-            "annotations": { TURN: json!(turn).to_string(), REPORT: json!(report).to_string() },
+            "annotations": { ASSIGNMENT: json!(assignment).to_string(), REPORT: json!(report).to_string() },
         },
         "status": {
             "addresses": [{ "type": "InternalIP", "address": "10.0.0.12" }],
@@ -35,7 +36,7 @@ fn draining(pods: &[Value], volumes: &[&str]) -> Fake {
             "volumesAttached": volumes.iter().map(|name| json!({ "name": name })).collect::<Vec<_>>(),
         },
     });
-    host.cluster.borrow_mut().upgrade = Some(upgrade::config_map(&order()).data);
+    host.cluster.borrow_mut().upgrade = Some(upgrade::config_map(&upgrade_spec()).data);
     host.cluster.borrow_mut().answers.extend([
         ("/api/v1/nodes".into(), json!({ "items": [drained] })),
         ("/api/v1/pods?fieldSelector=spec.nodeName%3Dcp2".into(), json!({ "items": pods })),
@@ -58,7 +59,7 @@ fn step(host: &Fake, frozen_at: Option<usize>) -> Vec<String> {
     let lock = lease::acquire(&client, lease::UPGRADE, "cp1", 60, &mut |_| {}).expect("nobody holds it");
     host.log.take();
     host.frozen_at.set(frozen_at.map(|n| host.effects() + n));
-    let ended = Conductor { host, spec: &spec, role }.step(&client, &lock);
+    let ended = Coordinator { host, spec: &spec, role }.step(&client, &lock);
     assert!(frozen_at.is_some() || ended.is_ok(), "{:?}", ended.err());
     host.log.take()
 }
@@ -92,17 +93,17 @@ fn the_last_pod_of_cluster_dns_stays_while_another_one_is_on_its_way() {
 
 #[test]
 fn a_conductor_goes_on_after_more_days_than_its_certificate_lasts() {
-    let (said, ended) = std::sync::mpsc::channel();
+    let (message, ended) = std::sync::mpsc::channel();
     // One that does not go on never returns.
     std::thread::spawn(move || {
         let (host, spec) = (not_ready(), spec("cp1@v1.36.3"));
         let before = host.wall_clock() - host.now().as_secs() - 7 * 24 * 3600;
         host.wrong_clock.set(Some((before, host.now() + Duration::from_secs(60))));
-        Conductor { host: &host, spec: &spec, role: spec.control_plane().expect("one") }.run();
-        said.send(host.cluster.borrow().upgrade.clone().expect("it stays")["said"].clone())
+        Coordinator { host: &host, spec: &spec, role: spec.control_plane().expect("one") }.run();
+        message.send(host.cluster.borrow().upgrade.clone().expect("it stays")["said"].clone())
     });
-    let said = ended.recv_timeout(Duration::from_secs(120)).expect("it comes to an end");
-    assert_eq!(said, "no node could begin for 30 minutes: cp2 is not ready");
+    let message = ended.recv_timeout(Duration::from_secs(120)).expect("it comes to an end");
+    assert_eq!(message, "no node could begin for 30 minutes: cp2 is not ready");
 }
 
 #[test]
@@ -131,7 +132,7 @@ fn a_drained_control_plane_is_not_restarted_while_etcd_is_not_whole() {
 fn not_ready() -> Fake {
     let host = draining(&[], &[]);
     if let Some(nodes) = host.cluster.borrow_mut().answers.get_mut("/api/v1/nodes") {
-        nodes["items"][0]["metadata"]["annotations"][TURN] = "".into();
+        nodes["items"][0]["metadata"]["annotations"][ASSIGNMENT] = "".into();
         nodes["items"][0]["status"]["conditions"][0]["status"] = "False".into();
     }
     host
@@ -157,7 +158,7 @@ fn no_drain_begins_while_nothing_would_replace_its_pods() {
     {
         let (host, spec) = (draining(&[], &[]), spec("cp1@v1.36.3"));
         if let Some(nodes) = host.cluster.borrow_mut().answers.get_mut("/api/v1/nodes") {
-            nodes["items"][0]["metadata"]["annotations"][TURN] = "".into();
+            nodes["items"][0]["metadata"]["annotations"][ASSIGNMENT] = "".into();
         }
         let client = AdminClient::new(&host, &spec, spec.control_plane().expect("one")).expect("a client");
         lease::acquire(&client, name, "cp3", 60, &mut |_| {}).expect("nobody holds it");

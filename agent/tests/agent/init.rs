@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::support::{machine, run, run_told, spec};
 use host::Host;
 use host::fake::{Cut, Fake, Peer, control_plane};
-use model::formation::{Ballot, Formation, Seat, Vote, Voter};
+use model::formation::{Ballot, Formation, Participant, Vote, Voter};
 use model::role::Role;
 use model::status::State;
 
@@ -72,7 +72,7 @@ fn what_a_cluster_has_once_is_made_by_one_of_them() {
 fn vote(seats: &[(u8, &str)]) -> Vote {
     let seat = |(n, disk): &(u8, &str)| {
         let name = format!("cp{n}").parse().expect("a name");
-        (control_plane(*n), Seat { name, disk: (*disk).to_owned() })
+        (control_plane(*n), Participant { name, disk: (*disk).to_owned() })
     };
     let formation = Formation { token: "theirs".into(), seats: seats.iter().map(seat).collect() };
     Vote { ballot: Ballot { round: 1, by: control_plane(2) }, formation }

@@ -9,7 +9,7 @@ use host::api::lease::{self, ETCD_JOIN};
 use host::api::upgrade;
 use host::fake::Cut;
 use model::status::{State, StepState};
-use model::upgrade::{Order, Plan, Source, Wish};
+use model::upgrade::{DesiredState, Plan, Source, UpgradeSpec};
 
 #[test]
 fn a_holder_that_died_is_replaced_after_its_lease_ends() {
@@ -249,7 +249,9 @@ fn a_worker_waits_until_an_upgrade_has_reached_all_control_planes() {
     let source = Source { url: "http://images.test".into(), sums: String::new() };
     let [from, to] = ["v1.36.3", "v1.37.2"].map(|version| version.parse().unwrap());
     let plan = Plan::new("a", "1.37.2-1", from, to, source);
-    let mut under_way = upgrade::config_map(&Order { plan, wish: Wish::Run, attempt: 1, since: 0 }).data;
+    let mut under_way =
+        upgrade::config_map(&UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 })
+            .data;
     host.cluster.borrow_mut().upgrade = Some(under_way.clone());
     // The first control plane has it, and says so for the cluster.
     host.cluster.borrow_mut().kubernetes = Some("v1.37.2".parse().unwrap());

@@ -10,7 +10,7 @@ use host::fake::Fake;
 use host::kube::KubeError;
 use model::paths::{FORMATION, JOINING, SNAPSHOTS, STATUS_FILE};
 use model::status::{State, Status};
-use model::upgrade::{REPORT, TURN};
+use model::upgrade::{ASSIGNMENT, REPORT};
 use serde_json::{Value, json};
 
 use crate::support::{machine, run, spec};
@@ -104,7 +104,7 @@ impl Reader for RecordedUpgrade {
 fn released_upgrade_state_is_read_whole_and_written_unchanged() {
     let state = upgrade::read(&RecordedUpgrade).unwrap().unwrap();
     let public = upgrade::read_as_anybody(&RecordedUpgrade).unwrap().unwrap();
-    assert_eq!(public.order, state.order);
+    assert_eq!(public.upgrade_spec, state.upgrade_spec);
 
     let stored = &parsed(&fixture("121c2fb/upgrade/kube-system.json"))["data"];
     let hosts = state.machines.iter().flat_map(|host| upgrade::note(host).data);
@@ -113,21 +113,21 @@ fn released_upgrade_state_is_read_whole_and_written_unchanged() {
         .map(|(key, value)| (key, value.unwrap()))
         .collect();
     assert!(!hosts.is_empty());
-    for (key, value) in upgrade::config_map(&state.order).data.into_iter().chain(hosts) {
+    for (key, value) in upgrade::config_map(&state.upgrade_spec).data.into_iter().chain(hosts) {
         assert_eq!(parsed(&value), parsed(stored[&key].as_str().unwrap()), "{key}");
     }
 
     let mut compared = Vec::new();
     for node in RecordedUpgrade.read::<List<Node>>("/api/v1/nodes").unwrap().items {
         let member = upgrade::member(&node);
-        for (key, value) in [(TURN, json!(member.turn)), (REPORT, json!(member.report))] {
+        for (key, value) in [(ASSIGNMENT, json!(member.assignment)), (REPORT, json!(member.report))] {
             if let Some(stored) = node.metadata.annotations.get(key) {
                 assert_eq!(value, parsed(stored), "{key}");
                 compared.push(key);
             }
         }
     }
-    assert!(compared.contains(&TURN) && compared.contains(&REPORT));
+    assert!(compared.contains(&ASSIGNMENT) && compared.contains(&REPORT));
 }
 
 #[test]

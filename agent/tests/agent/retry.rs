@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use host::Host;
 use host::fake::Fake;
-use host::retry::{Attempt, Patience, Reason, wait};
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
 
 /// Waits for an API that is silent for `silent` seconds and then refuses for `refuses`; answers how often it was asked
 /// before it could say yes, and for how long it could have.
@@ -22,7 +22,7 @@ fn waits(nodes: usize, silent: u64, refuses: u64) -> (usize, Duration) {
         asked += 1;
         Attempt::not_yet("not yet")
     };
-    let found = wait(&host, Patience::shared(1800, nodes), &mut |_| {}, attempt, "");
+    let found = wait(&host, RetryPolicy::shared(1800, nodes), &mut |_| {}, attempt, "");
     (asked, found.expect("it was ready in time"))
 }
 
@@ -48,7 +48,8 @@ fn a_reason_with_a_remedy_of_its_own_ends_the_wait_with_that() {
     let ends = |reason: Reason| {
         let host = Fake::new();
         let attempt = || Attempt::<()>::NotYet(reason.clone());
-        wait(&host, Patience::seconds(9), &mut |_| {}, attempt, "look at its console").expect_err("in vain")
+        wait(&host, RetryPolicy::seconds(9), &mut |_| {}, attempt, "look at its console")
+            .expect_err("in vain")
     };
     let plain = ends("it is off".into());
     assert_eq!(

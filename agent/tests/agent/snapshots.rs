@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use crate::support::{machine, run, spec};
-use crate::upgrade::order;
+use crate::upgrade::upgrade_spec;
 use host::Host;
 use host::api::upgrade;
 use host::error::StepError;
@@ -15,10 +15,10 @@ use model::role::types::Secret;
 use model::role::{NodeSpec, S3};
 use model::status::State;
 use node::backup::copy::copy;
-use node::backup::post_restore::Unseen;
+use node::backup::post_restore::PendingRestore;
 use node::backup::restore::{Restore, finish};
 use node::system::snapshots::list::{Snapshot, all};
-use node::system::snapshots::take::Taking;
+use node::system::snapshots::take::Snapshotter;
 use std::time::Duration;
 
 fn control_plane() -> Fake {
@@ -37,7 +37,7 @@ fn keeping(keep: u32) -> NodeSpec {
 fn take(host: &Fake, keep: u32) -> Result<Snapshot, StepError> {
     // Each has its own second.
     host.sleep(Duration::from_secs(1));
-    Taking { host, spec: &keeping(keep) }.take()
+    Snapshotter { host, spec: &keeping(keep) }.take()
 }
 
 fn files(host: &Fake) -> Vec<String> {
@@ -70,7 +70,7 @@ fn a_busy_member_is_waited_for() {
 fn one_is_due_when_the_newest_is_as_old_as_the_operator_lets_it_become() {
     let host = control_plane();
     let spec = spec("cp1");
-    let taking = Taking { host: &host, spec: &spec };
+    let taking = Snapshotter { host: &host, spec: &spec };
     assert!(taking.is_due().expect("there is none"));
     taking.take().expect("etcd runs");
     assert!(!taking.is_due().expect("it is new"));
@@ -84,7 +84,7 @@ fn one_is_due_when_the_newest_is_as_old_as_the_operator_lets_it_become() {
 fn an_administrator_gets_one_more_and_it_is_not_taken_twice() {
     let host = control_plane();
     let spec = spec("cp1");
-    let taking = Taking { host: &host, spec: &spec };
+    let taking = Snapshotter { host: &host, spec: &spec };
     assert!(!taking.is_wanted());
     host.cluster.borrow_mut().node_says.insert("annotations kindling/snapshot-wanted".into(), "yes".into());
     assert!(taking.is_wanted());
@@ -115,7 +115,7 @@ fn the_keys_by_which_it_is_encrypted_are_kept_with_it() {
     let model::role::Role::ControlPlane(role) = &mut spec.role else { panic!("cp1 is a control plane") };
     let keys = "/etc/kubernetes/pki/encryption.yaml";
     role.arguments.api_server_args.insert("encryption-provider-config".into(), keys.into());
-    let taking = Taking { host: &host, spec: &spec };
+    let taking = Snapshotter { host: &host, spec: &spec };
     let error = taking.take().expect_err("the keys are not there");
     assert!(error.cause.starts_with(keys), "{error}");
     assert!(all(&host).expect("they can be read").is_empty());
@@ -198,8 +198,8 @@ fn after_a_snapshot() -> (Fake, Snapshot) {
     let host = control_plane();
     let snapshot = take(&host, 2).expect("etcd runs");
     host.put(ETCD_MEMBER, "what came later");
-    host.cluster.borrow_mut().kubernetes = Some(order().plan.from);
-    host.cluster.borrow_mut().upgrade = Some(upgrade::config_map(&order()).data);
+    host.cluster.borrow_mut().kubernetes = Some(upgrade_spec().plan.from);
+    host.cluster.borrow_mut().upgrade = Some(upgrade::config_map(&upgrade_spec()).data);
     (host, snapshot)
 }
 
@@ -244,8 +244,8 @@ fn a_kubelet_starts_anew_once_for_each_restore_after_its_node_joined() {
     let restarts = |id: &str| {
         host.cluster.borrow_mut().restored = Some(serde_json::json!({ "etcdCluster": id }));
         host.log.take();
-        if let Some(restore) = Unseen::look(&host, &spec).expect("the disk is well") {
-            restore.start_anew().expect("the kubelet starts");
+        if let Some(restore) = PendingRestore::detect(&host, &spec).expect("the disk is well") {
+            restore.restart_components().expect("the kubelet starts");
         }
         host.log.take().iter().any(|line| line.contains("restart kubelet"))
     };
@@ -261,8 +261,9 @@ fn a_control_plane_starts_anew_once_however_often_the_rest_of_a_restore_fails() 
     host.cluster.borrow_mut().upgrade = Some([("plan".into(), "unreadable".into())].into());
     let restarts = |()| {
         host.log.take();
-        let restore = Unseen::look(&host, &spec).expect("the disk is well").expect("it is not settled");
-        restore.start_anew().expect_err("the snapshot's upgrade cannot be read");
+        let restore =
+            PendingRestore::detect(&host, &spec).expect("the disk is well").expect("it is not settled");
+        restore.restart_components().expect_err("the snapshot's upgrade cannot be read");
         host.log.take().iter().any(|line| line.contains("restart kubelet"))
     };
     assert_eq!([(); 3].map(restarts), [true, false, false]);

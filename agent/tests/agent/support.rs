@@ -132,7 +132,7 @@ pub fn facts(spec: &NodeSpec, host: &Fake) -> Facts {
 pub struct Told(pub Vec<String>);
 
 impl Observer for Told {
-    fn tell(&mut self, line: &ConsoleLine) {
+    fn on_line(&mut self, line: &ConsoleLine) {
         // Without the space by which work is told from waits.
         self.0.push(line.to_string().trim_end().to_owned());
     }

@@ -11,22 +11,24 @@ use model::paths::{
     UPGRADE_REPORT,
 };
 use model::status::State;
-use model::upgrade::{Machine, Member, Order, Plan, Report, Source, Task, Turn, Wish};
-use node::rollout::node::Follower;
+use model::upgrade::{
+    Assignment, DesiredState, Machine, NodeStatus, Plan, Report, Source, Task, UpgradeSpec,
+};
+use node::rollout::node::NodeUpgrader;
 use node::rollout::node::fallback::restore_slot;
-use node::rollout::node::manifests::put_back;
+use node::rollout::node::manifests::restore_manifests;
 
 use crate::support::{facts, machine, run, spec};
 
 const NEW: &str = "1.37.2-1";
 const URL: &str = "http://images.test/update";
 
-pub fn order() -> Order {
+pub fn upgrade_spec() -> UpgradeSpec {
     let version = |text: &str| text.parse().expect("a version");
     let source = Source { url: URL.into(), sums: sha256(list().as_bytes()) };
     let plan = Plan::new("a", NEW, version("v1.36.3"), version("v1.37.2"), source);
     let plan = Plan { etcd: Some("3.6.11-0".into()), ..plan };
-    Order { plan, wish: Wish::Run, attempt: 1, since: 0 }
+    UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 }
 }
 
 fn list() -> String {
@@ -49,22 +51,23 @@ fn give(host: &Fake, task: Task) {
 }
 
 fn give_of(host: &Fake, plan: &str, task: Task) {
-    let turn = Turn { plan: plan.into(), attempt: 1, task, since: 0, cordoned_before: false };
-    let text = serde_json::to_string(&turn).expect("it has only types that JSON knows");
+    let assignment = Assignment { plan: plan.into(), attempt: 1, task, since: 0, cordoned_before: false };
+    let text = serde_json::to_string(&assignment).expect("it has only types that JSON knows");
     host.cluster.borrow_mut().node_says.insert("annotations kindling/turn".into(), text.into());
 }
 
 fn report(host: &Fake) -> Report {
-    let said = host.cluster.borrow().node_says["annotations kindling/upgrade"].clone();
-    serde_json::from_str(said.as_str().expect("a text")).expect("a report")
+    let message = host.cluster.borrow().node_says["annotations kindling/upgrade"].clone();
+    serde_json::from_str(message.as_str().expect("a text")).expect("a report")
 }
 
 /// Looks until nothing new is said, or the machine starts again.
-fn follow(host: &Fake, name: &str, order: &Order) -> bool {
+fn follow(host: &Fake, name: &str, upgrade_spec: &UpgradeSpec) -> bool {
     let spec = spec(&format!("{name}@v1.36.3"));
-    let alone = || -> Option<Box<dyn Any>> { Some(Box::new(())) };
-    let follower = Follower { host, spec: &spec, facts: &facts(&spec, host), alone: &alone };
-    (0..4).any(|_| follower.look(order).unwrap_or(false))
+    let with_node_lock = || -> Option<Box<dyn Any>> { Some(Box::new(())) };
+    let upgrader =
+        NodeUpgrader { host, spec: &spec, facts: &facts(&spec, host), with_node_lock: &with_node_lock };
+    (0..4).any(|_| upgrader.poll(upgrade_spec).unwrap_or(false))
 }
 
 fn kubernetes(host: &Fake) -> Option<String> {
@@ -74,23 +77,23 @@ fn kubernetes(host: &Fake) -> Option<String> {
 
 #[test]
 fn a_node_does_each_part_at_its_turn() {
-    let (host, order) = (node("cp1"), order());
-    assert!(!follow(&host, "cp1", &order));
+    let (host, upgrade_spec) = (node("cp1"), upgrade_spec());
+    assert!(!follow(&host, "cp1", &upgrade_spec));
     assert!(host.list(STAGED.as_ref()).expect("no folder").is_empty(), "it is not its turn");
     give(&host, Task::Stage);
-    assert!(!follow(&host, "cp1", &order));
+    assert!(!follow(&host, "cp1", &upgrade_spec));
     assert_eq!(format!("{:?}", report(&host).done), "Staged");
     assert!(host.armed().is_none() && kubernetes(&host).as_deref() == Some("\"v1.36.3\""));
     give(&host, Task::Etcd);
-    assert!(!follow(&host, "cp1", &order));
+    assert!(!follow(&host, "cp1", &upgrade_spec));
     assert_eq!(format!("{:?}", report(&host).done), "Etcd");
     assert!(host.text(ETCD_MANIFEST).expect("a manifest").contains("registry.k8s.io/etcd:3.6.11-0"));
     give(&host, Task::Kubeadm);
-    assert!(!follow(&host, "cp1", &order));
+    assert!(!follow(&host, "cp1", &upgrade_spec));
     assert_eq!(format!("{:?}", report(&host).done), "Kubeadm");
     assert!(host.armed().is_none() && kubernetes(&host).as_deref() == Some("\"v1.37.2\""));
     give(&host, Task::Boot);
-    assert!(follow(&host, "cp1", &order), "it starts again");
+    assert!(follow(&host, "cp1", &upgrade_spec), "it starts again");
     assert_eq!(host.armed().as_deref(), Some(NEW));
 }
 
@@ -98,47 +101,47 @@ fn a_node_does_each_part_at_its_turn() {
 fn the_cluster_knows_of_the_snapshot_before_an_upgrade() {
     let host = node("cp1");
     give(&host, Task::Stage);
-    follow(&host, "cp1", &order());
+    follow(&host, "cp1", &upgrade_spec());
     let newest = node::system::snapshots::list::all(&host).expect("a list").pop().expect("a snapshot");
-    let said = host.cluster.borrow().node_says.get("annotations kindling/snapshot").cloned();
-    assert_eq!(said, Some(newest.record.taken.to_string().into()));
+    let message = host.cluster.borrow().node_says.get("annotations kindling/snapshot").cloned();
+    assert_eq!(message, Some(newest.record.taken.to_string().into()));
 }
 
 #[test]
 fn an_etcd_that_does_not_start_with_its_new_image_has_the_old_one_again() {
-    let (host, order) = (node("cp1"), order());
+    let (host, upgrade_spec) = (node("cp1"), upgrade_spec());
     let before = host.text(ETCD_MANIFEST).expect("a manifest");
     give(&host, Task::Etcd);
     host.etcd_never_starts.set(true);
-    assert!(!follow(&host, "cp1", &order));
+    assert!(!follow(&host, "cp1", &upgrade_spec));
     assert_eq!(host.text(ETCD_MANIFEST).as_ref(), Some(&before));
 }
 
 /// The order by which the cluster goes back where kubeadm has changed some control planes.
-fn way_back(order: &Order) -> Order {
-    let Plan { from, kubernetes, .. } = order.plan;
+fn way_back(upgrade_spec: &UpgradeSpec) -> UpgradeSpec {
+    let Plan { from, kubernetes, .. } = upgrade_spec.plan;
     let plan = Plan {
         id: "b".into(),
         image: "1.36.3-1".into(),
         from: kubernetes,
         kubernetes: from,
         etcd: None,
-        goes_back: true,
-        ..order.plan.clone()
+        is_rollback: true,
+        ..upgrade_spec.plan.clone()
     };
-    Order { plan, ..order.clone() }
+    UpgradeSpec { plan, ..upgrade_spec.clone() }
 }
 
 #[test]
 fn a_control_plane_goes_back_over_kubeadm_also_when_the_power_is_cut() {
-    let (first, order) = (node("cp1"), order());
+    let (first, upgrade_spec) = (node("cp1"), upgrade_spec());
     let manifests = || [API_SERVER_MANIFEST, ETCD_MANIFEST].map(|path| first.text(path));
     let before = manifests();
     give(&first, Task::Kubeadm);
-    assert!(!follow(&first, "cp1", &order));
+    assert!(!follow(&first, "cp1", &upgrade_spec));
     assert_eq!(kubernetes(&first).as_deref(), Some("\"v1.37.2\""));
     assert_ne!(manifests(), before);
-    let back = way_back(&order);
+    let back = way_back(&upgrade_spec);
     give_of(&first, "b", Task::Kubeadm);
     // Too little for the way forward.
     first.free.set(1 << 30);
@@ -155,7 +158,7 @@ fn a_control_plane_goes_back_over_kubeadm_also_when_the_power_is_cut() {
             host.cut_power_at(n, cut);
             follow(&host, "cp1", &back);
             host.boot();
-            put_back(&host).expect("the disk can be read");
+            restore_manifests(&host).expect("the disk can be read");
         }
         assert!(!follow(&host, "cp1", &back), "it needs no other image");
         let report = report(&host);
@@ -171,28 +174,28 @@ fn a_control_plane_goes_back_over_kubeadm_also_when_the_power_is_cut() {
 /// The power went when kubeadm was through, and before the node had said so.
 #[test]
 fn a_turn_that_is_done_twice_keeps_the_way_back() {
-    let (host, order) = (node("cp1"), order());
+    let (host, upgrade_spec) = (node("cp1"), upgrade_spec());
     let before = host.text(API_SERVER_MANIFEST);
     give(&host, Task::Kubeadm);
-    follow(&host, "cp1", &order);
+    follow(&host, "cp1", &upgrade_spec);
     host.cluster.borrow_mut().node_says.remove("annotations kindling/upgrade");
-    follow(&host, "cp1", &order);
+    follow(&host, "cp1", &upgrade_spec);
     give_of(&host, "b", Task::Kubeadm);
-    follow(&host, "cp1", &way_back(&order));
+    follow(&host, "cp1", &way_back(&upgrade_spec));
     assert_eq!(host.text(API_SERVER_MANIFEST), before);
 }
 
 /// kubeadm failed on the last control plane, but after its etcd.
 #[test]
 fn no_control_plane_goes_back_once_all_of_etcd_has_the_next_version() {
-    let (host, order) = (node("cp1"), order());
+    let (host, upgrade_spec) = (node("cp1"), upgrade_spec());
     give(&host, Task::Kubeadm);
-    follow(&host, "cp1", &order);
+    follow(&host, "cp1", &upgrade_spec);
     host.etcd_cluster_version.replace("3.7.0".into());
     let state = || (host.text(ETCD_MANIFEST), host.cluster.borrow().kubernetes);
     let before = state();
     give_of(&host, "b", Task::Kubeadm);
-    follow(&host, "cp1", &way_back(&order));
+    follow(&host, "cp1", &way_back(&upgrade_spec));
     let failed = report(&host).failed.expect("it is refused");
     assert!(failed.contains("all members of etcd have had 3.7"), "{failed}");
     assert_eq!(state(), before);
@@ -201,8 +204,8 @@ fn no_control_plane_goes_back_once_all_of_etcd_has_the_next_version() {
 /// It has nothing to put back, and says at once that it is through.
 #[test]
 fn a_control_plane_that_kubeadm_has_not_reached_stays_as_it_is() {
-    let (host, order) = (node("cp1"), order());
-    let back = way_back(&order);
+    let (host, upgrade_spec) = (node("cp1"), upgrade_spec());
+    let back = way_back(&upgrade_spec);
     assert!(!follow(&host, "cp1", &back));
     give_of(&host, "b", Task::Kubeadm);
     let begun = host.log.borrow().len();
@@ -213,13 +216,17 @@ fn a_control_plane_that_kubeadm_has_not_reached_stays_as_it_is() {
 
 #[test]
 fn the_way_back_fetches_nothing_and_takes_the_image_before() {
-    let (host, mut order) = (node("w1"), order());
-    order.plan =
-        Plan { image: "1.36.3-0".into(), goes_back: true, kubernetes: order.plan.from, ..order.plan };
-    assert!(!follow(&host, "w1", &order));
+    let (host, mut upgrade_spec) = (node("w1"), upgrade_spec());
+    upgrade_spec.plan = Plan {
+        image: "1.36.3-0".into(),
+        is_rollback: true,
+        kubernetes: upgrade_spec.plan.from,
+        ..upgrade_spec.plan
+    };
+    assert!(!follow(&host, "w1", &upgrade_spec));
     assert_eq!(format!("{:?}", report(&host).done), "Staged");
     give(&host, Task::Boot);
-    assert!(follow(&host, "w1", &order));
+    assert!(follow(&host, "w1", &upgrade_spec));
     assert_eq!(host.armed().as_deref(), Some("1.36.3-0"));
     let changes = ["kubeadm upgrade", "slot stage", "slot arm"];
     assert!(!host.log.borrow().iter().any(|line| changes.iter().any(|change| line.contains(change))));
@@ -227,28 +234,29 @@ fn the_way_back_fetches_nothing_and_takes_the_image_before() {
 
 /// A load balancer has no Node and no credentials: it reads the copy of the plan, and keeps its report here.
 /// Gives a machine without a Node its turn, and has it follow.
-fn machine_follows(host: &Fake, name: &str, mut order: Order, task: Task) -> bool {
+fn machine_follows(host: &Fake, name: &str, mut upgrade_spec: UpgradeSpec, task: Task) -> bool {
     let spec = spec(&format!("{name}@v1.36.3"));
     let machine = Machine { role: spec.role_name(), address: spec.address() };
-    let turn = Some(Turn { plan: "a".into(), attempt: 1, task, since: 0, cordoned_before: false });
-    let seen = Member { turn, ..Member::unheard(name, &machine) };
-    order.plan.machines = [(name.to_owned(), machine)].into();
+    let assignment =
+        Some(Assignment { plan: "a".into(), attempt: 1, task, since: 0, cordoned_before: false });
+    let seen = NodeStatus { assignment, ..NodeStatus::unheard(name, &machine) };
+    upgrade_spec.plan.machines = [(name.to_owned(), machine)].into();
     host.cluster_is_up.set(true);
-    let mut data = upgrade::config_map(&order).data;
+    let mut data = upgrade::config_map(&upgrade_spec).data;
     data.extend(upgrade::note(&seen).data.into_iter().map(|(k, v)| (k, v.expect("a text"))));
     host.cluster.borrow_mut().upgrade = Some(data);
-    follow(host, name, &order)
+    follow(host, name, &upgrade_spec)
 }
 
 #[test]
 fn a_machine_without_a_node_takes_its_turn_too() {
     for name in ["ha1", "etcd1"] {
         let host = node(name);
-        assert!(!machine_follows(&host, name, order(), Task::Stage));
+        assert!(!machine_follows(&host, name, upgrade_spec(), Task::Stage));
         let report = host.text(UPGRADE_REPORT).expect("a report");
         assert!(report.contains(r#""done":"staged""#) && host.armed().is_none(), "{report}");
         assert_eq!(!host.list(SNAPSHOTS.as_ref()).expect("a list").is_empty(), name == "etcd1");
-        assert!(machine_follows(&host, name, order(), Task::Boot), "it starts again");
+        assert!(machine_follows(&host, name, upgrade_spec(), Task::Boot), "it starts again");
         assert_eq!(host.armed().as_deref(), Some(NEW));
     }
 }
@@ -257,7 +265,7 @@ fn a_machine_without_a_node_takes_its_turn_too() {
 fn an_update_without_the_patch_that_an_external_etcd_needs_is_not_staged() {
     let host = node("etcd1");
     host.etcd_version.replace("3.6.8".into());
-    machine_follows(&host, "etcd1", order(), Task::Stage);
+    machine_follows(&host, "etcd1", upgrade_spec(), Task::Stage);
     let report = host.text(UPGRADE_REPORT).expect("a report");
     assert!(report.contains("the update has no etcd_3.6.11"), "{report}");
     assert!(host.list(STAGED.as_ref()).expect("no folder").is_empty());
@@ -265,49 +273,49 @@ fn an_update_without_the_patch_that_an_external_etcd_needs_is_not_staged() {
 
 #[test]
 fn an_external_etcd_that_does_not_come_with_its_patch_runs_the_images_program_again() {
-    let (host, mut order) = (node("etcd1"), order());
+    let (host, mut upgrade_spec) = (node("etcd1"), upgrade_spec());
     host.etcd_version.replace("3.6.8".into());
-    add_file(&host, &mut order, "etcd_3.6.11");
-    machine_follows(&host, "etcd1", order, Task::Etcd);
+    add_file(&host, &mut upgrade_spec, "etcd_3.6.11");
+    machine_follows(&host, "etcd1", upgrade_spec, Task::Etcd);
     let report = host.text(UPGRADE_REPORT).expect("a report");
     assert!(report.contains("journalctl -u etcd"), "{report}");
     assert_eq!(host.list(ETCD_PATCHES.as_ref()).expect("a list"), ["staged"]);
     assert!(host.run(&Command::query("systemctl", ["is-active", "etcd.service"])).is_ok());
 }
 
-fn add_file(host: &Fake, order: &mut Order, name: &str) {
+fn add_file(host: &Fake, upgrade_spec: &mut UpgradeSpec, name: &str) {
     let list = format!("{}{}  {name}\n", list(), sha256(b"more"));
     host.put(&format!("/fake/web/{URL}/SHA256SUMS"), &list);
     host.put(&format!("/fake/web/{URL}/{name}"), "more");
-    order.plan.source.sums = sha256(list.as_bytes());
+    upgrade_spec.plan.source.sums = sha256(list.as_bytes());
 }
 
 /// Whatever was cut off is done at the next look, and no machine boots the new image before its kubeadm ran.
 #[test]
 fn a_power_cut_anywhere_is_gone_over() {
-    let order = order();
+    let upgrade_spec = upgrade_spec();
     for (name, last) in [("cp1", Task::Etcd), ("cp1", Task::Kubeadm), ("w1", Task::Boot)] {
         let first = node(name);
         give(&first, last);
         let total = {
             let host = first.clone();
             let before = host.effects();
-            follow(&host, name, &order);
+            follow(&host, name, &upgrade_spec);
             host.effects() - before
         };
         for (n, cut) in (1..=total).flat_map(|n| [(n, Cut::Before), (n, Cut::Half), (n, Cut::After)]) {
             let host = first.clone();
             host.cut_power_at(n, cut);
-            follow(&host, name, &order);
+            follow(&host, name, &upgrade_spec);
             assert!(host.was_cut(), "{name}: effect {n} of {total}");
             assert!(host.armed().is_none() || kubernetes(&host).as_deref() == Some("\"v1.37.2\""));
             host.boot();
             // As the agent does at each start.
-            put_back(&host).expect("the disk can be read");
+            restore_manifests(&host).expect("the disk can be read");
             if host.armed().is_some() {
                 continue;
             }
-            follow(&host, name, &order);
+            follow(&host, name, &upgrade_spec);
             if name == "w1" {
                 assert_eq!(host.armed().as_deref(), Some(NEW), "{name}, {cut:?} effect {n}");
                 continue;
@@ -322,10 +330,10 @@ fn a_power_cut_anywhere_is_gone_over() {
 
 #[test]
 fn another_image_than_the_operator_saw_is_refused_and_leaves_nothing() {
-    let (host, order) = (node("w1"), order());
+    let (host, upgrade_spec) = (node("w1"), upgrade_spec());
     host.put(&format!("/fake/web/{URL}/kindling_{NEW}.efi"), "another kernel");
     give(&host, Task::Stage);
-    assert!(!follow(&host, "w1", &order));
+    assert!(!follow(&host, "w1", &upgrade_spec));
     let failed = report(&host).failed.expect("it is refused");
     assert!(failed.contains("is not what was there when the upgrade began"), "{failed}");
     assert!(host.list(STAGED.as_ref()).expect("no folder").is_empty());
@@ -334,11 +342,13 @@ fn another_image_than_the_operator_saw_is_refused_and_leaves_nothing() {
 #[test]
 fn kubeadm_runs_again_only_where_it_found_the_cluster_not_well_yet() {
     let unwell = "error execution phase preflight: [ERROR CreateJob]: Job did not complete in 1m0s";
-    for (said, version) in [(unwell, "\"v1.37.2\""), ("error execution phase control-plane", "\"v1.36.3\"")] {
+    for (message, version) in
+        [(unwell, "\"v1.37.2\""), ("error execution phase control-plane", "\"v1.36.3\"")]
+    {
         let host = node("cp1");
-        host.kubeadm_fails.borrow_mut().insert("upgrade".into(), format!("error: {said}"));
+        host.kubeadm_fails.borrow_mut().insert("upgrade".into(), format!("error: {message}"));
         give(&host, Task::Kubeadm);
-        follow(&host, "cp1", &order());
+        follow(&host, "cp1", &upgrade_spec());
         assert_eq!(kubernetes(&host).as_deref(), Some(version), "{:?}", report(&host));
     }
 }
@@ -348,16 +358,16 @@ fn nothing_begins_that_would_fill_the_disk() {
     for (task, free, cause) in
         [(Task::Stage, 12, "for the image"), (Task::Kubeadm, 2, "for kubeadm's copies")]
     {
-        let (host, order) = (node("cp1"), order());
+        let (host, upgrade_spec) = (node("cp1"), upgrade_spec());
         if task == Task::Kubeadm {
             give(&host, Task::Stage);
-            follow(&host, "cp1", &order);
+            follow(&host, "cp1", &upgrade_spec);
         }
         let state = || (host.text(API_SERVER_MANIFEST), host.list(STAGED.as_ref()).expect("a list"));
         let before = state();
         host.free.set(free << 30);
         give(&host, task);
-        follow(&host, "cp1", &order);
+        follow(&host, "cp1", &upgrade_spec);
         let failed = report(&host).failed.expect("there is no room");
         assert!(failed.contains(cause) && failed.contains("free space in /var"), "{failed}");
         assert_eq!(state(), before);
@@ -366,11 +376,11 @@ fn nothing_begins_that_would_fill_the_disk() {
 
 #[test]
 fn an_image_that_turns_out_too_large_is_removed_again() {
-    let (host, mut order) = (node("w1"), order());
-    add_file(&host, &mut order, &format!("kindling_{NEW}.images.tar.gz"));
+    let (host, mut upgrade_spec) = (node("w1"), upgrade_spec());
+    add_file(&host, &mut upgrade_spec, &format!("kindling_{NEW}.images.tar.gz"));
     host.put(&format!("{ARCHIVES}/operators.tar"), "theirs");
     give(&host, Task::Stage);
-    follow(&host, "w1", &order);
+    follow(&host, "w1", &upgrade_spec);
     let failed = report(&host).failed.expect("there is no room");
     assert!(failed.contains("for more of the image"), "{failed}");
     assert_eq!(host.list(ARCHIVES.as_ref()).expect("a list"), ["operators.tar"]);
@@ -378,16 +388,16 @@ fn an_image_that_turns_out_too_large_is_removed_again() {
 
 #[test]
 fn a_node_that_runs_the_old_image_again_says_so_once_and_tries_anew_when_it_is_resumed() {
-    let (host, mut order) = (node("w1"), order());
+    let (host, mut upgrade_spec) = (node("w1"), upgrade_spec());
     give(&host, Task::Boot);
-    assert!(follow(&host, "w1", &order));
+    assert!(follow(&host, "w1", &upgrade_spec));
     // The loader gave the new one up.
     host.boot();
-    assert!(!follow(&host, "w1", &order));
+    assert!(!follow(&host, "w1", &upgrade_spec));
     let failed = report(&host).failed.expect("it fell back");
     assert!(failed.contains("was left again"), "{failed}");
-    order.attempt = 2;
-    assert!(follow(&host, "w1", &order), "it starts with the new image again");
+    upgrade_spec.attempt = 2;
+    assert!(follow(&host, "w1", &upgrade_spec), "it starts with the new image again");
 }
 
 #[test]
@@ -400,7 +410,7 @@ fn a_slot_that_runs_again_has_what_it_worked_with_also_when_the_power_is_cut() {
         first.boot();
     };
     give(&first, Task::Boot);
-    assert!(follow(&first, "w1", &order()));
+    assert!(follow(&first, "w1", &upgrade_spec()));
     first.put(KUBEADM_FLAGS, "KUBELET_KUBEADM_ARGS=\"--of-the-new-version\"\n");
     first.put(CHECKPOINT, "of the new version");
     boot(NEW);

@@ -14,7 +14,7 @@ use model::role::NodeSpec;
 use model::role::types::ProxyKind;
 use model::text::input::Source;
 use nix::sys::signal::Signal;
-use node::bootstrap::reconcile::{Context, Found, Work};
+use node::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use node::bootstrap::steps::VipFree;
 
 /// Two load balancers before five control planes, of which two are not what they say.
@@ -245,7 +245,7 @@ fn a_single_control_plane_holds_its_vip_without_peers() {
 }
 
 /// What the agent finds on `lb1` before it claims the VIP; the same when it has asked ahead.
-fn is_the_vip_free(world: &World) -> Result<Found, StepError> {
+fn is_the_vip_free(world: &World) -> Result<CheckResult, StepError> {
     let spec = world.spec("lb1");
     let vrrp = spec.vrrp().unwrap();
     let question = VipFree {
@@ -254,16 +254,16 @@ fn is_the_vip_free(world: &World) -> Result<Found, StepError> {
         vrid: vrrp.settings.vrid,
         peers: vrrp.peers.clone(),
     };
-    let look = |host: &Linux| {
+    let check = |host: &Linux| {
         let (waiting, working) = (&mut |_: &str| (), &mut |_: &str| ());
         let (completed, interrupted) = (false, false);
-        question.look(&mut Context { host, spec: &spec, completed, interrupted, waiting, working })
+        question.check(&mut Context { host, spec: &spec, completed, interrupted, waiting, working })
     };
     world.inside("lb1", || {
         let ahead = Linux::default();
         ahead.ask_link_ahead(&question.interface, question.addresses());
-        let found = look(&Linux::default());
-        assert_eq!(look(&ahead), found);
+        let found = check(&Linux::default());
+        assert_eq!(check(&ahead), found);
         found
     })
 }
@@ -273,12 +273,12 @@ fn a_foreign_owner_of_the_vip_is_found_and_a_peer_is_not() {
     twice_at_most(crate::world::possible, || {
         let mut world = World::new(&load_balanced());
         world.plug_node("lb1");
-        assert_eq!(is_the_vip_free(&world), Ok(Found::matches()), "no machine has the VIP");
+        assert_eq!(is_the_vip_free(&world), Ok(CheckResult::matches()), "no machine has the VIP");
 
         let peer = world.plug_node("lb2");
         world.start(&peer);
         wait_for_holder(&world, &["lb2"], "a peer holds the VIP");
-        assert_eq!(is_the_vip_free(&world), Ok(Found::matches()), "a peer has it");
+        assert_eq!(is_the_vip_free(&world), Ok(CheckResult::matches()), "a peer has it");
 
         world.kill("lb2");
         world.plug("foreign", "10.77.0.10/24");
@@ -312,6 +312,6 @@ fn a_foreign_vrrp_group_with_the_same_identifier_is_found() {
             world.kill("stranger");
         }
         speak(&mut world, if vrid.0 == 1 { 2 } else { 1 }, 2, "");
-        assert_eq!(is_the_vip_free(&world), Ok(Found::matches()), "another identifier");
+        assert_eq!(is_the_vip_free(&world), Ok(CheckResult::matches()), "another identifier");
     });
 }

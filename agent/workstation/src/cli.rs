@@ -10,7 +10,7 @@ use crate::commands::{self, IdentityCheck};
 use crate::help::{self, shell};
 use crate::secrets::sealed::SecretsFile;
 use crate::seeds::hypervisor::Target;
-use crate::token::Way;
+use crate::token::ApiAccess;
 use crate::up::{DownFlags, PowerOptions, Switch, UpFlags, serve};
 
 /// If set to 1, `render` behaves as with `--no-endpoint-check`.
@@ -281,14 +281,15 @@ impl RenderOptions {
         } else {
             IdentityCheck::SeedsAndEndpoint
         };
-        let way = server.map(Way::Server).or(kubeconfig.map(Way::Kubeconfig)).unwrap_or_default();
+        let access =
+            server.map(ApiAccess::Server).or(kubeconfig.map(ApiAccess::Kubeconfig)).unwrap_or_default();
         commands::render(
             &inputs.cluster,
             &cx.secrets(&inputs.secrets),
             &out,
             node.as_deref(),
             target,
-            &way,
+            &access,
             check,
         )
     }

@@ -10,7 +10,7 @@ use crate::secrets::sealed::SecretsFile;
 use crate::secrets::{Expired, Secrets};
 use crate::seeds::existing;
 use crate::seeds::hypervisor::Target;
-use crate::token::{self, TokenError, Way};
+use crate::token::{self, ApiAccess, TokenError};
 use host::kube::KubeError;
 use model::role::types::Timestamp;
 use model::role::{NodeSpec, RoleFile};
@@ -146,7 +146,7 @@ pub fn render(
     out: &Path,
     node: Option<&str>,
     target: Option<Target>,
-    way: &Way,
+    access: &ApiAccess,
     check: IdentityCheck,
 ) -> u8 {
     // For a single node the cluster may make the token.
@@ -161,8 +161,8 @@ pub fn render(
     };
     // Before the cluster is contacted: a refused render creates no token.
     let made = check_seeds(&secrets, out, check).and_then(|()| match only {
-        Some(node) if node.role.runs_kubelet() => token_for(&cluster, &secrets, node, way, check),
-        _ => check_endpoint(&cluster, &secrets, way, check).map(|()| None),
+        Some(node) if node.role.runs_kubelet() => token_for(&cluster, &secrets, node, access, check),
+        _ => check_endpoint(&cluster, &secrets, access, check).map(|()| None),
     });
     let made = match made {
         Ok(made) => made,
@@ -200,11 +200,16 @@ fn check_seeds(secrets: &Secrets, out: &Path, check: IdentityCheck) -> Result<()
     Ok(())
 }
 
-fn check_endpoint(cluster: &Cluster, secrets: &Secrets, way: &Way, check: IdentityCheck) -> Result<(), u8> {
+fn check_endpoint(
+    cluster: &Cluster,
+    secrets: &Secrets,
+    access: &ApiAccess,
+    check: IdentityCheck,
+) -> Result<(), u8> {
     if check != IdentityCheck::SeedsAndEndpoint {
         return Ok(());
     }
-    let at = token::address(cluster, way).map_err(|error| fail(&error))?;
+    let at = token::address(cluster, access).map_err(|error| fail(&error))?;
     match endpoint::probe(&at, &secrets.ca.certificate) {
         Answer::Unreachable | Answer::SameCa => Ok(()),
         Answer::OtherCa => Err(other_cluster_at(&at)),
@@ -230,11 +235,11 @@ fn token_for(
     cluster: &Cluster,
     secrets: &Secrets,
     node: &cluster_file::Node,
-    way: &Way,
+    access: &ApiAccess,
     check: IdentityCheck,
 ) -> Result<Option<token::Created>, u8> {
     let now = OffsetDateTime::now_utc();
-    let error = match token::create(cluster, secrets, way, now) {
+    let error = match token::create(cluster, secrets, access, now) {
         Ok(made) => {
             println!("token     {}, made by the cluster, until {}", made.token.id(), Timestamp(made.expires));
             if cluster.vip_holders().any(|holder| holder.name == node.name)
@@ -255,12 +260,12 @@ fn token_for(
         }
         // TLS rejects a certificate's dates before it checks the issuer.
         TokenError::Silent { source: KubeError::Ended { .. } | KubeError::Clock { .. }, .. } => {
-            check_endpoint(cluster, secrets, way, check)?;
+            check_endpoint(cluster, secrets, access, check)?;
         }
         _ => {}
     }
     let again = "render where the API can be reached, or name a way to it with --server or --kubeconfig";
-    if *way != Way::Endpoint {
+    if *access != ApiAccess::Endpoint {
         return Err(fail(&format!("{error}\n  remedy: {again}")));
     }
     match secrets.token_expires(cluster) {

@@ -25,7 +25,7 @@ const LONGEST: u32 = 24;
 
 /// Where the API is asked.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Way {
+pub enum ApiAccess {
     /// At the cluster's endpoint.
     #[default]
     Endpoint,
@@ -64,7 +64,7 @@ pub enum TokenError {
 pub fn create(
     cluster: &Cluster,
     secrets: &Secrets,
-    way: &Way,
+    access: &ApiAccess,
     now: OffsetDateTime,
 ) -> Result<Created, TokenError> {
     let hours = if cluster.control_plane.token_ttl_hours == 0 {
@@ -74,7 +74,7 @@ pub fn create(
     };
     let now = now.to_offset(time::UtcOffset::UTC).replace_nanosecond(0).expect("0 is one");
     let made = Created { token: new_token()?, expires: now + time::Duration::hours(i64::from(hours)) };
-    let at = address(cluster, way)?;
+    let at = address(cluster, access)?;
     let body = secret(&made).body();
     let identity = secrets.admin.in_one();
     let mut last = None;
@@ -114,19 +114,19 @@ fn secret(made: &Created) -> objects::Secret {
 }
 
 /// `HOST:PORT` of where the API is asked.
-pub fn address(cluster: &Cluster, way: &Way) -> Result<String, TokenError> {
-    match way {
-        Way::Endpoint => {
+pub fn address(cluster: &Cluster, access: &ApiAccess) -> Result<String, TokenError> {
+    match access {
+        ApiAccess::Endpoint => {
             let endpoint = &cluster.endpoint;
             let host = endpoint.vip.map_or_else(|| endpoint.host.to_string(), |vip| vip.to_string());
             Ok(format!("{host}:{}", endpoint.port))
         }
-        Way::Server(server) => {
+        ApiAccess::Server(server) => {
             // A bare address means the same.
             let url = if server.contains("://") { server.clone() } else { format!("https://{server}") };
             host_and_port(&url).map(joined).map_err(TokenError::NoAddress)
         }
-        Way::Kubeconfig(path) => server_of(path)
+        ApiAccess::Kubeconfig(path) => server_of(path)
             .and_then(|url| host_and_port(&url).ok())
             .map(joined)
             .ok_or_else(|| TokenError::NoServer(path.display().to_string())),

@@ -29,7 +29,7 @@ pub fn client_certificate(
 ) -> Result<Credentials, StepError> {
     let leaf = Leaf { common_name, organization, names: &[], server: false, life: LIFE };
     let pair = pki::issue(ca, &leaf, date(host)).map_err(|error| {
-        StepError::lasting(
+        StepError::permanent(
             error.to_string(),
             "the CA's key in the role file cannot sign: render the seeds again",
         )

@@ -14,7 +14,7 @@ use crate::api::admin_client::client_certificate;
 use crate::api::read::parse;
 use crate::error::StepError;
 use crate::kube::{Credentials, KubeError, Method, Request, Server};
-use crate::retry::{Attempt, Patience, wait};
+use crate::retry::{Attempt, RetryPolicy, wait};
 use model::pki::Pair;
 use model::ports;
 use model::render::peer_url;
@@ -259,7 +259,7 @@ impl<'a> Etcd<'a> {
     ) -> Result<(), StepError> {
         wait(
             self.host,
-            Patience::seconds(60),
+            RetryPolicy::seconds(60),
             waiting,
             || {
                 if let Err(error) = check() {

@@ -34,7 +34,7 @@ pub fn keep(api: &AdminClient<'_>) -> Result<(), KubeError> {
 }
 
 /// Gives the cluster the copy, unless it has this version; returns whether there is one of this version.
-pub fn put_back(api: &AdminClient<'_>, version: KubernetesVersion) -> Result<bool, KubeError> {
+pub fn restore(api: &AdminClient<'_>, version: KubernetesVersion) -> Result<bool, KubeError> {
     let is_of = |map: &ConfigMap| ClusterConfiguration::of(map).and_then(|it| it.version()) == Some(version);
     if is_of(&api.read(cluster_configuration::PATH)?) {
         return Ok(true);

@@ -10,7 +10,7 @@ use crate::api::objects::{Lease, LeaseSpec, Metadata, Object, Time};
 use crate::api::read::Reader;
 use crate::error::StepError;
 use crate::kube::{KubeError, Method};
-use crate::retry::{Attempt, Patience, Reason, wait};
+use crate::retry::{Attempt, Reason, RetryPolicy, wait};
 use crate::{Command, CommandError, Output, date};
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
@@ -69,10 +69,10 @@ pub fn acquire<'a>(
     let host = api.host();
     let path = path(name);
     let mut seen = Seen::default();
-    let patience = Patience { longest: Duration::from_secs(2), ..Patience::seconds(deadline) };
+    let retry_policy = RetryPolicy { longest: Duration::from_secs(2), ..RetryPolicy::seconds(deadline) };
     wait(
         host,
-        patience,
+        retry_policy,
         waiting,
         || {
             let asked = host.clock().up;
@@ -213,7 +213,7 @@ impl Lock<'_> {
     pub fn check(&self) -> Result<(), StepError> {
         wait(
             self.api.host(),
-            Patience { longest: Duration::from_secs(1), ..Patience::seconds(ANSWER) },
+            RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(ANSWER) },
             &mut |_| {},
             || match self.renew() {
                 Ok(()) => Attempt::Ready(()),
@@ -231,7 +231,7 @@ impl Lock<'_> {
         &self,
         run: impl FnOnce(&mut dyn FnMut() -> ControlFlow<()>) -> T,
     ) -> Result<T, StepError> {
-        let too_old = || StepError::passing(self.silent("its last answer is too old"), AGAIN);
+        let too_old = || StepError::transient(self.silent("its last answer is too old"), AGAIN);
         self.check()?;
         let mut lost = None;
         let result = run(&mut || {
@@ -268,7 +268,7 @@ impl Lock<'_> {
             Err(Gap::Lost(other)) => Attempt::Ready(Some(self.lost(&other))),
             Err(Gap::Silent(error)) => Attempt::not_yet(error.to_string()),
         };
-        let lost = wait(self.api.host(), Patience::seconds(EFFECT.as_secs()), &mut |_| {}, ask, AGAIN);
+        let lost = wait(self.api.host(), RetryPolicy::seconds(EFFECT.as_secs()), &mut |_| {}, ask, AGAIN);
         lost.ok().flatten().unwrap_or(error)
     }
 
@@ -318,7 +318,7 @@ impl Lock<'_> {
             "this machine was silent for too long, and lost the lease {}: {other} holds it now",
             self.name
         );
-        StepError::passing(cause, AGAIN)
+        StepError::transient(cause, AGAIN)
     }
 
     fn silent(&self, why: &str) -> String {

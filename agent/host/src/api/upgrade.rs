@@ -19,16 +19,16 @@ use super::read::Reader;
 use crate::kube::{KubeError, Method};
 use model::image::VERSION_LABEL;
 use model::role::types::{KubernetesVersion, RoleName};
-use model::upgrade::{Member, Order, Phase, Plan, REPORT, TURN, Turn, Wish};
+use model::upgrade::{ASSIGNMENT, Assignment, DesiredState, NodeStatus, Phase, Plan, REPORT, UpgradeSpec};
 
 pub const NAME: &str = "kindling-upgrade";
 pub const FOLDER: &str = "/api/v1/namespaces/kube-system/configmaps";
 pub const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/kindling-upgrade";
 const PLAN: &str = "plan";
-const WISH: &str = "wish";
+const DESIRED_STATE: &str = "wish";
 const ATTEMPT: &str = "attempt";
 const PHASE: &str = "phase";
-const SAID: &str = "said";
+const MESSAGE: &str = "said";
 const KUBELETS: &str = "kubelets";
 const SINCE: &str = "since";
 const QUIET: &str = "quiet";
@@ -38,28 +38,28 @@ const MACHINE: &str = "machine.";
 
 /// The upgrade that the cluster knows.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Known {
-    pub order: Order,
+pub struct UpgradeState {
+    pub upgrade_spec: UpgradeSpec,
     pub phase: Phase,
     /// What is waited for, or why it stopped.
-    pub said: String,
+    pub message: String,
     /// The newest kubelet that every API server takes.
     pub kubelets: KubernetesVersion,
     /// The plan's machines without a Node, as they were last seen.
-    pub machines: Vec<Member>,
+    pub machines: Vec<NodeStatus>,
     /// When all API servers stand still for a moment, in seconds since the epoch.
-    pub quiet: Option<f64>,
+    pub pause_at: Option<f64>,
     /// Since when the next turn waits for the cluster to be well, in seconds since the epoch.
-    pub held: Option<u64>,
+    pub blocked_since: Option<u64>,
 }
 
 /// Reads the upgrade; `None` where there never was one. A text that cannot be read is an error: another version may have
 /// written it.
-pub fn read(api: &impl Reader) -> Result<Option<Known>, KubeError> {
+pub fn read(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
     read_at(api, PATH)
 }
 
-fn read_at(api: &impl Reader, path: &str) -> Result<Option<Known>, KubeError> {
+fn read_at(api: &impl Reader, path: &str) -> Result<Option<UpgradeState>, KubeError> {
     let Some(ConfigMap { data, .. }) = api.find(path)? else { return Ok(None) };
     let plan: Plan = parse(&data, PLAN)?;
     let before = plan.from.min(plan.kubernetes);
@@ -69,33 +69,40 @@ fn read_at(api: &impl Reader, path: &str) -> Result<Option<Known>, KubeError> {
     for (name, machine) in &plan.machines {
         let key = machine_key(name);
         let seen = data.contains_key(&key).then(|| parse(&data, &key)).transpose()?;
-        machines.push(seen.unwrap_or_else(|| Member::unheard(name, machine)));
+        machines.push(seen.unwrap_or_else(|| NodeStatus::unheard(name, machine)));
     }
-    Ok(Some(Known {
-        order: Order { plan, wish: parse(&data, WISH)?, attempt: parse(&data, ATTEMPT)?, since },
+    Ok(Some(UpgradeState {
+        upgrade_spec: UpgradeSpec {
+            plan,
+            desired_state: parse(&data, DESIRED_STATE)?,
+            attempt: parse(&data, ATTEMPT)?,
+            since,
+        },
         phase: parse(&data, PHASE)?,
-        said: data.get(SAID).cloned().unwrap_or_default(),
+        message: data.get(MESSAGE).cloned().unwrap_or_default(),
         kubelets,
         machines,
-        quiet: data.contains_key(QUIET).then(|| parse(&data, QUIET)).transpose()?,
-        held: if data.contains_key(HELD) { parse(&data, HELD)? } else { None },
+        pause_at: data.contains_key(QUIET).then(|| parse(&data, QUIET)).transpose()?,
+        blocked_since: if data.contains_key(HELD) { parse(&data, HELD)? } else { None },
     }))
 }
 
 /// As [`read`], for a node: where there never was an upgrade, no rule lets it ask.
-pub fn read_as_node(api: &impl Reader) -> Result<Option<Known>, KubeError> {
+pub fn read_as_node(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
     if_allowed(read(api))
 }
 
 /// The copy for machines that have no credentials.
-pub fn read_as_anybody(api: &impl Reader) -> Result<Option<Known>, KubeError> {
+pub fn read_as_anybody(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
     if_allowed(read_at(api, &public::path(NAME)))
 }
 
-fn if_allowed(known: Result<Option<Known>, KubeError>) -> Result<Option<Known>, KubeError> {
-    match known {
+fn if_allowed(
+    upgrade_state: Result<Option<UpgradeState>, KubeError>,
+) -> Result<Option<UpgradeState>, KubeError> {
+    match upgrade_state {
         Err(error) if matches!(error.status(), Some(401 | 403)) => Ok(None),
-        known => known,
+        upgrade_state => upgrade_state,
     }
 }
 
@@ -105,7 +112,7 @@ pub fn publish(api: &AdminClient<'_>) -> Result<(), KubeError> {
         Ok(api.find::<ConfigMap>(path)?.map(|map| map.data).unwrap_or_default())
     };
     let (mut wanted, there) = (data(PATH)?, data(&public::path(NAME))?);
-    wanted.remove(SAID);
+    wanted.remove(MESSAGE);
     if wanted == there {
         return Ok(());
     }
@@ -119,7 +126,7 @@ fn machine_key(name: &str) -> String {
 }
 
 /// The patch by which the control plane that conducts notes what it knows of a machine without a Node.
-pub fn note(machine: &Member) -> Patch {
+pub fn note(machine: &NodeStatus) -> Patch {
     Patch { data: [(machine_key(&machine.name), Some(text(machine)))].into(), ..Patch::default() }
 }
 
@@ -133,12 +140,12 @@ fn text(value: &impl Serialize) -> String {
 }
 
 /// The ConfigMap of an upgrade that is about to begin.
-pub fn config_map(order: &Order) -> ConfigMap {
+pub fn config_map(upgrade_spec: &UpgradeSpec) -> ConfigMap {
     let data = [
-        (PLAN, text(&order.plan)),
-        (WISH, text(&order.wish)),
-        (ATTEMPT, text(&order.attempt)),
-        (SINCE, text(&order.since)),
+        (PLAN, text(&upgrade_spec.plan)),
+        (DESIRED_STATE, text(&upgrade_spec.desired_state)),
+        (ATTEMPT, text(&upgrade_spec.attempt)),
+        (SINCE, text(&upgrade_spec.since)),
         (PHASE, text(&Phase::Running)),
     ];
     let data = data.map(|(key, value)| (key.to_owned(), value)).into();
@@ -146,11 +153,11 @@ pub fn config_map(order: &Order) -> ConfigMap {
 }
 
 /// The patch by which an operator changes what is to be done.
-pub fn wish(order: &Order) -> Patch {
+pub fn set_desired_state(upgrade_spec: &UpgradeSpec) -> Patch {
     change([
-        (WISH, text(&order.wish)),
-        (ATTEMPT, text(&order.attempt)),
-        (SINCE, text(&order.since)),
+        (DESIRED_STATE, text(&upgrade_spec.desired_state)),
+        (ATTEMPT, text(&upgrade_spec.attempt)),
+        (SINCE, text(&upgrade_spec.since)),
         (PHASE, text(&Phase::Running)),
     ])
 }
@@ -161,17 +168,21 @@ pub fn move_source(plan: &Plan) -> Patch {
 }
 
 /// The patch by which the control plane that conducts says how it stands.
-pub fn say(phase: Phase, said: &str) -> Patch {
-    change([(PHASE, text(&phase)), (SAID, said.to_owned())])
+pub fn set_status(phase: Phase, message: &str) -> Patch {
+    change([(PHASE, text(&phase)), (MESSAGE, message.to_owned())])
 }
 
 /// The patch that ends an upgrade wherever its nodes are.
-pub fn given_up() -> Patch {
-    change([(WISH, text(&Wish::Abort)), (PHASE, text(&Phase::Done)), (SAID, String::new())])
+pub fn abort() -> Patch {
+    change([
+        (DESIRED_STATE, text(&DesiredState::Abort)),
+        (PHASE, text(&Phase::Done)),
+        (MESSAGE, String::new()),
+    ])
 }
 
-/// The patch by which the control plane that conducts notes [`Known::held`].
-pub fn hold(since: Option<u64>) -> Patch {
+/// The patch by which the control plane that conducts notes [`UpgradeState::blocked_since`].
+pub fn set_blocked_since(since: Option<u64>) -> Patch {
     change([(HELD, text(&since))])
 }
 
@@ -181,7 +192,7 @@ pub fn take_kubelets(version: KubernetesVersion) -> Patch {
 }
 
 /// The patch by which it has all API servers stand still at this moment, in seconds since the epoch.
-pub fn be_quiet(at: f64) -> Patch {
+pub fn schedule_pause(at: f64) -> Patch {
     change([(QUIET, text(&at))])
 }
 
@@ -197,13 +208,13 @@ pub fn annotate(key: &str, value: Option<&impl Serialize>) -> Patch {
 }
 
 /// Gives a Node this turn, or none, and cordons or uncordons it in the same request.
-pub fn set_turn(
+pub fn set_assignment(
     api: &AdminClient<'_>,
     node: &str,
     unschedulable: Option<bool>,
-    turn: Option<&Turn>,
+    assignment: Option<&Assignment>,
 ) -> Result<(), KubeError> {
-    let mut body = annotate(TURN, turn).body();
+    let mut body = annotate(ASSIGNMENT, assignment).body();
     if let Some(unschedulable) = unschedulable {
         body["spec"] = serde_json::json!({ "unschedulable": unschedulable });
     }
@@ -211,11 +222,11 @@ pub fn set_turn(
 }
 
 /// A Node as [`model::upgrade::next`] sees it. An annotation that cannot be read counts as none: what it says of is done again.
-pub fn member(node: &Node) -> Member {
+pub fn member(node: &Node) -> NodeStatus {
     fn annotation<T: DeserializeOwned>(node: &Node, key: &str) -> Option<T> {
         serde_json::from_str(node.metadata.annotations.get(key)?).ok()
     }
-    Member {
+    NodeStatus {
         name: node.name().to_owned(),
         role: if node.is_control_plane() { RoleName::ControlPlane } else { RoleName::Worker },
         ready: node.is_ready(),
@@ -226,7 +237,7 @@ pub fn member(node: &Node) -> Member {
             .metadata
             .creation_timestamp
             .map_or(0, |created| created.0.unix_timestamp().try_into().unwrap_or(0)),
-        turn: annotation(node, TURN),
+        assignment: annotation(node, ASSIGNMENT),
         report: annotation(node, REPORT),
     }
 }

@@ -14,8 +14,10 @@ impl Host for Fake {
     /// What a URL leads to lies in `/fake/web`.
     fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
         let there = self.read(Path::new(&format!("/fake/web/{url}")));
-        let content =
-            there.ok().flatten().ok_or_else(|| StepError::passing(format!("cannot fetch {url}: 404"), ""))?;
+        let content = there
+            .ok()
+            .flatten()
+            .ok_or_else(|| StepError::transient(format!("cannot fetch {url}: 404"), ""))?;
         crate::download::fits(url, content.len() as u64, room)?;
         crate::download::check(url, digest, &crate::download::sha256(&content))?;
         self.write(to, &content, 0o644).map_err(|error| StepError::file("write", to, &error))
@@ -24,7 +26,7 @@ impl Host for Fake {
     /// The bucket is `/fake/s3`, unless nobody answers there.
     fn upload(&self, _: &S3, name: &str, file: &Path) -> Result<(), StepError> {
         if self.s3_is_away.get() {
-            return Err(StepError::passing("the bucket's server does not answer", ""));
+            return Err(StepError::transient("the bucket's server does not answer", ""));
         }
         let content = self.text(&file.display().to_string()).expect("a file");
         self.put(&format!("/fake/s3/{name}"), &content);
@@ -178,7 +180,7 @@ impl Host for Fake {
     }
 
     fn read_url(&self, url: &str, _: Duration) -> Result<String, StepError> {
-        Err(StepError::passing(format!("{url}: connection refused"), "the fake host has no HTTP server"))
+        Err(StepError::transient(format!("{url}: connection refused"), "the fake host has no HTTP server"))
     }
 
     fn accepts(&self, address: SocketAddr, _: Duration) -> bool {
@@ -216,7 +218,7 @@ impl Host for Fake {
         self.clock.set(self.clock.get() + duration);
     }
 
-    fn hold(&self, _program: &str, time: Duration) -> io::Result<()> {
+    fn pause_process(&self, _program: &str, time: Duration) -> io::Result<()> {
         self.sleep(time);
         Ok(())
     }

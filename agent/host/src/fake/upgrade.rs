@@ -59,8 +59,8 @@ impl Fake {
 
     fn upgrade_kubeadm(&self, applies: bool, half: bool) -> Result<String, String> {
         // Only once.
-        if let Some(said) = self.kubeadm_fails.borrow_mut().remove("upgrade") {
-            return Err(said);
+        if let Some(message) = self.kubeadm_fails.borrow_mut().remove("upgrade") {
+            return Err(message);
         }
         let is_control_plane = self.has("/etc/kubernetes/pki/ca.key");
         if is_control_plane && !self.is_whole(API_SERVER) {

@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use crate::role::types::{KubernetesVersion, RoleName};
 use crate::window::Window;
 
-pub use next::{Act, Next, next};
+pub use next::{Action, Next, next};
 
-/// Annotation of a Node with its [`Turn`], written by the control plane that conducts.
-pub const TURN: &str = "kindling/turn";
+/// Annotation of a Node with its [`Assignment`], written by the control plane that conducts.
+pub const ASSIGNMENT: &str = "kindling/turn";
 /// Annotation of a Node with its [`Report`], written by the node itself.
 pub const REPORT: &str = "kindling/upgrade";
 
@@ -48,8 +48,8 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
     /// Whether the image is the one before, which is in each machine's other slot: nothing is fetched.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub goes_back: bool,
+    #[serde(default, rename = "goesBack", skip_serializing_if = "std::ops::Not::not")]
+    pub is_rollback: bool,
     /// Machines of the cluster that have no Node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub machines: BTreeMap<String, Machine>,
@@ -74,7 +74,7 @@ pub struct Source {
 /// What is to be done with the plan now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Wish {
+pub enum DesiredState {
     Run,
     /// Nodes whose turn it is finish it, and no other one begins.
     Pause,
@@ -84,9 +84,9 @@ pub enum Wish {
 
 /// The plan as it stands in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Order {
+pub struct UpgradeSpec {
     pub plan: Plan,
-    pub wish: Wish,
+    pub desired_state: DesiredState,
     /// Counts how often the plan was resumed: what failed before that is tried again.
     pub attempt: u32,
     /// When this attempt began, in seconds since the epoch.
@@ -127,7 +127,7 @@ impl Task {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Turn {
+pub struct Assignment {
     /// [`Plan::id`].
     pub plan: String,
     pub attempt: u32,
@@ -139,7 +139,7 @@ pub struct Turn {
     pub cordoned_before: bool,
 }
 
-impl Turn {
+impl Assignment {
     /// Whether the upgrade has taken the node out of scheduling, and has to undo that.
     pub fn has_cordoned(&self) -> bool {
         matches!(self.task, Task::Drain | Task::Boot) && !self.cordoned_before
@@ -171,7 +171,7 @@ pub struct Report {
 
 /// A machine of the cluster, as its Node shows it or, where it has none, as it says itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Member {
+pub struct NodeStatus {
     pub name: String,
     pub role: RoleName,
     /// Whether the node is Ready, or the machine does what it is for.
@@ -187,11 +187,12 @@ pub struct Member {
     /// When it came into the cluster, in seconds since the epoch; 0 where that is not known.
     #[serde(default)]
     pub since: u64,
-    pub turn: Option<Turn>,
+    #[serde(rename = "turn")]
+    pub assignment: Option<Assignment>,
     pub report: Option<Report>,
 }
 
-impl Member {
+impl NodeStatus {
     /// A machine without a Node, of which nothing was heard yet.
     pub fn unheard(name: &str, machine: &Machine) -> Self {
         Self {
@@ -202,7 +203,7 @@ impl Member {
             zone: None,
             image: None,
             since: 0,
-            turn: None,
+            assignment: None,
             report: None,
         }
     }
@@ -218,25 +219,28 @@ impl Member {
     }
 
     /// Why the node does not go on, unless the upgrade was resumed since.
-    pub fn failed(&self, order: &Order) -> Option<&str> {
-        self.report(&order.plan).filter(|report| report.attempt == order.attempt)?.failed.as_deref()
+    pub fn failed(&self, upgrade_spec: &UpgradeSpec) -> Option<&str> {
+        self.report(&upgrade_spec.plan)
+            .filter(|report| report.attempt == upgrade_spec.attempt)?
+            .failed
+            .as_deref()
     }
 
-    pub fn turn(&self, plan: &Plan) -> Option<&Turn> {
-        self.turn.as_ref().filter(|turn| turn.plan == plan.id)
+    pub fn assignment(&self, plan: &Plan) -> Option<&Assignment> {
+        self.assignment.as_ref().filter(|assignment| assignment.plan == plan.id)
     }
 
     /// Whether its turn takes an API server away.
     pub fn leaves(&self, plan: &Plan) -> bool {
-        let stops = |turn: &Turn| turn.task.stops_servers();
-        self.role == RoleName::ControlPlane && self.turn(plan).is_some_and(stops)
+        let stops = |assignment: &Assignment| assignment.task.stops_servers();
+        self.role == RoleName::ControlPlane && self.assignment(plan).is_some_and(stops)
     }
 
     /// Whether its API server, if it has one, is of the plan's version. An image brings its own, but not on the way back.
     pub fn has_new_api(&self, plan: &Plan) -> bool {
         self.role != RoleName::ControlPlane
             || self.done(plan) >= Done::Kubeadm
-            || (self.has(plan) && !plan.puts_back())
+            || (self.has(plan) && !plan.downgrades_kubernetes())
     }
 
     /// Whether the plan has nothing more for it.
@@ -250,32 +254,36 @@ impl Member {
     }
 
     /// What the node does now, in words.
-    pub fn state(&self, order: &Order) -> String {
-        if let Some(why) = self.failed(order) {
+    pub fn state(&self, upgrade_spec: &UpgradeSpec) -> String {
+        if let Some(why) = self.failed(upgrade_spec) {
             return format!("failed: {why}");
         }
-        let task = self.turn(&order.plan).map(|turn| turn.task);
-        match (task, self.done(&order.plan)) {
+        let task = self.assignment(&upgrade_spec.plan).map(|assignment| assignment.task);
+        match (task, self.done(&upgrade_spec.plan)) {
             (Some(Task::Stage), _) => "fetches the image".into(),
             (Some(Task::Etcd), _) => "its member of etcd goes to a later patch version".into(),
-            (Some(Task::Kubeadm), _) if order.plan.puts_back() => {
+            (Some(Task::Kubeadm), _) if upgrade_spec.plan.downgrades_kubernetes() => {
                 "its control plane goes back to the version before".into()
             }
             (Some(Task::Kubeadm), _) => "kubeadm changes its control plane".into(),
             (Some(Task::Drain), _) => "its pods leave it".into(),
-            (Some(Task::Boot), _) if self.has(&order.plan) => {
+            (Some(Task::Boot), _) if self.has(&upgrade_spec.plan) => {
                 "it runs the new image and is not Ready yet".into()
             }
             // A slot that fell back is written anew, which takes longer than the boot.
-            (Some(Task::Boot), _) if self.report(&order.plan).is_some_and(|it| it.failed.is_some()) => {
+            (Some(Task::Boot), _)
+                if self.report(&upgrade_spec.plan).is_some_and(|it| it.failed.is_some()) =>
+            {
                 "it starts with the new image again, and may have to fetch it first".into()
             }
             (Some(Task::Boot), _) => "it starts with the new image".into(),
-            (None, _) if self.is_through(&order.plan) => "upgraded".into(),
+            (None, _) if self.is_through(&upgrade_spec.plan) => "upgraded".into(),
             (None, Done::Nothing) if !self.role.runs_kubelet() && self.image.is_none() => {
                 "its agent does not take part yet".into()
             }
-            (None, Done::Nothing) if order.plan.goes_back => "looks whether it still has that image".into(),
+            (None, Done::Nothing) if upgrade_spec.plan.is_rollback => {
+                "looks whether it still has that image".into()
+            }
             (None, Done::Nothing) => "waits until it may fetch the image".into(),
             (None, Done::Staged | Done::Etcd) => "has the image, and waits for its turn".into(),
             (None, Done::Kubeadm) => "its control plane is upgraded, and it waits for its next turn".into(),
@@ -303,7 +311,7 @@ impl Plan {
             etcd: None,
             windows: Vec::new(),
             before: None,
-            goes_back: false,
+            is_rollback: false,
             machines: BTreeMap::new(),
         }
     }
@@ -313,8 +321,8 @@ impl Plan {
     }
 
     /// Whether control planes get what they had before kubeadm changed them.
-    pub fn puts_back(&self) -> bool {
-        self.goes_back && self.changes_kubernetes()
+    pub fn downgrades_kubernetes(&self) -> bool {
+        self.is_rollback && self.changes_kubernetes()
     }
 
     /// Whether a node may begin at this moment, in seconds since the epoch.

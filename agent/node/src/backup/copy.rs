@@ -60,7 +60,7 @@ fn to_bucket(host: &dyn Host, bucket: &S3, snapshot: &Snapshot) -> Result<(), St
 fn to_folder(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -> Result<(), StepError> {
     // A copy there would fill /var, and be lost with it.
     if !exists(host, folder)? || is_in_var(host, folder)? {
-        return Err(StepError::passing(
+        return Err(StepError::transient(
             format!("{folder} is no folder of a mounted file system, so no snapshot is copied there"),
             "`systemctl --failed` shows a mount that failed; `[snapshots] folder` must exist on it",
         ));

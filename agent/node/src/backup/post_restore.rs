@@ -4,8 +4,8 @@
 //! state in memory starts anew: API servers (<https://github.com/kubernetes/kubernetes/issues/118501>) and kubelets, which keep
 //! pods that nobody knows (<https://github.com/kubernetes/kubernetes/issues/131115>) and register their Node only when they start.
 
-use super::restored_upgrade::{catch_up, give_up};
-use crate::system::api::{answered, as_kubelet, unanswered};
+use super::restored_upgrade::{abort_upgrade, reconcile_version};
+use crate::system::api::{api_error, as_kubelet, retry_api};
 use crate::system::systemd::{self, Action};
 use crate::system::{files, static_pods};
 use host::api::admin_client::AdminClient;
@@ -23,12 +23,12 @@ const NEVER: &str = "never";
 /// Makes the cluster fit its machines, and tells the nodes of the restore; done once for each `id`, etcd's new one.
 pub fn settle(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) -> Result<(), StepError> {
     let host = client.host();
-    if answered(host, || restored::read(client).map_err(unanswered))?.as_deref() == Some(id) {
+    if retry_api(host, || restored::read(client).map_err(api_error))?.as_deref() == Some(id) {
         return Ok(());
     }
-    answered(host, || give_up(client).map_err(unanswered))?;
-    catch_up(client, spec)?;
-    answered(host, || restored::note(client, id).map_err(unanswered))
+    retry_api(host, || abort_upgrade(client).map_err(api_error))?;
+    reconcile_version(client, spec)?;
+    retry_api(host, || restored::note(client, id).map_err(api_error))
 }
 
 /// Notes that this machine's programs were started after this restore.
@@ -37,15 +37,15 @@ pub fn seen(host: &dyn Host, id: &str) -> Result<(), StepError> {
 }
 
 /// A restore on another machine, for which this node has not started anew yet.
-pub struct Unseen<'a> {
+pub struct PendingRestore<'a> {
     host: &'a dyn Host,
     spec: &'a NodeSpec,
     id: String,
 }
 
-impl<'a> Unseen<'a> {
+impl<'a> PendingRestore<'a> {
     /// Asks the cluster once. Where it is silent nothing is noted, so the next look finds the restore.
-    pub fn look(host: &'a dyn Host, spec: &'a NodeSpec) -> Result<Option<Self>, StepError> {
+    pub fn detect(host: &'a dyn Host, spec: &'a NodeSpec) -> Result<Option<Self>, StepError> {
         let Some(id) = last(host, spec) else { return Ok(None) };
         match read_text(host, RESTORE_SEEN)? {
             // A node that is new has started after all restores.
@@ -55,7 +55,7 @@ impl<'a> Unseen<'a> {
     }
 
     /// Starts anew what knew the cluster before; may be repeated.
-    pub fn start_anew(&self) -> Result<(), StepError> {
+    pub fn restart_components(&self) -> Result<(), StepError> {
         let Self { host, spec, id } = self;
         let role = with_external_etcd(spec);
         // What follows may fail for long, and must not cost the control plane a restart at each try.

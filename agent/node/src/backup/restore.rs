@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::post_restore::{seen, settle};
-use crate::system::api::{answered, unanswered};
+use crate::system::api::{api_error, retry_api};
 use crate::system::snapshots::list::{DATA, Record, record};
 use crate::system::snapshots::tools::{LONG, check};
 use crate::system::systemd::{self, Action};
@@ -23,7 +23,7 @@ use host::api::objects::{List, Node};
 use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::{KubeError, Method, Server};
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, exists};
 use model::file_spec::FileSpec;
 use model::paths::{ETCD_BEFORE, ETCD_BEGUN, ETCD_MANIFEST, ETCD_MEMBER, RESTORED, RESTORING, unit};
@@ -50,7 +50,7 @@ impl Restore<'_> {
         let inside = self.snapshot.join(DATA);
         let path = if exists(self.host, &inside)? { &inside } else { self.snapshot };
         if !exists(self.host, path)? {
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 format!("{} is not there", path.display()),
                 "`kindling snapshot list` shows the snapshots of this machine",
             ));
@@ -66,9 +66,9 @@ impl Restore<'_> {
     /// The plan, and the snapshot's revision: for both etcd reads the whole database.
     fn examine(&self) -> Result<(String, u64), StepError> {
         let (host, spec) = (self.host, self.spec);
-        let place = Place::of(spec)?;
+        let place = EtcdTopology::of(spec)?;
         if !exists(host, ETCD_MANIFEST)? && !exists(host, ETCD_BEGUN)? {
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 format!("{} has never had a member of etcd", spec.name),
                 "restore on a machine that was in the cluster; if none is left, let the machines form a new one from new disks, and restore there",
             ));
@@ -93,14 +93,14 @@ impl Restore<'_> {
     fn fits(&self, data: &str, record: &Record) -> Result<(), StepError> {
         let cluster = &self.spec.cluster;
         if record.cluster != cluster.as_str() {
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 format!("{data} is of the cluster {}, and this machine is of {cluster}", record.cluster),
                 "choose a snapshot of this cluster",
             ));
         }
         let own = self.spec.kubernetes().map(|kubernetes| kubernetes.version);
         match own.zip(record.kubernetes.parse().ok()) {
-            Some((own, taken)) if !own.reads_data_of(taken) => Err(StepError::lasting(
+            Some((own, taken)) if !own.reads_data_of(taken) => Err(StepError::permanent(
                 format!("{data} is of Kubernetes {taken}, whose data this machine's {own} need not read"),
                 format!(
                     "let machines with an image of {taken} form the cluster from new disks, and restore there"
@@ -147,19 +147,19 @@ impl Restore<'_> {
 }
 
 /// What has a member of etcd.
-enum Place<'a> {
+enum EtcdTopology<'a> {
     /// kubeadm's pod, beside an API server.
     Stacked(&'a ControlPlaneRole),
     /// The service of a machine of an external etcd.
     External(&'a EtcdRole),
 }
 
-impl<'a> Place<'a> {
+impl<'a> EtcdTopology<'a> {
     fn of(spec: &'a NodeSpec) -> Result<Self, StepError> {
         match &spec.role {
             Role::ControlPlane(role) if role.etcd.is_none() => Ok(Self::Stacked(role)),
             Role::Etcd(role) => Ok(Self::External(role)),
-            _ => Err(StepError::lasting(
+            _ => Err(StepError::permanent(
                 format!("{} has no member of etcd", spec.name),
                 "run it on a machine that has one: a control plane, or with an external etcd one of its machines",
             )),
@@ -208,7 +208,7 @@ impl<'a> Place<'a> {
                 let etcd = Etcd::new(host, &role.authority())?;
                 wait(
                     host,
-                    Patience::seconds(spec.deadlines.ready),
+                    RetryPolicy::seconds(spec.deadlines.ready),
                     waiting,
                     || Attempt::from(etcd.answers(spec.address())),
                     "`journalctl -b -u etcd` shows why it does not start; `systemctl restart kindling` goes on with the restore",
@@ -219,7 +219,7 @@ impl<'a> Place<'a> {
 }
 
 /// Members that run have the old cluster's data, and would go on with it beside the new one.
-fn others_are_off(host: &dyn Host, spec: &NodeSpec, place: &Place<'_>) -> Result<(), StepError> {
+fn others_are_off(host: &dyn Host, spec: &NodeSpec, place: &EtcdTopology<'_>) -> Result<(), StepError> {
     let (others, ports) = place.others(spec);
     let is_on = |ip: &&Ipv4Addr| {
         ports.iter().any(|port| host.accepts(SocketAddr::from((**ip, *port)), Duration::from_secs(2)))
@@ -228,7 +228,7 @@ fn others_are_off(host: &dyn Host, spec: &NodeSpec, place: &Place<'_>) -> Result
     if on.is_empty() {
         return Ok(());
     }
-    Err(StepError::lasting(
+    Err(StepError::permanent(
         format!("{} is still on, with the old cluster's data", on.join(", ")),
         "power all other machines with a member of etcd off first. If a majority of them is well, the cluster needs no restore",
     ))
@@ -245,7 +245,7 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
     if !exists(host, RESTORING)? {
         return Ok(false);
     }
-    let place = Place::of(spec)?;
+    let place = EtcdTopology::of(spec)?;
     let restored = format!("{RESTORED}/member");
     if exists(host, &restored)? {
         waiting("etcd stops, and what needs it");
@@ -261,11 +261,11 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
         rename(host, &restored, ETCD_MEMBER)?;
     }
     place.start(host, spec, waiting)?;
-    if let Place::Stacked(role) = place {
+    if let EtcdTopology::Stacked(role) = place {
         let client = AdminClient::own_first(host, spec, role)?;
         forget_others(&client, spec, waiting)?;
         let etcd = Etcd::of_control_plane(host, role)?;
-        let id = answered(host, || etcd.cluster_id(spec.address()).map_err(unanswered))?;
+        let id = retry_api(host, || etcd.cluster_id(spec.address()).map_err(api_error))?;
         waiting("the cluster gets this machine's version, and its nodes hear of the restore");
         settle(&client, spec, &id)?;
         seen(host, &id)?;
@@ -287,7 +287,7 @@ fn api_is_ready(
     let server = Server::at(&spec.ca, spec.address(), API_SERVER);
     wait(
         host,
-        Patience::seconds(spec.deadlines.ready),
+        RetryPolicy::seconds(spec.deadlines.ready),
         waiting,
         || Attempt::from(host.get(&server, &credentials, "/readyz", Duration::from_secs(5)).map(|_| ())),
         "`crictl ps -a` and `crictl logs` show why the API server or etcd does not start; `systemctl restart kindling` goes on with the restore",
@@ -321,7 +321,7 @@ fn forget_others(
     };
     wait(
         client.host(),
-        Patience::seconds(60),
+        RetryPolicy::seconds(60),
         waiting,
         || Attempt::from(forget()),
         "`kubectl get nodes`: delete the Nodes of the other control planes",

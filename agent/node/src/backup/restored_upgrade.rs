@@ -1,37 +1,37 @@
 //! Upgrades and a restore: a snapshot has the version of its day, and the one that is taken before an upgrade has its plan.
 
-use crate::system::api::answered;
+use crate::system::api::retry_api;
 use crate::system::facts::Facts;
 use crate::system::kubeadm_upgrade::{cluster_version, run};
 use host::api::admin_client::AdminClient;
 use host::api::objects::{List, Node};
 use host::api::read::Reader;
-use host::api::upgrade::{PATH, given_up, member, publish, read, set_turn};
+use host::api::upgrade::{PATH, abort, member, publish, read, set_assignment};
 use host::error::StepError;
 use host::kube::{KubeError, Method};
 use model::role::NodeSpec;
 use model::upgrade::Phase;
 
 /// Ends the upgrade that the snapshot has, which would go on by itself, and may be what the operator wants to be rid of.
-pub fn give_up(client: &AdminClient<'_>) -> Result<(), KubeError> {
-    let Some(known) = read(client)? else { return Ok(()) };
-    if known.phase != Phase::Done {
-        log::info!("the snapshot has an upgrade to {}: it is aborted", known.order.plan.image);
-        client.send(Method::Patch, PATH, Some(&given_up().body()))?;
+pub fn abort_upgrade(client: &AdminClient<'_>) -> Result<(), KubeError> {
+    let Some(upgrade_state) = read(client)? else { return Ok(()) };
+    if upgrade_state.phase != Phase::Done {
+        log::info!("the snapshot has an upgrade to {}: it is aborted", upgrade_state.upgrade_spec.plan.image);
+        client.send(Method::Patch, PATH, Some(&abort().body()))?;
     }
     for node in client.read::<List<Node>>("/api/v1/nodes")?.items {
-        let Some(turn) = member(&node).turn else { continue };
-        set_turn(client, node.name(), turn.has_cordoned().then_some(false), None)?;
+        let Some(assignment) = member(&node).assignment else { continue };
+        set_assignment(client, node.name(), assignment.has_cordoned().then_some(false), None)?;
     }
-    if known.machines.is_empty() { Ok(()) } else { publish(client) }
+    if upgrade_state.machines.is_empty() { Ok(()) } else { publish(client) }
 }
 
 /// Brings what kubeadm keeps in the cluster to this control plane's version. Machines that join start the version that stands there,
 /// and their image has the containers of no other.
-pub fn catch_up(client: &AdminClient<'_>, spec: &NodeSpec) -> Result<(), StepError> {
+pub fn reconcile_version(client: &AdminClient<'_>, spec: &NodeSpec) -> Result<(), StepError> {
     let host = client.host();
     let own = spec.kubernetes().expect("only control planes have this client").version;
-    let kept = answered(host, || cluster_version(client))?;
+    let kept = retry_api(host, || cluster_version(client))?;
     if kept == own || !own.reads_data_of(kept) {
         return Ok(());
     }

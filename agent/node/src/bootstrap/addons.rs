@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::reconcile::{Context, Found};
+use super::reconcile::{CheckResult, Context};
 use crate::system::files;
 use host::api::lease::Lock;
 use host::error::StepError;
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, exists, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{ADDONS, ADMIN_CONF, APPLIED_ADDONS};
@@ -36,7 +36,7 @@ impl Addons {
             .map(|name| {
                 let path = PathBuf::from(ADDONS).join(format!("{name}.yaml"));
                 let text = read_text(host, &path)?.ok_or_else(|| {
-                    StepError::lasting(
+                    StepError::permanent(
                         format!("{} is not in this image", path.display()),
                         "bake it in, or take it out of `addons`",
                     )
@@ -48,19 +48,19 @@ impl Addons {
 
     /// What differs from what this machine applied before, as a newer image may have other manifests. What people changed in the
     /// cluster since is theirs, and where another machine applied them they are that one's.
-    pub fn look_again(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+    pub fn check_again(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let manifests = self.manifests(cx.host, cx.spec.kubernetes().expect(NODES_ALONE))?;
         let mut is_applied = false;
         for file in &manifests {
             is_applied |= exists(cx.host, &file.path)?;
         }
         if !is_applied {
-            return Ok(Found::matches());
+            return Ok(CheckResult::matches());
         }
         if cx.interrupted {
-            return Ok(Found::Differs("an earlier run was interrupted here".into()));
+            return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
         }
-        Ok(Found::differing(&files::differing(cx.host, &manifests)?))
+        Ok(CheckResult::differing(&files::differing(cx.host, &manifests)?))
     }
 
     /// `lock`: the lease under which the cluster is made; without it nothing more is applied.
@@ -90,7 +90,7 @@ fn apply(cx: &mut Context<'_>, file: &FileSpec, lock: Option<&Lock<'_>>) -> Resu
     };
     wait(
         host,
-        Patience::seconds(cx.spec.deadlines.ready),
+        RetryPolicy::seconds(cx.spec.deadlines.ready),
         cx.waiting,
         || run().map_or_else(Attempt::Never, |ran| ran.map(|_| ()).map_err(|error| error.to_string()).into()),
         &format!("apply {path} by hand to see what the API server says of it"),

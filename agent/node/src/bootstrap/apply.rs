@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::joined;
-use super::reconcile::{Context, Found};
+use super::reconcile::{CheckResult, Context};
 use super::steps::Step;
 use crate::system::console::Observer;
 use crate::system::facts::Facts;
@@ -50,7 +50,7 @@ pub fn apply(
     let mut run = Run { host, observer, status, start: host.now(), mask: Mask::of(spec) };
     let begun = run.node_line(Event::Begun { run: run.status.runs, at: host.clock().at });
     run.remember(&begun);
-    run.observer.tell(&begun);
+    run.observer.on_line(&begun);
     let result = run.steps(spec, steps);
     run.finish(result)
 }
@@ -59,7 +59,7 @@ pub fn apply(
 fn refuse(mut status: Status, error: StepError, observer: &mut dyn Observer) -> Status {
     let StepError { cause, remedy, retry } = error;
     let event = Event::Failed { cause: cause.clone(), remedy: remedy.clone() };
-    observer.tell(&ConsoleLine { n: 0, total: status.steps.len(), step: status.node.clone(), event });
+    observer.on_line(&ConsoleLine { n: 0, total: status.steps.len(), step: status.node.clone(), event });
     status.state = State::Failed;
     status.failure = Some(Failure { step: "status".into(), cause, remedy, retry });
     status
@@ -131,7 +131,7 @@ impl Run<'_> {
         let at = self.elapsed();
         self.status.steps[n].at = Some(at);
         self.status.steps[n].state = StepState::Running;
-        if let Found::Matches(remark) = self.look(spec, n, step)? {
+        if let CheckResult::Matches(remark) = self.check(spec, n, step)? {
             return self.end(n, StepState::Unchanged, remark, at);
         }
         let waits = step.only_waits();
@@ -145,7 +145,7 @@ impl Run<'_> {
         self.remember(&started);
         // The record is on stable storage before the first effect, so that a power cut is known for what it is.
         self.save()?;
-        self.observer.tell(&started);
+        self.observer.on_line(&started);
         let remark = self.with_context(spec, n, interrupted, |cx| step.act(cx))?;
         if !waits {
             // The second look is that of a later run: the step counts as completed, and not as interrupted.
@@ -154,9 +154,9 @@ impl Run<'_> {
             if step.joins() {
                 self.status.joined.extend(joined::record(spec));
             }
-            if let Found::Differs(what) = self.look(spec, n, step)? {
+            if let CheckResult::Differs(what) = self.check(spec, n, step)? {
                 self.status.steps[n].half = true;
-                return Err(StepError::passing(
+                return Err(StepError::transient(
                     format!("done, but the machine still differs: {what}"),
                     "another program may be changing the same thing; it is tried again",
                 ));
@@ -182,12 +182,12 @@ impl Run<'_> {
         if news {
             self.save()?;
         }
-        self.observer.tell(&line);
+        self.observer.on_line(&line);
         Ok(())
     }
 
-    fn look(&mut self, spec: &NodeSpec, n: usize, step: &Step) -> Result<Found, StepError> {
-        self.with_context(spec, n, self.status.steps[n].half, |cx| step.look(cx))
+    fn check(&mut self, spec: &NodeSpec, n: usize, step: &Step) -> Result<CheckResult, StepError> {
+        self.with_context(spec, n, self.status.steps[n].half, |cx| step.check(cx))
     }
 
     fn with_context<T>(
@@ -200,8 +200,8 @@ impl Run<'_> {
         let completed = self.status.steps[n].completed;
         let host = self.host;
         let run = RefCell::new(self);
-        let mut waiting = |what: &str| run.borrow_mut().tell(n, what, Event::Waiting);
-        let mut working = |what: &str| run.borrow_mut().tell(n, what, Event::Working);
+        let mut waiting = |what: &str| run.borrow_mut().on_line(n, what, Event::Waiting);
+        let mut working = |what: &str| run.borrow_mut().on_line(n, what, Event::Working);
         work(&mut Context {
             host,
             spec,
@@ -213,14 +213,14 @@ impl Run<'_> {
     }
 
     /// Records and shows what a step waits for or does.
-    fn tell(&mut self, n: usize, what: &str, event: fn(String) -> Event) {
+    fn on_line(&mut self, n: usize, what: &str, event: fn(String) -> Event) {
         let what = self.mask.hide(what);
         self.status.steps[n].detail = Some(what.clone());
         let line = self.line(n, event(what));
         self.remember(&line);
         // This record is for people; the next save that matters reports its own failure.
         let _ = self.save();
-        self.observer.tell(&line);
+        self.observer.on_line(&line);
     }
 
     fn finish(mut self, result: Result<(), (usize, StepError)>) -> Status {
@@ -238,7 +238,7 @@ impl Run<'_> {
                 let event = Event::Failed { cause: cause.clone(), remedy: remedy.clone() };
                 let line = self.line(n, event.clone());
                 self.remember(&line);
-                self.observer.tell(&line);
+                self.observer.on_line(&line);
                 self.status.failure =
                     Some(Failure { step: self.status.steps[n].id.clone(), cause, remedy, retry });
                 event
@@ -256,7 +256,7 @@ impl Run<'_> {
             });
             self.status.state = State::Failed;
         }
-        self.observer.tell(&line);
+        self.observer.on_line(&line);
         self.status
     }
 }

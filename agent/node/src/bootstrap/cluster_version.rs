@@ -9,7 +9,7 @@ use host::api::lease::Lock;
 use host::api::objects::ConfigMap;
 use host::api::read::Reader;
 use host::error::StepError;
-use host::retry::{Attempt, Patience, Reason, wait};
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use model::role::components::etcd_minor;
 use model::role::types::KubernetesVersion;
 
@@ -37,7 +37,7 @@ fn refusal(kubeadm: KubernetesVersion, cluster: KubernetesVersion, control_plane
     } else {
         return None;
     };
-    Some(StepError::lasting(
+    Some(StepError::permanent(
         format!("the cluster is of Kubernetes {cluster}, this image has {kubeadm}: {why}"),
         format!(
             "boot this machine with an image of v{}.{}; or upgrade the cluster with `kindling upgrade` first",
@@ -59,7 +59,7 @@ pub fn may_write_etcd(
     let peers = &spec.control_plane().expect("only control planes have etcd members").peers;
     wait(
         host,
-        Patience::seconds(spec.deadlines.cluster),
+        RetryPolicy::seconds(spec.deadlines.cluster),
         cx.waiting,
         || {
             if let Some(Err(lost)) = lock.map(Lock::keep) {
@@ -72,7 +72,7 @@ pub fn may_write_etcd(
             let theirs = peers.iter().find_map(|peer| Some(etcd.version_without_quorum(*peer).ok()?.minor));
             match theirs {
                 Some(minor) if minor == etcd_minor(kubeadm) => Attempt::Ready(()),
-                Some(minor) => Attempt::Never(StepError::lasting(
+                Some(minor) => Attempt::Never(StepError::permanent(
                     format!(
                         "the other etcd members are of version 3.{minor}, and kubeadm {kubeadm} starts 3.{}",
                         etcd_minor(kubeadm)

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::crash_log;
 use super::reconcile::Context;
+use crate::bootstrap::steps::certificates;
 use crate::system::kubeadm::told_of;
 use crate::system::systemd::{self, Action};
 use host::error::StepError;
@@ -32,7 +33,7 @@ pub fn run(
     part: Option<&Part>,
     again: bool,
 ) -> Result<(), StepError> {
-    crate::bootstrap::steps::certificates::before_kubeadm(cx)?;
+    certificates::before_kubeadm(cx)?;
     // Without this the node would not come back after a reboot.
     cx.host.run(&systemd::command(Action::Enable, unit::KUBELET))?;
     let mut args = vec![verb.to_owned(), "--config".into(), KUBEADM_FILE.into()];
@@ -165,7 +166,7 @@ fn run_watched(
 ) -> Result<(), StepError> {
     (cx.working)(&format!("kubeadm {what} runs"));
     if meanwhile().is_break() {
-        return Err(StepError::passing(format!("kubeadm {what} may not begin"), "it is tried again"));
+        return Err(StepError::transient(format!("kubeadm {what} may not begin"), "it is tried again"));
     }
     let command = Command::new("kubeadm", args).timeout(Duration::from_secs(cx.spec.deadlines.kubeadm));
     let result = cx.host.run_watched(&command, Duration::from_secs(1), meanwhile);

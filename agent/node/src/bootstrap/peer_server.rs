@@ -48,7 +48,7 @@ pub fn open(spec: &NodeSpec, root: &Path) -> io::Result<()> {
     };
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))?;
     let below = |path: &str| root.join(path.trim_start_matches('/'));
-    let room = Room {
+    let room = PeerServer {
         authority,
         clients: clients.clone(),
         name: spec.name.clone(),
@@ -67,7 +67,7 @@ pub fn open(spec: &NodeSpec, root: &Path) -> io::Result<()> {
 }
 
 /// What all connections share.
-struct Room {
+struct PeerServer {
     authority: Pair,
     /// The CA of those who may ask: etcd's, which signs only for the machines that have its key.
     clients: Certificate,
@@ -84,15 +84,15 @@ struct Room {
     /// The settings with the certificate, and when it was issued.
     tls: Mutex<Option<(OffsetDateTime, Arc<ServerConfig>)>>,
     /// The open connections, the oldest first.
-    guests: Mutex<Vec<Guest>>,
+    guests: Mutex<Vec<Connection>>,
 }
 
-struct Guest {
+struct Connection {
     stream: Arc<TcpStream>,
     is_peer: bool,
 }
 
-impl Room {
+impl PeerServer {
     fn serve(self: &Arc<Self>, connections: impl Iterator<Item = io::Result<TcpStream>>) {
         for connection in connections {
             match connection {
@@ -117,7 +117,7 @@ impl Room {
                 let oldest = guests.iter().position(|guest| !guest.is_peer).unwrap_or(0);
                 let _ = guests.remove(oldest).stream.shutdown(Shutdown::Both);
             }
-            guests.push(Guest { stream: Arc::clone(&stream), is_peer });
+            guests.push(Connection { stream: Arc::clone(&stream), is_peer });
         }
         let (room, guest) = (Arc::clone(self), Arc::clone(&stream));
         let thread = std::thread::Builder::new().name("waiting-room".into()).spawn(move || {
@@ -135,7 +135,7 @@ impl Room {
         self.guests().retain(|guest| !Arc::ptr_eq(&guest.stream, stream));
     }
 
-    fn guests(&self) -> MutexGuard<'_, Vec<Guest>> {
+    fn guests(&self) -> MutexGuard<'_, Vec<Connection>> {
         self.guests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -212,10 +212,10 @@ mod tests {
         client_certificate(&Linux::default(), &AUTHORITY, "cp1", None).expect("a certificate")
     });
 
-    fn room(traces: Vec<PathBuf>) -> (Arc<Room>, SocketAddr) {
+    fn room(traces: Vec<PathBuf>) -> (Arc<PeerServer>, SocketAddr) {
         static ROOMS: AtomicUsize = AtomicUsize::new(0);
         let folder = format!("kindling-room-{}-{}", std::process::id(), ROOMS.fetch_add(1, Relaxed));
-        let room = Arc::new(Room {
+        let room = Arc::new(PeerServer {
             authority: AUTHORITY.clone(),
             clients: AUTHORITY.certificate.clone(),
             name: "cp2".parse().expect("a name"),

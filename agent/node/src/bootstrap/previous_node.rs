@@ -11,7 +11,7 @@ use host::api::objects::Node;
 use host::api::read::{OneServer, Reader};
 use host::error::StepError;
 use host::kube::{Credentials, Method};
-use host::retry::{Attempt, Patience, Reason, wait};
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use model::role::types::Secret;
 
 /// The node controller calls a silent Node not Ready after 40 s (`node-monitor-grace-period`); three times that.
@@ -50,7 +50,7 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
     };
     let node = wait(
         host,
-        Patience::shared(PATIENCE, spec.hosts.len()),
+        RetryPolicy::shared(PATIENCE, spec.hosts.len()),
         cx.waiting,
         || match find() {
             Ok(Some(node)) if node.is_ready() => Attempt::NotYet(Reason::new(
@@ -67,7 +67,7 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
             Ok(()) => {}
             Err(error) if error.status() == Some(404) => {}
             Err(error) => {
-                return Err(StepError::passing(
+                return Err(StepError::transient(
                     format!("cannot remove the old Node {}: {error}", spec.name),
                     "it is tried again; or `kubectl delete node` it",
                 ));

@@ -12,8 +12,8 @@ use host::Host;
 use host::api::formation::{Heard, ask};
 use host::error::StepError;
 use host::kube::{Credentials, KubeError};
-use host::retry::{Attempt, Patience, Reason};
-use model::formation::{Answer, Ballot, Formation, Question, Seat, Vote, decision, enough, majority};
+use host::retry::{Attempt, Reason, RetryPolicy};
+use model::formation::{Answer, Ballot, Formation, Participant, Question, Vote, decision, enough, majority};
 use model::ports::WAITING_ROOM;
 use model::role::NodeSpec;
 
@@ -84,8 +84,8 @@ impl<'a> Voters<'a> {
     }
 
     /// How long they are waited for, and how often they are asked.
-    pub fn patience(&self) -> Patience {
-        Patience { longest: Duration::from_secs(1), ..Patience::seconds(self.spec.deadlines.cluster) }
+    pub fn retry_policy(&self) -> RetryPolicy {
+        RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(self.spec.deadlines.cluster) }
     }
 
     /// Asks each for its disk and its vote.
@@ -297,8 +297,9 @@ fn last_ballot(answers: &Answers) -> Option<Ballot> {
 const AGREEING: &str = "the machines agree on who forms the cluster";
 
 fn new_formation(ballot: Ballot, promised: &Answers) -> Formation {
-    let seat = |answer: &Answer| Seat { name: answer.name.clone(), disk: answer.voter.disk.clone() };
-    let seats: BTreeMap<Ipv4Addr, Seat> = promised.iter().map(|(ip, answer)| (*ip, seat(answer))).collect();
+    let seat = |answer: &Answer| Participant { name: answer.name.clone(), disk: answer.voter.disk.clone() };
+    let seats: BTreeMap<Ipv4Addr, Participant> =
+        promised.iter().map(|(ip, answer)| (*ip, seat(answer))).collect();
     // A disk that proposes twice does so in another ballot.
     let token = format!("{}-{}", seats[&ballot.by].disk, ballot.round);
     Formation { token, seats }
@@ -308,14 +309,14 @@ fn new_formation(ballot: Ballot, promised: &Answers) -> Formation {
 pub fn refused(error: KubeError) -> StepError {
     match error {
         KubeError::Ended { .. } => Reason::from(error).into(),
-        KubeError::Clock { .. } => StepError::passing(
+        KubeError::Clock { .. } => StepError::transient(
             error.to_string(),
             "one of the two clocks is wrong: compare `date -u` on both; it is tried again",
         ),
-        KubeError::Untrusted { address, reason } => StepError::passing(
+        KubeError::Untrusted { address, reason } => StepError::transient(
             format!("{address} is answered by a machine that is not of this cluster: {reason}"),
             "two clusters share an address, or the seeds were rendered with other secrets: choose another VIP or boot all nodes with seeds of one `kindling render`",
         ),
-        error => StepError::lasting(error.to_string(), "render the seeds again with `kindling render`"),
+        error => StepError::permanent(error.to_string(), "render the seeds again with `kindling render`"),
     }
 }

@@ -21,14 +21,14 @@ pub struct Context<'a> {
 
 /// The result of a look at the host.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum CheckResult {
     /// Nothing to do, with a remark.
     Matches(Option<String>),
     /// What differs.
     Differs(String),
 }
 
-impl Found {
+impl CheckResult {
     pub fn matches() -> Self {
         Self::Matches(None)
     }
@@ -39,11 +39,11 @@ impl Found {
     }
 }
 
-pub trait Work {
+pub trait Reconcile {
     /// Compares the host with what the action wants; changes nothing.
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError>;
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError>;
 
-    /// Does what [`Work::look`] found missing, and may be interrupted anywhere. Returns a remark.
+    /// Does what [`Reconcile::check`] found missing, and may be interrupted anywhere. Returns a remark.
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError>;
 
     /// Whether the action only waits for others: then it cannot be interrupted, and its result is not checked again.

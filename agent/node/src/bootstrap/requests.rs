@@ -3,7 +3,7 @@
 use super::reconcile::Context;
 use host::api::admin_client::AdminClient;
 use host::error::StepError;
-use host::retry::{Patience, Reason, wait};
+use host::retry::{Reason, RetryPolicy, wait};
 
 /// A client of the API through the endpoint, or any control plane.
 pub fn admin_client<'a>(cx: &Context<'a>) -> Result<AdminClient<'a>, StepError> {
@@ -18,5 +18,5 @@ pub fn patiently<T, E: Into<Reason>>(
     remedy: &str,
     ask: impl Fn() -> Result<T, E>,
 ) -> Result<T, StepError> {
-    wait(cx.host, Patience::seconds(cx.spec.deadlines.ready), cx.waiting, || ask().into(), remedy)
+    wait(cx.host, RetryPolicy::seconds(cx.spec.deadlines.ready), cx.waiting, || ask().into(), remedy)
 }

@@ -14,7 +14,8 @@ use super::restart::Restart;
 use crate::system::api::SILENT;
 use crate::system::certificates::issue::Certificates;
 use crate::system::certificates::list::{Entry, Renewer, ended, entries};
-use crate::system::certificates::renewal::put_back;
+use crate::system::certificates::renewal;
+use crate::system::certificates::renewal::restore_certs;
 use crate::system::kubeadm;
 use host::api::admin_client::{AdminClient, administrator};
 use host::api::lease::Lock;
@@ -23,7 +24,7 @@ use host::api::read::Reader;
 use host::api::{control_planes, lease, upgrade};
 use host::error::StepError;
 use host::kube::{KubeError, Server};
-use host::retry::{Attempt, Patience, Reason, wait};
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Host, date, exists};
 use model::paths::CERTS_RENEWAL;
 use model::pki::validity;
@@ -65,7 +66,7 @@ impl Renewal<'_> {
         // A certificate that is issued by a wrong clock has ended, or has not begun, once the clock is right.
         let now = date(self.host);
         if validity(&self.spec.ca).is_some_and(|(from, to)| !(from..to).contains(&now)) {
-            return Err(StepError::passing(
+            return Err(StepError::transient(
                 format!(
                     "this machine's clock says {}, which is outside of the life of the cluster's CA",
                     now.date()
@@ -81,7 +82,7 @@ impl Renewal<'_> {
         let Some(role) = self.spec.control_plane() else {
             return Ok("no certificate here is renewed by Kindling: the kubelet renews its own".into());
         };
-        if put_back(self.host)? {
+        if restore_certs(self.host)? {
             waiting("an earlier renewal was interrupted: the old files are back");
         }
         let list = entries(self.host);
@@ -98,7 +99,7 @@ impl Renewal<'_> {
         let name = self.spec.name.as_str();
         let lock = lease::acquire(&client, lease::CONTROL_PLANE, name, deadline, waiting);
         let lock = lock.map_err(|error| match &ended {
-            Some(ended) => StepError::passing(format!("{ended}; {error}"), RENEW_ENDED),
+            Some(ended) => StepError::transient(format!("{ended}; {error}"), RENEW_ENDED),
             None => error,
         })?;
         // Two control planes whose API servers are away at once would be too many.
@@ -114,7 +115,7 @@ impl Renewal<'_> {
             .and_then(|()| self.certificates(&lock, waiting))
             .and_then(|()| restart.run(waiting))
             .map_err(|error| lock.explain(error))?;
-        crate::system::certificates::renewal::forget(self.host)?;
+        renewal::forget(self.host)?;
         lock.release();
         Ok("renewed, and the control plane's pods restarted with them".into())
     }
@@ -127,8 +128,8 @@ impl Renewal<'_> {
     ) -> Result<bool, StepError> {
         let ask = || upgrade::read(client).map_err(Reason::from).into();
         let remedy = "nothing is renewed during an upgrade: `kindling upgrade status` on the workstation says whether there is one";
-        let known = wait(self.host, Patience::seconds(20), waiting, ask, remedy)?;
-        Ok(known.is_some_and(|known| known.phase == Phase::Running))
+        let upgrade_state = wait(self.host, RetryPolicy::seconds(20), waiting, ask, remedy)?;
+        Ok(upgrade_state.is_some_and(|upgrade_state| upgrade_state.phase == Phase::Running))
     }
 
     /// The other control planes that are in the cluster: those that were Ready once, and those of the role file that
@@ -172,7 +173,7 @@ impl Renewal<'_> {
         };
         let waited = wait(
             self.host,
-            Patience::seconds(300),
+            RetryPolicy::seconds(300),
             waiting,
             || lock.keep().map_or_else(Attempt::Never, |()| ready().into()),
             "bring that control plane back, or take it out of the cluster; the certificates are renewed all the same when the first has less than 7 days left",
@@ -189,13 +190,13 @@ impl Renewal<'_> {
 
     /// Makes the new files, unless that was done before the power was cut.
     fn certificates(&self, lock: &Lock<'_>, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
-        if crate::system::certificates::renewal::are_new(self.host)? {
+        if renewal::are_new(self.host)? {
             return Ok(());
         }
-        crate::system::certificates::renewal::renew(self.host, self.spec, || {
+        renewal::renew(self.host, self.spec, || {
             lock.check()?;
             waiting("kubeadm certs renew runs");
-            let command = crate::system::certificates::renewal::command(None);
+            let command = renewal::command(None);
             // kubeadm changes this machine alone here, and leaves torn files where it is ended in the middle.
             kubeadm::ended(self.host, self.spec, "certs renew", &command, lock.keep_while(&command))
         })

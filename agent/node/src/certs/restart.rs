@@ -14,7 +14,7 @@ use host::api::objects::Pod;
 use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::Server;
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Host, exists};
 use model::paths::{CERTS_BEFORE, ETCD_MANIFEST};
 use model::ports::API_SERVER;
@@ -98,10 +98,10 @@ impl Restart<'_> {
         waiting: &mut dyn FnMut(&str),
         attempt: impl Fn() -> Result<(), String>,
     ) -> Result<(), StepError> {
-        let deadline = Patience::seconds(self.spec.deadlines.kubeadm);
+        let deadline = RetryPolicy::seconds(self.spec.deadlines.kubeadm);
         wait(
             self.host,
-            Patience { longest: Duration::from_secs(1), ..deadline },
+            RetryPolicy { longest: Duration::from_secs(1), ..deadline },
             waiting,
             || self.lock.keep().map_or_else(Attempt::Never, |()| attempt().into()),
             &format!(

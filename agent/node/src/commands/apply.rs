@@ -6,16 +6,20 @@ use std::time::Duration;
 
 use super::support::{failed, lock};
 use crate::backup::restore;
+use crate::bootstrap::peer_server;
 use crate::bootstrap::plan::plan;
+use crate::bootstrap::previous_seeds;
 use crate::bootstrap::steps::Action;
 use crate::bootstrap::{banner, guestinfo};
 use crate::rollout::node::{fallback, manifests};
+use crate::system::certificates::renewal;
 use crate::system::console::{Lines, Observer};
 use crate::system::facts::Facts;
+use crate::system::image;
 use crate::system::{identity, status_record};
 use host::error::StepError;
 use host::linux::Linux;
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::role_file::load_here;
 use host::{Host, exists};
 use model::paths::{SEED, SEED_IS_READ, STATUS_FILE};
@@ -32,7 +36,7 @@ pub fn run(role_file: &Path) -> u8 {
         log::warn!("{error}");
     }
     // Before the role file can be refused.
-    if let Err(error) = crate::bootstrap::previous_seeds::forget(&host) {
+    if let Err(error) = previous_seeds::forget(&host) {
         log::warn!("{error}");
     }
     let spec = match load_here(role_file, &host) {
@@ -55,7 +59,7 @@ pub fn run(role_file: &Path) -> u8 {
     let accepted = identity::accepted(&host, spec.clone()).ok();
     // At once, as other machines wait for the answer.
     if let Some(spec) = &accepted
-        && let Err(error) = crate::bootstrap::peer_server::open(spec, Path::new("/"))
+        && let Err(error) = peer_server::open(spec, Path::new("/"))
     {
         log::warn!(
             "port {} does not answer whether this machine is new: {error}",
@@ -63,10 +67,10 @@ pub fn run(role_file: &Path) -> u8 {
         );
     }
     // The next renewal may be a day away.
-    if let Err(error) = crate::system::certificates::renewal::put_back(&host) {
+    if let Err(error) = renewal::restore_certs(&host) {
         log::warn!("{error}");
     }
-    if let Err(error) = manifests::put_back(&host) {
+    if let Err(error) = manifests::restore_manifests(&host) {
         log::warn!("{error}");
     }
     // Before anything else starts etcd.
@@ -121,12 +125,12 @@ fn keep_seed(host: &dyn Host) -> Result<(), StepError> {
 pub fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
     let mut last = Facts::gather(spec, host)?;
     if last.interface_of(spec.address()).is_none() {
-        let patience = Patience { longest: Duration::from_secs(1), ..Patience::seconds(60) };
+        let retry_policy = RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(60) };
         let address = spec.address();
         // Preflight reports whether the address came.
         let _ = wait(
             host,
-            patience,
+            retry_policy,
             &mut |what| log::info!("waiting: {what}"),
             || match Facts::gather(spec, host) {
                 Ok(facts) => {
@@ -157,7 +161,7 @@ fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> u8 {
         step: node.clone(),
         event: Event::Failed { cause: cause.clone(), remedy: remedy.clone() },
     };
-    lines.tell(&line);
+    lines.on_line(&line);
     // A trial by hand does not change this machine's state.
     if !systemd_journal_logger::connected_to_journal() {
         return exit::CONFIG;
@@ -167,7 +171,7 @@ fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> u8 {
     let is_known = before.is_ok();
     let mut status = Status::begin(before.ok().flatten(), node, String::new(), host.wall_clock());
     status.state = State::Failed;
-    status.image = crate::system::image::running(host);
+    status.image = image::running(host);
     status.failure = Some(Failure { step: "role-file".into(), cause, remedy, retry: false });
     status.remember(Moment::new(status.runs, host.clock(), &line));
     if let (true, Ok(text)) = (is_known, serde_json::to_string_pretty(&status)) {

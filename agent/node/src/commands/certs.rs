@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use time::OffsetDateTime;
 
-use super::support::{failed, lock_in_turn, spec_here};
+use super::support::{failed, spec_here, wait_for_lock};
 use crate::certs::renew::{RENEW_ENDED, Renewal};
 use crate::system::certificates::list::{Entry, Renewer, entries};
 use host::date;
@@ -95,7 +95,7 @@ fn days(entry: &Entry, now: OffsetDateTime) -> Option<i64> {
 fn renew(role_file: &Path, left: u8, now: bool) -> u8 {
     let host = Linux::default();
     // First, as a reset may be removing what is read next.
-    let _lock = match lock_in_turn(&host, "certs renew") {
+    let _lock = match wait_for_lock(&host, "certs renew") {
         Ok(lock) => lock,
         Err(error) => return failed(&error),
     };

@@ -1,9 +1,10 @@
 //! `kindling import-images`.
 
+use crate::system::images;
 use model::status::exit;
 
 pub fn import_images() -> u8 {
-    match crate::system::images::import(&host::linux::Linux::default()) {
+    match images::import(&host::linux::Linux::default()) {
         Ok(names) => {
             println!("imported: {}", names.join(", "));
             exit::DONE

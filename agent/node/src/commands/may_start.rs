@@ -20,7 +20,7 @@ pub fn may_start() -> u8 {
     let Ok((spec, _)) = load_here(Path::new(ROLE_FILE), &host) else { return exit::DONE };
     // A refused seed must not keep the cluster's own components from starting.
     let Ok(spec) = identity::accepted(&host, spec) else { return exit::DONE };
-    match split_brain::check(&host, &spec).and_then(|()| etcd_service::keep_up(&host, &spec)) {
+    match split_brain::check(&host, &spec).and_then(|()| etcd_service::ensure_etcd_version(&host, &spec)) {
         Err(error) if !error.retry => failed(&error),
         Err(error) => {
             eprintln!("kindling: {error}; the unit starts all the same");

@@ -70,7 +70,7 @@ impl Command {
             Self::MayStart => may_start::may_start(),
             Self::TakeTurns => {
                 let _lines = crate::system::console::Lines::new();
-                upgrade_agent::take_turns()
+                upgrade_agent::run_upgrade_agent()
             }
             Self::Watch => {
                 let _lines = crate::system::console::Lines::new();

@@ -54,7 +54,7 @@ pub fn plan_here(role_file: &Path, short: bool) -> u8 {
     match Facts::gather(&spec, &Linux::default()) {
         Ok(facts) => {
             let spec = emulated::suit(spec, facts.emulated);
-            crate::commands::plan::print_plan(&spec, &facts, short);
+            print_plan(&spec, &facts, short);
             exit::DONE
         }
         Err(error) => {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::support::{failed, lock, spec_here};
-use crate::backup::post_restore::{Unseen, apply_again};
+use crate::backup::post_restore::{PendingRestore, apply_again};
 use crate::backup::restore::Restore;
 use host::error::StepError;
 use host::exists;
@@ -28,7 +28,7 @@ pub struct RestoreOptions {
 pub fn restore(options: &RestoreOptions) -> u8 {
     let host = Linux::default();
     if matches!(exists(&host, &options.role_file), Ok(false)) {
-        return failed(&StepError::lasting(
+        return failed(&StepError::permanent(
             format!("this machine is of no cluster: it has no {}", options.role_file.display()),
             "bring the snapshot to a control plane, or to a machine of an external etcd, and run the command there",
         ));
@@ -63,13 +63,13 @@ pub fn restore(options: &RestoreOptions) -> u8 {
 }
 
 /// Starts this node's programs anew if another machine has restored the cluster. Returns the exit code, or `None` where none has.
-pub fn after_a_restore(host: &Linux, spec: &NodeSpec) -> Option<u8> {
-    let restore = match Unseen::look(host, spec) {
-        Ok(unseen) => unseen?,
+pub fn recover_after_restore(host: &Linux, spec: &NodeSpec) -> Option<u8> {
+    let restore = match PendingRestore::detect(host, spec) {
+        Ok(pending) => pending?,
         Err(error) => return Some(failed(&error)),
     };
     let Some(lock) = lock("restore") else { return Some(exit::FAILED) };
-    let started = restore.start_anew();
+    let started = restore.restart_components();
     drop(lock);
     Some(started.and_then(|()| apply_again(host, spec)).map_or_else(|error| failed(&error), |()| exit::DONE))
 }

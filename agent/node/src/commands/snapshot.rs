@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use super::support::{failed, lock_in_turn, spec_here};
+use super::support::{failed, spec_here, wait_for_lock};
 use crate::backup::copy::copy;
 use crate::system::snapshots::list::all;
-use crate::system::snapshots::take::Taking;
+use crate::system::snapshots::take::Snapshotter;
 use host::linux::Linux;
 use model::paths::ROLE_FILE;
 use model::status::exit;
@@ -30,7 +30,7 @@ impl Now {
 
 fn now(role_file: &Path, if_due: bool) -> u8 {
     let host = Linux::default();
-    let _lock = match lock_in_turn(&host, "snapshot now") {
+    let _lock = match wait_for_lock(&host, "snapshot now") {
         Ok(lock) => lock,
         Err(error) => return failed(&error),
     };
@@ -38,10 +38,10 @@ fn now(role_file: &Path, if_due: bool) -> u8 {
         Ok(spec) => spec,
         Err(code) => return code,
     };
-    let taking = Taking { host: &host, spec: &spec };
-    let taken = match if_due.then(|| Ok(taking.is_due()? || taking.is_wanted())).transpose() {
+    let snapshotter = Snapshotter { host: &host, spec: &spec };
+    let taken = match if_due.then(|| Ok(snapshotter.is_due()? || snapshotter.is_wanted())).transpose() {
         Ok(Some(false)) => Ok(None),
-        Ok(_) => taking.take().map(Some),
+        Ok(_) => snapshotter.take().map(Some),
         Err(error) => Err(error),
     };
     match &taken {
@@ -55,7 +55,7 @@ fn now(role_file: &Path, if_due: bool) -> u8 {
         println!("{count} copied into {target}");
     }
     if (matches!(taken, Ok(Some(_))) || matches!(copied, Ok(1..)))
-        && let Err(error) = taking.announce()
+        && let Err(error) = snapshotter.announce()
     {
         eprintln!("kindling: the cluster does not know of it: {error}");
     }

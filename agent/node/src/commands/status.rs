@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::support::failed;
 use crate::system::status_record;
+use crate::system::vip_state;
 use host::Host;
 use host::linux::Linux;
 use model::paths::STATUS_FILE;
@@ -26,7 +27,7 @@ pub fn status(json: bool, wait_seconds: Option<u64>) -> u8 {
                     || status.failure.as_ref().is_some_and(|f| !f.retry) =>
             {
                 if json {
-                    status.vip = crate::system::vip_state::moves();
+                    status.vip = vip_state::moves();
                     println!(
                         "{}",
                         serde_json::to_string_pretty(&status)

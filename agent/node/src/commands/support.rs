@@ -43,6 +43,6 @@ pub fn spec_here(role_file: &Path, host: &dyn Host) -> Result<NodeSpec, u8> {
 
 /// As [`lock`], for the commands of timers, which wait for it: timers that are overdue all elapse at once, and the next try of a renewal
 /// would be a day later.
-pub fn lock_in_turn(host: &dyn Host, command: &str) -> Result<Flock<File>, StepError> {
+pub fn wait_for_lock(host: &dyn Host, command: &str) -> Result<Flock<File>, StepError> {
     await_lock(host, Path::new(LOCK), command, &mut |line| eprintln!("waiting: {line}"))
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::system::files::remove;
 use crate::system::leftovers::Leftover;
-use crate::system::snapshots::take::Taking;
+use crate::system::snapshots::take::Snapshotter;
 use crate::system::systemd::{self, Action};
 use crate::system::{kubeadm, runtime, seed_copies};
 use host::api::admin_client::AdminClient;
@@ -56,7 +56,7 @@ pub enum Part {
     /// Takes the secrets out of what cloud-init keeps of the seed.
     Seed,
     /// Puts the image's own files where others were.
-    PutBack(Vec<&'static str>),
+    RestoreDefaults(Vec<&'static str>),
     /// Starts what the image itself runs, with its own files.
     Restart,
     RoleFile,
@@ -77,7 +77,7 @@ impl Part {
             Self::Services(units) => format!("stop and disable {}", units.join(", ")),
             Self::Files(paths) => format!("remove {}", paths.join(", ")),
             Self::Seed => "blank the secrets in cloud-init's copies of the seed".into(),
-            Self::PutBack(paths) => format!("put the image's own {} back", paths.join(", ")),
+            Self::RestoreDefaults(paths) => format!("put the image's own {} back", paths.join(", ")),
             Self::Restart => {
                 format!("restart {} as the image has them", IMAGES_SERVICES.join(" and "))
             }
@@ -114,11 +114,11 @@ pub fn parts(spec: &NodeSpec, host: &dyn Host, force: bool) -> Result<Vec<Part>,
     if !units.is_empty() {
         parts.push(Part::Services(units));
     }
-    let Files { mut secret, put_back, others } = files(spec, host)?;
+    let Files { mut secret, restore_defaults, others } = files(spec, host)?;
     secret.retain(|path| !is_last || path != SNAPSHOTS);
     parts.extend([Part::Files(secret), Part::Seed]);
-    if !put_back.is_empty() {
-        parts.push(Part::PutBack(put_back));
+    if !restore_defaults.is_empty() {
+        parts.push(Part::RestoreDefaults(restore_defaults));
     }
     parts.extend([Part::Files(others), Part::Restart, Part::RoleFile]);
     Ok(parts)
@@ -145,7 +145,7 @@ struct Files {
     /// Removed before the others.
     secret: Vec<String>,
     /// Replaced by the image's own file.
-    put_back: Vec<&'static str>,
+    restore_defaults: Vec<&'static str>,
     others: Vec<String>,
 }
 
@@ -167,14 +167,14 @@ fn files(spec: &NodeSpec, host: &dyn Host) -> Result<Files, StepError> {
     let mut files = Files::default();
     for path in all {
         if exists(host, factory(path))? {
-            files.put_back.push(path);
+            files.restore_defaults.push(path);
         } else if SECRETS.contains(&path) {
             files.secret.push(path.to_owned());
         } else {
             files.others.push(path.to_owned());
         }
     }
-    files.put_back.sort_by_key(|path| !SECRETS.contains(path));
+    files.restore_defaults.sort_by_key(|path| !SECRETS.contains(path));
     for folder in Removal::ResetOfRegistries.paths() {
         files.others.extend(registries(host, folder)?);
     }
@@ -227,7 +227,7 @@ impl Reset {
     /// Finds what would stop a clean reset, before anything is done.
     fn check(&self, spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
         if matches!(spec.role, Role::Worker(_)) && self.kubeconfig.is_none() && exists(host, KUBELET_CONF)? {
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 "a worker may not drain and remove its own Node",
                 "give an administrator's kubeconfig (--kubeconfig FILE); or `kubectl drain` and `kubectl delete node` it elsewhere and reset with --force",
             ));
@@ -242,7 +242,7 @@ impl Reset {
         let kubeconfig = self.kubeconfig.as_deref().unwrap_or(Path::new(ADMIN_CONF)).display().to_string();
         let all = ["--kubeconfig", kubeconfig.as_str()].into_iter().chain(args.iter().copied());
         host.run(&Command::new("kubectl", all).timeout(DRAIN + Duration::from_secs(30))).map_err(|error| {
-            StepError::passing(
+            StepError::transient(
                 error.to_string(),
                 "repair it and run the reset again; if the cluster is gone for good: --force",
             )
@@ -285,7 +285,7 @@ impl Reset {
             Part::Withdraw => withdraw(spec, host),
             Part::EtcdMember => remove_member(spec, host, tell),
             Part::Snapshot => {
-                match (Taking { host, spec }).take() {
+                match (Snapshotter { host, spec }).take() {
                     Ok(snapshot) => tell(&snapshot.to_string()),
                     Err(error) => tell(&format!("there is no last snapshot: {error}")),
                 }
@@ -308,14 +308,14 @@ impl Reset {
                 }
                 Ok(())
             }
-            Part::PutBack(paths) => paths.iter().try_for_each(|path| put_back(host, path)),
+            Part::RestoreDefaults(paths) => paths.iter().try_for_each(|path| restore_defaults(host, path)),
             Part::Restart => start_as_the_image_does(host),
             Part::RoleFile => remove(host, &self.role_file),
         }
     }
 }
 
-fn put_back(host: &dyn Host, path: &str) -> Result<(), StepError> {
+fn restore_defaults(host: &dyn Host, path: &str) -> Result<(), StepError> {
     let own = factory(path);
     let (own, path) = (Path::new(&own), Path::new(path));
     let failed = |error: &std::io::Error| StepError::file("read", own, error);
@@ -339,7 +339,7 @@ fn withdraw(spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
     let Some(role) = spec.control_plane() else { return Ok(()) };
     let client = AdminClient::new(host, spec, role)?;
     control_planes::set(&client, &spec.name, None).map_err(|error| {
-        StepError::passing(
+        StepError::transient(
             error.to_string(),
             "repair it and run the reset again; if the cluster is gone for good: --force",
         )
@@ -371,7 +371,7 @@ fn members_without<'a>(
     let peers: BTreeSet<Ipv4Addr> = peers.into_iter().chain(later).collect();
     let told = peers.iter().find_map(|peer| Some((*peer, etcd.members(*peer).ok()?)));
     let Some((teller, members)) = told else {
-        return Err(StepError::lasting(
+        return Err(StepError::permanent(
             "no other etcd member answers: without this machine the cluster would be gone",
             "power the others on; to end the cluster on this machine: --force",
         ));
@@ -380,7 +380,7 @@ fn members_without<'a>(
     let healthy =
         others.iter().filter(|m| m.address().is_some_and(|address| etcd.answers(address).is_ok())).count();
     if healthy < others.len() / 2 + 1 {
-        return Err(StepError::lasting(
+        return Err(StepError::permanent(
             format!(
                 "only {healthy} of the {} other etcd members are healthy: without this one they have no quorum",
                 others.len()

@@ -7,12 +7,12 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use crate::system::api::told;
+use crate::system::api::log_wait;
 use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
 use host::api::lease::Lock;
-use host::api::upgrade::{Known, PATH, be_quiet};
+use host::api::upgrade::{PATH, UpgradeState, schedule_pause};
 use host::error::StepError;
 use host::kube::{KubeError, Method};
 use model::role::components::Component;
@@ -53,11 +53,11 @@ impl<'a> Change<'a> {
             let others = members.iter().filter(|it| !it.is_at(leader) && it.started && !it.learner);
             let Some(next) = others.min_by_key(|it| !it.is_at(next)) else { return Ok(None) };
             let at = host.clock().at + notice.as_secs_f64();
-            client.send(Method::Patch, PATH, Some(&be_quiet(at).body()))?;
+            client.send(Method::Patch, PATH, Some(&schedule_pause(at).body()))?;
             Ok(Some((next.id, at)))
         };
         let announced =
-            announced().map_err(|error| StepError::passing(error.to_string(), "it is tried again"))?;
+            announced().map_err(|error| StepError::transient(error.to_string(), "it is tried again"))?;
         Ok(announced.map(|(next, at)| Self { host, etcd, leader, next, at }))
     }
 
@@ -69,19 +69,21 @@ impl<'a> Change<'a> {
         until(self.host, self.at + STILL.as_secs_f64() / 2.0);
         match self.etcd.follow(self.leader, self.next) {
             Ok(()) => log::info!("another member of etcd leads"),
-            Err(error) => told(&format!("etcd keeps its leader: {error}")),
+            Err(error) => log_wait(&format!("etcd keeps its leader: {error}")),
         }
         Ok(())
     }
 }
 
 /// Has the API server of this machine stand still when it is time for that.
-pub fn stand_still(host: &dyn Host, spec: &NodeSpec, known: &Known) {
+pub fn pause_apiserver(host: &dyn Host, spec: &NodeSpec, upgrade_state: &UpgradeState) {
     let is_near = |at: &f64| (0.0..AHEAD).contains(&(at - host.clock().at));
-    let Some(at) = known.quiet.filter(is_near).filter(|_| spec.control_plane().is_some()) else { return };
+    let Some(at) = upgrade_state.pause_at.filter(is_near).filter(|_| spec.control_plane().is_some()) else {
+        return;
+    };
     until(host, at);
     // The kubelet starts it again should it not go on.
-    if let Err(error) = host.hold(Component::ApiServer.name(), STILL) {
+    if let Err(error) = host.pause_process(Component::ApiServer.name(), STILL) {
         log::warn!("the API server does not stand still: {error}");
     }
 }

@@ -6,7 +6,7 @@ use crate::system::api::kubelet;
 use host::Host;
 use host::api::endpoint::endpoint_servers;
 use host::api::read::OneServer;
-use host::api::upgrade::{Known, read_as_anybody, read_as_node};
+use host::api::upgrade::{UpgradeState, read_as_anybody, read_as_node};
 use host::kube::{Credentials, KubeError};
 use model::role::NodeSpec;
 
@@ -15,7 +15,7 @@ pub const PAUSE: Duration = Duration::from_secs(2);
 
 /// The upgrade, asked for as the kubelet, or as anybody where there is none; `None` where there is no upgrade, and where the API does not
 /// say.
-pub fn known(host: &dyn Host, spec: &NodeSpec) -> Option<Known> {
+pub fn upgrade_state(host: &dyn Host, spec: &NodeSpec) -> Option<UpgradeState> {
     let is_node = spec.kubernetes().is_some();
     let (server, credentials) = if is_node {
         kubelet(host, spec).ok()?
@@ -23,8 +23,8 @@ pub fn known(host: &dyn Host, spec: &NodeSpec) -> Option<Known> {
         (endpoint_servers(host, spec).ok()?.into_iter().next()?, Credentials::Anonymous)
     };
     let api = OneServer { host, server, credentials, timeout: Duration::from_secs(10) };
-    let known = if is_node { read_as_node(&api) } else { read_as_anybody(&api) };
-    known.unwrap_or_else(|error| {
+    let upgrade_state = if is_node { read_as_node(&api) } else { read_as_anybody(&api) };
+    upgrade_state.unwrap_or_else(|error| {
         if !matches!(error, KubeError::Unreachable { .. }) {
             log::warn!("{error}");
         }

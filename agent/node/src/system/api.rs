@@ -6,14 +6,14 @@ use host::api::endpoint::endpoint_servers;
 use host::api::read::OneServer;
 use host::error::StepError;
 use host::kube::{Credentials, KubeError, Server};
-use host::retry::{Attempt, Patience, Reason, wait};
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Host, read_text};
 use model::paths::KUBELET_CERTIFICATE;
 use model::ports::API_SERVER;
 use model::role::NodeSpec;
 use model::role::types::Secret;
 
-pub fn unanswered(error: KubeError) -> StepError {
+pub fn api_error(error: KubeError) -> StepError {
     Reason::from(error).into()
 }
 
@@ -23,17 +23,17 @@ pub const API: u64 = 600;
 pub const UNANSWERED: &str = "`kindling status --cluster` on the workstation says which API server or load balancer fails; if none does, check this machine's network";
 
 /// Asks the API until it answers: control planes come and go meanwhile.
-pub fn answered<T>(host: &dyn Host, ask: impl Fn() -> Result<T, StepError>) -> Result<T, StepError> {
+pub fn retry_api<T>(host: &dyn Host, ask: impl Fn() -> Result<T, StepError>) -> Result<T, StepError> {
     let attempt = || match ask() {
         Ok(answer) => Attempt::Ready(answer),
         Err(error) if error.retry => Attempt::not_yet(error.cause),
         Err(error) => Attempt::Never(error),
     };
-    wait(host, Patience::seconds(API), &mut told, attempt, UNANSWERED)
+    wait(host, RetryPolicy::seconds(API), &mut log_wait, attempt, UNANSWERED)
 }
 
 /// Notes what is waited for in the journal.
-pub fn told(what: &str) {
+pub fn log_wait(what: &str) {
     log::info!("waiting: {what}");
 }
 

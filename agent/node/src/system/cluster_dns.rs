@@ -10,7 +10,7 @@ use host::api::eviction::evict;
 use host::api::objects::{List, Node};
 use host::api::read::Reader;
 use host::kube::KubeError;
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 use model::role::NodeSpec;
 
 /// The most seconds that a bring-up waits for pods to be moved: the cluster works without it.
@@ -20,7 +20,7 @@ pub const RESYNC_PERIOD: Duration = Duration::from_secs(30);
 /// The longest interval between two checks of cluster DNS, which is the last thing that a bootstrap waits for.
 pub const MAX_POLL_INTERVAL: Duration = Duration::from_millis(700);
 
-pub fn judge_spread(client: &AdminClient<'_>) -> Result<(Answers, Spread), KubeError> {
+pub fn evaluate_spread(client: &AdminClient<'_>) -> Result<(Answers, Spread), KubeError> {
     let answers = Answers::ask(client)?;
     let nodes: List<Node> = client.read("/api/v1/nodes")?;
     let spread = spread(&answers, &nodes.items);
@@ -31,7 +31,7 @@ pub fn judge_spread(client: &AdminClient<'_>) -> Result<(Answers, Spread), KubeE
 /// another machine. Every control plane does so when it has joined, so several may at once: they choose the same pod, by
 /// its UID, and only while all run, so that one always stays. At most one is evicted in a run, and whatever comes of it,
 /// the node's bring-up goes on.
-pub fn act_spread(
+pub fn spread_pods(
     client: &AdminClient<'_>,
     spec: &NodeSpec,
     resync: bool,
@@ -41,7 +41,7 @@ pub fn act_spread(
     let host = client.host();
     let resync_until = host.now() + RESYNC_PERIOD;
     let attempt = || {
-        let (answers, spread) = match judge_spread(client) {
+        let (answers, spread) = match evaluate_spread(client) {
             Ok(found) => found,
             Err(error) => return Attempt::not_yet(error),
         };
@@ -75,17 +75,17 @@ pub fn act_spread(
             },
         }
     };
-    let patience =
-        Patience { longest: MAX_POLL_INTERVAL, ..Patience::seconds(MOVE.min(spec.deadlines.ready)) };
-    match wait(host, patience, waiting, attempt, "") {
+    let retry_policy =
+        RetryPolicy { longest: MAX_POLL_INTERVAL, ..RetryPolicy::seconds(MOVE.min(spec.deadlines.ready)) };
+    match wait(host, retry_policy, waiting, attempt, "") {
         Ok(placement) => placement,
         Err(error) => format!("warning: {}", error.cause),
     }
 }
 
 /// Spreads cluster DNS again after nodes were emptied one after the other: in a small cluster all of it is where the last ones went.
-pub fn spread_again(spec: &NodeSpec, client: &AdminClient<'_>) {
-    let outcome = act_spread(client, spec, false, &mut |what| log::info!("waiting: {what}"));
+pub fn rebalance(spec: &NodeSpec, client: &AdminClient<'_>) {
+    let outcome = spread_pods(client, spec, false, &mut |what| log::info!("waiting: {what}"));
     log::info!("cluster DNS: {outcome}");
 }
 

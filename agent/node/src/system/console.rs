@@ -79,7 +79,7 @@ pub fn warn(message: &str) {
 }
 
 impl Observer for Lines {
-    fn tell(&mut self, line: &ConsoleLine) {
+    fn on_line(&mut self, line: &ConsoleLine) {
         if !self.journal {
             println!("{line}");
             return;
@@ -110,7 +110,7 @@ impl Observer for Lines {
 
 /// A receiver of each line of the run, as it happens.
 pub trait Observer {
-    fn tell(&mut self, line: &ConsoleLine);
+    fn on_line(&mut self, line: &ConsoleLine);
 }
 
 #[cfg(test)]

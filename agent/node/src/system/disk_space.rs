@@ -33,7 +33,7 @@ impl Space {
             return Ok(());
         }
         let [free, needed, taken] = [self.free, needed, bytes].map(|bytes| bytes >> 20);
-        Err(StepError::passing(
+        Err(StepError::transient(
             format!(
                 "/var has {free} MiB free, and {needed} are needed: {taken} for {what}, and {percent} % that stay free"
             ),
@@ -58,7 +58,7 @@ fn numbers<const N: usize>(host: &dyn Host, command: &Command) -> Result<[u64; N
     let said = host.run(command)?.stdout;
     let numbers: Vec<u64> = said.split_whitespace().filter_map(|word| word.parse().ok()).collect();
     numbers.try_into().map_err(|_| {
-        StepError::lasting(
+        StepError::permanent(
             format!("`{command}` names no number: {}", said.trim()),
             "run it on that machine to see why",
         )

@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use super::images;
 use super::systemd;
+use crate::system::image;
 use host::{Command, Host, may_exist, readable_text};
 use model::image::Image;
 use model::paths::{
@@ -165,7 +166,7 @@ impl Facts {
             machine_id: readable_text(host, "/etc/machine-id")
                 .map(|t| t.trim().to_owned())
                 .filter(|t| !t.is_empty()),
-            image: crate::system::image::running(host),
+            image: image::running(host),
             product_uuid: readable_text(host, "/sys/class/dmi/id/product_uuid")
                 .map(|t| t.trim().to_lowercase()),
             no_sys_resource: lines("/proc/self/status")

@@ -20,7 +20,7 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     };
     let cause =
         format!("the seed belongs to another cluster: its {part} is {theirs}, but this node has {ours}");
-    Err(StepError::lasting(cause, REMEDY))
+    Err(StepError::permanent(cause, REMEDY))
 }
 
 /// `spec` if it passes [`check`], otherwise the role file that was last applied. Snapshots, certificate renewal and

@@ -151,7 +151,7 @@ pub fn import(host: &dyn Host) -> Result<Vec<String>, StepError> {
     if failed.is_empty() {
         return Ok(done);
     }
-    Err(StepError::passing(
+    Err(StepError::transient(
         failed.join("; "),
         "bring the archive again, as `docker save` or `ctr images export` writes it",
     ))

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::facts::Facts;
 use host::error::StepError;
-use host::{Command, CommandError, Host, Output, complaint, exists, readable_text};
+use host::{Command, CommandError, Host, Output, error_summary, exists, readable_text};
 use model::paths::{KUBEADM_LOG, KUBEADM_TRACES};
 use model::role::{Kubernetes, Mask, NodeSpec};
 use model::{cri_socket, render};
@@ -82,14 +82,14 @@ pub fn told_of(
             CommandError::Timeout { .. } => format!("{starved}; {KUBEADM_LOG} has kubeadm's output"),
             _ => format!("{KUBEADM_LOG} has kubeadm's output; `journalctl -b -u kubelet` and `crictl ps -a` say what the kubelet did"),
         };
-        StepError::passing(told(&error, what, why), remedy)
+        StepError::transient(told(&error, what, why), remedy)
     })
 }
 
 /// kubeadm's own error first, then the component that ended, last how kubeadm was called.
 pub fn told(error: &CommandError, what: &str, why: &str) -> String {
     match error {
-        CommandError::Failed { status, output, .. } => match complaint(output) {
+        CommandError::Failed { status, output, .. } => match error_summary(output) {
             said if said.is_empty() => format!("kubeadm {what} failed without a message ({status}){why}"),
             said => format!("{said}{why} (kubeadm {what}: {status})"),
         },

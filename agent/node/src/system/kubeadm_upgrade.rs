@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use super::api::unanswered;
+use super::api::api_error;
 use super::facts::Facts;
 use super::kubeadm::environment;
 use super::{files, kubeadm, kubeconfig, static_pods};
@@ -40,7 +40,7 @@ pub fn run(
     let ended = host.run_watched(&command, Duration::from_secs(1), &mut || {
         let now = readable_text(host, ETCD_MANIFEST);
         if now.is_some() && now != manifest {
-            static_pods::start_at_once(host, spec);
+            static_pods::restart_api_server(host, spec);
             manifest = now;
         }
         ControlFlow::Continue(())
@@ -51,9 +51,9 @@ pub fn run(
 }
 
 pub fn cluster_version(client: &AdminClient<'_>) -> Result<KubernetesVersion, StepError> {
-    let config: ConfigMap = client.read(PATH).map_err(unanswered)?;
+    let config: ConfigMap = client.read(PATH).map_err(api_error)?;
     ClusterConfiguration::of(&config).and_then(|config| config.version()).ok_or_else(|| {
-        StepError::lasting(
+        StepError::permanent(
             "the ConfigMap kubeadm-config names no version",
             "`kubectl -n kube-system edit configmap kubeadm-config`: ClusterConfiguration must have `kubernetesVersion`",
         )

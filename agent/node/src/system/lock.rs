@@ -8,7 +8,7 @@ use nix::fcntl::{Flock, FlockArg};
 
 use host::Host;
 use host::error::StepError;
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 
 /// Seconds for which a timer's command waits for the machine's lock.
 const LOCK_WITHIN: u64 = 600;
@@ -24,7 +24,7 @@ pub fn await_lock(
         Ok(lock) => Attempt::Ready(lock),
         Err(error) => Attempt::not_yet(error.cause),
     };
-    wait(host, Patience::seconds(LOCK_WITHIN), waiting, attempt, WHEN_IT_IS_DONE)
+    wait(host, RetryPolicy::seconds(LOCK_WITHIN), waiting, attempt, WHEN_IT_IS_DONE)
 }
 
 pub fn lock_at(path: &Path, command: &str) -> Result<Flock<File>, StepError> {
@@ -40,7 +40,7 @@ pub fn lock_at(path: &Path, command: &str) -> Result<Flock<File>, StepError> {
         Err((mut file, _)) => {
             let mut holder = String::new();
             let _ = file.read_to_string(&mut holder);
-            Err(StepError::passing(
+            Err(StepError::transient(
                 format!(
                     "`kindling {holder}` runs on this machine, and changes it: `kindling {command}` must wait"
                 ),

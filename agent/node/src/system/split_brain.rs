@@ -25,7 +25,7 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let others = others.iter().filter(|ip| **ip != spec.address());
     let lists = others.filter_map(|other| Some((other, etcd.members(*other).ok()?)));
     match lists.into_iter().find(|(_, members)| member_at(members, spec.address()).is_none()) {
-        Some((peer, _)) => Err(StepError::lasting(
+        Some((peer, _)) => Err(StepError::permanent(
             format!(
                 "the cluster went on without this machine: etcd on {peer} does not know the member whose data is here"
             ),

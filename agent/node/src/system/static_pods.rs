@@ -37,25 +37,25 @@ pub fn stop_control_plane(host: &dyn Host) -> Result<(), StepError> {
 }
 
 /// Stops a component of the control plane, where it runs.
-pub fn stop_component(host: &dyn Host, component: &str, patience: Duration) -> Result<(), StepError> {
+pub fn stop_component(host: &dyn Host, component: &str, grace_period: Duration) -> Result<(), StepError> {
     let running = containers(host, component)?;
     if !running.is_empty() {
-        host.run(&stop_containers(&running, patience))?;
+        host.run(&stop_containers(&running, grace_period))?;
     }
     Ok(())
 }
 
 /// Stops the containers; each has this long to end by itself.
-pub fn stop_containers(containers: &[String], patience: Duration) -> Command {
-    let timeout = format!("--timeout={}", patience.as_secs());
+pub fn stop_containers(containers: &[String], grace_period: Duration) -> Command {
+    let timeout = format!("--timeout={}", grace_period.as_secs());
     let stop = ["stop", &timeout].into_iter().chain(containers.iter().map(String::as_str));
-    Command::new("crictl", stop).timeout(patience * 2)
+    Command::new("crictl", stop).timeout(grace_period * 2)
 }
 
 /// Stops the API server beside an etcd whose manifest has changed; the kubelet starts it again. Before it starts the new etcd, the kubelet
 /// has that very API server remove the old pod's mirror, and without etcd the request hangs for half a minute. One that is gone
 /// refuses it at once.
-pub fn start_at_once(host: &dyn Host, spec: &NodeSpec) {
+pub fn restart_api_server(host: &dyn Host, spec: &NodeSpec) {
     let address = SocketAddr::from((spec.address(), API_SERVER));
     // It may be gone already, and each stop makes the kubelet wait longer. Where the stop fails the new etcd only comes later.
     if host.accepts(address, Duration::from_secs(1))

@@ -19,6 +19,6 @@ pub fn earlier(host: &dyn Host) -> Result<Option<Status>, StepError> {
                 "see the kernel's log for disk errors; give the machine a new disk, or run `kindling reset` and boot it again"
             }
         };
-        StepError::lasting(format!("cannot go on from {STATUS_FILE}: {error}"), remedy)
+        StepError::permanent(format!("cannot go on from {STATUS_FILE}: {error}"), remedy)
     })
 }

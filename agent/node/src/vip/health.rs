@@ -25,7 +25,7 @@ pub struct Rules {
     pub deadline: Duration,
     /// The deadline once the server is found unhealthy: no decision waits for the next answer then, and each handshake that
     /// is given up and begun again takes the server's time from those that would succeed.
-    pub patience: Duration,
+    pub retry_policy: Duration,
     refused: u32,
     silent: u32,
     late: u32,
@@ -46,7 +46,7 @@ impl Rules {
             Check::Proxy => Self {
                 pause: Duration::from_millis(50),
                 deadline: Duration::from_millis(240),
-                patience: Duration::from_millis(240),
+                retry_policy: Duration::from_millis(240),
                 refused: 2,
                 silent: 1,
                 late: 6,
@@ -57,7 +57,7 @@ impl Rules {
             Check::ApiServer => Self {
                 pause: Duration::from_millis(200),
                 deadline: Duration::from_secs(2),
-                patience: Duration::from_secs(20),
+                retry_policy: Duration::from_secs(20),
                 refused: 2,
                 silent: 2,
                 late: 4,

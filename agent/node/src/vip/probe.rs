@@ -42,7 +42,7 @@ impl Probe {
         let target = match (check, address.ip()) {
             (Check::ApiServer, IpAddr::V4(ip)) => {
                 let server = Server::at(ca, ip, address.port());
-                Target::ApiServer(Box::new(Kube::new(server, Credentials::Anonymous, rules.patience)?))
+                Target::ApiServer(Box::new(Kube::new(server, Credentials::Anonymous, rules.retry_policy)?))
             }
             _ => Target::Proxy(address),
         };
@@ -57,7 +57,7 @@ impl Probe {
             Target::Proxy(address) => proxy(*address, self.rules.deadline),
             Target::ApiServer(kube) => {
                 let decided = self.silent >= self.rules.decided();
-                let deadline = if decided { self.rules.patience } else { self.rules.deadline };
+                let deadline = if decided { self.rules.retry_policy } else { self.rules.deadline };
                 let start = Instant::now();
                 let outcome = api_server(kube, deadline);
                 let took = start.elapsed();
@@ -108,8 +108,8 @@ fn answer(stream: &mut TcpStream, deadline: Duration) -> io::Result<[u8; 12]> {
     // A socket's own timeout ends up to 36 ms late on a kernel of 250 Hz (its timer wheel), which looks like a busy
     // machine; poll(2) has a finer clock.
     let deadline = deadline.max(LEAST);
-    let patience = PollTimeout::try_from(deadline).map_err(io::Error::other)?;
-    if poll(&mut [PollFd::new(stream.as_fd(), PollFlags::POLLIN)], patience)? == 0 {
+    let retry_policy = PollTimeout::try_from(deadline).map_err(io::Error::other)?;
+    if poll(&mut [PollFd::new(stream.as_fd(), PollFlags::POLLIN)], retry_policy)? == 0 {
         return Err(ErrorKind::TimedOut.into());
     }
     stream.set_read_timeout(Some(deadline))?;

@@ -19,6 +19,7 @@ use super::health::{Health, Outcome, Rules};
 use super::learn;
 use super::probe::Probe;
 use super::weight::weight;
+use crate::system::console;
 use crate::system::vip_state::State;
 use host::Host;
 use host::linux::Linux;
@@ -72,9 +73,9 @@ pub fn run(ca_file: &Path) -> io::Result<()> {
 /// Only learns of API servers: on the only machine that may hold the VIP there is nothing to decide.
 fn only_learn() -> ! {
     let systemd = Systemd::new();
-    systemd.tell("READY=1");
+    systemd.notify("READY=1");
     loop {
-        systemd.tell("WATCHDOG=1");
+        systemd.notify("WATCHDOG=1");
         thread::sleep(Duration::from_secs(1));
     }
 }
@@ -134,14 +135,14 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
     let mut health = Health::new(rules, state.healthy);
     let mut checked = now();
     let mut before = state.clone();
-    systemd.tell("READY=1");
+    systemd.notify("READY=1");
     loop {
         // Written before the change is logged and saved: a MASTER without its bonus loses to one that wakes up.
         let master = state.master_since.map(|since| Duration::from_secs_f64((now() - since).max(0.0)));
         let leaves = Path::new(VIP_LEAVES).exists();
         ensure_weight(weight(health.healthy && !leaves, master.filter(|_| !leaves)))?;
         if state != before {
-            state.tell_since(&before);
+            state.log_changes_since(&before);
             state.save()?;
             before = state.clone();
         }
@@ -156,8 +157,8 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return Err(io::Error::other("a thread has ended")),
         }
-        if now() - checked < (rules.patience + STALE).as_secs_f64() {
-            systemd.tell("WATCHDOG=1");
+        if now() - checked < (rules.retry_policy + STALE).as_secs_f64() {
+            systemd.notify("WATCHDOG=1");
         }
     }
 }
@@ -174,17 +175,17 @@ impl State {
     }
 
     /// Logs what changed, in the journal and on the console.
-    fn tell_since(&mut self, before: &Self) {
+    fn log_changes_since(&mut self, before: &Self) {
         if let Some(healthy) = self.healthy.filter(|_| self.healthy != before.healthy) {
             log::info!("this machine is {}healthy", if healthy { "" } else { "not " });
         }
         let Some(last) = self.moves.last().filter(|_| self.moves != before.moves) else { return };
         let (up, line) = (last.up, vip_line(last.holds));
         log::info!("{line}");
-        crate::system::console::print(line);
+        console::print(line);
         if let Some(line) = self.restless(up) {
             log::warn!("{line}");
-            crate::system::console::print(&line);
+            console::print(&line);
         }
     }
 
@@ -231,7 +232,7 @@ impl Systemd {
         Self(socket.and_then(|path| Some((UnixDatagram::unbound().ok()?, path))))
     }
 
-    fn tell(&self, what: &str) {
+    fn notify(&self, what: &str) {
         if let Some((socket, path)) = &self.0 {
             let _ = socket.send_to(what.as_bytes(), path);
         }

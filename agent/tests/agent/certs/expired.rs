@@ -116,7 +116,7 @@ fn a_power_cut_or_an_error_in_the_renewal_at_boot_is_recovered_from() {
                 host.boot();
                 let last = host.log.borrow().last().cloned().unwrap_or_default();
                 let why = format!("{cut:?} {n}, {end:?}: {last}");
-                put_back(&host).unwrap_or_else(|e| panic!("{why}: {e}"));
+                restore_certs(&host).unwrap_or_else(|e| panic!("{why}: {e}"));
                 let status = run(&spec, &host);
                 assert_eq!(status.state, State::Done, "{why}: {:?}", status.failure);
                 assert_awake(&host, &why);

@@ -19,7 +19,7 @@ use model::status::State;
 use model::text::input::Source;
 use node::certs::renew::{Renewal, due};
 use node::system::certificates::list::{Renewer, ended, entries};
-use node::system::certificates::renewal::put_back;
+use node::system::certificates::renewal::restore_certs;
 use time::Duration;
 
 const PAIRS: &[&str] = &[
@@ -208,7 +208,7 @@ fn a_power_cut_at_any_effect_is_recovered_from() {
                 let why = format!("{cut:?} {n}, {end:?}: {last}");
                 // Until the next renewal it is a control plane like any other.
                 let up = host.clone();
-                put_back(&up).unwrap_or_else(|e| panic!("{why}: {e}"));
+                restore_certs(&up).unwrap_or_else(|e| panic!("{why}: {e}"));
                 let status = run(&spec("cp1"), &up);
                 assert_eq!(status.state, State::Done, "{why}: {:?}", status.failure);
                 renew(&host).unwrap_or_else(|e| panic!("{why}: {e}"));
@@ -221,7 +221,7 @@ fn a_power_cut_at_any_effect_is_recovered_from() {
 #[test]
 fn nothing_is_renewed_while_an_upgrade_is_or_may_be_under_way() {
     let host = control_plane(Duration::days(300));
-    let mut upgrade = host::api::upgrade::config_map(&crate::upgrade::order()).data;
+    let mut upgrade = host::api::upgrade::config_map(&crate::upgrade::upgrade_spec()).data;
     host.cluster.borrow_mut().upgrade = Some(upgrade.clone());
     assert!(renew(&host).expect("it is left for later").starts_with("the cluster is being upgraded"));
     upgrade.insert("wish".into(), "\"of a later version\"".into());

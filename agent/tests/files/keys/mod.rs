@@ -93,7 +93,7 @@ fn every_key_reaches_the_machines_of_every_version_and_runtime_or_is_refused() {
 fn a_machine_waits_as_long_as_its_deadlines_say() {
     struct Silent;
     impl Observer for Silent {
-        fn tell(&mut self, _: &ConsoleLine) {}
+        fn on_line(&mut self, _: &ConsoleLine) {}
     }
     for (key, cluster_is_up, step) in [("cluster", false, "join"), ("ready", true, "ready")] {
         for seconds in [77, 777] {

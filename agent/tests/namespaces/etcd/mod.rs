@@ -92,7 +92,7 @@ impl Heard {
 }
 
 impl Observer for &Heard {
-    fn tell(&mut self, line: &ConsoleLine) {
+    fn on_line(&mut self, line: &ConsoleLine) {
         *self.0.lock().unwrap() += &format!("{line}\n");
     }
 }

@@ -64,7 +64,7 @@ impl OfCluster {
 fn has_own_etcd(kube: &Kube) -> Result<(), StepError> {
     let kubeadm: Option<ConfigMap> = kube.find(cluster_configuration::PATH).map_err(refused)?;
     if kubeadm.as_ref().and_then(ClusterConfiguration::of).is_some_and(|it| it.has_external_etcd()) {
-        return Err(StepError::lasting(
+        return Err(StepError::permanent(
             "the cluster's etcd is on machines of its own, which have no Nodes",
             "`kindling snapshot fetch` copies its data here; on one of its machines `kindling snapshot list` and `now` work without --kubeconfig",
         ));
@@ -114,7 +114,7 @@ fn now(kube: &Kube) -> Result<(), StepError> {
             let late = waited.join(", ");
             waited.iter().try_for_each(|node| want(kube, node, false)).map_err(refused)?;
             let minutes = LONGEST.as_secs() / 60;
-            return Err(StepError::passing(
+            return Err(StepError::transient(
                 format!("{late}: no snapshot in {minutes} minutes"),
                 "`journalctl -u kindling-snapshot -u kindling-upgrade` on it says why",
             ));

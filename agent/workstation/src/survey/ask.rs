@@ -78,7 +78,7 @@ pub fn refused(error: KubeError) -> StepError {
         }
         _ => "try again; `kindling status` on a control plane's console says what is amiss there",
     });
-    StepError::passing(error.to_string(), remedy)
+    StepError::transient(error.to_string(), remedy)
 }
 
 /// A client of the endpoint, or of any control plane that answers in its place.

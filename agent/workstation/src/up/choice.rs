@@ -11,7 +11,7 @@ use super::{DriverName, UpError, tools};
 
 /// The driver that the operator asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Wish {
+pub enum DriverChoice {
     Auto,
     Qemu,
     Machines,
@@ -101,13 +101,13 @@ impl std::fmt::Display for Choice {
 }
 
 /// Chooses a driver; `there` is that of the machines in the state folder.
-pub fn choose(wish: Wish, there: Option<DriverName>, means: &Means) -> Result<Choice, UpError> {
+pub fn choose(wish: DriverChoice, there: Option<DriverName>, means: &Means) -> Result<Choice, UpError> {
     let plain = |driver| Choice { driver, why: None };
     match (wish, there) {
-        (Wish::Qemu, _) => return Ok(plain(DriverName::Qemu)),
-        (Wish::Machines, _) => return Ok(plain(DriverName::Machines)),
-        (Wish::Auto, Some(driver)) => return Ok(plain(driver)),
-        (Wish::Auto, None) => {}
+        (DriverChoice::Qemu, _) => return Ok(plain(DriverName::Qemu)),
+        (DriverChoice::Machines, _) => return Ok(plain(DriverName::Machines)),
+        (DriverChoice::Auto, Some(driver)) => return Ok(plain(driver)),
+        (DriverChoice::Auto, None) => {}
     }
     let Err(no_kvm) = &means.kvm else { return Ok(plain(DriverName::Qemu)) };
     if means.root && means.nspawn {
@@ -162,20 +162,21 @@ mod tests {
             (Err(denied()), false, false, None),
         ] {
             let means = means(kvm, root, nspawn);
-            let got = choose(Wish::Auto, None, &means).ok().map(|choice| choice.driver);
+            let got = choose(DriverChoice::Auto, None, &means).ok().map(|choice| choice.driver);
             assert_eq!(got, wanted, "{means:?}");
         }
     }
 
     #[test]
     fn one_line_says_why_it_is_machines() {
-        let choice = choose(Wish::Auto, None, &means(Err(NoKvm::NoFlag), true, true)).expect("a driver");
+        let choice =
+            choose(DriverChoice::Auto, None, &means(Err(NoKvm::NoFlag), true, true)).expect("a driver");
         assert_eq!(
             choice.why.expect("a reason"),
             "no KVM (/dev/kvm is there, but /proc/cpuinfo shows neither vmx nor svm): machines in namespaces instead, \
              minutes where emulation takes tens of minutes; --driver qemu emulates"
         );
-        let choice = choose(Wish::Auto, None, &means(Ok(()), true, true)).expect("a driver");
+        let choice = choose(DriverChoice::Auto, None, &means(Ok(()), true, true)).expect("a driver");
         assert_eq!(choice, Choice { driver: DriverName::Qemu, why: None });
     }
 
@@ -183,14 +184,16 @@ mod tests {
     fn where_neither_can_be_had_one_error_names_both_remedies() {
         let denied = NoKvm::NotOpened("Permission denied (os error 13)".into());
         assert_eq!(
-            choose(Wish::Auto, None, &means(Err(denied), false, true)).expect_err("no driver").to_string(),
+            choose(DriverChoice::Auto, None, &means(Err(denied), false, true))
+                .expect_err("no driver")
+                .to_string(),
             "neither virtual machines nor machines in namespaces can be had here: no KVM (/dev/kvm cannot be opened: \
              Permission denied (os error 13)), and this user is not root\n  \
              remedy: for virtual machines: add this user to the group kvm and log in again; for machines in namespaces: \
              run it as root; --driver qemu emulates a processor, which takes tens of minutes"
         );
-        let error =
-            choose(Wish::Auto, None, &means(Err(NoKvm::NoDevice), true, false)).expect_err("no driver");
+        let error = choose(DriverChoice::Auto, None, &means(Err(NoKvm::NoDevice), true, false))
+            .expect_err("no driver");
         let text = error.to_string();
         assert!(text.contains("and systemd-nspawn is not installed"), "{text}");
         assert!(
@@ -204,10 +207,10 @@ mod tests {
         use DriverName::{Machines, Qemu};
         let nothing = means(Err(NoKvm::NoDevice), false, false);
         let driver = |wish, there| choose(wish, there, &nothing).expect("a driver").driver;
-        assert_eq!(driver(Wish::Qemu, Some(Machines)), Qemu);
-        assert_eq!(driver(Wish::Machines, Some(Qemu)), Machines);
-        assert_eq!(driver(Wish::Auto, Some(Qemu)), Qemu);
+        assert_eq!(driver(DriverChoice::Qemu, Some(Machines)), Qemu);
+        assert_eq!(driver(DriverChoice::Machines, Some(Qemu)), Machines);
+        assert_eq!(driver(DriverChoice::Auto, Some(Qemu)), Qemu);
         let all = means(Ok(()), true, true);
-        assert_eq!(choose(Wish::Auto, Some(Machines), &all).expect("a driver").driver, Machines);
+        assert_eq!(choose(DriverChoice::Auto, Some(Machines), &all).expect("a driver").driver, Machines);
     }
 }

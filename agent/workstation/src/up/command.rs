@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap_complete::ArgValueCompleter;
 use model::status::exit;
 
-use super::{DownOptions, Power, UpError, UpOptions, Wish};
+use super::{DownOptions, DriverChoice, Power, UpError, UpOptions};
 use crate::help::shell;
 
 // Not `Up`: clap names a group of arguments by each of the two, and they must differ.
@@ -23,7 +23,7 @@ pub struct UpFlags {
     /// qemu; machines: systemd-nspawn in namespaces, as root; auto: what is there already, else qemu where KVM can be
     /// used and machines where not
     #[arg(long, value_enum, default_value = "auto", hide_possible_values = true)]
-    driver: Wish,
+    driver: DriverChoice,
     /// Only print which driver it would be
     #[arg(long)]
     which_driver: bool,

@@ -36,7 +36,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::cluster_file;
-pub use choice::{Choice, Wish};
+pub use choice::{Choice, DriverChoice};
 pub use command::{DownFlags, PowerOptions, UpFlags, serve};
 pub use driver::DriverName;
 pub use error::UpError;

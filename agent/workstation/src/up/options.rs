@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::{DriverName, Wish};
+use super::{DriverChoice, DriverName};
 
 #[derive(Debug, Clone)]
 pub struct UpOptions {
@@ -13,7 +13,7 @@ pub struct UpOptions {
     pub seeds: PathBuf,
     /// The folder that `image/bake` wrote.
     pub image: PathBuf,
-    pub driver: Wish,
+    pub driver: DriverChoice,
     /// The state folder; `.kindling/CLUSTER` below the current folder where `None`.
     pub state: Option<PathBuf>,
     /// Virtual CPUs of each machine; QEMU only, as machines in namespaces share the host's.
@@ -47,7 +47,7 @@ impl UpOptions {
             cluster,
             seeds,
             image,
-            driver: Wish::Auto,
+            driver: DriverChoice::Auto,
             state: None,
             cpus: 2,
             memory_mb: None,

@@ -36,7 +36,7 @@ impl Queue<'_> {
         let why = match because {
             Because::Rested => "what came before is at rest",
             Because::Settling => "what came before is Ready, and not at rest for too long",
-            Because::Patience => "what came before is not Ready for too long, and may wait for it",
+            Because::RetryPolicy => "what came before is not Ready for too long, and may wait for it",
         };
         screen.say(&format!("[{:6.1} s] powered on: {} ({why})", now.as_secs_f64(), turn.names.join(", ")));
         for node in on {

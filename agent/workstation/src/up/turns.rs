@@ -71,7 +71,7 @@ pub enum Because {
     /// The others are Ready for long enough, though not at rest.
     Settling,
     /// The others did not get Ready for a long time; perhaps they wait for this one.
-    Patience,
+    RetryPolicy,
 }
 
 /// The groups that are still off, and since when the next one waits.
@@ -116,7 +116,7 @@ impl Turns {
     pub fn due(&mut self, now: Duration, rest: Rest) -> Option<Because> {
         if rest == Rest::Working {
             self.ready_since = None;
-            return (now.saturating_sub(self.since) >= PATIENCE).then_some(Because::Patience);
+            return (now.saturating_sub(self.since) >= PATIENCE).then_some(Because::RetryPolicy);
         }
         let ready_since = *self.ready_since.get_or_insert(now);
         match rest {
@@ -228,6 +228,6 @@ mod tests {
         assert_eq!(turns.due(at(350), Rest::Working), None, "it was Ready, and is no more");
         assert_eq!(turns.due(at(360), Rest::Settling), None, "counted anew");
         assert_eq!(turns.due(at(1829), Rest::Working), None);
-        assert_eq!(turns.due(at(1830), Rest::Working), Some(Because::Patience));
+        assert_eq!(turns.due(at(1830), Rest::Working), Some(Because::RetryPolicy));
     }
 }

@@ -8,10 +8,10 @@ use time::OffsetDateTime;
 use super::cri_socket;
 use super::describe::describe;
 use super::fits::KUBELET_CONFIG;
-use super::plan::{Before, Pace, from, order};
+use super::plan::{Before, RolloutOptions, from, upgrade_spec};
 use super::prechecks::refusals;
-use super::session::{Session, agrees, unconfirmed};
-use super::source::{Image, look};
+use super::session::{Session, confirm, unconfirmed};
+use super::source::{Image, inspect};
 use super::store::write;
 use super::warnings::warnings;
 use crate::cluster_file::Cluster;
@@ -24,7 +24,7 @@ use host::error::StepError;
 use host::kube::Kube;
 use model::status::exit;
 use model::text::output::plain;
-use model::upgrade::Wish;
+use model::upgrade::DesiredState;
 use model::window::Window;
 
 #[derive(Debug, clap::Args)]
@@ -101,8 +101,8 @@ impl Options {
             None => self.begin(&session, cluster),
             Some(What::Watch) => session.watch_to_the_end(),
             Some(What::Status) => session.status(),
-            Some(What::Pause) => session.change(Wish::Pause),
-            Some(What::Abort) => session.change(Wish::Abort),
+            Some(What::Pause) => session.change(DesiredState::Pause),
+            Some(What::Abort) => session.change(DesiredState::Abort),
             Some(What::Rollback { yes }) => session.roll_back(*yes),
             Some(What::Resume { source }) => session.resume(source.as_deref()),
         }
@@ -110,12 +110,12 @@ impl Options {
 
     fn begin(&self, session: &Session<'_>, cluster: Option<&Cluster>) -> Result<u8, StepError> {
         let Some(source) = &self.source else {
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 "no image is named",
                 "kindling upgrade SOURCE, see `kindling upgrade --help`",
             ));
         };
-        let image = look(source, self.sums.as_deref())?;
+        let image = inspect(source, self.sums.as_deref())?;
         let kube = session.kube;
         let nodes = kube.read::<List<Node>>("/api/v1/nodes").map_err(refused)?.items;
         let kubeadm: Option<ConfigMap> = kube.find(cluster_configuration::PATH).map_err(refused)?;
@@ -131,15 +131,16 @@ impl Options {
         if !self.show(session, &before, &image)? {
             return Ok(exit::CONFIG);
         }
-        if self.plan || !(self.yes || agrees()) {
+        if self.plan || !(self.yes || confirm()) {
             session.say("nothing was done");
             return Ok(if self.plan { exit::DONE } else { exit::USAGE });
         }
         cri_socket::annotate_nodes(kube).map_err(refused)?;
         let url = session.offer(&image, &nodes)?;
-        let pace = Pace { workers: self.workers.into(), drain: self.drain, windows: self.windows.clone() };
-        let order = order(&before, &image, url, pace, OffsetDateTime::now_utc());
-        write(kube, &order).map_err(unconfirmed)?;
+        let pace =
+            RolloutOptions { workers: self.workers.into(), drain: self.drain, windows: self.windows.clone() };
+        let upgrade_spec = upgrade_spec(&before, &image, url, pace, OffsetDateTime::now_utc());
+        write(kube, &upgrade_spec).map_err(unconfirmed)?;
         session.watch_to_the_end()
     }
 

@@ -4,7 +4,7 @@ use super::plan::{Before, etcd, from, machines};
 use super::source::Image;
 use host::api::upgrade::member;
 use model::role::types::RoleName;
-use model::upgrade::Member;
+use model::upgrade::NodeStatus;
 
 /// The plan in words.
 pub fn describe(before: &Before<'_>, image: &Image, workers: usize) -> String {
@@ -52,7 +52,7 @@ pub fn describe(before: &Before<'_>, image: &Image, workers: usize) -> String {
     if !others.is_empty() {
         lines.push(format!("4. then the workers, zone by zone and {workers} at a time: {others}"));
     }
-    let is_plane = |member: &&Member| member.role == RoleName::ControlPlane;
+    let is_plane = |member: &&NodeStatus| member.role == RoleName::ControlPlane;
     let planes = members.iter().filter(is_plane).count();
     let rounds = (members.len() - planes).div_ceil(workers);
     let changes = usize::from(from != Some(image.kubernetes));

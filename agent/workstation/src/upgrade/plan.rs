@@ -8,10 +8,10 @@ use super::source::Image;
 use crate::cluster_file::Cluster;
 use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::objects::{ConfigMap, Node};
-use host::api::upgrade::{Known, member};
+use host::api::upgrade::{UpgradeState, member};
 use model::role::etcd_version::etcd_before;
 use model::role::types::{KubernetesVersion, RoleName, Timestamp};
-use model::upgrade::{Done, Machine, Member, Order, Plan, Source, Task, Wish};
+use model::upgrade::{DesiredState, Done, Machine, NodeStatus, Plan, Source, Task, UpgradeSpec};
 use model::window::Window;
 
 /// The cluster before the upgrade.
@@ -21,13 +21,13 @@ pub struct Before<'a> {
     /// [`fits::KUBELET_CONFIG`].
     pub kubelet: Option<&'a ConfigMap>,
     /// The upgrade before this one.
-    pub last: Option<&'a Known>,
+    pub last: Option<&'a UpgradeState>,
     /// The cluster file, which alone knows the machines without a Node.
     pub cluster: Option<&'a Cluster>,
 }
 
 /// How fast the operator wants it to go.
-pub struct Pace {
+pub struct RolloutOptions {
     /// Workers that change at the same time.
     pub workers: usize,
     /// Minutes that the pods of a node have to leave it.
@@ -62,8 +62,14 @@ pub fn machines(before: &Before<'_>) -> BTreeMap<String, Machine> {
 }
 
 /// The order that is written into the cluster.
-pub fn order(before: &Before<'_>, image: &Image, url: String, pace: Pace, now: OffsetDateTime) -> Order {
-    let Pace { workers, drain, windows } = pace;
+pub fn upgrade_spec(
+    before: &Before<'_>,
+    image: &Image,
+    url: String,
+    pace: RolloutOptions,
+    now: OffsetDateTime,
+) -> UpgradeSpec {
+    let RolloutOptions { workers, drain, windows } = pace;
     let (id, source) = (Timestamp(now).in_a_name(), Source { url, sums: image.sums.clone() });
     let from = from(before).unwrap_or(image.kubernetes);
     let plan = Plan {
@@ -75,7 +81,7 @@ pub fn order(before: &Before<'_>, image: &Image, url: String, pace: Pace, now: O
         machines: machines(before),
         ..Plan::new(&id, &image.version, from, image.kubernetes, source)
     };
-    Order { plan, wish: Wish::Run, attempt: 1, since: seconds(now) }
+    UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: seconds(now) }
 }
 
 /// The version that all nodes run; `None` where they run several.
@@ -86,12 +92,12 @@ fn image_of(nodes: &[Node]) -> Option<String> {
 }
 
 /// A machine that needs the source when the upgrade is resumed: it never had the image, fell back from it, or forgot it at an abort.
-pub fn must_fetch<'a>(known: &Known, members: &'a [Member]) -> Option<&'a Member> {
-    let (order, plan) = (&known.order, &known.order.plan);
-    members.iter().filter(|member| !plan.goes_back && !member.has(plan)).find(|member| {
-        let boots = member.turn(plan).is_some_and(|turn| turn.task == Task::Boot);
-        let fell_back = boots && member.failed(order).is_some();
-        member.done(plan) < Done::Staged || fell_back || order.wish == Wish::Abort
+pub fn must_fetch<'a>(upgrade_state: &UpgradeState, members: &'a [NodeStatus]) -> Option<&'a NodeStatus> {
+    let (upgrade_spec, plan) = (&upgrade_state.upgrade_spec, &upgrade_state.upgrade_spec.plan);
+    members.iter().filter(|member| !plan.is_rollback && !member.has(plan)).find(|member| {
+        let boots = member.assignment(plan).is_some_and(|assignment| assignment.task == Task::Boot);
+        let fell_back = boots && member.failed(upgrade_spec).is_some();
+        member.done(plan) < Done::Staged || fell_back || upgrade_spec.desired_state == DesiredState::Abort
     })
 }
 

@@ -13,7 +13,7 @@ pub fn refusals(before: &Before<'_>, image: &Image) -> Refusals {
     let mut found = Refusals::new();
     if let Some(last) = before.last.filter(|last| last.phase == Phase::Running) {
         found.push((
-            format!("an upgrade to {} is under way", last.order.plan.image),
+            format!("an upgrade to {} is under way", last.upgrade_spec.plan.image),
             "`kindling upgrade status` shows it; `kindling upgrade abort` ends it".to_owned(),
         ));
     }

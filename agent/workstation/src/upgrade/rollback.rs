@@ -1,39 +1,44 @@
 //! Plans the rollback of an upgrade, and decides whether one is still possible.
 
 use super::plan::seconds;
-use host::api::upgrade::Known;
+use host::api::upgrade::UpgradeState;
 use host::error::StepError;
 use model::role::components::etcd_minor;
 use model::role::types::{RoleName, Timestamp};
-use model::upgrade::{Done, Member, Order, Phase, Plan, Task, Wish};
+use model::upgrade::{DesiredState, Done, NodeStatus, Phase, Plan, Task, UpgradeSpec};
 use time::OffsetDateTime;
 
 /// The way back from an upgrade: another order, or none where nothing has changed yet. It is an error where there is no way back.
-pub fn back(known: &Known, members: &[Member], now: OffsetDateTime) -> Result<Option<Order>, StepError> {
-    let plan = &known.order.plan;
-    let is_busy = |member: &&Member| known.phase == Phase::Running && member.turn(plan).is_some();
+pub fn plan_rollback(
+    upgrade_state: &UpgradeState,
+    members: &[NodeStatus],
+    now: OffsetDateTime,
+) -> Result<Option<UpgradeSpec>, StepError> {
+    let plan = &upgrade_state.upgrade_spec.plan;
+    let is_busy =
+        |member: &&NodeStatus| upgrade_state.phase == Phase::Running && member.assignment(plan).is_some();
     if let Some(busy) = members.iter().find(is_busy) {
-        return Err(StepError::lasting(
-            format!("{} is still at it: {}", busy.name, busy.state(&known.order)),
+        return Err(StepError::permanent(
+            format!("{} is still at it: {}", busy.name, busy.state(&upgrade_state.upgrade_spec)),
             "`kindling upgrade pause`, and when it is done `kindling upgrade rollback`",
         ));
     }
     // What failed in the middle may have changed half of it.
-    let changed = |member: &Member| {
-        let begun = member.turn(plan).is_some_and(|turn| turn.task != Task::Stage);
+    let changed = |member: &NodeStatus| {
+        let begun = member.assignment(plan).is_some_and(|assignment| assignment.task != Task::Stage);
         member.has(plan) || member.done(plan) > Done::Staged || begun
     };
     if !members.iter().any(changed) {
         return Ok(None);
     }
-    if let Some(why) = no_way_back(plan, members) {
-        return Err(StepError::lasting(
+    if let Some(why) = rollback_blocker(plan, members) {
+        return Err(StepError::permanent(
             why,
             "`kindling upgrade resume` goes on; what the cluster had before is in the snapshots that its members of etcd took: `kindling restore`",
         ));
     }
     let Some(image) = plan.before.clone() else {
-        return Err(StepError::lasting(
+        return Err(StepError::permanent(
             "the nodes had several images before",
             "`kindling upgrade SOURCE` brings all to one",
         ));
@@ -45,18 +50,18 @@ pub fn back(known: &Known, members: &[Member], now: OffsetDateTime) -> Result<Op
         from: plan.kubernetes,
         kubernetes: plan.from,
         etcd: None,
-        goes_back: true,
+        is_rollback: true,
         ..plan.clone()
     };
-    Ok(Some(Order { plan, wish: Wish::Run, attempt: 1, since: seconds(now) }))
+    Ok(Some(UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: seconds(now) }))
 }
 
 /// Why the cluster cannot go back to the version before: all that keep its data have the new one, and write what the old one need not read.
-fn no_way_back(plan: &Plan, members: &[Member]) -> Option<String> {
+fn rollback_blocker(plan: &Plan, members: &[NodeStatus]) -> Option<String> {
     if (plan.from.major, plan.from.minor) == (plan.kubernetes.major, plan.kubernetes.minor) {
         return None;
     }
-    let all = |role: RoleName, is_new: &dyn Fn(&Member) -> bool| {
+    let all = |role: RoleName, is_new: &dyn Fn(&NodeStatus) -> bool| {
         let mut those = members.iter().filter(|member| member.role == role).peekable();
         those.peek().is_some() && those.all(is_new)
     };

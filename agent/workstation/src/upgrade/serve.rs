@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Serves these files of a folder until this process ends, at the address by which this machine reaches `node`; returns the URL.
 pub fn serve(folder: &Path, mut files: Vec<String>, node: IpAddr) -> Result<String, StepError> {
     let failed = |error: io::Error| {
-        StepError::passing(
+        StepError::transient(
             format!("cannot serve {}: {error}", folder.display()),
             "put the folder on a web server, and give its URL",
         )
@@ -26,7 +26,7 @@ pub fn serve(folder: &Path, mut files: Vec<String>, node: IpAddr) -> Result<Stri
     socket.connect((node, 9)).map_err(failed)?;
     let address = socket.local_addr().map_err(failed)?.ip();
     if address.is_loopback() {
-        return Err(StepError::lasting(
+        return Err(StepError::permanent(
             "this machine reaches the cluster by a forwarded port, and the nodes do not reach it",
             "put the folder on a web server that the nodes reach, and give its URL",
         ));

@@ -1,19 +1,19 @@
 //! The operator's requests to a cluster during an upgrade, and their output.
 
 use super::plan::{must_fetch, seconds};
-use super::rollback::back;
-use super::source::{Image, Place, look};
+use super::rollback::plan_rollback;
+use super::source::{Image, ImageLocation, inspect};
 use super::store::write;
 use super::{cri_socket, serve, watch};
 use crate::survey::refused;
 use host::api::objects::{List, Node, Object, Patch};
 use host::api::read::Reader;
-use host::api::upgrade::{Known, PATH, move_source, read, wish};
+use host::api::upgrade::{PATH, UpgradeState, move_source, read, set_desired_state};
 use host::error::StepError;
 use host::kube::{Kube, KubeError, Method, Request};
 use model::status::exit;
 use model::text::output::plain;
-use model::upgrade::{Order, Phase, Wish};
+use model::upgrade::{DesiredState, Phase, UpgradeSpec};
 use std::io::{BufRead, IsTerminal, Write};
 use time::OffsetDateTime;
 
@@ -32,13 +32,14 @@ impl Session<'_> {
 
     /// The URL at which nodes find the image; a folder is served until this process ends.
     pub fn offer(&self, image: &Image, nodes: &[Node]) -> Result<String, StepError> {
-        let (path, files) = match &image.place {
-            Place::Url(url) => return Ok(url.clone()),
-            Place::Folder { path, files } => (path, files),
+        let (path, files) = match &image.location {
+            ImageLocation::Url(url) => return Ok(url.clone()),
+            ImageLocation::Folder { path, files } => (path, files),
         };
         let node = nodes.iter().find_map(Node::address);
-        let node = node
-            .ok_or_else(|| StepError::lasting("no Node has an address", "see `kubectl get nodes -o wide`"))?;
+        let node = node.ok_or_else(|| {
+            StepError::permanent("no Node has an address", "see `kubectl get nodes -o wide`")
+        })?;
         let url = serve::serve(path, files.clone(), node.into())?;
         self.say(&format!("the nodes fetch it from here ({url}): leave this running until all have it"));
         Ok(url)
@@ -52,30 +53,34 @@ impl Session<'_> {
             .map_err(unconfirmed)
     }
 
-    pub fn known(&self) -> Result<Known, StepError> {
-        read(self.kube)
-            .map_err(refused)?
-            .ok_or_else(|| StepError::lasting("there is no upgrade", "`kindling upgrade SOURCE` begins one"))
+    pub fn upgrade_state(&self) -> Result<UpgradeState, StepError> {
+        read(self.kube).map_err(refused)?.ok_or_else(|| {
+            StepError::permanent("there is no upgrade", "`kindling upgrade SOURCE` begins one")
+        })
     }
 
-    pub fn change(&self, to: Wish) -> Result<u8, StepError> {
-        self.tell(&wish(&Order { wish: to, ..self.known()?.order }))?;
+    pub fn change(&self, to: DesiredState) -> Result<u8, StepError> {
+        self.tell(&set_desired_state(&UpgradeSpec {
+            desired_state: to,
+            ..self.upgrade_state()?.upgrade_spec
+        }))?;
         self.status()
     }
 
     /// With a source it watches to the end, as the nodes may fetch from this process.
     pub fn resume(&self, source: Option<&str>) -> Result<u8, StepError> {
-        let known = self.known()?;
-        let mut plan = known.order.plan.clone();
+        let upgrade_state = self.upgrade_state()?;
+        let mut plan = upgrade_state.upgrade_spec.plan.clone();
         let sums = Some(plan.source.sums.as_str());
         if let Some(source) = source {
             let nodes = self.kube.read::<List<Node>>("/api/v1/nodes").map_err(refused)?.items;
-            plan.source.url = self.offer(&look(source, sums)?, &nodes)?;
+            plan.source.url = self.offer(&inspect(source, sums)?, &nodes)?;
             self.tell(&move_source(&plan))?;
-        } else if let Some(member) = must_fetch(&known, &watch::members(self.kube, &known).map_err(refused)?)
+        } else if let Some(member) =
+            must_fetch(&upgrade_state, &watch::members(self.kube, &upgrade_state).map_err(refused)?)
         {
-            look(&plan.source.url, sums).map_err(|error| {
-                StepError::lasting(
+            inspect(&plan.source.url, sums).map_err(|error| {
+                StepError::permanent(
                     format!(
                         "{} has to fetch the image, which is no longer where it was: {error}",
                         member.name
@@ -85,54 +90,62 @@ impl Session<'_> {
             })?;
         }
         cri_socket::annotate_nodes(self.kube).map_err(refused)?;
-        let (attempt, since) = (known.order.attempt + 1, seconds(OffsetDateTime::now_utc()));
-        self.tell(&wish(&Order { plan, wish: Wish::Run, attempt, since }))?;
+        let (attempt, since) = (upgrade_state.upgrade_spec.attempt + 1, seconds(OffsetDateTime::now_utc()));
+        self.tell(&set_desired_state(&UpgradeSpec {
+            plan,
+            desired_state: DesiredState::Run,
+            attempt,
+            since,
+        }))?;
         if source.is_some() { self.watch_to_the_end() } else { self.status() }
     }
 
     pub fn roll_back(&self, yes: bool) -> Result<u8, StepError> {
-        let known = self.known()?;
-        let members = watch::members(self.kube, &known).map_err(refused)?;
-        let Some(order) = back(&known, &members, OffsetDateTime::now_utc())? else {
-            return self.change(Wish::Abort);
+        let upgrade_state = self.upgrade_state()?;
+        let members = watch::members(self.kube, &upgrade_state).map_err(refused)?;
+        let Some(upgrade_spec) = plan_rollback(&upgrade_state, &members, OffsetDateTime::now_utc())? else {
+            return self.change(DesiredState::Abort);
         };
-        self.say(&format!("back to image {}", order.plan.image));
-        if order.plan.puts_back() {
-            self.say(&format!("and from Kubernetes {} to {}", order.plan.from, order.plan.kubernetes));
+        self.say(&format!("back to image {}", upgrade_spec.plan.image));
+        if upgrade_spec.plan.downgrades_kubernetes() {
+            self.say(&format!(
+                "and from Kubernetes {} to {}",
+                upgrade_spec.plan.from, upgrade_spec.plan.kubernetes
+            ));
         }
-        if !(yes || agrees()) {
+        if !(yes || confirm()) {
             self.say("nothing was done");
             return Ok(exit::USAGE);
         }
-        write(self.kube, &order).map_err(unconfirmed)?;
+        write(self.kube, &upgrade_spec).map_err(unconfirmed)?;
         self.watch_to_the_end()
     }
 
     pub fn status(&self) -> Result<u8, StepError> {
-        let known = self.known()?;
-        let states = watch::states(self.kube, &known).map_err(refused)?;
+        let upgrade_state = self.upgrade_state()?;
+        let states = watch::states(self.kube, &upgrade_state).map_err(refused)?;
         if self.json {
-            println!("{}", watch::status(&known, &states));
+            println!("{}", watch::status(&upgrade_state, &states));
         } else {
-            println!("to {}: {}", known.order.plan.image, words(&known));
+            println!("to {}: {}", upgrade_state.upgrade_spec.plan.image, summary(&upgrade_state));
             for (name, state) in &states {
                 println!("  {name}: {}", plain(state));
             }
         }
-        Ok(code(&known))
+        Ok(code(&upgrade_state))
     }
 
     pub fn watch_to_the_end(&self) -> Result<u8, StepError> {
-        let known = watch::watch(self.kube, self.json).map_err(refused)?;
-        self.say(&words(&known));
-        Ok(code(&known))
+        let upgrade_state = watch::watch(self.kube, self.json).map_err(refused)?;
+        self.say(&summary(&upgrade_state));
+        Ok(code(&upgrade_state))
     }
 }
 
 /// The error of an order or a wish: the API may have kept one that it did not answer.
 pub fn unconfirmed(error: KubeError) -> StepError {
     match error {
-        KubeError::Unreachable { .. } => StepError::passing(
+        KubeError::Unreachable { .. } => StepError::transient(
             error.to_string(),
             "the cluster may have got it all the same: `kindling upgrade status` says so, when the API answers again",
         ),
@@ -141,7 +154,7 @@ pub fn unconfirmed(error: KubeError) -> StepError {
 }
 
 /// Asks the operator; nobody is there to answer where there is no terminal.
-pub fn agrees() -> bool {
+pub fn confirm() -> bool {
     if !std::io::stdin().is_terminal() {
         eprintln!("kindling: nobody can be asked here: add --yes to do it");
         return false;
@@ -152,20 +165,20 @@ pub fn agrees() -> bool {
     std::io::stdin().lock().read_line(&mut answer).is_ok() && matches!(answer.trim(), "y" | "yes")
 }
 
-fn words(known: &Known) -> String {
-    match known.phase {
-        Phase::Running if known.order.wish == Wish::Pause => "paused".into(),
+fn summary(upgrade_state: &UpgradeState) -> String {
+    match upgrade_state.phase {
+        Phase::Running if upgrade_state.upgrade_spec.desired_state == DesiredState::Pause => "paused".into(),
         Phase::Running => "under way".into(),
         Phase::Stopped => {
-            format!("it stopped: {}; `kindling upgrade resume` tries again", plain(&known.said))
+            format!("it stopped: {}; `kindling upgrade resume` tries again", plain(&upgrade_state.message))
         }
-        Phase::Done if known.order.wish == Wish::Abort => "aborted".into(),
+        Phase::Done if upgrade_state.upgrade_spec.desired_state == DesiredState::Abort => "aborted".into(),
         Phase::Done => "done".into(),
     }
 }
 
-fn code(known: &Known) -> u8 {
-    match known.phase {
+fn code(upgrade_state: &UpgradeState) -> u8 {
+    match upgrade_state.phase {
         Phase::Running => exit::RUNNING,
         Phase::Stopped => exit::FAILED,
         Phase::Done => exit::DONE,

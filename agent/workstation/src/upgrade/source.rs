@@ -18,11 +18,11 @@ pub struct Image {
     pub kubernetes: KubernetesVersion,
     /// The SHA-256 of its SHA256SUMS.
     pub sums: String,
-    pub place: Place,
+    pub location: ImageLocation,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Place {
+pub enum ImageLocation {
     /// Where nodes fetch it.
     Url(String),
     /// This workstation serves it to them.
@@ -30,10 +30,10 @@ pub enum Place {
 }
 
 /// Looks at a source. `sums`: the digest that its SHA256SUMS must have, where the operator gives it.
-pub fn look(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
+pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     let is_url = source.contains("://");
     if source.starts_with("http://") && sums.is_none() {
-        return Err(StepError::lasting(
+        return Err(StepError::permanent(
             format!("{source} could be anybody's: no certificate says whose it is"),
             "use https://, or give --sums with what `sha256sum update/SHA256SUMS` says where the image was baked",
         ));
@@ -43,7 +43,7 @@ pub fn look(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     } else {
         let path = Path::new(source).join(SUMS);
         host::input_file::read_text(&path).map_err(|error| {
-            StepError::lasting(
+            StepError::permanent(
                 format!("cannot read {}: {error}", path.display()),
                 "name the folder `update` that `make image UPDATE=1` wrote, or its URL",
             )
@@ -51,7 +51,7 @@ pub fn look(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     };
     let found = sha256(list.as_bytes());
     if let Some(expected) = sums.filter(|expected| !expected.eq_ignore_ascii_case(&found)) {
-        return Err(StepError::lasting(
+        return Err(StepError::permanent(
             format!("{source}: the SHA-256 of its {SUMS} is {found}, not {expected}"),
             "compare with the folder that was baked: this is another one",
         ));
@@ -59,25 +59,25 @@ pub fn look(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     let files: Vec<String> =
         list.lines().filter_map(|line| Some(line.split_once("  ")?.1.to_owned())).collect();
     let version = version(&files).ok_or_else(|| {
-        StepError::lasting(
+        StepError::permanent(
             format!("{source} has no kindling_VERSION.efi"),
             "name the folder `update` that `make image UPDATE=1` wrote, or its URL",
         )
     })?;
     let kubernetes = version.split('-').next().unwrap_or_default().parse().map_err(|error| {
-        StepError::lasting(
+        StepError::permanent(
             format!("{source}: the image's version {version} does not begin with one of Kubernetes: {error}"),
             "",
         )
     })?;
-    let place = if is_url {
-        Place::Url(source.trim_end_matches('/').to_owned())
+    let location = if is_url {
+        ImageLocation::Url(source.trim_end_matches('/').to_owned())
     } else {
         let path = std::fs::canonicalize(source)
             .map_err(|error| StepError::file("open", Path::new(source), &error))?;
-        Place::Folder { path, files }
+        ImageLocation::Folder { path, files }
     };
-    Ok(Image { version, kubernetes, sums: found, place })
+    Ok(Image { version, kubernetes, sums: found, location })
 }
 
 fn version(files: &[String]) -> Option<String> {

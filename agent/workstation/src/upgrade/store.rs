@@ -3,7 +3,7 @@
 use host::api::objects::{Object, Reference, readers};
 use host::api::upgrade::{FOLDER, NAME, config_map};
 use host::kube::{Kube, KubeError, Method, Request};
-use model::upgrade::Order;
+use model::upgrade::UpgradeSpec;
 
 /// Nodes that join, by kubeadm's bootstrap tokens: they wait for what is under way.
 const JOINING: &str = "system:bootstrappers:kubeadm:default-node-token";
@@ -11,12 +11,12 @@ const JOINING: &str = "system:bootstrappers:kubeadm:default-node-token";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/kube-system";
 
 /// Writes the plan, and before it the rules by which nodes may read it.
-pub fn write(kube: &Kube, order: &Order) -> Result<(), KubeError> {
+pub fn write(kube: &Kube, upgrade_spec: &UpgradeSpec) -> Result<(), KubeError> {
     let groups = ["system:nodes", JOINING].map(|group| Reference::to("Group", group));
     let (role, binding) = readers("kube-system", NAME, groups.into());
     put(kube, &format!("{RBAC}/roles"), &role)?;
     put(kube, &format!("{RBAC}/rolebindings"), &binding)?;
-    put(kube, FOLDER, &config_map(order))
+    put(kube, FOLDER, &config_map(upgrade_spec))
 }
 
 /// Creates an object, or writes it over the one of this name.

@@ -1,60 +1,61 @@
 //! Tests of planning, pre-checks and rollback, which share their fixtures.
 
-use super::plan::{Before, Pace, must_fetch, order};
+use super::plan::{Before, RolloutOptions, must_fetch, upgrade_spec};
 use super::prechecks::refusals;
-use super::rollback::back;
+use super::rollback::plan_rollback;
 use super::source::Image;
 use host::api::cluster_configuration::ClusterConfiguration;
-use host::api::upgrade::Known;
+use host::api::upgrade::UpgradeState;
 use model::role::types::RoleName;
-use model::upgrade::{Done, Machine, Member, Order, Phase, Plan, Source, Task, Wish};
-use model::upgrade::{Report, Turn};
+use model::upgrade::{Assignment, Report};
+use model::upgrade::{DesiredState, Done, Machine, NodeStatus, Phase, Plan, Source, Task, UpgradeSpec};
 use time::OffsetDateTime;
 
 /// An upgrade that has stopped, and its machines: `changed` of the control planes are of the new version.
-fn stopped(to: &str, changed: usize) -> (Known, Vec<Member>) {
+fn stopped(to: &str, changed: usize) -> (UpgradeState, Vec<NodeStatus>) {
     let (from, to) = ("v1.36.3".parse().expect("a version"), to.parse().expect("a version"));
     let source = Source { url: "http://images.example/".into(), sums: "0".repeat(64) };
     let plan = Plan { before: Some("old".into()), ..Plan::new("a", "new", from, to, source) };
-    let order = Order { plan, wish: Wish::Run, attempt: 1, since: 0 };
+    let upgrade_spec = UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 };
     let members = ["cp1", "cp2", "cp3", "w1"].into_iter().enumerate().map(|(n, name)| {
         let role = if name == "w1" { RoleName::Worker } else { RoleName::ControlPlane };
         let done = if n < changed { Done::Kubeadm } else { Done::Staged };
         let report = Report { plan: "a".into(), attempt: 1, done, failed: None };
         let machine = Machine { role, address: [10, 0, 0, 1].into() };
-        Member { image: Some("old".into()), report: Some(report), ..Member::unheard(name, &machine) }
+        NodeStatus { image: Some("old".into()), report: Some(report), ..NodeStatus::unheard(name, &machine) }
     });
     let members = members.collect();
-    let known = Known {
-        order,
+    let upgrade_state = UpgradeState {
+        upgrade_spec,
         phase: Phase::Stopped,
-        said: String::new(),
+        message: String::new(),
         kubelets: from,
         machines: vec![],
-        quiet: None,
-        held: None,
+        pause_at: None,
+        blocked_since: None,
     };
-    (known, members)
+    (upgrade_state, members)
 }
 
-fn way(known: &Known, members: &[Member]) -> Result<Option<Plan>, String> {
-    let order = back(known, members, OffsetDateTime::UNIX_EPOCH).map_err(|error| error.to_string())?;
-    Ok(order.map(|order| order.plan))
+fn way(upgrade_state: &UpgradeState, members: &[NodeStatus]) -> Result<Option<Plan>, String> {
+    let upgrade_spec = plan_rollback(upgrade_state, members, OffsetDateTime::UNIX_EPOCH)
+        .map_err(|error| error.to_string())?;
+    Ok(upgrade_spec.map(|upgrade_spec| upgrade_spec.plan))
 }
 
 #[test]
 fn there_is_a_way_back_as_long_as_a_control_plane_has_the_old_version() {
-    let (known, members) = stopped("v1.37.2", 0);
-    assert_eq!(way(&known, &members), Ok(None), "nothing has changed");
-    let (known, members) = stopped("v1.37.2", 2);
-    let plan = way(&known, &members).expect("a way").expect("an order");
-    assert!(plan.puts_back() && plan.kubernetes.to_string() == "v1.36.3" && plan.image == "old");
-    let (known, members) = stopped("v1.37.2", 3);
-    let why = way(&known, &members).expect_err("there is none");
+    let (upgrade_state, members) = stopped("v1.37.2", 0);
+    assert_eq!(way(&upgrade_state, &members), Ok(None), "nothing has changed");
+    let (upgrade_state, members) = stopped("v1.37.2", 2);
+    let plan = way(&upgrade_state, &members).expect("a way").expect("an order");
+    assert!(plan.downgrades_kubernetes() && plan.kubernetes.to_string() == "v1.36.3" && plan.image == "old");
+    let (upgrade_state, members) = stopped("v1.37.2", 3);
+    let why = way(&upgrade_state, &members).expect_err("there is none");
     assert!(why.starts_with("all control planes are of v1.37.2 already"), "{why}");
     // A patch version reads what a later one wrote.
-    let (known, members) = stopped("v1.36.4", 3);
-    assert!(way(&known, &members).is_ok_and(|plan| plan.is_some()));
+    let (upgrade_state, members) = stopped("v1.36.4", 3);
+    assert!(way(&upgrade_state, &members).is_ok_and(|plan| plan.is_some()));
 }
 
 /// The first control plane's kubeadm has written the new version into the cluster, and then the upgrade was aborted.
@@ -74,10 +75,10 @@ fn an_upgrade_that_is_begun_anew_does_what_the_last_one_left_undone() {
         version: "new".into(),
         kubernetes: version.parse().expect("a version"),
         sums: String::new(),
-        place: crate::upgrade::source::Place::Url(String::new()),
+        location: crate::upgrade::source::ImageLocation::Url(String::new()),
     };
-    let pace = Pace { workers: 1, drain: 15, windows: vec![] };
-    let plan = order(&before, &image("v1.37.2"), String::new(), pace, OffsetDateTime::UNIX_EPOCH).plan;
+    let pace = RolloutOptions { workers: 1, drain: 15, windows: vec![] };
+    let plan = upgrade_spec(&before, &image("v1.37.2"), String::new(), pace, OffsetDateTime::UNIX_EPOCH).plan;
     assert!(plan.changes_kubernetes() && plan.etcd.is_some(), "{plan:?}");
     assert_eq!(refusals(&before, &image("v1.37.2")), []);
     assert!(refusals(&before, &image("v1.38.0"))[0].0.contains("a minor version would be left out"));
@@ -86,23 +87,28 @@ fn an_upgrade_that_is_begun_anew_does_what_the_last_one_left_undone() {
 
 #[test]
 fn the_source_is_needed_again_by_a_node_that_fell_back_or_never_had_the_image() {
-    let (known, mut members) = stopped("v1.37.2", 3);
-    assert_eq!(must_fetch(&known, &members), None);
+    let (upgrade_state, mut members) = stopped("v1.37.2", 3);
+    assert_eq!(must_fetch(&upgrade_state, &members), None);
     members[3].report = None;
-    assert_eq!(must_fetch(&known, &members), Some(&members[3]));
-    members[0].turn =
-        Some(Turn { plan: "a".into(), attempt: 1, task: Task::Boot, since: 0, cordoned_before: false });
+    assert_eq!(must_fetch(&upgrade_state, &members), Some(&members[3]));
+    members[0].assignment =
+        Some(Assignment { plan: "a".into(), attempt: 1, task: Task::Boot, since: 0, cordoned_before: false });
     members[0].report.as_mut().expect("it has one").failed = Some("it was left again".into());
-    assert_eq!(must_fetch(&known, &members), Some(&members[0]));
+    assert_eq!(must_fetch(&upgrade_state, &members), Some(&members[0]));
 }
 
 #[test]
 fn what_failed_in_the_middle_goes_back_and_who_is_at_work_ends_first() {
-    let (mut known, mut members) = stopped("v1.37.2", 0);
-    members[0].turn =
-        Some(Turn { plan: "a".into(), attempt: 1, task: Task::Kubeadm, since: 0, cordoned_before: false });
-    assert!(way(&known, &members).is_ok_and(|plan| plan.is_some()));
-    known.phase = Phase::Running;
-    let why = way(&known, &members).expect_err("it is at work");
+    let (mut upgrade_state, mut members) = stopped("v1.37.2", 0);
+    members[0].assignment = Some(Assignment {
+        plan: "a".into(),
+        attempt: 1,
+        task: Task::Kubeadm,
+        since: 0,
+        cordoned_before: false,
+    });
+    assert!(way(&upgrade_state, &members).is_ok_and(|plan| plan.is_some()));
+    upgrade_state.phase = Phase::Running;
+    let why = way(&upgrade_state, &members).expect_err("it is at work");
     assert!(why.starts_with("cp1 is still at it: kubeadm changes its control plane"), "{why}");
 }

@@ -33,11 +33,11 @@ pub fn enter(cx: &mut Context<'_>) -> Result<Entry, StepError> {
     let voters = Voters::new(host, spec, role.members.values().copied(), &role.ca, client.clone());
     let (as_peer, as_client) =
         (Etcd::with(host, &role.ca, peer, ASK), Etcd::with(host, &role.ca, client, ASK));
-    let patience = voters.patience();
+    let retry_policy = voters.retry_policy();
     let mut entrance = Entrance { spec, role, voters, as_peer, as_client, removed: None };
     let entry = wait(
         host,
-        patience,
+        retry_policy,
         cx.waiting,
         || entrance.attempt(),
         "bring the other etcd machines back: a majority must agree to a change of members",
@@ -158,7 +158,7 @@ impl Entrance<'_> {
                 Err(error) => Attempt::NotYet(not_changed(error)),
             },
             Change::Removing => Attempt::not_yet("etcd has not forgotten this machine's old member yet"),
-            Change::Twin => Attempt::Never(StepError::lasting(
+            Change::Twin => Attempt::Never(StepError::permanent(
                 format!("another machine runs as the etcd member {}", self.spec.name),
                 "two machines have this seed: turn one of them off",
             )),

@@ -71,7 +71,7 @@ impl Healthy {
                 Some(fault) => fault,
                 None => match etcd.version(*ip) {
                     Ok(version) if version < self.oldest => {
-                        return Attempt::Never(StepError::lasting(
+                        return Attempt::Never(StepError::permanent(
                             format!(
                                 "{name} ({ip}) runs etcd {version}: kubeadm takes an external etcd from {} on",
                                 self.oldest

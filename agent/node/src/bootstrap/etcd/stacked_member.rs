@@ -19,7 +19,7 @@ use host::api::lease;
 use host::api::lease::Lock;
 use host::error::StepError;
 use host::kube::KubeError;
-use host::retry::{Attempt, Patience, Reason, wait};
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Command, Host, exists, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{ETCD_DATA, ETCD_MANIFEST, ETCD_MEMBER, ETCD_REMOVED, unit};
@@ -109,7 +109,7 @@ fn has_data(cx: &mut Context<'_>, etcd: &Etcd<'_>) -> Result<Option<Vec<Member>>
     }
     let (_, members) = wait(
         host,
-        Patience::seconds(spec.deadlines.cluster),
+        RetryPolicy::seconds(spec.deadlines.cluster),
         cx.waiting,
         || members(etcd, spec).into(),
         OTHERS_ARE_OFF,
@@ -147,7 +147,7 @@ fn wait_for_the_others(
     let (host, spec) = (cx.host, cx.spec);
     wait(
         host,
-        Patience::seconds(spec.deadlines.kubeadm),
+        RetryPolicy::seconds(spec.deadlines.kubeadm),
         cx.waiting,
         || {
             if let Err(lost) = lock.keep() {
@@ -189,7 +189,7 @@ fn write_manifest(cx: &mut Context<'_>, join: &JoinEtcd, members: &[Member]) -> 
     let path = Path::new(ETCD_MANIFEST);
     let text =
         manifest::of_existing_cluster(&text, &spec.name, spec.address(), members).map_err(|error| {
-            StepError::passing(
+            StepError::transient(
                 format!("{} {error}", path.display()),
                 "kubeadm writes it again at the next try",
             )
@@ -206,11 +206,11 @@ fn wait_until_it_runs(
 ) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
     host.run(&systemd::command(Action::EnableAndStart, unit::KUBELET))?;
-    let patience =
-        Patience { longest: Duration::from_secs(2), ..Patience::seconds(spec.deadlines.kubeadm / 3) };
+    let retry_policy =
+        RetryPolicy { longest: Duration::from_secs(2), ..RetryPolicy::seconds(spec.deadlines.kubeadm / 3) };
     let waited = wait(
         host,
-        patience,
+        retry_policy,
         cx.waiting,
         || {
             if let Some(Err(lost)) = lock.map(Lock::keep) {
@@ -262,7 +262,7 @@ fn give_up(
     let Some((teller, own)) = never_started else { return Ok(StepError { cause, ..late }) };
     let before = read_text(host, ETCD_REMOVED)?.unwrap_or_default();
     if before.lines().count() >= MOST_REMOVALS {
-        return Ok(StepError::lasting(
+        return Ok(StepError::permanent(
             format!("{cause}; it was added and taken out again {MOST_REMOVALS} times"),
             late.remedy,
         ));

@@ -32,7 +32,7 @@ pub enum Log {
     Written,
 }
 
-pub fn look(host: &dyn Host) -> Result<Log, StepError> {
+pub fn inspect(host: &dyn Host) -> Result<Log, StepError> {
     read(host).map_err(|error| StepError::file("read", ETCD_WAL.as_ref(), &error))
 }
 

@@ -1,13 +1,13 @@
 //! The step that issues the certificates for an external etcd.
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 pub use crate::system::certificates::issue::Certificates;
 use crate::system::files;
 use host::error::StepError;
 use model::file_spec::FileSpec;
 
-impl Work for Certificates {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Certificates {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let mut list = Vec::new();
         if self.lacks_folder(cx.host)? {
             list.extend(self.folder.map(|(path, _)| path.to_owned()));
@@ -18,7 +18,7 @@ impl Work for Certificates {
                 list.push(format!("{} {reason}", leaf.certificate().display()));
             }
         }
-        Ok(Found::differing(&list))
+        Ok(CheckResult::differing(&list))
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {

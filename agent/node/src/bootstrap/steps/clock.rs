@@ -5,10 +5,10 @@ use std::time::Duration;
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::certificates::list::ended;
 use host::error::StepError;
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, date};
 use model::pki::validity;
 use model::role::NodeSpec;
@@ -50,7 +50,7 @@ impl Clock {
         };
         wait(
             host,
-            Patience::seconds(SET_WITHIN),
+            RetryPolicy::seconds(SET_WITHIN),
             cx.waiting,
             attempt,
             "set the clock of the hypervisor or of the VM (UTC), or name servers that this machine reaches under [network] ntp in cluster.toml and render again; it is tried again",
@@ -58,7 +58,7 @@ impl Clock {
     }
 
     /// Waits for the best time that can be had.
-    fn wait_until_right(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+    fn wait_until_right(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         self.wait_until_possible(cx)?;
         let host = cx.host;
         // The certificates were made at the first boot. Later boots need no more than a possible time, unless a certificate
@@ -68,11 +68,11 @@ impl Clock {
             true => !self.is_hosts && !ended(host).is_empty(),
         };
         if !must_be_right {
-            return Ok(Found::matches());
+            return Ok(CheckResult::matches());
         }
         let answered = wait(
             host,
-            Patience { longest: Duration::from_secs(1), ..Patience::seconds(ANSWERED_WITHIN) },
+            RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(ANSWERED_WITHIN) },
             cx.waiting,
             || match synchronised(host) {
                 true => Attempt::Ready(()),
@@ -83,12 +83,12 @@ impl Clock {
         // Without a network to time servers, as in an air gap, the hypervisor's clock is all that there is.
         let alone =
             || format!("no time server answered within {ANSWERED_WITHIN} s: the machine's own clock counts");
-        Ok(Found::Matches(answered.err().map(|_| alone())))
+        Ok(CheckResult::Matches(answered.err().map(|_| alone())))
     }
 }
 
-impl Work for Clock {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Clock {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         // Here it may be set at will.
         cx.host.rely_on(None);
         let found = self.wait_until_right(cx)?;

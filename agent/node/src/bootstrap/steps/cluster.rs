@@ -6,7 +6,7 @@
 use super::{dns, init};
 use crate::bootstrap::addons::Addons;
 use crate::bootstrap::kubeadm_phases;
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::patiently;
 use crate::system::api::SILENT;
 use crate::system::files;
@@ -49,19 +49,19 @@ impl Cluster {
     }
 }
 
-impl Work for Cluster {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Cluster {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         if cx.completed {
-            return self.addons.look_again(cx);
+            return self.addons.check_again(cx);
         }
         // One that joined came to a cluster that has it all.
         if init::begun(cx.host)?.is_none() {
-            return Ok(Found::matches());
+            return Ok(CheckResult::matches());
         }
         let client = dns::own_api_first(cx)?;
         Ok(match patiently(cx, SILENT, || made(&client))? {
-            Some(made) => Found::Matches(Some(format!("{} made it", made.by))),
-            None => Found::Differs("the cluster has no configuration of its own yet".into()),
+            Some(made) => CheckResult::Matches(Some(format!("{} made it", made.by))),
+            None => CheckResult::Differs("the cluster has no configuration of its own yet".into()),
         })
     }
 

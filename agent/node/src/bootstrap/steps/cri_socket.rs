@@ -3,7 +3,7 @@
 //! `kubeadm init` does this in its upload-config phase, which only one of the bootstrapping nodes runs.
 
 use super::node_image::own_node;
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use host::api::objects::MetadataPatch;
 use host::error::StepError;
 use model::cri_socket::ANNOTATION;
@@ -11,12 +11,12 @@ use model::cri_socket::ANNOTATION;
 #[derive(Debug, Clone, PartialEq)]
 pub struct CriSocket(pub &'static str);
 
-impl Work for CriSocket {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for CriSocket {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         Ok(if own_node(cx, None)?.metadata.annotations.contains_key(ANNOTATION) {
-            Found::matches()
+            CheckResult::matches()
         } else {
-            Found::Differs(format!("the Node has no annotation {ANNOTATION}"))
+            CheckResult::Differs(format!("the Node has no annotation {ANNOTATION}"))
         })
     }
 

@@ -4,10 +4,12 @@ use std::path::Path;
 
 use super::init;
 use super::ready::{boot_time, lease_of, renewed_since_boot, runs_since};
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::patiently;
 use crate::system::api::SILENT;
-use crate::system::cluster_dns::{MAX_POLL_INTERVAL, RESYNC_PERIOD, act_spread, judge_spread, resync_pods};
+use crate::system::cluster_dns::{
+    MAX_POLL_INTERVAL, RESYNC_PERIOD, evaluate_spread, resync_pods, spread_pods,
+};
 use host::api::admin_client::AdminClient;
 use host::api::dns;
 use host::api::dns::{Answers, COREFILE, Spread, has_upstream, without_upstream};
@@ -15,7 +17,7 @@ use host::api::objects::{ConfigMap, Lease, MetadataPatch, Node, Patch, Pod};
 use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::{KubeError, Method};
-use host::retry::{Attempt, Patience, Reason, wait};
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Host, read_text};
 use model::paths::KUBELET_CONFIG;
 use model::text::yaml;
@@ -28,23 +30,23 @@ pub enum Dns {
     Available { network_addon: bool },
 }
 
-impl Work for Dns {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Dns {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let client = own_api_first(cx)?;
         match *self {
-            Self::Spread => Ok(match judge_spread(&client) {
-                Ok((_, Spread::Settled(where_))) => Found::Matches(Some(where_)),
-                Ok((_, Spread::Settling(why))) => Found::Differs(why),
+            Self::Spread => Ok(match evaluate_spread(&client) {
+                Ok((_, Spread::Settled(where_))) => CheckResult::Matches(Some(where_)),
+                Ok((_, Spread::Settling(why))) => CheckResult::Differs(why),
                 Ok((_, Spread::Together { node, .. })) => {
-                    Found::Differs(format!("CoreDNS runs on {node} alone"))
+                    CheckResult::Differs(format!("CoreDNS runs on {node} alone"))
                 }
-                Err(error) => Found::Differs(error.to_string()),
+                Err(error) => CheckResult::Differs(error.to_string()),
             }),
             // One that joined comes to a cluster whose names are not its doing.
-            Self::Available { .. } if init::begun(cx.host)?.is_none() => Ok(Found::matches()),
+            Self::Available { .. } if init::begun(cx.host)?.is_none() => Ok(CheckResult::matches()),
             Self::Available { network_addon } => Ok(match available(cx, &client, network_addon, false) {
-                Attempt::Ready(remark) => Found::Matches(remark),
-                Attempt::NotYet(reason) | Attempt::Silent(reason) => Found::Differs(reason.text),
+                Attempt::Ready(remark) => CheckResult::Matches(remark),
+                Attempt::NotYet(reason) | Attempt::Silent(reason) => CheckResult::Differs(reason.text),
                 Attempt::Never(error) => return Err(error),
             }),
         }
@@ -53,7 +55,7 @@ impl Work for Dns {
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let client = own_api_first(cx)?;
         match *self {
-            Self::Spread => Ok(Some(act_spread(&client, cx.spec, !cx.completed, cx.waiting))),
+            Self::Spread => Ok(Some(spread_pods(&client, cx.spec, !cx.completed, cx.waiting))),
             Self::Available { network_addon } => wait_available(cx, &client, network_addon),
         }
     }
@@ -182,7 +184,7 @@ fn wait_available(
     let resync_until = host.now() + RESYNC_PERIOD;
     let waited = wait(
         host,
-        Patience { longest: MAX_POLL_INTERVAL, ..Patience::seconds(spec.deadlines.ready) },
+        RetryPolicy { longest: MAX_POLL_INTERVAL, ..RetryPolicy::seconds(spec.deadlines.ready) },
         cx.waiting,
         || {
             let (waiting, working) = (&mut waiting, &mut working);

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use crate::bootstrap::crash_log;
 use crate::bootstrap::etcd::external_member::{Entry, enter};
-use crate::bootstrap::etcd::wal::Log;
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::etcd::wal::{self, Log};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::systemd::{self, Action};
 use crate::system::{files, split_brain};
 use host::error::StepError;
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, exists};
 use model::file_spec::FileSpec;
 use model::paths::unit::ETCD as UNIT;
@@ -43,34 +43,34 @@ impl EtcdMember {
     }
 }
 
-impl Work for EtcdMember {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for EtcdMember {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let host = cx.host;
         let data = has_data(host)?;
         refuse_foreign(host, data)?;
         if !files::matches(host, &self.config)? {
-            return Ok(Found::Differs(ETCD_FILE.into()));
+            return Ok(CheckResult::Differs(ETCD_FILE.into()));
         }
         if cx.interrupted {
-            return Ok(Found::Differs("an earlier run was interrupted here".into()));
+            return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
         }
         if !data {
-            return Ok(Found::Differs("it has no data yet".into()));
+            return Ok(CheckResult::Differs("it has no data yet".into()));
         }
         if !systemd::is_enabled(host, UNIT) {
-            return Ok(Found::Differs(format!("{UNIT} is not enabled")));
+            return Ok(CheckResult::Differs(format!("{UNIT} is not enabled")));
         }
         // The unit is "activating" until a majority is there, which does not depend on this machine alone.
         match state(host).as_str() {
-            "active" => Ok(Found::matches()),
+            "active" => Ok(CheckResult::matches()),
             state => {
                 // Its unit may refuse to start it.
                 if cx.completed {
                     split_brain::check(host, cx.spec)?;
                 }
                 Ok(match state {
-                    "activating" => Found::matches(),
-                    state => Found::Differs(format!("{UNIT} is {state}")),
+                    "activating" => CheckResult::matches(),
+                    state => CheckResult::Differs(format!("{UNIT} is {state}")),
                 })
             }
         }
@@ -135,12 +135,12 @@ fn role<'s>(cx: &Context<'s>) -> &'s EtcdRole {
 }
 
 fn has_data(host: &dyn Host) -> Result<bool, StepError> {
-    Ok(crate::bootstrap::etcd::wal::look(host)? == Log::Written)
+    Ok(wal::inspect(host)? == Log::Written)
 }
 
 fn refuse_foreign(host: &dyn Host, data: bool) -> Result<(), StepError> {
     if data && !exists(host, ETCD_BEGUN)? {
-        return Err(StepError::lasting(
+        return Err(StepError::permanent(
             format!(
                 "{ETCD_MEMBER} is there, and Kindling did not write it: this disk belonged to another cluster or was set up by hand"
             ),
@@ -176,7 +176,7 @@ fn start(cx: &mut Context<'_>) -> Result<(), StepError> {
     host.run(&systemd::command(Action::QueueRestart, UNIT))?;
     wait(
         host,
-        Patience::seconds(120),
+        RetryPolicy::seconds(120),
         cx.waiting,
         || match has_data(host) {
             Ok(true) => Attempt::Ready(()),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::files::{differing, write_all};
 use crate::system::systemd::{self, Action};
 use host::error::StepError;
@@ -15,9 +15,9 @@ pub const RESTARTED_WITHIN: Duration = Duration::from_secs(330);
 #[derive(Debug, Clone, PartialEq)]
 pub struct Files(pub Vec<FileSpec>);
 
-impl Work for Files {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
-        Ok(Found::differing(&differing(cx.host, &self.0)?))
+impl Reconcile for Files {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
+        Ok(CheckResult::differing(&differing(cx.host, &self.0)?))
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
@@ -45,13 +45,13 @@ impl Reread {
     }
 }
 
-impl Work for Reread {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Reread {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         // The files may be new, and systemd may not have read them.
         if cx.interrupted {
-            return Ok(Found::Differs("an earlier run was interrupted here".into()));
+            return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
         }
-        Ok(Found::differing(&differing(cx.host, &self.files)?))
+        Ok(CheckResult::differing(&differing(cx.host, &self.files)?))
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {

@@ -1,6 +1,6 @@
 //! The machine's host name, now and at each boot.
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::files;
 use host::error::StepError;
 use host::{exists, read_text};
@@ -11,15 +11,15 @@ use model::role::types::DnsName;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Hostname(pub DnsName);
 
-impl Work for Hostname {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Hostname {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let name = self.0.as_str();
         let stored = read_text(cx.host, HOSTNAME)?.unwrap_or_default();
         let running = cx.host.hostname();
         Ok(if stored.trim() == name && running == name {
-            Found::matches()
+            CheckResult::matches()
         } else {
-            Found::Differs(format!("the host name is `{running}`, in {HOSTNAME} `{}`", stored.trim()))
+            CheckResult::Differs(format!("the host name is `{running}`, in {HOSTNAME} `{}`", stored.trim()))
         })
     }
 
@@ -33,7 +33,7 @@ impl Work for Hostname {
         }
         files::write(cx.host, &FileSpec::public(HOSTNAME, format!("{name}\n")))?;
         cx.host.set_hostname(name).map_err(|error| {
-            StepError::passing(format!("cannot set the host name: {error}"), "the agent must run as root")
+            StepError::transient(format!("cannot set the host name: {error}"), "the agent must run as root")
         })?;
         Ok(None)
     }

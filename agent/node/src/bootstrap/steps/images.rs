@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::images::{PIN, label, new_archives, unpinned};
 use crate::system::systemd;
 use host::error::StepError;
@@ -18,19 +18,19 @@ fn is_importing(host: &dyn Host) -> bool {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Images;
 
-impl Work for Images {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Images {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let (unpinned, missing) = unpinned(cx.host)?;
         let archives = new_archives(cx.host)?;
         let begun = read_text(cx.host, IMPORT_BEGUN)?.unwrap_or_default();
         let new: Vec<String> =
             archives.iter().filter(|name| !begun.lines().any(|line| line == *name)).cloned().collect();
         if !unpinned.is_empty() || !new.is_empty() {
-            return Ok(Found::Differs(unpinned.into_iter().chain(new).collect::<Vec<_>>().join(", ")));
+            return Ok(CheckResult::Differs(unpinned.into_iter().chain(new).collect::<Vec<_>>().join(", ")));
         }
         if !archives.is_empty() {
             let archives = archives.join(", ");
-            return Ok(Found::Matches(Some(if is_importing(cx.host) {
+            return Ok(CheckResult::Matches(Some(if is_importing(cx.host) {
                 format!("{archives} imported in the background")
             } else {
                 format!(
@@ -41,7 +41,7 @@ impl Work for Images {
         // Missing images can still be pulled. Where no registry can be reached kubeadm reports it.
         let remark = (!missing.is_empty())
             .then(|| format!("baked in, but no longer in the store: {}", missing.join(", ")));
-        Ok(Found::Matches(remark))
+        Ok(CheckResult::Matches(remark))
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use super::join;
 use super::join::Join;
-use crate::bootstrap::etcd::wal::Log;
+use crate::bootstrap::etcd::wal::{self, Log};
 use crate::bootstrap::kubeadm_phases;
 use crate::bootstrap::quorum::{Voters, refused};
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::systemd::{self, Action};
 use crate::system::{files, kubeadm, kubeadm_files, static_pods};
 use host::api::admin_client::{AdminClient, client_certificate};
@@ -50,7 +50,7 @@ pub fn begun(host: &dyn Host) -> Result<Option<Formation>, StepError> {
     let path = Path::new(FORMATION);
     let text = host.read(path).map_err(|error| StepError::file("read", path, &error))?;
     text.map(|text| serde_json::from_slice(&text)).transpose().map_err(|error| {
-        StepError::lasting(
+        StepError::permanent(
             format!("{FORMATION} cannot be read: {error}"),
             "give the machine a fresh disk and boot it with its seed: it then joins",
         )
@@ -64,7 +64,7 @@ impl Init {
             return Ok(Some(formation));
         }
         if let Some(trace) = kubeadm::trace(cx.host)? {
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 format!(
                     "{trace} is there, and Kindling did not write it: this disk belonged to another cluster or was set up by hand"
                 ),
@@ -104,22 +104,22 @@ impl Init {
     }
 }
 
-impl Work for Init {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Init {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         if !cx.completed {
-            return Ok(Found::Differs(
+            return Ok(CheckResult::Differs(
                 kubeadm::trace(cx.host)?.map_or("nothing was begun".into(), |t| format!("{t} is there")),
             ));
         }
         for path in [ADMIN_CONF, KUBELET_CONF, API_SERVER_MANIFEST] {
             if !kubeadm_files::is_there(cx.host, path)? {
-                return Err(StepError::lasting(
+                return Err(StepError::permanent(
                     format!("this node was a control plane, but {path} is gone or was cut short"),
                     "restore it from a backup, or give the machine a fresh disk and boot it with its seed: it then joins",
                 ));
             }
         }
-        Ok(Found::matches())
+        Ok(CheckResult::matches())
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
@@ -184,7 +184,7 @@ fn control_planes<'a>(host: &'a dyn Host, spec: &'a NodeSpec) -> Result<Voters<'
 fn agree(cx: &mut Context<'_>) -> Result<Course, StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let mut voters = control_planes(host, spec)?;
-    let patience = voters.patience();
+    let retry_policy = voters.retry_policy();
     let attempt = || {
         let round = voters.ask();
         match answering(host, spec) {
@@ -205,7 +205,7 @@ fn agree(cx: &mut Context<'_>) -> Result<Course, StepError> {
     };
     let course = wait(
         host,
-        patience,
+        retry_policy,
         cx.waiting,
         attempt,
         "bring the other control planes back: their consoles say what they wait for. If their data is lost for good, give them empty disks",
@@ -260,14 +260,14 @@ fn given_up(cx: &Context<'_>, formation: &Formation) -> Option<StepError> {
             format!("the cluster that this machine began can never come up: {replaced} has another disk now")
         }
     };
-    Some(StepError::lasting(cause, "give this machine an empty disk, and boot it with its seed"))
+    Some(StepError::permanent(cause, "give this machine an empty disk, and boot it with its seed"))
 }
 
 /// Whether this machine's etcd ran, by what the others know, and has no data any more. It must not start as the same member:
 /// it could vote away what it had acknowledged, and etcd refuses it.
 fn has_lost_etcd(cx: &Context<'_>) -> Result<bool, StepError> {
     let role = cx.spec.control_plane().expect("only control planes init");
-    if role.etcd.is_some() || crate::bootstrap::etcd::wal::look(cx.host)? != Log::Missing {
+    if role.etcd.is_some() || wal::inspect(cx.host)? != Log::Missing {
         return Ok(false);
     }
     let etcd = Etcd::of_control_plane(cx.host, role)?;
@@ -277,7 +277,7 @@ fn has_lost_etcd(cx: &Context<'_>) -> Result<bool, StepError> {
 
 /// Removes a log without entries, on which etcd would wait for ever. Returns what was removed.
 fn remove_blank_log(host: &dyn Host) -> Result<Option<String>, StepError> {
-    let is_blank = || crate::bootstrap::etcd::wal::look(host).map(|log| log == Log::Blank);
+    let is_blank = || wal::inspect(host).map(|log| log == Log::Blank);
     if !is_blank()? {
         return Ok(None);
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::bootstrap::etcd::stacked_member;
 use crate::bootstrap::etcd::stacked_member::JoinEtcd;
 use crate::bootstrap::kubeadm_phases::{JoinPhases, Part};
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::{cluster_version, kubeadm_phases, previous_node};
 use crate::system::systemd::{self, Action};
 use crate::system::{files, kubeadm, kubeadm_files};
@@ -19,7 +19,7 @@ use host::api::read::{OneServer, Reader};
 use host::api::{cluster_configuration, upgrade};
 use host::error::StepError;
 use host::kube::{Credentials, KubeError, Server};
-use host::retry::{Attempt, Patience, Reason, wait};
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Command, Host, date, exists, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{BOOTSTRAP_CONF, JOINING, KUBEADM_FILE, KUBELET_CONF, unit};
@@ -47,7 +47,8 @@ fn stage(host: &dyn Host) -> Result<Option<Stage>, StepError> {
 }
 
 fn set_stage(host: &dyn Host, stage: Stage) -> Result<(), StepError> {
-    let (_, word) = STAGES.iter().find(|(known, _)| *known == stage).expect("every stage has a word");
+    let (_, word) =
+        STAGES.iter().find(|(upgrade_state, _)| *upgrade_state == stage).expect("every stage has a word");
     let path = Path::new(JOINING);
     host.write(path, word.as_bytes(), 0o644).map_err(|e| StepError::file("write", path, &e))
 }
@@ -152,7 +153,7 @@ impl Join {
         let host = cx.host;
         wait(
             host,
-            Patience::seconds(cx.spec.deadlines.ready),
+            RetryPolicy::seconds(cx.spec.deadlines.ready),
             cx.waiting,
             || match host.run(&command) {
                 Ok(_) => Attempt::Ready(()),
@@ -165,34 +166,34 @@ impl Join {
     }
 }
 
-impl Work for Join {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Join {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         if !cx.completed {
-            return Ok(Found::Differs(
+            return Ok(CheckResult::Differs(
                 kubeadm::trace(cx.host)?.map_or("nothing was begun".into(), |t| format!("{t} is there")),
             ));
         }
         // A control plane makes its own files again, in an earlier step.
         if self.control_plane.is_some() {
             return match kubeadm_files::is_there(cx.host, KUBELET_CONF)? {
-                true => Ok(Found::matches()),
-                false => Err(StepError::lasting(
+                true => Ok(CheckResult::matches()),
+                false => Err(StepError::permanent(
                     format!("this node had joined, but {KUBELET_CONF} is gone"),
                     "give the machine a fresh disk and boot it with its seed: it joins again",
                 )),
             };
         }
         if cx.interrupted {
-            return Ok(Found::Differs("an earlier run was interrupted here".into()));
+            return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
         }
-        let Some(why) = needs_another_join(cx.host)? else { return Ok(Found::matches()) };
+        let Some(why) = needs_another_join(cx.host)? else { return Ok(CheckResult::matches()) };
         if cx.spec.scrubbed {
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 format!("{why}, and this machine has no bootstrap token any more to join again"),
                 fresh_seed(cx.spec),
             ));
         }
-        Ok(Found::Differs(why))
+        Ok(CheckResult::Differs(why))
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
@@ -203,7 +204,7 @@ impl Work for Join {
         }
         let before = stage(cx.host)?;
         if let (Some(trace), None) = (kubeadm::trace(cx.host)?, before) {
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 format!(
                     "{trace} is there, and Kindling did not write it: this disk belonged to another cluster or was set up by hand"
                 ),
@@ -262,8 +263,8 @@ fn rest(
     let start = cx.host.now();
     loop {
         let Err(error) = run(cx) else { return Ok(()) };
-        let patience = Duration::from_secs(cx.spec.deadlines.kubeadm);
-        if cx.host.now().saturating_sub(start) >= patience {
+        let retry_policy = Duration::from_secs(cx.spec.deadlines.kubeadm);
+        if cx.host.now().saturating_sub(start) >= retry_policy {
             return Err(error);
         }
         (cx.working)(&format!("tried again: {error}"));
@@ -290,7 +291,7 @@ fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Result<
     let (host, spec) = (cx.host, cx.spec);
     let kubernetes = spec.kubernetes().expect("only Kubernetes nodes join");
     if spec.scrubbed {
-        return Err(StepError::lasting(
+        return Err(StepError::permanent(
             "this machine had joined, so its role file has no bootstrap token any more; but the record of it is gone",
             format!(
                 "`kindling render --node {}` on the workstation, and boot this machine with that seed",
@@ -302,7 +303,7 @@ fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Result<
     let mut unknown_since: Option<Duration> = None;
     wait(
         host,
-        Patience::shared(spec.deadlines.cluster, spec.hosts.len()),
+        RetryPolicy::shared(spec.deadlines.cluster, spec.hosts.len()),
         cx.waiting,
         || {
             let servers = match endpoint_servers(host, spec) {
@@ -381,13 +382,13 @@ fn is_too_new(
     token: &BootstrapToken,
     own: KubernetesVersion,
 ) -> Option<Reason> {
-    let known = match upgrade::read_as_node(&by_token(host, server, token)) {
-        Ok(known) => known?,
+    let upgrade_state = match upgrade::read_as_node(&by_token(host, server, token)) {
+        Ok(upgrade_state) => upgrade_state?,
         Err(error) => return Some(error.into()),
     };
-    let plan = &known.order.plan;
-    let is_on_its_way = known.phase != Phase::Done && own.minor <= plan.kubernetes.minor;
-    (is_on_its_way && own.minor > known.kubelets.minor).then(|| {
+    let plan = &upgrade_state.upgrade_spec.plan;
+    let is_on_its_way = upgrade_state.phase != Phase::Done && own.minor <= plan.kubernetes.minor;
+    (is_on_its_way && own.minor > upgrade_state.kubelets.minor).then(|| {
         Reason::new(
             format!("the cluster goes to {}, and this node joins when all control planes have it", plan.image),
             "`kindling upgrade status` on the workstation says how it stands; or boot this machine with the image of before",

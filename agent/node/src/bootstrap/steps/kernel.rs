@@ -3,7 +3,7 @@
 use std::io::ErrorKind::{InvalidInput, NotFound, PermissionDenied, ReadOnlyFilesystem};
 use std::path::PathBuf;
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::files;
 use crate::system::systemd::{self, Action};
 use host::error::StepError;
@@ -53,12 +53,12 @@ impl Kernel {
     }
 }
 
-impl Work for Kernel {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Kernel {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let mut list = files::differing(cx.host, &self.files)?;
         list.extend(self.missing_modules(cx.host).iter().map(|m| format!("module {m}")));
         list.extend(self.differing_sysctls(cx.host).iter().map(|(key, _)| key.clone()));
-        Ok(Found::differing(&list))
+        Ok(CheckResult::differing(&list))
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
@@ -68,7 +68,7 @@ impl Work for Kernel {
             if cx.host.run(&Command::query("modinfo", [module])).is_ok() {
                 return Err(error.into());
             }
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 error.to_string(),
                 format!("this kernel lacks the module {module}: use the image's own kernel"),
             ));
@@ -109,8 +109,8 @@ fn fstab_swap(text: &str) -> bool {
 #[derive(Debug, Clone, PartialEq)]
 pub struct SwapOff;
 
-impl Work for SwapOff {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for SwapOff {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let used = read_text(cx.host, "/proc/swaps")?.unwrap_or_default().lines().count() > 1;
         let fstab = read_text(cx.host, FSTAB)?.unwrap_or_default();
         let masked = cx
@@ -118,13 +118,13 @@ impl Work for SwapOff {
             .run(&Command::query("readlink", [SWAP_TARGET]))
             .is_ok_and(|o| o.stdout.trim() == "/dev/null");
         Ok(if used {
-            Found::Differs("swap is on".into())
+            CheckResult::Differs("swap is on".into())
         } else if fstab_swap(&fstab) {
-            Found::Differs(format!("{FSTAB} mounts swap"))
+            CheckResult::Differs(format!("{FSTAB} mounts swap"))
         } else if !masked {
-            Found::Differs("swap.target is not masked".into())
+            CheckResult::Differs("swap.target is not masked".into())
         } else {
-            Found::matches()
+            CheckResult::matches()
         })
     }
 

@@ -1,6 +1,6 @@
 //! root's kubeconfig, a copy of the administrator's.
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::kubeconfig::copy;
 use host::error::StepError;
 use host::{exists, read_text};
@@ -9,20 +9,20 @@ use model::paths::{ADMIN_CONF, ROOT_KUBECONFIG};
 #[derive(Debug, Clone, PartialEq)]
 pub struct Kubeconfig;
 
-impl Work for Kubeconfig {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Kubeconfig {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let admin = read_text(cx.host, ADMIN_CONF)?;
         let root = read_text(cx.host, ROOT_KUBECONFIG)?;
         Ok(if admin.is_some() && admin == root {
-            Found::matches()
+            CheckResult::matches()
         } else {
-            Found::Differs(ROOT_KUBECONFIG.into())
+            CheckResult::Differs(ROOT_KUBECONFIG.into())
         })
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         if !exists(cx.host, ADMIN_CONF)? {
-            return Err(StepError::passing(
+            return Err(StepError::transient(
                 format!("{ADMIN_CONF} is missing"),
                 "`kubeadm init phase kubeconfig admin` writes it",
             ));

@@ -6,7 +6,7 @@
 
 use serde::de::IgnoredAny;
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::{admin_client, patiently};
 use host::api::admin_client::AdminClient;
 use host::api::objects::{ClusterRoleBinding, Metadata, Reference};
@@ -35,12 +35,12 @@ impl KubeletAccess {
     }
 }
 
-impl Work for KubeletAccess {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for KubeletAccess {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let (client, path) = (admin_client(cx)?, format!("{BINDINGS}/{NAME}"));
         Ok(match patiently(cx, REMEDY, || client.find::<IgnoredAny>(&path))? {
-            Some(_) => Found::matches(),
-            None => Found::Differs(format!("there is no ClusterRoleBinding {NAME}")),
+            Some(_) => CheckResult::matches(),
+            None => CheckResult::Differs(format!("there is no ClusterRoleBinding {NAME}")),
         })
     }
 

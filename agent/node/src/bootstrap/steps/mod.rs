@@ -27,7 +27,7 @@ pub mod vip;
 
 use std::ops::Deref;
 
-use super::reconcile::Work;
+use super::reconcile::Reconcile;
 
 /// A step is comparable data, so a plan can be printed, compared with a golden file, and resumed.
 #[derive(Debug, Clone, PartialEq)]
@@ -50,14 +50,14 @@ impl Step {
 
 /// A step does what its action does.
 impl Deref for Step {
-    type Target = dyn Work;
+    type Target = dyn Reconcile;
 
     fn deref(&self) -> &Self::Target {
         self.action.work()
     }
 }
 
-/// The kinds of actions, each a type of its own that does its [`Work`].
+/// The kinds of actions, each a type of its own that does its [`Reconcile`].
 macro_rules! actions {
     ($($module:ident::$action:ident),* $(,)?) => {
         $(pub use $module::$action;)*
@@ -68,7 +68,7 @@ macro_rules! actions {
         }
 
         impl Action {
-            fn work(&self) -> &(dyn Work + 'static) {
+            fn work(&self) -> &(dyn Reconcile + 'static) {
                 match self {
                     $(Self::$action(action) => action.as_ref(),)*
                 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::patiently;
 use crate::system::api::kubelet;
 use host::api::objects::{MetadataPatch, Node, Patch};
@@ -35,15 +35,15 @@ pub(super) fn own_node(cx: &mut Context<'_>, patch: Option<MetadataPatch>) -> Re
 #[derive(Debug, Clone, PartialEq)]
 pub struct NodeImage(pub Image);
 
-impl Work for NodeImage {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for NodeImage {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let node = own_node(cx, None)?.metadata;
         let same = node.labels.get(VERSION_LABEL) == Some(&self.0.version)
             && node.annotations.get(ROOT_ANNOTATION) == self.0.root_hash.as_ref();
         Ok(if same {
-            Found::matches()
+            CheckResult::matches()
         } else {
-            Found::Differs(format!("the Node does not say {}", self.0.version))
+            CheckResult::Differs(format!("the Node does not say {}", self.0.version))
         })
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::patiently;
 use crate::system::api::SILENT;
 use host::api::admin_client::administrator;
@@ -20,9 +20,9 @@ const PATH: &str = "/api/v1/namespaces/kube-system";
 #[derive(Debug, Clone, PartialEq)]
 pub struct OneCluster;
 
-impl Work for OneCluster {
+impl Reconcile for OneCluster {
     /// Asks each API server that answers for the cluster's UID. The machine that comes last asks all of them.
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let (host, spec) = (cx.host, cx.spec);
         let role = spec.control_plane().expect("only control planes have API servers");
         let credentials = administrator(host, spec, role)?;
@@ -46,13 +46,13 @@ impl Work for OneCluster {
                 .iter()
                 .map(|(uid, at)| format!("{} have kube-system {uid}", at.join(", ")))
                 .collect();
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 format!("TWO CLUSTERS under one CA: {}", list.join("; ")),
                 "decide which one stays, and give the control planes of the other fresh disks: booted with their seeds they join",
             ));
         }
         let asked = clusters.values().map(Vec::len).sum::<usize>();
-        Ok(Found::Matches(Some(format!("{asked} of {} API servers asked", role.peers.len() + 1))))
+        Ok(CheckResult::Matches(Some(format!("{asked} of {} API servers asked", role.peers.len() + 1))))
     }
 
     fn act(&self, _: &mut Context<'_>) -> Result<Option<String>, StepError> {

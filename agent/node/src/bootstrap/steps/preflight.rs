@@ -1,6 +1,7 @@
 //! The findings of preflight in one report, before anything is changed.
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
+use crate::system::identity;
 use host::error::StepError;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,10 +25,10 @@ pub enum Weight {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Preflight(pub Vec<Finding>);
 
-impl Work for Preflight {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Preflight {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         // Reported alone: for a seed of another cluster, the remedies of the other findings would mislead.
-        crate::system::identity::check(cx.host, cx.spec)?;
+        identity::check(cx.host, cx.spec)?;
         let (warnings, errors): (Vec<_>, Vec<_>) = self.0.iter().partition(|f| f.weight == Weight::Warning);
         for warning in &warnings {
             (cx.working)(&format!("warning: {}", warning.message));
@@ -35,7 +36,7 @@ impl Work for Preflight {
         if errors.is_empty() {
             let remark = (!warnings.is_empty())
                 .then(|| warnings.iter().map(|f| f.message.clone()).collect::<Vec<_>>().join("; "));
-            return Ok(Found::Matches(remark));
+            return Ok(CheckResult::Matches(remark));
         }
         let list = |text: fn(&Finding) -> &String| {
             let mut texts: Vec<&str> = errors.iter().map(|finding| text(finding).as_str()).collect();

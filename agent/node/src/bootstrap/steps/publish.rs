@@ -1,6 +1,6 @@
 //! The entry of a Ready control plane in the list that load balancers read ([`host::api::control_planes`]).
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::{admin_client, patiently};
 use host::api::control_planes;
 use host::error::StepError;
@@ -11,15 +11,15 @@ const REMEDY: &str =
 #[derive(Debug, Clone, PartialEq)]
 pub struct Publish;
 
-impl Work for Publish {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Publish {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let (name, address) = (cx.spec.name.clone(), cx.spec.address());
         let client = admin_client(cx)?;
         let list = patiently(cx, REMEDY, || control_planes::list(&client))?;
         Ok(if list.get(&name) == Some(&address) {
-            Found::matches()
+            CheckResult::matches()
         } else {
-            Found::Differs(format!("{name} is not in kube-public/kindling-endpoints"))
+            CheckResult::Differs(format!("{name} is not in kube-public/kindling-endpoints"))
         })
     }
 

@@ -1,14 +1,14 @@
 //! Readiness: the machine does the work of its role.
 
 use crate::bootstrap::etcd::health::Healthy;
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::api::{SILENT, UNREACHED, as_kubelet};
 use crate::system::systemd;
 use host::api::objects::{Lease, List, Node, PRESSURES, Pod};
 use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::KubeError;
-use host::retry::{Attempt, Patience, Reason, wait};
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Command, Host, exists, may_exist, readable_text};
 use model::paths::{BOOT_COUNTED, COUNTED_IN_CONTAINER, VRRP_WAITS, unit};
 use model::role::NodeSpec;
@@ -54,11 +54,11 @@ impl Ready {
     }
 }
 
-impl Work for Ready {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Ready {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         Ok(match self.state(cx) {
-            Attempt::Ready(remark) => Found::Matches(remark),
-            Attempt::NotYet(reason) | Attempt::Silent(reason) => Found::Differs(reason.text),
+            Attempt::Ready(remark) => CheckResult::Matches(remark),
+            Attempt::NotYet(reason) | Attempt::Silent(reason) => CheckResult::Differs(reason.text),
             Attempt::Never(error) => return Err(error),
         })
     }
@@ -68,7 +68,7 @@ impl Work for Ready {
         let (mut waiting, mut working) = (|_: &str| {}, |_: &str| {});
         wait(
             host,
-            Patience::seconds(match self {
+            RetryPolicy::seconds(match self {
                 // An external etcd may be powered on much later.
                 Self::Etcd(healthy) if healthy.own.is_none() => spec.deadlines.cluster,
                 _ => spec.deadlines.ready,

@@ -9,8 +9,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::certificates::before_kubeadm;
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::certificates::list::{Entry, Renewer, ended};
+use crate::system::certificates::renewal;
 use crate::system::kubeadm_files::kubelet_can_start;
 use crate::system::systemd::{self, Action};
 use crate::system::{files, kubeadm, kubeadm_files, split_brain, static_pods};
@@ -61,7 +62,7 @@ fn phase(path: &Path) -> Option<[&str; 2]> {
 
 impl Repair {
     fn renewal(&self) -> Command {
-        crate::system::certificates::renewal::command(Some(&self.config.path))
+        renewal::command(Some(&self.config.path))
     }
 
     /// Runs kubeadm with its configuration there, which has the bootstrap token.
@@ -92,7 +93,7 @@ impl Repair {
         (cx.working)(&format!("writing again what was cut short: {}", lost.join(", ")));
         // With its data etcd goes by that. Without it kubeadm's manifest would make a second cluster.
         if lost.iter().any(|path| path == ETCD_MANIFEST) && !exists(host, ETCD_MEMBER)? {
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 format!("{ETCD_MANIFEST} was cut short, and the data of this etcd member is gone"),
                 "give the machine a fresh disk and boot it with its seed: it joins again",
             ));
@@ -120,11 +121,11 @@ impl Repair {
 
     fn renew(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
         let (host, spec, command) = (cx.host, cx.spec, self.renewal());
-        crate::system::certificates::renewal::renew(host, spec, || {
+        renewal::renew(host, spec, || {
             self.with_config(host, || kubeadm::ended(host, spec, "certs renew", &command, host.run(&command)))
         })?;
         match ended_here(host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm) {
-            Some(entry) => Err(StepError::lasting(
+            Some(entry) => Err(StepError::permanent(
                 format!("kubeadm did not renew a certificate: {entry}"),
                 format!("{KUBEADM_LOG} has kubeadm's output, with the reason"),
             )),
@@ -147,7 +148,7 @@ fn issue_kubelets(cx: &Context<'_>) -> Result<(), StepError> {
         life: LIFE,
     };
     let pair = issue(&spec.authority(role), &leaf, date(host)).map_err(|error| {
-        StepError::lasting(
+        StepError::permanent(
             format!("cannot issue the kubelet's certificate: {error}"),
             "the CA of this role file cannot be used: render the seed again with the cluster's secrets",
         )
@@ -159,25 +160,25 @@ fn issue_kubelets(cx: &Context<'_>) -> Result<(), StepError> {
     Ok(())
 }
 
-impl Work for Repair {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Repair {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         // Its unit may refuse to start it.
         if !systemd::is_active(cx.host, unit::KUBELET) {
             split_brain::check(cx.host, cx.spec)?;
         }
         // The new files may be there, and what uses them may still run with the old ones.
         if cx.interrupted {
-            return Ok(Found::Differs("an earlier run was interrupted here".into()));
+            return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
         }
         let torn =
             kubeadm_files::torn(cx.host)?.into_iter().map(|path| format!("{path} is gone or was cut short"));
         let ended = ended_here(cx.host).into_iter().map(|entry| entry.to_string());
-        Ok(Found::differing(&torn.chain(ended).collect::<Vec<_>>()))
+        Ok(CheckResult::differing(&torn.chain(ended).collect::<Vec<_>>()))
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let host = cx.host;
-        crate::system::certificates::renewal::put_back(host)?;
+        renewal::restore_certs(host)?;
         let lost = self.lost(cx)?;
         if !lost.is_empty() {
             self.remove(cx, &lost)?;
@@ -199,7 +200,7 @@ impl Work for Repair {
         // What runs was started with the old ones. The kubelet starts it again.
         static_pods::stop_control_plane(host)?;
         host.run(&systemd::command(Action::Restart, unit::KUBELET).timeout(Duration::from_secs(120)))?;
-        crate::system::certificates::renewal::forget(host)?;
+        renewal::forget(host)?;
         Ok(Some("made again without the cluster".into()))
     }
 

@@ -9,7 +9,7 @@
 
 use std::path::Path;
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::files;
 use crate::system::seed_copies::{CLOUD_INIT_SENSITIVE, secret_files, seed};
 use host::error::StepError;
@@ -23,17 +23,17 @@ use model::text::input::Source;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Scrub;
 
-impl Work for Scrub {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Scrub {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let mut found: Vec<String> = secret_files(cx.host)?.iter().map(|(path, _)| path.clone()).collect();
         found.extend(removable(cx.host).into_iter().map(str::to_owned));
         if scrubbed_role_file(cx.host)?.is_some() {
             found.push(ROLE_FILE.to_owned());
         }
         Ok(if found.is_empty() {
-            Found::differing(&files::differing(cx.host, accepted_role_file(cx)?.as_slice())?)
+            CheckResult::differing(&files::differing(cx.host, accepted_role_file(cx)?.as_slice())?)
         } else {
-            Found::Differs(format!("secrets are in {}", found.join(", ")))
+            CheckResult::Differs(format!("secrets are in {}", found.join(", ")))
         })
     }
 

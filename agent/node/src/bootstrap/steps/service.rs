@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::files::RESTARTED_WITHIN;
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::files;
 use crate::system::leftovers::Leftover;
 use crate::system::systemd::{self, Action};
 use host::error::StepError;
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, CommandError, Host, read_text, readable_text};
 use model::file_spec::FileSpec;
 use model::paths::RUN_FOLDER;
@@ -56,10 +56,10 @@ fn parts<'t>(text: &'t str, words: &[&str]) -> Vec<&'t str> {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Off(pub Vec<&'static str>);
 
-impl Work for Off {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Off {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let on = self.0.iter().find(|unit| systemd::is_enabled(cx.host, unit));
-        Ok(on.map_or(Found::matches(), |unit| Found::Differs(format!("{unit} is enabled"))))
+        Ok(on.map_or(CheckResult::matches(), |unit| CheckResult::Differs(format!("{unit} is enabled"))))
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
@@ -140,7 +140,10 @@ impl Service {
         let state = || systemd::active_state(host, unit);
         let settled = wait(
             host,
-            Patience { longest: Duration::from_secs(1), ..Patience::seconds(RESTARTED_WITHIN.as_secs()) },
+            RetryPolicy {
+                longest: Duration::from_secs(1),
+                ..RetryPolicy::seconds(RESTARTED_WITHIN.as_secs())
+            },
             cx.waiting,
             || match state() {
                 state if state == "activating" => Attempt::not_yet(format!("{unit} is starting")),
@@ -186,7 +189,7 @@ impl Service {
         let result = host.run(&Command::query(checker[0], args));
         files::remove(host, &candidate)?;
         result.map(|_| ()).map_err(|error| match error {
-            CommandError::Failed { .. } => StepError::lasting(
+            CommandError::Failed { .. } => StepError::permanent(
                 format!("{} would refuse its configuration: {error}", self.unit),
                 "nothing was changed; this is a mistake of Kindling's or a version of the daemon that it does not know: report it",
             ),
@@ -217,7 +220,7 @@ impl Service {
         let (host, unit) = (cx.host, self.unit);
         wait(
             host,
-            Patience::seconds(60),
+            RetryPolicy::seconds(60),
             cx.waiting,
             || self.silent(host).map_or(Attempt::Ready(()), Attempt::not_yet),
             &format!("`journalctl -b -u {unit}` says why"),
@@ -225,40 +228,40 @@ impl Service {
     }
 }
 
-impl Work for Service {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for Service {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         if let Some(file) = self.unless
             && let Some(why) = read_text(cx.host, file)?
         {
-            return Ok(Found::Matches(Some(format!("not started: {}", why.trim()))));
+            return Ok(CheckResult::Matches(Some(format!("not started: {}", why.trim()))));
         }
         let list = files::differing(cx.host, &self.files)?;
         if !list.is_empty() {
-            return Ok(Found::Differs(list.join(", ")));
+            return Ok(CheckResult::Differs(list.join(", ")));
         }
         if let Some(path) = self.left_over(cx.host)?.last() {
-            return Ok(Found::Differs(format!("{} is not in the role file any more", path.display())));
+            return Ok(CheckResult::Differs(format!("{} is not in the role file any more", path.display())));
         }
         // The files may be new and the daemon may still run with the old ones.
         if cx.interrupted {
-            return Ok(Found::Differs("an earlier run was interrupted here".into()));
+            return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
         }
-        let others = self.instead_of.look(cx)?;
-        if matches!(others, Found::Differs(_)) {
+        let others = self.instead_of.check(cx)?;
+        if matches!(others, CheckResult::Differs(_)) {
             return Ok(others);
         }
         if !systemd::is_enabled(cx.host, self.unit) {
-            return Ok(Found::Differs(format!("{} is not enabled", self.unit)));
+            return Ok(CheckResult::Differs(format!("{} is not enabled", self.unit)));
         }
         let state = self.settled_state(cx);
         if state != "active" {
-            return Ok(Found::Differs(format!("{} is {state}", self.unit)));
+            return Ok(CheckResult::Differs(format!("{} is {state}", self.unit)));
         }
         // A service that was frozen answers again by itself.
         if let Err(error) = self.wait_for_answer(cx) {
-            return Ok(Found::Differs(error.cause));
+            return Ok(CheckResult::Differs(error.cause));
         }
-        Ok(Found::matches())
+        Ok(CheckResult::matches())
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
@@ -286,7 +289,7 @@ impl Work for Service {
                 .run(&Command::query("journalctl", ["-b", "-o", "cat", "-n", "8", "-u", self.unit]))
                 .map(|o| o.stdout)
                 .unwrap_or_default();
-            StepError::passing(
+            StepError::transient(
                 format!("{error}\n{log}"),
                 format!("`journalctl -b -u {}` has the whole of it", self.unit),
             )

@@ -1,6 +1,6 @@
 //! The machine's time zone.
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use host::error::StepError;
 use host::{Command, exists};
 use model::paths::LOCALTIME;
@@ -8,15 +8,15 @@ use model::paths::LOCALTIME;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Timezone(pub String);
 
-impl Work for Timezone {
+impl Reconcile for Timezone {
     /// The link's target is compared through `readlink`, as the trait of the host reads files only through links.
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let link = cx.host.run(&Command::query("readlink", [LOCALTIME]));
         let target = link.map(|output| output.stdout).unwrap_or_default();
         Ok(if target.trim().ends_with(&format!("zoneinfo/{}", self.0)) {
-            Found::matches()
+            CheckResult::matches()
         } else {
-            Found::Differs(format!("{LOCALTIME} is `{}`", target.trim()))
+            CheckResult::Differs(format!("{LOCALTIME} is `{}`", target.trim()))
         })
     }
 
@@ -24,7 +24,7 @@ impl Work for Timezone {
         let zone = &self.0;
         let source = format!("/usr/share/zoneinfo/{zone}");
         if zone.contains("..") || !exists(cx.host, &source)? {
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 format!("there is no time zone `{zone}`"),
                 "use a name of `timedatectl list-timezones`, Asia/Shanghai for instance",
             ));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use crate::bootstrap::reconcile::{Context, Found, Work};
+use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::files;
 use crate::system::systemd;
 use host::error::StepError;
@@ -63,7 +63,7 @@ impl VipFree {
             .map(|(_, mac)| mac.to_string())
             .collect();
         if !owners.is_empty() {
-            return Err(StepError::passing(
+            return Err(StepError::transient(
                 format!(
                     "the VIP {} is in use already: {} answers for it on {}, and is no machine of this cluster that may hold it",
                     self.vip,
@@ -80,7 +80,7 @@ impl VipFree {
             .map(|advert| format!("{} (version {})", advert.from, advert.version))
             .collect();
         if !speakers.is_empty() {
-            return Err(StepError::passing(
+            return Err(StepError::transient(
                 format!(
                     "another group on {} speaks VRRP with this cluster's VRID {}: {}",
                     self.interface,
@@ -94,15 +94,15 @@ impl VipFree {
     }
 }
 
-impl Work for VipFree {
-    fn look(&self, cx: &mut Context<'_>) -> Result<Found, StepError> {
+impl Reconcile for VipFree {
+    fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         // keepalived defends the VIP that it has claimed, and a boot starts it before this check.
         let state = systemd::active_state(cx.host, unit::KEEPALIVED);
         if matches!(state.as_str(), "active" | "activating" | "reloading") {
-            return Ok(Found::Matches(Some("keepalived runs already".into())));
+            return Ok(CheckResult::Matches(Some("keepalived runs already".into())));
         }
         let heard = cx.host.ask_link(&self.interface, &self.addresses()).map_err(|error| {
-            StepError::passing(
+            StepError::transient(
                 format!("cannot ask on {} who holds {}: {error}", self.interface, self.vip),
                 "the agent must run as root, and the link must be up",
             )
@@ -110,10 +110,10 @@ impl Work for VipFree {
         self.judge(&heard)?;
         let waits = read_text(cx.host, VRRP_WAITS)?;
         Ok(match (self.standing(&heard), waits) {
-            (Standing::Unknown, None) => Found::Differs("the others do not know this machine".into()),
-            (Standing::Known, Some(_)) => Found::Differs("the others know this machine now".into()),
-            (_, Some(why)) => Found::Matches(Some(why.trim().to_owned())),
-            (_, None) => Found::matches(),
+            (Standing::Unknown, None) => CheckResult::Differs("the others do not know this machine".into()),
+            (Standing::Known, Some(_)) => CheckResult::Differs("the others know this machine now".into()),
+            (_, Some(why)) => CheckResult::Matches(Some(why.trim().to_owned())),
+            (_, None) => CheckResult::matches(),
         })
     }
 

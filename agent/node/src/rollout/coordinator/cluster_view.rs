@@ -6,25 +6,25 @@ use host::api::admin_client::AdminClient;
 use host::api::lease::Lock;
 use host::api::objects::Node;
 use host::api::read::Reader;
-use host::api::upgrade::{Known, PATH, note, set_turn};
+use host::api::upgrade::{PATH, UpgradeState, note, set_assignment};
 use host::error::StepError;
 use host::kube::{KubeError, Method};
 use model::role::ControlPlaneRole;
-use model::upgrade::{Member, Turn};
+use model::upgrade::{Assignment, NodeStatus};
 
 /// The cluster at one look.
-pub struct Scene<'a> {
+pub struct ClusterView<'a> {
     pub client: &'a AdminClient<'a>,
     pub lock: &'a Lock<'a>,
-    pub known: &'a Known,
+    pub upgrade_state: &'a UpgradeState,
     pub nodes: Vec<Node>,
     /// All Nodes, and the plan's machines without one.
-    pub members: Vec<Member>,
+    pub members: Vec<NodeStatus>,
 }
 
-impl Scene<'_> {
+impl ClusterView<'_> {
     /// A member that [`next`] has named.
-    pub fn member(&self, name: &str) -> &Member {
+    pub fn member(&self, name: &str) -> &NodeStatus {
         self.members.iter().find(|member| member.name == name).expect("it was decided by this list")
     }
 
@@ -40,8 +40,8 @@ impl Scene<'_> {
         }
     }
 
-    pub fn turn_of(&self, name: &str) -> &Turn {
-        self.member(name).turn.as_ref().expect("only members with a turn come here")
+    pub fn assignment_of(&self, name: &str) -> &Assignment {
+        self.member(name).assignment.as_ref().expect("only members with a turn come here")
     }
 
     /// Gives a machine this turn, or none; `unschedulable` is for Nodes.
@@ -49,17 +49,17 @@ impl Scene<'_> {
         &self,
         name: &str,
         unschedulable: Option<bool>,
-        turn: Option<&Turn>,
+        assignment: Option<&Assignment>,
     ) -> Result<(), StepError> {
         let member = self.member(name);
         if !member.role.runs_kubelet() {
-            let given = Member { turn: turn.cloned(), ..member.clone() };
-            return self.client.send(Method::Patch, PATH, Some(&note(&given).body())).map_err(passing);
+            let given = NodeStatus { assignment: assignment.cloned(), ..member.clone() };
+            return self.client.send(Method::Patch, PATH, Some(&note(&given).body())).map_err(retryable);
         }
-        set_turn(self.client, name, unschedulable, turn).map_err(passing)
+        set_assignment(self.client, name, unschedulable, assignment).map_err(retryable)
     }
 }
 
-pub fn passing(error: KubeError) -> StepError {
-    StepError::passing(error.to_string(), "it is tried again")
+pub fn retryable(error: KubeError) -> StepError {
+    StepError::transient(error.to_string(), "it is tried again")
 }

@@ -9,7 +9,7 @@ use host::kube::KubeError;
 
 /// Asks pods to leave the node, those of the lowest priority first: what serves the others, storage for instance, has a higher one.
 /// Returns what is waited for, each with what keeps it; nothing when the node is empty.
-pub fn empty(client: &AdminClient<'_>, node: &Node) -> Result<Vec<String>, KubeError> {
+pub fn evict_pods(client: &AdminClient<'_>, node: &Node) -> Result<Vec<String>, KubeError> {
     let pods: List<Pod> =
         client.read(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", node.name()))?;
     let (staying, mut leaving): (Vec<&Pod>, Vec<&Pod>) =

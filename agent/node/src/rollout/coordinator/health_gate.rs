@@ -13,18 +13,18 @@ use model::ports::API_SERVER;
 use model::role::components::Component;
 use model::role::types::RoleName;
 use model::role::{ControlPlaneRole, NodeSpec};
-use model::upgrade::Member;
+use model::upgrade::NodeStatus;
 
-pub struct Gate<'a> {
+pub struct HealthGate<'a> {
     pub client: &'a AdminClient<'a>,
     pub spec: &'a NodeSpec,
     pub role: &'a ControlPlaneRole,
 }
 
-impl Gate<'_> {
+impl HealthGate<'_> {
     /// Looks at all machines but the workers, the API servers, etcd, and the Leases. The error says what is waited for.
-    pub fn check(&self, nodes: &[Node], members: &[Member]) -> Result<(), String> {
-        let is_missed = |member: &&Member| member.role != RoleName::Worker && !member.ready;
+    pub fn check(&self, nodes: &[Node], members: &[NodeStatus]) -> Result<(), String> {
+        let is_missed = |member: &&NodeStatus| member.role != RoleName::Worker && !member.ready;
         if let Some(member) = members.iter().find(is_missed) {
             return Err(format!("{} is not ready", member.name));
         }

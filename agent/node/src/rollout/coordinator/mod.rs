@@ -8,26 +8,28 @@ pub mod health_gate;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::coordinator::cluster_view::{Scene, passing};
-use super::coordinator::health_gate::Gate;
+use super::coordinator::cluster_view::{ClusterView, retryable};
+use super::coordinator::health_gate::HealthGate;
 use super::etcd_leader::Change;
 use super::state::PAUSE;
-use crate::system::api::told;
-use crate::system::cluster_dns::spread_again;
+use crate::system::api::log_wait;
+use crate::system::cluster_dns::rebalance;
 use host::api::admin_client::AdminClient;
 use host::api::control_planes::set_leaving;
 use host::api::lease;
 use host::api::lease::Lock;
 use host::api::objects::{List, Node};
 use host::api::read::Reader;
-use host::api::upgrade::{Known, PATH, hold, member, note, publish, read, say, take_kubelets};
+use host::api::upgrade::{
+    PATH, UpgradeState, member, note, publish, read, set_blocked_since, set_status, take_kubelets,
+};
 use host::error::StepError;
 use host::kube::{KubeError, Method};
 use host::{Host, date};
 use model::ports::UPGRADE;
 use model::role::types::RoleName;
 use model::role::{ControlPlaneRole, NodeSpec};
-use model::upgrade::{Act, Member, Next, Order, Phase, Plan, Task, Turn, next};
+use model::upgrade::{Action, Assignment, Next, NodeStatus, Phase, Plan, Task, UpgradeSpec, next};
 
 /// Seconds for which the Lease is waited for before the plan is looked at again.
 const LEASE: u64 = 60;
@@ -39,7 +41,7 @@ const HELD: u64 = 30;
 /// The most bytes that a machine without a Node says of itself.
 const LONGEST: usize = 8 << 10;
 
-pub struct Conductor<'a> {
+pub struct Coordinator<'a> {
     pub host: &'a dyn Host,
     pub spec: &'a NodeSpec,
     pub role: &'a ControlPlaneRole,
@@ -53,11 +55,11 @@ pub enum End {
     HandOver,
 }
 
-impl Conductor<'_> {
+impl Coordinator<'_> {
     /// Conducts whenever no other control plane does, until the upgrade is over or has stopped.
     pub fn run(&self) {
         loop {
-            match self.conduct() {
+            match self.coordinate() {
                 Ok(End::Over) => return,
                 Ok(End::HandOver) => self.host.sleep(Duration::from_secs(30)),
                 // The others' turn comes meanwhile, and the API may be silent for a moment.
@@ -67,9 +69,9 @@ impl Conductor<'_> {
         }
     }
 
-    fn conduct(&self) -> Result<End, StepError> {
+    fn coordinate(&self) -> Result<End, StepError> {
         let client = AdminClient::own_first(self.host, self.spec, self.role)?;
-        if !matches!(read(&client).map_err(passing)?, Some(Known { phase: Phase::Running, .. })) {
+        if !matches!(read(&client).map_err(retryable)?, Some(UpgradeState { phase: Phase::Running, .. })) {
             return Ok(End::Over);
         }
         let name = self.spec.name.as_str();
@@ -80,7 +82,7 @@ impl Conductor<'_> {
                 Ok(None) => {}
                 Ok(Some(end)) => break end,
                 Err(error) if error.retry => {
-                    told(&error.cause);
+                    log_wait(&error.cause);
                     // A pause or the wait for a window may outlast the client's certificate: the next round issues another one.
                     lock.check()?;
                 }
@@ -98,20 +100,28 @@ impl Conductor<'_> {
     pub fn step(&self, client: &AdminClient<'_>, lock: &Lock<'_>) -> Result<Option<End>, StepError> {
         let holds_it = || lock.check();
         let client = &client.fenced(&holds_it);
-        let Some(known) = read(client).map_err(passing)? else { return Ok(Some(End::Over)) };
-        let nodes = client.read::<List<Node>>("/api/v1/nodes").map_err(passing)?.items;
-        let machines = known.machines.iter().map(|seen| self.ask(client, &known.order.plan, seen));
-        let machines = machines.collect::<Result<Vec<_>, _>>().map_err(passing)?;
+        let Some(upgrade_state) = read(client).map_err(retryable)? else { return Ok(Some(End::Over)) };
+        let nodes = client.read::<List<Node>>("/api/v1/nodes").map_err(retryable)?.items;
+        let machines = upgrade_state
+            .machines
+            .iter()
+            .map(|seen| self.poll_host(client, &upgrade_state.upgrade_spec.plan, seen));
+        let machines = machines.collect::<Result<Vec<_>, _>>().map_err(retryable)?;
         let members = nodes.iter().map(member).chain(machines).collect();
-        let end = self.act(&Scene { client, lock, known: &known, nodes, members })?;
-        if !known.machines.is_empty() {
-            publish(client).map_err(passing)?;
+        let end = self.act(&ClusterView { client, lock, upgrade_state: &upgrade_state, nodes, members })?;
+        if !upgrade_state.machines.is_empty() {
+            publish(client).map_err(retryable)?;
         }
         Ok(end)
     }
 
     /// Asks a machine without a Node how far it is; one that does not answer is as it was, and not ready.
-    fn ask(&self, client: &AdminClient<'_>, plan: &Plan, seen: &Member) -> Result<Member, KubeError> {
+    fn poll_host(
+        &self,
+        client: &AdminClient<'_>,
+        plan: &Plan,
+        seen: &NodeStatus,
+    ) -> Result<NodeStatus, KubeError> {
         let address = SocketAddr::from((plan.machines[&seen.name].address, UPGRADE));
         let answer = if self.host.accepts(address, Duration::from_secs(1)) {
             self.host.read_url(&format!("http://{address}/"), Duration::from_secs(3)).ok()
@@ -120,10 +130,10 @@ impl Conductor<'_> {
         };
         // Anybody may have written it, and it is kept in the cluster.
         let answer = answer.filter(|text| text.len() <= LONGEST);
-        let said = answer.and_then(|text| serde_json::from_str::<Member>(&text).ok());
-        let now = match said.filter(|said| said.name == seen.name) {
-            Some(said) => Member { role: seen.role, turn: seen.turn.clone(), ..said },
-            None => Member { ready: false, ..seen.clone() },
+        let message = answer.and_then(|text| serde_json::from_str::<NodeStatus>(&text).ok());
+        let now = match message.filter(|message| message.name == seen.name) {
+            Some(message) => NodeStatus { role: seen.role, assignment: seen.assignment.clone(), ..message },
+            None => NodeStatus { ready: false, ..seen.clone() },
         };
         if now != *seen {
             client.send(Method::Patch, PATH, Some(&note(&now).body()))?;
@@ -131,68 +141,80 @@ impl Conductor<'_> {
         Ok(now)
     }
 
-    fn act(&self, scene: &Scene<'_>) -> Result<Option<End>, StepError> {
-        let Scene { client, known, members, .. } = scene;
-        let order = &known.order;
-        let plan = &order.plan;
-        if known.kubelets != plan.kubernetes && members.iter().all(|member| member.has_new_api(plan)) {
+    fn act(&self, view: &ClusterView<'_>) -> Result<Option<End>, StepError> {
+        let ClusterView { client, upgrade_state, members, .. } = view;
+        let upgrade_spec = &upgrade_state.upgrade_spec;
+        let plan = &upgrade_spec.plan;
+        if upgrade_state.kubelets != plan.kubernetes && members.iter().all(|member| member.has_new_api(plan))
+        {
             client
                 .send(Method::Patch, PATH, Some(&take_kubelets(plan.kubernetes).body()))
-                .map_err(passing)?;
+                .map_err(retryable)?;
         }
         if !members.iter().any(|member| member.leaves(plan)) {
-            set_leaving(client, None).map_err(passing)?;
+            set_leaving(client, None).map_err(retryable)?;
         }
-        let acts = match next(order, members, self.spec.name.as_str(), self.host.wall_clock()) {
+        let actions = match next(upgrade_spec, members, self.spec.name.as_str(), self.host.wall_clock()) {
             Next::Done => {
-                spread_again(self.spec, client);
-                return self.end(client, known, Phase::Done, "");
+                rebalance(self.spec, client);
+                return self.end(client, upgrade_state, Phase::Done, "");
             }
-            Next::Stopped(why) => return self.end(client, known, Phase::Stopped, &why),
-            Next::Acts(acts) => acts,
+            Next::Stopped(why) => return self.end(client, upgrade_state, Phase::Stopped, &why),
+            Next::Actions(actions) => actions,
         };
-        let (mut waits, mut held) = (Vec::new(), None);
-        for act in acts {
+        let (mut waits, mut blocked_since) = (Vec::new(), None);
+        for act in actions {
             match act {
                 // It takes nothing from the cluster.
-                Act::Give(node, Task::Stage) => self.give(scene, &node, Task::Stage)?,
-                Act::Give(node, task) => match self.may_begin(scene, task) {
-                    Ok(()) => self.give(scene, &node, task)?,
-                    Err(why) => held = Some(why),
+                Action::Assign(node, Task::Stage) => self.assign(view, &node, Task::Stage)?,
+                Action::Assign(node, task) => match self.check_health(view, task) {
+                    Ok(()) => self.assign(view, &node, task)?,
+                    Err(why) => blocked_since = Some(why),
                 },
-                Act::Renew(node) => {
-                    let turn = scene.turn_of(&node);
-                    self.hand(scene, &node, None, turn.task, turn.cordoned_before)?;
+                Action::Renew(node) => {
+                    let assignment = view.assignment_of(&node);
+                    self.start_task(view, &node, None, assignment.task, assignment.cordoned_before)?;
                 }
-                Act::Release(node) => self.release(scene, &node)?,
-                Act::Empty(node) => match self.empty(scene, &node)? {
-                    Leaving::Gone if node == self.spec.name.as_str() => return Ok(Some(End::HandOver)),
-                    Leaving::Gone => {}
-                    Leaving::Left(why) => waits.push(why),
-                    Leaving::TooLate(why) => return self.end(client, known, Phase::Stopped, &why),
+                Action::Complete(node) => self.complete(view, &node)?,
+                Action::Drain(node) => match self.drain(view, &node)? {
+                    DrainProgress::Drained if node == self.spec.name.as_str() => {
+                        return Ok(Some(End::HandOver));
+                    }
+                    DrainProgress::Drained => {}
+                    DrainProgress::Waiting(why) => waits.push(why),
+                    DrainProgress::TimedOut(why) => {
+                        return self.end(client, upgrade_state, Phase::Stopped, &why);
+                    }
                 },
             }
         }
-        if let Some(why) = self.held_too_long(scene, held.as_deref())? {
-            return self.end(client, known, Phase::Stopped, &why);
+        if let Some(why) = self.check_blocked_timeout(view, blocked_since.as_deref())? {
+            return self.end(client, upgrade_state, Phase::Stopped, &why);
         }
-        waits.extend(held);
-        let busy = members.iter().filter(|member| member.turn.is_some());
-        waits.extend(busy.map(|member| format!("{}: {}", member.name, member.state(order))));
+        waits.extend(blocked_since);
+        let busy = members.iter().filter(|member| member.assignment.is_some());
+        waits.extend(busy.map(|member| format!("{}: {}", member.name, member.state(upgrade_spec))));
         if !plan.is_open(self.host.wall_clock()) {
             let windows: Vec<String> = plan.windows.iter().map(ToString::to_string).collect();
             waits.push(format!("the next node begins at {} UTC", windows.join(" or ")));
         }
-        self.say(client, known, Phase::Running, &waits.join("; "))?;
+        self.publish_status(client, upgrade_state, Phase::Running, &waits.join("; "))?;
         Ok(None)
     }
 
     /// Notes since when the next turn is held back, and says so when that is too long. `why`: what holds it back now.
-    fn held_too_long(&self, scene: &Scene<'_>, why: Option<&str>) -> Result<Option<String>, StepError> {
-        let (known, now) = (scene.known, self.host.wall_clock());
-        let since = why.map(|_| known.held.unwrap_or(now).max(known.order.since));
-        if since != known.held {
-            scene.client.send(Method::Patch, PATH, Some(&hold(since).body())).map_err(passing)?;
+    fn check_blocked_timeout(
+        &self,
+        view: &ClusterView<'_>,
+        why: Option<&str>,
+    ) -> Result<Option<String>, StepError> {
+        let (upgrade_state, now) = (view.upgrade_state, self.host.wall_clock());
+        let since =
+            why.map(|_| upgrade_state.blocked_since.unwrap_or(now).max(upgrade_state.upgrade_spec.since));
+        if since != upgrade_state.blocked_since {
+            view.client
+                .send(Method::Patch, PATH, Some(&set_blocked_since(since).body()))
+                .map_err(retryable)?;
         }
         let is_late = since.is_some_and(|since| now.saturating_sub(since) > HELD * 60);
         Ok(why.filter(|_| is_late).map(|why| format!("no node could begin for {HELD} minutes: {why}")))
@@ -201,72 +223,72 @@ impl Conductor<'_> {
     fn end(
         &self,
         client: &AdminClient<'_>,
-        known: &Known,
+        upgrade_state: &UpgradeState,
         phase: Phase,
-        said: &str,
+        message: &str,
     ) -> Result<Option<End>, StepError> {
         // One that failed may well answer.
-        set_leaving(client, None).map_err(passing)?;
-        self.say(client, known, phase, said)?;
+        set_leaving(client, None).map_err(retryable)?;
+        self.publish_status(client, upgrade_state, phase, message)?;
         Ok(Some(End::Over))
     }
 
-    fn say(
+    fn publish_status(
         &self,
         client: &AdminClient<'_>,
-        known: &Known,
+        upgrade_state: &UpgradeState,
         phase: Phase,
-        said: &str,
+        message: &str,
     ) -> Result<(), StepError> {
-        if (known.phase, known.said.as_str()) == (phase, said) {
+        if (upgrade_state.phase, upgrade_state.message.as_str()) == (phase, message) {
             return Ok(());
         }
-        log::info!("{phase:?}: {said}");
-        client.send(Method::Patch, PATH, Some(&say(phase, said).body())).map_err(passing)
+        log::info!("{phase:?}: {message}");
+        client.send(Method::Patch, PATH, Some(&set_status(phase, message).body())).map_err(retryable)
     }
 
-    fn may_begin(&self, scene: &Scene<'_>, task: Task) -> Result<(), String> {
-        let gate = Gate { client: scene.client, spec: self.spec, role: self.role };
-        gate.check(&scene.nodes, &scene.members)?;
+    fn check_health(&self, view: &ClusterView<'_>, task: Task) -> Result<(), String> {
+        let gate = HealthGate { client: view.client, spec: self.spec, role: self.role };
+        gate.check(&view.nodes, &view.members)?;
         if task == Task::Drain { gate.replaces_pods() } else { Ok(()) }
     }
 
-    fn give(&self, scene: &Scene<'_>, name: &str, task: Task) -> Result<(), StepError> {
+    fn assign(&self, view: &ClusterView<'_>, name: &str, task: Task) -> Result<(), StepError> {
         let cordoned_before =
-            task == Task::Drain && scene.node(name).is_some_and(|node| node.spec.unschedulable);
+            task == Task::Drain && view.node(name).is_some_and(|node| node.spec.unschedulable);
         log::info!("{name}: {task:?}");
         // With the turn in one request: a Node that nobody gives back would stay without pods.
         let cordon = (task == Task::Drain && !cordoned_before).then_some(true);
-        self.hand(scene, name, cordon, task, cordoned_before)
+        self.start_task(view, name, cordon, task, cordoned_before)
     }
 
     /// Gives a machine a task that begins now.
-    fn hand(
+    fn start_task(
         &self,
-        scene: &Scene<'_>,
+        view: &ClusterView<'_>,
         name: &str,
         cordon: Option<bool>,
         task: Task,
         cordoned_before: bool,
     ) -> Result<(), StepError> {
         if task.stops_servers() {
-            self.lead_away(scene, name)?;
+            self.shift_traffic_from(view, name)?;
         }
-        let Order { plan, attempt, .. } = &scene.known.order;
+        let UpgradeSpec { plan, attempt, .. } = &view.upgrade_state.upgrade_spec;
         let (plan, attempt, since) = (plan.id.clone(), *attempt, self.host.wall_clock());
-        scene.patch(name, cordon, Some(&Turn { plan, attempt, task, since, cordoned_before }))
+        view.patch(name, cordon, Some(&Assignment { plan, attempt, task, since, cordoned_before }))
     }
 
     /// Proxies lead new clients to other API servers than that of this machine, and another member of etcd leads.
-    fn lead_away(&self, scene: &Scene<'_>, name: &str) -> Result<(), StepError> {
-        let is_plane = scene.member(name).role == RoleName::ControlPlane;
-        let leaves = is_plane && set_leaving(scene.client, Some(name)).map_err(passing)?;
-        let change = match scene.etcd_of(name, self.role) {
-            Some(leader) => Change::announce(scene.client, self.role, leader, self.spec.address(), HEARD)?,
+    fn shift_traffic_from(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
+        let is_plane = view.member(name).role == RoleName::ControlPlane;
+        let leaves = is_plane && set_leaving(view.client, Some(name)).map_err(retryable)?;
+        let change = match view.etcd_of(name, self.role) {
+            Some(leader) => Change::announce(view.client, self.role, leader, self.spec.address(), HEARD)?,
             None => None,
         };
         if let Some(change) = change {
-            change.make(scene.lock)?;
+            change.make(view.lock)?;
         } else if leaves {
             self.host.sleep(HEARD);
         }
@@ -274,39 +296,39 @@ impl Conductor<'_> {
     }
 
     /// Takes the turn back, and lets pods come again unless an operator keeps them away.
-    fn release(&self, scene: &Scene<'_>, name: &str) -> Result<(), StepError> {
+    fn complete(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
         log::info!("{name} is done at {}", date(self.host));
-        scene.patch(name, scene.turn_of(name).has_cordoned().then_some(false), None)
+        view.patch(name, view.assignment_of(name).has_cordoned().then_some(false), None)
     }
 
     /// Has pods leave the node; once all have, the node may boot.
-    fn empty(&self, scene: &Scene<'_>, name: &str) -> Result<Leaving, StepError> {
-        let order = &scene.known.order;
-        let turn = scene.turn_of(name);
-        let node = scene.node(name).expect("only Nodes are drained");
-        let left = drain::empty(scene.client, node).map_err(passing)?;
+    fn drain(&self, view: &ClusterView<'_>, name: &str) -> Result<DrainProgress, StepError> {
+        let upgrade_spec = &view.upgrade_state.upgrade_spec;
+        let assignment = view.assignment_of(name);
+        let node = view.node(name).expect("only Nodes are drained");
+        let left = drain::evict_pods(view.client, node).map_err(retryable)?;
         let (late, why) = if !left.is_empty() {
             ("pods did not leave it", left.join(", "))
         } else if node.is_control_plane()
             // Another one may have failed in the minutes of the drain: without both, etcd has no quorum.
-            && let Err(why) = self.may_begin(scene, Task::Boot)
+            && let Err(why) = self.check_health(view, Task::Boot)
         {
             ("it could not be restarted", why)
         } else {
-            self.hand(scene, name, None, Task::Boot, turn.cordoned_before)?;
-            return Ok(Leaving::Gone);
+            self.start_task(view, name, None, Task::Boot, assignment.cordoned_before)?;
+            return Ok(DrainProgress::Drained);
         };
-        if self.host.wall_clock().saturating_sub(turn.since) < order.plan.drain * 60 {
-            return Ok(Leaving::Left(format!("{name}: {why}")));
+        if self.host.wall_clock().saturating_sub(assignment.since) < upgrade_spec.plan.drain * 60 {
+            return Ok(DrainProgress::Waiting(format!("{name}: {why}")));
         }
-        self.release(scene, name)?;
-        Ok(Leaving::TooLate(format!("{name}: {late} in {} minutes: {why}", order.plan.drain)))
+        self.complete(view, name)?;
+        Ok(DrainProgress::TimedOut(format!("{name}: {late} in {} minutes: {why}", upgrade_spec.plan.drain)))
     }
 }
 
-enum Leaving {
-    Gone,
+enum DrainProgress {
+    Drained,
     /// What is waited for.
-    Left(String),
-    TooLate(String),
+    Waiting(String),
+    TimedOut(String),
 }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::system::api::told;
-use crate::system::static_pods::start_at_once;
+use crate::system::api::log_wait;
+use crate::system::static_pods::restart_api_server;
 use crate::system::{files, manifest};
 use host::api::etcd::Etcd;
 use host::error::StepError;
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Host, read_text};
 use model::file_spec::FileSpec;
 use model::paths::ETCD_MANIFEST;
@@ -27,7 +27,7 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole, tag: &st
     let before = read_text(host, ETCD_MANIFEST)?.unwrap_or_default();
     let wanted = EtcdVersion::read(tag);
     let Some(((version, text), wanted)) = manifest::with_etcd(&before, tag).zip(wanted) else {
-        return Err(StepError::lasting(
+        return Err(StepError::permanent(
             format!("{ETCD_MANIFEST} does not say which version of etcd it starts"),
             "its image must have a tag such as 3.6.8-0, then `kindling upgrade resume`",
         ));
@@ -39,7 +39,7 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole, tag: &st
     log::info!("etcd goes from {version} to {wanted}");
     files::write(host, &FileSpec::secret(ETCD_MANIFEST, text))?;
     host.sync();
-    start_at_once(host, spec);
+    restart_api_server(host, spec);
     runs(host, &etcd, spec, &|version| version >= wanted).map(|_| ()).inspect_err(|_| {
         // Both versions read the same data.
         if let Err(error) = files::write(host, &FileSpec::secret(ETCD_MANIFEST, before)) {
@@ -63,10 +63,10 @@ pub fn runs(
         }
         etcd.answers(address).map(|()| version).map_err(|error| format!("etcd has no quorum: {error}"))
     };
-    let patience = Patience { first: Duration::from_secs(1), ..Patience::seconds(START) };
+    let retry_policy = RetryPolicy { first: Duration::from_secs(1), ..RetryPolicy::seconds(START) };
     let remedy = match spec.etcd() {
         Some(_) => "`journalctl -u etcd` on that machine says why",
         None => "`crictl images` must have its image, or the registry; `crictl logs` says why it ended",
     };
-    wait(host, patience, &mut told, || Attempt::from(attempt()), remedy)
+    wait(host, retry_policy, &mut log_wait, || Attempt::from(attempt()), remedy)
 }

@@ -36,7 +36,7 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     }
     let program = Path::new(FETCHED).join(format!("etcd_{wanted}"));
     if !exists(host, &program)? {
-        return Err(StepError::lasting(
+        return Err(StepError::permanent(
             format!(
                 "etcd {version} must go to {wanted} before its next minor version, and the update has no etcd_{wanted}"
             ),
@@ -70,7 +70,7 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
 
 /// Gives a slot that runs again the etcd of the slot that was left, where all members have had its minor version: the cluster's version
 /// has risen then, and an older program ends at it. Called before each start of etcd; members that do not answer are asked at the next.
-pub fn keep_up(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+pub fn ensure_etcd_version(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let Some(role) = spec.etcd() else { return Ok(()) };
     if !exists(host, UPGRADE_BOOTED)? {
         return Ok(());
@@ -88,7 +88,7 @@ pub fn keep_up(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
         return Ok(());
     }
     if !fits(Command::query("kindling-slot", ["run", "etcd", "--version"]))? {
-        return Err(StepError::lasting(
+        return Err(StepError::permanent(
             format!("the other members have etcd 3.{}, and neither slot of this machine has", agreed.minor),
             "boot it with a new disk of the cluster's image and its seed: it joins again",
         ));
@@ -106,7 +106,7 @@ fn wanted(plan: &Plan) -> Option<EtcdVersion> {
 
 fn in_use(host: &dyn Host) -> Result<PathBuf, StepError> {
     let image = running(host).ok_or_else(|| {
-        StepError::lasting(
+        StepError::permanent(
             "/usr/lib/os-release has no IMAGE_VERSION",
             "boot an image that `make image` baked",
         )

@@ -44,7 +44,7 @@ fn image(host: &dyn Host) -> Option<String> {
 fn kept(host: &dyn Host) -> Result<Option<Kept>, StepError> {
     let kept = read_text(host, SLOT_KEPT)?.map(|text| serde_json::from_str::<Kept>(&text)).transpose();
     let kept = kept
-        .map_err(|error| StepError::lasting(format!("{SLOT_KEPT} cannot be read: {error}"), "remove it"))?;
+        .map_err(|error| StepError::permanent(format!("{SLOT_KEPT} cannot be read: {error}"), "remove it"))?;
     Ok(kept.filter(|kept| kept.image == image(host)))
 }
 

@@ -17,14 +17,14 @@ use model::paths::UPGRADE_REPORT;
 use model::ports::UPGRADE;
 use model::role::NodeSpec;
 use model::status::State;
-use model::upgrade::{Member, Report, Turn};
+use model::upgrade::{Assignment, NodeStatus, Report};
 
 /// The deadline of a connection.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// This machine as it sees itself, with the turn that it was given.
-pub fn here(host: &dyn Host, spec: &NodeSpec, turn: Option<Turn>) -> Member {
-    Member {
+pub fn here(host: &dyn Host, spec: &NodeSpec, assignment: Option<Assignment>) -> NodeStatus {
+    NodeStatus {
         name: spec.name.to_string(),
         role: spec.role_name(),
         // The agent has seen that its daemons run.
@@ -33,7 +33,7 @@ pub fn here(host: &dyn Host, spec: &NodeSpec, turn: Option<Turn>) -> Member {
         zone: None,
         image: running(host).map(|image| image.version),
         since: 0,
-        turn,
+        assignment,
         // What cannot be read is done again.
         report: readable_text(host, UPGRADE_REPORT).and_then(|text| serde_json::from_str(&text).ok()),
     }

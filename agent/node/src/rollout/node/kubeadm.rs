@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::manifests;
-use crate::system::api::{API, answered, told, unanswered};
+use crate::system::api::{API, api_error, log_wait, retry_api};
 use crate::system::disk_space::{LEAST, Space, size_of};
 use crate::system::facts::Facts;
 use crate::system::files;
@@ -11,7 +11,7 @@ use crate::system::kubeadm_upgrade::{cluster_version, run};
 use host::api::admin_client::AdminClient;
 use host::api::kept;
 use host::error::StepError;
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Host, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{ACCEPTED_ROLE_FILE, ETCD_DATA, KUBEADM_COPIES, ROLE_FILE, UPGRADING};
@@ -29,17 +29,17 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
     let applies = match spec.control_plane() {
         None => false,
         Some(role) => {
-            manifests::put_back(host)?;
+            manifests::restore_manifests(host)?;
             // A turn may come again when kubeadm is through, and the manifests are the new ones then.
             let before = noted(host)?;
             if before != plan.kubernetes {
                 manifests::keep(host, before)?;
             }
             let client = AdminClient::new(host, spec, role)?;
-            answered(host, || {
+            retry_api(host, || {
                 let applies = cluster_version(&client)? < plan.kubernetes;
                 if applies {
-                    kept::keep(&client).map_err(unanswered)?;
+                    kept::keep(&client).map_err(api_error)?;
                 }
                 Ok(applies)
             })?
@@ -57,7 +57,7 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
         Err(error) => Attempt::Never(error),
     };
     let remedy = "the cluster must be able to run a pod: `kindling status --cluster` says what is amiss";
-    wait(host, Patience::seconds(API), &mut told, attempt, remedy)?;
+    wait(host, RetryPolicy::seconds(API), &mut log_wait, attempt, remedy)?;
     host.sync();
     forget_copies(host)?;
     note(host, plan.kubernetes)?;
@@ -80,8 +80,9 @@ fn forget_copies(host: &dyn Host) -> Result<(), StepError> {
 
 fn role_file(host: &dyn Host) -> Result<RoleFile, StepError> {
     let text = read_text(host, ROLE_FILE)?.unwrap_or_default();
-    let (file, _) = RoleFile::parse(Source::new(ROLE_FILE, text))
-        .map_err(|report| StepError::lasting(report.to_string(), "render the seed again and boot with it"))?;
+    let (file, _) = RoleFile::parse(Source::new(ROLE_FILE, text)).map_err(|report| {
+        StepError::permanent(report.to_string(), "render the seed again and boot with it")
+    })?;
     Ok(file)
 }
 

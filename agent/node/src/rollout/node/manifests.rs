@@ -51,7 +51,7 @@ pub fn kept(host: &dyn Host, component: &str) -> Result<Option<String>, StepErro
 
 /// Puts manifests back that a power cut took: kubeadm moves the old one away before the new one comes. Without the API server's this
 /// machine would not hear that it is to go on, and kubeadm would take it for a worker.
-pub fn put_back(host: &dyn Host) -> Result<(), StepError> {
+pub fn restore_manifests(host: &dyn Host) -> Result<(), StepError> {
     if !exists(host, UPGRADING)? {
         return Ok(());
     }

@@ -16,11 +16,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::etcd_leader;
-use super::state::{PAUSE, known};
-use crate::system::api::{API, UNANSWERED, kubelet, told};
+use super::state::{PAUSE, upgrade_state};
+use crate::system::api::{API, UNANSWERED, kubelet, log_wait};
 use crate::system::facts::Facts;
 use crate::system::image::running;
-use crate::system::snapshots::take::Taking;
+use crate::system::snapshots::take::Snapshotter;
 use crate::system::static_pods::stop_control_plane;
 use crate::system::systemd::{self, Action};
 use host::api::objects::Node;
@@ -28,29 +28,29 @@ use host::api::read::parse;
 use host::api::upgrade::{annotate, member};
 use host::error::StepError;
 use host::kube::{Method, Request};
-use host::retry::{Attempt, Patience, Reason, wait};
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Command, Host, exists, read_text};
 use model::paths::{STAGED, UPGRADE_BOOTED, unit};
 use model::role::{NodeSpec, Role};
-use model::upgrade::{Done, Member, Order, Phase, REPORT, Report, Task};
+use model::upgrade::{Done, NodeStatus, Phase, REPORT, Report, Task, UpgradeSpec};
 
-pub struct Follower<'a> {
+pub struct NodeUpgrader<'a> {
     pub host: &'a dyn Host,
     pub spec: &'a NodeSpec,
     pub facts: &'a Facts,
     /// Takes this machine's lock; `None` while another command changes the machine. What it returns holds it.
-    pub alone: &'a dyn Fn() -> Option<Box<dyn Any>>,
+    pub with_node_lock: &'a dyn Fn() -> Option<Box<dyn Any>>,
 }
 
-impl Follower<'_> {
+impl NodeUpgrader<'_> {
     /// Goes on until the upgrade is over or has stopped, or this machine starts again.
     pub fn run(&self) {
         loop {
-            match known(self.host, self.spec) {
-                Some(known) if known.phase != Phase::Running => return,
-                Some(known) => {
-                    etcd_leader::stand_still(self.host, self.spec, &known);
-                    match self.look(&known.order) {
+            match upgrade_state(self.host, self.spec) {
+                Some(upgrade_state) if upgrade_state.phase != Phase::Running => return,
+                Some(upgrade_state) => {
+                    etcd_leader::pause_apiserver(self.host, self.spec, &upgrade_state);
+                    match self.poll(&upgrade_state.upgrade_spec) {
                         Ok(starts_again) if starts_again => return,
                         Ok(_) => {}
                         Err(error) => log::warn!("{error}"),
@@ -64,54 +64,62 @@ impl Follower<'_> {
     }
 
     /// Does what is to be done now, one thing; returns whether this machine starts again.
-    pub fn look(&self, order: &Order) -> Result<bool, StepError> {
-        let plan = &order.plan;
+    pub fn poll(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
+        let plan = &upgrade_spec.plan;
         let image = running(self.host).map(|image| image.version);
         let has_image = image.as_ref() == Some(&plan.image);
-        if has_image && !plan.puts_back() {
+        if has_image && !plan.downgrades_kubernetes() {
             return Ok(false);
         }
         // Its Node may not say yet what it is and runs.
-        let member = Member { role: self.spec.role_name(), image, ..self.member()? };
-        if member.is_through(plan) || member.failed(order).is_some() {
+        let member = NodeStatus { role: self.spec.role_name(), image, ..self.member()? };
+        if member.is_through(plan) || member.failed(upgrade_spec).is_some() {
             return Ok(false);
         }
         let done = member.done(plan);
-        let task = member.turn(plan).map(|turn| turn.task);
+        let task = member.assignment(plan).map(|assignment| assignment.task);
         let result = match task {
-            _ if self.fell_back(order)? => Err(StepError::lasting(
+            _ if self.fell_back(upgrade_spec)? => Err(StepError::permanent(
                 format!("{} did not make this node Ready in three boots, and was left again", plan.image),
                 "its console says why, or `journalctl -b -1 -u kindling` on it",
             )),
             _ if has_image && done < Done::Staged => Ok(Some(Done::Staged)),
-            _ if plan.goes_back && done < Done::Staged => {
+            _ if plan.is_rollback && done < Done::Staged => {
                 self.slot(&["has", &plan.image]).map(|()| Some(Done::Staged))
             }
-            Some(_) if !plan.goes_back && !self.is_staged(order)? => self.stage(order).map(|()| None),
+            Some(_) if !plan.is_rollback && !self.is_staged(upgrade_spec)? => {
+                self.stage(upgrade_spec).map(|()| None)
+            }
             Some(_) if done < Done::Staged => self.keep_snapshot().map(|()| Some(Done::Staged)),
-            Some(Task::Etcd) if done < Done::Etcd => self.etcd(order).map(|()| Some(Done::Etcd)),
-            Some(Task::Kubeadm) if done < Done::Kubeadm => self.kubeadm(order).map(|()| Some(Done::Kubeadm)),
+            Some(Task::Etcd) if done < Done::Etcd => self.etcd(upgrade_spec).map(|()| Some(Done::Etcd)),
+            Some(Task::Kubeadm) if done < Done::Kubeadm => {
+                self.kubeadm(upgrade_spec).map(|()| Some(Done::Kubeadm))
+            }
             Some(Task::Boot) => {
-                return self.boot(order).map(|()| true).or_else(|error| self.fail(order, done, &error));
+                return self
+                    .boot(upgrade_spec)
+                    .map(|()| true)
+                    .or_else(|error| self.fail(upgrade_spec, done, &error));
             }
             _ => Ok(None),
         };
         match result {
-            Ok(Some(done)) => self.say(order, done, None).map(|()| false),
+            Ok(Some(done)) => self.say(upgrade_spec, done, None).map(|()| false),
             Ok(None) => Ok(false),
-            Err(error) => self.fail(order, done, &error),
+            Err(error) => self.fail(upgrade_spec, done, &error),
         }
     }
 
     /// Tells the cluster why this node does not go on; nobody else would.
-    fn fail(&self, order: &Order, done: Done, error: &StepError) -> Result<bool, StepError> {
+    fn fail(&self, upgrade_spec: &UpgradeSpec, done: Done, error: &StepError) -> Result<bool, StepError> {
         log::error!("{error}");
-        self.say(order, done, Some(format!("{error}; {}", error.remedy)))?;
+        self.say(upgrade_spec, done, Some(format!("{error}; {}", error.remedy)))?;
         Ok(false)
     }
 
-    fn say(&self, order: &Order, done: Done, failed: Option<String>) -> Result<(), StepError> {
-        let report = Report { plan: order.plan.id.clone(), attempt: order.attempt, done, failed };
+    fn say(&self, upgrade_spec: &UpgradeSpec, done: Done, failed: Option<String>) -> Result<(), StepError> {
+        let report =
+            Report { plan: upgrade_spec.plan.id.clone(), attempt: upgrade_spec.attempt, done, failed };
         if self.spec.kubernetes().is_none() {
             return host_report::say(self.host, &report);
         }
@@ -119,13 +127,14 @@ impl Follower<'_> {
     }
 
     /// This machine, with its turn.
-    fn member(&self) -> Result<Member, StepError> {
+    fn member(&self) -> Result<NodeStatus, StepError> {
         if self.spec.kubernetes().is_some() {
             return Ok(member(&self.ask(None)?));
         }
-        let known = known(self.host, self.spec).into_iter().flat_map(|known| known.machines);
-        let seen = known.into_iter().find(|member| member.name == self.spec.name.as_str());
-        Ok(host_report::here(self.host, self.spec, seen.and_then(|seen| seen.turn)))
+        let upgrade_state =
+            upgrade_state(self.host, self.spec).into_iter().flat_map(|upgrade_state| upgrade_state.machines);
+        let seen = upgrade_state.into_iter().find(|member| member.name == self.spec.name.as_str());
+        Ok(host_report::here(self.host, self.spec, seen.and_then(|seen| seen.assignment)))
     }
 
     /// This machine's Node, read or with another report. The kubelet may change its own Node and no other.
@@ -139,17 +148,17 @@ impl Follower<'_> {
             let answer = self.host.request(&server, &credentials, &request, Duration::from_secs(10));
             Ok(answer.and_then(|text| parse(&path, &text))?)
         };
-        wait(self.host, Patience::seconds(API), &mut told, || Attempt::from(attempt()), UNANSWERED)
+        wait(self.host, RetryPolicy::seconds(API), &mut log_wait, || Attempt::from(attempt()), UNANSWERED)
     }
 
     /// Whether the new image is in the other slot, and its kernel waits to be put before the loader.
-    fn is_staged(&self, order: &Order) -> Result<bool, StepError> {
-        exists(self.host, format!("{STAGED}/kindling_{}.efi", order.plan.image))
+    fn is_staged(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
+        exists(self.host, format!("{STAGED}/kindling_{}.efi", upgrade_spec.plan.image))
     }
 
     /// Whether this machine was started with the new image, and runs the old one again.
-    fn fell_back(&self, order: &Order) -> Result<bool, StepError> {
-        Ok(read_text(self.host, UPGRADE_BOOTED)?.is_some_and(|text| text == mark(order)))
+    fn fell_back(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
+        Ok(read_text(self.host, UPGRADE_BOOTED)?.is_some_and(|text| text == mark(upgrade_spec)))
     }
 
     fn slot(&self, args: &[&str]) -> Result<(), StepError> {
@@ -158,14 +167,14 @@ impl Follower<'_> {
         Ok(())
     }
 
-    fn stage(&self, order: &Order) -> Result<(), StepError> {
-        log::info!("fetching {} from {}", order.plan.image, order.plan.source.url);
-        stage::stage(self.host, self.spec, &order.plan)?;
-        if self.is_staged(order)? {
+    fn stage(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
+        log::info!("fetching {} from {}", upgrade_spec.plan.image, upgrade_spec.plan.source.url);
+        stage::stage(self.host, self.spec, &upgrade_spec.plan)?;
+        if self.is_staged(upgrade_spec)? {
             return Ok(());
         }
-        Err(StepError::lasting(
-            format!("{} has another image than {}", order.plan.source.url, order.plan.image),
+        Err(StepError::permanent(
+            format!("{} has another image than {}", upgrade_spec.plan.source.url, upgrade_spec.plan.image),
             "begin the upgrade anew: `kindling upgrade` reads what is there now",
         ))
     }
@@ -175,24 +184,24 @@ impl Follower<'_> {
         if !self.spec.has_etcd() {
             return Ok(());
         }
-        let taking = Taking { host: self.host, spec: self.spec };
-        self.alone(|| taking.take().map(|_| ()))?;
+        let snapshotter = Snapshotter { host: self.host, spec: self.spec };
+        self.with_node_lock(|| snapshotter.take().map(|_| ()))?;
         // The timer will not tell of it: it finds that none is due.
-        if let Err(error) = taking.announce() {
+        if let Err(error) = snapshotter.announce() {
             log::warn!("the cluster does not know of the snapshot: {error}");
         }
         Ok(())
     }
 
     /// Holds this machine's lock while `work` changes it; certificates may be renewed at this moment.
-    fn alone(&self, work: impl FnOnce() -> Result<(), StepError>) -> Result<(), StepError> {
-        let patience = Patience::seconds(API);
+    fn with_node_lock(&self, work: impl FnOnce() -> Result<(), StepError>) -> Result<(), StepError> {
+        let retry_policy = RetryPolicy::seconds(API);
         let _lock = wait(
             self.host,
-            patience,
-            &mut told,
+            retry_policy,
+            &mut log_wait,
             || {
-                (self.alone)()
+                (self.with_node_lock)()
                     .map_or_else(|| Attempt::not_yet("another command changes this machine"), Attempt::Ready)
             },
             "see which one: `journalctl -u kindling -u kindling-certs`",
@@ -200,30 +209,36 @@ impl Follower<'_> {
         work()
     }
 
-    fn etcd(&self, order: &Order) -> Result<(), StepError> {
-        match (self.spec.control_plane(), &order.plan.etcd) {
-            (Some(role), Some(tag)) => self.alone(|| {
+    fn etcd(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
+        match (self.spec.control_plane(), &upgrade_spec.plan.etcd) {
+            (Some(role), Some(tag)) => self.with_node_lock(|| {
                 traffic::without(self.host, self.spec, || etcd::bring(self.host, self.spec, role, tag))
             }),
-            _ => self.alone(|| etcd_service::bring(self.host, self.spec, &order.plan)),
+            _ => self.with_node_lock(|| etcd_service::bring(self.host, self.spec, &upgrade_spec.plan)),
         }
     }
 
-    fn kubeadm(&self, order: &Order) -> Result<(), StepError> {
-        let change = if order.plan.puts_back() { rollback::put_back } else { kubeadm::upgrade };
-        self.alone(|| {
+    fn kubeadm(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
+        let change = if upgrade_spec.plan.downgrades_kubernetes() {
+            rollback::rollback_control_plane
+        } else {
+            kubeadm::upgrade
+        };
+        self.with_node_lock(|| {
             // The way back copies nothing, and must be open to a machine that stopped for its full disk.
-            if !order.plan.puts_back() {
+            if !upgrade_spec.plan.downgrades_kubernetes() {
                 kubeadm::check_room(self.host, self.spec)?;
             }
-            traffic::without(self.host, self.spec, || change(self.host, self.spec, self.facts, &order.plan))
+            traffic::without(self.host, self.spec, || {
+                change(self.host, self.spec, self.facts, &upgrade_spec.plan)
+            })
         })
     }
 
     /// Starts with the new image.
-    fn boot(&self, order: &Order) -> Result<(), StepError> {
-        let plan = &order.plan;
-        self.alone(|| {
+    fn boot(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
+        let plan = &upgrade_spec.plan;
+        self.with_node_lock(|| {
             if plan.changes_kubernetes() && self.spec.kubernetes().is_some() {
                 fallback::keep(self.host)?;
             }
@@ -231,7 +246,7 @@ impl Follower<'_> {
             if plan.changes_kubernetes() && matches!(self.spec.role, Role::Worker(_)) {
                 kubeadm::upgrade(self.host, self.spec, self.facts, plan)?;
             }
-            if plan.goes_back {
+            if plan.is_rollback {
                 self.slot(&["back", &plan.image])?
             } else {
                 self.slot(&["arm"])?
@@ -239,7 +254,7 @@ impl Follower<'_> {
             // After that: with the mark alone, a machine whose power was cut here would seem to have fallen back.
             let path = Path::new(UPGRADE_BOOTED);
             self.host
-                .write(path, mark(order).as_bytes(), 0o644)
+                .write(path, mark(upgrade_spec).as_bytes(), 0o644)
                 .map_err(|error| StepError::file("write", path, &error))?;
             log::info!("starting with {}", plan.image);
             // First, while all here still answers.
@@ -260,6 +275,6 @@ impl Follower<'_> {
 }
 
 /// The content of [`UPGRADE_BOOTED`].
-fn mark(order: &Order) -> String {
-    format!("{} {}\n", order.plan.id, order.attempt)
+fn mark(upgrade_spec: &UpgradeSpec) -> String {
+    format!("{} {}\n", upgrade_spec.plan.id, upgrade_spec.attempt)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::kubeadm::{note, noted};
 use super::{etcd, manifests};
-use crate::system::api::{answered, told, unanswered};
+use crate::system::api::{api_error, log_wait, retry_api};
 use crate::system::facts::Facts;
 use crate::system::image::running;
 use crate::system::kubeadm_files::COMPONENTS;
@@ -20,7 +20,7 @@ use host::api::objects::Version;
 use host::api::read::{OneServer, Reader};
 use host::error::StepError;
 use host::kube::{KubeError, Server};
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Host, exists};
 use model::file_spec::FileSpec;
 use model::paths::UPGRADING;
@@ -36,7 +36,12 @@ const START: u64 = 600;
 
 /// Gives this control plane, and the cluster, what they had before kubeadm. All of it may be repeated; nothing is done where kubeadm has
 /// not come.
-pub fn put_back(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> Result<(), StepError> {
+pub fn rollback_control_plane(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    facts: &Facts,
+    plan: &Plan,
+) -> Result<(), StepError> {
     let Some(role) = spec.control_plane() else { return Ok(()) };
     let version = plan.kubernetes;
     let is_kept = manifests::version(host)? == Some(version);
@@ -44,7 +49,7 @@ pub fn put_back(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) ->
         check_etcd(host, spec, role)?;
     }
     let client = AdminClient::new(host, spec, role)?;
-    if !answered(host, || kept::put_back(&client, version).map_err(unanswered))? {
+    if !retry_api(host, || kept::restore(&client, version).map_err(api_error))? {
         return Err(lost(format!("the cluster has no copy of its configuration of {version}")));
     }
     if noted(host)? == version && !exists(host, UPGRADING)? {
@@ -60,7 +65,7 @@ pub fn put_back(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) ->
         let changed = files::write(host, &FileSpec::secret(manifests::of_kubelet(component), text))?;
         host.sync();
         if changed && component == Component::Etcd.name() {
-            static_pods::start_at_once(host, spec);
+            static_pods::restart_api_server(host, spec);
         }
         if component == Component::ApiServer.name() {
             api_server_is(host, spec, role, version)?;
@@ -86,7 +91,7 @@ fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Resu
     let kept = manifests::kept(host, Component::Etcd.name())?;
     let Some(old) = kept.and_then(|text| manifest::etcd_version(&text)) else { return Ok(()) };
     let etcd = Etcd::of_control_plane(host, role)?;
-    let agreed = answered(host, || etcd.cluster_version(spec.address()).map_err(unanswered))?;
+    let agreed = retry_api(host, || etcd.cluster_version(spec.address()).map_err(api_error))?;
     if agreed.minor <= old.minor {
         return Ok(());
     }
@@ -97,7 +102,7 @@ fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Resu
 }
 
 fn lost(cause: String) -> StepError {
-    StepError::lasting(
+    StepError::permanent(
         cause,
         "`kindling upgrade SOURCE` goes on to the new version; what the cluster had before is in the snapshots: `kindling restore`",
     )
@@ -125,5 +130,5 @@ fn api_server_is(
         api.text("/readyz").map(|_| ()).map_err(silent)
     };
     let remedy = "`crictl ps -a` and `crictl logs` show why it does not start";
-    wait(host, Patience::seconds(START), &mut told, || Attempt::from(attempt()), remedy)
+    wait(host, RetryPolicy::seconds(START), &mut log_wait, || Attempt::from(attempt()), remedy)
 }

@@ -7,12 +7,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::etcd_service;
-use crate::system::api::told;
+use crate::system::api::log_wait;
 use crate::system::disk_space::{EVICTION, Space};
 use crate::system::runtime::uses_containerd_store;
 use crate::system::{files, images};
 use host::error::StepError;
-use host::retry::{Attempt, Patience, wait};
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, read_text};
 use model::paths::{ARCHIVES, FETCHED, UNPACKED};
 use model::role::NodeSpec;
@@ -76,7 +76,7 @@ fn fetch_all(host: &dyn Host, source: &Source) -> Result<(), StepError> {
         let (digest, name) = line.split_once("  ").unwrap_or_default();
         // Nothing outside of the folder, whatever the list says.
         if name.is_empty() || name.contains('/') {
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 format!("{}/{SUMS} has a line that names no file beside it: {line}", source.url),
                 "name the folder `update` that `make image UPDATE=1` wrote",
             ));
@@ -91,8 +91,8 @@ fn one(host: &dyn Host, source: &Source, name: &str, digest: &str) -> Result<(),
     let room = Space::of_var(host)?.spare(EVICTION);
     wait(
         host,
-        Patience::seconds(AGAIN),
-        &mut told,
+        RetryPolicy::seconds(AGAIN),
+        &mut log_wait,
         || match host.download(&url, digest, &Path::new(FETCHED).join(name), room) {
             Ok(()) => Attempt::Ready(()),
             Err(error) if error.retry => Attempt::NotYet(error.cause.into()),

@@ -126,13 +126,13 @@ impl Certificates {
             let now = date(host);
             let left = end_of(&self.ca.certificate).map_or(Duration::ZERO, |end| end - now);
             if left <= Duration::ZERO {
-                return Err(StepError::lasting(
+                return Err(StepError::permanent(
                     "the CA in this role file has ended, or is not a certificate, so nothing can be issued from it",
                     "compare this machine's clock; else make a new cluster: a CA lives ten years",
                 ));
             }
             let pair = issue(&self.ca, &leaf.leaf(LIFE.min(left)), now).map_err(|error| {
-                StepError::lasting(
+                StepError::permanent(
                     format!("cannot issue {}: {error}", leaf.certificate().display()),
                     "the CA of this role file cannot be used: render the seed again with the cluster's secrets",
                 )

@@ -49,7 +49,7 @@ pub fn renew(
     }
     let renewed = kubeadm().and_then(|()| complete(host, spec));
     if renewed.is_err() {
-        let _ = put_back(host);
+        let _ = restore_certs(host);
     }
     renewed
 }
@@ -64,7 +64,7 @@ fn complete(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let list = entries(host);
     let bad = list.iter().find(|e| e.renewed_by == Renewer::Kubeadm && e.ends.is_none());
     if let Some(bad) = bad {
-        return Err(StepError::passing(
+        return Err(StepError::transient(
             format!("kubeadm left {} without a certificate in it", bad.path),
             format!("the old files are put back from {CERTS_BEFORE}; it is tried again at the next run"),
         ));
@@ -82,7 +82,7 @@ pub fn forget(host: &dyn Host) -> Result<(), StepError> {
 
 /// Puts back what a renewal was overwriting when the power was cut. With what kubeadm left of it neither etcd nor the API
 /// server may start, and without these nothing can be renewed. Returns whether there was such a renewal.
-pub fn put_back(host: &dyn Host) -> Result<bool, StepError> {
+pub fn restore_certs(host: &dyn Host) -> Result<bool, StepError> {
     if !is_renewing(host)? {
         return Ok(false);
     }

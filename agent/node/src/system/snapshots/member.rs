@@ -28,7 +28,7 @@ impl Member {
         } else if exists(host, ETCD_MANIFEST)? {
             (format!("{PKI}/etcd/ca.crt"), ETCD_CLIENT_PAIR.to_owned())
         } else {
-            return Err(StepError::lasting(
+            return Err(StepError::permanent(
                 format!("{} has no member of etcd", spec.name),
                 "run it on a control plane that has joined, or on a machine of the external etcd",
             ));

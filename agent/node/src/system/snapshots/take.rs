@@ -25,12 +25,12 @@ use model::role::types::Timestamp;
 /// has less than 15.
 const FREE: u64 = 15;
 
-pub struct Taking<'a> {
+pub struct Snapshotter<'a> {
     pub host: &'a dyn Host,
     pub spec: &'a NodeSpec,
 }
 
-impl Taking<'_> {
+impl Snapshotter<'_> {
     /// Whether the newest snapshot is as old as the operator lets it become. The timer looks every hour.
     pub fn is_due(&self) -> Result<bool, StepError> {
         let Some(newest) = all(self.host)?.pop() else { return Ok(true) };
@@ -118,7 +118,7 @@ impl Taking<'_> {
         let body = Patch { metadata, ..Patch::default() }.body();
         let path = format!("/api/v1/nodes/{}", self.spec.name);
         client.send(Method::Patch, &path, Some(&body)).map_err(|error| {
-            StepError::passing(error.to_string(), "the snapshot itself is good; the next one is told again")
+            StepError::transient(error.to_string(), "the snapshot itself is good; the next one is told again")
         })
     }
 
@@ -145,7 +145,7 @@ impl Taking<'_> {
         let file = Path::new(file);
         let keys = self.host.read(file).map_err(|error| StepError::file("read", file, &error))?;
         let keys = keys.ok_or_else(|| {
-            StepError::lasting(
+            StepError::permanent(
                 format!("{} is not there, and the snapshot is encrypted by what is in it", file.display()),
                 "put it back, or take `encryption-provider-config` out of [api_server_args]",
             )

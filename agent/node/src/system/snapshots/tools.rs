@@ -24,7 +24,7 @@ pub struct Content {
 pub fn check(host: &dyn Host, path: &str) -> Result<Content, StepError> {
     ask(host, Command::query("etcdutl", ["snapshot", "status", path, "--write-out=json"]).timeout(LONG))
         .map_err(|error| {
-            StepError::lasting(
+            StepError::permanent(
                 format!("{path} is not a whole snapshot of etcd: {error}"),
                 "choose another one: `kindling snapshot list` shows those of this machine",
             )
@@ -35,7 +35,7 @@ pub fn check(host: &dyn Host, path: &str) -> Result<Content, StepError> {
 pub fn ask<T: DeserializeOwned>(host: &dyn Host, command: Command) -> Result<T, StepError> {
     let output = host.run(&command)?;
     serde_json::from_str(&output.stdout).map_err(|error| {
-        StepError::lasting(
+        StepError::permanent(
             format!("`{command}` printed something else than was asked for: {error}"),
             "bake the image with the etcd that its kubeadm asks for",
         )

@@ -14,7 +14,7 @@ const END_OF_ERROR: &str = "To see the stack trace of this error execute with --
 const ADVICE: &str = "[preflight] If you know what you are doing";
 
 /// The error in what a command printed; empty if it printed nothing.
-pub fn complaint(output: &Output) -> String {
+pub fn error_summary(output: &Output) -> String {
     let said = |text: &str| {
         let lines: Vec<&str> = text.lines().map(str::trim_end).filter(|line| !line.is_empty()).collect();
         error(&lines)
@@ -218,33 +218,33 @@ mod tests {
         ] {
             let output =
                 Output { stdout: "[init] Using Kubernetes version: v1.37.2\n".into(), stderr: stderr.into() };
-            assert_eq!(complaint(&output), told, "{what}");
+            assert_eq!(error_summary(&output), told, "{what}");
         }
     }
 
     #[test]
     fn what_is_no_error_of_kubeadms_is_told_by_its_end() {
         let output = |stdout: &str, stderr: &str| Output { stdout: stdout.into(), stderr: stderr.into() };
-        assert_eq!(complaint(&output("", "")), "");
-        assert_eq!(complaint(&output("failed\n", "")), "failed");
+        assert_eq!(error_summary(&output("", "")), "");
+        assert_eq!(error_summary(&output("failed\n", "")), "failed");
         assert_eq!(
-            complaint(&output("", "Job for x.service failed.\n\nSee journalctl.\n")),
+            error_summary(&output("", "Job for x.service failed.\n\nSee journalctl.\n")),
             "Job for x.service failed.\nSee journalctl."
         );
         assert_eq!(
-            complaint(&output("", "W1129 16:01:02.003456 1 a.go:1] only this\n")),
+            error_summary(&output("", "W1129 16:01:02.003456 1 a.go:1] only this\n")),
             "W1129 16:01:02.003456 1 a.go:1] only this"
         );
         // klog's error is returned where there is nothing else, before warnings and without them.
         let failed = "I1129 16:01:02.003456 1 a.go:1] begins\nE1129 16:01:02.003456 1 a.go:2] \"command failed\" err=\"no\"\n";
         assert_eq!(
-            complaint(&output("", failed)),
+            error_summary(&output("", failed)),
             "E1129 16:01:02.003456 1 a.go:2] \"command failed\" err=\"no\""
         );
         let many: String = (0..20).map(|n| format!("line {n}\n")).collect();
-        assert!(complaint(&output("", &many)).starts_with("line 12\n"), "the last eight");
+        assert!(error_summary(&output("", &many)).starts_with("line 12\n"), "the last eight");
         // Killed while it waited: what it did last, not what it had warned of.
         let waits = output("[kubelet-start] Starting the kubelet\n", "\t[WARNING Swap]: swap is on\n");
-        assert_eq!(complaint(&waits), "[kubelet-start] Starting the kubelet");
+        assert_eq!(error_summary(&waits), "[kubelet-start] Starting the kubelet");
     }
 }

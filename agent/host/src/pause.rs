@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 
 /// Stops all processes with this name for so long. Should this process be killed meanwhile they would stay as they are: only for programs whose
 /// liveness somebody watches.
-pub fn hold(program: &str, time: Duration) -> io::Result<()> {
+pub fn pause_process(program: &str, time: Duration) -> io::Result<()> {
     let mut held = Vec::new();
     for entry in fs::read_dir("/proc")? {
         let name = entry?.file_name();
@@ -49,7 +49,7 @@ mod tests {
         while fs::read_to_string(format!("/proc/{}/comm", child.id())).unwrap() != "stands-still\n" {
             assert!(begun.elapsed() < Duration::from_secs(20), "it has another name");
         }
-        let holding = std::thread::spawn(|| hold("stands-still", Duration::from_millis(500)));
+        let holding = std::thread::spawn(|| pause_process("stands-still", Duration::from_millis(500)));
         while state() != Some('T') {
             assert!(begun.elapsed() < Duration::from_secs(20), "it never stood still: {:?}", state());
         }
