@@ -1,4 +1,4 @@
-//! Copies of this machine's snapshots in a bucket or a mounted folder, where they outlive the machine's disk.
+//! Copies this node's snapshots to an S3 bucket or a mounted directory, so that they survive the loss of its disk.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use host::error::StepError;
 use host::{Command, Host, exists};
 use model::role::{NodeSpec, S3};
 
-/// Copies the snapshots that are not copied yet, the newest first. Returns their number.
+/// Copies the snapshots that have not been copied yet, newest first. Returns how many were copied.
 pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
     let settings = &spec.snapshots;
     let mut count = 0;
@@ -19,7 +19,7 @@ pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
         if settings.target().is_none() || exists(host, &mark)? {
             continue;
         }
-        // One that fails does not keep the newest snapshot from the other.
+        // Try both destinations, so that a failure of one does not keep the newest snapshot from the other.
         let in_bucket = settings.s3.iter().try_for_each(|bucket| to_bucket(host, bucket, snapshot));
         let in_folder =
             settings.folder.iter().try_for_each(|it| to_folder(host, it, settings.keep, snapshot));
@@ -30,20 +30,20 @@ pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
     Ok(count)
 }
 
-/// CLUSTER/NODE/TIME.
-fn place(snapshot: &Snapshot) -> PathBuf {
+/// Returns the snapshot's path within a destination: `CLUSTER/NODE/TIME`.
+fn relative_path(snapshot: &Snapshot) -> PathBuf {
     let time = snapshot.folder.file_name().unwrap_or_default();
     Path::new(&snapshot.record.cluster).join(&snapshot.record.node).join(time)
 }
 
-/// Has `put` copy each file of the snapshot to its name below `to`.
+/// Calls `put` for each file of the snapshot, with the source path and the destination path under `to`.
 fn each_file(
     host: &dyn Host,
     snapshot: &Snapshot,
     to: &Path,
     put: impl Fn(&Path, &str) -> Result<(), StepError>,
 ) -> Result<(), StepError> {
-    // With the record it is whole.
+    // The record is copied last, because its presence marks the copy as complete.
     for name in [DATA, KEYS, RECORD] {
         let file = snapshot.folder.join(name);
         if exists(host, &file)? {
@@ -54,25 +54,25 @@ fn each_file(
 }
 
 fn to_bucket(host: &dyn Host, bucket: &S3, snapshot: &Snapshot) -> Result<(), StepError> {
-    each_file(host, snapshot, &place(snapshot), |file, name| host.upload(bucket, name, file))
+    each_file(host, snapshot, &relative_path(snapshot), |file, name| host.upload(bucket, name, file))
 }
 
 fn to_folder(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -> Result<(), StepError> {
-    // A copy there would fill /var, and be lost with it.
+    // A copy on the /var file system would fill /var, and would be lost together with the original.
     if !exists(host, folder)? || is_in_var(host, folder)? {
         return Err(StepError::transient(
             format!("{folder} is no folder of a mounted file system, so no snapshot is copied there"),
             "`systemctl --failed` shows a mount that failed; `[snapshots] folder` must exist on it",
         ));
     }
-    let to = Path::new(folder).join(place(snapshot));
+    let to = Path::new(folder).join(relative_path(snapshot));
     let put = |file: &Path, name: &str| {
         host.run(&Command::new("install", ["-D", "-m", "600", &file.to_string_lossy(), name]).timeout(LONG))?;
         host.run(&Command::new("sync", ["--file-system", name]).timeout(LONG))?;
         Ok(())
     };
     each_file(host, snapshot, &to, put).inspect_err(|_| {
-        // Half of a copy would only take the space.
+        // A partial copy only wastes disk space.
         let _ = files::remove(host, &to);
     })?;
     let there = all_in(host, to.parent().expect("the machine's folder"))?;

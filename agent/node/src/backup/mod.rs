@@ -1,7 +1,7 @@
-//! `kindling snapshot` and `kindling restore`: snapshots of etcd's data, which each of its members keeps, and the cluster's way back from
-//! one.
+//! Copies etcd snapshots off the node, and restores the cluster from a snapshot (`kindling restore`).
 //!
-//! etcd's own programs write, check and restore them: those of the image, which fit the etcd that its kubeadm asks for.
+//! [`crate::system::snapshots`] takes and lists the snapshots, which every etcd member stores locally. The image's own
+//! etcd tools write, verify and restore them. Those tools match the etcd version that the image's kubeadm requires.
 
 pub mod copy;
 pub mod post_restore;

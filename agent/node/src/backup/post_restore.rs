@@ -1,8 +1,11 @@
-//! What follows a restore: etcd's data went back in time, and the machines did not.
+//! Reconciles the cluster and its nodes after a restore, which reverts etcd's data but not the nodes.
 //!
-//! The cluster gets the version that its control planes run, and forgets an upgrade that the snapshot has. Whatever kept the later
-//! state in memory starts anew: API servers (<https://github.com/kubernetes/kubernetes/issues/118501>) and kubelets, which keep
-//! pods that nobody knows (<https://github.com/kubernetes/kubernetes/issues/131115>) and register their Node only when they start.
+//! The cluster's recorded version is set to the version that the control plane nodes run. An upgrade recorded in the
+//! snapshot is aborted. Components that still hold newer state in memory are restarted:
+//!
+//! - API servers (<https://github.com/kubernetes/kubernetes/issues/118501>).
+//! - Kubelets, which keep running pods that no longer exist in the API
+//!   (<https://github.com/kubernetes/kubernetes/issues/131115>) and register their Node only at startup.
 
 use super::restored_upgrade::{abort_upgrade, reconcile_version};
 use crate::system::api::{api_error, as_kubelet, retry_api};
@@ -17,10 +20,12 @@ use model::file_spec::FileSpec;
 use model::paths::{RESTORE_SEEN, unit};
 use model::role::{ControlPlaneRole, NodeSpec};
 
-/// The content of [`RESTORE_SEEN`] in a cluster without a restore.
+/// The content of [`RESTORE_SEEN`] if the cluster has never been restored.
 const NEVER: &str = "never";
 
-/// Makes the cluster fit its machines, and tells the nodes of the restore; done once for each `id`, etcd's new one.
+/// Aborts the snapshot's upgrade, reconciles the cluster version, and records the restore for the other nodes to see.
+///
+/// `id` is the new etcd cluster ID. Does nothing if that ID is already recorded.
 pub fn settle(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) -> Result<(), StepError> {
     let host = client.host();
     if retry_api(host, || restored::read(client).map_err(api_error))?.as_deref() == Some(id) {
@@ -31,12 +36,12 @@ pub fn settle(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) -> Result<(),
     retry_api(host, || restored::note(client, id).map_err(api_error))
 }
 
-/// Notes that this machine's programs were started after this restore.
+/// Records that this node's components were started after the restore `id`.
 pub fn seen(host: &dyn Host, id: &str) -> Result<(), StepError> {
     files::write(host, &FileSpec::public(RESTORE_SEEN, id)).map(|_| ())
 }
 
-/// A restore on another machine, for which this node has not started anew yet.
+/// A restore that ran on another node, and for which this node has not yet restarted its components.
 pub struct PendingRestore<'a> {
     host: &'a dyn Host,
     spec: &'a NodeSpec,
@@ -44,27 +49,29 @@ pub struct PendingRestore<'a> {
 }
 
 impl<'a> PendingRestore<'a> {
-    /// Asks the cluster once. Where it is silent nothing is noted, so the next look finds the restore.
+    /// Queries the cluster once for a restore that this node has not handled.
+    ///
+    /// If the cluster is unreachable, nothing is recorded, so a later check still detects the restore.
     pub fn detect(host: &'a dyn Host, spec: &'a NodeSpec) -> Result<Option<Self>, StepError> {
-        let Some(id) = last(host, spec) else { return Ok(None) };
+        let Some(id) = last_restore_id(host, spec) else { return Ok(None) };
         match read_text(host, RESTORE_SEEN)? {
-            // A node that is new has started after all restores.
+            // A node without the file is new, so its components started after any restore.
             None => seen(host, &id).map(|()| None),
             Some(seen) => Ok((seen != id && id != NEVER).then_some(Self { host, spec, id })),
         }
     }
 
-    /// Starts anew what knew the cluster before; may be repeated.
+    /// Restarts the components that hold state from before the restore. Safe to repeat.
     pub fn restart_components(&self) -> Result<(), StepError> {
         let Self { host, spec, id } = self;
         let role = with_external_etcd(spec);
-        // What follows may fail for long, and must not cost the control plane a restart at each try.
+        // `settle` may keep failing for a long time. This marker prevents a control plane restart on every retry.
         let started = format!("{id}, not settled");
         if read_text(*host, RESTORE_SEEN)?.as_ref() != Some(&started) {
             log::info!("the cluster was restored from a snapshot: the kubelet starts anew");
             host.run(&systemd::command(Action::Restart, unit::KUBELET))?;
             if role.is_some() {
-                // The kubelet starts it again.
+                // The kubelet restarts the stopped containers.
                 static_pods::stop_control_plane(*host)?;
                 seen(*host, &started)?;
             }
@@ -76,7 +83,9 @@ impl<'a> PendingRestore<'a> {
     }
 }
 
-/// Has the agent give this machine's Node its labels again, which are the snapshot's. The machine's lock must be free.
+/// Restarts the agent so that it reapplies this Node's labels, which the restore reverted to those in the snapshot.
+///
+/// The caller must not hold the node lock.
 pub fn apply_again(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     if spec.kubernetes().is_some() {
         host.run(&systemd::command(Action::QueueRestart, unit::AGENT))?;
@@ -88,12 +97,12 @@ fn with_external_etcd(spec: &NodeSpec) -> Option<&ControlPlaneRole> {
     spec.control_plane().filter(|role| role.etcd.is_some())
 }
 
-/// What names the last restore; `None` without an answer.
-fn last(host: &dyn Host, spec: &NodeSpec) -> Option<String> {
-    // A machine of an external etcd has no credentials with which it could write the note.
+/// Returns the ID of the latest restore, or `None` if the cluster is unreachable.
+fn last_restore_id(host: &dyn Host, spec: &NodeSpec) -> Option<String> {
+    // An external etcd node has no API credentials to record the restore, so read the cluster ID from etcd itself.
     if let Some(role) = with_external_etcd(spec) {
         let etcd = Etcd::of_control_plane(host, role).ok()?;
-        // One without a quorum may be of the old cluster.
+        // A member without quorum may still belong to the old cluster.
         let mut members = role.etcd.iter().flatten().filter(|(_, at)| etcd.answers(**at).is_ok());
         return members.find_map(|(_, at)| etcd.cluster_id(*at).ok());
     }

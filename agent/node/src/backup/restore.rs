@@ -1,10 +1,12 @@
-//! `kindling restore`: the cluster's way back from a snapshot, when a majority of etcd's members is lost, or what they have.
+//! Restores etcd from a snapshot after quorum or data loss (`kindling restore`).
 //!
-//! One member begins anew with the snapshot's data, and the others join it with new disks. Clients have seen later revisions than the
-//! snapshot has, so etcd's number of the next change jumps ahead, and all before it counts as compacted: whoever watches reads anew
+//! One member starts a new etcd cluster from the snapshot, and the other nodes join it with empty disks. Clients have
+//! seen newer revisions than the snapshot contains. The restore therefore bumps the revision and marks all earlier
+//! revisions as compacted, which forces every watcher to list again
 //! (<https://etcd.io/docs/v3.6/op-guide/recovery/#restoring-with-revision-bump>).
 //!
-//! The new data is made beside the old. From the mark on, the agent ends what a power cut interrupted; the old data stays.
+//! The new data directory is created alongside the old one, and the old data is kept. Once the [`RESTORING`] marker
+//! exists, the agent completes a restore that a power loss interrupted.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -31,17 +33,17 @@ use model::ports::{API_SERVER, ETCD_PEER};
 use model::render::peer_url;
 use model::role::{ControlPlaneRole, EtcdRole, NodeSpec, Role};
 
-/// The time that etcd's unit has to start or to end.
-const STOP: Duration = Duration::from_secs(120);
-/// More changes than a cluster makes in a second: a later restore must get higher numbers than an earlier one.
-const CHANGES_A_SECOND: u64 = 10_000;
-/// The jump that etcd's documents name, for a snapshot whose numbers are ahead of the clock.
-const LEAST_JUMP: u64 = 1_000_000_000;
+/// The timeout for starting etcd's unit, and for stopping etcd's or the kubelet's unit.
+const UNIT_TIMEOUT: Duration = Duration::from_secs(120);
+/// An upper bound on a cluster's write rate. It ensures that a later restore gets higher revisions than an earlier one.
+const MAX_REVISIONS_PER_SEC: u64 = 10_000;
+/// The bump that the etcd documentation suggests. Used if the snapshot's revision is ahead of the clock-based revision.
+const FALLBACK_REVISION_BUMP: u64 = 1_000_000_000;
 
 pub struct Restore<'a> {
     pub host: &'a dyn Host,
     pub spec: &'a NodeSpec,
-    /// The file with etcd's data, or the folder of a snapshot.
+    /// An etcd snapshot file, or a snapshot directory that contains one.
     pub snapshot: &'a Path,
 }
 
@@ -58,12 +60,14 @@ impl Restore<'_> {
         Ok(path.display().to_string())
     }
 
-    /// Finds all that would stop the restore, and says what it would do. Changes nothing.
+    /// Runs the pre-checks and describes what the restore would do. Changes nothing.
     pub fn plan(&self) -> Result<String, StepError> {
         self.examine().map(|(plan, _)| plan)
     }
 
-    /// The plan, and the snapshot's revision: for both etcd reads the whole database.
+    /// Runs the pre-checks and returns the plan and the snapshot's revision.
+    ///
+    /// Both are returned together because either requires reading the whole database.
     fn examine(&self) -> Result<(String, u64), StepError> {
         let (host, spec) = (self.host, self.spec);
         let place = EtcdTopology::of(spec)?;
@@ -75,9 +79,9 @@ impl Restore<'_> {
         }
         let data = self.data()?;
         let record = record(host, self.snapshot)?;
-        record.iter().try_for_each(|record| self.fits(&data, record))?;
+        record.iter().try_for_each(|record| self.check_compatible(&data, record))?;
         let content = check(host, &data)?;
-        others_are_off(host, spec, &place)?;
+        check_others_are_off(host, spec, &place)?;
         let from = record.map_or(String::new(), |record| format!(" at {}", record.taken));
         let plan = format!(
             "the cluster {} would go back to what it was{from}: revision {}, {} keys in {data}\n\
@@ -89,8 +93,8 @@ impl Restore<'_> {
         Ok((plan, content.revision))
     }
 
-    /// Whether the snapshot is of this cluster, and of a version whose data this machine's API server reads.
-    fn fits(&self, data: &str, record: &Record) -> Result<(), StepError> {
+    /// Checks that the snapshot belongs to this cluster, and that this node's API server version can read its data.
+    fn check_compatible(&self, data: &str, record: &Record) -> Result<(), StepError> {
         let cluster = &self.spec.cluster;
         if record.cluster != cluster.as_str() {
             return Err(StepError::permanent(
@@ -110,7 +114,7 @@ impl Restore<'_> {
         }
     }
 
-    /// Restores the snapshot; `waiting` gets a line for each thing that takes long.
+    /// Restores the snapshot. Calls `waiting` with a progress message for each slow step.
     pub fn run(&self, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
         let (host, spec) = (self.host, self.spec);
         let (_, revision) = self.examine()?;
@@ -128,14 +132,17 @@ impl Restore<'_> {
     fn restored(&self, data: &str, revision: u64) -> Command {
         let (name, url) = (&self.spec.name, peer_url(self.spec.address()));
         let now = self.host.wall_clock();
-        // To a number that the clock alone gives: the snapshot may have the jump of an earlier restore, and the next one may not.
-        let jump =
-            (now * CHANGES_A_SECOND).checked_sub(revision).filter(|jump| *jump > 0).unwrap_or(LEAST_JUMP);
+        // Derive the target revision from the clock alone. A fixed bump could repeat revisions, because this snapshot
+        // may include the bump of an earlier restore while the next one to be restored does not.
+        let jump = (now * MAX_REVISIONS_PER_SEC)
+            .checked_sub(revision)
+            .filter(|jump| *jump > 0)
+            .unwrap_or(FALLBACK_REVISION_BUMP);
         let options = [
             format!("--name={name}"),
             format!("--initial-cluster={name}={url}"),
             format!("--initial-advertise-peer-urls={url}"),
-            // No other cluster has the token, the old one neither: etcd's members refuse those of another.
+            // A unique token makes the new cluster reject the members of any other cluster, including the old one.
             format!("--initial-cluster-token={}-{now}", self.spec.cluster),
             format!("--data-dir={RESTORED}"),
             format!("--bump-revision={jump}"),
@@ -146,11 +153,11 @@ impl Restore<'_> {
     }
 }
 
-/// What has a member of etcd.
+/// How this node runs its etcd member.
 enum EtcdTopology<'a> {
-    /// kubeadm's pod, beside an API server.
+    /// As kubeadm's static pod on a control plane node.
     Stacked(&'a ControlPlaneRole),
-    /// The service of a machine of an external etcd.
+    /// As a systemd service on an external etcd node.
     External(&'a EtcdRole),
 }
 
@@ -166,7 +173,7 @@ impl<'a> EtcdTopology<'a> {
         }
     }
 
-    /// The other machines that may have one, and their ports that show that they are on.
+    /// Returns the other nodes that may run an etcd member, and the ports to probe to see whether they are up.
     fn others(&self, spec: &NodeSpec) -> (Vec<Ipv4Addr>, &'static [u16]) {
         match self {
             Self::Stacked(role) => (role.peers.clone(), &[ETCD_PEER, API_SERVER]),
@@ -177,20 +184,20 @@ impl<'a> EtcdTopology<'a> {
         }
     }
 
-    /// Stops the member, and has no boot in the middle start it.
+    /// Stops the member and disables its unit, so that a reboot during the restore does not start it.
     fn stop(&self, host: &dyn Host) -> Result<(), StepError> {
         let unit = match self {
             Self::Stacked(_) => unit::KUBELET,
             Self::External(_) => unit::ETCD,
         };
-        host.run(&systemd::command(Action::DisableAndStop, unit).timeout(STOP))?;
+        host.run(&systemd::command(Action::DisableAndStop, unit).timeout(UNIT_TIMEOUT))?;
         match self {
             Self::Stacked(_) => static_pods::stop_control_plane(host),
             Self::External(_) => Ok(()),
         }
     }
 
-    /// Starts the member, and waits until it answers.
+    /// Starts the member and waits until it responds. With stacked etcd, waits until the API server is ready.
     fn start(
         &self,
         host: &dyn Host,
@@ -200,11 +207,11 @@ impl<'a> EtcdTopology<'a> {
         match self {
             Self::Stacked(role) => {
                 host.run(&systemd::command(Action::EnableAndStart, unit::KUBELET))?;
-                api_is_ready(host, spec, role, waiting)
+                wait_for_api_server(host, spec, role, waiting)
             }
             Self::External(role) => {
                 host.run(&Command::new("chown", ["-R", "etcd:etcd", ETCD_MEMBER]))?;
-                host.run(&systemd::command(Action::EnableAndStart, unit::ETCD).timeout(STOP))?;
+                host.run(&systemd::command(Action::EnableAndStart, unit::ETCD).timeout(UNIT_TIMEOUT))?;
                 let etcd = Etcd::new(host, &role.authority())?;
                 wait(
                     host,
@@ -218,8 +225,8 @@ impl<'a> EtcdTopology<'a> {
     }
 }
 
-/// Members that run have the old cluster's data, and would go on with it beside the new one.
-fn others_are_off(host: &dyn Host, spec: &NodeSpec, place: &EtcdTopology<'_>) -> Result<(), StepError> {
+/// Fails if another etcd node is still up. Its member would keep the old cluster running alongside the new one.
+fn check_others_are_off(host: &dyn Host, spec: &NodeSpec, place: &EtcdTopology<'_>) -> Result<(), StepError> {
     let (others, ports) = place.others(spec);
     let is_on = |ip: &&Ipv4Addr| {
         ports.iter().any(|port| host.accepts(SocketAddr::from((**ip, *port)), Duration::from_secs(2)))
@@ -240,7 +247,7 @@ fn rename(host: &dyn Host, from: &str, to: &str) -> Result<(), StepError> {
     Ok(())
 }
 
-/// Ends a restore that was begun on this machine; may be repeated. Returns whether there was one.
+/// Completes a restore that was started on this node. Safe to repeat. Returns whether a restore was in progress.
 pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -> Result<bool, StepError> {
     if !exists(host, RESTORING)? {
         return Ok(false);
@@ -255,7 +262,7 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
                 rename(host, ETCD_MEMBER, ETCD_BEFORE)?;
             }
         } else {
-            // Whatever etcd began after the old data was put away.
+            // The old data was already moved aside, so remove anything that etcd has created since.
             files::remove(host, ETCD_MEMBER)?;
         }
         rename(host, &restored, ETCD_MEMBER)?;
@@ -263,21 +270,21 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
     place.start(host, spec, waiting)?;
     if let EtcdTopology::Stacked(role) = place {
         let client = AdminClient::own_first(host, spec, role)?;
-        forget_others(&client, spec, waiting)?;
+        remove_other_control_planes(&client, spec, waiting)?;
         let etcd = Etcd::of_control_plane(host, role)?;
         let id = retry_api(host, || etcd.cluster_id(spec.address()).map_err(api_error))?;
         waiting("the cluster gets this machine's version, and its nodes hear of the restore");
         settle(&client, spec, &id)?;
         seen(host, &id)?;
     }
-    // What systemctl and mv changed must outlive the mark.
+    // The changes made by systemctl and mv must be on disk before the marker is removed.
     host.sync();
     files::remove(host, RESTORED)?;
     files::remove(host, RESTORING)?;
     Ok(true)
 }
 
-fn api_is_ready(
+fn wait_for_api_server(
     host: &dyn Host,
     spec: &NodeSpec,
     role: &ControlPlaneRole,
@@ -294,8 +301,8 @@ fn api_is_ready(
     )
 }
 
-/// Removes what the snapshot has of the other control planes: they come back as new machines.
-fn forget_others(
+/// Removes the other control plane nodes from the restored cluster, because they rejoin as new nodes.
+fn remove_other_control_planes(
     client: &AdminClient<'_>,
     spec: &NodeSpec,
     waiting: &mut dyn FnMut(&str),
@@ -305,7 +312,8 @@ fn forget_others(
         let others =
             nodes.items.iter().filter(|node| node.is_control_plane() && node.name() != spec.name.as_str());
         for node in others {
-            // Kubernetes would keep them for a minute: CoreDNS among them, and the API servers by which kubeadm tells the version.
+            // Kubernetes would keep the node's pods for another minute. They include CoreDNS and the API server pods,
+            // from which kubeadm determines the cluster version.
             let pods =
                 "/api/v1/namespaces/kube-system/pods?gracePeriodSeconds=0&fieldSelector=spec.nodeName%3D";
             client.send(Method::Delete, &format!("{pods}{}", node.name()), None)?;

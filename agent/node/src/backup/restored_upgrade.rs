@@ -1,4 +1,7 @@
-//! Upgrades and a restore: a snapshot has the version of its day, and the one that is taken before an upgrade has its plan.
+//! Reconciles the upgrade state and the Kubernetes version in a restored snapshot with the nodes.
+//!
+//! A snapshot records the version that the cluster ran when it was taken. The snapshot taken before an upgrade also
+//! contains the upgrade plan.
 
 use crate::system::api::retry_api;
 use crate::system::facts::Facts;
@@ -12,7 +15,9 @@ use host::kube::{KubeError, Method};
 use model::role::NodeSpec;
 use model::upgrade::Phase;
 
-/// Ends the upgrade that the snapshot has, which would go on by itself, and may be what the operator wants to be rid of.
+/// Aborts the upgrade recorded in the snapshot, clears its assignments, and uncordons the nodes that it cordoned.
+///
+/// The upgrade would otherwise resume automatically, although the operator may have restored in order to undo it.
 pub fn abort_upgrade(client: &AdminClient<'_>) -> Result<(), KubeError> {
     let Some(upgrade_state) = read(client)? else { return Ok(()) };
     if upgrade_state.phase != Phase::Done {
@@ -26,8 +31,10 @@ pub fn abort_upgrade(client: &AdminClient<'_>) -> Result<(), KubeError> {
     if upgrade_state.machines.is_empty() { Ok(()) } else { publish(client) }
 }
 
-/// Brings what kubeadm keeps in the cluster to this control plane's version. Machines that join start the version that stands there,
-/// and their image has the containers of no other.
+/// Upgrades kubeadm's add-ons and in-cluster configuration to this control plane node's Kubernetes version.
+///
+/// A joining node starts the version in that configuration, and its node image has the container images of only one
+/// version.
 pub fn reconcile_version(client: &AdminClient<'_>, spec: &NodeSpec) -> Result<(), StepError> {
     let host = client.host();
     let own = spec.kubernetes().expect("only control planes have this client").version;
@@ -37,10 +44,11 @@ pub fn reconcile_version(client: &AdminClient<'_>, spec: &NodeSpec) -> Result<()
     }
     log::info!("the snapshot is of {kept}: kube-proxy, CoreDNS and kubeadm's configuration go to {own}");
     let facts = Facts::of_system(spec, host);
-    // Between its two turns of an upgrade a control plane is newer than the image that it runs.
+    // Between the kubeadm task and the boot task of an upgrade, the control plane is newer than the booted image.
+    // The matching kubeadm is then in the inactive slot.
     let is_ahead = facts.kubeadm.is_some_and(|kubeadm| kubeadm.minor < own.minor);
     let program: &[&str] = if is_ahead { &["kindling-slot", "run", "kubeadm"] } else { &["kubeadm"] };
-    // The version last: by it all this is done again after a power cut.
+    // Upload the kubeadm configuration last. It holds the version, so all phases run again after a power loss.
     for phase in [["addon", "all"], ["upload-config", "kubelet"], ["upload-config", "kubeadm"]] {
         run(host, spec, &facts, own, program, &[["apply", "phase"], phase].concat())?;
     }

@@ -1,5 +1,6 @@
-//! The certificates on a node: their list (`kindling certs`), and the renewal of those that neither kubeadm nor the
-//! kubelet renews by itself (`kindling certs renew`, run by kindling-certs.timer).
+//! Renews the node certificates that neither kubeadm nor the kubelet renews automatically (`kindling certs renew`).
+//!
+//! kindling-certs.timer runs the renewal. [`crate::system::certificates`] lists and issues the certificates.
 
 pub mod renew;
 pub mod restart;

@@ -1,8 +1,11 @@
-//! The renewal on a control plane: one machine at a time, and its API server is ready again before the next one's turn.
+//! Renews the certificates of a control plane node or an external etcd node.
 //!
-//! After a power cut in kubeadm the old files are put back and it runs again; after one in the restarts they are done
-//! again. Both may be repeated at will. Certificates that have ended already are renewed without the cluster, by the
-//! agent: [`crate::step::Repair`].
+//! Control plane nodes renew one at a time: a node's API server is ready again before the next node starts.
+//!
+//! If power is lost while kubeadm runs, the next run restores the old files and runs kubeadm again. If power is lost
+//! during the restarts, the next run repeats the restarts. Both steps are safe to repeat.
+//!
+//! The agent renews expired certificates without contacting the cluster: [`crate::bootstrap::steps::repair::Repair`].
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -32,24 +35,27 @@ use model::ports::API_SERVER;
 use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::Phase;
 
-/// Seconds for which the API is waited for where a certificate has ended. The agent, which needs no API to renew it, waits
-/// for this machine's lock meanwhile.
-const WITH_ENDED: u64 = 60;
+/// How long to wait for the control plane Lease if a certificate has expired.
+///
+/// The wait is short because it blocks the agent, which needs the node lock but no API server to renew the certificate.
+const EXPIRED_WAIT_SECS: u64 = 60;
 pub const RENEW_ENDED: &str = "`systemctl restart kindling` renews what has ended, without the cluster; on a worker it says what is missing";
 
-/// The time left with which a renewal no longer waits for control planes that stay away.
-const URGENT: time::Duration = time::Duration::days(7);
+/// If a certificate expires within this time, the renewal proceeds even if other control plane nodes stay unready.
+const URGENT_VALIDITY: time::Duration = time::Duration::days(7);
 
 pub struct Renewal<'a> {
     pub host: &'a dyn Host,
     pub spec: &'a NodeSpec,
-    /// The part of a life that may be left, in percent.
+    /// Renew if less than this percentage of a certificate's validity period remains.
     pub left: u8,
-    /// Renew, however much is left.
+    /// Renew regardless of the remaining validity.
     pub now: bool,
 }
 
-/// Our certificates with less than `left` percent of their life left, and files that are no certificates.
+/// Returns the entries that Kindling must renew.
+///
+/// An entry is due if less than `left` percent of its validity period remains, or if its file is not a certificate.
 pub fn due(list: &[Entry], now: OffsetDateTime, left: u8) -> Vec<&Entry> {
     let is_due = |e: &&Entry| match (e.starts, e.ends) {
         (Some(starts), Some(ends)) => {
@@ -61,9 +67,9 @@ pub fn due(list: &[Entry], now: OffsetDateTime, left: u8) -> Vec<&Entry> {
 }
 
 impl Renewal<'_> {
-    /// Returns what was done, in words.
+    /// Renews the certificates that are due, and returns a summary for the operator.
     pub fn run(&self, waiting: &mut dyn FnMut(&str)) -> Result<String, StepError> {
-        // A certificate that is issued by a wrong clock has ended, or has not begun, once the clock is right.
+        // A certificate issued while the clock is wrong is expired or not yet valid once the clock is corrected.
         let now = date(self.host);
         if validity(&self.spec.ca).is_some_and(|(from, to)| !(from..to).contains(&now)) {
             return Err(StepError::transient(
@@ -75,9 +81,9 @@ impl Renewal<'_> {
             ));
         }
         if let Some(certificates) = Certificates::of_etcd_member(self.spec) {
-            // etcd reads them anew at each connection.
+            // etcd reloads its certificates on every connection, so it needs no restart.
             let issued = certificates.ensure(self.host)?;
-            return Ok(told(&issued, "etcd's certificates are good: nothing was done"));
+            return Ok(issued_summary(&issued, "etcd's certificates are good: nothing was done"));
         }
         let Some(role) = self.spec.control_plane() else {
             return Ok("no certificate here is renewed by Kindling: the kubelet renews its own".into());
@@ -95,14 +101,14 @@ impl Renewal<'_> {
         }
         let client = AdminClient::new(self.host, self.spec, role)?;
         let ended = ended(self.host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm);
-        let deadline = if ended.is_some() { WITH_ENDED } else { self.spec.deadlines.cluster };
+        let deadline = if ended.is_some() { EXPIRED_WAIT_SECS } else { self.spec.deadlines.cluster };
         let name = self.spec.name.as_str();
         let lock = lease::acquire(&client, lease::CONTROL_PLANE, name, deadline, waiting);
         let lock = lock.map_err(|error| match &ended {
             Some(ended) => StepError::transient(format!("{ended}; {error}"), RENEW_ENDED),
             None => error,
         })?;
-        // Two control planes whose API servers are away at once would be too many.
+        // An upgrade also restarts API servers, and two of them must not be down at the same time.
         if ended.is_none() && self.is_upgraded(&client, waiting)? {
             lock.release();
             return Ok(
@@ -111,7 +117,7 @@ impl Renewal<'_> {
             );
         }
         let restart = Restart { host: self.host, spec: self.spec, role, client: &client, lock: &lock };
-        self.others_are_ready(role, &client, &lock, &list, waiting)
+        self.wait_for_other_api_servers(role, &client, &lock, &list, waiting)
             .and_then(|()| self.certificates(&lock, waiting))
             .and_then(|()| restart.run(waiting))
             .map_err(|error| lock.explain(error))?;
@@ -120,7 +126,7 @@ impl Renewal<'_> {
         Ok("renewed, and the control plane's pods restarted with them".into())
     }
 
-    /// Whether an upgrade is under way; an error where the cluster does not say.
+    /// Returns whether an upgrade is in progress. Fails if the upgrade state cannot be read.
     fn is_upgraded(
         &self,
         client: &AdminClient<'_>,
@@ -132,8 +138,10 @@ impl Renewal<'_> {
         Ok(upgrade_state.is_some_and(|upgrade_state| upgrade_state.phase == Phase::Running))
     }
 
-    /// The other control planes that are in the cluster: those that were Ready once, and those of the role file that
-    /// have a Node. A machine of the role file may never have joined, and later ones are in no role file.
+    /// Returns the addresses of the other control plane nodes in the cluster.
+    ///
+    /// The result combines the nodes that have ever been Ready with the role file's peers that have a Node. The role
+    /// file alone is not enough: a peer may never have joined, and nodes added later are not listed in it.
     fn others(
         &self,
         role: &ControlPlaneRole,
@@ -147,8 +155,11 @@ impl Renewal<'_> {
         Ok(others)
     }
 
-    /// A restart here takes one API server and one etcd member away: the others must carry the cluster meanwhile.
-    fn others_are_ready(
+    /// Waits until the API servers of all other control plane nodes are ready.
+    ///
+    /// The restart takes down one API server and one etcd member, so the other nodes must keep the cluster available.
+    /// A timeout is ignored if a certificate expires within [`URGENT_VALIDITY`].
+    fn wait_for_other_api_servers(
         &self,
         role: &ControlPlaneRole,
         client: &AdminClient<'_>,
@@ -158,7 +169,7 @@ impl Renewal<'_> {
     ) -> Result<(), StepError> {
         let credentials = administrator(self.host, self.spec, role)?;
         let first = list.iter().filter(|e| e.renewed_by.is_ours()).find_map(|e| e.ends);
-        let urgent = first.is_none_or(|ends| ends - date(self.host) < URGENT);
+        let urgent = first.is_none_or(|ends| ends - date(self.host) < URGENT_VALIDITY);
         let ready = || -> Result<(), Reason> {
             let others = self.others(role, client).map_err(|error| Reason::from(error).or_remedy(SILENT))?;
             for peer in others {
@@ -188,7 +199,7 @@ impl Renewal<'_> {
         }
     }
 
-    /// Makes the new files, unless that was done before the power was cut.
+    /// Generates the new certificates, unless an interrupted run has already done so.
     fn certificates(&self, lock: &Lock<'_>, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
         if renewal::are_new(self.host)? {
             return Ok(());
@@ -197,12 +208,13 @@ impl Renewal<'_> {
             lock.check()?;
             waiting("kubeadm certs renew runs");
             let command = renewal::command(None);
-            // kubeadm changes this machine alone here, and leaves torn files where it is ended in the middle.
+            // Let kubeadm finish even if the Lease is lost. It changes only this node, and leaves partially written
+            // files if it is killed.
             kubeadm::ended(self.host, self.spec, "certs renew", &command, lock.keep_while(&command))
         })
     }
 }
 
-fn told(issued: &[String], nothing: &str) -> String {
+fn issued_summary(issued: &[String], nothing: &str) -> String {
     if issued.is_empty() { nothing.to_owned() } else { format!("issued {}", issued.join(", ")) }
 }

@@ -1,8 +1,8 @@
-//! Restarts the components of this control plane with their new certificates.
+//! Restarts this node's control plane components so that they load their new certificates.
 //!
-//! A container that was stopped runs again within seconds, but its pod is Ready only after the first startup probe,
-//! which kubeadm's manifests put off for 10 to 20 s. So etcd and the API server are asked directly, and the state of
-//! the pods is read once, at the end.
+//! A stopped container restarts within seconds, but its pod becomes Ready only after the first startup probe, which
+//! kubeadm's manifests delay by 10 to 20 s. etcd and the API server are therefore probed directly, and pod readiness is
+//! checked only at the end.
 
 use std::time::Duration;
 
@@ -23,12 +23,12 @@ use model::role::{ControlPlaneRole, NodeSpec};
 
 const ETCD: &str = Component::Etcd.name();
 const API: &str = Component::ApiServer.name();
-/// The components that need the API server, and not each other.
+/// The components that depend on the API server but not on each other.
 const CLIENTS: [&str; 2] = [Component::ControllerManager.name(), Component::Scheduler.name()];
-/// The time that a component has to end before it is killed: the kubelet's own default.
-const GRACE: Duration = Duration::from_secs(30);
+/// How long a component has to exit before it is killed. This is the kubelet's default.
+const STOP_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-/// Lists containers of one component.
+/// A function that lists the containers of one component.
 type Containers = fn(&dyn Host, &str) -> Result<Vec<String>, StepError>;
 
 pub struct Restart<'a> {
@@ -40,18 +40,19 @@ pub struct Restart<'a> {
 }
 
 impl Restart<'_> {
-    /// Stops the components' containers, each when those that it needs answer again, and waits until all pods are
-    /// Ready. The manifests stay exactly as kubeadm wrote them: `kubeadm upgrade` restarts whatever differs from what
-    /// it would write.
+    /// Restarts the components in dependency order, and waits until all their pods are Ready.
+    ///
+    /// A component's container is stopped only after its dependencies respond again. The manifests are not modified,
+    /// because `kubeadm upgrade` restarts any component whose manifest differs from the one it would write.
     pub fn run(&self, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
         let own = self.spec.address();
         let mut components = vec![API, CLIENTS[0], CLIENTS[1]];
-        // kubeadm runs no etcd where etcd is external.
+        // With external etcd, this node has no etcd pod.
         let has_etcd = exists(self.host, ETCD_MANIFEST)?;
         if has_etcd {
             components.push(ETCD);
         }
-        // With those that have ended: the API shows such a one until the kubelet has reported the next.
+        // Include exited containers: the API shows an exited container until the kubelet reports its replacement.
         let old = self.list(&components, static_pods::all_containers)?;
         if has_etcd {
             let etcd = Etcd::of_control_plane(self.host, self.role)?;
@@ -69,14 +70,16 @@ impl Restart<'_> {
         self.wait(waiting, || components.iter().try_for_each(|component| self.is_ready(component, &old)))
     }
 
-    /// The containers of several components. An answer that is missing is an error, and no empty list.
+    /// Lists the containers of several components. A failed query is an error, not an empty list.
     fn list(&self, components: &[&str], of: Containers) -> Result<Vec<String>, StepError> {
         let lists = components.iter().map(|component| of(self.host, component));
         Ok(lists.collect::<Result<Vec<_>, _>>()?.concat())
     }
 
-    /// Stops the old containers of the components. One that ended by itself meanwhile, as a controller manager does
-    /// when the API server is away, has the new certificates, and after a second end the kubelet would delay its start.
+    /// Stops the running containers of `components` that are listed in `old`.
+    ///
+    /// A component may have restarted in the meantime, as the controller manager does when the API server is down. Its
+    /// new container already has the new certificates, and a second exit would trigger the kubelet's restart backoff.
     fn stop(
         &self,
         components: &[&str],
@@ -88,7 +91,7 @@ impl Restart<'_> {
         if !running.is_empty() {
             self.lock.check()?;
             waiting(&format!("starting {} again with the new certificates", components.join(" and ")));
-            self.lock.keep_while(&static_pods::stop_containers(&running, GRACE))?;
+            self.lock.keep_while(&static_pods::stop_containers(&running, STOP_GRACE_PERIOD))?;
         }
         Ok(())
     }
@@ -110,7 +113,7 @@ impl Restart<'_> {
         )
     }
 
-    /// Whether a component's pod is Ready with another container than before.
+    /// Checks that the component's pod is Ready and that its container is not listed in `old`.
     fn is_ready(&self, component: &str, old: &[String]) -> Result<(), String> {
         let path = format!("/api/v1/namespaces/kube-system/pods/{component}-{}", self.spec.name);
         let pod: Pod =

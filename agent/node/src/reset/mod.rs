@@ -1,8 +1,8 @@
-//! `kindling reset`: takes this machine out of its cluster, and removes what Kindling wrote on it.
+//! Removes this node from its cluster and deletes the files that Kindling wrote on it (`kindling reset`).
 //!
-//! The cluster comes first, this machine second, the role file last, so a reset that was interrupted can be repeated.
-//! On the machine keys and passwords go first. Where the image has its own version of a removed file, that one comes
-//! back.
+//! The reset first updates the cluster, then cleans up the node, and removes the role file last. An interrupted reset
+//! can therefore be repeated. On the node, keys and passwords are deleted before other files. If the image has a
+//! default version of a file, that version is restored.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -27,37 +27,38 @@ use model::pki::Pair;
 use model::render::is_written_by_us;
 use model::role::{NodeSpec, Role};
 
-/// The services that the image runs without a role file, and that Kindling configures or stops.
-const IMAGES_SERVICES: [&str; 2] = [unit::CONTAINERD, unit::CHRONY];
-const DRAIN: Duration = Duration::from_secs(180);
+/// The services that the image runs even without a role file, and that Kindling reconfigures or stops.
+const IMAGE_SERVICES: [&str; 2] = [unit::CONTAINERD, unit::CHRONY];
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Clone)]
 pub struct Reset {
-    /// Only this machine: the cluster is gone, or others have removed the Node and the member.
+    /// Reset only this node, without contacting the cluster. Use this if the cluster no longer exists, or if the Node
+    /// and the etcd member have already been removed.
     pub force: bool,
-    /// An administrator's kubeconfig, for a worker: its own identity may not remove its Node.
+    /// An admin kubeconfig. A worker needs one because its kubelet credentials cannot delete its Node.
     pub kubeconfig: Option<PathBuf>,
     pub role_file: PathBuf,
 }
 
-/// One part of a reset. The list that is printed before anything is done is the list that is executed.
+/// One step of a reset. The preview and the reset itself use the same list of steps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Part {
     Drain,
-    /// Takes the machine out of the list that load balancers read.
+    /// Removes this node from the list of API servers that the load balancers read.
     Withdraw,
     EtcdMember,
-    /// Keeps what the last member of a cluster has: a forced reset asks nobody whether there are others.
+    /// Takes a final etcd snapshot. A forced reset does not check for other members, so this may be the last one.
     Snapshot,
     Node,
     Kubeadm,
     Services(Vec<&'static str>),
     Files(Vec<String>),
-    /// Takes the secrets out of what cloud-init keeps of the seed.
+    /// Blanks the secrets in cloud-init's copies of the seed.
     Seed,
-    /// Puts the image's own files where others were.
+    /// Restores the image's default version of these files.
     RestoreDefaults(Vec<&'static str>),
-    /// Starts what the image itself runs, with its own files.
+    /// Restarts the image's services with their default configuration.
     Restart,
     RoleFile,
 }
@@ -79,14 +80,14 @@ impl Part {
             Self::Seed => "blank the secrets in cloud-init's copies of the seed".into(),
             Self::RestoreDefaults(paths) => format!("put the image's own {} back", paths.join(", ")),
             Self::Restart => {
-                format!("restart {} as the image has them", IMAGES_SERVICES.join(" and "))
+                format!("restart {} as the image has them", IMAGE_SERVICES.join(" and "))
             }
             Self::RoleFile => "remove the role file: at the next boot this machine becomes nothing".into(),
         }
     }
 }
 
-/// The parts of this machine's reset, in their order.
+/// Returns the steps of this node's reset, in execution order.
 pub fn parts(spec: &NodeSpec, host: &dyn Host, force: bool) -> Result<Vec<Part>, StepError> {
     let mut parts = Vec::new();
     let is_last = force && exists(host, ETCD_MEMBER)?;
@@ -124,11 +125,11 @@ pub fn parts(spec: &NodeSpec, host: &dyn Host, force: bool) -> Result<Vec<Part>,
     Ok(parts)
 }
 
-/// The units that Kindling starts on this machine and the image does not, without the kubelet's.
+/// Returns the units that Kindling starts on this node and the image does not, except for the kubelet.
 fn units(spec: &NodeSpec) -> Vec<&'static str> {
     let mut units = Vec::new();
     if spec.vrrp().is_some() {
-        // The VIP must leave this machine before the proxy that it leads to.
+        // Release the VIP before stopping the proxy that serves it.
         units.extend([unit::KEEPALIVED, unit::WATCHER]);
     }
     units.extend(spec.proxy().map(|_| unit::proxy(spec.endpoint.proxy)));
@@ -139,12 +140,12 @@ fn units(spec: &NodeSpec) -> Vec<&'static str> {
     units
 }
 
-/// What becomes of the files on this machine.
+/// The files that a reset removes or restores, grouped by how they are handled.
 #[derive(Default)]
 struct Files {
-    /// Removed before the others.
+    /// Files that contain secrets. They are removed first.
     secret: Vec<String>,
-    /// Replaced by the image's own file.
+    /// Files that are replaced with the image's default version.
     restore_defaults: Vec<&'static str>,
     others: Vec<String>,
 }
@@ -181,7 +182,7 @@ fn files(spec: &NodeSpec, host: &dyn Host) -> Result<Files, StepError> {
     Ok(files)
 }
 
-/// What Kindling wrote for registries below a folder, and then the folders that have nothing else.
+/// Returns the registry files that Kindling wrote under `folder`, followed by the directories that hold nothing else.
 fn registries(host: &dyn Host, folder: &'static str) -> Result<Vec<String>, StepError> {
     let ours = Leftover::Registries(folder).found(host, &[])?;
     let folders: BTreeSet<&Path> = ours.iter().filter_map(|path| path.parent()).collect();
@@ -192,12 +193,12 @@ fn registries(host: &dyn Host, folder: &'static str) -> Result<Vec<String>, Step
     Ok(ours.iter().map(PathBuf::as_path).chain(folders).map(|path| path.display().to_string()).collect())
 }
 
-/// Where the image keeps its own file for a path.
+/// Returns the location of the image's default version of `path`.
 fn factory(path: &str) -> String {
     format!("{FACTORY}{path}")
 }
 
-/// The list for people, before anything is done.
+/// Returns a numbered preview of the reset for the operator. Changes nothing.
 pub fn describe(spec: &NodeSpec, host: &dyn Host, force: bool) -> Result<String, StepError> {
     let parts = parts(spec, host, force)?;
     let lines = parts.iter().enumerate().map(|(n, part)| format!("{:>3}. {}\n", n + 1, part.title(spec)));
@@ -211,7 +212,7 @@ pub fn describe(spec: &NodeSpec, host: &dyn Host, force: bool) -> Result<String,
 }
 
 impl Reset {
-    /// Does all parts; `tell` gets a line for each.
+    /// Runs all steps of the reset. Calls `tell` with a progress message for each step.
     pub fn run(&self, spec: &NodeSpec, host: &dyn Host, tell: &mut dyn FnMut(&str)) -> Result<(), StepError> {
         if !self.force {
             self.check(spec, host)?;
@@ -224,7 +225,7 @@ impl Reset {
         Ok(())
     }
 
-    /// Finds what would stop a clean reset, before anything is done.
+    /// Runs the pre-checks for a reset without `--force`. Changes nothing.
     fn check(&self, spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
         if matches!(spec.role, Role::Worker(_)) && self.kubeconfig.is_none() && exists(host, KUBELET_CONF)? {
             return Err(StepError::permanent(
@@ -233,7 +234,7 @@ impl Reset {
             ));
         }
         match parts(spec, host, false)?.contains(&Part::EtcdMember) {
-            true => members_without(spec, host).map(|_| ()),
+            true => check_quorum_without_self(spec, host).map(|_| ()),
             false => Ok(()),
         }
     }
@@ -241,19 +242,21 @@ impl Reset {
     fn kubectl(&self, host: &dyn Host, args: &[&str]) -> Result<Output, StepError> {
         let kubeconfig = self.kubeconfig.as_deref().unwrap_or(Path::new(ADMIN_CONF)).display().to_string();
         let all = ["--kubeconfig", kubeconfig.as_str()].into_iter().chain(args.iter().copied());
-        host.run(&Command::new("kubectl", all).timeout(DRAIN + Duration::from_secs(30))).map_err(|error| {
-            StepError::transient(
-                error.to_string(),
-                "repair it and run the reset again; if the cluster is gone for good: --force",
-            )
-        })
+        host.run(&Command::new("kubectl", all).timeout(DRAIN_TIMEOUT + Duration::from_secs(30))).map_err(
+            |error| {
+                StepError::transient(
+                    error.to_string(),
+                    "repair it and run the reset again; if the cluster is gone for good: --force",
+                )
+            },
+        )
     }
 
     fn drain(&self, host: &dyn Host, name: &str) -> Result<(), StepError> {
-        let timeout = format!("--timeout={}s", DRAIN.as_secs());
+        let timeout = format!("--timeout={}s", DRAIN_TIMEOUT.as_secs());
         let drain = ["drain", name, "--ignore-daemonsets", "--delete-emptydir-data", "--force", &timeout];
         let Err(error) = self.kubectl(host, &drain) else { return Ok(()) };
-        // An earlier reset may have got that far, and kubectl ends with the same code whatever failed.
+        // An earlier reset may have deleted the Node already. kubectl's exit code does not distinguish that case.
         match self.kubectl(host, &["get", "node", name, "--ignore-not-found", "--output=name"]) {
             Ok(found) if found.stdout.trim().is_empty() => Ok(()),
             _ => Err(error),
@@ -263,7 +266,7 @@ impl Reset {
     fn reset_kubeadm(&self, spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
         let kubernetes = spec.kubernetes().expect("only Kubernetes nodes have a kubelet");
         let socket = socket(kubernetes.runtime);
-        // The member was removed above, or --force forbids to ask other machines.
+        // An earlier step removed the etcd member, or --force forbids contacting other nodes.
         let skip = "--skip-phases=remove-etcd-member";
         let reset = Command::new("kubeadm", ["reset", "--force", "--cri-socket", socket, skip])
             .timeout(Duration::from_secs(300));
@@ -309,7 +312,7 @@ impl Reset {
                 Ok(())
             }
             Part::RestoreDefaults(paths) => paths.iter().try_for_each(|path| restore_defaults(host, path)),
-            Part::Restart => start_as_the_image_does(host),
+            Part::Restart => restart_image_services(host),
             Part::RoleFile => remove(host, &self.role_file),
         }
     }
@@ -324,11 +327,12 @@ fn restore_defaults(host: &dyn Host, path: &str) -> Result<(), StepError> {
     host.write(path, &text, mode).map_err(|error| StepError::file("write", path, &error))
 }
 
-/// Restarts the image's own services and does not wait for them: one that does not start must not keep the role file
-/// here.
-fn start_as_the_image_does(host: &dyn Host) -> Result<(), StepError> {
-    for unit in IMAGES_SERVICES {
-        // systemd reads its units' files again with it.
+/// Restarts the image's services without waiting for them.
+///
+/// A service that fails to start must not prevent the removal of the role file.
+fn restart_image_services(host: &dyn Host) -> Result<(), StepError> {
+    for unit in IMAGE_SERVICES {
+        // `systemctl enable` also makes systemd reload its unit files.
         host.run(&systemd::command(Action::Enable, unit))?;
         host.run(&systemd::command(Action::QueueRestart, unit))?;
     }
@@ -346,7 +350,7 @@ fn withdraw(spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
     })
 }
 
-/// etcd's CA, and the machines of its other members.
+/// Returns the etcd CA and the addresses of the other etcd members in the role file.
 fn etcd_of(spec: &NodeSpec) -> Option<(Pair, Vec<Ipv4Addr>)> {
     match &spec.role {
         Role::ControlPlane(role) => Some((role.pki.etcd_authority(), role.peers.clone())),
@@ -358,14 +362,16 @@ fn etcd_of(spec: &NodeSpec) -> Option<(Pair, Vec<Ipv4Addr>)> {
     }
 }
 
-/// A member to ask and the list of all, if the others have a quorum without this one, which may be gone already.
-fn members_without<'a>(
+/// Checks that the other etcd members have quorum without this node's member, which may already have been removed.
+///
+/// Returns an etcd client, the address of another member that responds, and the member list.
+fn check_quorum_without_self<'a>(
     spec: &NodeSpec,
     host: &'a dyn Host,
 ) -> Result<(Etcd<'a>, Ipv4Addr, Vec<Member>), StepError> {
     let (ca, peers) = etcd_of(spec).expect("only machines with an etcd member come here");
     let etcd = Etcd::new(host, &ca)?;
-    // This machine's own member knows those that came after its role file.
+    // The local member also lists the members that joined after the role file was written.
     let known = etcd.members(spec.address()).unwrap_or_default();
     let later = known.iter().filter_map(Member::address).filter(|ip| *ip != spec.address());
     let peers: BTreeSet<Ipv4Addr> = peers.into_iter().chain(later).collect();
@@ -393,16 +399,16 @@ fn members_without<'a>(
 
 fn remove_member(spec: &NodeSpec, host: &dyn Host, tell: &mut dyn FnMut(&str)) -> Result<(), StepError> {
     let leave = |tell: &mut dyn FnMut(&str), check: &dyn Fn() -> Result<(), StepError>| {
-        let (etcd, teller, members) = members_without(spec, host)?;
+        let (etcd, teller, members) = check_quorum_without_self(spec, host)?;
         let Some(own) = member_at(&members, spec.address()) else { return Ok(()) };
         etcd.remove(teller, own.id, tell, check)
     };
     let Role::ControlPlane(role) = &spec.role else { return leave(tell, &|| Ok(())) };
-    // No other machine may join meanwhile.
+    // Hold the Lease so that no other node joins etcd during the removal.
     let client = AdminClient::new(host, spec, role)?;
     let lock = lease::acquire(&client, lease::ETCD_JOIN, spec.name.as_str(), spec.deadlines.cluster, tell)?;
     let removed = leave(tell, &|| lock.check());
     lock.release_after(removed)?;
-    // A removed member ends, and its kubelet would start it again for ever.
+    // A removed member exits, and the kubelet would restart it indefinitely.
     remove(host, ETCD_MANIFEST)
 }

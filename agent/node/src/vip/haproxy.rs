@@ -1,7 +1,12 @@
-//! haproxy's servers at run time (<https://docs.haproxy.org/2.6/management.html>, section 9.3): one that came later is
-//! added, checked as those of the configuration are, and one that left is put into maintenance. One that is about to stop
-//! drains: it gets no new connections, and ends those that it has by itself, between two requests. It is not checked meanwhile: its
-//! `/readyz` fails as soon as it is told to stop, and haproxy would cut the requests that it still answers. No restart, no reload.
+//! Updates HAProxy's backend servers through its runtime API, without a restart or reload.
+//!
+//! - A server that joined later is added, with the same health checks as the servers in the configuration file.
+//! - A server that left the cluster is put into maintenance.
+//! - A server that is about to stop is drained: it gets no new connections, and closes its existing ones between
+//!   requests. Its health check is disabled meanwhile, because `/readyz` fails as soon as shutdown begins and HAProxy
+//!   would then abort the requests in flight.
+//!
+//! See <https://docs.haproxy.org/2.6/management.html>, section 9.3.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,18 +21,18 @@ use model::ports::API_SERVER;
 use model::render::{HAPROXY_BACKEND as BACKEND, haproxy_checks};
 use model::role::types::DnsName;
 
-const TIMEOUT: Duration = Duration::from_secs(2);
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A server as haproxy has it.
+/// A backend server's state as HAProxy reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Current {
     address: Option<Ipv4Addr>,
     mode: Mode,
-    /// Whether its checks pass.
+    /// Whether the server passes its health checks.
     runs: bool,
 }
 
-/// The state that commands gave a server.
+/// A server's administrative state, as set through the runtime API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
     Ready,
@@ -35,14 +40,16 @@ enum Mode {
     Maintenance,
 }
 
-/// Gives haproxy the commands for what differs; `leaving` drains. Its state is read each time, so a restarted haproxy gets them again.
+/// Updates HAProxy's backend to match `servers`, and drains the `leaving` server.
+///
+/// Every call reads HAProxy's current state, so the changes are applied again after HAProxy restarts.
 pub fn lead_to(servers: &List, leaving: Option<&DnsName>) -> io::Result<()> {
-    let state = ask(&format!("show servers state {BACKEND}"))?;
+    let state = send_commands(&format!("show servers state {BACKEND}"))?;
     let current = current(&state);
     for commands in changes(&current, servers, draining(&current, leaving)) {
         log::info!("haproxy gets: {commands}");
-        let said = ask(&commands)?;
-        // haproxy reports no status: after a command that it took it prints nothing, or this.
+        let said = send_commands(&commands)?;
+        // HAProxy returns no status code. A successful command prints nothing, or "New server registered".
         let unexpected = |line: &&str| !line.trim().is_empty() && !line.contains("New server registered");
         if let Some(line) = said.lines().find(unexpected) {
             return Err(io::Error::other(line.trim().to_owned()));
@@ -51,19 +58,21 @@ pub fn lead_to(servers: &List, leaving: Option<&DnsName>) -> io::Result<()> {
     Ok(())
 }
 
-fn ask(commands: &str) -> io::Result<String> {
+fn send_commands(commands: &str) -> io::Result<String> {
     let mut stream = UnixStream::connect(HAPROXY_SOCKET)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
+    stream.set_read_timeout(Some(SOCKET_TIMEOUT))?;
+    stream.set_write_timeout(Some(SOCKET_TIMEOUT))?;
     writeln!(stream, "{commands}")?;
     let mut said = String::new();
     stream.read_to_string(&mut said)?;
     Ok(said)
 }
 
-/// The servers in the answer to `show servers state`: name, address, operational and administrative state are its columns 4 to 7.
+/// Parses the output of `show servers state`.
+///
+/// Columns 4 to 7 are the name, the address, the operational state and the administrative state.
 fn current(state: &str) -> BTreeMap<String, Current> {
-    /// States that were set by a command, as the watcher does.
+    /// Bits of `srv_admin_state` for states that were set by a runtime command, such as the watcher's.
     const FORCED_MAINTENANCE: u32 = 1;
     const FORCED_DRAIN: u32 = 8;
     const RUNNING: &str = "2";
@@ -84,7 +93,7 @@ fn current(state: &str) -> BTreeMap<String, Current> {
     state.lines().filter(|line| !line.starts_with('#')).filter_map(server).collect()
 }
 
-/// The one that drains. Where no other one runs, clients are better off with one that may stop than with none.
+/// Returns `leaving` if another server is up and ready. Otherwise a server that may stop is better than no server.
 fn draining<'a>(current: &BTreeMap<String, Current>, leaving: Option<&'a DnsName>) -> Option<&'a DnsName> {
     leaving.filter(|leaving| {
         current
@@ -93,13 +102,13 @@ fn draining<'a>(current: &BTreeMap<String, Current>, leaving: Option<&'a DnsName
     })
 }
 
-/// The commands from the current servers to those that are wanted, those of one server on one line.
+/// Returns the commands that change `current` into `servers`, one line per server.
 fn changes(current: &BTreeMap<String, Current>, servers: &List, leaving: Option<&DnsName>) -> Vec<String> {
     let mut commands = Vec::new();
     for (name, address) in servers {
         let server = format!("{BACKEND}/{name}");
         match current.get(name.as_str()) {
-            // Down until its checks have passed: what was named may be off.
+            // A new server starts as down until its health checks pass, because a listed node may be powered off.
             None => commands.push(format!(
                 "add server {server} {address}:{API_SERVER} {} check-sni {name} verifyhost {name}; \
                  enable health {server}; enable server {server}; set server {server} health down",
@@ -110,7 +119,7 @@ fn changes(current: &BTreeMap<String, Current>, servers: &List, leaving: Option<
                 if known.address != Some(*address) {
                     line.push(format!("set server {server} addr {address}"));
                 }
-                // In this order no server gets new connections without being checked, should only half of a line be done.
+                // With this command order, an unchecked server gets no new connections even if only half the line runs.
                 let (mode, command) = if leaving == Some(name) {
                     (Mode::Drain, format!("set server {server} state drain; disable health {server}"))
                 } else {
@@ -149,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_about_to_stop_drains_unless_nobody_else_is_there() {
+    fn leaving_server_drains_unless_no_other_server_is_up() {
         let (all, leaving) = (servers(&[("api1", 1), ("api3", 3)]), "api1".parse().unwrap());
         let told = |state: &str, leaving| {
             let current = current(state);
@@ -166,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_differs_is_told() {
+    fn commands_are_sent_only_for_differences() {
         let current = current(STATE);
         assert_eq!(changes(&current, &servers(&[("api1", 1), ("api3", 3)]), None), Vec::<String>::new());
         let told = changes(&current, &servers(&[("api1", 9), ("api2", 2), ("api4", 4)]), None);

@@ -1,4 +1,4 @@
-//! From single checks to a verdict: quick where a failure is beyond doubt, patient where it is not.
+//! Derives this node's health from consecutive check results. An unambiguous failure needs fewer checks to count.
 
 use std::time::Duration;
 
@@ -8,23 +8,25 @@ use super::config::Check;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     Healthy,
-    /// Nothing listens, or the connection was cut.
+    /// The connection was refused or dropped.
     Refused,
-    /// No answer within the deadline.
+    /// The check timed out.
     Silent,
-    /// An answer that the server is not ready, or one without a certificate of the cluster's CA.
+    /// The server reported that it is not ready, or its certificate is not signed by the cluster CA.
     NotReady,
-    /// As `Silent`, but this process itself was stopped or starved meanwhile: on such a machine every answer is late.
+    /// The check timed out, but the watcher itself was paused or starved of CPU, so the server may not be at fault.
     Late,
 }
 
-/// How often to check, how long to wait, and how many checks in a row decide.
+/// The check interval, the timeouts, and how many consecutive results of each kind change the health state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rules {
     pub pause: Duration,
     pub deadline: Duration,
-    /// The deadline once the server is found unhealthy: no decision waits for the next answer then, and each handshake that
-    /// is given up and begun again takes the server's time from those that would succeed.
+    /// The longer timeout for an API server check after [`Rules::decided`] consecutive timeouts.
+    ///
+    /// The server is already unhealthy by then, so waiting delays no failover. Abandoning and retrying TLS handshakes
+    /// would take server time from the handshakes that could succeed.
     pub retry_policy: Duration,
     refused: u32,
     silent: u32,
@@ -34,15 +36,15 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// How many checks in a row without an answer make the server unhealthy.
+    /// Returns the number of consecutive timeouts, `Silent` or `Late`, after which the server is always unhealthy.
     pub fn decided(&self) -> u32 {
         self.silent.max(self.late)
     }
 
     pub fn of(check: Check) -> Self {
         match check {
-            // A proxy answers by itself within a millisecond. That it has no server is believed after
-            // half a second, so that two load balancers notice the same thing before one reacts to it.
+            // The proxy responds within a millisecond, without contacting a backend. "No backend available" counts only
+            // after half a second, so that two load balancers both see the outage before either reacts.
             Check::Proxy => Self {
                 pause: Duration::from_millis(50),
                 deadline: Duration::from_millis(240),
@@ -53,7 +55,7 @@ impl Rules {
                 not_ready: 10,
                 rise: 40,
             },
-            // An API server under load is late, not dead; /readyz costs it a read from etcd.
+            // A loaded API server is slow rather than dead, and each /readyz request costs it an etcd read.
             Check::ApiServer => Self {
                 pause: Duration::from_millis(200),
                 deadline: Duration::from_secs(2),
@@ -68,24 +70,25 @@ impl Rules {
     }
 }
 
-/// The verdict, and how far the checks are on the way to another.
+/// The current health state, and the progress of recent checks towards changing it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Health {
     rules: Rules,
     pub healthy: bool,
-    /// 0 to 1: at 1 the verdict changes.
+    /// Progress towards the opposite state, from 0 to 1. The state changes at 1.
     doubt: f64,
-    /// No verdict was reached yet, so one good check is enough: a new cluster's `kubeadm init` waits for the VIP.
+    /// True until the node is first healthy. One successful check is then enough, because `kubeadm init` on a new
+    /// cluster waits for the VIP.
     fresh: bool,
 }
 
 impl Health {
-    /// `before` is the verdict that was reached earlier, if one was.
+    /// Starts from `before`, the health state that a previous watcher process saved, if any.
     pub fn new(rules: Rules, before: Option<bool>) -> Self {
         Self { rules, healthy: before.unwrap_or(false), doubt: 0.0, fresh: before.is_none() }
     }
 
-    /// Adds the outcome of one check; returns whether the verdict changed.
+    /// Records the outcome of one check. Returns whether the health state changed.
     pub fn see(&mut self, outcome: Outcome) -> bool {
         let rules = &self.rules;
         let needed = match outcome {
@@ -101,7 +104,7 @@ impl Health {
             return false;
         }
         self.doubt += 1.0 / f64::from(needed);
-        // Ten tenths may be a hair less than one.
+        // Allow for floating-point error: ten times 0.1 may add up to slightly less than 1.
         if self.doubt < 0.999 {
             return false;
         }
@@ -116,14 +119,14 @@ impl Health {
 mod tests {
     use super::*;
 
-    /// After how many equal checks the verdict changes.
+    /// Returns how many consecutive checks with this outcome change the health state.
     fn changes_after(check: Check, healthy: bool, outcome: Outcome) -> Option<usize> {
         let mut health = Health::new(Rules::of(check), Some(healthy));
         (1..=100).find(|_| health.see(outcome))
     }
 
     #[test]
-    fn the_surer_the_failure_the_sooner_it_counts() {
+    fn unambiguous_failures_have_lower_thresholds() {
         for (check, counts) in [(Check::Proxy, [1, 2, 6, 10]), (Check::ApiServer, [2, 2, 4, 5])] {
             let outcomes = [Outcome::Silent, Outcome::Refused, Outcome::Late, Outcome::NotReady];
             assert_eq!(outcomes.map(|o| changes_after(check, true, o)), counts.map(Some), "{check:?}");
@@ -131,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn one_good_check_between_begins_the_count_anew() {
+    fn successful_check_resets_the_failure_count() {
         let mut health = Health::new(Rules::of(Check::Proxy), Some(true));
         for _ in 0..20 {
             assert!(!health.see(Outcome::Refused));
@@ -147,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_never_failed_has_nothing_to_prove() {
+    fn first_successful_check_makes_a_new_node_healthy() {
         let mut health = Health::new(Rules::of(Check::Proxy), None);
         assert!(!health.healthy && !health.see(Outcome::Refused));
         assert!(health.see(Outcome::Healthy) && health.healthy);
@@ -156,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_back_proves_itself() {
+    fn recovery_requires_consecutive_successful_checks() {
         assert_eq!(changes_after(Check::Proxy, false, Outcome::Healthy), Some(40));
         assert_eq!(changes_after(Check::ApiServer, false, Outcome::Healthy), Some(10));
     }

@@ -1,8 +1,11 @@
-//! The API servers that the proxy on this machine leads to: those of the role file, and those that came later.
+//! Keeps the local proxy's backends in sync with the cluster's API servers.
 //!
-//! The cluster lists its control planes ([`host::api::control_planes`]). The last list is kept on the disk, and the proxy
-//! gets what differs without a restart. A server of the role file stays until the cluster has listed it and lists it no
-//! more: a server that does not answer, or has not joined yet, stays. haproxy leads no new connection to one that is about to stop.
+//! The backends are the API servers in the role file and those that joined later. The watcher polls the cluster's list
+//! of control plane nodes ([`host::api::control_planes`]) and saves the latest list on disk. It applies changes without
+//! restarting the proxy.
+//!
+//! A server from the role file is dropped only after the cluster has listed it and then removed it. A server that is
+//! unreachable or has not joined yet is kept. HAProxy sends no new connections to a server that is about to stop.
 
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -22,21 +25,22 @@ use model::paths::LEARNED_SERVERS;
 use model::ports::API_SERVER;
 use model::role::types::{DnsName, ProxyKind};
 
-const PAUSE: Duration = Duration::from_secs(2);
-const TIMEOUT: Duration = Duration::from_secs(2);
-/// After so long without an answer, servers of the role file that had left the list are used again.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// If no API server responds for this long, role file servers that the cluster had removed are used again.
+const FALLBACK_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Learnt {
     named: List,
-    /// Servers that were listed once, and are not any more.
+    /// Servers that the cluster listed earlier and no longer lists.
     removed: BTreeSet<DnsName>,
 }
 
 impl Learnt {
-    /// Takes the cluster's list; returns whether it differs. An empty list is ignored, as a cluster has a control
-    /// plane.
+    /// Stores the cluster's list and returns whether it changed.
+    ///
+    /// An empty list is ignored, because a cluster always has a control plane node.
     pub fn hear(&mut self, named: List) -> bool {
         if named.is_empty() || named == self.named {
             return false;
@@ -47,7 +51,9 @@ impl Learnt {
         true
     }
 
-    /// The servers to lead clients to; `silent` is whether none has answered for long.
+    /// Returns the API servers that the proxy should forward to.
+    ///
+    /// `given` holds the role file's servers. `silent` means that no server has responded for [`FALLBACK_AFTER`].
     pub fn servers(&self, given: &List, silent: bool) -> List {
         let stays = |name: &DnsName| silent || !self.removed.contains(name);
         let mut servers: List =
@@ -67,8 +73,9 @@ impl Learnt {
     }
 }
 
-/// Reads the list and changes the proxy until the process ends. No failure here may end the process, as it watches the
-/// VIP as well.
+/// Polls the cluster's list and updates the proxy in an endless loop.
+///
+/// No failure here may terminate the process, because the same process manages the VIP.
 pub fn run(given: &Servers, ca: &str) {
     let host = Linux::default();
     let mut learnt = Learnt::load();
@@ -78,22 +85,22 @@ pub fn run(given: &Servers, ca: &str) {
     let mut logged = String::new();
     let mut leaving = None;
     loop {
-        let silent = answered.elapsed() > FORGOTTEN_AFTER;
+        let silent = answered.elapsed() > FALLBACK_AFTER;
         let servers = learnt.servers(&given.given, silent);
         let done = match given.proxy {
             ProxyKind::Haproxy => haproxy::lead_to(&servers, leaving.as_ref().filter(|_| !silent)),
             ProxyKind::Nginx => nginx::lead_to(&servers, &given.given, &host),
             ProxyKind::None => Ok(()),
         };
-        // The same error is logged once, not at every turn.
+        // Log a repeated error once, not on every iteration.
         let error = done.err().map(|error| error.to_string()).unwrap_or_default();
         if !error.is_empty() && error != logged {
             log::warn!("{} does not take its API servers: {error}", given.proxy);
         }
         logged = error;
-        thread::sleep(PAUSE.mul_f64(0.5 + host.random()));
+        thread::sleep(POLL_INTERVAL.mul_f64(0.5 + host.random()));
         let Some(address) = servers.values().nth(turn % servers.len().max(1)).copied() else { continue };
-        match ask(&mut clients, ca, address) {
+        match fetch_control_planes(&mut clients, ca, address) {
             Ok(Some((list, leaves))) => {
                 answered = Instant::now();
                 leaving = leaves;
@@ -105,7 +112,7 @@ pub fn run(given: &Servers, ca: &str) {
                     }
                 }
             }
-            // The server answers, and has no list: the cluster is being formed, or was formed by an older Kindling.
+            // The server responds but has no list: the cluster is bootstrapping, or an older Kindling created it.
             Ok(None) => answered = Instant::now(),
             Err(_) => {
                 clients.remove(&address);
@@ -115,7 +122,7 @@ pub fn run(given: &Servers, ca: &str) {
     }
 }
 
-fn ask(
+fn fetch_control_planes(
     clients: &mut BTreeMap<Ipv4Addr, Kube>,
     ca: &str,
     address: Ipv4Addr,
@@ -124,7 +131,7 @@ fn ask(
         Entry::Occupied(known) => known.into_mut(),
         Entry::Vacant(place) => {
             let server = Server::at(ca, address, API_SERVER);
-            place.insert(Kube::new(server, Credentials::Anonymous, TIMEOUT)?)
+            place.insert(Kube::new(server, Credentials::Anonymous, REQUEST_TIMEOUT)?)
         }
     };
     match kube.read(control_planes::PATH) {
@@ -147,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn who_came_later_is_led_to_and_who_left_is_not() {
+    fn joined_servers_are_added_and_removed_servers_are_dropped() {
         let given = list(&[("cp1", 1), ("cp2", 2), ("cp3", 3)]);
         let mut learnt = Learnt::default();
         assert!(learnt.hear(list(&[("cp1", 1)])));
@@ -167,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nobody_answers_the_role_files_servers_are_all_tried() {
+    fn all_role_file_servers_are_used_if_no_server_responds() {
         let given = list(&[("cp1", 1), ("cp2", 2)]);
         let mut learnt = Learnt::default();
         learnt.hear(given.clone());
@@ -177,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_changed_is_the_clusters_to_say() {
+    fn cluster_address_overrides_role_file_address() {
         let given = list(&[("cp1", 1)]);
         let mut learnt = Learnt::default();
         learnt.hear(list(&[("cp1", 9)]));

@@ -1,11 +1,11 @@
-//! The watcher: decides, many times a second, how much this machine should hold the VIP.
+//! The watcher: checks this node's health many times a second and adjusts its VRRP priority for the VIP.
 //!
-//! keepalived runs a check script once a second at most, so a dead or frozen proxy would cost two seconds.
-//! keepalived also follows a number in a file by inotify (`track_file` in keepalived.conf(5)) and adds it to its
-//! priority: this process writes that number. [`health`] judges the checks and [`weight`] decides the number: both are
-//! pure. keepalived reports who holds the VIP through a FIFO.
+//! keepalived runs a check script at most once a second, so a dead or frozen proxy would cause a two-second outage.
+//! keepalived can also watch a file with inotify and add the number in it to its priority (`track_file` in
+//! keepalived.conf(5)). The watcher writes that number, the weight. [`health`] evaluates the check results and
+//! [`weight`] computes the weight; neither does any I/O. keepalived reports its VRRP state through a FIFO.
 //!
-//! Beside that the watcher gives the proxy the API servers that joined later ([`learn`]).
+//! The watcher also adds API servers that join later to the proxy's backends ([`learn`]).
 
 pub mod config;
 pub mod haproxy;

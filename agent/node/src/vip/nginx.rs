@@ -1,5 +1,7 @@
-//! nginx's servers at run time: those that came later stand in a file of their own, and a reload is graceful. A server of
-//! the role file that left stays until the role file is another one: nginx checks no server.
+//! Updates nginx's upstream servers by writing those that joined later to an include file and reloading gracefully.
+//!
+//! A server from the role file that left the cluster stays until the role file changes. nginx runs no active health
+//! checks.
 
 use std::path::Path;
 use std::{fs, io};
@@ -18,10 +20,10 @@ pub fn lead_to(servers: &List, given: &List, host: &Linux) -> io::Result<()> {
         return Ok(());
     }
     atomic::write(Path::new(NGINX_SERVERS), text.as_bytes(), 0o644)?;
-    // nginx checks the configuration itself, and goes on with the old one where that is wrong.
+    // nginx validates the new configuration, and keeps the old one if the new one is invalid.
     let reloaded = host.run(&Command::new("nginx", ["-s", "reload"]));
     if let Err(error) = reloaded {
-        // With the old file the next turn reloads again. An nginx that does not run reads the file when it starts.
+        // Restore the old file so that the next call retries the reload. A stopped nginx reads the file at startup.
         atomic::write(Path::new(NGINX_SERVERS), before.as_bytes(), 0o644)?;
         return Err(io::Error::other(error.to_string()));
     }

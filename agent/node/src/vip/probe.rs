@@ -1,4 +1,4 @@
-//! One check of the proxy or the API server on this machine.
+//! Runs a health check against the local proxy or API server.
 
 use std::io;
 use std::io::{ErrorKind, Read, Write};
@@ -13,22 +13,23 @@ use super::health::{Outcome, Rules};
 use host::kube::{Credentials, Kube, KubeError, Server};
 use model::render::HEALTH_PATH;
 
-/// A process that wakes up this much later than it wanted was starved or stopped.
-const OWN_DELAY: Duration = Duration::from_millis(20);
+/// If this process wakes up more than this much later than scheduled, it was paused or starved of CPU.
+const MAX_WAKE_DELAY: Duration = Duration::from_millis(20);
 
-/// The shortest deadline, as 0 would mean none at all.
-const LEAST: Duration = Duration::from_millis(1);
+/// The minimum timeout, because a timeout of 0 would mean no timeout.
+const MIN_TIMEOUT: Duration = Duration::from_millis(1);
 
-/// The pause after an API server's answer, as a multiple of the time that it took; at most [`LONGEST_PAUSE`].
-/// Each answer costs a read that etcd's members agree upon.
-const REST: u32 = 20;
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// The pause after an API server check, as a multiple of the response time. The pause is capped at [`MAX_PAUSE`].
+///
+/// A slow server is checked less often because every check costs a linearizable etcd read.
+const PAUSE_FACTOR: u32 = 20;
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 pub struct Probe {
     rules: Rules,
     target: Target,
     pause: Duration,
-    /// How many checks in a row had no answer.
+    /// The number of consecutive checks that timed out.
     silent: u32,
 }
 
@@ -49,7 +50,7 @@ impl Probe {
         Ok(Self { rules, target, pause: rules.pause, silent: 0 })
     }
 
-    /// Pauses, then asks.
+    /// Sleeps for the current check interval, then runs one check.
     pub fn ask(&mut self) -> Outcome {
         let begin = Instant::now();
         std::thread::sleep(self.pause);
@@ -61,12 +62,12 @@ impl Probe {
                 let start = Instant::now();
                 let outcome = api_server(kube, deadline);
                 let took = start.elapsed();
-                let late = start - begin > self.pause + OWN_DELAY || took > deadline + OWN_DELAY;
+                let late = start - begin > self.pause + MAX_WAKE_DELAY || took > deadline + MAX_WAKE_DELAY;
                 if outcome != Outcome::Silent {
                     self.silent = 0;
-                    // A refused connection costs the server nothing, however late this machine noticed it.
-                    let rest = if outcome == Outcome::Refused { Duration::ZERO } else { took * REST };
-                    self.pause = rest.clamp(self.rules.pause, LONGEST_PAUSE);
+                    // A refused connection puts no load on the server, so do not back off even if the check was slow.
+                    let rest = if outcome == Outcome::Refused { Duration::ZERO } else { took * PAUSE_FACTOR };
+                    self.pause = rest.clamp(self.rules.pause, MAX_PAUSE);
                     return outcome;
                 }
                 self.silent = self.silent.saturating_add(1);
@@ -77,16 +78,17 @@ impl Probe {
     }
 }
 
-/// HTTP/1.0 on loopback; the first line of the answer is enough.
+/// Checks the proxy with an HTTP/1.0 request over loopback. Only the start of the status line is read.
 fn proxy(address: SocketAddr, deadline: Duration) -> Outcome {
     let start = Instant::now();
     let mut stream = None;
-    let mut outcome = judge(ask(&mut stream, address, deadline));
-    if outcome == Outcome::Silent && start.elapsed() > deadline + OWN_DELAY {
-        // The proxy may have been stopped as this process was. A millisecond is enough for it, so a busy machine, where
-        // every check is late, does not hide one that is frozen.
+    let mut outcome = evaluate(ask(&mut stream, address, deadline));
+    if outcome == Outcome::Silent && start.elapsed() > deadline + MAX_WAKE_DELAY {
+        // The proxy may have been paused together with this process, so wait once more. The proxy needs only a
+        // millisecond, and the short wait still detects a frozen proxy on a busy node where every check is late.
         let (again, start) = (deadline / 6, Instant::now());
-        outcome = judge(stream.as_mut().map_or_else(|| ask(&mut None, address, again), |s| answer(s, again)));
+        outcome =
+            evaluate(stream.as_mut().map_or_else(|| ask(&mut None, address, again), |s| answer(s, again)));
         if outcome == Outcome::Silent && start.elapsed() > again * 2 {
             outcome = Outcome::Late;
         }
@@ -94,20 +96,20 @@ fn proxy(address: SocketAddr, deadline: Duration) -> Outcome {
     outcome
 }
 
-/// The connection stays in `stream`, where an answer may come in later.
+/// Sends the health request and reads the response. Leaves the connection in `stream` so a late response can be read.
 fn ask(stream: &mut Option<TcpStream>, address: SocketAddr, deadline: Duration) -> io::Result<[u8; 12]> {
     let end = Instant::now() + deadline;
     let stream = stream.insert(TcpStream::connect_timeout(&address, deadline)?);
     let left = end.saturating_duration_since(Instant::now());
-    stream.set_write_timeout(Some(left.max(LEAST)))?;
+    stream.set_write_timeout(Some(left.max(MIN_TIMEOUT)))?;
     write!(stream, "GET {HEALTH_PATH} HTTP/1.0\r\n\r\n")?;
     answer(stream, left)
 }
 
 fn answer(stream: &mut TcpStream, deadline: Duration) -> io::Result<[u8; 12]> {
-    // A socket's own timeout ends up to 36 ms late on a kernel of 250 Hz (its timer wheel), which looks like a busy
-    // machine; poll(2) has a finer clock.
-    let deadline = deadline.max(LEAST);
+    // On a 250 Hz kernel, the timer wheel makes a socket timeout fire up to 36 ms late, which looks like CPU
+    // starvation. poll(2) uses a high-resolution timer.
+    let deadline = deadline.max(MIN_TIMEOUT);
     let retry_policy = PollTimeout::try_from(deadline).map_err(io::Error::other)?;
     if poll(&mut [PollFd::new(stream.as_fd(), PollFlags::POLLIN)], retry_policy)? == 0 {
         return Err(ErrorKind::TimedOut.into());
@@ -118,7 +120,7 @@ fn answer(stream: &mut TcpStream, deadline: Duration) -> io::Result<[u8; 12]> {
     Ok(answer)
 }
 
-fn judge(answer: io::Result<[u8; 12]>) -> Outcome {
+fn evaluate(answer: io::Result<[u8; 12]>) -> Outcome {
     match answer {
         Ok(answer) if &answer[8..] == b" 200" => Outcome::Healthy,
         Ok(_) => Outcome::NotReady,
@@ -130,7 +132,7 @@ fn judge(answer: io::Result<[u8; 12]>) -> Outcome {
 fn api_server(kube: &Kube, deadline: Duration) -> Outcome {
     match kube.within(deadline).get("/readyz") {
         Ok(_) => Outcome::Healthy,
-        // A server that refuses anonymous requests has at least answered, with the cluster's certificate.
+        // A server that rejects anonymous requests has still responded with a certificate from the cluster CA.
         Err(KubeError::Status { status: 401 | 403, .. }) => Outcome::Healthy,
         Err(KubeError::Unreachable { timed_out: true, .. }) => Outcome::Silent,
         Err(KubeError::Unreachable { .. }) => Outcome::Refused,
@@ -150,13 +152,13 @@ mod tests {
     use crate::system::http::server_config;
     use model::pki::{Leaf, authority};
 
-    /// One after the other: the end of a check decides when the next one begins.
+    /// Runs the checks back to back, because the end of one check determines when the next one starts.
     #[test]
-    fn a_frozen_proxy_is_no_busy_machine() {
+    fn frozen_proxy_is_not_mistaken_for_a_busy_node() {
         let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
         let rules = Rules::of(Check::Proxy);
         let mut seen = Vec::new();
-        // Once in some trials in which nothing kept this very process from its checks.
+        // Retry until one trial runs without this process itself being delayed.
         for _ in 0..30 {
             let mut probe = Probe::new(Check::Proxy, frozen.local_addr().unwrap(), rules, "").unwrap();
             seen = (0..4).map(|_| probe.ask()).collect();
@@ -167,8 +169,9 @@ mod tests {
         assert_eq!(seen, [Outcome::Silent; 4]);
     }
 
-    /// A server as on an emulated or starved machine: every handshake takes its time, also that of a client that is
-    /// gone.
+    /// Starts a server with slow TLS handshakes, as on an emulated or overloaded node.
+    ///
+    /// A handshake takes the full time even if its client has already disconnected.
     fn busy_server(handshake: Duration) -> (SocketAddr, String) {
         let ca = authority("kubernetes", OffsetDateTime::now_utc()).unwrap();
         let names = ["127.0.0.1".to_owned()];
@@ -192,26 +195,26 @@ mod tests {
     }
 
     #[test]
-    fn an_api_server_whose_handshakes_take_seconds_is_reached_in_the_end_and_kept() {
+    fn slow_handshake_eventually_succeeds_and_the_connection_is_reused() {
         let rules = Rules::of(Check::ApiServer);
         let decided = rules.decided() as usize;
         let (address, ca) = busy_server(Duration::from_millis(2500));
         let mut probe = Probe::new(Check::ApiServer, address, rules, &ca).unwrap();
         let seen: Vec<Outcome> = (0..decided + 2).map(|_| probe.ask()).collect();
-        // On a busy machine this process was late itself, and heard nothing either.
+        // On a busy host this process may itself be delayed, so a timeout can also be `Late`.
         let unheard = |outcome: &Outcome| matches!(outcome, Outcome::Silent | Outcome::Late);
         assert!(seen[..decided].iter().all(unheard), "{seen:?}");
-        // The second one has two seconds again, too few for a handshake: the connection was kept.
+        // The last check has the 2 s timeout again, too short for a handshake, so it must have reused the connection.
         assert_eq!(seen[decided..], [Outcome::Healthy; 2]);
     }
 
     #[test]
-    fn a_busy_api_server_is_asked_less_often_and_at_once_when_it_refuses() {
+    fn pause_grows_for_a_slow_api_server_and_resets_on_refusal() {
         let (address, ca) = busy_server(Duration::from_millis(100));
         let rules = Rules::of(Check::ApiServer);
         let mut probe = Probe::new(Check::ApiServer, address, rules, &ca).unwrap();
         assert_eq!(probe.ask(), Outcome::Healthy);
-        assert_eq!(probe.pause, LONGEST_PAUSE);
+        assert_eq!(probe.pause, MAX_PAUSE);
         let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut probe = Probe::new(Check::ApiServer, closed, rules, &ca).unwrap();
         probe.pause = Duration::from_millis(600);

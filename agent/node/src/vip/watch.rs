@@ -1,5 +1,7 @@
-//! The watcher's process: threads check this machine, read keepalived's states and follow the list of API servers; the main
-//! one writes the weight.
+//! Runs the watcher process.
+//!
+//! Background threads check this node's health, read keepalived's state changes and poll the list of API servers. The
+//! main thread writes the weight.
 
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader, Write};
@@ -26,24 +28,25 @@ use host::linux::Linux;
 use model::paths::{FIFO, VIP_LEAVES, WATCHER_FILE, WATCHER_FOLDER, WEIGHT_FILE};
 use model::status::{VipMove, vip_line};
 
-/// How many moves are kept.
-const MOVES: usize = 64;
-/// A VIP that came here so often within so many seconds finds no rest: something is wrong with the machines or their
-/// network, and each move cuts every connection to the API.
-const RESTLESS: usize = 5;
-const WITHIN: f64 = 60.0;
-/// Seconds between two warnings about a restless VIP.
-const SAY_AGAIN: f64 = 600.0;
-/// How late a check may be before systemd gets no sign of life any more, and restarts this process.
-const STALE: Duration = Duration::from_secs(5);
+/// How many VIP moves the saved state keeps.
+const MAX_MOVES: usize = 64;
+/// The VIP is flapping if this node acquires it this many times within [`FLAP_WINDOW_SECS`].
+///
+/// Flapping indicates a problem with the nodes or their network, and every move drops all API connections.
+const FLAP_THRESHOLD: usize = 5;
+const FLAP_WINDOW_SECS: f64 = 60.0;
+/// The minimum time between two warnings about a flapping VIP.
+const WARNING_INTERVAL_SECS: f64 = 600.0;
+/// How long a check result may be overdue before the watchdog notifications stop and systemd restarts this process.
+const WATCHDOG_GRACE: Duration = Duration::from_secs(5);
 
 enum Event {
     Checked(Outcome),
-    /// keepalived became MASTER, or something else.
+    /// keepalived entered the MASTER state (`true`) or another state (`false`).
     Master(bool),
 }
 
-/// Watches until it is killed. `ca_file` is the cluster's CA certificate.
+/// Runs the watcher until the process is killed. `ca_file` is the cluster's CA certificate.
 pub fn run(ca_file: &Path) -> io::Result<()> {
     let other = |error: String| io::Error::other(error);
     let config = fs::read_to_string(WATCHER_FILE)?;
@@ -70,7 +73,7 @@ pub fn run(ca_file: &Path) -> io::Result<()> {
     decide(&receive, rules)
 }
 
-/// Only learns of API servers: on the only machine that may hold the VIP there is nothing to decide.
+/// Keeps the systemd watchdog satisfied while the `learn` thread runs. The only VIP candidate needs no health check.
 fn only_learn() -> ! {
     let systemd = Systemd::new();
     systemd.notify("READY=1");
@@ -84,23 +87,23 @@ fn check(probe: &mut Probe, send: &Sender<Event>) {
     while send.send(Event::Checked(probe.ask())).is_ok() {}
 }
 
-/// Reads keepalived's states until the process ends.
+/// Forwards keepalived's state changes in an endless loop, reopening the FIFO as needed.
 fn listen(send: &Sender<Event>) {
     loop {
-        if let Err(error) = hear(send) {
+        if let Err(error) = read_fifo(send) {
             log::warn!("{FIFO}: {error}");
         }
         thread::sleep(Duration::from_millis(200));
     }
 }
 
-/// Reads the FIFO until it is another one.
-fn hear(send: &Sender<Event>) -> io::Result<()> {
-    // Made here, because keepalived removes at its end what it made itself.
+/// Reads state changes from the FIFO until it is removed or replaced.
+fn read_fifo(send: &Sender<Event>) -> io::Result<()> {
+    // Create the FIFO here, because keepalived deletes a FIFO that it created itself when it exits.
     if !fs::metadata(FIFO).is_ok_and(|m| m.file_type().is_fifo()) {
         nix::unistd::mkfifo(FIFO, Mode::S_IRUSR | Mode::S_IWUSR)?;
     }
-    // Open for writing as well, so that the end of keepalived is not the end of the file.
+    // Also open for writing, so that reads do not return EOF when keepalived exits.
     let file = OpenOptions::new().read(true).write(true).open(FIFO)?;
     let number = file.metadata()?.ino();
     let mut lines = BufReader::new(&file);
@@ -118,7 +121,9 @@ fn hear(send: &Sender<Event>) -> io::Result<()> {
     }
 }
 
-/// Whether a line of keepalived's reports that it became MASTER: `INSTANCE "kang" MASTER 100`.
+/// Parses a keepalived notification such as `INSTANCE "kang" MASTER 100`, and returns whether the new state is MASTER.
+///
+/// Returns `None` if the line is not a state change.
 fn becomes_master(line: &str) -> Option<bool> {
     let mut words = line.rsplit(' ');
     let (_, state) = (words.next()?, words.next()?);
@@ -137,7 +142,8 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
     let mut before = state.clone();
     systemd.notify("READY=1");
     loop {
-        // Written before the change is logged and saved: a MASTER without its bonus loses to one that wakes up.
+        // Write the weight before logging and saving. Until it has its bonus, a new MASTER loses the VIP to a previous
+        // MASTER that resumes from a pause.
         let master = state.master_since.map(|since| Duration::from_secs_f64((now() - since).max(0.0)));
         let leaves = Path::new(VIP_LEAVES).exists();
         ensure_weight(weight(health.healthy && !leaves, master.filter(|_| !leaves)))?;
@@ -157,7 +163,7 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return Err(io::Error::other("a thread has ended")),
         }
-        if now() - checked < (rules.retry_policy + STALE).as_secs_f64() {
+        if now() - checked < (rules.retry_policy + WATCHDOG_GRACE).as_secs_f64() {
             systemd.notify("WATCHDOG=1");
         }
     }
@@ -171,10 +177,10 @@ impl State {
         let clock = Linux::default().clock();
         self.master_since = holds.then_some(clock.up);
         self.moves.push(VipMove { at: clock.at, up: clock.up, holds });
-        self.moves.drain(..self.moves.len().saturating_sub(MOVES));
+        self.moves.drain(..self.moves.len().saturating_sub(MAX_MOVES));
     }
 
-    /// Logs what changed, in the journal and on the console.
+    /// Logs health changes and VIP moves to the journal. VIP moves are also printed on the console.
     fn log_changes_since(&mut self, before: &Self) {
         if let Some(healthy) = self.healthy.filter(|_| self.healthy != before.healthy) {
             log::info!("this machine is {}healthy", if healthy { "" } else { "not " });
@@ -183,21 +189,21 @@ impl State {
         let (up, line) = (last.up, vip_line(last.holds));
         log::info!("{line}");
         console::print(line);
-        if let Some(line) = self.restless(up) {
+        if let Some(line) = self.flapping_warning(up) {
             log::warn!("{line}");
             console::print(&line);
         }
     }
 
-    /// The warning about a VIP that comes and goes, when it is due.
-    fn restless(&mut self, now: f64) -> Option<String> {
-        let came = self.moves.iter().filter(|one| one.holds && now - one.up < WITHIN).count();
-        if came < RESTLESS || self.restless_said.is_some_and(|at| now - at < SAY_AGAIN) {
+    /// Returns a warning if the VIP is flapping, at most once every [`WARNING_INTERVAL_SECS`].
+    fn flapping_warning(&mut self, now: f64) -> Option<String> {
+        let came = self.moves.iter().filter(|one| one.holds && now - one.up < FLAP_WINDOW_SECS).count();
+        if came < FLAP_THRESHOLD || self.restless_said.is_some_and(|at| now - at < WARNING_INTERVAL_SECS) {
             return None;
         }
         self.restless_said = Some(now);
         Some(format!(
-            "kindling-watcher: the VIP came here {came} times within {WITHIN} s, and each time cut every connection to \
+            "kindling-watcher: the VIP came here {came} times within {FLAP_WINDOW_SECS} s, and each time cut every connection to \
              the API | remedy: give the machines that may hold it processors of their own; if they must share them, write \
              a larger advert_ms under [vrrp] and render again"
         ))
@@ -218,12 +224,12 @@ fn ensure_weight(weight: i32) -> io::Result<()> {
     file.set_len(text.len() as u64)
 }
 
-/// Seconds since boot, those in which the machine slept included.
+/// Returns the seconds since boot, including time spent suspended.
 fn now() -> f64 {
     Linux::default().clock().up
 }
 
-/// systemd's side of sd_notify(3): without a sign of life for WatchdogSec it restarts the process.
+/// A client for sd_notify(3). systemd restarts the process if it gets no `WATCHDOG=1` within `WatchdogSec`.
 struct Systemd(Option<(UnixDatagram, String)>);
 
 impl Systemd {
@@ -244,14 +250,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_vip_that_finds_no_rest_is_named_and_not_at_each_move() {
+    fn flapping_vip_warning_is_rate_limited() {
         let mut state = State::default();
         let moved = |state: &mut State, up: f64| {
             state.moves.push(VipMove { at: up, up, holds: true });
             state.moves.push(VipMove { at: up, up: up + 0.1, holds: false });
-            state.restless(up)
+            state.flapping_warning(up)
         };
-        // Once every twenty seconds is a machine that is started again, or frozen.
+        // One move every twenty seconds is not flapping: a node that reboots or freezes can cause that.
         assert!((0..20).all(|n| moved(&mut state, f64::from(n) * 20.0).is_none()));
         let said: Vec<String> =
             (0..200).filter_map(|n| moved(&mut state, 1000.0 + f64::from(n) * 4.0)).collect();
@@ -263,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn keepaliveds_words_are_understood() {
+    fn keepalived_state_lines_are_parsed() {
         for (line, master) in [
             ("INSTANCE \"kang\" MASTER 170", Some(true)),
             ("INSTANCE \"kang\" BACKUP 100", Some(false)),
