@@ -1,4 +1,4 @@
-//! The step that issues the certificates for an external etcd.
+//! Issues the certificates for external etcd.
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 pub use crate::system::certificates::issue::Certificates;
@@ -26,7 +26,7 @@ impl Reconcile for Certificates {
         Ok((!issued.is_empty()).then(|| format!("issued {}", issued.join(", "))))
     }
 
-    /// The certificates in words, as no command issues them.
+    /// Lists the certificates to issue. The agent issues them itself, so there is no command to show.
     fn commands(&self) -> Vec<String> {
         self.leaves.iter().map(|leaf| format!("(issue) {}", leaf.certificate().display())).collect()
     }
@@ -36,7 +36,8 @@ impl Reconcile for Certificates {
     }
 }
 
-/// kubeadm expects the API server's certificate for an external etcd to be there; its own reset takes it away.
+/// Ensures that the API server's client certificate for external etcd exists. kubeadm requires this certificate,
+/// and `kubeadm reset` deletes it.
 pub fn before_kubeadm(cx: &mut Context<'_>) -> Result<(), StepError> {
     match Certificates::of_etcd_client(cx.spec) {
         Some(certificates) => certificates.ensure(cx.host).map(|_| ()),

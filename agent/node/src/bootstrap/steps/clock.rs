@@ -1,4 +1,4 @@
-//! A clock by which certificates can be made and checked.
+//! Waits until the system clock is accurate enough to issue and validate certificates.
 
 use std::time::Duration;
 
@@ -13,19 +13,19 @@ use host::{Command, Host, date};
 use model::pki::validity;
 use model::role::NodeSpec;
 
-/// Seconds for which a wrong clock is waited for; the unit tries again afterwards.
-const SET_WITHIN: u64 = 300;
-/// Seconds in which a time server must answer: chrony's burst of four questions takes some 8 s (chrony.conf(5),
+/// How long to wait for a wrong clock to be corrected. After that, the step fails and the agent's unit retries.
+const CLOCK_SET_TIMEOUT_SECS: u64 = 300;
+/// How long to wait for a time server. chrony's initial burst of four requests takes about 8 s (chrony.conf(5),
 /// `iburst`).
-const ANSWERED_WITHIN: u64 = 30;
+const NTP_TIMEOUT_SECS: u64 = 30;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Clock {
-    /// The life of the cluster's CA: no time outside of it can be right.
+    /// The validity period of the cluster CA. A time outside this period must be wrong.
     life: Option<(OffsetDateTime, OffsetDateTime)>,
-    /// Whether chrony runs with servers of the cluster file.
+    /// Whether chrony uses NTP servers from the cluster file.
     servers: bool,
-    /// Whether the clock is another machine's, as in a system container.
+    /// Whether the clock belongs to the host, as it does in a system container.
     is_hosts: bool,
 }
 
@@ -34,8 +34,9 @@ impl Clock {
         Self { life: validity(&spec.ca), servers, is_hosts }
     }
 
-    /// Waits for a time within the CA's life: a certificate that is made by a wrong clock is of no use once the clock is right.
-    fn wait_until_possible(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
+    /// Waits until the clock is within the CA's validity period. A certificate issued with a wrong clock becomes
+    /// invalid once the clock is corrected.
+    fn wait_until_plausible(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
         let Some((from, until)) = self.life else { return Ok(()) };
         let host = cx.host;
         let attempt = || {
@@ -45,24 +46,24 @@ impl Clock {
                 now if now > until => format!("is after the end of the cluster's CA, {}", text(until)),
                 _ => return Attempt::Ready(()),
             };
-            // The date alone, so that a wait of minutes prints one line, and not one a minute.
+            // Omit the time of day, so that a long wait logs one line instead of one per minute.
             Attempt::not_yet(format!("this machine's clock is wrong: {} {reason}", now.date()))
         };
         wait(
             host,
-            RetryPolicy::seconds(SET_WITHIN),
+            RetryPolicy::seconds(CLOCK_SET_TIMEOUT_SECS),
             cx.waiting,
             attempt,
             "set the clock of the hypervisor or of the VM (UTC), or name servers that this machine reaches under [network] ntp in cluster.toml and render again; it is tried again",
         )
     }
 
-    /// Waits for the best time that can be had.
-    fn wait_until_right(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        self.wait_until_possible(cx)?;
+    /// Waits for a plausible time, then for NTP synchronization if certificates are about to be issued or renewed.
+    fn wait_until_accurate(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
+        self.wait_until_plausible(cx)?;
         let host = cx.host;
-        // The certificates were made at the first boot. Later boots need no more than a possible time, unless a certificate
-        // has ended by it: a wrong clock must not have it renewed.
+        // The first boot issues the certificates. Later boots need only a plausible time, unless a certificate
+        // appears to have expired: a wrong clock must not trigger a renewal.
         let must_be_right = match cx.completed {
             false => self.servers,
             true => !self.is_hosts && !ended(host).is_empty(),
@@ -72,7 +73,7 @@ impl Clock {
         }
         let answered = wait(
             host,
-            RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(ANSWERED_WITHIN) },
+            RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(NTP_TIMEOUT_SECS) },
             cx.waiting,
             || match synchronised(host) {
                 true => Attempt::Ready(()),
@@ -80,18 +81,18 @@ impl Clock {
             },
             "",
         );
-        // Without a network to time servers, as in an air gap, the hypervisor's clock is all that there is.
+        // If no time server is reachable, as in an air-gapped network, fall back to the hypervisor's clock.
         let alone =
-            || format!("no time server answered within {ANSWERED_WITHIN} s: the machine's own clock counts");
+            || format!("no time server answered within {NTP_TIMEOUT_SECS} s: the machine's own clock counts");
         Ok(CheckResult::Matches(answered.err().map(|_| alone())))
     }
 }
 
 impl Reconcile for Clock {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        // Here it may be set at will.
+        // The clock may jump during this step, so do not treat a backward jump as an error until the step is done.
         cx.host.rely_on(None);
-        let found = self.wait_until_right(cx)?;
+        let found = self.wait_until_accurate(cx)?;
         cx.host.rely_on(Some(cx.host.clock()));
         Ok(found)
     }

@@ -1,7 +1,8 @@
-//! What a cluster gets once: its configuration, tokens, DNS, kube-proxy and add-ons.
+//! Runs the one-time cluster setup: cluster configuration, bootstrap tokens, DNS, kube-proxy and add-ons.
 //!
-//! Whichever of the control planes that form it has its API server first does this, under a Lease, and notes in the cluster
-//! that it is done. Where it dies before that, the next one goes over all of it again.
+//! The first bootstrapping control plane node whose API server is up runs the setup while it holds a Lease. It then
+//! records the completion in the cluster. If that node fails earlier, the next Lease holder repeats the whole
+//! setup.
 
 use super::{dns, init};
 use crate::bootstrap::addons::Addons;
@@ -54,7 +55,7 @@ impl Reconcile for Cluster {
         if cx.completed {
             return self.addons.check_again(cx);
         }
-        // One that joined came to a cluster that has it all.
+        // This node joined an existing cluster, which is already set up.
         if init::begun(cx.host)?.is_none() {
             return Ok(CheckResult::matches());
         }
@@ -70,7 +71,7 @@ impl Reconcile for Cluster {
             self.addons.apply(cx, None)?;
             return Ok(None);
         }
-        // Only those that form the cluster find something to do here.
+        // Only the nodes that bootstrap the cluster run the setup.
         let Some(formation) = init::begun(cx.host)? else { return Ok(None) };
         let client = dns::own_api_first(cx)?;
         let (name, deadline) = (cx.spec.name.as_str(), cx.spec.deadlines.cluster);

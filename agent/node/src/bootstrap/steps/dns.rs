@@ -1,4 +1,4 @@
-//! Cluster DNS: kubeadm makes CoreDNS, and these steps check that it works and goes on when a machine dies.
+//! Checks that cluster DNS works and can survive a node failure. kubeadm itself deploys CoreDNS.
 
 use std::path::Path;
 
@@ -24,9 +24,9 @@ use model::text::yaml;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dns {
-    /// Not all pods on one machine.
+    /// Ensures that the CoreDNS pods do not all run on one node.
     Spread,
-    /// Names are resolved. `network_addon`: whether Kindling gives the cluster a pod network.
+    /// Waits until cluster DNS is available. `network_addon` is true if Kindling installs a pod network add-on.
     Available { network_addon: bool },
 }
 
@@ -42,7 +42,7 @@ impl Reconcile for Dns {
                 }
                 Err(error) => CheckResult::Differs(error.to_string()),
             }),
-            // One that joined comes to a cluster whose names are not its doing.
+            // A node that joined an existing cluster is not responsible for cluster DNS.
             Self::Available { .. } if init::begun(cx.host)?.is_none() => Ok(CheckResult::matches()),
             Self::Available { network_addon } => Ok(match available(cx, &client, network_addon, false) {
                 Attempt::Ready(remark) => CheckResult::Matches(remark),
@@ -60,20 +60,20 @@ impl Reconcile for Dns {
         }
     }
 
-    /// What it finds afterwards is not its own doing.
+    /// The result depends on the rest of the cluster, so it is not checked again after `act`.
     fn only_waits(&self) -> bool {
         true
     }
 }
 
-/// A client of the API that asks the server on this machine first.
+/// Returns an admin client that tries this node's API server first.
 pub fn own_api_first<'a>(cx: &Context<'a>) -> Result<AdminClient<'a>, StepError> {
     let role = cx.spec.control_plane().expect("only control planes see to cluster DNS");
     AdminClient::own_first(cx.host, cx.spec, role)
 }
 
-/// The resolv.conf that the kubelet gives to CoreDNS's pods (`dnsPolicy: Default`): kubeadm names systemd-resolved's own
-/// file where that runs.
+/// Returns the path of the resolv.conf that the kubelet passes to the CoreDNS pods (`dnsPolicy: Default`). If
+/// systemd-resolved is running, kubeadm configures the kubelet to use systemd-resolved's file.
 fn resolv_conf(host: &dyn Host) -> Result<String, StepError> {
     #[derive(serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
@@ -86,27 +86,28 @@ fn resolv_conf(host: &dyn Host) -> Result<String, StepError> {
     Ok(named.unwrap_or_else(|| "/etc/resolv.conf".into()))
 }
 
-/// Takes `forward` out of the Corefile where this machine has no DNS server to forward to. Returns a remark on it.
+/// Removes the `forward` plugin from the Corefile if this node has no upstream DNS server. Returns a message for
+/// the operator if it changed the Corefile.
 ///
-/// kubeadm's Corefile forwards to the machine's resolv.conf, and CoreDNS ends when no server is in it ("plugin/forward:
-/// no valid upstream addresses found"). So this step reads that file and not the cluster file's `dns`: a server may
-/// come from a router's advertisement or be written by hand.
+/// kubeadm's Corefile forwards to the node's resolv.conf, and CoreDNS exits if that file lists no server
+/// ("plugin/forward: no valid upstream addresses found"). This function reads resolv.conf instead of the cluster
+/// file's `dns` setting, because a server can also come from a router advertisement or a manual edit.
 ///
-/// The file of this one machine decides for all, as they share one cluster file, and it decides once, between `kubeadm
-/// init` and the pod network, before the first pod starts. From then on the Corefile is the operator's: `kubeadm upgrade`
-/// keeps one that was changed.
+/// This node's resolv.conf stands for all nodes, because they share one cluster file. The check runs once, after
+/// `kubeadm init` and before the pod network is installed, so no CoreDNS pod has started yet. After that, the
+/// operator owns the Corefile: `kubeadm upgrade` preserves a modified one.
 pub fn without_servers(cx: &mut Context<'_>, client: &AdminClient<'_>) -> Result<Option<String>, StepError> {
     let path = resolv_conf(cx.host)?;
     let text =
         cx.host.read(Path::new(&path)).map_err(|error| StepError::file("read", Path::new(&path), &error))?;
-    // Without the file the kubelet starts no such pod, and reports that.
+    // If the file is missing, the kubelet does not start the CoreDNS pods and reports the error itself.
     if text.is_none_or(|text| has_upstream(&String::from_utf8_lossy(&text))) {
         return Ok(None);
     }
     let changed = patiently(cx, SILENT, || {
         let Some(config_map) = client.find::<ConfigMap>(COREFILE)? else { return Ok(false) };
         let Some(text) = corefile(&config_map).and_then(without_upstream) else { return Ok(false) };
-        // With the version that was read: whoever changes it at the same moment is not overwritten (409).
+        // Send the resourceVersion, so that a concurrent change causes a 409 instead of being overwritten.
         let resource_version = config_map.metadata.resource_version.clone();
         let patch = Patch {
             metadata: MetadataPatch { resource_version, ..MetadataPatch::default() },
@@ -134,7 +135,8 @@ fn available(
 ) -> Attempt<Option<String>> {
     let boot = boot_time(cx.host);
     let name = cx.spec.name.as_str();
-    // After a power cut the API still shows the old state of all pods, and all machines may have lost theirs.
+    // After a power loss, which may have hit every node, the API still shows stale pod status. Count a pod on
+    // another node only if that node has renewed its Lease since this node booted.
     let is_there = |node: &str| {
         client
             .find::<Lease>(&lease_of(node))
@@ -172,8 +174,10 @@ fn available(
     Attempt::not_yet(format!("cluster DNS is not available: {why}"))
 }
 
-/// A cluster is up when its names are resolved. At a later boot the fault need not be this machine's, and an operator's
-/// mistake must not send this machine back to the image before: then there is only a warning.
+/// Waits until cluster DNS is available, which a new cluster needs before it counts as up.
+///
+/// On later boots, a failure is only a warning. The cause may lie outside this node, and an operator's mistake must
+/// not roll this node back to the previous image.
 fn wait_available(
     cx: &mut Context<'_>,
     client: &AdminClient<'_>,

@@ -1,9 +1,11 @@
-//! A member of an external etcd cluster, as a service of the machine.
+//! Runs a member of an external etcd cluster as a systemd service.
 //!
-//! The members of a new cluster agree on who forms it ([`super::quorum`]), and start from one list and a token of their own. A
-//! member with a new disk that the others know as one that ran has lost what it had acknowledged: started under its old
-//! identity it could vote an acknowledged write away. So it first asks the others, and where they know it, has them forget
-//! it and joins as a new member
+//! The members of a new cluster first agree on which of them bootstrap it (see [`crate::bootstrap::quorum`]). They
+//! then start with the same member list and a unique cluster token.
+//!
+//! A member whose disk was replaced has lost the writes that it acknowledged. Under its old identity, its vote
+//! could discard an acknowledged write. A node without data therefore queries the other members first. If they list
+//! it as started, it removes the old member and joins as a new one
 //! (<https://etcd.io/docs/v3.5/op-guide/runtime-configuration/>).
 
 use std::path::Path;
@@ -28,8 +30,10 @@ use model::role::{EtcdRole, NodeSpec};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct EtcdMember {
-    /// The configuration of a member that has its data. It names only the others, so that etcd refuses to start where its
-    /// data is gone: how it comes in then is for the agent to find out.
+    /// The etcd configuration for a member that already has data.
+    ///
+    /// It lists only the other members, so etcd refuses to start if the data is lost. The agent then decides how
+    /// the member rejoins.
     pub config: FileSpec,
     pub version: EtcdVersion,
 }
@@ -60,11 +64,11 @@ impl Reconcile for EtcdMember {
         if !systemd::is_enabled(host, UNIT) {
             return Ok(CheckResult::Differs(format!("{UNIT} is not enabled")));
         }
-        // The unit is "activating" until a majority is there, which does not depend on this machine alone.
+        // Accept "activating": the unit stays in that state until etcd has quorum, which depends on other nodes.
         match state(host).as_str() {
             "active" => Ok(CheckResult::matches()),
             state => {
-                // Its unit may refuse to start it.
+                // The unit's split-brain check may have blocked the start. If so, report that.
                 if cx.completed {
                     split_brain::check(host, cx.spec)?;
                 }
@@ -91,15 +95,17 @@ impl Reconcile for EtcdMember {
                 .map_err(|e| StepError::file("write", Path::new(ETCD_BEGUN), &e))?;
         }
         stop(host)?;
-        // A start that failed may have left files without a log, or with a blank one, in the way of the next start.
+        // A failed start may have left a member directory with a missing or empty WAL, which would block the next
+        // start.
         files::remove(host, ETCD_MEMBER)?;
-        // The package makes this folder, but /var may have begun empty.
+        // The etcd package creates this directory, but /var may be empty at first boot.
         let mode =
             host.mode(ETCD_DATA.as_ref()).map_err(|e| StepError::file("read", ETCD_DATA.as_ref(), &e))?;
         if mode != Some(0o700) {
             host.run(&Command::new("install", ["-d", "-m", "700", "-o", "etcd", "-g", "etcd", ETCD_DATA]))?;
         }
-        // etcd ran on this disk, and what it had acknowledged is gone: to the others this is another disk now.
+        // etcd ran on this disk and lost its data. Remove the vote record, so that the other members see a new
+        // disk.
         if cx.completed {
             files::remove(host, VOTES)?;
         }
@@ -150,7 +156,7 @@ fn refuse_foreign(host: &dyn Host, data: bool) -> Result<(), StepError> {
     Ok(())
 }
 
-/// The unit's state, also where systemctl reports it with a failure.
+/// Returns the unit's ActiveState. An unknown state or a failure to run systemctl counts as "inactive".
 fn state(host: &dyn Host) -> String {
     match systemd::active_state(host, UNIT).as_str() {
         state @ ("active" | "activating" | "reloading" | "deactivating" | "failed") => state.to_owned(),
@@ -158,7 +164,8 @@ fn state(host: &dyn Host) -> String {
     }
 }
 
-/// Stops etcd and waits for its end. A unit that is still ending after this step fails it, and the next run would restart it again.
+/// Stops etcd and waits for it to exit. If the unit were still stopping after this step, the step would fail and
+/// the next run would restart etcd again.
 fn stop(host: &dyn Host) -> Result<(), StepError> {
     if state(host) != "inactive" {
         host.run(&systemd::command(Action::Stop, UNIT).timeout(Duration::from_secs(120)))?;
@@ -166,13 +173,13 @@ fn stop(host: &dyn Host) -> Result<(), StepError> {
     Ok(())
 }
 
-/// Starts etcd and waits for its log, which it begins before a majority is there.
+/// Starts etcd and waits until its write-ahead log (WAL) has entries. etcd writes them before it has quorum.
 fn start(cx: &mut Context<'_>) -> Result<(), StepError> {
     let host = cx.host;
     if !systemd::is_enabled(host, UNIT) {
         host.run(&systemd::command(Action::Enable, UNIT))?;
     }
-    // The unit's start ends only when the cluster answers, so it is not waited for here.
+    // Do not wait for the start job, which completes only when the etcd cluster is serving.
     host.run(&systemd::command(Action::QueueRestart, UNIT))?;
     wait(
         host,

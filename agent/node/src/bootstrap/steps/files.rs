@@ -9,7 +9,8 @@ use host::error::StepError;
 use host::{Command, Host};
 use model::file_spec::FileSpec;
 
-/// The longest that `systemctl restart` takes: systemd itself ends what takes longer, and containerd has five minutes.
+/// The timeout for `systemctl restart`. It exceeds containerd's five-minute start timeout, which systemd enforces
+/// itself.
 pub const RESTARTED_WITHIN: Duration = Duration::from_secs(330);
 
 #[derive(Debug, Clone, PartialEq)]
@@ -30,7 +31,7 @@ impl Reconcile for Files {
     }
 }
 
-/// Files that a unit reads besides its own, such as drop-ins; a unit that runs is restarted.
+/// Writes additional files for a unit, such as drop-ins, and restarts the unit if it is running.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Reread {
     pub files: Vec<FileSpec>,
@@ -38,7 +39,7 @@ pub struct Reread {
 }
 
 impl Reread {
-    /// Restarts the unit where it runs, and starts nothing.
+    /// The commands that reload systemd and restart the unit. A stopped unit stays stopped.
     fn reread(&self) -> [Command; 2] {
         let restart = systemd::command(Action::RestartIfRunning, self.unit).timeout(RESTARTED_WITHIN);
         [systemd::daemon_reload(), restart]
@@ -47,7 +48,7 @@ impl Reread {
 
 impl Reconcile for Reread {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        // The files may be new, and systemd may not have read them.
+        // An interrupted run may have written the files without reloading systemd.
         if cx.interrupted {
             return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
         }

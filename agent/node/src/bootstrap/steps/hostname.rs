@@ -1,4 +1,4 @@
-//! The machine's host name, now and at each boot.
+//! Sets the node's host name and persists it across reboots.
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::files;
@@ -25,7 +25,7 @@ impl Reconcile for Hostname {
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let name = self.0.as_str();
-        // A Node keeps the name it registered with: a kubelet under another name is another Node.
+        // A Node cannot be renamed: under a different host name, the kubelet would register a second Node.
         let joined = exists(cx.host, KUBELET_CONF)?;
         let running = cx.host.hostname();
         if joined && cx.completed && running != name {

@@ -1,4 +1,4 @@
-//! The step that pins the preloaded images and starts the import of new archives.
+//! Pins the preloaded container images and starts the import of new image archives.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ fn is_importing(host: &dyn Host) -> bool {
     systemd::is_active(host, IMPORT)
 }
 
-/// Preloaded images pinned, archives imported.
+/// Pins the preloaded images. Archives are imported in the background, so the step does not wait for them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Images;
 
@@ -38,7 +38,7 @@ impl Reconcile for Images {
                 )
             })));
         }
-        // Missing images can still be pulled. Where no registry can be reached kubeadm reports it.
+        // A missing image is not an error, because it can still be pulled. kubeadm reports an unreachable registry.
         let remark = (!missing.is_empty())
             .then(|| format!("baked in, but no longer in the store: {}", missing.join(", ")));
         Ok(CheckResult::Matches(remark))
@@ -53,12 +53,13 @@ impl Reconcile for Images {
         if archives.is_empty() {
             return Ok(None);
         }
-        // Written before the import begins: an archive that cannot be imported keeps no machine from being a node.
+        // Record the archives before the import starts, so that a failing import does not block the node's
+        // bootstrap.
         let begun = archives.iter().map(|name| format!("{name}\n")).collect::<String>();
         cx.host
             .write(Path::new(IMPORT_BEGUN), begun.as_bytes(), 0o644)
             .map_err(|e| StepError::file("write", Path::new(IMPORT_BEGUN), &e))?;
-        // An import that an earlier run began goes on by itself, and takes what is new.
+        // An import that an earlier run started keeps running and picks up the new archives.
         if !is_importing(cx.host) {
             cx.host.run(&Command::new(
                 "systemd-run",

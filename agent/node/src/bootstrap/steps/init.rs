@@ -1,8 +1,9 @@
-//! `kubeadm init` on each control plane of a new cluster, all at the same moment.
+//! Runs `kubeadm init` in parallel on the control plane nodes of a new cluster.
 //!
-//! With pre-shared CAs two clusters formed by accident would trust each other, so it runs only where the control planes have
-//! agreed on who forms the cluster ([`super::quorum`]). Their etcd members start from one list and a token of their own, and serve as
-//! soon as a majority of them runs.
+//! The CAs are pre-shared, so two clusters created by accident would trust each other. `kubeadm init` therefore
+//! runs only after the control plane nodes have agreed on which of them bootstrap the cluster (see
+//! [`crate::bootstrap::quorum`]). Their etcd members start with the same member list and a unique cluster token,
+//! and serve requests as soon as they have quorum.
 
 use std::path::Path;
 use std::time::Duration;
@@ -37,15 +38,18 @@ use model::role::components::Component;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Init {
-    /// As the cluster keeps it: without what only this machine's etcd needs for its first start.
+    /// The kubeadm configuration as stored in the cluster. It omits the settings that this node's etcd member needs
+    /// only for its first start.
     pub config: FileSpec,
     pub environment: Environment,
-    /// The join instead, where the cluster exists already: this machine was rebuilt, or came late.
+    /// The join to run instead if the cluster already exists, for example because this node was rebuilt or booted
+    /// late.
     pub join: Join,
     pub pki: Vec<FileSpec>,
 }
 
-/// The formation in which this machine's disk takes part, if it began with it.
+/// Reads the record of the cluster bootstrap that this node takes part in. Returns `None` if the disk has no
+/// record.
 pub fn begun(host: &dyn Host) -> Result<Option<Formation>, StepError> {
     let path = Path::new(FORMATION);
     let text = host.read(path).map_err(|error| StepError::file("read", path, &error))?;
@@ -58,7 +62,8 @@ pub fn begun(host: &dyn Host) -> Result<Option<Formation>, StepError> {
 }
 
 impl Init {
-    /// The formation in which this machine takes part; `None` where it joins instead.
+    /// Decides whether this node bootstraps the cluster or joins it. Records and returns the agreed [`Formation`],
+    /// or returns `None` if the node must join.
     fn enter(&self, cx: &mut Context<'_>) -> Result<Option<Formation>, StepError> {
         if let Some(formation) = begun(cx.host)? {
             return Ok(Some(formation));
@@ -89,7 +94,8 @@ impl Init {
         }
     }
 
-    /// Prepares what an interrupted run left for the next one.
+    /// Removes the incomplete files of an interrupted `kubeadm init` and rewrites the PKI files, so that kubeadm
+    /// can run again.
     fn go_on(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
         let mut mended = kubeadm_files::mend(cx.host)?;
         mended.extend(remove_blank_log(cx.host)?);
@@ -126,21 +132,22 @@ impl Reconcile for Init {
         if exists(cx.host, JOINING)? {
             return self.join.act(cx);
         }
-        // kubeadm may have left half a certificate and nothing else.
+        // Use the bootstrap record to detect an interrupted run: kubeadm may have left only a partial certificate.
         let is_begun = exists(cx.host, FORMATION)?;
         let Some(formation) = self.enter(cx)? else { return self.join.act(cx) };
         if is_begun {
-            // Without any its etcd never ran.
+            // If kubeadm left no trace, this node's etcd member never ran.
             let trace = kubeadm::trace(cx.host)?;
             self.go_on(cx)?;
             if trace.is_some() && has_lost_etcd(cx)? {
                 (cx.working)(
                     "the other control planes' etcd knows this machine's, whose data is gone: joining",
                 );
-                // Another disk from now on, to those that vote.
+                // Without its vote record, this node appears to the other voters as having a new disk.
                 files::remove(cx.host, VOTES)?;
                 join::begin(cx.host)?;
-                // It leads the kubelet to this machine's own API server, which has no etcd before the join.
+                // This kubeconfig points the kubelet at the local API server, which has no etcd until the join
+                // completes.
                 files::remove(cx.host, KUBELET_CONF)?;
                 files::remove(cx.host, FORMATION)?;
                 return self.join.act(cx);
@@ -150,8 +157,8 @@ impl Reconcile for Init {
         let text = render::kubeadm_form(cx.spec, role, &self.environment, &formation);
         files::write(cx.host, &FileSpec::secret(KUBEADM_FILE, text))?;
         kubeadm_phases::run(cx, "init", Some(&kubeadm_phases::init_of_each()), is_begun)
-            .map_err(|error| given_up(cx, &formation).unwrap_or(error))?;
-        // kubeadm syncs nothing, and from here on its files are taken for whole.
+            .map_err(|error| abandoned_error(cx, &formation).unwrap_or(error))?;
+        // kubeadm does not sync its files, and later runs assume that they are complete.
         cx.host.sync();
         files::write(cx.host, &self.config)?;
         Ok(is_begun.then(|| "completed what an interrupted run had begun".to_owned()))
@@ -167,9 +174,9 @@ impl Reconcile for Init {
     }
 }
 
-/// What a control plane with a new disk does.
+/// Whether a control plane node with a new disk joins an existing cluster or bootstraps a new one.
 enum Course {
-    /// Joins: this server has the cluster.
+    /// Join the existing cluster. Holds the address of the API server that responded.
     Join(String),
     Form(Formation),
 }
@@ -180,7 +187,8 @@ fn control_planes<'a>(host: &'a dyn Host, spec: &'a NodeSpec) -> Result<Voters<'
     Ok(Voters::new(host, spec, role.peers.iter().copied(), &spec.ca, credentials))
 }
 
-/// Waits until it is known whether the cluster exists, or who forms it.
+/// Waits until an existing cluster responds, or until the control plane nodes agree on which of them bootstrap a
+/// new one.
 fn agree(cx: &mut Context<'_>) -> Result<Course, StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let mut voters = control_planes(host, spec)?;
@@ -189,9 +197,10 @@ fn agree(cx: &mut Context<'_>) -> Result<Course, StepError> {
         let round = voters.ask();
         match answering(host, spec) {
             Ok(Some(server)) => {
-                // A server that answers while the cluster is being formed may wait for this very machine.
+                // A responding API server does not prove that the bootstrap is complete. The other nodes may still
+                // be waiting for this one.
                 let has_seat = round.as_ref().is_ok_and(|round| voters.has_seat(round));
-                if !has_seat || is_made(host, spec) {
+                if !has_seat || is_set_up(host, spec) {
                     return Attempt::Ready(Course::Join(server));
                 }
             }
@@ -218,15 +227,16 @@ fn agree(cx: &mut Context<'_>) -> Result<Course, StepError> {
     Ok(course)
 }
 
-/// The server that answers under the cluster's CA, at the endpoint or at another control plane.
+/// Returns the address of the first API server that responds with a certificate from the cluster CA. Probes the
+/// control plane endpoint, then the other control plane nodes.
 fn answering(host: &dyn Host, spec: &NodeSpec) -> Result<Option<String>, StepError> {
     let role = spec.control_plane().expect("only control planes init");
-    // A name that cannot be resolved yet answers nothing.
+    // If the endpoint's name does not resolve yet, treat the endpoint as unreachable.
     let mut servers = endpoint_servers(host, spec).unwrap_or_default();
     servers.extend(role.peers.iter().map(|peer| Server::at(&spec.ca, *peer, API_SERVER)));
     for server in servers {
         match host.get(&server, &Credentials::Anonymous, "/readyz", Duration::from_secs(2)) {
-            // Not ready is an answer, too: it has this cluster's certificate.
+            // A server that is not ready also counts, because it presented a certificate from the cluster CA.
             Ok(_) | Err(KubeError::Status { .. } | KubeError::Answer { .. }) => {
                 return Ok(Some(server.address.to_string()));
             }
@@ -237,15 +247,17 @@ fn answering(host: &dyn Host, spec: &NodeSpec) -> Result<Option<String>, StepErr
     Ok(None)
 }
 
-/// Whether the cluster has all that it gets once, as far as its API says so. It does not before a majority of its etcd runs.
-fn is_made(host: &dyn Host, spec: &NodeSpec) -> bool {
+/// Whether the API reports that the one-time cluster setup is complete. Returns `false` if the API is unavailable,
+/// as it is until etcd has quorum.
+fn is_set_up(host: &dyn Host, spec: &NodeSpec) -> bool {
     let role = spec.control_plane().expect("only control planes init");
     AdminClient::new(host, spec, role).is_ok_and(|client| matches!(made(&client), Ok(Some(_))))
 }
 
-/// The error of a machine that began a cluster with others whose disks are gone since.
-fn given_up(cx: &Context<'_>, formation: &Formation) -> Option<StepError> {
-    // An external etcd has one cluster, whoever forms it.
+/// Returns an error if the bootstrap that this node started can never complete. This happens if the cluster was
+/// bootstrapped without this node, or if too many of the other participants' disks were replaced.
+fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError> {
+    // External etcd holds a single cluster, regardless of which nodes bootstrap it.
     let role = cx.spec.control_plane().filter(|role| role.etcd.is_none())?;
     let client = AdminClient::new(cx.host, cx.spec, role).ok()?;
     let cause = match made(&client) {
@@ -263,8 +275,10 @@ fn given_up(cx: &Context<'_>, formation: &Formation) -> Option<StepError> {
     Some(StepError::permanent(cause, "give this machine an empty disk, and boot it with its seed"))
 }
 
-/// Whether this machine's etcd ran, by what the others know, and has no data any more. It must not start as the same member:
-/// it could vote away what it had acknowledged, and etcd refuses it.
+/// Whether this node's etcd data is missing although a peer lists its member as started.
+///
+/// Such a member must not restart with the same identity. Its vote could discard writes that it had acknowledged,
+/// and etcd rejects it.
 fn has_lost_etcd(cx: &Context<'_>) -> Result<bool, StepError> {
     let role = cx.spec.control_plane().expect("only control planes init");
     if role.etcd.is_some() || wal::inspect(cx.host)? != Log::Missing {
@@ -275,20 +289,21 @@ fn has_lost_etcd(cx: &Context<'_>) -> Result<bool, StepError> {
     Ok(role.peers.iter().any(|peer| etcd.members(*peer).is_ok_and(ran)))
 }
 
-/// Removes a log without entries, on which etcd would wait for ever. Returns what was removed.
+/// Removes the etcd member directory if its write-ahead log (WAL) has no entries, because etcd would hang on such a
+/// WAL. Returns a description of what was removed.
 fn remove_blank_log(host: &dyn Host) -> Result<Option<String>, StepError> {
     let is_blank = || wal::inspect(host).map(|log| log == Log::Blank);
     if !is_blank()? {
         return Ok(None);
     }
-    // kubeadm starts the kubelet again, and writes the manifest.
+    // kubeadm later restarts the kubelet and rewrites the manifest.
     host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
     files::remove(host, ETCD_MANIFEST)?;
     let running = static_pods::containers(host, Component::Etcd.name())?;
     if !running.is_empty() {
         host.run(&static_pods::stop_containers(&running, Duration::from_secs(10)))?;
     }
-    // This may have been etcd's first start, in which it wrote entries before it was stopped.
+    // Check again: if etcd was starting for the first time, it may have written entries before it stopped.
     if !is_blank()? {
         return Ok(None);
     }

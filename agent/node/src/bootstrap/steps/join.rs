@@ -1,6 +1,8 @@
-//! `kubeadm join`: waits until the token can read the cluster's configuration, then joins with the pinned CA, which needs
-//! no approval. All machines join at once; only the etcd members of control planes are added one after the other
-//! ([`super::member`]).
+//! Joins a node to an existing cluster with `kubeadm join`.
+//!
+//! The step waits until the bootstrap token can read the cluster configuration. It then joins with the pinned CA,
+//! which needs no approval. All nodes join in parallel, except that control plane nodes add their etcd members one
+//! at a time (see [`stacked_member`]).
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -29,11 +31,11 @@ use model::upgrade::Phase;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
-    /// kubeadm may have begun.
+    /// kubeadm may have started, so its files may be incomplete.
     Begun,
-    /// Certificates, manifests and the kubelet are there, on stable storage.
+    /// The certificates, manifests and kubelet files are written and synced to disk.
     Prepared,
-    /// The etcd member runs.
+    /// This node's etcd member is running.
     Member,
 }
 
@@ -53,7 +55,7 @@ fn set_stage(host: &dyn Host, stage: Stage) -> Result<(), StepError> {
     host.write(path, word.as_bytes(), 0o644).map_err(|e| StepError::file("write", path, &e))
 }
 
-/// Marks a join as begun, on a disk that has files of Kubernetes already.
+/// Records that a join has started, so that the join accepts the Kubernetes files already on this disk.
 pub fn begin(host: &dyn Host) -> Result<(), StepError> {
     set_stage(host, Stage::Begun)
 }
@@ -65,7 +67,7 @@ pub struct Join {
     pub cri_socket: String,
     /// The version of the image's kubeadm.
     pub kubeadm: KubernetesVersion,
-    /// What only a control plane has.
+    /// The control plane settings; `None` on a worker.
     pub control_plane: Option<JoinControlPlane>,
 }
 
@@ -73,12 +75,14 @@ pub struct Join {
 pub struct JoinControlPlane {
     pub pki: Vec<FileSpec>,
     pub phases: JoinPhases,
-    /// The machine's own etcd member; `None` with an external etcd, where all machines may join at once.
+    /// This node's stacked etcd member. `None` with external etcd, in which case all nodes can join in parallel.
     pub etcd: Option<JoinEtcd>,
 }
 
 impl Join {
-    /// The join from the etcd member on. With an external etcd kubeadm did it all at once, unless it was interrupted.
+    /// Runs the remaining phases of a control plane join, starting with the etcd member.
+    ///
+    /// With external etcd, `prepare` runs the whole join, so work remains only if an earlier run was interrupted.
     fn finish_control_plane(
         &self,
         cx: &mut Context<'_>,
@@ -93,21 +97,22 @@ impl Join {
                 set_stage(cx.host, Stage::Member)?;
             }
             if let Some(wait) = &phases.kubelet {
-                rest(cx, &mut |cx| bootstrap(cx, &etcd.bootstrap, wait))?;
+                retry_phase(cx, &mut |cx| bootstrap(cx, &etcd.bootstrap, wait))?;
             }
         } else if before.is_none() {
             return Ok(());
         }
-        rest(cx, &mut |cx| run_part(cx, &phases.mark))
+        retry_phase(cx, &mut |cx| run_part(cx, &phases.mark))
     }
 
-    /// The part of kubeadm's join that comes first; all of it where there is no etcd member to wait for.
+    /// The `kubeadm join` phases to run before the etcd member is added. Returns `None` if this node has no stacked
+    /// etcd member, in which case the whole join runs as one command.
     fn first(&self) -> Option<&Part> {
         self.control_plane.as_ref().filter(|cp| cp.etcd.is_some()).map(|cp| &cp.phases.first)
     }
 
-    /// Everything that all machines may do at once: the whole join of a worker, that of a control plane up to its
-    /// etcd member.
+    /// Runs the part of the join that all nodes can run in parallel. On a worker, this is the whole join. On a
+    /// control plane node, it is everything before the etcd member is added.
     fn prepare(&self, cx: &mut Context<'_>, began: bool) -> Result<(), StepError> {
         if began {
             kubeadm_files::mend(cx.host)?;
@@ -117,7 +122,8 @@ impl Join {
             if kubeadm_files::missing(cx.host, cx.spec.control_plane(), self.kubeadm)?.is_empty() {
                 return self.finish_kubelet(cx);
             }
-            // The kubelet may run with a part of its files, and kubeadm refuses to join a name whose Node is Ready.
+            // The kubelet may be running with only some of its files. Stop it, because kubeadm refuses to join if a
+            // Ready Node has the same name.
             cx.host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
         }
         wait_for_cluster(cx, self.kubeadm)?;
@@ -127,15 +133,17 @@ impl Join {
         kubeadm_phases::run(cx, "join", self.first(), began)
     }
 
-    /// Writes what each of kubeadm's phases reads.
+    /// Writes the discovery kubeconfig and the kubeadm configuration, which every kubeadm phase reads.
     fn write_configuration(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
         files::write(cx.host, &self.discovery)?;
         files::write(cx.host, &self.config)?;
         Ok(())
     }
 
-    /// Completes the join of a kubelet that has its certificate: removes the bootstrap token, and notes on the Node the
-    /// CRI socket, which kubeadm's upgrade reads. kubeadm itself refuses to join a name whose Node is Ready.
+    /// Completes an interrupted join after the kubelet has obtained its certificate.
+    ///
+    /// Removes the bootstrap kubeconfig and annotates the Node with the CRI socket, which `kubeadm upgrade` reads.
+    /// Rerunning kubeadm does not work here: it refuses to join if a Ready Node has the same name.
     fn finish_kubelet(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
         if exists(cx.host, BOOTSTRAP_CONF)? {
             files::remove(cx.host, BOOTSTRAP_CONF)?;
@@ -173,7 +181,7 @@ impl Reconcile for Join {
                 kubeadm::trace(cx.host)?.map_or("nothing was begun".into(), |t| format!("{t} is there")),
             ));
         }
-        // A control plane makes its own files again, in an earlier step.
+        // On a control plane node, the earlier `Repair` step regenerates damaged files.
         if self.control_plane.is_some() {
             return match kubeadm_files::is_there(cx.host, KUBELET_CONF)? {
                 true => Ok(CheckResult::matches()),
@@ -198,7 +206,7 @@ impl Reconcile for Join {
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         if cx.completed {
-            // At this stage what cannot be used is removed, with what refers to it.
+            // Resetting the stage makes `prepare` remove unusable files and the files that refer to them.
             (cx.working)("joining again with this seed's bootstrap token");
             set_stage(cx.host, Stage::Begun)?;
         }
@@ -212,19 +220,20 @@ impl Reconcile for Join {
             ));
         }
         if before.is_some() {
-            // This boot's seed may be a fresh one, as the token of the earlier seed may have ended meanwhile.
+            // Rewrite the configuration: the node may have booted with a new seed because the previous seed's token
+            // expired.
             self.write_configuration(cx)?;
         }
         if before < Some(Stage::Prepared) {
             self.prepare(cx, before.is_some())?;
-            // kubeadm syncs nothing, and from here on its files are taken for whole.
+            // kubeadm does not sync its files, and the later stages assume that they are complete.
             cx.host.sync();
             set_stage(cx.host, Stage::Prepared)?;
         }
         if let Some(control_plane) = &self.control_plane {
             self.finish_control_plane(cx, control_plane, before)
-                .map_err(|error| blame_the_token(cx, error))?;
-            // The kubelet wrote its certificate and its kubeconfig meanwhile, and syncs neither.
+                .map_err(|error| diagnose_token_error(cx, error))?;
+            // The kubelet has written its certificate and kubeconfig by this point, but it does not sync them.
             cx.host.sync();
         }
         Ok(before.map(|_| "completed what an interrupted run had begun".to_owned()))
@@ -239,7 +248,8 @@ impl Reconcile for Join {
     }
 }
 
-/// Why the kubelet of a worker that had joined cannot start: it was off for a year for instance.
+/// Returns the reason why a joined worker must join again, or `None` if its kubelet can start. For example, the
+/// kubelet's certificate expires if the node is powered off for a year.
 fn needs_another_join(host: &dyn Host) -> Result<Option<String>, StepError> {
     if let Some(end) = kubeadm_files::end_of_kubelet(host)? {
         return Ok(Some(format!("the kubelet's certificate ended on {}", end.date())));
@@ -255,8 +265,11 @@ fn run_part(cx: &mut Context<'_>, part: &Part) -> Result<(), StepError> {
     kubeadm_phases::run_part(cx, "join", part, &mut || ControlFlow::Continue(()))
 }
 
-/// Repeats what comes after the etcd member; the API is silent for a moment after a member was added.
-fn rest(
+/// Retries `run` until it succeeds or the kubeadm timeout expires.
+///
+/// The phases that follow the etcd join need this, because the API is briefly unavailable after an etcd member is
+/// added.
+fn retry_phase(
     cx: &mut Context<'_>,
     run: &mut dyn FnMut(&mut Context<'_>) -> Result<(), StepError>,
 ) -> Result<(), StepError> {
@@ -272,9 +285,11 @@ fn rest(
     }
 }
 
-/// Waits for the kubelet's certificate. kubeadm removes the file with the bootstrap token also when it waited in vain, and
-/// a kubelet that is started after that ends at once. So the file is written again first, without kubeadm, which would
-/// ask an API that may lack the quorum of this machine's own etcd member.
+/// Waits for the kubelet to obtain its client certificate.
+///
+/// kubeadm removes the bootstrap kubeconfig even if its wait times out, and a kubelet started after that exits
+/// immediately. In that case, this function first rewrites the file. It does not use kubeadm for that: kubeadm
+/// would query the API, which may be down if etcd needs this node's member for quorum.
 fn bootstrap(cx: &mut Context<'_>, file: &FileSpec, wait: &Part) -> Result<(), StepError> {
     if !kubeadm_files::kubelet_can_start(cx.host)? {
         (cx.working)("the kubelet lost its bootstrap token before it had its certificate: giving it again");
@@ -285,8 +300,10 @@ fn bootstrap(cx: &mut Context<'_>, file: &FileSpec, wait: &Part) -> Result<(), S
     run_part(cx, wait)
 }
 
-/// Waits until the bootstrap token can read `kubeadm-config`: then the API answers, the token is known
-/// and the cluster's configuration is there. `/readyz` alone passes too early.
+/// Waits until the bootstrap token can read the `kubeadm-config` ConfigMap.
+///
+/// A successful read shows that the API is reachable, the token is valid and the cluster configuration exists.
+/// `/readyz` succeeds too early to show this.
 fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let kubernetes = spec.kubernetes().expect("only Kubernetes nodes join");
@@ -313,11 +330,11 @@ fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Result<
             let mut reason = Reason::from(format!("no server answers at {endpoint}"));
             let mut silent = true;
             for server in servers {
-                match ask_by_token(host, &server, &kubernetes.token) {
+                match read_config(host, &server, &kubernetes.token) {
                     Ok(config) => {
                         let control_plane = spec.control_plane().is_some();
                         if !control_plane
-                            && let Some(reason) = is_too_new(host, &server, &kubernetes.token, version)
+                            && let Some(reason) = skew_blocker(host, &server, &kubernetes.token, version)
                         {
                             return Attempt::NotYet(reason);
                         }
@@ -326,7 +343,7 @@ fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Result<
                     Err(error) if error.status() == Some(401) => {
                         silent = false;
                         let lost = UnknownToken::of(host, spec, kubernetes);
-                        reason = match lost.judge(host, &server, &endpoint, &mut unknown_since) {
+                        reason = match lost.evaluate(host, &server, &endpoint, &mut unknown_since) {
                             Ok(reason) => reason,
                             Err(error) => return Attempt::Never(error),
                         };
@@ -346,17 +363,22 @@ fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Result<
 const NO_TOKENS_YET: &str =
     "the control planes' consoles show what they wait for; the tokens are not made yet";
 
-/// The time after which an API server with `cluster-info` knows all tokens: kubeadm makes them before it makes
-/// `cluster-info`. A token that is still unknown then is not one of the cluster's.
-const KNOWN_AFTER: Duration = Duration::from_secs(20);
+/// How long an API server may keep rejecting the bootstrap token after `cluster-info` exists.
+///
+/// kubeadm creates the tokens before `cluster-info`, so a token that is still rejected after this time does not
+/// exist in the cluster.
+const UNKNOWN_TOKEN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Names the token as the cause where the cluster does not know it: kubeadm reports only that something may not be read.
-/// The API is asked after a phase and not before, as it may answer only once this very member runs.
-fn blame_the_token(cx: &Context<'_>, error: StepError) -> StepError {
+/// Replaces `error` with an unknown-token error if the cluster rejects the bootstrap token. kubeadm itself reports
+/// only that access was denied.
+///
+/// The token is checked after a phase fails, not before it runs, because the API may be unavailable until this
+/// node's etcd member is running.
+fn diagnose_token_error(cx: &Context<'_>, error: StepError) -> StepError {
     let (host, spec) = (cx.host, cx.spec);
     let Some(kubernetes) = spec.kubernetes() else { return error };
     let unknown = |server: &Server| {
-        let answer = ask_by_token(host, server, &kubernetes.token);
+        let answer = read_config(host, server, &kubernetes.token);
         answer.is_err_and(|e| e.status() == Some(401)) && has_tokens(host, server) == Some(true)
     };
     match endpoint_servers(host, spec) {
@@ -370,13 +392,15 @@ fn by_token<'a>(host: &'a dyn Host, server: &Server, token: &BootstrapToken) -> 
     OneServer { host, server, credentials, timeout: Duration::from_secs(10) }
 }
 
-/// Reads the cluster's configuration with the token, as kubeadm will.
-fn ask_by_token(host: &dyn Host, server: &Server, token: &BootstrapToken) -> Result<ConfigMap, KubeError> {
+/// Reads the cluster configuration with the bootstrap token, as kubeadm does during the join.
+fn read_config(host: &dyn Host, server: &Server, token: &BootstrapToken) -> Result<ConfigMap, KubeError> {
     by_token(host, server, token).read(cluster_configuration::PATH)
 }
 
-/// Why a worker with this kubelet does not join yet: the cluster is on its way to this version, and some API servers are older still.
-fn is_too_new(
+/// Returns a reason to delay a worker's join if its kubelet version, `own`, is too new for an upgrade in progress.
+///
+/// The worker must wait while some API servers still run an older minor version than its kubelet.
+fn skew_blocker(
     host: &dyn Host,
     server: &Server,
     token: &BootstrapToken,
@@ -396,8 +420,10 @@ fn is_too_new(
     })
 }
 
-/// Whether kubeadm has made `cluster-info`, and so its tokens; `None` without an answer. Until the rule that lets everyone
-/// read it is there, reading it is forbidden.
+/// Whether kubeadm has created the `cluster-info` ConfigMap, and therefore the bootstrap tokens. Returns `None` if
+/// the request fails for another reason.
+///
+/// A 403 counts as "not created": the API denies the request until kubeadm adds the RBAC rule for anonymous access.
 fn has_tokens(host: &dyn Host, server: &Server) -> Option<bool> {
     let path = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
     match host.get(server, &Credentials::Anonymous, path, Duration::from_secs(10)) {
@@ -407,7 +433,7 @@ fn has_tokens(host: &dyn Host, server: &Server) -> Option<bool> {
     }
 }
 
-/// The remedy for a machine without a token that lives.
+/// The remedy for a node that has no valid bootstrap token.
 fn fresh_seed(spec: &NodeSpec) -> String {
     format!(
         "`kindling render --node {}` on the workstation has the cluster make a fresh token: boot this machine with that seed, its disk may stay",
@@ -415,7 +441,7 @@ fn fresh_seed(spec: &NodeSpec) -> String {
     )
 }
 
-/// The seed's token is not one of the cluster's.
+/// The error for a seed whose bootstrap token does not exist in the cluster.
 struct UnknownToken {
     cause: String,
     remedy: String,
@@ -441,9 +467,11 @@ impl UnknownToken {
         Self { cause, remedy: fresh_seed(spec), expired }
     }
 
-    /// The reason to wait until the server knows the token, or the error where it has had its tokens for long enough.
-    /// `since` is when the server first had tokens and not this one.
-    fn judge(
+    /// Decides whether to keep waiting after `server` rejected the token.
+    ///
+    /// Returns an error if `cluster-info` has existed for [`UNKNOWN_TOKEN_TIMEOUT`], and otherwise the reason to
+    /// wait. `since` tracks when the token was first rejected while `cluster-info` existed.
+    fn evaluate(
         self,
         host: &dyn Host,
         server: &Server,
@@ -453,14 +481,14 @@ impl UnknownToken {
         let has_tokens = has_tokens(host, server);
         if has_tokens == Some(true) {
             let first = *since.get_or_insert(host.now());
-            if host.now().saturating_sub(first) >= KNOWN_AFTER {
+            if host.now().saturating_sub(first) >= UNKNOWN_TOKEN_TIMEOUT {
                 return Err(self.into());
             }
         } else {
             *since = None;
         }
         let text = match has_tokens {
-            // Each formation comes by here.
+            // This is a normal state during every cluster bootstrap.
             Some(false) => {
                 format!("the API at {endpoint} answers; `kubeadm init` has not made its bootstrap tokens yet")
             }
@@ -471,14 +499,14 @@ impl UnknownToken {
 }
 
 impl From<UnknownToken> for StepError {
-    /// Waiting cannot help where the token expired.
+    /// The error is permanent if the token has expired, because a retry cannot succeed.
     fn from(lost: UnknownToken) -> Self {
         Self { cause: lost.cause, remedy: lost.remedy, retry: !lost.expired }
     }
 }
 
-/// The reason to wait, in the same words for each kind of answer, so that a wait of minutes does not print a line a
-/// second.
+/// Converts an API error into a reason to wait. Each kind of error has a fixed message, so that a long wait does
+/// not log a new line every second.
 fn explain(error: KubeError, endpoint: &str) -> Reason {
     let text = match &error {
         KubeError::Unreachable { .. } => format!("the API at {endpoint} does not answer yet"),

@@ -1,4 +1,4 @@
-//! Kernel modules, sysctls and swap.
+//! Loads kernel modules, sets sysctls and disables swap.
 
 use std::io::ErrorKind::{InvalidInput, NotFound, PermissionDenied, ReadOnlyFilesystem};
 use std::path::PathBuf;
@@ -15,9 +15,10 @@ use model::paths::{FSTAB, SWAP_TARGET};
 pub struct Kernel {
     pub modules: Vec<String>,
     pub sysctls: Vec<(String, String)>,
-    /// The files by which modules and sysctls stay as they are after a reboot.
+    /// The configuration files that persist the modules and sysctls across reboots.
     pub files: Vec<FileSpec>,
-    /// Whether this is a system container, where modules are the host's, and preflight has checked them.
+    /// Whether the node is a system container. A container uses the host's modules, which preflight has already
+    /// checked.
     pub container: bool,
 }
 
@@ -35,7 +36,7 @@ impl Kernel {
         self.modules
             .iter()
             .map(String::as_str)
-            // A module that is built in has a folder, too.
+            // A built-in module is not in /proc/modules, but has a directory in /sys/module.
             .filter(|m| {
                 !loaded.lines().any(|l| l.split(' ').next() == Some(m))
                     && !may_exist(host, format!("/sys/module/{m}"))
@@ -97,7 +98,7 @@ impl Reconcile for Kernel {
     }
 }
 
-/// Uncommented lines of fstab that mount swap.
+/// Whether the fstab text has an uncommented swap entry.
 fn fstab_swap(text: &str) -> bool {
     text.lines().any(|line| {
         let mut words = line.split_whitespace();
@@ -105,7 +106,7 @@ fn fstab_swap(text: &str) -> bool {
     })
 }
 
-/// Swap off now and after every reboot.
+/// Disables swap and keeps it disabled across reboots.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SwapOff;
 
@@ -138,7 +139,7 @@ impl Reconcile for SwapOff {
                 .collect();
             files::write(cx.host, &FileSpec::public(FSTAB, lines.join("\n") + "\n"))?;
         }
-        // A swap partition is also found by systemd-gpt-auto-generator(8), which fstab does not stop.
+        // systemd-gpt-auto-generator(8) activates swap partitions even if fstab does not list them.
         cx.host.run(&systemd::command(Action::Mask, "swap.target"))?;
         Ok(None)
     }
@@ -153,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn swap_lines_of_fstab_are_told_from_comments_and_mounts() {
+    fn fstab_swap_ignores_comments_and_other_mounts() {
         assert!(fstab_swap("/swap.img none swap sw 0 0"));
         assert!(!fstab_swap("#/swap.img none swap sw 0 0\n/dev/sda1 / ext4 defaults 0 1"));
     }

@@ -1,4 +1,4 @@
-//! root's kubeconfig, a copy of the administrator's.
+//! Copies the admin kubeconfig to root's default kubeconfig path.
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::kubeconfig::copy;

@@ -1,8 +1,9 @@
-//! The right of an API server to reach the kubelets: for logs, exec, attach and port-forward.
+//! Authorizes the API server to access the kubelets, for logs, exec, attach and port-forward.
 //!
-//! kubeadm 1.35.5 and 1.36.1 took the group out of the certificate with which it asks, and bind its name to a role instead;
-//! the binding is made by `kubeadm init` and `kubeadm upgrade apply`, not by a join. A control plane that joins a cluster of an
-//! earlier patch could reach no kubelet (<https://github.com/kubernetes/kubeadm/issues/3310>).
+//! kubeadm 1.35.5 and 1.36.1 removed the group from the API server's kubelet client certificate. They bind the
+//! certificate's user name to a ClusterRole instead. `kubeadm init` and `kubeadm upgrade apply` create that
+//! binding, but `kubeadm join` does not. Without this step, a control plane node that joins a cluster running an
+//! earlier patch release could not access any kubelet (<https://github.com/kubernetes/kubeadm/issues/3310>).
 
 use serde::de::IgnoredAny;
 
@@ -16,7 +17,7 @@ use host::kube::KubeError;
 use model::role::types::KubernetesVersion;
 
 const BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
-/// kubeadm's own name for the binding, which its later upgrades find.
+/// The name that kubeadm uses for the binding, so that a later `kubeadm upgrade` finds it.
 const NAME: &str = "kubeadm:apiserver-kubelet-client";
 const REMEDY: &str =
     "`kubectl get clusterrolebinding kubeadm:apiserver-kubelet-client` shows who may ask the kubelets";
@@ -25,7 +26,7 @@ const REMEDY: &str =
 pub struct KubeletAccess;
 
 impl KubeletAccess {
-    /// Whether the certificate that this kubeadm issues to the API server has no rights of its own.
+    /// Whether this kubeadm version issues the API server's kubelet client certificate without a privileged group.
     pub fn is_needed(kubeadm: KubernetesVersion) -> bool {
         match kubeadm.minor {
             35 => kubeadm.patch >= 5,
@@ -57,6 +58,6 @@ fn make(client: &AdminClient<'_>) -> Result<(), KubeError> {
         role_ref: Reference::to("ClusterRole", "system:kubelet-api-admin"),
         subjects: vec![Reference::to("User", "kube-apiserver-kubelet-client")],
     };
-    // Another control plane may make it at the same moment.
+    // Another control plane node may create the binding concurrently. `create` treats that as success.
     client.create(BINDINGS, &binding)
 }

@@ -1,4 +1,6 @@
-//! The steps of a plan. `actions!` lists the actions; the other files are parts of them, or shared by several.
+//! Defines the steps of a bootstrap plan and the actions that they run.
+//!
+//! The `actions!` invocation at the end of this file lists every action and the submodule that implements it.
 
 pub mod certificates;
 pub mod clock;
@@ -29,7 +31,7 @@ use std::ops::Deref;
 
 use super::reconcile::Reconcile;
 
-/// A step is comparable data, so a plan can be printed, compared with a golden file, and resumed.
+/// One step of a plan. Steps are plain data, so a plan can be printed, compared with a golden file, and resumed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Step {
     pub id: &'static str,
@@ -42,13 +44,13 @@ pub fn step(id: &'static str, title: impl Into<String>, action: impl Into<Action
 }
 
 impl Step {
-    /// Whether the machine is in its cluster once this step is done.
+    /// Whether completing this step makes the node a member of its Kubernetes or etcd cluster.
     pub fn joins(&self) -> bool {
         matches!(self.action, Action::Init(_) | Action::Join(_) | Action::EtcdMember(_))
     }
 }
 
-/// A step does what its action does.
+/// Forwards the [`Reconcile`] methods to the step's action.
 impl Deref for Step {
     type Target = dyn Reconcile;
 
@@ -57,7 +59,7 @@ impl Deref for Step {
     }
 }
 
-/// The kinds of actions, each a type of its own that does its [`Reconcile`].
+/// Generates the `Action` enum, with one variant for each listed type. Each type must implement [`Reconcile`].
 macro_rules! actions {
     ($($module:ident::$action:ident),* $(,)?) => {
         $(pub use $module::$action;)*

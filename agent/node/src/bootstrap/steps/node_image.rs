@@ -1,4 +1,4 @@
-//! The Node's label and annotation with the image that it runs and the hash by which the kernel verifies it.
+//! Labels the Node with the version of its node image, and annotates it with the image's dm-verity root hash.
 
 use std::time::Duration;
 

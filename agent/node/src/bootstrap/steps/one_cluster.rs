@@ -1,5 +1,7 @@
-//! One cluster, never two: with a pre-shared CA two clusters that were formed by accident trust each other, and only the
-//! UID of the namespace `kube-system` distinguishes them.
+//! Verifies that all API servers belong to the same cluster.
+//!
+//! The CA is pre-shared, so two clusters created by accident trust each other. Only the UID of the `kube-system`
+//! namespace distinguishes them.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -21,7 +23,7 @@ const PATH: &str = "/api/v1/namespaces/kube-system";
 pub struct OneCluster;
 
 impl Reconcile for OneCluster {
-    /// Asks each API server that answers for the cluster's UID. The machine that comes last asks all of them.
+    /// Compares the `kube-system` UID across all reachable API servers. The last node to start reaches all of them.
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let (host, spec) = (cx.host, cx.spec);
         let role = spec.control_plane().expect("only control planes have API servers");
@@ -36,7 +38,7 @@ impl Reconcile for OneCluster {
         let mut clusters: BTreeMap<String, Vec<String>> = BTreeMap::new();
         clusters.entry(own).or_default().push(spec.address().to_string());
         for peer in &role.peers {
-            // A server that does not answer yet is compared later, by its own machine.
+            // Skip an unreachable API server. Its node runs the same comparison later.
             if let Ok(uid) = uid(*peer) {
                 clusters.entry(uid).or_default().push(peer.to_string());
             }

@@ -1,4 +1,4 @@
-//! The findings of preflight in one report, before anything is changed.
+//! Reports all preflight findings together, before any step changes the node.
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::identity;
@@ -13,21 +13,22 @@ pub struct Finding {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Weight {
-    /// Reported, and passed over.
+    /// Reported, but does not fail the step.
     Warning,
-    /// May go away by itself.
+    /// A transient error, which may clear without intervention. The step is retried.
     Passing,
-    /// Stays until an operator changes something.
+    /// A permanent error, which an operator must fix.
     Lasting,
 }
 
-/// The findings that [`crate::bootstrap::preflight::check`] makes from the facts.
+/// The findings that [`crate::bootstrap::preflight::check`] derives from the node's facts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Preflight(pub Vec<Finding>);
 
 impl Reconcile for Preflight {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        // Reported alone: for a seed of another cluster, the remedies of the other findings would mislead.
+        // Report an identity mismatch alone. If the seed belongs to another cluster, the remedies of the other
+        // findings would mislead.
         identity::check(cx.host, cx.spec)?;
         let (warnings, errors): (Vec<_>, Vec<_>) = self.0.iter().partition(|f| f.weight == Weight::Warning);
         for warning in &warnings {
@@ -40,7 +41,7 @@ impl Reconcile for Preflight {
         }
         let list = |text: fn(&Finding) -> &String| {
             let mut texts: Vec<&str> = errors.iter().map(|finding| text(finding).as_str()).collect();
-            // Findings of one kind follow each other, and have one remedy.
+            // Findings of the same kind are adjacent and share a remedy, so `dedup` removes the repeats.
             texts.dedup();
             texts.join("; ")
         };

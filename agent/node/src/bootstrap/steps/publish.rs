@@ -1,4 +1,5 @@
-//! The entry of a Ready control plane in the list that load balancers read ([`host::api::control_planes`]).
+//! Adds a Ready control plane node to the list of API servers that the load balancers read (see
+//! [`host::api::control_planes`]).
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::{admin_client, patiently};

@@ -1,4 +1,5 @@
-//! Readiness: the machine does the work of its role.
+//! Waits until the node is ready for its role: the Node is Ready, etcd is healthy, or the load balancer services
+//! run.
 
 use crate::bootstrap::etcd::health::Healthy;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
@@ -15,14 +16,14 @@ use model::role::NodeSpec;
 use model::role::components::Component;
 use model::role::types::DnsName;
 
-/// Static pods that a Node needs not for being Ready, but for a cluster that works.
-const BESIDE_THE_API: [&str; 2] = [Component::ControllerManager.name(), Component::Scheduler.name()];
+/// Static pods that a working cluster needs, but that the Node's Ready condition does not cover.
+const REQUIRED_PODS: [&str; 2] = [Component::ControllerManager.name(), Component::Scheduler.name()];
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Ready {
     Node {
         name: DnsName,
-        /// Whether Kindling gives the cluster a pod network; without one no Node becomes Ready.
+        /// Whether Kindling installs a pod network add-on. No Node becomes Ready without a pod network.
         network_addon: bool,
     },
     Services(Vec<&'static str>),
@@ -33,7 +34,7 @@ impl Ready {
     fn state(&self, cx: &mut Context<'_>) -> Attempt<Option<String>> {
         match self {
             Self::Services(units) => {
-                // keepalived's own step reports why it must not run yet.
+                // Skip keepalived while it must not start. The keepalived step reports the reason.
                 let waits = match exists(cx.host, VRRP_WAITS) {
                     Ok(waits) => waits,
                     Err(error) => return Attempt::Never(error),
@@ -69,7 +70,7 @@ impl Reconcile for Ready {
         wait(
             host,
             RetryPolicy::seconds(match self {
-                // An external etcd may be powered on much later.
+                // The external etcd nodes may be powered on much later than this node.
                 Self::Etcd(healthy) if healthy.own.is_none() => spec.deadlines.cluster,
                 _ => spec.deadlines.ready,
             }),
@@ -78,7 +79,7 @@ impl Reconcile for Ready {
                 let (waiting, working) = (&mut waiting, &mut working);
                 self.state(&mut Context { host, spec, completed, interrupted, waiting, working })
             },
-            // Only the kubelet's reasons have no remedy of their own.
+            // The default remedy. Every reason that is unrelated to the kubelet has its own.
             "`journalctl -b -u kubelet` says why; `kubectl describe node` shows the Node's conditions",
         )
     }
@@ -103,18 +104,18 @@ fn node_state(
         Ok(node) => node,
         Err(error) => return unready(error),
     };
-    // After a power cut the Node still shows its old state; the lease is the kubelet's heartbeat.
+    // After a power loss, the Node's status is stale. Check the Lease, which is the kubelet's heartbeat.
     match api.read(&lease_of(name.as_str())) {
         Ok(lease) if renewed_since_boot(host, &lease) => {}
         Ok(_) => return Attempt::not_yet("the kubelet has not reported since this machine started"),
         Err(error) => return unready(error),
     }
     if node.is_ready() {
-        // Only where the machine may still go back to the system before: in a formation a kubelet may show
-        // its static pods as much as a minute after they run.
+        // Check the static pods only while boot counting can still roll back to the previous image. During a
+        // cluster bootstrap, the kubelet may report them up to a minute after they start.
         if spec.control_plane().is_some()
             && [BOOT_COUNTED, COUNTED_IN_CONTAINER].iter().any(|mark| may_exist(host, mark))
-            && let Err(reason) = run_beside_the_api(name, boot_time(host), &api)
+            && let Err(reason) = check_required_pods(name, boot_time(host), &api)
         {
             return Attempt::not_yet(reason);
         }
@@ -133,8 +134,10 @@ fn node_state(
     Attempt::not_yet(format!("the Node is not Ready: {}", not_ready_message(&node)))
 }
 
-/// Whether a Node that is not Ready lacks a pod network and nothing else. The kubelet has one reason, KubeletNotReady, for
-/// every fault, so the runtime is asked for this one; the kubelet puts several into brackets.
+/// Whether a missing pod network is the only reason why the Node is not Ready.
+///
+/// The kubelet reports the same reason, KubeletNotReady, for every fault, so the network status comes from the
+/// container runtime. If there are several faults, the kubelet's message lists them in square brackets.
 fn lacks_only_a_network(host: &dyn Host, node: &Node) -> bool {
     let message = node.condition("Ready").and_then(|ready| ready.message.as_deref());
     let has_one_fault = message.is_some_and(|message| !message.starts_with('['));
@@ -142,7 +145,7 @@ fn lacks_only_a_network(host: &dyn Host, node: &Node) -> bool {
     has_one_fault && !is_pressed && has_network(host) == Some(false)
 }
 
-/// Whether the runtime has a pod network; `None` without an answer.
+/// Whether the container runtime reports NetworkReady. Returns `None` if the status cannot be read.
 fn has_network(host: &dyn Host) -> Option<bool> {
     /// RuntimeStatus of the CRI (<https://github.com/kubernetes/cri-api/blob/master/pkg/apis/runtime/v1/api.proto>).
     #[derive(serde::Deserialize)]
@@ -165,9 +168,10 @@ fn has_network(host: &dyn Host) -> Option<bool> {
     Some(conditions.find(|condition| condition.kind == "NetworkReady")?.status)
 }
 
-/// Whether a control plane's static pods run; its API server and etcd answered already.
-fn run_beside_the_api(name: &DnsName, boot: Option<i64>, api: &impl Reader) -> Result<(), String> {
-    for component in BESIDE_THE_API {
+/// Checks that the controller manager and scheduler pods have started since `boot`. The API server and etcd need no
+/// check, because they have already served a request.
+fn check_required_pods(name: &DnsName, boot: Option<i64>, api: &impl Reader) -> Result<(), String> {
+    for component in REQUIRED_PODS {
         match api.read::<Pod>(&format!("/api/v1/namespaces/kube-system/pods/{component}-{name}")) {
             Ok(pod) if runs_since(&pod, boot) => {}
             Ok(pod) => {
@@ -183,7 +187,7 @@ fn run_beside_the_api(name: &DnsName, boot: Option<i64>, api: &impl Reader) -> R
     Ok(())
 }
 
-/// The reason why the API does not show the Node.
+/// Converts an error from reading the Node or its Lease into a reason to wait.
 fn unready(error: KubeError, spec: &NodeSpec) -> Reason {
     match error {
         KubeError::Unreachable { address, .. } => Reason::new(
@@ -195,8 +199,10 @@ fn unready(error: KubeError, spec: &NodeSpec) -> Reason {
     }
 }
 
-/// The message of the Ready condition, and what else is wrong: without disk no add-on's pod comes, and Ready names only
-/// the network.
+/// Joins the messages of the Ready condition and of any active pressure conditions.
+///
+/// The Ready message alone can mislead: disk pressure keeps the network add-on's pod from starting, but Ready then
+/// mentions only the network.
 fn not_ready_message(node: &Node) -> String {
     let pressing = PRESSURES.into_iter().filter(|pressure| node.is(pressure));
     let conditions = std::iter::once("Ready").chain(pressing).filter_map(|kind| node.condition(kind));
@@ -209,17 +215,20 @@ pub(super) fn lease_of(node: &str) -> String {
     format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{node}")
 }
 
-/// Whether the lease was renewed since this machine booted. The clock of another machine's kubelet may be a little off.
+/// Whether the Lease was renewed since this node booted. The result is approximate for another node's Lease,
+/// because that node's clock may differ slightly.
 pub(super) fn renewed_since_boot(host: &dyn Host, lease: &Lease) -> bool {
     lease.spec.renew_time.zip(boot_time(host)).is_some_and(|(renewed, boot)| renewed.is_since(boot))
 }
 
-/// Whether all containers of a pod run; a status from before a power cut does not count.
+/// Whether all containers of the pod are running and started since `boot`. This ignores a stale status from before
+/// a power loss.
 pub(super) fn runs_since(pod: &Pod, boot: Option<i64>) -> bool {
     boot.is_some_and(|boot| pod.runs_since(boot))
 }
 
-/// Seconds since the epoch at which PID 1 started: the machine, or the container that it is.
+/// The start time of PID 1, in seconds since the Unix epoch. In a system container, this is the container's start
+/// time.
 pub(super) fn boot_time(host: &dyn Host) -> Option<i64> {
     let kernel: i64 = readable_text(host, "/proc/stat")?
         .lines()
@@ -228,13 +237,14 @@ pub(super) fn boot_time(host: &dyn Host) -> Option<i64> {
         .parse()
         .ok()?;
     let stat = readable_text(host, "/proc/1/stat")?;
-    // Field 22 counted from the state, which follows the name in parentheses (proc_pid_stat(5)), in
-    // USER_HZ ticks, which Linux fixes at 100 a second.
+    // starttime is field 22 (proc_pid_stat(5)), or index 19 after the parenthesized process name. Its unit is
+    // USER_HZ ticks, which Linux fixes at 100 per second.
     let ticks: i64 = stat.rsplit(')').next()?.split_whitespace().nth(19)?.parse().ok()?;
     Some(kernel + ticks / 100)
 }
 
-/// The names of Nodes with the machine id or product UUID of this one: clones of one disk.
+/// Returns the names of other Nodes that have this Node's machine ID or product UUID, which indicates a cloned
+/// disk.
 fn twins(own: &DnsName, nodes: &[Node]) -> Vec<String> {
     let Some(this) = nodes.iter().find(|node| node.name() == own.as_str()) else { return Vec::new() };
     let same = |a: &str, b: &str| !a.is_empty() && a.eq_ignore_ascii_case(b);
@@ -257,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_disk_says_so() {
+    fn not_ready_message_includes_disk_pressure() {
         let condition = |kind: &str, status: &str, message: &str| json!({ "type": kind, "status": status, "message": message });
         let full = node(json!({ "conditions": [
             condition("MemoryPressure", "False", "kubelet has sufficient memory available"),

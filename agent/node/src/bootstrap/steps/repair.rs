@@ -1,8 +1,9 @@
-//! What a control plane that has joined cannot start with: certificates that ended while it was off, and files that a power
-//! cut left empty since.
+//! Repairs the files that a joined control plane node needs to start.
 //!
-//! The API may not answer without them, and a kubelet without its own does not start. So they are made again without the
-//! cluster and without a turn among the control planes: the CAs' keys are on this machine.
+//! The step renews certificates that expired while the node was powered off, and regenerates files that a power
+//! loss truncated. Without these files, the API may be unavailable and the kubelet may not start. The repair
+//! therefore uses only the CA keys on this node. It does not need the cluster or coordinate with other control
+//! plane nodes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,13 +26,14 @@ use model::paths::{
 use model::pki::{Leaf, issue};
 use model::role::types::KubernetesVersion;
 
-/// The life of the kubelet's certificate, the same as the controller manager's (`--cluster-signing-duration`).
+/// The validity period of the kubelet's client certificate. It matches that of certificates signed by the
+/// controller manager (`--cluster-signing-duration`).
 const LIFE: time::Duration = time::Duration::days(365);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Repair {
-    /// kubeadm's configuration. Without it kubeadm asks the API, and takes an external etcd for one of its own where that
-    /// is silent.
+    /// The kubeadm configuration. Without it, kubeadm queries the API. If the API is unreachable, kubeadm then
+    /// assumes stacked etcd even if the cluster uses external etcd.
     pub config: FileSpec,
     /// The kubelet's kubeconfig.
     pub kubelet: FileSpec,
@@ -39,14 +41,14 @@ pub struct Repair {
     pub kubeadm: KubernetesVersion,
 }
 
-/// The certificates that have ended and are renewed here. Other steps issue those for an external etcd.
-fn ended_here(host: &dyn Host) -> Vec<Entry> {
+/// Returns the expired certificates that this step renews. Other steps issue the certificates for external etcd.
+fn expired_certs(host: &dyn Host) -> Vec<Entry> {
     let mut list = ended(host);
     list.retain(|entry| entry.renewed_by == Renewer::Kubeadm || entry.path == KUBELET_CERTIFICATE);
     list
 }
 
-/// The phase of `kubeadm init` that writes a file; `None` for the kubelet's own files.
+/// Returns the `kubeadm init` phase that writes `path`, or `None` for the kubelet's kubeconfig and certificates.
 fn phase(path: &Path) -> Option<[&str; 2]> {
     let name = path.file_stem()?.to_str()?;
     match path {
@@ -65,7 +67,8 @@ impl Repair {
         renewal::command(Some(&self.config.path))
     }
 
-    /// Runs kubeadm with its configuration there, which has the bootstrap token.
+    /// Writes the kubeadm configuration, calls `run`, then removes the file because it contains the bootstrap
+    /// token.
     fn with_config(
         &self,
         host: &dyn Host,
@@ -75,7 +78,7 @@ impl Repair {
         run().and(files::remove(host, &self.config.path))
     }
 
-    /// The files that must be written again: those that cannot be used, and those that an interrupted run has removed.
+    /// Returns the files to regenerate: damaged files, and files that an interrupted run removed.
     fn lost(&self, cx: &Context<'_>) -> Result<Vec<String>, StepError> {
         let mut lost = kubeadm_files::torn(cx.host)?;
         if cx.interrupted {
@@ -87,11 +90,12 @@ impl Repair {
         Ok(lost)
     }
 
-    /// Removes these files: kubeadm refuses what it cannot read, and passes over what is missing.
+    /// Removes the `lost` files, because kubeadm fails on a file that it cannot parse but tolerates a missing one.
     fn remove(&self, cx: &mut Context<'_>, lost: &[String]) -> Result<(), StepError> {
         let host = cx.host;
         (cx.working)(&format!("writing again what was cut short: {}", lost.join(", ")));
-        // With its data etcd goes by that. Without it kubeadm's manifest would make a second cluster.
+        // If etcd has data, it takes its membership from that data. Without data, the manifest that kubeadm
+        // generates would create a second cluster.
         if lost.iter().any(|path| path == ETCD_MANIFEST) && !exists(host, ETCD_MEMBER)? {
             return Err(StepError::permanent(
                 format!("{ETCD_MANIFEST} was cut short, and the data of this etcd member is gone"),
@@ -101,7 +105,7 @@ impl Repair {
         lost.iter().try_for_each(|path| files::remove(host, path))
     }
 
-    /// Makes these files again. kubeadm refuses to do so beside a certificate that has ended.
+    /// Regenerates the `lost` files. Renew expired certificates first: kubeadm fails if it finds one.
     fn write(&self, cx: &mut Context<'_>, lost: &[String]) -> Result<(), StepError> {
         let (host, spec) = (cx.host, cx.spec);
         if lost.iter().any(|path| path == KUBELET_CONF) {
@@ -124,7 +128,7 @@ impl Repair {
         renewal::renew(host, spec, || {
             self.with_config(host, || kubeadm::ended(host, spec, "certs renew", &command, host.run(&command)))
         })?;
-        match ended_here(host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm) {
+        match expired_certs(host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm) {
             Some(entry) => Err(StepError::permanent(
                 format!("kubeadm did not renew a certificate: {entry}"),
                 format!("{KUBEADM_LOG} has kubeadm's output, with the reason"),
@@ -134,9 +138,9 @@ impl Repair {
     }
 }
 
-/// Issues the kubelet's client certificate with the names that the controller manager signs for it
+/// Issues the kubelet's client certificate, with the same subject as one signed by the controller manager
 /// (<https://kubernetes.io/docs/reference/access-authn-authz/node/>).
-fn issue_kubelets(cx: &Context<'_>) -> Result<(), StepError> {
+fn issue_kubelet_certificate(cx: &Context<'_>) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let role = spec.control_plane().expect("only control planes have the CA's key");
     let common_name = format!("system:node:{}", spec.name);
@@ -155,24 +159,25 @@ fn issue_kubelets(cx: &Context<'_>) -> Result<(), StepError> {
     })?;
     let path = format!("{KUBELET_PKI}/kubelet-client-kindling.pem");
     files::write(host, &FileSpec::secret(&path, pair.in_one().expose()))?;
-    // The kubelet's next rotation replaces a link, and refuses a file (client-go's certificate_store.go).
+    // Certificate rotation in the kubelet replaces a symlink but rejects a regular file (client-go's
+    // certificate_store.go).
     host.run(&Command::new("ln", ["-sfn", &path, KUBELET_CERTIFICATE]))?;
     Ok(())
 }
 
 impl Reconcile for Repair {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        // Its unit may refuse to start it.
+        // The kubelet may be inactive because its unit's split-brain check blocked the start. If so, report that.
         if !systemd::is_active(cx.host, unit::KUBELET) {
             split_brain::check(cx.host, cx.spec)?;
         }
-        // The new files may be there, and what uses them may still run with the old ones.
+        // An interrupted run may have written the new files without restarting the components that use them.
         if cx.interrupted {
             return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
         }
         let torn =
             kubeadm_files::torn(cx.host)?.into_iter().map(|path| format!("{path} is gone or was cut short"));
-        let ended = ended_here(cx.host).into_iter().map(|entry| entry.to_string());
+        let ended = expired_certs(cx.host).into_iter().map(|entry| entry.to_string());
         Ok(CheckResult::differing(&torn.chain(ended).collect::<Vec<_>>()))
     }
 
@@ -183,7 +188,7 @@ impl Reconcile for Repair {
         if !lost.is_empty() {
             self.remove(cx, &lost)?;
         }
-        let ended = ended_here(host);
+        let ended = expired_certs(host);
         if let Some(first) = ended.first() {
             (cx.working)(&format!("{first}: renewing what has ended, without the cluster"));
         }
@@ -194,10 +199,10 @@ impl Reconcile for Repair {
             self.write(cx, &lost)?;
         }
         if !kubelet_can_start(host)? {
-            issue_kubelets(cx)?;
+            issue_kubelet_certificate(cx)?;
         }
         host.sync();
-        // What runs was started with the old ones. The kubelet starts it again.
+        // The running static pods still use the old files. Stop them, and the kubelet restarts them.
         static_pods::stop_control_plane(host)?;
         host.run(&systemd::command(Action::Restart, unit::KUBELET).timeout(Duration::from_secs(120)))?;
         renewal::forget(host)?;

@@ -1,11 +1,15 @@
-//! Scrubbing after the join: secrets that this machine needs no more are taken out of the role file, and out of what
-//! cloud-init and kubeadm's configuration keep of it. A boot with the seed brings cloud-init's part back, and it is taken
-//! out again.
+//! Removes secrets that the node no longer needs after it has joined.
 //!
-//! The role file stays one, of the same plan: a control plane's keys are read from /etc/kubernetes/pki from then on.
-//! cloud-init's files are not removed, as its last stage reads them after this agent: secrets in them become as many `x`.
+//! The step scrubs the role file, cloud-init's copies of it, and the kubeadm configuration. Booting with the seed
+//! attached restores cloud-init's copies, so the step scrubs them again.
 //!
-//! A copy of the scrubbed role file is kept for `crate::identity`.
+//! The scrubbed role file is still valid and produces the same plan. A control plane node then reads its keys from
+//! /etc/kubernetes/pki.
+//!
+//! cloud-init's final stage reads its files after the agent has run, so they are edited instead of deleted. Each
+//! secret is replaced with the same number of `x` characters.
+//!
+//! A copy of the scrubbed role file is kept for [`crate::system::identity`].
 
 use std::path::Path;
 
@@ -19,7 +23,7 @@ use model::paths::{ACCEPTED_ROLE_FILE, DISCOVERY_FILE, KUBEADM_FILE, ROLE_FILE};
 use model::role::RoleFile;
 use model::text::input::Source;
 
-/// No secret stays that this machine needs no longer.
+/// Removes the secrets that this node no longer needs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Scrub;
 
@@ -57,7 +61,8 @@ fn removable(host: &dyn Host) -> Vec<&'static str> {
     list.into_iter().filter(|path| may_exist(host, path)).collect()
 }
 
-/// The role file without its secrets; `None` where there are none in it.
+/// Returns the role file with its secrets removed. Returns `None` if the file is missing, invalid or already
+/// scrubbed.
 fn scrubbed_role_file(host: &dyn Host) -> Result<Option<String>, StepError> {
     let Some(text) = read_text(host, ROLE_FILE)? else { return Ok(None) };
     let Ok((file, _)) = RoleFile::parse(Source::new(ROLE_FILE, text)) else { return Ok(None) };
@@ -65,7 +70,8 @@ fn scrubbed_role_file(host: &dyn Host) -> Result<Option<String>, StepError> {
     Ok((scrubbed != file).then(|| scrubbed.to_toml()))
 }
 
-/// The copy of the role file. `None` if `kindling apply FILE` applied a role file of another identity.
+/// Returns the scrubbed copy of the role file to keep. Returns `None` if the file is missing or invalid, or if
+/// `kindling apply FILE` applied a role file with a different cluster CA.
 fn accepted_role_file(cx: &Context<'_>) -> Result<Option<FileSpec>, StepError> {
     let Some(text) = read_text(cx.host, ROLE_FILE)? else { return Ok(None) };
     let Ok((file, _)) = RoleFile::parse(Source::new(ROLE_FILE, text)) else { return Ok(None) };

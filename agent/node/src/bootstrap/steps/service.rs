@@ -1,5 +1,7 @@
-//! A system service with its files: checked before it is started; reloaded where that is enough, or restarted, only when
-//! they changed.
+//! Manages a systemd service and its configuration files.
+//!
+//! The configuration is validated before the service starts. A healthy service is left alone unless its files
+//! change. It is then reloaded if that is sufficient, and restarted otherwise.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,25 +20,30 @@ use model::paths::RUN_FOLDER;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Service {
     pub unit: &'static str,
-    /// The first is the one that `checker` reads; the others are what it refers to.
+    /// The service's files. The first is the main configuration, which `checker` validates. It may refer to the
+    /// others.
     pub files: Vec<FileSpec>,
-    /// The daemon's own check of its configuration; the file's path is appended.
+    /// The daemon's command for validating its configuration. The path of the file is appended as the last
+    /// argument.
     pub checker: Option<Vec<&'static str>>,
-    /// A command that succeeds when the service answers.
+    /// A command that succeeds if the service is responding.
     pub probe: Option<Vec<&'static str>>,
-    /// What the probe must list as `ok`: the second word of a line that ends so.
+    /// A plugin that the probe must report as healthy. The output must have a line with this name as its second
+    /// word and `ok` as its last.
     pub part: Option<&'static str>,
-    /// Other units that must not run beside it, where an earlier role file may have wanted them.
+    /// Conflicting units to stop and disable. A previous role file may have enabled them.
     pub instead_of: Off,
-    /// A file that keeps the unit from being started; its text is the reason.
+    /// A marker file. If it exists, the unit is not started and the file's content is reported as the reason.
     pub unless: Option<&'static str>,
-    /// What an earlier role file may have left where the service reads it.
+    /// Stale files to remove. A previous role file may have left them in the service's configuration directories.
     pub leftovers: Vec<Leftover>,
-    /// The parts of its configuration that a reload does not take, see [`parts`]; `None` for a unit that is only restarted.
+    /// The configuration sections that need a restart if they change, identified by their first word (see `parts`).
+    /// `None` means that the unit is always restarted, never reloaded.
     pub restarted_for: Option<Vec<&'static str>>,
 }
 
-/// The lines that begin with one of these words, each with the deeper lines that follow it. Comments do not count.
+/// Returns each line of `text` whose first word is in `words`, together with the lines indented below it. Skips
+/// comments and blank lines.
 fn parts<'t>(text: &'t str, words: &[&str]) -> Vec<&'t str> {
     let depth = |line: &str| line.len() - line.trim_start().len();
     let mut outer = None;
@@ -52,7 +59,7 @@ fn parts<'t>(text: &'t str, words: &[&str]) -> Vec<&'t str> {
     lines.filter(is_part).collect()
 }
 
-/// Units that must not run on this machine, now and at each boot.
+/// Stops and disables each of these units if it is enabled.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Off(pub Vec<&'static str>);
 
@@ -122,19 +129,22 @@ impl Service {
         self
     }
 
-    /// New files are taken by a reload, but for a change of these parts of the configuration.
+    /// Applies new files with a reload. If one of the configuration sections in `parts` changes, restarts the unit
+    /// instead.
     pub fn reloaded_but_for(mut self, parts: &[&'static str]) -> Self {
         self.restarted_for = Some(parts.to_vec());
         self
     }
 
-    /// The service must run with this part: some answer without it.
+    /// Requires the probe to report the plugin `part` as healthy. Some services respond even if a plugin failed to
+    /// load.
     pub fn with_part(mut self, part: &'static str) -> Self {
         self.part = Some(part);
         self
     }
 
-    /// The unit's state, once systemd has finished starting it. After a boot that may take place beside the agent.
+    /// Waits until the unit has finished starting or reloading, and returns its state. During boot, systemd may
+    /// start the unit while the agent is running.
     fn settled_state(&self, cx: &mut Context<'_>) -> String {
         let (host, unit) = (cx.host, self.unit);
         let state = || systemd::active_state(host, unit);
@@ -155,14 +165,16 @@ impl Service {
         settled.unwrap_or_else(|_| "still starting".to_owned())
     }
 
-    /// The verb of systemctl by which the unit comes to run with its new files; asked before they are written. A reload
-    /// keeps a proxy's connections, and the VIP where keepalived has it.
+    /// Decides whether to reload or restart the unit. Call this before writing the new files, because it compares
+    /// them with the files on disk.
+    ///
+    /// A reload is preferred: a proxy keeps its connections, and keepalived keeps the VIP.
     fn activation(&self, cx: &mut Context<'_>) -> Result<Action, StepError> {
         let (Some(words), Some(file)) = (&self.restarted_for, self.files.first()) else {
             return Ok(Action::Restart);
         };
         let before = readable_text(cx.host, &file.path).unwrap_or_default();
-        // After an interruption the daemon may run with an older file than the one on the disk.
+        // After an interrupted run, the daemon may be using an older configuration than the one on disk.
         if cx.interrupted
             || parts(&before, words) != parts(&file.content, words)
             || self.settled_state(cx) != "active"
@@ -172,12 +184,12 @@ impl Service {
         if !systemd::needs_daemon_reload(cx.host, self.unit)? {
             return Ok(Action::Reload);
         }
-        // A drop-in is new: a reload does not take it, and neither does a restart before systemd has read it.
+        // A drop-in has changed. Applying it takes a daemon-reload followed by a restart.
         cx.host.run(&systemd::daemon_reload())?;
         Ok(Action::Restart)
     }
 
-    /// Lets the daemon check the new configuration before the old one is replaced.
+    /// Validates the new configuration with the daemon's checker before it replaces the current one.
     fn check_candidate(&self, host: &dyn Host) -> Result<(), StepError> {
         let (Some(checker), Some(file)) = (&self.checker, self.files.first()) else { return Ok(()) };
         let name = file.path.file_name().unwrap_or_default();
@@ -193,13 +205,14 @@ impl Service {
                 format!("{} would refuse its configuration: {error}", self.unit),
                 "nothing was changed; this is a mistake of Kindling's or a version of the daemon that it does not know: report it",
             ),
-            // The daemon has not checked the configuration.
+            // The checker did not run to completion, so the configuration may be valid.
             other => other.into(),
         })
     }
 
-    /// The reason why the service does not answer; `None` where it does.
-    fn silent(&self, host: &dyn Host) -> Option<String> {
+    /// Runs the probe and returns the reason for its failure. Returns `None` if the probe succeeds or the service
+    /// has none.
+    fn probe_failure(&self, host: &dyn Host) -> Option<String> {
         let probe = self.probe.as_ref()?;
         let command = Command::query(probe[0], probe[1..].iter().copied()).timeout(Duration::from_secs(10));
         match host.run(&command) {
@@ -222,7 +235,7 @@ impl Service {
             host,
             RetryPolicy::seconds(60),
             cx.waiting,
-            || self.silent(host).map_or(Attempt::Ready(()), Attempt::not_yet),
+            || self.probe_failure(host).map_or(Attempt::Ready(()), Attempt::not_yet),
             &format!("`journalctl -b -u {unit}` says why"),
         )
     }
@@ -242,7 +255,7 @@ impl Reconcile for Service {
         if let Some(path) = self.left_over(cx.host)?.last() {
             return Ok(CheckResult::Differs(format!("{} is not in the role file any more", path.display())));
         }
-        // The files may be new and the daemon may still run with the old ones.
+        // An interrupted run may have written the new files without reloading or restarting the daemon.
         if cx.interrupted {
             return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
         }
@@ -257,7 +270,7 @@ impl Reconcile for Service {
         if state != "active" {
             return Ok(CheckResult::Differs(format!("{} is {state}", self.unit)));
         }
-        // A service that was frozen answers again by itself.
+        // Wait instead of probing once, because a service that was frozen recovers without a restart.
         if let Err(error) = self.wait_for_answer(cx) {
             return Ok(CheckResult::Differs(error.cause));
         }
@@ -266,7 +279,7 @@ impl Reconcile for Service {
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let action = self.activation(cx)?;
-        // What the configuration refers to must be there when the daemon checks it.
+        // Write the referenced files first, because the checker needs them to validate the main configuration.
         for file in self.files.iter().skip(1) {
             files::write(cx.host, file)?;
         }
@@ -274,7 +287,8 @@ impl Reconcile for Service {
         if let Some(file) = self.files.first() {
             files::write(cx.host, file)?;
         }
-        // The CA goes before its hosts.toml, by which a later run knows that the CA is Kindling's.
+        // A registry's CA is removed before its hosts.toml. If this run is interrupted, the next one needs
+        // hosts.toml to recognize that Kindling wrote the CA.
         for path in self.left_over(cx.host)? {
             files::remove(cx.host, &path)?;
         }
@@ -282,7 +296,7 @@ impl Reconcile for Service {
         if !systemd::is_enabled(cx.host, self.unit) {
             cx.host.run(&systemd::command(Action::Enable, self.unit))?;
         }
-        // restart starts what does not run
+        // `systemctl restart` also starts a stopped unit.
         cx.host.run(&systemd::command(action, self.unit).timeout(RESTARTED_WITHIN)).map_err(|error| {
             let log = cx
                 .host
@@ -312,7 +326,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_are_lines_with_what_is_indented_below_them() {
+    fn parts_include_the_lines_indented_below_a_match() {
         let text = "global_defs {\n    # why\n    router_id a\n\n    vrrp_version 3\n}\nvrrp_instance b {\n    priority 1\n}\n";
         assert_eq!(parts(text, &["global_defs"]), ["global_defs {", "    router_id a", "    vrrp_version 3"]);
         let text = "frontend a\n    bind :1\n    option b\nfrontend c\n    bind :2\n";

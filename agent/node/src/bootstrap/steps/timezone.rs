@@ -1,4 +1,4 @@
-//! The machine's time zone.
+//! Sets the node's time zone.
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use host::error::StepError;
@@ -9,7 +9,7 @@ use model::paths::LOCALTIME;
 pub struct Timezone(pub String);
 
 impl Reconcile for Timezone {
-    /// The link's target is compared through `readlink`, as the trait of the host reads files only through links.
+    /// Runs `readlink` to get the symlink's target, because the `Host` trait always follows symlinks when it reads.
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let link = cx.host.run(&Command::query("readlink", [LOCALTIME]));
         let target = link.map(|output| output.stdout).unwrap_or_default();

@@ -1,5 +1,6 @@
-//! Checks that the VIP is free, before it is claimed for the first time: no foreign machine holds it, and no other
-//! group of machines speaks VRRP with the same identifier.
+//! Checks that the VIP is free before keepalived first claims it.
+//!
+//! The check fails if a host outside the cluster owns the VIP, or if another VRRP group uses the same VRID.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -19,22 +20,24 @@ pub struct VipFree {
     pub interface: String,
     pub vip: Ipv4Addr,
     pub vrid: Vrid,
-    /// The other machines that may hold the VIP.
+    /// The other nodes that may own the VIP.
     pub peers: Vec<Ipv4Addr>,
 }
 
-/// What the other holders of the VIP know of this machine.
+/// Whether the current VIP owner lists this node as a VRRP peer.
 #[derive(Debug, PartialEq, Eq)]
 enum Standing {
     Known,
     Unknown,
-    /// No machine holds the VIP.
+    /// Undetermined, because no node owns the VIP.
     Unsaid,
 }
 
 impl VipFree {
-    /// Whether the holder of the VIP has this machine for a peer. Adverts are unicast: a holder that sends none here
-    /// would not hear this machine's either, and both would hold the VIP.
+    /// Determines whether the VIP owner lists this node as a peer.
+    ///
+    /// VRRP advertisements are unicast. An owner that sends none to this node would also ignore this node's
+    /// advertisements, and both nodes would claim the VIP.
     fn standing(&self, heard: &Heard) -> Standing {
         let speaks = |advert: &Advert| advert.vrid == self.vrid.0 && self.peers.contains(&advert.from);
         if heard.adverts.iter().any(speaks) {
@@ -44,12 +47,13 @@ impl VipFree {
         if is_held { Standing::Unknown } else { Standing::Unsaid }
     }
 
-    /// The addresses whose owners are asked for: the VIP, and the peers, to know them by their MAC addresses.
+    /// The addresses to probe with ARP: the VIP and the peers. The peers' MAC addresses show whether the VIP owner
+    /// is a peer.
     pub fn addresses(&self) -> Vec<Ipv4Addr> {
         [self.vip].into_iter().chain(self.peers.iter().copied()).collect()
     }
 
-    fn judge(&self, heard: &Heard) -> Result<(), StepError> {
+    fn validate(&self, heard: &Heard) -> Result<(), StepError> {
         let ours: BTreeSet<MacAddress> = heard
             .owners
             .iter()
@@ -96,7 +100,8 @@ impl VipFree {
 
 impl Reconcile for VipFree {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        // keepalived defends the VIP that it has claimed, and a boot starts it before this check.
+        // Skip the check if keepalived is running: it defends a VIP that it has claimed. After a reboot, systemd
+        // starts keepalived before this step.
         let state = systemd::active_state(cx.host, unit::KEEPALIVED);
         if matches!(state.as_str(), "active" | "activating" | "reloading") {
             return Ok(CheckResult::Matches(Some("keepalived runs already".into())));
@@ -107,7 +112,7 @@ impl Reconcile for VipFree {
                 "the agent must run as root, and the link must be up",
             )
         })?;
-        self.judge(&heard)?;
+        self.validate(&heard)?;
         let waits = read_text(cx.host, VRRP_WAITS)?;
         Ok(match (self.standing(&heard), waits) {
             (Standing::Unknown, None) => CheckResult::Differs("the others do not know this machine".into()),
@@ -117,7 +122,7 @@ impl Reconcile for VipFree {
         })
     }
 
-    /// Notes whether keepalived must wait, or may start.
+    /// Toggles the `VRRP_WAITS` marker file, which keeps keepalived from starting.
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let path = Path::new(VRRP_WAITS);
         if exists(cx.host, VRRP_WAITS)? {
@@ -145,9 +150,9 @@ mod tests {
     const PEERS_MAC: MacAddress = MacAddress([0x52, 0x54, 0, 0, 0, 8]);
     const FOREIGN_MAC: MacAddress = MacAddress([0x52, 0x54, 0, 0, 0, 0x66]);
 
-    fn judge(owners: &[(Ipv4Addr, MacAddress)], adverts: &[Advert]) -> Result<(), StepError> {
+    fn validate(owners: &[(Ipv4Addr, MacAddress)], adverts: &[Advert]) -> Result<(), StepError> {
         let question = VipFree { interface: "eth0".into(), vip: VIP, vrid: Vrid(66), peers: vec![PEER] };
-        question.judge(&Heard { owners: owners.to_vec(), adverts: adverts.to_vec() })
+        question.validate(&Heard { owners: owners.to_vec(), adverts: adverts.to_vec() })
     }
 
     fn advert(last: u8, vrid: u8) -> Advert {
@@ -155,12 +160,12 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_may_hold_the_vip_and_speak() {
-        assert_eq!(judge(&[(VIP, PEERS_MAC), (PEER, PEERS_MAC)], &[advert(108, 66)]), Ok(()));
+    fn peer_may_own_the_vip_and_advertise() {
+        assert_eq!(validate(&[(VIP, PEERS_MAC), (PEER, PEERS_MAC)], &[advert(108, 66)]), Ok(()));
     }
 
     #[test]
-    fn a_holder_that_does_not_speak_to_us_does_not_know_us() {
+    fn vip_owner_without_us_as_peer_is_detected() {
         let question = VipFree { interface: "eth0".into(), vip: VIP, vrid: Vrid(66), peers: vec![PEER] };
         let standing = |owners: &[(Ipv4Addr, MacAddress)], adverts: &[Advert]| {
             question.standing(&Heard { owners: owners.to_vec(), adverts: adverts.to_vec() })
@@ -173,20 +178,20 @@ mod tests {
     }
 
     #[test]
-    fn groups_with_other_identifiers_are_nobodys_concern() {
-        assert_eq!(judge(&[(Ipv4Addr::new(10, 0, 0, 9), FOREIGN_MAC)], &[advert(66, 67)]), Ok(()));
+    fn vrrp_groups_with_other_vrids_are_ignored() {
+        assert_eq!(validate(&[(Ipv4Addr::new(10, 0, 0, 9), FOREIGN_MAC)], &[advert(66, 67)]), Ok(()));
     }
 
     #[test]
-    fn a_foreign_owner_is_named_by_its_mac_address() {
-        let error = judge(&[(VIP, FOREIGN_MAC), (PEER, PEERS_MAC)], &[]).unwrap_err();
+    fn foreign_vip_owner_is_reported_by_mac_address() {
+        let error = validate(&[(VIP, FOREIGN_MAC), (PEER, PEERS_MAC)], &[]).unwrap_err();
         assert!(error.cause.contains("10.0.0.10 is in use already: 52:54:00:00:00:66 answers"), "{error}");
         assert!(error.retry);
     }
 
     #[test]
-    fn a_foreign_group_is_named_by_its_address() {
-        let error = judge(&[], &[advert(66, 66)]).unwrap_err();
+    fn foreign_vrrp_group_is_reported_by_ip_address() {
+        let error = validate(&[], &[advert(66, 66)]).unwrap_err();
         assert!(error.cause.contains("VRID 66: 10.0.0.66 (version 2)"), "{error}");
         assert!(error.retry);
     }
