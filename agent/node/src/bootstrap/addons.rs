@@ -1,4 +1,4 @@
-//! Add-ons: manifests of the image, applied by the control plane that makes the cluster.
+//! Applies the add-on manifests from the node image. The control plane node that initializes the cluster does this.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub struct Addons {
     pub names: Vec<String>,
 }
 
-/// The path of the manifest as it was applied, with the cluster's values in it.
+/// Returns the path of the applied copy of a manifest, which has the cluster's values substituted.
 fn manifest(name: &str) -> String {
     format!("{APPLIED_ADDONS}/{name}.yaml")
 }
@@ -46,10 +46,12 @@ impl Addons {
             .collect()
     }
 
-    /// What differs from what this machine applied before, as a newer image may have other manifests. What people changed in the
-    /// cluster since is theirs, and where another machine applied them they are that one's.
+    /// Compares the image's manifests with those that this node applied before, because a newer image may change them.
+    ///
+    /// Changes that users made in the cluster are ignored. If another node applied the add-ons, they are left to that
+    /// node.
     pub fn check_again(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        let manifests = self.manifests(cx.host, cx.spec.kubernetes().expect(NODES_ALONE))?;
+        let manifests = self.manifests(cx.host, cx.spec.kubernetes().expect(KUBERNETES_NODES_ONLY))?;
         let mut is_applied = false;
         for file in &manifests {
             is_applied |= exists(cx.host, &file.path)?;
@@ -63,9 +65,9 @@ impl Addons {
         Ok(CheckResult::differing(&files::differing(cx.host, &manifests)?))
     }
 
-    /// `lock`: the lease under which the cluster is made; without it nothing more is applied.
+    /// Applies all add-ons. During cluster bootstrap, `lock` is the bootstrap Lease, and applying stops if it is lost.
     pub fn apply(&self, cx: &mut Context<'_>, lock: Option<&Lock<'_>>) -> Result<(), StepError> {
-        let manifests = self.manifests(cx.host, cx.spec.kubernetes().expect(NODES_ALONE))?;
+        let manifests = self.manifests(cx.host, cx.spec.kubernetes().expect(KUBERNETES_NODES_ONLY))?;
         manifests.iter().try_for_each(|file| apply(cx, file, lock))
     }
 
@@ -74,12 +76,13 @@ impl Addons {
     }
 }
 
-const NODES_ALONE: &str = "only Kubernetes nodes have add-ons";
+const KUBERNETES_NODES_ONLY: &str = "only Kubernetes nodes have add-ons";
 
 fn apply(cx: &mut Context<'_>, file: &FileSpec, lock: Option<&Lock<'_>>) -> Result<(), StepError> {
     files::write(cx.host, file)?;
     let path = file.path.display().to_string();
-    // Not the endpoint: the VIP moves while control planes start, and kubectl waits for half a minute where it was.
+    // Use this node's API server, not the endpoint. The VIP moves while control plane nodes start, and kubectl then
+    // hangs for 30 s on the previous VIP owner.
     let server = format!("--server=https://{}:{API_SERVER}", cx.spec.address());
     let command = Command::new("kubectl", ["--kubeconfig", ADMIN_CONF, "apply", "-f", &path, &server])
         .timeout(Duration::from_secs(90));

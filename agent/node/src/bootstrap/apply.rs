@@ -1,4 +1,6 @@
-//! Applies a plan: look, act, look again; with a record on stable storage before each act and after it.
+//! Applies a plan: for each step it checks, acts and checks again.
+//!
+//! The status is written to stable storage before and after each action.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -22,11 +24,11 @@ struct Run<'a> {
     observer: &'a mut dyn Observer,
     status: Status,
     start: Duration,
-    /// Programs may print secrets, and what they say is recorded and shown.
+    /// Hides secrets in command output, which is recorded in the status and shown on the console.
     mask: Mask,
 }
 
-/// Runs every step. The returned status is also on the disk, and the observer got each line of it.
+/// Runs the steps in order until one fails. Saves the status to disk and sends each progress line to `observer`.
 pub fn apply(
     spec: &NodeSpec,
     facts: &Facts,
@@ -55,7 +57,7 @@ pub fn apply(
     run.finish(result)
 }
 
-/// Ends a run before its first step, and leaves the record on the disk as it is.
+/// Fails the run before its first step, without overwriting the status file.
 fn refuse(mut status: Status, error: StepError, observer: &mut dyn Observer) -> Status {
     let StepError { cause, remedy, retry } = error;
     let event = Event::Failed { cause: cause.clone(), remedy: remedy.clone() };
@@ -68,11 +70,11 @@ fn refuse(mut status: Status, error: StepError, observer: &mut dyn Observer) -> 
 /// Creates a step's record, and carries over its counters from the previous run.
 pub fn record(step: &Step, before: &Status, was_worker: bool) -> StepRecord {
     let find = |id: &str| before.steps.iter().find(|record| record.id == id);
-    // Release faf0e18 recorded `join` on all control plane nodes but the first. The ID is kept, because that agent
+    // Release faf0e18 recorded `join` on all control plane nodes but the first. Keep that ID, because that release
     // would try to join again after a rollback.
     let old =
         find(step.id).or_else(|| find(step_id::JOIN).filter(|_| step.id == step_id::INIT && !was_worker));
-    // A role file that preflight refused may have replaced the record of the step by which the node joined.
+    // The record of the join step may be missing: a run whose role file failed preflight may have replaced it.
     let has_joined = step.joins() && before.has_joined();
     StepRecord {
         id: old.map_or(step.id, |record| &record.id).to_owned(),
@@ -110,7 +112,7 @@ impl Run<'_> {
         ConsoleLine { n: 0, total: self.status.steps.len(), step: self.status.node.clone(), event }
     }
 
-    /// Adds a line to the record, before that is saved and shown.
+    /// Adds a line to the status history. Call this before the line is saved and shown.
     fn remember(&mut self, line: &ConsoleLine) {
         let moment = Moment::new(self.status.runs, self.host.clock(), line);
         self.status.remember(moment);
@@ -120,7 +122,7 @@ impl Run<'_> {
         for (n, step) in steps.iter().enumerate() {
             self.step(spec, n, step).map_err(|error| (n, error))?;
         }
-        // An earlier image recorded nothing of the join, or less.
+        // The agent of a previous image may have recorded none or only some of the join settings.
         if steps.iter().any(Step::joins) {
             self.status.joined.extend(joined::record(spec));
         }
@@ -143,12 +145,12 @@ impl Run<'_> {
         }
         let started = self.line(n, Event::Started);
         self.remember(&started);
-        // The record is on stable storage before the first effect, so that a power cut is known for what it is.
+        // Save before the first change, so that the run after a power loss sees the step as interrupted.
         self.save()?;
         self.observer.on_line(&started);
         let remark = self.with_context(spec, n, interrupted, |cx| step.act(cx))?;
         if !waits {
-            // The second look is that of a later run: the step counts as completed, and not as interrupted.
+            // The second check must see what a later run would see: a completed step, not an interrupted one.
             self.status.steps[n].half = false;
             self.status.steps[n].completed = true;
             if step.joins() {
@@ -212,13 +214,13 @@ impl Run<'_> {
         })
     }
 
-    /// Records and shows what a step waits for or does.
+    /// Records and shows a step's progress message.
     fn on_line(&mut self, n: usize, what: &str, event: fn(String) -> Event) {
         let what = self.mask.hide(what);
         self.status.steps[n].detail = Some(what.clone());
         let line = self.line(n, event(what));
         self.remember(&line);
-        // This record is for people; the next save that matters reports its own failure.
+        // Ignore a write error: this message is only informational, and the next required save reports its own failure.
         let _ = self.save();
         self.observer.on_line(&line);
     }

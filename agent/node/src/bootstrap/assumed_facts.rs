@@ -1,9 +1,9 @@
-//! Facts for planning a node from the workstation, where the real ones are unknown.
+//! Provides assumed facts for planning a node on the workstation, where the real facts are unknown.
 
 use crate::system::facts::{Facts, Interface};
 use model::role::NodeSpec;
 
-/// Facts of a machine that has what its role needs.
+/// Returns the facts of a node that meets all requirements of its role.
 pub fn assumed(spec: &NodeSpec) -> Facts {
     let interface = Interface {
         name: "eth0".into(),
@@ -18,12 +18,12 @@ pub fn assumed(spec: &NodeSpec) -> Facts {
         machine_id: Some("0".repeat(32)),
         kubeadm: spec.kubernetes().map(|k| k.version),
         containerd: Some((1, 7)),
-        // Only the image's kubeadm knows it.
+        // A placeholder: only the kubeadm in the node image knows the real name.
         pause_image: spec.kubernetes().map(|k| format!("(the pause image of kubeadm {})", k.version)),
         docker: true,
         cri_dockerd: true,
         crio: true,
-        // The etcd of the newest kubeadm.
+        // The etcd version that the newest kubeadm uses.
         etcd: model::role::etcd_version::EtcdVersion::read("3.7.0"),
         addons: spec.kubernetes().map(|k| k.images.addons.clone()).unwrap_or_default(),
         ..Facts::default()

@@ -1,5 +1,6 @@
-//! The text above the console's login prompt and below a login by SSH: what this machine is, and how far it came.
-//! agetty(8) reads /run/issue.d, pam_motd(8) /run/motd.d.
+//! Writes the login banner, which shows the node's name, role and bootstrap status.
+//!
+//! agetty(8) prints /run/issue.d above the console's login prompt. pam_motd(8) prints /run/motd.d after an SSH login.
 
 use std::path::Path;
 
@@ -9,15 +10,15 @@ use model::role::NodeSpec;
 use model::status::{State, Status};
 use model::text::hidden::shown;
 
-const PLACES: [&str; 2] = ["/run/issue.d/kindling.issue", "/run/motd.d/kindling"];
+const BANNER_FILES: [&str; 2] = ["/run/issue.d/kindling.issue", "/run/motd.d/kindling"];
 const RUNNING: &str = "it is being brought up";
 
-/// Shows that a run began, and what the machine shall be by its role file.
+/// Shows that a run is in progress, with the node's name and role from the role file.
 pub fn running(host: &dyn Host, spec: &NodeSpec, image: Option<&Image>) {
     show(host, &format!("{} ({}): {RUNNING}", spec.name, spec.role_name()), image);
 }
 
-/// Shows how a run ended.
+/// Shows the result of a run.
 pub fn ended(host: &dyn Host, status: &Status) {
     let role = if status.role.is_empty() { String::new() } else { format!(" ({})", status.role) };
     let state = match (&status.failure, status.state) {
@@ -33,17 +34,17 @@ pub fn ended(host: &dyn Host, status: &Status) {
     show(host, &format!("{}{role}: {state}", status.node), status.image.as_ref());
 }
 
-/// Writes the files. A failure is only logged, as the journal has the same text.
+/// Writes the banner files. A failure is only logged, because the journal has the same information.
 fn show(host: &dyn Host, state: &str, image: Option<&Image>) {
     let text = text(state, image);
-    for place in PLACES {
-        // agetty takes a backslash for the beginning of an escape sequence.
+    for place in BANNER_FILES {
+        // agetty treats a backslash as the start of an escape sequence.
         let text = if place.ends_with(".issue") { text.replace('\\', "\\\\") } else { text.clone() };
         if let Err(error) = host.write(Path::new(place), text.as_bytes(), 0o644) {
             log::warn!("the login banner {place} is not up to date: {error}");
         }
     }
-    // Prints open prompts again; where no getty runs there is none.
+    // Redraw the open login prompts. Ignore errors: if no getty runs, there is no prompt to redraw.
     let _ = host.run(&Command::new("agetty", ["--reload"]));
 }
 

@@ -1,5 +1,6 @@
-//! Whether this machine's kubeadm fits the cluster. kubeadm starts the etcd of its own version and does not compare it
-//! with the others'.
+//! Checks that this node's kubeadm version is compatible with the cluster.
+//!
+//! kubeadm starts its own default etcd version and does not compare it with that of the other members.
 
 use super::reconcile::Context;
 use host::api::admin_client::AdminClient;
@@ -13,7 +14,8 @@ use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use model::role::components::etcd_minor;
 use model::role::types::KubernetesVersion;
 
-/// Whether a machine with this kubeadm may join by the ConfigMap's version. A ConfigMap without a version is waited for.
+/// Decides whether a node with this kubeadm may join, based on the version in the kubeadm-config ConfigMap. Returns
+/// `NotYet` if the ConfigMap has no valid version.
 pub fn verdict(config: &ConfigMap, kubeadm: KubernetesVersion, control_plane: bool) -> Attempt<()> {
     let noted = ClusterConfiguration::of(config).and_then(|config| config.version());
     match noted.map(|cluster| refusal(kubeadm, cluster, control_plane)) {
@@ -26,7 +28,7 @@ pub fn verdict(config: &ConfigMap, kubeadm: KubernetesVersion, control_plane: bo
     }
 }
 
-/// Why a machine with this kubeadm may not join a cluster of that version.
+/// Returns an error if a node with this kubeadm version must not join a cluster of version `cluster`.
 fn refusal(kubeadm: KubernetesVersion, cluster: KubernetesVersion, control_plane: bool) -> Option<StepError> {
     let newer = (kubeadm.major, kubeadm.minor) > (cluster.major, cluster.minor);
     let older = (kubeadm.major, kubeadm.minor) < (cluster.major, cluster.minor);
@@ -46,8 +48,10 @@ fn refusal(kubeadm: KubernetesVersion, cluster: KubernetesVersion, control_plane
     ))
 }
 
-/// Checks the version before kubeadm writes etcd's manifest, and without an answer fails. Where the API needs this very
-/// member, the versions of the other members count.
+/// Checks the cluster's version before kubeadm writes the etcd manifest. Fails if the version cannot be determined.
+///
+/// The API may be unavailable because etcd needs this member for quorum. In that case, the check compares kubeadm's
+/// etcd version with that of another member.
 pub fn may_write_etcd(
     cx: &mut Context<'_>,
     client: &AdminClient<'_>,
@@ -100,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_that_is_not_there_is_waited_for_and_a_suffix_is_read_over() {
+    fn missing_version_is_retried_and_version_suffix_is_ignored() {
         let said = |line: &str| {
             let text = format!("kind: ClusterConfiguration\n{line}\n");
             verdict(
@@ -123,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_kubeadm_of_the_clusters_minor_version_makes_a_control_plane() {
+    fn control_plane_join_requires_the_clusters_minor_version() {
         let refused = |kubeadm: &str, cluster: &str, control_plane| {
             let version = |text: &str| text.parse().expect("a version");
             refusal(version(kubeadm), version(cluster), control_plane).is_some()

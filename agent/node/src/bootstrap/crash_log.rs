@@ -1,4 +1,4 @@
-//! The last error in the log of a component that ended, for the message of a wait that knows only that nothing answers.
+//! Finds the last error that a crashed component logged, so that a timeout error can show the likely cause.
 
 use std::path::Path;
 
@@ -8,59 +8,61 @@ use time::format_description::well_known::Rfc3339;
 use crate::system::kubeadm_files::COMPONENTS;
 use host::{Command, Host, date, readable_text};
 
-/// Where the kubelet has the runtime write what containers print: NAMESPACE_POD_UID/CONTAINER/ATTEMPT.log, with an attempt
-/// for each start of the container.
+/// The directory of container logs, laid out as NAMESPACE_POD_UID/CONTAINER/ATTEMPT.log. ATTEMPT increases with each
+/// restart of the container.
 const LOGS: &str = "/var/log/pods";
-/// Seconds within which a restart counts. The kubelet starts what ends again and again at least every five minutes.
-const LATELY: i64 = 600;
-/// The most characters that are kept of a line, which may be a whole object of the API.
-const MOST_CHARACTERS: usize = 400;
+/// Crashes older than this are ignored. The kubelet restarts a crash-looping container at least every five minutes.
+const MAX_CRASH_AGE_SECS: i64 = 600;
+/// Log lines are truncated to this length, because a line may contain a whole API object.
+const MAX_LINE_CHARS: usize = 400;
 
-/// The end of a unit's journal, for an error's text; empty if it cannot be read.
+/// Returns the last lines of a unit's journal, to append to an error message. Empty if the journal cannot be read.
 pub fn of_unit(host: &dyn Host, unit: &str) -> String {
     let journal = host.run(&Command::query("journalctl", ["-b", "-o", "cat", "-n", "5", "-u", unit]));
     journal.map(|o| format!("\n{}", o.stdout.trim())).unwrap_or_default()
 }
 
-/// The first component that was restarted of late, and its last error before that, for an error's text. Empty if none
-/// was: a component that ended hours ago and has run since is not the cause of anything now.
+/// Returns the first control plane component that crashed recently and its last error, to append to an error message.
+///
+/// Empty if none crashed recently: a component that crashed hours ago and has run since is not the cause.
 pub fn of_control_plane(host: &dyn Host) -> String {
     let said = |component| {
         last_error(host, component).map(|line| format!("; {component} ended, and said last: {line}"))
     };
-    // A component may be the reason why those after it end.
+    // The components are in dependency order, so the first crash may be the cause of the others.
     COMPONENTS.into_iter().find_map(said).unwrap_or_default()
 }
 
 fn last_error(host: &dyn Host, component: &str) -> Option<String> {
     let names = |path: &Path| host.list(path).unwrap_or_default();
-    // A pod that was made anew has another UID, and its folder stays for a while: the one with most starts counts.
+    // A recreated pod has a new UID, and the old directory remains for a while. Use the pod with the most restarts.
     let pods =
         names(Path::new(LOGS)).into_iter().filter(|n| n.starts_with(&format!("kube-system_{component}-")));
     let (attempt, folder) = pods
         .map(|pod| Path::new(LOGS).join(pod).join(component))
         .filter_map(|folder| Some((names(&folder).iter().filter_map(|n| attempt(n)).max()?, folder)))
         .max()?;
-    // The newest one may run. The kubelet keeps one that ended: while it waits before the next start, that is the newest.
+    // The newest attempt may still be running, so prefer the one before it. The kubelet keeps only one exited
+    // container, which during restart backoff is the newest.
     let log_of = |attempt: u32| readable_text(host, folder.join(format!("{attempt}.log")));
     let log = log_of(attempt.checked_sub(1)?).or_else(|| log_of(attempt))?;
     let lines: Vec<(Option<OffsetDateTime>, String)> = log.lines().map(parts).collect();
     let ended = lines.last().and_then(|(at, _)| *at);
-    if ended.is_some_and(|at| (date(host) - at).whole_seconds() > LATELY) {
+    if ended.is_some_and(|at| (date(host) - at).whole_seconds() > MAX_CRASH_AGE_SECS) {
         return None;
     }
     let lines: Vec<String> =
         lines.into_iter().map(|(_, line)| line).filter(|line| !line.trim().is_empty()).collect();
     let line = lines.iter().rfind(|line| is_error(line)).or(lines.last())?;
-    Some(line.trim().chars().take(MOST_CHARACTERS).collect())
+    Some(line.trim().chars().take(MAX_LINE_CHARS).collect())
 }
 
 fn attempt(name: &str) -> Option<u32> {
     name.strip_suffix(".log")?.parse().ok()
 }
 
-/// When the runtime wrote a line, and the line without what the runtime puts around it: time, stream and tag (CRI), or an
-/// object (docker).
+/// Splits a log line into its timestamp and its message. Supports the CRI format (time, stream, tag, message) and
+/// Docker's JSON format.
 fn parts(line: &str) -> (Option<OffsetDateTime>, String) {
     #[derive(serde::Deserialize)]
     struct Docker {
@@ -79,7 +81,7 @@ fn parts(line: &str) -> (Option<OffsetDateTime>, String) {
     }
 }
 
-/// klog's errors and fatal errors (E1126 16:01:02...), cobra's, zap's, and a panic.
+/// Whether the line is a klog error or fatal error (E1126 16:01:02...), a cobra error, a fatal zap entry or a Go panic.
 fn is_error(line: &str) -> bool {
     let klog = line.starts_with(['E', 'F'])
         && line.get(1..5).is_some_and(|date| date.bytes().all(|b| b.is_ascii_digit()));
@@ -109,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_that_no_api_server_knows_is_told() {
+    fn unknown_api_server_flag_is_reported() {
         let said = of_control_plane(&host(&[
             (
                 "etcd-cp1_1f/etcd/0.log",
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn by_docker_too_and_the_reason_comes_first() {
+    fn docker_logs_are_parsed_and_the_root_cause_is_reported() {
         let said = of_control_plane(&host(&[
             (
                 "etcd-cp1_1f/etcd/0.log",
@@ -138,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ended_long_ago_and_runs_again_is_no_cause() {
+    fn old_crash_is_not_reported() {
         let (day, ended) = ("2026-11-26T16:01:02.003456789Z", "E1126 16:01:02.003 no etcd");
         let docker = format!("{{\"log\":\"{ended}\\n\",\"stream\":\"stderr\",\"time\":\"{day}\"}}\n");
         for log in [format!("{day} stderr F {ended}\n"), docker] {
@@ -154,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_said_of_containers_that_run() {
+    fn running_containers_are_not_reported() {
         let log = "2026-11-26T16:01:02.003Z stderr F E1126 16:01:02.003456       1 a.go:1] not yet\n";
         assert_eq!(of_control_plane(&host(&[("kube-apiserver-cp1_2a/kube-apiserver/0.log", log)])), "");
         assert_eq!(of_control_plane(&host(&[])), "");

@@ -1,9 +1,10 @@
-//! The report of a node on vSphere to its vCenter, through guestinfo: how far it came, and why it failed. `govc vm.info
-//! -e` and `deploy.sh status` read it without a network to the node and without a console.
+//! Reports a vSphere node's bootstrap status and failure cause to vCenter through guestinfo.
 //!
-//! Once the node has joined, the seed that VMware shows to every program of the guest is redacted as
-//! cloud-init itself does it (its `redact_keys`): the value becomes `---`, the encoding a space. The metadata
-//! stays: without it cloud-init would take the next boot for one of a new machine.
+//! `govc vm.info -e` and `deploy.sh status` can read the report without network or console access to the node.
+//!
+//! Every process in the guest can read the seed from guestinfo, so the user data is redacted once the node has joined.
+//! As with cloud-init's `redact_keys`, the value becomes `---` and the encoding a space. The metadata is kept, because
+//! without it cloud-init would treat the next boot as the first boot of a new instance.
 
 use std::time::Duration;
 
@@ -15,10 +16,10 @@ const STATUS: &str = "guestinfo.kindling.status";
 const USER_DATA: &str = "guestinfo.userdata";
 const USER_DATA_ENCODING: &str = "guestinfo.userdata.encoding";
 
-/// VMware takes 64 KiB; a person reads two lines.
-const LONGEST: usize = 1024;
+/// VMware accepts 64 KiB, but the status should be short enough to read at a glance.
+const MAX_STATUS_BYTES: usize = 1024;
 
-/// The vendor that VMware's hypervisors write into DMI, as systemd-detect-virt looks for it.
+/// Whether the DMI vendor is VMware. systemd-detect-virt uses the same check.
 fn is_vmware(host: &dyn Host) -> bool {
     readable_text(host, "/sys/class/dmi/id/sys_vendor").is_some_and(|vendor| vendor.starts_with("VMware"))
 }
@@ -31,19 +32,19 @@ fn set(host: &dyn Host, key: &str, value: &str) -> Result<(), CommandError> {
     host.run(&rpctool(format!("info-set {key} {value}"))).map(|_| ())
 }
 
-/// Reports that a run began, over the report of the run before.
+/// Reports that a run is in progress, replacing the previous run's report.
 pub fn running(host: &dyn Host) {
     if is_vmware(host) {
-        tell(host, "running");
+        report_status(host, "running");
     }
 }
 
-/// Reports how a run ended, and redacts the seed of a node that is done.
+/// Reports the result of a run, and redacts the seed if the run succeeded.
 pub fn ended(host: &dyn Host, status: &Status) {
     if !is_vmware(host) {
         return;
     }
-    tell(host, &summary(status));
+    report_status(host, &summary(status));
     if status.state == State::Done
         && let Err(error) = redact(host)
     {
@@ -51,14 +52,15 @@ pub fn ended(host: &dyn Host, status: &Status) {
     }
 }
 
-/// Sends a text. A failure is only logged, as the console and the journal have the same text.
-fn tell(host: &dyn Host, text: &str) {
+/// Sets the status in guestinfo. A failure is only logged, because the console and the journal have the same
+/// information.
+fn report_status(host: &dyn Host, text: &str) {
     if let Err(error) = set(host, STATUS, text) {
         log::warn!("vCenter does not take this node's state: {error}");
     }
 }
 
-/// The state in one line, and after a failure its step, cause and remedy. A status holds no secret.
+/// Formats the status as one line, with the step, cause and remedy of a failure. A status contains no secrets.
 fn summary(status: &Status) -> String {
     let text = match (&status.failure, status.state) {
         (Some(failure), _) => {
@@ -74,20 +76,22 @@ fn summary(status: &Status) -> String {
         (None, State::Running) => "running".into(),
         (None, State::Failed) => "failed".into(),
     };
-    // A message that ends within a character or has control characters may be refused as a whole.
+    // VMware may reject the whole message if it has control characters or is truncated inside a UTF-8 character.
     let mut short: String = text.chars().filter(|c| !c.is_control()).collect();
-    if short.len() > LONGEST {
-        let end = (0..LONGEST - 2).rev().find(|end| short.is_char_boundary(*end)).unwrap_or(0);
+    if short.len() > MAX_STATUS_BYTES {
+        let end = (0..MAX_STATUS_BYTES - 2).rev().find(|end| short.is_char_boundary(*end)).unwrap_or(0);
         short.truncate(end);
         short.push_str("...");
     }
     short
 }
 
-/// Redacts the seed: its value first, as cloud-init does, so that a power cut in between leaves nothing to decode.
+/// Redacts the user data. Like cloud-init, it overwrites the value before the encoding, so that a power loss in between
+/// leaves no secret to decode.
 fn redact(host: &dyn Host) -> Result<(), CommandError> {
     let query = Command { query: true, ..rpctool(format!("info-get {USER_DATA_ENCODING}")) };
-    // A seed in plain text has no encoding, and render writes none such; a missing key is an error of the tool.
+    // Without an encoding there is nothing to redact, because `kindling render` never writes plain-text user data.
+    // vmware-rpctool fails if the key is missing.
     if !host.run(&query).is_ok_and(|output| !output.stdout.trim().is_empty()) {
         return Ok(());
     }

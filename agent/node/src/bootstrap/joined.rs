@@ -1,4 +1,6 @@
-//! What a machine keeps from its join on: recorded at the join, and compared by preflight before anything is written.
+//! Records the settings that cannot change after a node has joined.
+//!
+//! Preflight compares the role file with this record before anything is written.
 
 use std::collections::BTreeMap;
 
@@ -7,20 +9,21 @@ use model::cri_socket::socket;
 use model::identity::{Identity, Part};
 use model::role::NodeSpec;
 
-/// `kindling reset` goes by the role file: with the new values it would take another Node out of the cluster.
+/// The old value must be restored first, because `kindling reset` reads the role file. With the new values it would
+/// remove a different Node from the cluster.
 const REMEDY: &str = "put the old value back in cluster.toml, render this node's seed again and boot with it; a new value \
                       needs a new node: after that run `kindling reset`, and boot from a fresh disk with the new seed";
 
 /// One setting that cannot change after the join.
 struct Fixed {
-    /// The name in the record, which later versions read.
+    /// The key in the stored record. Later agent versions read it, so it must not change.
     key: &'static str,
-    /// The name in a message.
+    /// The setting's name in error messages.
     name: &'static str,
     value: String,
 }
 
-/// All that this machine must keep. Versions, add-ons, peers and the VIP's settings may change.
+/// Returns the settings that cannot change after the join. Versions, add-ons, peers and VIP settings may change.
 fn fixed(spec: &NodeSpec) -> Vec<Fixed> {
     let fixed = |key, name, value| Fixed { key, name, value };
     let mut all = vec![
@@ -41,7 +44,8 @@ fn fixed(spec: &NodeSpec) -> Vec<Fixed> {
     all
 }
 
-/// The record of a machine that has joined with this role file. `crate::system::identity` compares the fingerprints.
+/// Returns the record to store when a node joins: its fixed settings and its identity fingerprints.
+/// `crate::system::identity` compares the fingerprints.
 pub fn record(spec: &NodeSpec) -> BTreeMap<String, String> {
     let identity = Identity::of_spec(spec);
     let fingerprint = |part: Part| Some((part.keys()[0].to_owned(), identity.get(part)?.to_owned()));
@@ -49,7 +53,7 @@ pub fn record(spec: &NodeSpec) -> BTreeMap<String, String> {
     settings.chain(Part::ALL.into_iter().filter_map(fingerprint)).collect()
 }
 
-/// A finding for each setting that differs from the record. What the record does not have is not compared.
+/// Returns a finding for each setting that differs from the record. Settings missing from the record are skipped.
 pub fn changes(spec: &NodeSpec, record: &BTreeMap<String, String>) -> Vec<Finding> {
     let finding = |Fixed { key, name, value }: Fixed| {
         let before = record.get(key).filter(|before| **before != value)?;

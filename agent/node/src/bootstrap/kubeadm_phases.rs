@@ -1,4 +1,4 @@
-//! What init and join share: running kubeadm, and reading the traces it leaves.
+//! Runs `kubeadm init` and `kubeadm join`, either completely or as a subset of their phases.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -14,8 +14,9 @@ use model::paths::{KUBEADM_FILE, unit};
 use model::ports::{API_SERVER, CONTROLLER_MANAGER, ETCD_CLIENT, ETCD_PEER, KUBELET, SCHEDULER};
 use model::role::types::KubernetesVersion;
 
-/// Preflight checks that refuse what an interrupted kubeadm left; its phases write those files again.
-const OURS: &str = "FileAvailable--etc-kubernetes-manifests-kube-apiserver.yaml,\
+/// The kubeadm preflight checks that fail on files left by an interrupted run. They are safe to ignore, because
+/// kubeadm's phases rewrite those files.
+const LEFTOVER_FILE_CHECKS: &str = "FileAvailable--etc-kubernetes-manifests-kube-apiserver.yaml,\
 FileAvailable--etc-kubernetes-manifests-kube-controller-manager.yaml,\
 FileAvailable--etc-kubernetes-manifests-kube-scheduler.yaml,\
 FileAvailable--etc-kubernetes-manifests-etcd.yaml,\
@@ -23,10 +24,12 @@ FileAvailable--etc-kubernetes-kubelet.conf,\
 FileAvailable--etc-kubernetes-bootstrap-kubelet.conf,\
 FileAvailable--etc-kubernetes-pki-ca.crt,\
 DirAvailable--var-lib-etcd";
-/// The ports that kubeadm wants to be free.
-const OUR_PORTS: [u16; 6] = [API_SERVER, KUBELET, CONTROLLER_MANAGER, SCHEDULER, ETCD_CLIENT, ETCD_PEER];
+/// The ports that kubeadm's preflight checks require to be free.
+const CHECKED_PORTS: [u16; 6] = [API_SERVER, KUBELET, CONTROLLER_MANAGER, SCHEDULER, ETCD_CLIENT, ETCD_PEER];
 
-/// Runs `kubeadm init` or `kubeadm join` with our configuration, whole or a part of it; `again` over what an earlier run left.
+/// Runs `kubeadm init` or `kubeadm join` with Kindling's configuration, limited to the phases of `part` if given.
+///
+/// If `again` is set, kubeadm ignores the preflight errors that an earlier run's files and open ports cause.
 pub fn run(
     cx: &mut Context<'_>,
     verb: &'static str,
@@ -34,21 +37,21 @@ pub fn run(
     again: bool,
 ) -> Result<(), StepError> {
     certificates::before_kubeadm(cx)?;
-    // Without this the node would not come back after a reboot.
+    // Enable the kubelet, or the node would not return after a reboot.
     cx.host.run(&systemd::command(Action::Enable, unit::KUBELET))?;
     let mut args = vec![verb.to_owned(), "--config".into(), KUBEADM_FILE.into()];
     if let Some(part) = part {
         args.push(format!("--skip-phases={}", part.skipped));
     }
     if again {
-        let ports = OUR_PORTS.map(|port| format!("Port-{port}")).join(",");
-        args.push(format!("--ignore-preflight-errors={OURS},{ports}"));
+        let ports = CHECKED_PORTS.map(|port| format!("Port-{port}")).join(",");
+        args.push(format!("--ignore-preflight-errors={LEFTOVER_FILE_CHECKS},{ports}"));
     }
     run_watched(cx, part.map_or(verb, |part| part.name), args, &mut || ControlFlow::Continue(()))
 }
 
-/// Runs a part of `kubeadm init` or `kubeadm join`; `meanwhile` is called before it and every second while it runs, and may
-/// end it.
+/// Runs some phases of `kubeadm init` or `kubeadm join`. Calls `meanwhile` before kubeadm starts and every second while
+/// it runs. `meanwhile` can abort the run by returning `Break`.
 pub fn run_part(
     cx: &mut Context<'_>,
     verb: &'static str,
@@ -60,7 +63,7 @@ pub fn run_part(
     run_watched(cx, part.name, args, meanwhile)
 }
 
-/// The phases of `kubeadm init` in their order: 1.32 to 1.37 have the same.
+/// The phases of `kubeadm init` in order. They are the same from 1.32 to 1.37.
 const INIT: [&str; 14] = [
     "preflight",
     "certs",
@@ -77,22 +80,22 @@ const INIT: [&str; 14] = [
     "addon",
     "show-join-command",
 ];
-/// Those that make what the cluster has once.
-const ONCE: [&str; 3] = ["upload-config", "bootstrap-token", "addon"];
+/// The phases that create cluster-wide resources, and so run once per cluster.
+const CLUSTER_WIDE: [&str; 3] = ["upload-config", "bootstrap-token", "addon"];
 
-/// `kubeadm init` as each control plane of a new cluster runs it, all at once.
+/// The phases of `kubeadm init` that all control plane nodes of a new cluster run in parallel.
 pub fn init_of_each() -> Part {
     let others = ["upload-certs", "show-join-command"];
-    Part { name: "init", skipped: ONCE.into_iter().chain(others).collect::<Vec<_>>().join(",") }
+    Part { name: "init", skipped: CLUSTER_WIDE.into_iter().chain(others).collect::<Vec<_>>().join(",") }
 }
 
-/// What one of them runs after that.
+/// The cluster-wide phases of `kubeadm init`, which one control plane node runs after [`init_of_each`].
 pub fn init_of_one() -> Part {
-    let others: Vec<&str> = INIT.into_iter().filter(|phase| !ONCE.contains(phase)).collect();
+    let others: Vec<&str> = INIT.into_iter().filter(|phase| !CLUSTER_WIDE.contains(phase)).collect();
     Part { name: "init: tokens, DNS, kube-proxy", skipped: others.join(",") }
 }
 
-/// The top phases of `kubeadm join` in their order: 1.32 to 1.37 have the same.
+/// The top-level phases of `kubeadm join` in order. They are the same from 1.32 to 1.37.
 const JOIN: [&str; 8] = [
     "preflight",
     "control-plane-prepare",
@@ -104,8 +107,10 @@ const JOIN: [&str; 8] = [
     "wait-control-plane",
 ];
 
-/// Some phases of a kubeadm command, given by those that are left out. `kubeadm join phase NAME` would be shorter, but does
-/// not know the phases that a version hides: `etcd-join` before 1.34.3 and `kubelet-wait-bootstrap` before 1.35.
+/// A subset of a kubeadm command's phases, selected by skipping all others.
+///
+/// `kubeadm join phase NAME` would be simpler, but it cannot run hidden phases: `etcd-join` before 1.34.3 and
+/// `kubelet-wait-bootstrap` before 1.35.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Part {
     pub name: &'static str,
@@ -114,21 +119,22 @@ pub struct Part {
 }
 
 impl Part {
-    /// These phases without some of their own parts.
+    /// Selects the given `phases` of `kubeadm join`, except for the sub-phases in `without`.
     fn of(name: &'static str, phases: &[&str], without: &[&'static str]) -> Self {
         let others = JOIN.iter().copied().filter(|phase| !phases.contains(phase));
         Self { name, skipped: others.chain(without.iter().copied()).collect::<Vec<&str>>().join(",") }
     }
 }
 
-/// `kubeadm join` of a control plane, cut where only one machine at a time may go on.
+/// `kubeadm join` for a control plane node, split so that only one node at a time adds its etcd member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinPhases {
-    /// Runs on all machines at once.
+    /// Runs on all nodes in parallel.
     pub first: Part,
     /// Adds the etcd member.
     pub etcd: Part,
-    /// Waits for the kubelet's certificate, where that needs the etcd member.
+    /// Waits for the kubelet's certificate. Set only if issuing it needs the local etcd member (kubeadm 1.33 and
+    /// later).
     pub kubelet: Option<Part>,
     /// Labels and taints the Node.
     pub mark: Part,
@@ -139,7 +145,8 @@ impl JoinPhases {
         const MARK: &str = "control-plane-join/mark-control-plane";
         let prepare = ["preflight", "control-plane-prepare", "kubelet-start"];
         if kubeadm.minor < 33 {
-            // ControlPlaneKubeletLocalMode is off: kubelet-start has the kubelet's certificate signed at the endpoint.
+            // ControlPlaneKubeletLocalMode is off, so kubelet-start gets the kubelet's certificate through the
+            // endpoint.
             const ETCD: &str = "control-plane-join/etcd";
             return Self {
                 first: Part::of("join: prepare", &prepare, &[]),
@@ -148,7 +155,7 @@ impl JoinPhases {
                 mark: Part::of(MARK, &["control-plane-join"], &[ETCD]),
             };
         }
-        // The kubelet asks the API server beside it, which needs its etcd member first.
+        // The kubelet connects to the local API server, which needs the local etcd member first.
         Self {
             first: Part::of("join: prepare", &prepare, &[]),
             etcd: Part::of("etcd-join", &["etcd-join"], &[]),
@@ -180,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_version_is_cut_where_only_one_machine_may_go_on() {
+    fn join_is_split_at_the_etcd_phase_for_each_version() {
         let of = |minor| JoinPhases::of(KubernetesVersion { major: 1, minor, patch: 0 });
         for minor in [32, 33, 34, 36, 37] {
             let phases = of(minor);
@@ -189,7 +196,7 @@ mod tests {
                 "check-etcd,etcd-join,kubelet-wait-bootstrap,control-plane-join,wait-control-plane"
             );
             assert_eq!(phases.kubelet.is_some(), minor > 32, "1.{minor}");
-            // 1.36 does not know the name.
+            // kubeadm 1.36 does not recognize the phase control-plane-join/etcd.
             let all = [&phases.first, &phases.etcd, &phases.mark].map(|part| part.skipped.clone()).join(",");
             assert_eq!(all.contains("control-plane-join/etcd"), minor == 32, "1.{minor}: {all}");
         }

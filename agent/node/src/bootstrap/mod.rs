@@ -1,4 +1,5 @@
-//! Brings a node up from its role file: at first boot it bootstraps or joins the cluster, at later boots it verifies and repairs.
+//! Brings a node up from its role file: at first boot it bootstraps or joins the cluster, at later boots it verifies
+//! and repairs.
 
 pub mod addons;
 pub mod apply;

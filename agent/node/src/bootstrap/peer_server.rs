@@ -1,8 +1,11 @@
-//! The waiting room: while the agent runs, a control plane answers the others whether it knows a cluster, and votes on who
-//! forms a new one ([`model::formation`]). So does a member of an external etcd.
+//! Runs the peer server, which tells other nodes whether this node has a cluster and votes on bootstrapping a new one.
 //!
-//! Where machines are powered on at once, no API server answers yet, whether there is a cluster or not. So silence is no
-//! answer: they ask each other's agents, which answer within a second of their start.
+//! Control plane nodes and external etcd nodes serve it while the agent runs. [`model::formation`] defines the
+//! protocol.
+//!
+//! If all nodes are powered on at once, no API server responds yet, whether or not a cluster exists. An unreachable API
+//! therefore proves nothing. The nodes query each other's peer servers instead, which respond within a second of the
+//! agent's start.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -25,17 +28,18 @@ use model::ports::WAITING_ROOM as PORT;
 use model::role::types::{Certificate, DnsName};
 use model::role::{NodeSpec, Role};
 
-/// The deadline of a connection, from its start to the end of the answer.
+/// The time limit for a connection, from accepting it to the end of the response.
 const TIMEOUT: Duration = formation::TIMEOUT;
-/// The most connections at the same time; one more ends the oldest.
-const MOST: usize = 64;
-/// The pause after a connection that could not be accepted: without a free file descriptor the next one fails at once,
-/// too.
-const PAUSE: Duration = Duration::from_millis(100);
-/// A clock that moved by more was set right, and the certificate is of the wrong time.
-const CLOCK_MOVED: time::Duration = time::Duration::minutes(10);
+/// The limit on concurrent connections. At the limit, a new connection closes the oldest one, preferably a non-peer's.
+const MAX_CONNECTIONS: usize = 64;
+/// The delay after a failed `accept`. If file descriptors are exhausted, an immediate retry would fail too.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The server certificate is reissued if the clock is this far from its issue time, because the clock may have been
+/// corrected since.
+const MAX_CLOCK_CHANGE: time::Duration = time::Duration::minutes(10);
 
-/// Answers in threads until this process ends, on a machine that its peers ask. The machine's files are below `root`.
+/// Starts the peer server in background threads, which run until the process exits. Does nothing on workers and load
+/// balancers. The node's files are read and written under `root`.
 pub fn open(spec: &NodeSpec, root: &Path) -> io::Result<()> {
     let (authority, clients, traces, joins, peers): (_, _, _, _, Vec<Ipv4Addr>) = match &spec.role {
         Role::ControlPlane(role) => {
@@ -66,24 +70,25 @@ pub fn open(spec: &NodeSpec, root: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// What all connections share.
+/// The state that all connections share.
 struct PeerServer {
     authority: Pair,
-    /// The CA of those who may ask: etcd's, which signs only for the machines that have its key.
+    /// The CA that verifies client certificates. It is the etcd CA, so only nodes that hold its key can query the
+    /// server.
     clients: Certificate,
     name: DnsName,
     address: Ipv4Addr,
-    /// The paths that only a cluster leaves on this machine's disk.
+    /// Paths that exist only if this node has been part of a cluster.
     traces: Vec<PathBuf>,
-    /// The cluster was up when this machine's seed was rendered.
+    /// Whether the cluster was already running when this node's seed was rendered.
     joins: bool,
-    /// The file of this machine's votes. One question is answered after the other.
+    /// The path of the file that stores this node's promise and vote. The mutex serializes requests.
     votes: Mutex<PathBuf>,
-    /// The machines that ask, this one among them.
+    /// The addresses of the nodes that may bootstrap the cluster, including this node.
     may_form: BTreeSet<Ipv4Addr>,
-    /// The settings with the certificate, and when it was issued.
+    /// The issue time of the server certificate, and the cached TLS configuration that contains it.
     tls: Mutex<Option<(OffsetDateTime, Arc<ServerConfig>)>>,
-    /// The open connections, the oldest first.
+    /// The open connections, oldest first.
     guests: Mutex<Vec<Connection>>,
 }
 
@@ -97,12 +102,12 @@ impl PeerServer {
         for connection in connections {
             match connection {
                 Ok(stream) => self.admit(stream),
-                Err(_) => std::thread::sleep(PAUSE),
+                Err(_) => std::thread::sleep(ACCEPT_RETRY_DELAY),
             }
         }
     }
 
-    /// Answers one connection in a thread of its own.
+    /// Handles one connection in a dedicated thread.
     fn admit(self: &Arc<Self>, stream: TcpStream) {
         let end = Instant::now() + TIMEOUT;
         let is_peer = stream.peer_addr().is_ok_and(|address| match address.ip() {
@@ -112,8 +117,8 @@ impl PeerServer {
         let stream = Arc::new(stream);
         {
             let mut guests = self.guests();
-            if guests.len() >= MOST {
-                // A flood of other connections must not end a peer's question.
+            if guests.len() >= MAX_CONNECTIONS {
+                // Close non-peer connections first, so that a flood of them cannot abort a peer's request.
                 let oldest = guests.iter().position(|guest| !guest.is_peer).unwrap_or(0);
                 let _ = guests.remove(oldest).stream.shutdown(Shutdown::Both);
             }
@@ -121,7 +126,7 @@ impl PeerServer {
         }
         let (room, guest) = (Arc::clone(self), Arc::clone(&stream));
         let thread = std::thread::Builder::new().name("waiting-room".into()).spawn(move || {
-            // A bad request gets no answer, and the connection ends.
+            // A bad request gets no response, and the connection is closed.
             let _ = room.answer(&guest, end);
             room.dismiss(&guest);
         });
@@ -139,11 +144,12 @@ impl PeerServer {
         self.guests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The TLS settings at this time. The room opens before the machine's clock is set.
+    /// Returns a TLS configuration whose certificate is valid at `now`. The server starts before the node's clock is
+    /// set, so the certificate may need to be reissued.
     fn tls(&self, now: OffsetDateTime) -> Result<Arc<ServerConfig>, String> {
         let mut tls = self.tls.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((issued, config)) = &*tls
-            && (now - *issued).abs() < CLOCK_MOVED
+            && (now - *issued).abs() < MAX_CLOCK_CHANGE
         {
             return Ok(Arc::clone(config));
         }
@@ -166,7 +172,8 @@ impl PeerServer {
         stream.flush()
     }
 
-    /// A disk that cannot be read is not a new one: then there is no answer.
+    /// Whether the seed or the disk shows that a cluster exists. If the disk cannot be read, the request fails, so that
+    /// peers do not mistake the disk for a fresh one.
     fn has_cluster(&self) -> io::Result<bool> {
         if self.joins {
             return Ok(true);
@@ -227,7 +234,7 @@ mod tests {
             tls: Mutex::default(),
             guests: Mutex::default(),
         });
-        // As an agent has both before it opens its room.
+        // Like the agent, create both certificates before serving.
         room.tls(OffsetDateTime::now_utc()).expect("settings");
         LazyLock::force(&PEER);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
@@ -237,7 +244,7 @@ mod tests {
         (room, address)
     }
 
-    /// The answer that a peer gets, which asks again where it got none in time.
+    /// Queries the server as a peer does, with retries if no response arrives in time.
     fn answer(address: SocketAddr, question: &Question) -> Option<Answer> {
         (0..3).find_map(|_| match ask(&Linux::default(), &AUTHORITY.certificate, &PEER, address, question) {
             Ok(Heard::Answer(answer)) => Some(*answer),
@@ -252,7 +259,7 @@ mod tests {
         stream
     }
 
-    /// How long it takes until the other side has ended this connection.
+    /// Waits until the server closes this connection, and returns how long that took.
     fn ended(mut stream: &TcpStream) -> Duration {
         let start = Instant::now();
         while stream.read(&mut [0; 64]).is_ok_and(|read| read > 0) {}
@@ -266,7 +273,7 @@ mod tests {
         let silent: Vec<TcpStream> = (0..60).map(|_| idle(address)).collect();
         let mut dripping = idle(address);
         let drip = std::thread::spawn(move || {
-            // The beginning of a TLS record that is 512 bytes long.
+            // The header of a 512-byte TLS record.
             for byte in [22, 3, 1, 2, 0].into_iter().chain(std::iter::repeat(1)) {
                 if dripping.write_all(&[byte]).is_err() {
                     return start.elapsed();
@@ -285,16 +292,16 @@ mod tests {
     }
 
     #[test]
-    fn one_connection_too_many_ends_the_oldest() {
+    fn connection_over_the_limit_closes_the_oldest() {
         let (room, address) = room(Vec::new());
-        let silent: Vec<TcpStream> = (0..3 * MOST).map(|_| idle(address)).collect();
+        let silent: Vec<TcpStream> = (0..3 * MAX_CONNECTIONS).map(|_| idle(address)).collect();
         assert!(answer(address, &Question::State).is_some());
         assert!(ended(&silent[0]) < TIMEOUT / 2, "the oldest was not ended at once");
-        assert!(room.guests().len() <= MOST);
+        assert!(room.guests().len() <= MAX_CONNECTIONS);
     }
 
     #[test]
-    fn who_speaks_no_tls_is_closed_at_once() {
+    fn non_tls_connection_is_closed_immediately() {
         let (_, address) = room(Vec::new());
         let mut stranger = idle(address);
         stranger.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("it is sent");
@@ -315,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_outlives_the_agent() {
+    fn promise_is_persisted_to_disk() {
         let (room, address) = room(Vec::new());
         let ballot = Ballot { round: 1, by: Ipv4Addr::LOCALHOST };
         let promised = answer(address, &Question::Promise(ballot)).expect("an answer");
@@ -323,36 +330,36 @@ mod tests {
         let file = room.votes.lock().expect("nobody panics with it").clone();
         let kept: Voter = serde_json::from_slice(&std::fs::read(&file).expect("the votes")).expect("JSON");
         assert_eq!(kept, promised.voter);
-        // A file of votes that cannot be read is not one without votes.
+        // A corrupt vote file must not be treated as "no votes".
         std::fs::write(&file, "{").expect("it is written");
         assert_eq!(answer(address, &Question::State), None);
         std::fs::remove_dir_all(file.parent().expect("a folder")).expect("it is removed");
     }
 
     #[test]
-    fn a_disk_with_traces_of_a_cluster_is_a_members() {
+    fn disk_with_cluster_files_reports_a_cluster() {
         let (_, address) = room(vec!["/nowhere".into(), "/".into()]);
         assert!(answer(address, &Question::State).expect("an answer").has_cluster);
     }
 
     #[test]
-    fn a_disk_that_cannot_be_read_is_not_called_new() {
-        // A name that is too long is an error for every user, root too.
+    fn unreadable_disk_is_not_reported_as_fresh() {
+        // An overlong file name causes an error for every user, including root.
         let (_, address) = room(vec![Path::new("/").join("x".repeat(300))]);
         assert_eq!(answer(address, &Question::State), None);
         assert!(Linux::default().accepts(address, TIMEOUT), "the room is open still");
     }
 
     #[test]
-    fn an_error_that_lasts_does_not_spin() {
+    fn persistent_accept_error_does_not_busy_loop() {
         let (room, _) = room(Vec::new());
         let start = Instant::now();
         room.serve((0..3).map(|_| Err(io::Error::from_raw_os_error(nix::libc::EMFILE))));
-        assert!(start.elapsed() >= PAUSE * 3);
+        assert!(start.elapsed() >= ACCEPT_RETRY_DELAY * 3);
     }
 
     #[test]
-    fn a_clock_that_was_set_gets_a_certificate_of_its_time() {
+    fn certificate_is_reissued_after_a_clock_change() {
         let (room, _) = room(Vec::new());
         let now = OffsetDateTime::now_utc();
         let first = room.tls(now).expect("settings");

@@ -1,4 +1,4 @@
-//! The plan: the ordered steps of one node, made from its spec and the facts without any I/O.
+//! Builds a node's plan, the ordered list of its steps, from its spec and facts without any I/O.
 
 use super::addons::Addons;
 use super::etcd::health::Healthy;
@@ -25,7 +25,7 @@ use model::role::{ControlPlaneRole, Kubernetes, NodeSpec, Role};
 use model::status::step_id;
 use model::{cri_socket, render};
 
-/// The bring-up of a node, in the order in which it happens.
+/// Returns the steps that bring up a node, in execution order.
 pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
     let mut steps = vec![
         step(
@@ -45,9 +45,9 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         steps.push(step("kernel", "modules and sysctls", kernel(spec, facts)));
     }
     if facts.emulated {
-        // containerd runs since the boot; the other units are started later, by their own steps.
+        // Only containerd needs a restart, because it starts at boot. Later steps start the other units.
         let unit = unit::CONTAINERD;
-        // A worker has the patches too: kubeadm refuses a folder of them that is not there.
+        // Workers get the patches too, because kubeadm fails if the patch directory does not exist.
         let files = [render::emulated::drop_ins(), render::emulated::patient_probes()].concat();
         let what = "few switches between processes, and patient probes, on emulated processors";
         steps.push(step("emulated", what, Reread { files, unit }));
@@ -63,7 +63,7 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
             steps.push(step("kubelet-settings", "what this machine's kubelet has of its own", patch));
         }
     } else {
-        // containerd starts with the image, as most machines need it.
+        // The image starts containerd at boot, because most nodes need it.
         steps.push(step("runtime", "no container runtime runs", Off(vec![unit::CONTAINERD])));
     }
     steps.extend(endpoint(spec, facts));
@@ -72,7 +72,7 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         Role::Etcd(role) => {
             steps.extend(certificates("this member's certificates", Certificates::of_etcd_member(spec)));
             let title = format!("etcd, one of {} members", role.members.len());
-            // Preflight refuses a machine without it, so the fallback is never applied.
+            // Preflight fails if the image has no etcd, so the fallback version is never used.
             steps.push(step(
                 step_id::ETCD,
                 title,
@@ -83,7 +83,7 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         Role::ControlPlane(role) => {
             steps.push(step("pki", "the cluster's CAs and service-account keys", Files(pki(spec))));
             if facts.joined {
-                // After the clock was set, and before anything that needs the API, etcd or the kubelet.
+                // Must run after the clock is set, and before any step that needs the API server, etcd or the kubelet.
                 steps.push(repair(spec, role, facts));
             }
             steps.extend(external_etcd(spec));
@@ -101,7 +101,7 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
             let socket = CriSocket(cri_socket::socket(role.kubernetes.runtime));
             steps.push(step("cri-socket", "the Node has the CRI socket annotation for kubeadm", socket));
         }
-        // Also on those that joined.
+        // Also runs on control plane nodes that joined an existing cluster.
         if KubeletAccess::is_needed(kubeadm) {
             steps.push(step("kubelet-access", "this API server may ask the kubelets", KubeletAccess));
         }
@@ -118,7 +118,7 @@ fn time(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
     if let Some(timezone) = &spec.network.time.timezone {
         steps.push(step("timezone", format!("time zone {timezone}"), Timezone(timezone.clone())));
     }
-    // A system container has its host's clock, and chrony.service does not start in one.
+    // A system container uses its host's clock, and chrony.service does not start in a container.
     let chrony = render::chrony(spec).filter(|_| facts.container.is_none());
     let has_servers = chrony.is_some();
     if let Some(text) = chrony {
@@ -145,10 +145,10 @@ fn kernel(spec: &NodeSpec, facts: &Facts) -> Kernel {
     }
 }
 
-/// The proxy and keepalived, where the endpoint lives on this machine.
+/// Returns the steps for the proxy and keepalived, if this node serves the control plane endpoint.
 ///
-/// Where a proxy cannot listen on a new address, a restart fails, and a reload does not report it. keepalived takes some of
-/// its `global_defs` only when it starts (keepalived.conf(5)).
+/// A changed listen address restarts the proxy, because a restart reports a failure to bind and a reload does not. A
+/// change to `global_defs` restarts keepalived, which reads some of them only at startup (keepalived.conf(5)).
 fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
     let mut steps = Vec::new();
     match spec.proxy().map(|_| spec.endpoint.proxy) {
@@ -171,7 +171,7 @@ fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         Some(ProxyKind::None) | None => {}
     }
     if let (Some(vrrp), Some(vip)) = (spec.vrrp(), spec.endpoint.vip) {
-        // Preflight refuses a machine without its address, so the fallback is never applied.
+        // Preflight fails if no interface has the node's address, so the fallback name is never used.
         let interface = facts.interface_of(spec.address()).unwrap_or("eth0");
         let question =
             VipFree { interface: interface.into(), vip, vrid: vrrp.settings.vrid, peers: vrrp.peers.clone() };
@@ -188,8 +188,8 @@ fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         let mut service = Service::new(unit::KEEPALIVED, files)
             .checked_by("keepalived", &["--config-test", "--use-file"])
             .unless(VRRP_WAITS);
-        // At a reload keepalived 2.2 and 2.3 take all real time from themselves (RLIMIT_RTTIME). Where they may not give it
-        // back, the kernel kills them seconds later.
+        // On reload, keepalived 2.2 and 2.3 drop their own real-time CPU limit (RLIMIT_RTTIME) to zero. Without
+        // CAP_SYS_RESOURCE they cannot raise it again, and the kernel kills them seconds later.
         if !facts.no_sys_resource {
             service = service.reloaded_but_for(&["global_defs"]);
         }
@@ -202,7 +202,7 @@ fn certificates(title: &str, certificates: Option<Certificates>) -> Option<Step>
     certificates.map(|certificates| step("certificates", title, certificates))
 }
 
-/// The steps to an external etcd; none where a control plane has an etcd of its own.
+/// Returns the steps that connect a control plane node to an external etcd. Empty with stacked etcd.
 fn external_etcd(spec: &NodeSpec) -> Vec<Step> {
     let Some(healthy) = healthy(spec) else { return Vec::new() };
     let certificates =
@@ -216,7 +216,8 @@ fn healthy(spec: &NodeSpec) -> Option<Healthy> {
         Role::Etcd(role) => Some(Healthy {
             members: role.members.clone(),
             own: Some(spec.address()),
-            // Preflight checks this machine's etcd. The others may still run the image before, and be replaced next.
+            // Preflight checks this node's etcd version. The other members may still run the previous image during a
+            // rolling replacement.
             oldest: OLDEST_ETCD,
             ca: role.ca.clone(),
             identity: format!("{ETCD_PKI}/client"),
@@ -244,7 +245,7 @@ fn pki(spec: &NodeSpec) -> Vec<FileSpec> {
         FileSpec::public(at("sa.pub"), &*role.pki.sa_public),
         FileSpec::secret(at("sa.key"), role.pki.sa_key.expose()),
     ];
-    // kubeadm needs this key only for an etcd of its own.
+    // kubeadm needs the etcd CA key only for stacked etcd.
     if role.etcd.is_none() {
         files.push(FileSpec::secret(at("etcd/ca.key"), role.pki.etcd_ca_key.expose()));
     }
@@ -261,7 +262,8 @@ fn repair(spec: &NodeSpec, role: &ControlPlaneRole, facts: &Facts) -> Step {
     step("repair", "kubeadm's files are whole, and no certificate has ended", repair)
 }
 
-/// Every control plane may be one of those that form the cluster, and joins where it exists.
+/// Returns the init and cluster steps. Any control plane node may take part in bootstrapping the cluster. If the
+/// cluster already exists, the init step joins it.
 fn form_or_join(spec: &NodeSpec, role: &ControlPlaneRole, facts: &Facts) -> [Step; 2] {
     let environment = environment(spec, &role.kubernetes, facts);
     let config = FileSpec::secret(KUBEADM_FILE, render::kubeadm_init(spec, role, &environment));
@@ -326,7 +328,7 @@ fn ready(spec: &NodeSpec) -> Step {
     }
 }
 
-/// Cluster DNS works, and its pods are not all on one machine.
+/// Returns the steps that ensure that cluster DNS works and that its pods are not all on one node.
 fn dns(spec: &NodeSpec) -> Vec<Step> {
     let Some(role) = spec.control_plane() else { return Vec::new() };
     let network_addon = !role.kubernetes.images.addons.is_empty();

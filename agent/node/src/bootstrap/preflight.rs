@@ -1,4 +1,4 @@
-//! Preflight: checks the facts for all that would stop the bring-up, and reports it before anything is changed.
+//! Checks the facts for problems that would stop the bootstrap, and reports them before anything is changed.
 
 use super::steps::preflight::{Finding, Weight};
 use super::{joined, runtime};
@@ -11,7 +11,7 @@ use model::role::{Kubernetes, NodeSpec, OLDEST_KUBERNETES, Role};
 /// The first kubelet that refuses cgroup v1 by default (`failCgroupV1`).
 const REFUSES_CGROUP_V1: KubernetesVersion = KubernetesVersion { major: 1, minor: 35, patch: 0 };
 
-/// kubeadm's own minimum for a control plane
+/// kubeadm's minimum for a control plane node
 /// (<https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/install-kubeadm/>).
 const CONTROL_PLANE_CPUS: usize = 2;
 const CONTROL_PLANE_MEMORY_MB: u64 = 1700;
@@ -91,7 +91,7 @@ fn firewalls(facts: &Facts, found: &mut Vec<Finding>) {
     }
 }
 
-/// Checks the processors and the memory of a control plane.
+/// Checks the CPU count and the memory of a control plane node.
 fn size(facts: &Facts, found: &mut Vec<Finding>) {
     if facts.cpus < CONTROL_PLANE_CPUS {
         add(
@@ -111,7 +111,7 @@ fn size(facts: &Facts, found: &mut Vec<Finding>) {
     }
 }
 
-/// Checks swap and modules in a system container: its host alone can change them.
+/// Checks swap and kernel modules in a system container, where only the container's host can change them.
 fn kernel_of_host(spec: &NodeSpec, facts: &Facts, container: &str, found: &mut Vec<Finding>) {
     if spec.kubernetes().is_some() && !facts.swap.is_empty() {
         add(
@@ -134,7 +134,8 @@ fn kernel_of_host(spec: &NodeSpec, facts: &Facts, container: &str, found: &mut V
     }
 }
 
-/// Checks the image's Kubernetes against the cluster's. `may_form`: whether this machine may be one of those that form it.
+/// Checks the image's Kubernetes version against the cluster's. `may_form` is true if this node may take part in
+/// bootstrapping the cluster.
 fn version(kubernetes: &Kubernetes, may_form: bool, facts: &Facts, found: &mut Vec<Finding>) {
     use Weight::*;
     let wanted = kubernetes.version;
@@ -154,7 +155,7 @@ fn version(kubernetes: &Kubernetes, may_form: bool, facts: &Facts, found: &mut V
             "bake the image with a newer Kubernetes",
         );
     } else if facts.joined && is_next_minor {
-        other_image(kubeadm, wanted, found);
+        warn_version_skew(kubeadm, wanted, found);
     } else if !is_same_minor {
         add(
             found,
@@ -165,7 +166,8 @@ fn version(kubernetes: &Kubernetes, may_form: bool, facts: &Facts, found: &mut V
             ),
         );
     } else if may_form && !facts.joined && kubeadm != wanted {
-        // In a cluster that exists, the other machines' manifests decide which patch runs.
+        // Only a new cluster is affected. In an existing cluster, the other nodes' manifests determine the patch
+        // version.
         add(
             found,
             Warning,
@@ -179,9 +181,11 @@ fn version(kubernetes: &Kubernetes, may_form: bool, facts: &Facts, found: &mut V
     }
 }
 
-/// Warns on a node whose image was updated, or that went back to the image before. The cluster has the role file's version
-/// until an upgrade writes another one there, and the agent neither joins nor writes manifests on such a node.
-fn other_image(kubeadm: KubernetesVersion, wanted: KubernetesVersion, found: &mut Vec<Finding>) {
+/// Warns that a joined node's image is one minor version away from the cluster, after an image update or a rollback.
+///
+/// The role file holds the cluster's version until an upgrade changes it. The mismatch is only a warning, because the
+/// agent neither joins nor writes manifests on such a node.
+fn warn_version_skew(kubeadm: KubernetesVersion, wanted: KubernetesVersion, found: &mut Vec<Finding>) {
     let (remark, remedy) = if kubeadm > wanted {
         (
             "its kubelet is newer than the API servers may be, and pods may fail on it",
@@ -197,8 +201,8 @@ fn other_image(kubeadm: KubernetesVersion, wanted: KubernetesVersion, found: &mu
     add(found, Weight::Warning, message, remedy);
 }
 
-/// Checks the free disk against the kubelet's thresholds. A system container has its host's disk and other thresholds
-/// (render/kubeadm.rs).
+/// Checks free disk space against the kubelet's thresholds. Skipped in a system container, which uses its host's disk
+/// and different thresholds (render/kubeadm.rs).
 fn disk(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
     let (Some(disk), None) = (facts.disk, &facts.container) else { return };
     let needs = kubernetes.kubelet.patched(&kubernetes.node.kubelet).disk_needs(disk.bytes);
@@ -221,10 +225,10 @@ fn cgroup(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
     if !facts.cgroup_v1 {
         return;
     }
-    // The image's version: a node that was updated has a newer kubelet than its role file says.
+    // Use the image's version: after an image update, the kubelet is newer than the role file specifies.
     let kubelet = facts.kubeadm.unwrap_or(kubernetes.version);
     if let Some(container) = &facts.container {
-        // The kubelet is told to run all the same (`failCgroupV1`).
+        // Only a warning: in a container, the kubelet is configured to accept cgroup v1 (`failCgroupV1`).
         add(
             found,
             Warning,
@@ -277,7 +281,7 @@ fn etcd(kubernetes: KubernetesVersion, facts: &Facts, found: &mut Vec<Finding>) 
     }
 }
 
-/// The programs that will listen on this node, and their ports.
+/// Returns the components that will listen on this node, with their ports.
 fn listeners(spec: &NodeSpec) -> Vec<Listener> {
     let mut all = Vec::new();
     if spec.kubernetes().is_some() {
@@ -297,7 +301,7 @@ fn listeners(spec: &NodeSpec) -> Vec<Listener> {
 }
 
 fn ports(spec: &NodeSpec, facts: &Facts, found: &mut Vec<Finding>) {
-    // Where the bring-up has begun, Kindling's own programs use these ports.
+    // Once the bootstrap has started, the node's own components use these ports.
     if facts.kubeadm_began || facts.kindling_began {
         return;
     }

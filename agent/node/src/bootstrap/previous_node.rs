@@ -1,5 +1,7 @@
-//! The Node that is in the cluster before this machine joins: that of an earlier machine of this name, or this machine's own
-//! where a power cut ended its join.
+//! Handles a Node object that already has this node's name before the join.
+//!
+//! The Node belongs either to a machine that this one replaces, or to this machine if a power loss interrupted its
+//! join.
 
 use std::time::Duration;
 
@@ -14,16 +16,19 @@ use host::kube::{Credentials, Method};
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use model::role::types::Secret;
 
-/// The node controller calls a silent Node not Ready after 40 s (`node-monitor-grace-period`); three times that.
-const PATIENCE: u64 = 120;
+/// Three times the 40 s after which the node controller marks an unresponsive Node as not Ready
+/// (`node-monitor-grace-period`).
+const NOT_READY_TIMEOUT_SECS: u64 = 120;
 
-/// Waits until the Node of this name is not Ready. Removes that of an earlier machine where this one may; `began`: this
-/// machine has begun to join, so the Node is its own.
+/// Waits until the Node with this node's name is absent or not Ready. A control plane node then deletes the stale Node.
+/// A worker has no permission to do so.
+///
+/// `began` means that this node has already started to join, so the Node is its own and is kept.
 pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let path = format!("/api/v1/nodes/{}", spec.name);
     let client = spec.control_plane().map(|role| AdminClient::new(host, spec, role)).transpose()?;
-    // The bootstrap token may read Nodes, and no more (kubeadm's ClusterRole kubeadm:get-nodes).
+    // The bootstrap token can only read Nodes (kubeadm's ClusterRole kubeadm:get-nodes).
     let kubernetes = spec.kubernetes().expect("only Kubernetes nodes join");
     let bearer = Credentials::Bearer(Secret::new(kubernetes.token.expose()));
     let find = || -> Result<Option<Node>, Reason> {
@@ -34,7 +39,7 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
             let server = servers.first().ok_or("the endpoint has no address")?;
             let (server, credentials) = (server.clone(), bearer.clone());
             match (OneServer { host, server, credentials, timeout: Duration::from_secs(10) }).find(&path) {
-                // A token that may not read Nodes proves nothing: kubeadm checks again.
+                // If the token may not read Nodes, continue: kubeadm repeats this check.
                 Err(error) if error.status() == Some(403) => Ok(None),
                 found => found,
             }
@@ -50,7 +55,7 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
     };
     let node = wait(
         host,
-        RetryPolicy::shared(PATIENCE, spec.hosts.len()),
+        RetryPolicy::shared(NOT_READY_TIMEOUT_SECS, spec.hosts.len()),
         cx.waiting,
         || match find() {
             Ok(Some(node)) if node.is_ready() => Attempt::NotYet(Reason::new(

@@ -1,7 +1,7 @@
-//! Lets cloud-init apply a seed again that this node has booted with before.
+//! Lets cloud-init reapply a seed that this node has booted with before.
 //!
-//! cloud-init writes the role file once for each instance ID, and equal seeds have equal IDs. After a refused seed,
-//! the operator returns to the previous one, and cloud-init would leave the refused role file in place.
+//! cloud-init writes the role file once for each instance ID, and identical seeds have the same ID. If a new seed is
+//! rejected and the operator reverts to the previous one, cloud-init would leave the rejected role file in place.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ const CURRENT_ID: &str = "/var/lib/cloud/data/instance-id";
 /// The directory in which cloud-init records the modules that have run for an instance.
 const SEMAPHORES: &str = "sem";
 
-/// Removes the markers of every instance but the current one.
+/// Removes cloud-init's marker files for every instance except the current one.
 pub fn forget(host: &dyn Host) -> Result<(), StepError> {
     let current = read_text(host, CURRENT_ID)?.unwrap_or_default();
     let instances = Path::new(INSTANCES);

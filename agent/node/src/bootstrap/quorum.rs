@@ -1,8 +1,10 @@
-//! Whether machines form a new cluster, and which of them: only where a majority of all has new disks, and none says otherwise.
-//! They agree on it by votes ([`model::formation`]) before the first etcd starts.
+//! Decides whether to bootstrap a new cluster, and which nodes take part.
 //!
-//! An etcd that can still serve has its data on more disks than the others can be. So silence, a port that is blocked or a
-//! machine that is late never makes a second cluster beside it.
+//! The nodes agree by a Paxos vote ([`model::formation`]) before the first etcd member starts. They bootstrap only if a
+//! majority of all candidates has fresh disks and no node reports an existing cluster.
+//!
+//! An etcd cluster that can still reach quorum has its data on so many nodes that the rest cannot be a majority. An
+//! unreachable node, a blocked port or a slow boot therefore never creates a second cluster alongside it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -17,33 +19,36 @@ use model::formation::{Answer, Ballot, Formation, Participant, Question, Vote, d
 use model::ports::WAITING_ROOM;
 use model::role::NodeSpec;
 
-/// How long those that could form the cluster wait for the rest: later ones join it, which takes longer.
-const GRACE: Duration = Duration::from_secs(10);
-/// How much longer each waits with a proposal than the one before it, by their addresses: two at once refuse each other's. With
-/// each round the time grows, as the disks may be slow that keep the votes.
-const TURN: Duration = Duration::from_secs(3);
+/// How long the nodes wait for absent peers once enough nodes are present to bootstrap. A peer that starts later must
+/// join, which is slower.
+const ABSENT_PEER_GRACE: Duration = Duration::from_secs(10);
+/// The delay between the proposals of consecutive nodes, in address order. Simultaneous proposals would reject each
+/// other. The delay grows with each round, because the disks that store the votes may be slow.
+const PROPOSAL_STAGGER: Duration = Duration::from_secs(3);
 
-/// The rounds in which the cluster is not formed without a machine that answers, but promises nothing in time.
-const LOST_ANSWERS: u64 = 5;
+/// For this many rounds, a new formation needs a promise from every node that responded. Later rounds leave out a node
+/// whose promise does not arrive in time.
+const UNANIMOUS_ROUNDS: u64 = 5;
 
-/// The machines that may form a cluster together, as one of them sees them.
+/// This node's view of the nodes that may bootstrap a cluster together.
 pub struct Voters<'a> {
     host: &'a dyn Host,
     spec: &'a NodeSpec,
     may_form: BTreeSet<Ipv4Addr>,
-    /// The CA by which their agents are known.
+    /// The CA that verifies the certificates of the peer servers.
     ca: &'a str,
     credentials: Credentials,
-    /// Since when there could be a vote.
+    /// The time since which a vote has been possible.
     ready: Option<Duration>,
-    /// The last proposal that was seen, and when it was new.
+    /// The highest ballot in the latest responses, and when this node first saw it.
     last: (Option<Ballot>, Duration),
 }
 
-/// What the machines said that gave an answer.
+/// The responses to a query, by node address.
 type Answers = BTreeMap<Ipv4Addr, Answer>;
 
-/// All that were asked.
+/// The result of sending one query to several nodes. `mute` nodes accept connections but give no valid response.
+/// `silent` nodes are unreachable.
 #[derive(Debug, Default, PartialEq)]
 pub struct Round {
     answers: Answers,
@@ -51,12 +56,12 @@ pub struct Round {
     silent: Vec<Ipv4Addr>,
 }
 
-/// What the answers come to.
+/// The conclusion drawn from a round of responses.
 #[derive(Debug, PartialEq)]
 enum Decision {
-    /// So was voted.
+    /// A majority has voted for this formation.
     Made(Formation),
-    /// Nothing speaks against a vote, in which these cannot take part.
+    /// A vote can start. The listed nodes are absent and cannot take part.
     Propose(Vec<Ipv4Addr>),
     Wait(Reason),
 }
@@ -65,13 +70,14 @@ fn disks(answers: &Answers) -> BTreeMap<Ipv4Addr, &str> {
     answers.iter().map(|(ip, answer)| (*ip, answer.voter.disk.as_str())).collect()
 }
 
-/// The vote of a machine, unless it is for a formation that is lost.
+/// Returns a node's vote, unless its formation has lost too many disks to ever reach quorum.
 fn vote_of<'a>(answer: &'a Answer, answers: &Answers) -> Option<&'a Vote> {
     answer.voter.vote.as_ref().filter(|vote| !vote.formation.is_lost(&disks(answers)))
 }
 
 impl<'a> Voters<'a> {
-    /// This machine and `others`. Their agents have certificates of `ca`, and take `credentials`.
+    /// The voters are this node and `others`. Their peer servers have certificates signed by `ca` and accept
+    /// `credentials`.
     pub fn new(
         host: &'a dyn Host,
         spec: &'a NodeSpec,
@@ -83,12 +89,12 @@ impl<'a> Voters<'a> {
         Self { host, spec, may_form, ca, credentials, ready: None, last: (None, Duration::ZERO) }
     }
 
-    /// How long they are waited for, and how often they are asked.
+    /// Returns the timeout and the polling interval for waiting on the voters.
     pub fn retry_policy(&self) -> RetryPolicy {
         RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(self.spec.deadlines.cluster) }
     }
 
-    /// Asks each for its disk and its vote.
+    /// Queries every voter for its disk ID and its vote.
     pub fn ask(&self) -> Result<Round, StepError> {
         self.put(&Question::State, self.may_form.iter().copied()).map_err(refused)
     }
@@ -105,7 +111,7 @@ impl<'a> Voters<'a> {
         Ok(round)
     }
 
-    /// Whether it is decided that this machine's disk takes part.
+    /// Whether a formation has been decided that includes this node with its current disk.
     pub fn has_seat(&self, round: &Round) -> bool {
         matches!(self.decide(round), Decision::Made(formation) if self.is_in(&formation, round))
     }
@@ -115,14 +121,16 @@ impl<'a> Voters<'a> {
         round.answers.get(&own).is_some_and(|answer| formation.has(own, &answer.voter.disk))
     }
 
-    /// Brings the vote on, where no cluster answers. Ready once this machine is to form the cluster.
+    /// Advances the vote. Call this while no existing cluster is reachable.
+    ///
+    /// Returns `Ready` once the decided formation includes this node and this node has voted for it.
     pub fn go_on(&mut self, round: &Round) -> Attempt<Formation> {
         match self.decide(round) {
             Decision::Made(formation) if !self.is_in(&formation, round) => {
                 Attempt::NotYet(self.exists(formation.seats.into_keys()))
             }
             Decision::Made(formation) if self.has_voted_for(&formation, round) => Attempt::Ready(formation),
-            // Whoever asks this machine later is to be told of it.
+            // Propose again to record this node's own vote, so that later queries to this node reveal the decision.
             Decision::Made(_) => self.propose(round),
             Decision::Propose(absent) => match self.wait_for_turn(round, &absent) {
                 Some(reason) if absent.is_empty() => Attempt::Silent(reason),
@@ -141,7 +149,7 @@ impl<'a> Voters<'a> {
         vote.is_some_and(|vote| vote.formation == *formation)
     }
 
-    /// A remark on the machines that take no part; `None` where all do.
+    /// Returns a message that lists the nodes left out of `formation`, or `None` if all take part.
     pub fn without(&self, formation: &Formation) -> Option<String> {
         let absent = self.may_form.iter().copied().filter(|ip| !formation.seats.contains_key(ip));
         let absent = self.names(absent);
@@ -152,7 +160,8 @@ impl<'a> Voters<'a> {
         })
     }
 
-    /// The machines whose new disks keep this formation's etcd from a majority for good; `None` where it can have one.
+    /// If replaced disks permanently prevent this formation's etcd from reaching quorum, returns the names of those
+    /// nodes.
     pub fn replaced(&self, formation: &Formation, round: &Round) -> Option<String> {
         let disks = disks(&round.answers);
         let replaced =
@@ -160,11 +169,11 @@ impl<'a> Voters<'a> {
         formation.is_lost(&disks).then(|| self.names(replaced.map(|(ip, _)| *ip)))
     }
 
-    /// Decides by what each says of its disk.
+    /// Decides what to do next from the votes and disk states that the nodes reported.
     fn decide(&self, round: &Round) -> Decision {
         let (answers, all) = (&round.answers, self.may_form.len());
         let is_other = |answer: &Answer| answer.may_form != self.may_form;
-        // Of another list of machines another number is the majority.
+        // Ignore the votes of nodes with a different candidate list, because their majority is a different number.
         let voters = || answers.values().filter(|answer| !is_other(answer));
         let votes = || voters().filter_map(|answer| vote_of(answer, answers));
         if let Some(vote) = decision(votes(), all) {
@@ -185,10 +194,11 @@ impl<'a> Voters<'a> {
                 "boot all of them with seeds of one `kindling render`",
             ));
         }
-        // What some have voted for may be decided by the rest: it only has to be completed.
+        // A formation that already has votes may have been decided by absent nodes. A majority is enough to complete
+        // that vote.
         let is_begun = votes().next().is_some();
         let least = if is_begun { majority(all) } else { enough(all) };
-        // Without its own promise on its disk a machine could use one ballot for two proposals.
+        // This node must store its own promise on disk. Otherwise it could use one ballot for two proposals.
         let is_heard = answers.contains_key(&self.spec.address());
         if is_heard && answers.len() >= least && (round.mute.is_empty() || is_begun) {
             return Decision::Propose([&round.silent[..], &round.mute].concat());
@@ -200,7 +210,7 @@ impl<'a> Voters<'a> {
         format!("the cluster of {} exists already, and does not answer yet", self.names(members)).into()
     }
 
-    /// Why too few have answered.
+    /// Explains why too few nodes have responded.
     fn missing(&self, round: &Round, least: usize) -> Reason {
         let mut why = Vec::new();
         if !round.silent.is_empty() {
@@ -224,29 +234,31 @@ impl<'a> Voters<'a> {
         )
     }
 
-    /// What this machine waits for before it proposes: those that may come yet, and those whose turn is before its own.
+    /// Returns why this node must still wait before it proposes, or `None` if it may propose.
+    ///
+    /// It first waits for absent peers, and then for the nodes with lower addresses to propose.
     fn wait_for_turn(&mut self, round: &Round, absent: &[Ipv4Addr]) -> Option<Reason> {
         let now = self.host.now();
         let last = last_ballot(&round.answers);
         if last != self.last.0 {
             self.last = (last, now);
         }
-        let grace = if absent.is_empty() { Duration::ZERO } else { GRACE };
+        let grace = if absent.is_empty() { Duration::ZERO } else { ABSENT_PEER_GRACE };
         let since = *self.ready.get_or_insert(now) + grace;
         let before = round.answers.range(..self.spec.address()).count() as u32;
         let rounds = last.map_or(1, |last| u32::try_from(last.round).unwrap_or(u32::MAX).clamp(1, 10));
-        if now >= since.max(self.last.1) + TURN * before * rounds {
+        if now >= since.max(self.last.1) + PROPOSAL_STAGGER * before * rounds {
             return None;
         }
         Some(if absent.is_empty() {
             AGREEING.into()
         } else {
-            let (absent, grace) = (self.names(absent.iter().copied()), GRACE.as_secs());
+            let (absent, grace) = (self.names(absent.iter().copied()), ABSENT_PEER_GRACE.as_secs());
             format!("{absent} does not answer yet: the others form the cluster after {grace} s").into()
         })
     }
 
-    /// Asks those that answer for their promises, and then for their votes. What came of it the next attempt finds.
+    /// Requests promises and then votes from the nodes that responded. The next attempt reads the outcome.
     fn propose(&self, round: &Round) -> Attempt<Formation> {
         match self.put_to_vote(round) {
             Ok(()) => Attempt::Silent(AGREEING.into()),
@@ -265,8 +277,8 @@ impl<'a> Voters<'a> {
             return Ok(());
         }
         let all = self.may_form.len();
-        // One answer that was lost is asked for again: a machine that is left out has to join, which takes longer.
-        let is_complete = promised.len() == round.answers.len() || ballot.round > LOST_ANSWERS;
+        // If a promise is missing, try another round first: a node that is left out must join, which is slower.
+        let is_complete = promised.len() == round.answers.len() || ballot.round > UNANIMOUS_ROUNDS;
         let voted = promised.values().filter_map(|answer| vote_of(answer, &promised));
         let formation = match voted.max_by_key(|vote| vote.ballot) {
             Some(vote) if promised.len() >= majority(all) => vote.formation.clone(),
@@ -300,12 +312,13 @@ fn new_formation(ballot: Ballot, promised: &Answers) -> Formation {
     let seat = |answer: &Answer| Participant { name: answer.name.clone(), disk: answer.voter.disk.clone() };
     let seats: BTreeMap<Ipv4Addr, Participant> =
         promised.iter().map(|(ip, answer)| (*ip, seat(answer))).collect();
-    // A disk that proposes twice does so in another ballot.
+    // The token is unique, because a node with the same disk never proposes twice in one round.
     let token = format!("{}-{}", seats[&ballot.by].disk, ballot.round);
     Formation { token, seats }
 }
 
-/// An error that is no silence: whoever answers may have the cluster.
+/// Converts a TLS or client error into a step error. Such a peer must not count as absent, because it may belong to an
+/// existing cluster.
 pub fn refused(error: KubeError) -> StepError {
     match error {
         KubeError::Ended { .. } => Reason::from(error).into(),

@@ -1,30 +1,30 @@
-//! The work of a step's action: look, then act.
+//! Defines the interface that every step's action implements: check, then act.
 
 use host::Host;
 use host::error::StepError;
 use model::file_spec::FileSpec;
 use model::role::NodeSpec;
 
-/// What an action may use: the host, the spec, and what is known of its own earlier runs.
+/// The inputs of an action: the host, the spec, and the outcome of the step's previous runs.
 pub struct Context<'a> {
     pub host: &'a dyn Host,
     pub spec: &'a NodeSpec,
-    /// The step completed on this machine before.
+    /// Whether the step has completed on this node before.
     pub completed: bool,
-    /// The step began on this machine before and did not complete: what matches may be half of it.
+    /// Whether the step started on this node before and did not complete. State that looks correct may be partial.
     pub interrupted: bool,
-    /// Reports what is waited for.
+    /// Reports what the step is waiting for.
     pub waiting: &'a mut dyn FnMut(&str),
-    /// Reports what the step does itself.
+    /// Reports what the step is doing.
     pub working: &'a mut dyn FnMut(&str),
 }
 
-/// The result of a look at the host.
+/// The result of comparing the host with the desired state.
 #[derive(Debug, PartialEq, Eq)]
 pub enum CheckResult {
-    /// Nothing to do, with a remark.
+    /// The host is in the desired state. Holds an optional message for the status.
     Matches(Option<String>),
-    /// What differs.
+    /// The host is not in the desired state. Holds a description of the difference.
     Differs(String),
 }
 
@@ -33,20 +33,22 @@ impl CheckResult {
         Self::Matches(None)
     }
 
-    /// Nothing to do where nothing is listed.
+    /// Returns `Differs` with the listed differences, or `Matches` if the list is empty.
     pub fn differing(list: &[String]) -> Self {
         if list.is_empty() { Self::matches() } else { Self::Differs(list.join(", ")) }
     }
 }
 
 pub trait Reconcile {
-    /// Compares the host with what the action wants; changes nothing.
+    /// Compares the host with the desired state. Must not change anything.
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError>;
 
-    /// Does what [`Reconcile::check`] found missing, and may be interrupted anywhere. Returns a remark.
+    /// Fixes the differences that [`Reconcile::check`] found. Must be safe to interrupt at any point. Returns an
+    /// optional message for the status.
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError>;
 
-    /// Whether the action only waits for others: then it cannot be interrupted, and its result is not checked again.
+    /// Whether the action only waits and changes nothing. Such an action is never recorded as interrupted, and is not
+    /// checked again after it runs.
     fn only_waits(&self) -> bool {
         false
     }

@@ -1,18 +1,18 @@
-//! Requests of a control plane to the API, once the cluster is there.
+//! Sends API requests from a control plane node once the cluster exists.
 
 use super::reconcile::Context;
 use host::api::admin_client::AdminClient;
 use host::error::StepError;
 use host::retry::{Reason, RetryPolicy, wait};
 
-/// A client of the API through the endpoint, or any control plane.
+/// Returns an API client that connects through the endpoint or to any control plane node.
 pub fn admin_client<'a>(cx: &Context<'a>) -> Result<AdminClient<'a>, StepError> {
     let role = cx.spec.control_plane().expect("only control planes have API servers");
     AdminClient::new(cx.host, cx.spec, role)
 }
 
-/// Repeats a request until it has an answer. The API may be silent for a moment: it was just made, or the other control
-/// planes' etcd members come and go.
+/// Retries a request until it succeeds or the `ready` deadline expires. The API may be briefly unavailable just after
+/// bootstrap, or while the etcd members of other control plane nodes are added or removed.
 pub fn patiently<T, E: Into<Reason>>(
     cx: &mut Context<'_>,
     remedy: &str,

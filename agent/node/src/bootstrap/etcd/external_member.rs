@@ -1,5 +1,5 @@
-//! How a member of an external etcd comes in with a new disk: together with those that form the cluster, or into the one that
-//! runs.
+//! Decides how an external etcd node with a fresh disk starts: it bootstraps a new cluster with its peers, or joins the
+//! running cluster.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -17,14 +17,16 @@ use model::role::types::DnsName;
 use model::role::{EtcdRole, NodeSpec};
 
 pub enum Entry {
-    /// As one of the members that form the cluster.
+    /// Start as an initial member of a new cluster.
     New(Formation),
-    /// Into the cluster of these members, which know this one already.
+    /// Join the running cluster that has these members. This node has already been added to its member list.
     Existing(BTreeMap<DnsName, Ipv4Addr>),
 }
 
-/// Finds out how this member comes in, and has the others forget what it was before: only itself, only where they have
-/// a majority, and only once.
+/// Determines how this member starts, and adds it to the cluster if one is running.
+///
+/// If the cluster still lists this node's previous member, that member is removed first. The removal needs quorum,
+/// happens at most once, and never affects another node's member.
 pub fn enter(cx: &mut Context<'_>) -> Result<Entry, StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let role = spec.etcd().expect("only etcd machines have this step");
@@ -50,20 +52,20 @@ pub fn enter(cx: &mut Context<'_>) -> Result<Entry, StepError> {
     Ok(entry)
 }
 
-/// The list of members that the one at this address keeps.
+/// A member's address, and the member list that it reports.
 type List = (Ipv4Addr, Vec<Member>);
 
-/// What a cluster that runs must change before this machine comes in.
+/// The next membership change that a running cluster needs before this node can join.
 #[derive(Debug, PartialEq)]
 enum Change {
-    /// Nothing: this machine is announced.
+    /// No change is needed: this node is already listed as an unstarted member.
     Done,
     Announce,
-    /// This machine's old member, whose data is gone.
+    /// Remove this node's previous member, whose data is lost.
     Remove(u64),
-    /// The old member was removed, and this list still has it.
+    /// The previous member was removed, but this list still contains it.
     Removing,
-    /// The old member was removed, and another machine runs in its place.
+    /// The previous member was removed, and another machine has started a member with this node's address.
     Twin,
 }
 
@@ -77,22 +79,22 @@ fn change(list: &[Member], own: Ipv4Addr, removed: Option<u64>) -> Change {
     }
 }
 
-/// Whether the list names this machine since the cluster was formed, and it never started.
+/// Whether this node is listed as an initial member of the cluster that has never started.
 fn is_awaited(list: &[Member], own: Ipv4Addr) -> bool {
     member_at(list, own).is_some_and(|own| !own.started && !own.name.is_empty())
 }
 
-/// Whether this machine was announced to a cluster that runs, and has not started since.
+/// Whether this node was added to a running cluster and has not started yet.
 fn is_announced(list: &[Member], own: Ipv4Addr) -> bool {
     member_at(list, own).is_some_and(|own| !own.started && own.name.is_empty())
 }
 
-/// What is known from one attempt to the next.
+/// The state that is kept between attempts to enter the cluster.
 struct Entrance<'a> {
     spec: &'a NodeSpec,
     role: &'a EtcdRole,
     voters: Voters<'a>,
-    /// etcd gives its list of members to peers, and takes changes from clients.
+    /// etcd serves the member list to peers, but accepts membership changes only from clients.
     as_peer: Etcd<'a>,
     as_client: Etcd<'a>,
     removed: Option<u64>,
@@ -106,14 +108,14 @@ impl Entrance<'_> {
         }
         match fault {
             None => {}
-            // A member that is not done with its start. Its agent renews a certificate that has ended.
+            // Retry: the member is still starting, or its certificate has expired and its agent will renew it.
             Some(error @ (KubeError::Status { .. } | KubeError::Answer { .. } | KubeError::Ended { .. })) => {
                 return Attempt::not_yet(error);
             }
             Some(error) => return Attempt::Never(refused(error)),
         }
         match self.voters.ask() {
-            // Those that were faster may lack this very machine for a majority.
+            // The members that started earlier may need this node for quorum, so it must not wait for them.
             Ok(round) if lists.is_empty() || self.voters.has_seat(&round) => {
                 self.voters.go_on(&round).map(Entry::New)
             }
@@ -122,7 +124,8 @@ impl Entrance<'_> {
         }
     }
 
-    /// The lists of the other members that run, and why one gave none although it answers. The question needs no majority.
+    /// Returns the member list from each running peer, and the last error from a peer that was reachable but returned
+    /// no list. This query does not need quorum.
     fn lists(&self) -> (Vec<List>, Option<KubeError>) {
         let (mut lists, mut fault) = (Vec::new(), None);
         for ip in self.role.members.values().filter(|ip| **ip != self.spec.address()) {
@@ -136,7 +139,7 @@ impl Entrance<'_> {
     }
 
     fn change_members(&mut self, lists: &[List]) -> Attempt<Entry> {
-        // Beside a single member there is no majority until this one has started.
+        // Check this before health: a single-member cluster that has added this node has no quorum until it starts.
         if let Some((_, list)) = lists.iter().find(|(_, list)| is_announced(list, self.spec.address())) {
             return Attempt::Ready(Entry::Existing(named(list, self.spec, self.role)));
         }
@@ -166,7 +169,8 @@ impl Entrance<'_> {
     }
 }
 
-/// The cluster's members by their own account; one that never started has no name there.
+/// Returns this node and the role file's members that appear in `list`. The names come from the role file, because an
+/// unstarted member has no name in `list`.
 fn named(list: &[Member], spec: &NodeSpec, role: &EtcdRole) -> BTreeMap<DnsName, Ipv4Addr> {
     let mut members: BTreeMap<DnsName, Ipv4Addr> = role
         .members
@@ -178,10 +182,10 @@ fn named(list: &[Member], spec: &NodeSpec, role: &EtcdRole) -> BTreeMap<DnsName,
     members
 }
 
-/// Why etcd does not change its members, in the same words at every attempt.
+/// Explains why etcd rejected a membership change. The text is the same on every attempt, so it is reported once.
 fn not_changed(error: KubeError) -> Reason {
     match error {
-        // etcd wants all members that run to have seen each other for five seconds.
+        // etcd requires all running members to have been connected for five seconds.
         KubeError::Status { status: 503, .. } => {
             "etcd does not take a new member before the others are back for some seconds".into()
         }
@@ -197,14 +201,14 @@ mod tests {
 
     const OWN: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
 
-    /// `id`, name, and whether it was started; the id is the last part of the address.
+    /// Builds a member whose address ends in `id`.
     fn member(id: u8, name: &str, started: bool) -> Member {
         let peer_urls = vec![peer_url(Ipv4Addr::new(10, 0, 0, id))];
         Member { id: id.into(), name: name.into(), peer_urls, started, learner: false }
     }
 
     #[test]
-    fn a_cluster_that_runs_forgets_the_old_member_once_and_takes_the_new_one() {
+    fn running_cluster_removes_the_previous_member_once_and_adds_the_new_one() {
         let other = || member(2, "etcd2", true);
         for (list, removed, expected) in [
             (vec![other()], None, Change::Announce),
@@ -220,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_member_of_the_first_list_is_awaited() {
+    fn only_an_unstarted_initial_member_is_awaited() {
         for (own, expected) in [
             (member(1, "etcd1", false), true),
             (member(1, "", false), false),

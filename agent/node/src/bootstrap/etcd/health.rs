@@ -1,4 +1,4 @@
-//! Whether an external etcd is healthy, as its members and its clients ask.
+//! Checks the health of an external etcd cluster, from an etcd node or a control plane node.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -12,10 +12,10 @@ use host::{Host, read_text};
 use model::role::etcd_version::EtcdVersion;
 use model::role::types::{Certificate, DnsName, Secret};
 
-/// The deadline of one request.
+/// The timeout of one etcd request.
 pub const ASK: Duration = Duration::from_secs(5);
 
-/// Certificate and key of a client of etcd, in one PEM text.
+/// Reads an etcd client's certificate and key from `path` with the extensions .crt and .key, as one PEM string.
 pub fn identity(host: &dyn Host, path: &str) -> Result<Credentials, Reason> {
     let read = |kind: &str| {
         let missing = || Reason::new(format!("{path}.{kind} is not there"), "the step before writes it");
@@ -25,8 +25,8 @@ pub fn identity(host: &dyn Host, path: &str) -> Result<Credentials, Reason> {
     Ok(Credentials::Certificate(Secret::new(read("crt")? + &read("key")?)))
 }
 
-/// Why a member gave no answer that counts, as the end of a sentence about it.
-fn unanswered(error: KubeError) -> Reason {
+/// Describes a failed request as a phrase that follows the member's name, such as "does not answer".
+fn request_failure(error: KubeError) -> Reason {
     let text = match &error {
         KubeError::Unreachable { .. } => "does not answer".to_owned(),
         KubeError::Untrusted { .. } => "has a certificate of another CA".to_owned(),
@@ -35,21 +35,22 @@ fn unanswered(error: KubeError) -> Reason {
     Reason::from(error).reworded(|_| text)
 }
 
-/// Why the member at this address takes no part in a majority.
+/// Returns why the member at `ip` is not part of a quorum, or `None` if it is healthy.
 fn fault(etcd: &Etcd<'_>, ip: Ipv4Addr) -> Option<Reason> {
     match etcd.is_healthy(ip) {
         Ok(true) => None,
         Ok(false) => Some("finds no majority".into()),
-        Err(error) => Some(unanswered(error)),
+        Err(error) => Some(request_failure(error)),
     }
 }
 
-/// A majority of an external etcd cluster answers, and this machine among it where it is a member.
+/// A health check that passes if a majority of the external etcd members is healthy. On an etcd node, the local member
+/// must be healthy too.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Healthy {
     pub members: BTreeMap<DnsName, Ipv4Addr>,
     pub own: Option<Ipv4Addr>,
-    /// The oldest etcd that kubeadm takes.
+    /// The oldest etcd version that kubeadm accepts.
     pub oldest: EtcdVersion,
     pub ca: Certificate,
     /// The path of the client's certificate and key, without their extensions.
@@ -57,8 +58,10 @@ pub struct Healthy {
 }
 
 impl Healthy {
-    /// A member that is too old for kubeadm is never ready. kubeadm's own check of that asks all members, where a majority
-    /// must be enough, and so only warns.
+    /// Runs the check once. Fails permanently if a member's version is too old for kubeadm.
+    ///
+    /// kubeadm's own version check is reduced to a warning, because it requires every member to respond and a quorum
+    /// must be enough.
     pub fn state(&self, host: &dyn Host) -> Attempt<Option<String>> {
         let credentials = match identity(host, &self.identity) {
             Ok(credentials) => credentials,
@@ -89,7 +92,8 @@ impl Healthy {
         let own_is_ill = ill.iter().any(|(ip, _)| Some(*ip) == self.own);
         let faults: Vec<Reason> = ill.into_iter().map(|(_, fault)| fault).collect();
         let faults = Reason::all(&faults);
-        // Each answer alone is by a majority; that most give it shows that one that fails is not missed.
+        // One healthy response already implies quorum. A healthy majority also shows that the cluster does not depend
+        // on a failing member.
         if well > all / 2 && !own_is_ill {
             return Attempt::Ready((well < all).then(|| format!("warning: {}", faults.text)));
         }

@@ -1,4 +1,4 @@
-//! etcd during bootstrap: how a member joins, whether the cluster is healthy, and whether a disk has data.
+//! Handles etcd during bootstrap: adds members, checks cluster health, and detects existing data on disk.
 
 pub mod external_member;
 pub mod health;

@@ -1,7 +1,8 @@
-//! The etcd member of a control plane that joins: the only part of a join that one machine at a time may do.
+//! Adds the stacked etcd member of a joining control plane node.
 //!
-//! kubeadm announces the member without a vote (a learner), writes its manifest, waits, and gives it its vote once it has
-//! caught up. What remains where kubeadm was interrupted is done here.
+//! This is the only part of a join that must run on one node at a time. kubeadm adds the member as a learner, writes
+//! its manifest, and promotes it once it has caught up. If kubeadm was interrupted, this module completes the remaining
+//! work.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -26,19 +27,19 @@ use model::paths::{ETCD_DATA, ETCD_MANIFEST, ETCD_MEMBER, ETCD_REMOVED, unit};
 use model::role::NodeSpec;
 use model::role::types::KubernetesVersion;
 
-const MOST_REMOVALS: usize = 3;
+const MAX_REMOVALS: usize = 3;
 const OTHERS_ARE_OFF: &str = "power the other control planes on: their consoles say what they wait for";
 const STARVED: &str = "`journalctl -b -u kubelet` and the containers' logs in /var/log/pods say why; the machine may be starved: raise [deadlines] kubeadm";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct JoinEtcd {
-    /// kubeadm's configuration, for the manifest of an etcd member that a power cut took away.
+    /// The kubeadm configuration, used to rewrite an etcd manifest that was lost in a power failure.
     pub config: FileSpec,
-    /// The kubelet's kubeconfig until it has its certificate.
+    /// The bootstrap kubeconfig, which the kubelet uses until it has its certificate.
     pub bootstrap: FileSpec,
 }
 
-/// Adds this machine's etcd member, or completes what an interrupted run had begun, and waits until it runs.
+/// Adds this node's etcd member, or resumes an interrupted attempt, and waits until the member is running.
 pub fn join(
     cx: &mut Context<'_>,
     join: &JoinEtcd,
@@ -67,7 +68,7 @@ pub fn join(
     lock.release_after(result)
 }
 
-/// Waits until no other machine changes etcd's members.
+/// Acquires the Lease that allows one node at a time to change the etcd membership.
 fn acquire<'a>(cx: &mut Context<'_>, client: &'a AdminClient<'a>) -> Result<Lock<'a>, StepError> {
     let (name, deadline) = (cx.spec.name.as_str(), cx.spec.deadlines.cluster);
     lease::acquire(client, lease::ETCD_JOIN, name, deadline, cx.waiting)
@@ -77,14 +78,14 @@ fn manifest_is_whole(host: &dyn Host) -> Result<bool, StepError> {
     Ok(read_text(host, ETCD_MANIFEST)?.is_some_and(|text| manifest::is_whole(&text)))
 }
 
-/// The members as another one lists them, and the address of that one.
+/// Returns the address of the first peer that responds, and its member list.
 fn members(etcd: &Etcd<'_>, spec: &NodeSpec) -> Result<(Ipv4Addr, Vec<Member>), Reason> {
     let role = spec.control_plane().expect("only control planes have etcd members");
     let mut reasons: Vec<Reason> = Vec::new();
     for peer in &role.peers {
         match etcd.members(*peer) {
             Ok(members) => return Ok((*peer, members)),
-            // The exact reason differs from one attempt to the next.
+            // Omit the details, which vary between attempts and would be reported each time.
             Err(KubeError::Unreachable { .. }) => reasons.push(format!("{peer} does not answer").into()),
             Err(error) => reasons.push(Reason::from(error).reworded(|error| format!("{peer}: {error}"))),
         }
@@ -95,13 +96,13 @@ fn members(etcd: &Etcd<'_>, spec: &NodeSpec) -> Result<(Ipv4Addr, Vec<Member>), 
     Err(Reason::all(&reasons).reworded(|all| format!("no etcd member answers: {all}")))
 }
 
-/// This machine's member, and the address of the member that lists it.
+/// Returns the address of the peer that responded, and this node's entry in its member list.
 fn own_member(etcd: &Etcd<'_>, spec: &NodeSpec) -> Option<(Ipv4Addr, Member)> {
     let (teller, members) = members(etcd, spec).ok()?;
     Some((teller, member_at(&members, spec.address())?.clone()))
 }
 
-/// The members, if this machine's is one of them and its data is here. Such a member is started, not removed.
+/// Returns the member list if this node is in it and has etcd data on disk. Such a member must be started, not removed.
 fn has_data(cx: &mut Context<'_>, etcd: &Etcd<'_>) -> Result<Option<Vec<Member>>, StepError> {
     let (host, spec) = (cx.host, cx.spec);
     if !exists(host, ETCD_MEMBER)? {
@@ -117,7 +118,7 @@ fn has_data(cx: &mut Context<'_>, etcd: &Etcd<'_>) -> Result<Option<Vec<Member>>
     Ok(member_at(&members, spec.address()).is_some().then_some(members))
 }
 
-/// Adds the member; called under the lock.
+/// Adds this node's member with kubeadm, after removing any previous member and data. The caller must hold the Lease.
 fn add(cx: &mut Context<'_>, etcd: &Etcd<'_>, part: &Part, lock: &Lock<'_>) -> Result<(), StepError> {
     let teller = wait_for_the_others(cx, etcd, lock)?;
     let (host, spec) = (cx.host, cx.spec);
@@ -129,7 +130,7 @@ fn add(cx: &mut Context<'_>, etcd: &Etcd<'_>, part: &Part, lock: &Lock<'_>) -> R
     files::remove(host, ETCD_DATA)?;
     let added = lock.fence(|meanwhile| kubeadm_phases::run_part(cx, "join", part, meanwhile))?;
     match added {
-        // kubeadm gave up or died: the member may start all the same.
+        // kubeadm failed or was killed after it wrote the manifest, so the member may still start.
         Err(error) if manifest_is_whole(host)? => {
             (cx.waiting)(&format!("waiting on for the member: {error}"))
         }
@@ -138,7 +139,8 @@ fn add(cx: &mut Context<'_>, etcd: &Etcd<'_>, part: &Part, lock: &Lock<'_>) -> R
     wait_until_it_runs(cx, etcd, Some(lock))
 }
 
-/// Waits until all other members run, as etcd takes no new one before. Returns the address of one of them.
+/// Waits until all other members are running, because etcd accepts no new member until then. Returns the address of one
+/// of them.
 fn wait_for_the_others(
     cx: &mut Context<'_>,
     etcd: &Etcd<'_>,
@@ -173,17 +175,17 @@ fn wait_for_the_others(
     )
 }
 
-/// Writes the manifest that kubeadm would have written, from the members that the others know: kubeadm itself asks the
-/// API for them, and the API needs this member.
+/// Writes the etcd manifest that kubeadm would have written, using the member list from a peer. `kubeadm join` cannot
+/// do this: it gets the members from the API server, which needs this member.
 fn write_manifest(cx: &mut Context<'_>, join: &JoinEtcd, members: &[Member]) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    // A kubelet that sees the manifest before it is complete would start another cluster.
+    // Stop the kubelet first. If it saw the manifest without the other members, it would start a new etcd cluster.
     host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
     files::write(host, &join.config)?;
     let path = join.config.path.display().to_string();
     let command = Command::new("kubeadm", ["init", "phase", "etcd", "local", "--config", &path]);
     let written = kubeadm::ended(host, spec, "init phase etcd local", &command, host.run(&command));
-    // The file has the bootstrap token.
+    // Remove the file even if kubeadm failed, because it contains the bootstrap token.
     written.and(files::remove(host, &join.config.path))?;
     let text = read_text(host, ETCD_MANIFEST)?.unwrap_or_default();
     let path = Path::new(ETCD_MANIFEST);
@@ -231,25 +233,26 @@ fn wait_until_it_runs(
     match waited {
         Ok(()) => Ok(()),
         Err(late) => {
-            // A member is not given up where the lease ended.
+            // Do not remove the member if the Lease was lost.
             lock.map_or(Ok(()), Lock::keep)?;
-            Err(give_up(cx, etcd, lock, late)?)
+            Err(abort_join(cx, etcd, lock, late)?)
         }
     }
 }
 
-/// Gives the member its vote, which kubeadm does unless it was interrupted before.
+/// Promotes this node's member if it is still a learner, which happens if kubeadm was interrupted. Returns whether the
+/// member was promoted.
 fn promoted(etcd: &Etcd<'_>, spec: &NodeSpec, lock: Option<&Lock<'_>>) -> Result<bool, StepError> {
     let Some((teller, own)) = own_member(etcd, spec).filter(|(_, own)| own.learner) else { return Ok(false) };
-    // etcd gives no vote to a member that has not caught up, so without the lease nothing is lost by it. A later run must not wait
-    // for the lease: its holder waits for this vote.
+    // Promotion is safe without the Lease, because etcd refuses to promote a learner that has not caught up. A resumed
+    // run must not wait for the Lease, because the Lease holder is waiting for this promotion.
     lock.map_or(Ok(()), Lock::check)?;
     Ok(etcd.promote(teller, own.id).is_ok())
 }
 
-/// Makes the error of a member that did not start in time. One that never started is taken out again, where the others
-/// can do without it.
-fn give_up(
+/// Builds the error for a member that did not start in time. Also removes the member if it has never started and the
+/// others have quorum without it.
+fn abort_join(
     cx: &mut Context<'_>,
     etcd: &Etcd<'_>,
     lock: Option<&Lock<'_>>,
@@ -261,13 +264,13 @@ fn give_up(
         own_member(etcd, spec).filter(|(teller, own)| !own.started && etcd.answers(*teller).is_ok());
     let Some((teller, own)) = never_started else { return Ok(StepError { cause, ..late }) };
     let before = read_text(host, ETCD_REMOVED)?.unwrap_or_default();
-    if before.lines().count() >= MOST_REMOVALS {
+    if before.lines().count() >= MAX_REMOVALS {
         return Ok(StepError::permanent(
-            format!("{cause}; it was added and taken out again {MOST_REMOVALS} times"),
+            format!("{cause}; it was added and taken out again {MAX_REMOVALS} times"),
             late.remedy,
         ));
     }
-    // A run that goes on with an earlier one's member has no lease yet.
+    // A run that resumed an earlier run's member does not hold the Lease yet.
     let role = spec.control_plane().expect("only control planes have etcd members");
     let client = AdminClient::new(host, spec, role)?;
     let taken = match lock {

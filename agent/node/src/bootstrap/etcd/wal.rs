@@ -1,9 +1,10 @@
-//! Whether etcd ever recorded anything on this disk.
+//! Inspects etcd's write-ahead log (WAL) to find out whether etcd ever stored anything on this disk.
 //!
-//! etcd makes the head of its write-ahead log in one piece, and writes its first entries, itself as a member among them,
-//! some tenths of a second later. Where the power goes in between, its next start takes the log for that of a member whom
-//! the others will tell of the cluster, and a first member waits for that without end: "no leader at term 0" (etcd 3.7.0).
-//! Such a log holds no entry, no vote and no term: it is as good as none.
+//! etcd creates the WAL header atomically. It writes the first entries, including its own membership, a few tenths of a
+//! second later. After a power loss in between, etcd restarts as a member that expects to learn the membership from its
+//! peers. The first member of a cluster then waits forever with "no leader at term 0" (etcd 3.7.0).
+//!
+//! Such a WAL has no entry, vote or term, so it is equivalent to no WAL.
 
 use std::io;
 use std::path::Path;
@@ -12,23 +13,23 @@ use host::Host;
 use host::error::StepError;
 use model::paths::ETCD_WAL;
 
-/// Named by the number of the log's file and of the first entry in it.
-const FIRST: &str = "0000000000000000-0000000000000000.wal";
-/// Bytes that are read of the log. Its head takes about a hundred.
-const START: usize = 4096;
+/// The name of the first WAL file: its sequence number and the index of its first entry.
+const FIRST_FILE: &str = "0000000000000000-0000000000000000.wal";
+/// How much of the WAL is read. The header takes about 100 bytes.
+const MAX_READ_BYTES: usize = 4096;
 
-/// Kinds of records, see storage/wal/wal.go of etcd.
+/// WAL record types, from etcd's storage/wal/wal.go.
 const METADATA: u8 = 1;
 const CRC: u8 = 4;
 const SNAPSHOT: u8 = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Log {
-    /// There is no log.
+    /// No WAL exists.
     Missing,
-    /// The log has a head alone.
+    /// The WAL has only a header.
     Blank,
-    /// The log has entries, or is not understood, and must never be removed.
+    /// The WAL has entries or cannot be parsed. It must never be removed.
     Written,
 }
 
@@ -41,15 +42,17 @@ fn read(host: &dyn Host) -> io::Result<Log> {
     if names.is_empty() {
         return Ok(Log::Missing);
     }
-    if names.iter().filter(|name| name.ends_with(".wal")).ne([FIRST]) {
+    if names.iter().filter(|name| name.ends_with(".wal")).ne([FIRST_FILE]) {
         return Ok(Log::Written);
     }
-    let start = host.read_start(&Path::new(ETCD_WAL).join(FIRST), START)?.unwrap_or_default();
+    let start = host.read_start(&Path::new(ETCD_WAL).join(FIRST_FILE), MAX_READ_BYTES)?.unwrap_or_default();
     Ok(if is_blank(&start) { Log::Blank } else { Log::Written })
 }
 
-/// Whether a log that begins like this has a whole head and nothing behind it. A record is its length, in the lowest seven
-/// bytes of eight, and as many zeros behind it as the lowest bits of the highest byte say; etcd fills the file with zeros.
+/// Whether a WAL that begins with `start` has a complete header and no other records.
+///
+/// Each record is preceded by an 8-byte frame. The low seven bytes hold the record's length. The low three bits of the
+/// high byte hold the number of padding bytes after the record. etcd fills the rest of the file with zeros.
 fn is_blank(start: &[u8]) -> bool {
     let mut rest = start;
     let mut seen = Vec::new();
@@ -63,7 +66,7 @@ fn is_blank(start: &[u8]) -> bool {
         let (Ok(length), Ok(whole)) = (usize::try_from(length), usize::try_from(length + padding)) else {
             return false;
         };
-        // Protocol buffers: the first field, a number, is the kind.
+        // A record is a protobuf message whose first field, a varint, is the record type.
         match behind.get(..length) {
             Some([0x08, kind @ (METADATA | CRC | SNAPSHOT), ..]) => seen.push(*kind),
             _ => return false,
@@ -92,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_alone_is_blank_and_whatever_else_is_not() {
+    fn only_a_header_without_entries_is_blank() {
         let head = [record(CRC, &[0x10, 0]), record(METADATA, &[7; 29]), record(SNAPSHOT, &[9; 12])].concat();
         let file = |records: &[u8]| [records, &[0; 200]].concat();
         assert!(is_blank(&file(&head)));
@@ -102,7 +105,7 @@ mod tests {
                 "a record of kind {kind}"
             );
         }
-        // Not etcd's, cut short, or of a length that no file has.
+        // Foreign data, truncated logs and impossible record lengths are not blank.
         let lengths =
             [u64::MAX, u64::MAX >> 8, 1 << 55].map(|n| [head.clone(), n.to_le_bytes().to_vec()].concat());
         for other in [&b""[..], b"somebody's", &[0; 200], &head, &head[..20], &file(&head[..16])] {

@@ -1,4 +1,4 @@
-//! containerd: /etc/containerd/config.toml and the registries' /etc/containerd/certs.d
+//! Configures containerd: /etc/containerd/config.toml and the registry settings in /etc/containerd/certs.d
 //! (<https://github.com/containerd/containerd/blob/main/docs/cri/config.md>, docs/hosts.md).
 
 use std::fmt::Write;
@@ -28,7 +28,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
         files.extend(hosts.into_iter().map(|(path, text)| FileSpec::public(path, text)));
     }
     files.extend(proxy);
-    // containerd goes on without its CRI plugin when that fails to load, for lack of inotify instances for example.
+    // containerd keeps running if its CRI plugin fails to load, for example if inotify instances are exhausted.
     let service = Service::new(unit::CONTAINERD, files)
         .answering("ctr", &["plugins", "ls"])
         .with_part("cri")
@@ -46,7 +46,7 @@ pub fn lacking(kubernetes: &Kubernetes, facts: &Facts) -> Option<(&'static str, 
     let Some((major, minor)) = facts.containerd else {
         return Some(("this image has no containerd that runs", "bake the image again"));
     };
-    let takes_logins = ContainerdVersion { major, minor } < WITHOUT_LOGINS;
+    let takes_logins = ContainerdVersion { major, minor } < REGISTRY_AUTH_REMOVED_IN;
     (!takes_logins && kubernetes.registries.iter().any(|registry| registry.login().is_some())).then_some((
         "this image's containerd takes no logins to registries from its configuration: 2.6 is the last that does",
         "bake the image with containerd 2.6 or older; or take `username` out of [[registries]] and give the pods `imagePullSecrets`",
@@ -59,13 +59,15 @@ pub struct ContainerdVersion {
     pub minor: u32,
 }
 
-/// The first version that is announced to know no `registry.configs` any more (containerd 2.4's
-/// pkg/deprecation/deprecation.go). Up to 2.4 it was put off with each release.
-const WITHOUT_LOGINS: ContainerdVersion = ContainerdVersion { major: 2, minor: 7 };
+/// The containerd version that is announced to remove `registry.configs` (pkg/deprecation/deprecation.go in containerd
+/// 2.4). Every release up to 2.4 postponed the removal.
+const REGISTRY_AUTH_REMOVED_IN: ContainerdVersion = ContainerdVersion { major: 2, minor: 7 };
 
-/// Brings a pulled layer on stable storage before containerd takes it for whole: else a power cut leaves an image with
-/// empty files. containerd knows the key from 1.7.14 on, and passes over it before; with it 2.1 and newer pull as 2.0 does,
-/// not by their transfer service.
+/// Makes containerd sync a pulled layer to disk before it marks the layer complete. Otherwise a power loss can leave an
+/// image with empty files.
+///
+/// containerd supports the key from 1.7.14, and older versions ignore it. With the key set, 2.1 and later pull as 2.0
+/// does instead of using the transfer service.
 const SYNC: &str = "image_pull_with_sync_fs = true";
 
 const CERTS_D: Folder = Folder(CONTAINERD_REGISTRIES);
@@ -74,10 +76,12 @@ fn server_of(host: &str) -> &str {
     if is_docker_hub(host) { "registry-1.docker.io" } else { host }
 }
 
-/// containerd's configuration: version 2 of its format for containerd 1.x, version 3 for 2.x. It holds the registries'
-/// passwords, each for its own host alone: the kubelet brings no login to containerd, and kubeadm's pulls bring none.
+/// Renders containerd's config.toml, in format version 2 for containerd 1.x and version 3 for 2.x.
 ///
-/// `restrict_oom_score_adj` is for system containers that may not lower a process's OOM score.
+/// The file contains the registry passwords, each scoped to its own host. They must be here, because neither the
+/// kubelet nor kubeadm passes credentials to containerd.
+///
+/// Set `restrict_oom_score_adj` in a system container that may not lower a process's OOM score.
 pub fn config(
     kubernetes: &Kubernetes,
     version: ContainerdVersion,
@@ -91,7 +95,7 @@ pub fn config(
     };
     let sandbox = quoted(sandbox_image);
     let at_least = |major, minor| version >= ContainerdVersion { major, minor };
-    // `bin_dir` went away in 2.3, and `bin_dirs` came with 2.1.
+    // `bin_dirs` was added in 2.1, and `bin_dir` was removed in 2.3.
     let plugins = if at_least(2, 1) { "bin_dirs = [\"/opt/cni/bin\"]" } else { "bin_dir = \"/opt/cni/bin\"" };
     let mut text = format!("{WRITTEN_BY}version = {format}\n");
     if version.major < 2 {
@@ -157,27 +161,28 @@ pub fn config(
     text
 }
 
-/// hosts.toml of one registry, and its CA. Neither is secret. `all` are those of the cluster file, by which its mirrors
-/// are trusted.
+/// Returns the hosts.toml and the CA file of one registry. Neither is secret. `all` lists every registry in the cluster
+/// file, and provides the TLS settings of the mirrors.
 pub fn registry_hosts(registry: &Registry, all: &[Registry]) -> Vec<(PathBuf, String)> {
     let mut files = vec![CERTS_D.hosts(registry, all)];
     files.extend(registry.ca.as_ref().map(|ca| (CERTS_D.authority(registry), ca.to_string())));
     files
 }
 
-/// The folder with a folder for each registry (<https://github.com/containerd/containerd/blob/main/docs/hosts.md>).
+/// A certs.d directory, which has one subdirectory for each registry
+/// (<https://github.com/containerd/containerd/blob/main/docs/hosts.md>).
 #[derive(Clone, Copy)]
 pub struct Folder(pub &'static str);
 
 impl Folder {
-    /// hosts.toml and its path.
+    /// Returns the path and the content of a registry's hosts.toml.
     pub fn hosts(self, registry: &Registry, all: &[Registry]) -> (PathBuf, String) {
         let mut text = String::from(WRITTEN_BY);
         let scheme = if registry.plain_http { "http" } else { "https" };
         let own = quoted(&format!("{scheme}://{}", server_of(&registry.host)));
         let _ = writeln!(text, "server = {own}");
         text.push_str(&self.trust(registry));
-        // Without any host containerd 1.7 calls the file invalid, and verifies as if it were not there.
+        // containerd 1.7 treats a file without a host entry as invalid, and ignores its TLS settings.
         if registry.mirrors.is_empty() {
             let _ = write!(text, "\n[host.{own}]\n");
             text.push_str("capabilities = [\"pull\", \"resolve\", \"push\"]\n");
@@ -189,7 +194,7 @@ impl Folder {
             if has_api_path(mirror) {
                 text.push_str("override_path = true\n");
             }
-            // Next to an http:// URL a setting of TLS makes containerd 1.7 ask by https.
+            // A TLS setting on an http:// URL would make containerd 1.7 use HTTPS.
             if mirror.starts_with("https://") {
                 text.push_str(&of_mirror(mirror, all).map(|own| self.trust(own)).unwrap_or_default());
             }
@@ -205,7 +210,7 @@ impl Folder {
         self.of(registry).join("ca.crt")
     }
 
-    /// The settings by which a host with its own `[[registries]]` is verified.
+    /// Renders the TLS verification settings from a host's `[[registries]]` entry.
     fn trust(self, registry: &Registry) -> String {
         let mut text = String::new();
         if registry.ca.is_some() {
@@ -218,8 +223,8 @@ impl Folder {
     }
 }
 
-/// Whether the mirror's URL has the path of its API, as a Harbor proxy project's `https://HOST/v2/PROJECT` has:
-/// containerd would append a second `/v2`.
+/// Whether the mirror's URL already includes the API path, like a Harbor proxy project's `https://HOST/v2/PROJECT`.
+/// Without `override_path`, containerd would append a second `/v2`.
 fn has_api_path(mirror: &str) -> bool {
     path_of(mirror).strip_prefix("v2/").is_some_and(|project| !project.is_empty())
 }

@@ -1,4 +1,4 @@
-//! CRI-O (crio.conf.d(5), containers-registries.conf(5)).
+//! Configures CRI-O and its registries (crio.conf.d(5), containers-registries.conf(5)).
 
 use std::fmt::Write;
 
@@ -42,12 +42,12 @@ pub fn lacking(facts: &Facts) -> Option<(&'static str, &'static str)> {
     ))
 }
 
-/// CRI-O's configuration: systemd as the only cgroup driver, kubeadm's sandbox image, and the usual folders of CNI.
+/// Renders CRI-O's configuration: the systemd cgroup driver, kubeadm's sandbox image and the standard CNI directories.
 ///
-/// The kubelet brings the login of an image's own registry; those of mirrors, and of what kubeadm pulls, CRI-O reads
-/// from the same file.
+/// The kubelet passes only the credentials for an image's own registry. CRI-O reads those for mirrors and for kubeadm's
+/// pulls from the same credentials file.
 ///
-/// `keeps_oom_scores` is for system containers that may not lower a process's OOM score.
+/// Set `keeps_oom_scores` in a system container that may not lower a process's OOM score.
 pub fn config(kubernetes: &Kubernetes, pause: &str, keeps_oom_scores: bool) -> String {
     let runtime = if keeps_oom_scores {
         format!(
@@ -82,7 +82,7 @@ plugin_dirs = [\"/opt/cni/bin/\"]
     )
 }
 
-/// registries.conf: mirrors in the order in which they are asked, the registry itself last.
+/// Renders registries.conf. CRI-O tries the mirrors in the listed order, and the registry itself last.
 pub fn registries(kubernetes: &Kubernetes) -> String {
     let mut text = String::from(WRITTEN_BY);
     for registry in &kubernetes.registries {
@@ -90,16 +90,16 @@ pub fn registries(kubernetes: &Kubernetes) -> String {
             text,
             "\n[[registry]]\nprefix = {0}\nlocation = {0}\ninsecure = {1}\n",
             quoted(&registry.host),
-            // Without TLS is what is called insecure here.
+            // In registries.conf, `insecure` also covers plain HTTP.
             registry.is_unverified()
         );
         for mirror in &registry.mirrors {
             let (host, path) = (host_of(mirror), path_of(mirror).trim_end_matches('/'));
-            // Harbor's proxy projects are given with the path of the API, which a location has not.
+            // The URL of a Harbor proxy project includes the API path /v2, which a `location` must omit.
             let path = if path == "v2" { "" } else { path.strip_prefix("v2/").unwrap_or(path) };
             let location = if path.is_empty() { host.to_owned() } else { format!("{host}/{path}") };
             let unverified = of_mirror(mirror, &kubernetes.registries).is_some_and(Registry::is_unverified);
-            // A location has no scheme.
+            // A `location` has no scheme, so an http:// mirror must be marked insecure.
             let insecure = mirror.starts_with("http://") || unverified;
             let _ = write!(
                 text,

@@ -1,7 +1,7 @@
-//! Docker: /etc/docker/daemon.json, containerd below it, and cri-dockerd between it and the kubelet.
+//! Configures Docker, the containerd that it runs on, and cri-dockerd, which connects it to the kubelet.
 //!
-//! Docker keeps its images in containerd's store (<https://docs.docker.com/engine/storage/containerd/>), in the namespace
-//! that the kubelet's side of containerd uses too, so the images that are baked in are there for both and once.
+//! Docker keeps its images in containerd's image store (<https://docs.docker.com/engine/storage/containerd/>), in the
+//! same namespace as containerd's CRI plugin. The preloaded images are therefore stored once and serve both runtimes.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -25,12 +25,12 @@ use model::role::{Kubernetes, NodeSpec, Registry};
 
 const CERTS_D: containerd::Folder = containerd::Folder(DOCKER_REGISTRIES);
 pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<FileSpec>) -> Vec<Step> {
-    let below = Service::new(unit::CONTAINERD, vec![FileSpec::public(CONTAINERD_CONFIG, containerd_alone())])
+    let below = Service::new(unit::CONTAINERD, vec![FileSpec::public(CONTAINERD_CONFIG, containerd_no_cri())])
         .answering("ctr", &["version"])
         .instead_of(&[unit::CRIO]);
     let mut files = vec![FileSpec::public(DOCKER_CONFIG, config(kubernetes, facts.keeps_oom_scores()))];
     files.extend(trust(kubernetes).into_iter().map(|(path, text)| FileSpec::public(path, text)));
-    // dockerd keeps no login of its own: the kubelet brings that of the image's registry with each pull.
+    // dockerd stores no credentials. The kubelet passes those of the image's registry with each pull.
     files.extend(logins_file(kubernetes));
     files.extend(proxy);
     let docker = Service::new(unit::DOCKER, files)
@@ -48,16 +48,19 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
     ]
 }
 
-/// The flags that this machine's kubelet needs for cri-dockerd. They are not in the cluster's KubeletConfiguration, as
-/// kubelets of other versions read that too: on a machine that joins, or after an update or a roll-back of this one.
+/// Returns the step that sets the kubelet flags for cri-dockerd on this node.
+///
+/// The flags are not in the cluster's KubeletConfiguration, because kubelets of other versions read it too: on a
+/// joining node, or on this node after an image update or a rollback.
 fn kubelet(version: KubernetesVersion) -> Step {
     let text = format!("{WRITTEN_BY}KUBELET_EXTRA_ARGS={}\n", kubelet_flags(version));
     let action = Reread { files: vec![FileSpec::public(KUBELET_FLAGS, text)], unit: unit::KUBELET };
     step("kubelet-flags", "exec and attach by a way that cri-dockerd knows", action)
 }
 
-/// cri-dockerd answers exec and attach with a URL without a scheme, which the kubelet's way of 1.36 and newer takes for
-/// https (Mirantis/cri-dockerd#569). An older kubelet does not know the gate, and would not start.
+/// Disables `ExtendWebSocketsToKubelet` on kubelet 1.36 and later. cri-dockerd returns exec and attach URLs without a
+/// scheme, which that feature treats as HTTPS (Mirantis/cri-dockerd#569). An older kubelet does not recognize the
+/// feature gate and would fail to start.
 fn kubelet_flags(version: KubernetesVersion) -> &'static str {
     if version.minor >= 36 { "--feature-gates=ExtendWebSocketsToKubelet=false" } else { "" }
 }
@@ -75,8 +78,10 @@ pub fn lacking(facts: &Facts) -> Option<(&'static str, &'static str)> {
     ))
 }
 
-/// The images that this machine cannot get: their registry wants a login, kubeadm's pulls bring none, and neither do those of
-/// cri-dockerd, which pulls the sandbox image by itself. All others are the kubelet's to pull.
+/// Returns a message and a remedy if required images are not preloaded and their registry needs credentials.
+///
+/// kubeadm pulls its images without credentials, and cri-dockerd does the same for the sandbox image. The kubelet pulls
+/// all other images, with credentials.
 pub fn lacking_images(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Option<(String, String)> {
     let host = host_of(kubernetes.images.image_repository.as_deref()?);
     let wants_login = |registry: &Registry| registry.host == host && registry.login().is_some();
@@ -101,23 +106,25 @@ pub fn lacking_images(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -
     })
 }
 
-/// containerd as docker's own package has it: without the kubelet's side.
-fn containerd_alone() -> String {
+/// Renders containerd's configuration with the CRI plugin disabled, as in Docker's own package.
+fn containerd_no_cri() -> String {
     format!("{WRITTEN_BY}version = 2\ndisabled_plugins = [\"io.containerd.grpc.v1.cri\"]\n")
 }
 
-/// The environment of cri-dockerd's unit.
+/// Renders the environment file of the cri-dockerd unit.
 fn environment(pause: &str) -> String {
     format!("{WRITTEN_BY}PAUSE_IMAGE={pause}\n")
 }
 
-/// dockerd's options (dockerd(8), "daemon configuration file"). Docker knows mirrors of Docker Hub only, refuses to
-/// start with one that has a path, and asks them without a login: a cluster file that says otherwise is refused.
+/// Renders /etc/docker/daemon.json (dockerd(8), "daemon configuration file").
 ///
-/// Docker's own bridge and firewall rules are off: pods have their network from CNI, and Docker's DROP
-/// policy for forwarded packets would cut them from the pods of other nodes.
+/// Docker supports mirrors only for Docker Hub, fails to start if a mirror URL has a path, and sends no credentials to
+/// mirrors. Validation rejects a cluster file that needs any of these.
 ///
-/// `keeps_oom_scores` is for system containers that may not lower a process's OOM score.
+/// Docker's bridge and firewall rules are disabled. Pods get their network from CNI, and Docker's DROP policy for
+/// forwarded packets would block traffic between pods on different nodes.
+///
+/// Set `keeps_oom_scores` in a system container that may not lower a process's OOM score.
 pub fn config(kubernetes: &Kubernetes, keeps_oom_scores: bool) -> String {
     let mirrors: Vec<String> =
         hub(kubernetes).flat_map(|hub| &hub.mirrors).map(|url| with_port(url)).collect();
@@ -153,8 +160,8 @@ fn hub(kubernetes: &Kubernetes) -> impl Iterator<Item = &Registry> {
     kubernetes.registries.iter().filter(|registry| is_docker_hub(&registry.host))
 }
 
-/// Docker asks a mirror by https first, and without TLS only at a port that was named, of a host that is called insecure
-/// (buildkit's util/resolver/resolver.go).
+/// Adds port 80 to an http:// mirror URL that has no port. Docker tries HTTPS first, and uses plain HTTP only if the
+/// port is explicit and the host is listed as insecure (buildkit's util/resolver/resolver.go).
 fn with_port(mirror: &str) -> String {
     match mirror.strip_prefix("http://") {
         Some(host) if !host.contains(':') => format!("{mirror}:80"),
@@ -162,8 +169,10 @@ fn with_port(mirror: &str) -> String {
     }
 }
 
-/// The files by which registries and mirrors are trusted. Docker finds a CA by the host that it asks; from 28 on a mirror
-/// shares docker.io's, unless a hosts.toml has one for each (moby's daemon/hosts.go), which older versions pass over.
+/// Returns the CA files and the hosts.toml that Docker needs to trust registries and mirrors.
+///
+/// Docker looks up a CA by the host that it connects to. From Docker 28, a mirror uses docker.io's CA unless a
+/// hosts.toml specifies one for each mirror (moby's daemon/hosts.go). Older versions ignore hosts.toml.
 pub fn trust(kubernetes: &Kubernetes) -> Vec<(PathBuf, String)> {
     let all = &kubernetes.registries;
     let with_mirrors = hub(kubernetes).filter(|hub| !hub.mirrors.is_empty());

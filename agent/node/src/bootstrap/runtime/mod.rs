@@ -1,5 +1,7 @@
-//! Container runtimes, one file each: its socket, its configuration, its services, and what an image without it lacks.
-//! All are in one image; the role file chooses, and the others do not run.
+//! Plans the setup of the container runtime.
+//!
+//! Each runtime has a module with its configuration, its services and its preflight check. One node image contains all
+//! runtimes. The role file selects one, and the others do not run.
 
 pub mod containerd;
 pub mod crio;
@@ -16,7 +18,8 @@ use model::render::{WRITTEN_BY, web_proxies};
 use model::role::types::RuntimeName;
 use model::role::{Kubernetes, NodeSpec};
 
-/// The sandbox image that kubeadm of this version wants (its constants.PauseVersion), where it could not be asked.
+/// Returns the sandbox image of this kubeadm version (its constants.PauseVersion). This is the fallback if kubeadm
+/// could not be queried.
 fn pause_image(kubernetes: &Kubernetes) -> String {
     let tag = match kubernetes.version.minor {
         ..34 => "3.10",
@@ -26,7 +29,7 @@ fn pause_image(kubernetes: &Kubernetes) -> String {
     format!("{}/pause:{tag}", kubernetes.images.image_repository.as_deref().unwrap_or("registry.k8s.io"))
 }
 
-/// The steps from a machine that has the programs to one whose runtime the kubelet can use.
+/// Returns the steps that configure and start the selected runtime for the kubelet.
 pub fn steps(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Vec<Step> {
     let pause = facts.pause_image.clone().unwrap_or_else(|| pause_image(kubernetes));
     let pause = pause.as_str();
@@ -39,7 +42,8 @@ pub fn steps(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Vec<Ste
     let file = FileSpec::public(CRICTL_CONFIG, crictl(socket(kubernetes.runtime)));
     steps.push(step("crictl", "crictl knows the runtime", Files(vec![file])));
     if uses_containerd_store(kubernetes.runtime) {
-        // Docker ignores containerd's pins, and Docker 29 lists the preloaded images to the kubelet's garbage collector.
+        // Docker ignores containerd's image pins, and Docker 29 exposes the preloaded images to the kubelet's garbage
+        // collector.
         let title = match kubernetes.runtime {
             RuntimeName::Docker => "preloaded images present (docker does not pin them)",
             _ => "preloaded images pinned",
@@ -49,7 +53,7 @@ pub fn steps(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Vec<Ste
     steps
 }
 
-/// What this image lacks for the runtime, and the remedy.
+/// Returns a message and a remedy if the node image lacks something that the selected runtime needs.
 pub fn lacking(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Option<(String, String)> {
     let program = match kubernetes.runtime {
         RuntimeName::Containerd => containerd::lacking(kubernetes, facts),
@@ -63,7 +67,7 @@ pub fn lacking(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Optio
     program.map(|(message, remedy)| (message.to_owned(), remedy.to_owned())).or_else(images)
 }
 
-/// /etc/crictl.yaml (<https://github.com/kubernetes-sigs/cri-tools/blob/master/docs/crictl.md>).
+/// Renders /etc/crictl.yaml (<https://github.com/kubernetes-sigs/cri-tools/blob/master/docs/crictl.md>).
 fn crictl(socket: &str) -> String {
     format!("{WRITTEN_BY}runtime-endpoint: {socket}\nimage-endpoint: {socket}\ntimeout: 10\n")
 }

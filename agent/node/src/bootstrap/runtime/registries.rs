@@ -1,4 +1,4 @@
-//! Registries and their mirrors for all runtimes: logins, CAs, and the names of Docker Hub.
+//! Provides the registry and mirror settings that all runtimes share: credentials, CAs and Docker Hub's host name.
 
 use std::path::{Path, PathBuf};
 
@@ -10,13 +10,13 @@ use model::render::{WRITTEN_BY, WRITTEN_BY_KEY};
 use model::role::shared::{basic, host_of};
 use model::role::{Kubernetes, Registry};
 
-/// The logins to registries as docker writes them ([`REGISTRY_LOGINS`], containers-auth.json(5)). Holds passwords. `None`
-/// where no registry needs a login.
+/// Renders the registry credentials in Docker's format ([`REGISTRY_LOGINS`], containers-auth.json(5)). The result
+/// contains passwords. Returns `None` if no registry has credentials.
 pub fn registry_logins(kubernetes: &Kubernetes) -> Option<String> {
     let mut logins = serde_json::Map::new();
     for registry in &kubernetes.registries {
         if let Some((username, password)) = registry.login() {
-            // Docker Hub's login goes by its old address.
+            // Docker Hub's credentials are stored under its legacy URL.
             let host =
                 if is_docker_hub(&registry.host) { "https://index.docker.io/v1/" } else { &registry.host };
             logins.insert(host.to_owned(), json!({ "auth": basic(username, password) }));
@@ -25,28 +25,30 @@ pub fn registry_logins(kubernetes: &Kubernetes) -> Option<String> {
     (!logins.is_empty()).then(|| pretty(&json!({ "auths": logins, WRITTEN_BY_KEY.0: WRITTEN_BY_KEY.1 })))
 }
 
-/// The file from which the kubelet brings logins to the runtime.
+/// Returns the credentials file that the kubelet reads and passes to the runtime.
 ///
-/// Not for containerd: containerd sends what the kubelet brings to each host that it asks for the image, mirrors too, so
-/// that a registry's password would reach its mirrors and a mirror's own login would not be used.
+/// Do not use it with containerd, which sends the kubelet's credentials to every host it tries, including mirrors. The
+/// registry's password would leak to its mirrors, and a mirror's own credentials would not be used.
 pub fn logins_file(kubernetes: &Kubernetes) -> Option<FileSpec> {
     registry_logins(kubernetes).map(|text| FileSpec::secret(REGISTRY_LOGINS, text))
 }
 
-/// The CA of a registry or a mirror for a runtime that trusts whatever lies in the host's folder below `folder`. Readers
-/// pass over the first line, by which a CA that the role file names no more is known as ours.
+/// Returns the CA file of a registry or mirror, for a runtime that trusts every certificate in `folder`/HOST.
+///
+/// The first line, which PEM parsers ignore, marks the file as written by Kindling. This lets the agent remove the file
+/// once the role file no longer lists the CA.
 pub fn marked_ca(folder: &str, registry: &Registry) -> Option<(PathBuf, String)> {
     let ca = registry.ca.as_ref()?;
     Some((Path::new(folder).join(&registry.host).join("ca.crt"), format!("{WRITTEN_BY}{ca}")))
 }
 
-/// The mirror's own entry in the cluster file: its CA, its login, and whether it is verified, are never those of the
-/// registry that it mirrors.
+/// Finds the mirror's own entry in the cluster file. A mirror never inherits the CA, the credentials or the TLS
+/// verification setting of the registry that it mirrors.
 pub fn of_mirror<'a>(mirror: &str, registries: &'a [Registry]) -> Option<&'a Registry> {
     registries.iter().find(|registry| registry.host == host_of(mirror))
 }
 
-/// Whether this is Docker Hub, which is called docker.io and answers at another address.
+/// Whether `host` is Docker Hub, which is named docker.io but served from a different address.
 pub fn is_docker_hub(host: &str) -> bool {
     host == "docker.io"
 }
