@@ -1,31 +1,32 @@
-//! The lines that the agent and the watcher print on the console, and their parser. Other releases read this format.
+//! Formats and parses the lines that the agent and the watcher print on the console. Other releases read this format.
 
 use std::fmt;
 
 use super::timestamps::{date_of, date_text, is_time};
 use crate::text::hidden::shown;
 
-/// One line on the console, for people and for `kindling up`, which reads a machine's progress from these lines.
+/// A progress line on the console. Operators read these lines, and `kindling up` parses them to follow a
+/// node's progress.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ConsoleLine {
-    /// Position of the step, from 1; 0 for the node as a whole.
+    /// The step number, starting at 1. A line about the whole node has 0.
     pub n: usize,
     pub total: usize,
-    /// The step's id, or the node's name for the node as a whole.
+    /// The step ID, or the node name in a line about the whole node.
     pub step: String,
     pub event: Event,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    /// A run of the agent, with the machine's clock in seconds since the epoch.
+    /// An agent run started. `at` is the node's clock in seconds since the epoch.
     Begun {
         run: u32,
         at: f64,
     },
     Started,
     Waiting(String),
-    /// The step's own work.
+    /// The step is doing its own work, as opposed to waiting for something else.
     Working(String),
     Done {
         seconds: f64,
@@ -46,7 +47,7 @@ impl fmt::Display for ConsoleLine {
             Event::Begun { run, at } => write!(f, "started (run {run}, {})", date_text(*at)),
             Event::Started => write!(f, "started"),
             Event::Waiting(what) => write!(f, "waiting: {}", shown(what)),
-            // The space at the end distinguishes work from a wait; other versions ignore it.
+            // The trailing space distinguishes `Working` from `Waiting`. Other releases ignore it.
             Event::Working(what) => write!(f, "waiting: {} ", shown(what)),
             Event::Done { seconds } => write!(f, "done ({seconds:.1} s)"),
             Event::Unchanged { seconds } => write!(f, "unchanged ({seconds:.1} s)"),
@@ -58,7 +59,7 @@ impl fmt::Display for ConsoleLine {
 }
 
 impl ConsoleLine {
-    /// Finds a console line in a line of a machine's serial log, where other text may stand before it.
+    /// Parses a console line from a line of a node's serial log. Any text before `kindling[` is ignored.
     pub fn parse(line: &str) -> Option<Self> {
         let line = &line[line.find("kindling[")?..];
         let (position, rest) = line.strip_prefix("kindling[")?.split_once("] ")?;
@@ -88,19 +89,19 @@ impl ConsoleLine {
     }
 }
 
-const TAKES: &str = "kindling-watcher: this machine holds the VIP";
+const VIP_ACQUIRED: &str = "kindling-watcher: this machine holds the VIP";
 
-const GIVES: &str = "kindling-watcher: this machine no longer holds the VIP";
+const VIP_RELEASED: &str = "kindling-watcher: this machine no longer holds the VIP";
 
-/// The console line about the VIP, for people and for `kindling report`.
+/// Returns the console line that reports whether this node owns the VIP. `kindling report` parses this line.
 pub fn vip_line(holds: bool) -> &'static str {
-    if holds { TAKES } else { GIVES }
+    if holds { VIP_ACQUIRED } else { VIP_RELEASED }
 }
 
-/// Finds [`vip_line`] in a line of a machine's serial log.
+/// Parses a [`vip_line`] from a line of a node's serial log. Returns whether the node owns the VIP.
 pub fn vip_of(line: &str) -> Option<bool> {
     let line = line.trim_end();
-    if line.ends_with(TAKES) { Some(true) } else { line.ends_with(GIVES).then_some(false) }
+    if line.ends_with(VIP_ACQUIRED) { Some(true) } else { line.ends_with(VIP_RELEASED).then_some(false) }
 }
 
 #[cfg(test)]
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_of_several_lines_stays_on_one() {
+    fn multi_line_failure_is_printed_on_one_line() {
         let line = ConsoleLine {
             n: 1,
             total: 1,

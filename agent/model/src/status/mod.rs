@@ -1,7 +1,7 @@
 //! Status: the outcome of every step, with its time, cause and remedy.
 //!
-//! A second run, or a run after a power cut, continues from this record: it is on stable storage before and after
-//! each effect of a step.
+//! The next agent run resumes from this record, even after a power failure. The record is therefore synced to
+//! disk before and after each change that a step makes.
 
 mod console;
 pub mod exit;
@@ -24,42 +24,42 @@ pub struct Status {
     pub node: String,
     pub role: String,
     pub state: State,
-    /// Seconds since the epoch of the start of the last run.
+    /// The start time of the last run, in seconds since the epoch.
     pub started: u64,
-    /// Seconds that the last run took so far.
+    /// The duration of the last run so far, in seconds.
     pub seconds: f64,
-    /// Processor time of the agent itself in the last run, without the programs that it ran.
+    /// The agent's CPU time in the last run, excluding child processes.
     #[serde(default)]
     pub cpu_seconds: f64,
-    /// The most memory that the agent itself had resident in the last run, in MiB.
+    /// The agent's peak resident memory in the last run, in MiB, excluding child processes.
     #[serde(default)]
     pub memory_mb: f64,
-    /// How often the agent ran on this machine.
+    /// The number of agent runs on this node.
     pub runs: u32,
-    /// "systemd-nspawn" and the like, if the node runs in a system container.
+    /// The container type, such as "systemd-nspawn", if the node runs in a system container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<Image>,
-    /// What the machine joined its cluster with and must keep, none of it secret; empty before the join, and after one
-    /// by an image that did not record it. `node::joined` has the names.
+    /// The settings that must not change after the node has joined. None of them is secret. `node::bootstrap::joined`
+    /// defines the keys. Empty before the join, or if the node joined with an image that did not record the settings.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub joined: BTreeMap<String, String>,
     pub steps: Vec<StepRecord>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<Failure>,
-    /// The last [`HISTORY`] moments of all runs on this machine.
+    /// The last [`MAX_HISTORY_ENTRIES`] events of all runs on this node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<Moment>,
-    /// The times since boot at which this machine took the VIP or gave it up; `kindling status --json` adds them.
+    /// The times since boot that this node acquired or released the VIP. `kindling status --json` fills in this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub vip: Vec<VipMove>,
 }
 
-/// The version of the record, which changes when the meaning of a field does.
+/// The format version of the record. It changes when the meaning of a field changes.
 const VERSION: u32 = 1;
 
-/// The reason why this version of Kindling cannot continue from a file.
+/// Why this version of Kindling cannot resume from a status record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     #[error("it is of version {0}, and this image knows version {VERSION}")]
@@ -68,32 +68,31 @@ pub enum RecordError {
     Damaged(String),
 }
 
-/// The greatest number of moments, enough for some twenty long runs: a machine that fails for a week must not fill
-/// its disk.
-const HISTORY: usize = 600;
+/// The history limit, enough for about twenty long runs. It keeps a node that fails for a week from filling its disk.
+const MAX_HISTORY_ENTRIES: usize = 600;
 
-/// One moment by both clocks of a machine.
+/// A point in time, by both the wall clock and the uptime of a node.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Clock {
     /// Seconds since the epoch.
     pub at: f64,
-    /// Seconds since the kernel's start.
+    /// Seconds since boot.
     pub up: f64,
 }
 
-/// One moment of a run.
+/// A timestamped event in an agent run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Moment {
     pub run: u32,
-    /// Seconds since the epoch, by this machine's clock.
+    /// Seconds since the epoch, by this node's clock.
     pub at: f64,
-    /// Seconds since the kernel's start, which do not jump when the clock is corrected.
+    /// Seconds since boot. This value does not jump when the clock is corrected.
     pub up: f64,
-    /// The position of the step, as in [`ConsoleLine`].
+    /// The step number, as in [`ConsoleLine`].
     pub n: usize,
     pub step: String,
     pub event: MomentKind,
-    /// The text of a wait, of the current work, or of a failure's cause.
+    /// The reason for a wait, a description of the current work, or the cause of a failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
     /// Whether the text of a [`MomentKind::Waiting`] describes the step's own work instead of a wait.
@@ -101,7 +100,7 @@ pub struct Moment {
     pub works: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
-    /// The outcome of a step that ended.
+    /// The duration of a finished step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds: Option<f64>,
 }
@@ -116,7 +115,7 @@ pub enum MomentKind {
     Failed,
 }
 
-/// A moment at which the machine took the VIP or gave it up.
+/// An event in which the node acquired or released the VIP.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct VipMove {
     pub at: f64,
@@ -142,19 +141,19 @@ pub struct StepRecord {
     pub at: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seconds: Option<f64>,
-    /// The reason of a wait, or the step's result.
+    /// The reason for a wait, the step's result, or the cause of its failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
-    /// How often this step began to act on this machine; more than once after a failure or a power cut.
+    /// How many times this step started its action. A failure or a power loss can cause more than one start.
     #[serde(default)]
     pub begun: u32,
-    /// How often this step finished its action.
+    /// How many times this step finished its action.
     #[serde(default)]
     pub changed: u32,
-    /// Whether the step began to act and did not finish.
+    /// Whether the step started its action and did not finish it.
     #[serde(default)]
     pub half: bool,
-    /// Whether the step was complete at least once.
+    /// Whether the step has completed at least once.
     #[serde(default)]
     pub completed: bool,
 }
@@ -164,9 +163,9 @@ pub struct StepRecord {
 pub enum StepState {
     Pending,
     Running,
-    /// The host was changed.
+    /// The step changed the host.
     Done,
-    /// The host matched already.
+    /// The host was already in the desired state.
     Unchanged,
     Failed,
 }
@@ -176,11 +175,11 @@ pub struct Failure {
     pub step: String,
     pub cause: String,
     pub remedy: String,
-    /// Whether the unit tries again by itself, because waiting can help.
+    /// Whether the failure is transient, so that the unit retries automatically.
     pub retry: bool,
 }
 
-/// Ids of the steps by which something is decided.
+/// The IDs of the steps that other code looks up in the status record.
 pub mod step_id {
     pub const PREFLIGHT: &str = "preflight";
     pub const INIT: &str = "init";
@@ -227,8 +226,8 @@ impl Status {
         serde_json::from_value(value).map_err(damaged)
     }
 
-    /// The record of a run that begins, `started` in seconds since the epoch, with the results of earlier runs on
-    /// this machine.
+    /// Creates the record of a new run, and carries over the results of previous runs from `before`.
+    /// `started` is in seconds since the epoch.
     pub fn begin(before: Option<Self>, node: String, role: String, started: u64) -> Self {
         let runs = before.as_ref().map_or(0, |status| status.runs) + 1;
         let (joined, steps, history) =
@@ -253,18 +252,18 @@ impl Status {
         }
     }
 
-    /// Whether the machine of this record is in its cluster. An image that did not record what the machine joined with
-    /// left only the steps.
+    /// Whether the node has joined its cluster. Images that did not record `joined` are covered by checking
+    /// for a completed init or join step.
     pub fn has_joined(&self) -> bool {
         let completed = self.steps.iter().filter(|step| step.completed);
         !self.joined.is_empty()
             || completed.map(|step| step.id.as_str()).any(|id| matches!(id, step_id::INIT | step_id::JOIN))
     }
 
-    /// Adds a moment, and removes the oldest if there are too many.
+    /// Appends an event to the history, and drops the oldest events beyond the limit.
     pub fn remember(&mut self, moment: Moment) {
         self.history.push(moment);
-        let surplus = self.history.len().saturating_sub(HISTORY);
+        let surplus = self.history.len().saturating_sub(MAX_HISTORY_ENTRIES);
         self.history.drain(..surplus);
     }
 

@@ -7,13 +7,13 @@ use time::{OffsetDateTime, PrimitiveDateTime};
 const DATE: &[BorrowedFormatItem<'_>] =
     format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
 
-/// Whether a number can be seconds on a clock or of a run: from 0 to 300 years. What a node says may be damaged, or written to do
-/// harm.
+/// Whether `seconds` is a plausible timestamp or duration: from 0 to about 300 years. Data from a node may be
+/// corrupt or malicious.
 pub fn is_time(seconds: f64) -> bool {
     (0.0..1e10).contains(&seconds)
 }
 
-/// Whether every number of a record, most of which are times, can be one.
+/// Whether the absolute value of every number in `record` passes [`is_time`]. Most numbers in a record are times.
 pub fn has_times(record: &serde_json::Value) -> bool {
     match record {
         serde_json::Value::Number(number) => number.as_f64().is_some_and(|number| is_time(number.abs())),
@@ -23,7 +23,7 @@ pub fn has_times(record: &serde_json::Value) -> bool {
     }
 }
 
-/// `2026-11-24T23:12:01.250Z`
+/// Formats seconds since the epoch, for example as `2026-11-24T23:12:01.250Z`.
 pub fn date_text(at: f64) -> String {
     let date = OffsetDateTime::from_unix_timestamp_nanos((at * 1e3).round() as i128 * 1_000_000);
     date.ok().and_then(|date| date.format(DATE).ok()).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! The agent's run on a real machine: from the role file to the exit code.
+//! Implements `kindling apply`: loads the role file, gathers the facts, then plans and runs the bootstrap steps.
 
 use std::io::Write;
 use std::path::Path;
@@ -27,7 +27,7 @@ use model::role::{NodeSpec, emulated};
 use model::status::{ConsoleLine, Event, Failure, Moment, State, Status, exit};
 use model::text::input::Report;
 
-/// Brings this machine up as its role file says; returns the exit code.
+/// Bootstraps this node as its role file specifies. Returns the exit code.
 pub fn run(role_file: &Path) -> u8 {
     let host = Linux::default();
     let mut lines = Lines::new();
@@ -35,7 +35,7 @@ pub fn run(role_file: &Path) -> u8 {
     if let Err(error) = fallback::restore_slot(&host) {
         log::warn!("{error}");
     }
-    // Before the role file can be refused.
+    // Do this first: if the role file is refused, the operator must be able to boot with a previous seed.
     if let Err(error) = previous_seeds::forget(&host) {
         log::warn!("{error}");
     }
@@ -48,16 +48,16 @@ pub fn run(role_file: &Path) -> u8 {
         }
         Err(report) => return bad_role_file(&host, &mut lines, &report),
     };
-    if let Err(error) = keep_seed(&host) {
+    if let Err(error) = sync_seed(&host) {
         log::warn!("{error}");
     }
-    // After a failure all nodes of a starved cluster would come back at the same moment.
+    // Add jitter after a failure. Otherwise all nodes of an overloaded cluster would retry at the same time.
     if status_record::earlier(&host).is_ok_and(|s| s.is_some_and(|s| s.state == State::Failed)) {
         host.sleep(Duration::from_secs_f64(3.0 * host.random()));
     }
-    // Preflight reports a seed of another cluster. Nothing before it may act on that seed.
+    // Preflight reports a seed from another cluster. Nothing that runs before preflight may act on such a seed.
     let accepted = identity::accepted(&host, spec.clone()).ok();
-    // At once, as other machines wait for the answer.
+    // Start the peer server early, because other nodes wait for its response.
     if let Some(spec) = &accepted
         && let Err(error) = peer_server::open(spec, Path::new("/"))
     {
@@ -66,14 +66,14 @@ pub fn run(role_file: &Path) -> u8 {
             model::ports::WAITING_ROOM
         );
     }
-    // The next renewal may be a day away.
+    // Recover from an interrupted certificate renewal here, because the next renewal may be a day away.
     if let Err(error) = renewal::restore_certs(&host) {
         log::warn!("{error}");
     }
     if let Err(error) = manifests::restore_manifests(&host) {
         log::warn!("{error}");
     }
-    // Before anything else starts etcd.
+    // Finish a pending snapshot restore before anything else starts etcd.
     if let Some(spec) = &accepted
         && let Err(error) = restore::finish(&host, spec, &mut |what| log::info!("waiting: {what}"))
     {
@@ -99,7 +99,7 @@ pub fn run(role_file: &Path) -> u8 {
     guestinfo::running(&host);
     banner::running(&host, &spec, facts.image.as_ref());
     let steps = plan(&spec, &facts);
-    // The question takes three seconds, and needs no step before it.
+    // Start the VIP conflict probe in the background: it takes three seconds and depends on no earlier step.
     for step in &steps {
         if let Action::VipFree(question) = &step.action {
             host.ask_link_ahead(&question.interface, question.addresses());
@@ -111,8 +111,9 @@ pub fn run(role_file: &Path) -> u8 {
     status.exit_code()
 }
 
-/// Has what cloud-init wrote outlive a power cut. It writes once what the seed has, and syncs nothing.
-fn keep_seed(host: &dyn Host) -> Result<(), StepError> {
+/// Syncs the files that cloud-init wrote from the seed, so that they survive a power failure. cloud-init
+/// writes them only once and does not sync them.
+fn sync_seed(host: &dyn Host) -> Result<(), StepError> {
     if exists(host, SEED)? && !exists(host, SEED_IS_READ)? {
         host.sync();
         let mark = Path::new(SEED_IS_READ);
@@ -121,13 +122,13 @@ fn keep_seed(host: &dyn Host) -> Result<(), StepError> {
     Ok(())
 }
 
-/// The machine's facts; the network has a minute to give this machine its address.
+/// Gathers this node's facts. Waits up to a minute for the node's address to appear on an interface.
 pub fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
     let mut last = Facts::gather(spec, host)?;
     if last.interface_of(spec.address()).is_none() {
         let retry_policy = RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(60) };
         let address = spec.address();
-        // Preflight reports whether the address came.
+        // Ignore a timeout: preflight reports a missing address.
         let _ = wait(
             host,
             retry_policy,
@@ -150,7 +151,7 @@ pub fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
     Ok(last)
 }
 
-/// Reports a wrong role file as any other failure: on the console, in the journal, in the status file.
+/// Reports an invalid role file like any other failure: on the console, in the journal and in the status file.
 fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> u8 {
     let cause = report.to_string();
     let remedy = "nothing was changed on this machine; render the seed again and boot with it".to_owned();
@@ -162,11 +163,11 @@ fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> u8 {
         event: Event::Failed { cause: cause.clone(), remedy: remedy.clone() },
     };
     lines.on_line(&line);
-    // A trial by hand does not change this machine's state.
+    // A manual run must not change this node's recorded status.
     if !systemd_journal_logger::connected_to_journal() {
         return exit::CONFIG;
     }
-    // A wrong role file must not cost the record of earlier runs, nor one that cannot be read now.
+    // Preserve the record of previous runs. If that record is unreadable, do not overwrite it.
     let before = status_record::earlier(host);
     let is_known = before.is_ok();
     let mut status = Status::begin(before.ok().flatten(), node, String::new(), host.wall_clock());

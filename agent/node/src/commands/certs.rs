@@ -1,4 +1,4 @@
-//! `kindling certs` and `kindling certs renew`.
+//! Implements `kindling certs` and `kindling certs renew`.
 
 use std::path::{Path, PathBuf};
 
@@ -94,7 +94,7 @@ fn days(entry: &Entry, now: OffsetDateTime) -> Option<i64> {
 
 fn renew(role_file: &Path, left: u8, now: bool) -> u8 {
     let host = Linux::default();
-    // First, as a reset may be removing what is read next.
+    // Take the lock first, because a reset may be removing the files that are read next.
     let _lock = match wait_for_lock(&host, "certs renew") {
         Ok(lock) => lock,
         Err(error) => return failed(&error),

@@ -1,4 +1,4 @@
-//! `kindling import-images`.
+//! Implements `kindling import-images`, which imports new container image archives.
 
 use crate::system::images;
 use model::status::exit;

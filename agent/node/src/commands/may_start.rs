@@ -1,4 +1,4 @@
-//! `kindling may-start`.
+//! Implements `kindling may-start`, the check that runs before the kubelet or etcd starts.
 
 use std::path::Path;
 
@@ -10,10 +10,11 @@ use host::role_file::load_here;
 use model::paths::ROLE_FILE;
 use model::status::exit;
 
-/// `kindling may-start`: the exit code tells the unit of the kubelet or of etcd whether to go on. What cannot be known is no reason to stay off.
+/// Returns the exit code that allows or prevents the start of the kubelet or etcd unit. An inconclusive check
+/// allows the start.
 pub fn may_start() -> u8 {
     let host = Linux::default();
-    // A join goes through states that look the same.
+    // Skip the check until the node has joined, because a join in progress can look like a removed etcd member.
     if !status_record::earlier(&host).is_ok_and(|status| status.is_some_and(|status| status.has_joined())) {
         return exit::DONE;
     }

@@ -1,4 +1,4 @@
-//! A plan as text, for people.
+//! Implements `kindling plan`, which prints the bootstrap steps without running them.
 
 use std::path::Path;
 
@@ -12,7 +12,8 @@ use host::role_file::load_here;
 use model::role::{NodeSpec, emulated};
 use model::status::exit;
 
-/// Every step, every command and every file. Of a secret file only its length is shown.
+/// Prints every step with its commands and files. For a file with secrets, prints the line count instead of
+/// the content.
 pub fn print_plan(spec: &NodeSpec, facts: &Facts, short: bool) {
     println!("{} ({}) of cluster {}", spec.name, spec.role_name(), spec.cluster);
     for (n, step) in plan(spec, facts).iter().enumerate() {
@@ -39,7 +40,7 @@ pub fn print_plan(spec: &NodeSpec, facts: &Facts, short: bool) {
     }
 }
 
-/// `kindling plan` on a node: its own role file and its own facts.
+/// Prints the plan for this node, from its role file and its facts. Returns the exit code.
 pub fn plan_here(role_file: &Path, short: bool) -> u8 {
     let spec = match load_here(role_file, &Linux::default()) {
         Ok((spec, _)) => spec,

@@ -1,4 +1,4 @@
-//! `kindling reset`.
+//! Implements `kindling reset`.
 
 use super::support::{failed, lock};
 use crate::reset::Reset;
@@ -11,7 +11,7 @@ use model::paths::unit;
 use model::role::emulated;
 use model::status::exit;
 
-/// `kindling reset`: without `yes` it only prints what would be done.
+/// Resets this node and returns the exit code. Without `yes`, only prints what would be done.
 pub fn reset(reset: &Reset, yes: bool) -> u8 {
     let host = Linux::default();
     let spec = match load(&reset.role_file) {
@@ -23,7 +23,7 @@ pub fn reset(reset: &Reset, yes: bool) -> u8 {
                 Err(error) => return failed(&error),
             };
             let mut spec = emulated::suit(spec, host::emulated::here());
-            // Missing keys were removed by an earlier reset that was interrupted, and its later parts need none.
+            // Ignore missing keys: an interrupted reset removed them, and the remaining reset steps do not need them.
             restore_keys(&mut spec, &host);
             spec
         }
@@ -41,7 +41,7 @@ pub fn reset(reset: &Reset, yes: bool) -> u8 {
             Err(error) => failed(&error),
         };
     }
-    // An agent that still brings this node up would undo it. It has the lock until it has stopped.
+    // Stop the agent first. A bootstrap in progress would undo the reset, and holds the node lock until it stops.
     if let Err(error) = host.run(&systemd::command(Action::Stop, unit::AGENT)) {
         return failed(&error.into());
     }

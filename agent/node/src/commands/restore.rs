@@ -1,4 +1,4 @@
-//! `kindling restore`, and the recovery of the other nodes after it.
+//! Implements `kindling restore`, and the recovery of the other nodes after a restore.
 
 use std::path::PathBuf;
 
@@ -24,7 +24,7 @@ pub struct RestoreOptions {
     role_file: PathBuf,
 }
 
-/// Without `--yes` it only prints what would be done.
+/// Restores etcd from a snapshot and returns the exit code. Without `--yes`, only prints what would be done.
 pub fn restore(options: &RestoreOptions) -> u8 {
     let host = Linux::default();
     if matches!(exists(&host, &options.role_file), Ok(false)) {
@@ -62,7 +62,8 @@ pub fn restore(options: &RestoreOptions) -> u8 {
     }
 }
 
-/// Starts this node's programs anew if another machine has restored the cluster. Returns the exit code, or `None` where none has.
+/// Restarts this node's components if the cluster was restored from a snapshot on another node. Returns the
+/// exit code, or `None` if no restore is pending.
 pub fn recover_after_restore(host: &Linux, spec: &NodeSpec) -> Option<u8> {
     let restore = match PendingRestore::detect(host, spec) {
         Ok(pending) => pending?,

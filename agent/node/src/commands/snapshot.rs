@@ -1,4 +1,4 @@
-//! `kindling snapshot` and `kindling restore`.
+//! Implements `kindling snapshot now` and `kindling snapshot list` on a node.
 
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ pub struct Now {
 }
 
 impl Now {
-    /// Takes a snapshot of this machine's member of etcd.
+    /// Takes a snapshot of the local etcd member. Returns the exit code.
     pub fn run(&self) -> u8 {
         now(&self.role_file, self.if_due)
     }
@@ -49,7 +49,7 @@ fn now(role_file: &Path, if_due: bool) -> u8 {
         Ok(None) => println!("no snapshot is due"),
         Err(error) => return failed(error),
     }
-    // The timer tries again in an hour what is not copied by then.
+    // If a copy fails, the timer retries it in an hour.
     let copied = copy(&host, &spec);
     if let (Ok(count @ 1..), Some(target)) = (&copied, spec.snapshots.target()) {
         println!("{count} copied into {target}");
@@ -62,7 +62,7 @@ fn now(role_file: &Path, if_due: bool) -> u8 {
     copied.map_or_else(|error| failed(&error), |_| exit::DONE)
 }
 
-/// Lists the snapshots on this machine.
+/// Lists the snapshots on this node.
 pub fn show(json: bool) -> u8 {
     let list = match all(&Linux::default()) {
         Ok(list) => list,

@@ -1,4 +1,4 @@
-//! `kindling status` on a node.
+//! Implements `kindling status` on a node.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use host::linux::Linux;
 use model::paths::STATUS_FILE;
 use model::status::{State, exit};
 
-/// `kindling status`: prints the record, waiting for its end if asked to.
+/// Prints the status record and returns the exit code. With `wait_seconds`, first waits up to that long for
+/// the agent to finish or fail permanently.
 pub fn status(json: bool, wait_seconds: Option<u64>) -> u8 {
     let host = Linux::default();
     let deadline = Duration::from_secs(wait_seconds.unwrap_or(0));

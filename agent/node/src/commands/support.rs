@@ -1,4 +1,4 @@
-//! What the commands share: loading the role file, taking the node lock, and reporting an error.
+//! Provides the helpers that the commands share: loading the role file, taking the node lock, and reporting an error.
 
 use std::fs::File;
 use std::path::Path;
@@ -14,20 +14,21 @@ use model::paths::LOCK;
 use model::role::{NodeSpec, emulated};
 use model::status::exit;
 
-/// Takes the machine's lock for `kindling COMMAND`, or prints why it cannot. Each command that changes the machine has the
-/// lock while it runs: the agent's run, a renewal of certificates, a reset. It is not waited for.
+/// Takes the node lock for `kindling COMMAND` without waiting, or prints why it cannot.
+///
+/// Every command that changes the node holds this lock, for example an agent run, a certificate renewal or a reset.
 pub fn lock(command: &str) -> Option<Flock<File>> {
     let lock = lock_at(Path::new(LOCK), command);
     lock.inspect_err(|error| eprintln!("kindling: {error}\n  remedy: {}", error.remedy)).ok()
 }
 
-/// Prints why a command failed and what helps, and returns its exit code.
+/// Prints the error and its remedy, and returns the matching exit code.
 pub fn failed(error: &StepError) -> u8 {
     eprintln!("kindling: {error}\n  remedy: {}", error.remedy);
     if error.retry { exit::FAILED } else { exit::CONFIG }
 }
 
-/// This machine's spec for a command; or the exit code, after every error in the role file was printed.
+/// Loads this node's spec from the role file. On failure, prints every error and returns the exit code.
 pub fn spec_here(role_file: &Path, host: &dyn Host) -> Result<NodeSpec, u8> {
     match load_here(role_file, host) {
         Ok((spec, _)) => {
@@ -41,8 +42,8 @@ pub fn spec_here(role_file: &Path, host: &dyn Host) -> Result<NodeSpec, u8> {
     }
 }
 
-/// As [`lock`], for the commands of timers, which wait for it: timers that are overdue all elapse at once, and the next try of a renewal
-/// would be a day later.
+/// Like [`lock`], but waits for the lock. Commands that timers start use this, because overdue timers all
+/// fire at once, and a failed certificate renewal is not retried until the next day.
 pub fn wait_for_lock(host: &dyn Host, command: &str) -> Result<Flock<File>, StepError> {
     await_lock(host, Path::new(LOCK), command, &mut |line| eprintln!("waiting: {line}"))
 }

@@ -1,4 +1,4 @@
-//! `kindling take-turns`.
+//! Implements `kindling take-turns`, the agent that performs this node's part of a cluster upgrade.
 
 use std::time::Duration;
 
@@ -22,10 +22,11 @@ use model::role::NodeSpec;
 use model::status::exit;
 use model::upgrade::{DesiredState, Phase};
 
-/// The time in which the conductor tells machines without a Node of the end, and gives its Lease back.
-const LAST_WORDS: Duration = Duration::from_secs(10);
+/// The delay before the process exits. It lets the coordinator release its Lease, and notify the hosts
+/// without a Node object that the upgrade has finished.
+const SHUTDOWN_DELAY: Duration = Duration::from_secs(10);
 
-/// Takes part until nothing is left to do; the unit's timer looks again later. Returns the exit code.
+/// Takes part in an upgrade until no work is left, then returns the exit code. The unit's timer checks again later.
 pub fn run_upgrade_agent() -> u8 {
     let host = Linux::default();
     let spec = match spec_here(ROLE_FILE.as_ref(), &host) {
@@ -33,11 +34,11 @@ pub fn run_upgrade_agent() -> u8 {
         Err(code) => return code,
     };
     let is_node = spec.kubernetes().is_some();
-    // Without it this machine is no node yet.
+    // Without kubelet.conf, this node has not joined the cluster yet.
     if is_node && !exists(&host, KUBELET_CONF).unwrap_or(false) {
         return exit::DONE;
     }
-    // This is what asks the cluster once a minute.
+    // Check for a restore and for a snapshot request here, because this command already polls the cluster every minute.
     if is_node && let Some(code) = recover_after_restore(&host, &spec) {
         return code;
     }
@@ -52,7 +53,7 @@ pub fn run_upgrade_agent() -> u8 {
                 return exit::DONE;
             }
         }
-        // A version that is staged is only forgotten: the loader does not know of it.
+        // After an abort, removing the staged kernel is enough: the boot loader has no entry for the staged image.
         Some(UpgradeState { phase: Phase::Done, upgrade_spec, .. })
             if upgrade_spec.desired_state == DesiredState::Abort =>
         {
@@ -60,7 +61,8 @@ pub fn run_upgrade_agent() -> u8 {
         }
         _ => return exit::DONE,
     }
-    // After the reboot the agent would refuse the seed, and the node would roll back.
+    // Do not upgrade with another cluster's seed: after the reboot, the agent would refuse it and the node
+    // would roll back.
     if let Ok((seed, _)) = host::role_file::load(ROLE_FILE.as_ref())
         && let Err(error) = identity::check(&host, &seed)
     {
@@ -83,15 +85,17 @@ pub fn run_upgrade_agent() -> u8 {
     std::thread::spawn(move || coordinate(&copy));
     let with_node_lock = || lock("upgrade").map(|lock| -> Box<dyn std::any::Any> { Box::new(lock) });
     NodeUpgrader { host: &host, spec: &spec, facts: &facts, with_node_lock: &with_node_lock }.run();
-    host.sleep(LAST_WORDS);
+    host.sleep(SHUTDOWN_DELAY);
     exit::DONE
 }
 
-/// On a control plane, conducts until this process ends. An upgrade may go on so soon after a stop that only one of the two threads saw
-/// it: neither may outlive the other, as the timer starts no unit that still runs.
+/// Runs the coordinator on a control plane node until the process exits.
+///
+/// An upgrade can resume so soon after a stop that only one of the two threads, coordinator and node upgrader, sees the
+/// stop. Neither thread may outlive the other, because the timer does not start a unit that is still running.
 fn coordinate(spec: &NodeSpec) {
     let Some(role) = spec.control_plane() else { return };
-    // A host of its own, as one is not shared between threads.
+    // Create a separate `Host`, because a `Host` is not shared between threads.
     let host = Linux::default();
     loop {
         Coordinator { host: &host, spec, role }.run();

@@ -17,12 +17,12 @@ pub fn api_error(error: KubeError) -> StepError {
     Reason::from(error).into()
 }
 
-/// Seconds for which the API is asked again.
+/// How long to retry an API request, in seconds.
 pub const API: u64 = 600;
-/// The remedy after that time.
+/// The remedy if the API is still unavailable after [`API`] seconds.
 pub const UNANSWERED: &str = "`kindling status --cluster` on the workstation says which API server or load balancer fails; if none does, check this machine's network";
 
-/// Asks the API until it answers: control planes come and go meanwhile.
+/// Retries `ask` on transient errors for up to [`API`] seconds, because control plane nodes may be restarting.
 pub fn retry_api<T>(host: &dyn Host, ask: impl Fn() -> Result<T, StepError>) -> Result<T, StepError> {
     let attempt = || match ask() {
         Ok(answer) => Attempt::Ready(answer),
@@ -32,18 +32,18 @@ pub fn retry_api<T>(host: &dyn Host, ask: impl Fn() -> Result<T, StepError>) -> 
     wait(host, RetryPolicy::seconds(API), &mut log_wait, attempt, UNANSWERED)
 }
 
-/// Notes what is waited for in the journal.
+/// Logs the reason for a wait to the journal.
 pub fn log_wait(what: &str) {
     log::info!("waiting: {what}");
 }
 
-/// The remedy where this machine's API server does not answer.
+/// The remedy if this node's API server does not respond.
 pub const SILENT: &str = "`crictl ps -a` and /var/log/pods say why the API server does not answer";
-/// The remedy where the endpoint does not answer.
+/// The remedy if the control plane endpoint is unreachable.
 pub const UNREACHED: &str =
     "the control planes' consoles show what they wait for; check that this machine reaches the endpoint";
 
-/// The server and the credentials with which the kubelet asks the API, once it has its certificate.
+/// Returns the API server and the credentials that the kubelet uses. Fails if the kubelet has no certificate yet.
 pub fn kubelet(host: &dyn Host, spec: &NodeSpec) -> Result<(Server, Credentials), Reason> {
     let identity = read_text(host, KUBELET_CERTIFICATE)
         .map_err(|error| Reason::new(error.cause, error.remedy))?
@@ -51,13 +51,13 @@ pub fn kubelet(host: &dyn Host, spec: &NodeSpec) -> Result<(Server, Credentials)
     Ok((server(host, spec)?, Credentials::Certificate(Secret::new(identity))))
 }
 
-/// Reads the API as the kubelet does.
+/// Returns an API reader that authenticates as the kubelet.
 pub fn as_kubelet<'a>(host: &'a dyn Host, spec: &NodeSpec) -> Result<OneServer<'a>, Reason> {
     let (server, credentials) = kubelet(host, spec)?;
     Ok(OneServer { host, server, credentials, timeout: Duration::from_secs(10) })
 }
 
-/// A control plane's own API server, a worker's endpoint.
+/// Returns the local API server on a control plane node, and the control plane endpoint on a worker.
 fn server(host: &dyn Host, spec: &NodeSpec) -> Result<Server, Reason> {
     if spec.control_plane().is_some() {
         return Ok(Server::at(&spec.ca, spec.address(), API_SERVER));

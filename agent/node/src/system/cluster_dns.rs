@@ -13,11 +13,12 @@ use host::kube::KubeError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use model::role::NodeSpec;
 
-/// The most seconds that a bring-up waits for pods to be moved: the cluster works without it.
-const MOVE: u64 = 120;
-/// How long a bootstrap asks the kubelets to resync CoreDNS. Pods that take longer have a fault that a resync cannot fix.
+/// How long to wait for the CoreDNS pods to spread. The cluster works even if they stay on one node.
+const SPREAD_TIMEOUT_SECS: u64 = 120;
+/// How long a bootstrap keeps asking the kubelets to resync CoreDNS. Pods that take longer have a fault that
+/// a resync cannot fix.
 pub const RESYNC_PERIOD: Duration = Duration::from_secs(30);
-/// The longest interval between two checks of cluster DNS, which is the last thing that a bootstrap waits for.
+/// The maximum interval between checks of cluster DNS, which is the last thing that a bootstrap waits for.
 pub const MAX_POLL_INTERVAL: Duration = Duration::from_millis(700);
 
 pub fn evaluate_spread(client: &AdminClient<'_>) -> Result<(Answers, Spread), KubeError> {
@@ -27,10 +28,13 @@ pub fn evaluate_spread(client: &AdminClient<'_>) -> Result<(Answers, Spread), Ku
     Ok((answers, spread))
 }
 
-/// Evicts one of the pods, by the Eviction API, which respects disruption budgets; the scheduler places the next one on
-/// another machine. Every control plane does so when it has joined, so several may at once: they choose the same pod, by
-/// its UID, and only while all run, so that one always stays. At most one is evicted in a run, and whatever comes of it,
-/// the node's bring-up goes on.
+/// Evicts one CoreDNS pod if all of them run on one node, so that the scheduler places its replacement on another node.
+/// Returns a description of the outcome. A failure is only a warning, and does not stop the node's bootstrap.
+///
+/// Each call evicts at most one pod. It uses the Eviction API, which respects PodDisruptionBudgets.
+///
+/// Every control plane node calls this after it joins, so calls can be concurrent. One pod always keeps
+/// running, because all callers select the same pod by UID, and evict it only while all pods are ready.
 pub fn spread_pods(
     client: &AdminClient<'_>,
     spec: &NodeSpec,
@@ -70,20 +74,23 @@ pub fn spread_pods(
                 Err(error) if error.status() == Some(429) => Attempt::Ready(format!(
                     "CoreDNS runs on {node} alone: a PodDisruptionBudget keeps it there"
                 )),
-                // The pod is gone or was replaced: another control plane was faster.
+                // The pod was deleted or replaced: another control plane node evicted it first.
                 Err(error) => Attempt::not_yet(error),
             },
         }
     };
-    let retry_policy =
-        RetryPolicy { longest: MAX_POLL_INTERVAL, ..RetryPolicy::seconds(MOVE.min(spec.deadlines.ready)) };
+    let retry_policy = RetryPolicy {
+        longest: MAX_POLL_INTERVAL,
+        ..RetryPolicy::seconds(SPREAD_TIMEOUT_SECS.min(spec.deadlines.ready))
+    };
     match wait(host, retry_policy, waiting, attempt, "") {
         Ok(placement) => placement,
         Err(error) => format!("warning: {}", error.cause),
     }
 }
 
-/// Spreads cluster DNS again after nodes were emptied one after the other: in a small cluster all of it is where the last ones went.
+/// Spreads the CoreDNS pods again after a rolling drain. In a small cluster, the last drains leave all of
+/// them on one node.
 pub fn rebalance(spec: &NodeSpec, client: &AdminClient<'_>) {
     let outcome = spread_pods(client, spec, false, &mut |what| log::info!("waiting: {what}"));
     log::info!("cluster DNS: {outcome}");

@@ -1,4 +1,4 @@
-//! The output of a run: lines on the machine's console, and in the journal with fields of its own.
+//! Writes the agent's progress to the node's console, and to the journal with structured fields.
 
 use std::fs;
 use std::fs::OpenOptions;
@@ -12,7 +12,8 @@ use host::Host;
 use host::linux::Linux;
 use model::status::{ConsoleLine, Event};
 
-/// Fixed ids, one for each kind of event: `journalctl MESSAGE_ID=...` finds its entries (systemd.journal-fields(7)).
+/// The journal message IDs, one for each kind of event. `journalctl MESSAGE_ID=...` finds the entries of one
+/// kind (systemd.journal-fields(7)).
 pub const STEP_STARTED: &str = "494d2563904443c0984469facee4e019";
 pub const STEP_WAITING: &str = "d07b9729b8a4436e86ab691897a79adf";
 pub const STEP_DONE: &str = "196a690451e3439684a4e7efd8d35255";
@@ -21,7 +22,7 @@ pub const STEP_FAILED: &str = "bdc6c305dc46442fa41fb20ec30bf55b";
 pub const NODE_DONE: &str = "fc72d3bad76b4e9491018f6abc842c69";
 pub const NODE_FAILED: &str = "9d3cf02cb51540b8b1c33e642b8505b8";
 
-/// Prints a run's lines to standard output; in a service, to the journal and the console.
+/// Prints progress lines: to the journal and the console in a systemd service, otherwise to standard output.
 pub struct Lines {
     journal: bool,
 }
@@ -43,8 +44,9 @@ impl Default for Lines {
     }
 }
 
-/// Prints a line to the console and the screen, prefixed with the uptime: `kindling report` reads the times from a
-/// serial log. The line is dropped on a device that is missing, full or busy.
+/// Prints a line to the console and the screen. A device that is missing, full or busy does not get the line.
+///
+/// The line starts with the uptime, because `kindling report` reads the times from a serial log.
 pub fn print(text: &str) {
     let up = Linux::default().clock().up;
     print_below(Path::new("/"), &format!("[{up:12.6}] {text}\r\n"));
@@ -108,7 +110,7 @@ impl Observer for Lines {
     }
 }
 
-/// A receiver of each line of the run, as it happens.
+/// Receives each progress line of an agent run as it is produced.
 pub trait Observer {
     fn on_line(&mut self, line: &ConsoleLine);
 }
@@ -120,7 +122,8 @@ mod tests {
     const ACTIVE: &str = "sys/class/tty/console/active";
     const LINE: &str = "step done\r\n";
 
-    /// Prints one line on a root with these files, and returns what the console and the screen received.
+    /// Prints one line in a temporary root directory that contains `files`. Returns what the console and the
+    /// screen received.
     fn printed(case: &str, files: &[(&str, &str)]) -> [Option<String>; 2] {
         let root = std::env::temp_dir().join(format!("kindling-console-{}-{case}", std::process::id()));
         for (path, text) in files {

@@ -1,14 +1,14 @@
-//! Room in /var, which etcd, the kubelet and the changes of /etc share.
+//! Checks the free disk space in /var, which etcd, the kubelet and the changes to /etc share.
 
 use host::error::StepError;
 use host::{Command, Host};
 
-/// The percent of /var that stay free in any case: etcd ends at a write that finds no room.
+/// The percentage of /var that must always stay free. etcd exits if a write fails because the disk is full.
 pub const LEAST: u64 = 2;
-/// The percent below which a kubelet evicts pods by default (`nodefs.available`).
+/// The percentage of free space below which the kubelet evicts pods by default (`nodefs.available`).
 pub const EVICTION: u64 = 10;
 
-/// The size of /var and its free part, in bytes.
+/// The total size and the free space of /var, in bytes.
 pub struct Space {
     all: u64,
     free: u64,
@@ -21,12 +21,12 @@ impl Space {
         Ok(Self { all, free })
     }
 
-    /// The bytes that may be taken so that `percent` of /var stay free.
+    /// Returns how many bytes can be used while `percent` of /var stays free.
     pub fn spare(&self, percent: u64) -> u64 {
         self.free.saturating_sub(self.all / 100 * percent)
     }
 
-    /// An error unless `percent` of /var are still free when `what` has taken its `bytes`.
+    /// Fails if writing `bytes` would leave less than `percent` of /var free. `what` describes the data in the error.
     pub fn has_room(&self, what: &str, bytes: u64, percent: u64) -> Result<(), StepError> {
         let needed = bytes + self.all / 100 * percent;
         if self.free >= needed {
@@ -42,14 +42,14 @@ impl Space {
     }
 }
 
-/// The bytes that a copy of this folder takes.
+/// Returns the number of bytes that a copy of the directory needs.
 pub fn size_of(host: &dyn Host, folder: &str) -> Result<u64, StepError> {
     numbers(host, &Command::query("du", ["--summarize", "--bytes", folder])).map(|[bytes]| bytes)
 }
 
-/// Whether this folder is on the file system of /var.
+/// Whether the directory is on the same file system as /var.
 pub fn is_in_var(host: &dyn Host, folder: &str) -> Result<bool, StepError> {
-    // The last slash has a link followed, and an automount mounted.
+    // The trailing slash makes stat follow a symlink and trigger an automount.
     let command = Command::query("stat", ["--format=%d", "/var", &format!("{folder}/")]);
     numbers(host, &command).map(|[var, other]| var == other)
 }

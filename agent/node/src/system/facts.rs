@@ -1,4 +1,4 @@
-//! Facts: a read-only snapshot of the host, taken before anything is planned.
+//! Gathers the facts: a read-only snapshot of the host, taken before the steps are planned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -32,32 +32,32 @@ pub struct Facts {
     pub cpus: usize,
     pub memory_mb: u64,
     pub machine_id: Option<String>,
-    /// The hypervisor's id of the VM; containers and some hypervisors have none.
+    /// The ID that the hypervisor assigned to the VM. Containers and some hypervisors provide none.
     pub product_uuid: Option<String>,
-    /// Devices and files that the kernel swaps to.
+    /// The active swap devices and swap files.
     pub swap: Vec<String>,
-    /// TCP ports on which a program listens, on any address.
+    /// The TCP ports on which a process listens, on any address.
     pub listening: BTreeSet<u16>,
-    /// The file system of /var: the kubelet judges disk pressure by it.
+    /// The file system of /var, which the kubelet monitors for disk pressure.
     pub disk: Option<Disk>,
-    /// Whether this process may not lower an OOM score (CAP_SYS_RESOURCE, capabilities(7)).
+    /// Whether this process lacks CAP_SYS_RESOURCE, which it needs to lower an OOM score (capabilities(7)).
     pub no_sys_resource: bool,
     /// Kernel modules that are loaded or built in.
     pub modules: BTreeSet<String>,
     pub cgroup_v1: bool,
-    /// The kind of system container, as systemd names it; `None` on a machine with a kernel of its own.
+    /// The type of system container as systemd reports it, or `None` on a VM or bare metal.
     pub container: Option<String>,
-    /// Whether the processor is emulated, by QEMU without KVM.
+    /// Whether the CPU is emulated (QEMU without KVM).
     pub emulated: bool,
     pub kubeadm: Option<KubernetesVersion>,
     pub containerd: Option<(u32, u32)>,
-    /// The images that this kubeadm starts control planes with.
+    /// The control plane container images, from `kubeadm config images list`.
     pub kubeadm_images: Vec<String>,
-    /// The sandbox image among them.
+    /// The sandbox image in `kubeadm_images`.
     pub pause_image: Option<String>,
-    /// The images that were baked in.
+    /// The container images that are baked into the node image.
     pub baked_images: Vec<String>,
-    /// Whether an operator put archives of images on this machine. Only their import shows what is in them.
+    /// Whether an operator has put image archives on this node. Their content is unknown until they are imported.
     pub has_archives: bool,
     /// Whether dockerd is in the image.
     pub docker: bool,
@@ -65,20 +65,20 @@ pub struct Facts {
     pub cri_dockerd: bool,
     /// Whether CRI-O is in the image.
     pub crio: bool,
-    /// The etcd in the image; `None` where etcd or etcdctl is missing or prints no version. Gathered only on a machine of an
-    /// external etcd.
+    /// The etcd version in the node image, gathered only on external etcd nodes. `None` if etcd is missing or
+    /// prints no version.
     pub etcd: Option<EtcdVersion>,
     /// Names of the add-ons that are in the image.
     pub addons: Vec<String>,
-    /// Firewalls that are on, by name.
+    /// The names of the active firewalls.
     pub firewalls: Vec<String>,
-    /// Whether kubeadm has begun on this machine: the ports in use are then its own.
+    /// Whether kubeadm has already run on this node, even partly. If so, its ports are expected to be in use.
     pub kubeadm_began: bool,
-    /// Whether this machine is in the cluster: `kubeadm init` or `join` was completed on it.
+    /// Whether `kubeadm init` or `kubeadm join` has completed on this node.
     pub joined: bool,
-    /// What this machine joined with ([`Status::joined`]).
+    /// The settings that were recorded when this node joined ([`Status::joined`]).
     pub joined_with: BTreeMap<String, String>,
-    /// Whether Kindling has begun on this machine: the load balancer's ports in use are then its own.
+    /// Whether Kindling has started to change this node. If so, the load balancer's ports are expected to be in use.
     pub kindling_began: bool,
 }
 
@@ -88,7 +88,7 @@ const CAP_SYS_RESOURCE: u64 = 1 << 24;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Disk {
     pub bytes: u64,
-    /// The free part, in percent.
+    /// The free space, in percent.
     pub free: u8,
 }
 
@@ -101,13 +101,13 @@ pub struct Interface {
 }
 
 impl Facts {
-    /// Whether this is a system container without CAP_SYS_RESOURCE: the runtime must leave OOM scores as they are, and give
-    /// no pod that capability.
+    /// Whether the node is a system container without CAP_SYS_RESOURCE. If so, the container runtime must not
+    /// change OOM scores or grant that capability to a pod.
     pub fn keeps_oom_scores(&self) -> bool {
         self.container.is_some() && self.no_sys_resource
     }
 
-    /// The interface that has this address.
+    /// Returns the name of the interface that has `address`.
     pub fn interface_of(&self, address: Ipv4Addr) -> Option<&str> {
         self.interfaces
             .iter()
@@ -115,7 +115,7 @@ impl Facts {
             .map(|i| i.name.as_str())
     }
 
-    /// What files and programs say, without the network and the hardware.
+    /// Gathers the facts that come from files and version commands. Omits the network and hardware facts.
     pub fn of_system(spec: &NodeSpec, host: &dyn Host) -> Self {
         let mut facts = Self::gather_files(host);
         facts.gather_versions(spec, host);
@@ -138,7 +138,7 @@ impl Facts {
         Ok(facts)
     }
 
-    /// Facts that are read from files; tests read those of a fake host.
+    /// Gathers the facts that come from files. Tests call this with a fake host.
     fn gather_files(host: &dyn Host) -> Self {
         let lines = |path: &str| -> Vec<String> {
             readable_text(host, path).unwrap_or_default().lines().map(str::to_owned).collect()
@@ -152,14 +152,14 @@ impl Facts {
                 .filter_map(|l| l.rsplit('/').next()?.strip_suffix(".ko"))
                 .map(|m| m.replace('-', "_")),
         );
-        // A kernel without modules has no list of what is built in; these two leave traces.
+        // A kernel without module support has no modules.builtin, so detect these two modules in /proc.
         if lines("/proc/filesystems").iter().any(|l| l.ends_with("\toverlay")) {
             modules.insert("overlay".into());
         }
         if may_exist(host, "/proc/sys/net/bridge/bridge-nf-call-iptables") {
             modules.insert("br_netfilter".into());
         }
-        // A record that cannot be read ends the run before its first step.
+        // Errors can be ignored here: an unreadable status record fails the run before its first step.
         let record = host.read(Path::new(STATUS_FILE)).ok().flatten();
         let record = record.and_then(|record| Status::read(&record).ok());
         Self {
@@ -182,7 +182,7 @@ impl Facts {
             listening: listening(host),
             modules,
             cgroup_v1: !may_exist(host, "/sys/fs/cgroup/cgroup.controllers"),
-            // Debian's and Ubuntu's, and docker's own package.
+            // The paths in the Debian and Ubuntu packages, and in Docker's own package.
             docker: ["/usr/sbin/dockerd", "/usr/bin/dockerd"].iter().any(|path| may_exist(host, path)),
             cri_dockerd: may_exist(host, "/usr/bin/cri-dockerd"),
             crio: may_exist(host, "/usr/bin/crio"),
@@ -200,11 +200,11 @@ impl Facts {
                 .any(|p| may_exist(host, p))
                 || host
                     .list(Path::new(MANIFESTS))
-                    // The kubelet does not read hidden files either: its package has a .kubelet-keep there.
+                    // Ignore hidden files, as the kubelet does. Its package installs .kubelet-keep there.
                     .map_or(true, |names| names.iter().any(|name| !name.starts_with('.'))),
             joined: record.as_ref().is_some_and(Status::has_joined),
             joined_with: record.as_ref().map(|status| status.joined.clone()).unwrap_or_default(),
-            // A run that ended in preflight has begun nothing.
+            // A run that stopped in preflight has not changed the node.
             kindling_began: record
                 .is_some_and(|status| status.steps.iter().any(|s| s.id != step_id::PREFLIGHT && s.begun > 0)),
             ..Self::default()
@@ -229,7 +229,7 @@ impl Facts {
                 .ok()
                 .and_then(|o| containerd_version(&o.stdout));
         }
-        // With the version given, kubeadm asks no network for it.
+        // Pass the version, so that kubeadm does not look it up on the network.
         let mut args = vec![
             "config".to_owned(),
             "images".into(),
@@ -245,7 +245,7 @@ impl Facts {
     }
 }
 
-/// TCP ports on which a program listens, on any address.
+/// Returns the TCP ports on which a process listens, on any address.
 pub fn listening(host: &dyn Host) -> BTreeSet<u16> {
     ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
@@ -254,7 +254,7 @@ pub fn listening(host: &dyn Host) -> BTreeSet<u16> {
         .collect()
 }
 
-/// The local port of a line of /proc/net/tcp that is in state LISTEN (0A).
+/// Returns the local port from a line of /proc/net/tcp if the socket is in state LISTEN (0A).
 fn listening_port(line: &str) -> Option<u16> {
     let mut words = line.split_whitespace();
     let local = words.nth(1)?;
@@ -273,7 +273,8 @@ fn containerd_version(text: &str) -> Option<(u32, u32)> {
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
-/// Firewalls that block what is not listed: firewalld, ufw, or an input chain whose policy is drop.
+/// Returns the active firewalls that deny traffic by default: firewalld, ufw, and nftables input chains with
+/// a drop policy.
 fn firewalls(host: &dyn Host) -> Vec<String> {
     let mut found = Vec::new();
     if systemd::is_active(host, "firewalld.service") {
@@ -296,13 +297,13 @@ fn firewalls(host: &dyn Host) -> Vec<String> {
     found
 }
 
-/// What `nft --json list chains` prints (libnftables-json(5)).
+/// The output of `nft --json list chains` (libnftables-json(5)).
 #[derive(serde::Deserialize)]
 struct Chains {
     nftables: Vec<Item>,
 }
 
-/// A chain, or something else.
+/// An entry in nft's output. `chain` is `None` for other kinds of entry.
 #[derive(serde::Deserialize)]
 struct Item {
     chain: Option<Chain>,
@@ -312,12 +313,12 @@ struct Item {
 struct Chain {
     table: String,
     name: String,
-    /// The hook of a base chain; `None` for any other.
+    /// The hook of a base chain, or `None` for a regular chain.
     hook: Option<String>,
     policy: Option<String>,
 }
 
-/// Links, their IPv4 addresses and the default gateway, by rtnetlink.
+/// Reads the network interfaces, their IPv4 addresses and the default gateway through rtnetlink.
 fn network() -> std::io::Result<(Vec<Interface>, Option<Ipv4Addr>)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     runtime.block_on(async {
@@ -351,7 +352,7 @@ async fn read_network(
     let mut addresses = std::pin::pin!(handle.address().get().execute());
     while let Some(message) = addresses.try_next().await? {
         let prefix = message.header.prefix_len;
-        // IFA_LOCAL is the machine's own address; IFA_ADDRESS is the peer's on a point-to-point link.
+        // Use IFA_LOCAL: on a point-to-point link, IFA_ADDRESS is the peer's address.
         let local = message.attributes.iter().find_map(|a| match a {
             AddressAttribute::Local(IpAddr::V4(ip)) => Some(*ip),
             _ => None,
@@ -391,9 +392,9 @@ mod tests {
         assert_eq!(listening_port("  sl  local_address rem_address   st tx_queue"), None);
     }
 
-    /// The kubelet's package leaves one of the first kind there.
+    /// The kubelet package installs .kubelet-keep in the manifests directory.
     #[test]
-    fn a_hidden_file_among_the_manifests_is_no_trace_of_kubeadm() {
+    fn hidden_file_in_manifests_does_not_count_as_kubeadm_run() {
         let host = host::fake::Fake::new();
         host.put("/etc/kubernetes/manifests/.kubelet-keep", "");
         assert!(!Facts::gather_files(&host).kubeadm_began);

@@ -1,4 +1,4 @@
-//! Whole files.
+//! Compares, writes and removes files on the host.
 
 use std::path::Path;
 
@@ -6,14 +6,14 @@ use host::Host;
 use host::error::StepError;
 use model::file_spec::FileSpec;
 
-/// Whether a file is on the host with this content and this mode.
+/// Whether the file exists with the specified content and mode.
 pub fn matches(host: &dyn Host, file: &FileSpec) -> Result<bool, StepError> {
     let content = host.read(&file.path).map_err(|e| StepError::file("read", &file.path, &e))?;
     let mode = host.mode(&file.path).map_err(|e| StepError::file("read", &file.path, &e))?;
     Ok(content.as_deref() == Some(file.content.as_bytes()) && mode == Some(file.mode))
 }
 
-/// Writes a file if it does not match. Returns whether it was written.
+/// Writes the file unless it already has the specified content and mode. Returns whether it was written.
 pub fn write(host: &dyn Host, file: &FileSpec) -> Result<bool, StepError> {
     if matches(host, file)? {
         return Ok(false);
@@ -23,7 +23,7 @@ pub fn write(host: &dyn Host, file: &FileSpec) -> Result<bool, StepError> {
     Ok(true)
 }
 
-/// Writes the files that do not match.
+/// Writes each file that is missing or has a different content or mode.
 pub fn write_all(host: &dyn Host, files: &[FileSpec]) -> Result<(), StepError> {
     files.iter().try_for_each(|file| write(host, file).map(|_| ()))
 }

@@ -1,4 +1,4 @@
-//! One request of a stranger, bounded in time and in size.
+//! Serves a single HTTP request from an untrusted client, with limits on time and size.
 
 use std::io;
 use std::io::{Read, Write};
@@ -15,16 +15,16 @@ use time::OffsetDateTime;
 use model::pki;
 use model::pki::{Leaf, Pair};
 
-/// The most bytes of a request.
-const LONGEST: usize = 64 << 10;
+/// The maximum size of a request, including its headers.
+const MAX_REQUEST_BYTES: usize = 64 << 10;
 
-/// Reads one HTTP request up to its end, and returns its body.
+/// Reads one complete HTTP request and returns its body.
 pub fn read_body(stream: &mut impl Read) -> io::Result<Vec<u8>> {
     let (mut request, mut part) = (Vec::new(), [0; 4096]);
     loop {
         let read = stream.read(&mut part)?;
         request.extend_from_slice(&part[..read]);
-        if read == 0 || request.len() > LONGEST {
+        if read == 0 || request.len() > MAX_REQUEST_BYTES {
             return Err(io::ErrorKind::InvalidData.into());
         }
         let mut headers = [httparse::EMPTY_HEADER; 32];
@@ -41,12 +41,12 @@ pub fn read_body(stream: &mut impl Read) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Answers with this text, after which the connection ends.
+/// Sends a `200 OK` response with `body` and `Connection: close`.
 pub fn reply(stream: &mut impl Write, body: &str) -> io::Result<()> {
     write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len())
 }
 
-/// A connection with one end for all that is read and written, however slowly.
+/// A TCP stream with one deadline for all reads and writes, so that a slow client cannot keep the connection open.
 pub struct Until<'a> {
     pub stream: &'a TcpStream,
     pub end: Instant,
@@ -79,8 +79,8 @@ impl Write for Until<'_> {
     }
 }
 
-/// The TLS settings of a server with a certificate of `ca` that is issued now. Where `clients` is a CA, its clients need a
-/// certificate of that.
+/// Returns a TLS server configuration with a certificate newly issued by `ca`. If `clients` holds a CA
+/// certificate, clients must present a certificate signed by that CA.
 pub fn server_config(
     ca: &Pair,
     clients: Option<&str>,

@@ -1,4 +1,4 @@
-//! Refuses a seed of another cluster on a node that has joined, and finds the role file to use in its place.
+//! Refuses a seed from another cluster on a node that has joined, and finds the role file to use instead.
 
 use host::error::StepError;
 use host::role_file::restore_keys;
@@ -13,7 +13,7 @@ const REMEDY: &str = "nothing was changed. Restore this cluster's secrets.toml f
                       recover`, render again, and boot this node with that seed. To move the node to the other \
                       cluster, boot it from an empty disk";
 
-/// Fails if this node has joined a cluster and `spec` has another identity.
+/// Fails if this node has joined a cluster and `spec` belongs to a different cluster.
 pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let Some(Mismatch { part, ours, theirs }) = of_node(host)?.mismatch(&Identity::of_spec(spec)) else {
         return Ok(());
@@ -23,8 +23,8 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     Err(StepError::permanent(cause, REMEDY))
 }
 
-/// `spec` if it passes [`check`], otherwise the role file that was last applied. Snapshots, certificate renewal and
-/// the split-brain guard use this, so they keep working while a wrong seed is attached.
+/// Returns `spec` if it passes [`check`], otherwise the role file that was last applied. Snapshots, certificate renewal
+/// and the split-brain guard use this, so they keep working while a wrong seed is attached.
 pub fn accepted(host: &dyn Host, spec: NodeSpec) -> Result<NodeSpec, StepError> {
     let Err(refusal) = check(host, &spec) else { return Ok(spec) };
     let Some(text) = read_text(host, ACCEPTED_ROLE_FILE)? else { return Err(refusal) };
@@ -38,18 +38,18 @@ pub fn accepted(host: &dyn Host, spec: NodeSpec) -> Result<NodeSpec, StepError> 
     Ok(previous)
 }
 
-/// The identity that this node must keep; empty before the join.
+/// Returns the cluster identity that this node must keep. The identity is empty until the node has joined.
 fn of_node(host: &dyn Host) -> Result<Identity, StepError> {
     let status = read(host, STATUS_FILE)?.and_then(|text| Status::read(text.as_bytes()).ok());
     let mut identity = Identity::default();
     if !has_joined(host, status.as_ref())? {
         return Ok(identity);
     }
-    // A torn file has no fingerprint, and a seed may repair it.
+    // A partly written file has no fingerprint, so a seed is allowed to repair it.
     let in_file = |path: &str| read(host, path).map(|text| fingerprint(&text?));
     for part in Part::ALL {
         let [public, private] = part.files().map(|name| format!("{PKI}/{name}"));
-        // Load balancers have no record, and previous agents recorded no fingerprints.
+        // The status record may lack the fingerprint: load balancers and older agents do not record it.
         let mut known = status.as_ref().and_then(|status| status.joined.get(part.keys()[0]).cloned());
         let outside_kubeadm = match part {
             Part::Ca => Some(CA_FILE.to_owned()),
@@ -61,7 +61,7 @@ fn of_node(host: &dyn Host) -> Result<Identity, StepError> {
                 known = in_file(&path)?;
             }
         }
-        // A private key counts whatever the record says: this may be its last copy.
+        // Always include the private key on disk, whatever the record contains: it may be the last copy.
         for fingerprint in known.into_iter().chain(in_file(&private)?) {
             identity.add_fingerprint(part, fingerprint);
         }
@@ -71,19 +71,19 @@ fn of_node(host: &dyn Host) -> Result<Identity, StepError> {
 
 fn has_joined(host: &dyn Host, status: Option<&Status>) -> Result<bool, StepError> {
     let steps = || status.iter().flat_map(|status| &status.steps);
-    // A load balancer has no join step. It belongs to its cluster once it was ready.
+    // A load balancer has no join step. It belongs to its cluster once its ready step has completed.
     let was_ready = steps().any(|step| step.id == step_id::READY && step.completed);
     if was_ready || status.is_some_and(Status::has_joined) {
         return Ok(true);
     }
-    // Cluster data counts unless it comes from an unfinished join: the status record may have been lost.
+    // The status record may have been lost, so cluster data on disk also counts, unless a join is unfinished.
     let joins = [step_id::INIT, step_id::JOIN, step_id::ETCD];
     let is_joining =
         steps().any(|step| joins.contains(&step.id.as_str()) && step.begun > 0 && !step.completed);
     Ok(!is_joining && (exists(host, KUBELET_CONF)? || exists(host, ETCD_MEMBER)?))
 }
 
-/// Reads a file that a power cut may have left with bytes that are not text.
+/// Reads a file as text, replacing the invalid UTF-8 that a power failure can leave.
 fn read(host: &dyn Host, path: &str) -> Result<Option<String>, StepError> {
     let bytes = host.read(path.as_ref()).map_err(|error| StepError::file("read", path.as_ref(), &error))?;
     Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))

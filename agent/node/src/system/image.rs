@@ -1,30 +1,31 @@
-//! The image that runs on this machine: its version, and the hash by which the kernel verifies it.
+//! Reads the version and the dm-verity root hash of the running node image.
 
 use host::{Command, Host, readable_text};
 use model::image::{Image, version};
 
-/// The running image; `None` on a system that no bake has given a version.
+/// Returns the running image, or `None` if os-release has no image version because the system was not baked.
 pub fn running(host: &dyn Host) -> Option<Image> {
-    // os-release(5) lies in the root, so the kernel verifies it as well.
+    // os-release(5) is on the root file system, so dm-verity protects it too.
     let release = readable_text(host, "/usr/lib/os-release")?;
     Some(Image { version: version(&release)?.to_owned(), root_hash: root_hash(host) })
 }
 
-/// The hash by which the kernel verifies the device that is mounted as /.
+/// Returns the dm-verity root hash of the device that is mounted at /.
 fn root_hash(host: &dyn Host) -> Option<String> {
     let mounts = readable_text(host, "/proc/self/mountinfo")?;
-    // Major and minor number, proc_pid_mountinfo(5). The last mount on / is the one that is seen.
+    // The third field is the device's major:minor (proc_pid_mountinfo(5)). The last mount on / hides the others.
     let mut roots = mounts.lines().filter(|line| line.split(' ').nth(4) == Some("/"));
     let device = roots.next_back()?.split(' ').nth(2)?;
-    // Only a device that the device mapper made has a table.
+    // Only device-mapper devices have a table.
     let name = readable_text(host, format!("/sys/dev/block/{device}/dm/name"))?;
     let table = host.run(&Command::query("dmsetup", ["table", name.trim()])).ok()?;
-    verified(&table.stdout)
+    verity_digest(&table.stdout)
 }
 
+/// Returns `ALGORITHM:DIGEST` from a dm-verity table, which has this format:
 /// `START LENGTH verity VERSION DATA HASHES BLOCK BLOCK BLOCKS START ALGORITHM DIGEST SALT ...`
 /// (<https://docs.kernel.org/admin-guide/device-mapper/verity.html>).
-fn verified(table: &str) -> Option<String> {
+fn verity_digest(table: &str) -> Option<String> {
     let words: Vec<&str> = table.lines().next()?.split_whitespace().collect();
     match words.as_slice() {
         [_, _, "verity", _, _, _, _, _, _, _, algorithm, digest, ..] => Some(format!("{algorithm}:{digest}")),
@@ -38,7 +39,7 @@ mod tests {
     use host::fake::Fake;
 
     #[test]
-    fn the_root_hash_is_what_the_kernel_verifies_the_mounted_root_with() {
+    fn root_hash_is_read_from_verity_table_of_mounted_root() {
         let host = Fake::new();
         assert_eq!(running(&host), None);
         host.put("/usr/lib/os-release", "ID=debian\nIMAGE_VERSION=\"1.37.2-261125.0346-0123abc\"\n");

@@ -1,5 +1,6 @@
-//! Preloaded images: pinned against the kubelet's garbage collection. Archives that are not in the store yet are imported
-//! in the background, so that Ready does not wait for them.
+//! Imports container images into containerd, and pins them to protect them from the kubelet's garbage collection.
+//!
+//! New archives are imported in the background, so that they do not delay the node becoming Ready.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,18 +12,18 @@ use model::paths::{ARCHIVES, IMPORTED_ARCHIVES, PRELOADED_IMAGES};
 /// The label that makes containerd's CRI plugin report an image as pinned
 /// (<https://kubernetes.io/docs/concepts/architecture/garbage-collection/#container-image-lifecycle>).
 pub const PIN: &str = "io.cri-containerd.pinned=pinned";
-/// ctr removes a label without a value.
+/// The label argument that unpins an image: ctr removes a label whose value is empty.
 const NO_PIN: &str = "io.cri-containerd.pinned=";
-/// The label of an image that came with a version of the system, baked in or by an update.
-const OF_SYSTEM: &str = "kindling/system=true";
-/// What the names of an update's archives begin with.
-const OF_UPDATE: &str = "kindling_";
+/// The label of a container image that was shipped with a node image, either baked in or as part of an update.
+const SYSTEM_LABEL: &str = "kindling/system=true";
+/// The file name prefix of the image archives that an update installs.
+const UPDATE_ARCHIVE_PREFIX: &str = "kindling_";
 
 fn ctr<'a>(args: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     ["--namespace=k8s.io", "images"].into_iter().chain(args).map(str::to_owned).collect()
 }
 
-/// A name in the store. An image has several, with one digest.
+/// An image reference in containerd's store. One image can have several references with the same digest.
 struct Stored {
     name: String,
     digest: String,
@@ -41,7 +42,7 @@ fn stored(host: &dyn Host) -> Result<Vec<Stored>, StepError> {
             let (name, digest) = (columns.next()?.to_owned(), columns.nth(1)?.to_owned());
             let labels = columns.last().unwrap_or_default();
             let has = |wanted| labels.split(',').any(|label| label == wanted);
-            Some(Stored { name, digest, pinned: has(PIN), of_system: has(OF_SYSTEM) })
+            Some(Stored { name, digest, pinned: has(PIN), of_system: has(SYSTEM_LABEL) })
         })
         .collect())
 }
@@ -51,23 +52,25 @@ pub fn label(host: &dyn Host, name: &str, label: &str) -> Result<(), StepError> 
     Ok(())
 }
 
-/// Leaves the container images of earlier versions of the system to the kubelet's garbage collection; each upgrade would else take more of
-/// /var for good. Those of the running version stay pinned for the way back, and so do the operator's own.
+/// Unpins the container images of previous node images, so that the kubelet can garbage-collect them.
+/// Otherwise each upgrade would permanently use more of /var.
+///
+/// The images of the running version stay pinned for a rollback. Images that the operator imported also stay pinned.
 pub fn unpin_earlier(host: &dyn Host) -> Result<(), StepError> {
     let (stored, wanted) = (stored(host)?, preloaded(host));
-    // Without the list the running version's images are not known from earlier ones.
+    // Without the list of preloaded images, the running version's images cannot be identified.
     if wanted.is_empty() {
         return Ok(());
     }
-    // First, so that an update which comes again is imported and pinned again.
+    // First remove the update archives from the import record, so that a repeated update imports and pins them again.
     let imported = read_text(host, IMPORTED_ARCHIVES)?.unwrap_or_default();
-    let own = imported.split_inclusive('\n').filter(|name| !name.starts_with(OF_UPDATE));
-    note_imported(host, &own.collect::<String>())?;
+    let own = imported.split_inclusive('\n').filter(|name| !name.starts_with(UPDATE_ARCHIVE_PREFIX));
+    record_imported(host, &own.collect::<String>())?;
     for image in &stored {
         let names = || stored.iter().filter(|other| other.digest == image.digest);
         let runs = names().any(|it| wanted.contains(&it.name));
         if runs && !image.of_system {
-            label(host, &image.name, OF_SYSTEM)?;
+            label(host, &image.name, SYSTEM_LABEL)?;
         } else if !runs && image.pinned && names().any(|it| it.of_system) {
             label(host, &image.name, NO_PIN)?;
         }
@@ -75,12 +78,12 @@ pub fn unpin_earlier(host: &dyn Host) -> Result<(), StepError> {
     Ok(())
 }
 
-fn note_imported(host: &dyn Host, names: &str) -> Result<(), StepError> {
+fn record_imported(host: &dyn Host, names: &str) -> Result<(), StepError> {
     let path = Path::new(IMPORTED_ARCHIVES);
     host.write(path, names.as_bytes(), 0o644).map_err(|e| StepError::file("write", path, &e))
 }
 
-/// The names of the images that were baked in.
+/// Returns the names of the container images that are baked into the node image.
 pub fn preloaded(host: &dyn Host) -> Vec<String> {
     #[derive(serde::Deserialize)]
     struct Image {
@@ -119,8 +122,9 @@ struct Descriptor {
     annotations: BTreeMap<String, String>,
 }
 
-/// The image's name in an OCI archive, for ctr's `--base-name`: without it containerd takes a reference that is only a tag
-/// for no name (<https://github.com/opencontainers/image-spec/blob/main/annotations.md>).
+/// Returns the image name in an OCI archive, for ctr's `--base-name`. Without this option, containerd treats
+/// the reference as only a tag, and does not use it as the image name
+/// (<https://github.com/opencontainers/image-spec/blob/main/annotations.md>).
 fn base_name(host: &dyn Host, path: &str) -> Option<String> {
     let index =
         host.run(&Command::query("tar", ["--extract", "--to-stdout", "--file", path, "index.json"])).ok()?;
@@ -133,8 +137,8 @@ fn base_name(host: &dyn Host, path: &str) -> Option<String> {
     name.contains('/').then(|| name.to_owned())
 }
 
-/// Imports what is new in [`ARCHIVES`], also what comes meanwhile; run by the background unit. An archive that cannot
-/// be imported does not stop the others.
+/// Imports the new archives in [`ARCHIVES`], including any that are added during the import. A failed archive
+/// does not stop the others. The background import unit runs this.
 pub fn import(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     let next = |tried: &[String]| -> Result<Option<String>, StepError> {
@@ -161,14 +165,14 @@ fn import_one(host: &dyn Host, name: &str) -> Result<(), StepError> {
     let path = PathBuf::from(ARCHIVES).join(name).display().to_string();
     let before = stored(host)?;
     let base = base_name(host, &path);
-    // Unpacked alone, as the bake leaves them: only ctr itself (--local) can leave the packed layers out.
+    // Keep only the unpacked layers, as the bake does. ctr can discard the packed layers only with --local.
     let args = ["import", "--local", "--discard-unpacked-layers"]
         .into_iter()
         .chain(base.iter().flat_map(|base| ["--base-name", base]))
         .chain([path.as_str()]);
     let output = host.run(&Command::new("ctr", ctr(args)).timeout(std::time::Duration::from_secs(1800)))?;
-    // An import that a power cut ended has left names that are not new any more; ctr prints all that it unpacks, and has no
-    // other form of it.
+    // After an import that a power failure interrupted, the image names are already in the store, so comparing with
+    // `before` misses them. ctr prints every image that it unpacks, and has no structured output for this.
     let printed: Vec<&str> = output
         .stdout
         .lines()
@@ -176,15 +180,16 @@ fn import_one(host: &dyn Host, name: &str) -> Result<(), StepError> {
         .collect();
     let came = |it: &Stored| printed.contains(&&*it.name) || !before.iter().any(|old| old.name == it.name);
     for image in stored(host)?.into_iter().filter(came) {
-        if name.starts_with(OF_UPDATE) && !image.of_system {
-            label(host, &image.name, OF_SYSTEM)?;
+        if name.starts_with(UPDATE_ARCHIVE_PREFIX) && !image.of_system {
+            label(host, &image.name, SYSTEM_LABEL)?;
         }
         if !image.pinned {
             label(host, &image.name, PIN)?;
         }
     }
-    // containerd syncs no layer of an import, and an archive that is recorded here is not imported again.
+    // Sync before recording the archive: containerd does not sync imported layers, and a recorded archive is
+    // never imported again.
     host.sync();
     let imported = read_text(host, IMPORTED_ARCHIVES)?.unwrap_or_default() + name + "\n";
-    note_imported(host, &imported)
+    record_imported(host, &imported)
 }

@@ -1,4 +1,4 @@
-//! Runs kubeadm, keeps its log, and turns its failures into errors.
+//! Logs kubeadm's output, converts its failures into errors, and collects the host settings for its configuration.
 
 use std::path::Path;
 
@@ -20,10 +20,10 @@ pub fn environment(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> r
     }
 }
 
-/// Bytes of earlier output that stay in the log.
-const LOG_KEPT: usize = 256 << 10;
+/// How much previous output is kept when new output is appended to the log.
+const MAX_OLD_LOG_BYTES: usize = 256 << 10;
 
-/// The first trace of an earlier kubeadm, if any.
+/// Returns the first path in [`KUBEADM_TRACES`] that exists. Such a path shows that kubeadm has run on this node.
 pub fn trace(host: &dyn Host) -> Result<Option<&'static str>, StepError> {
     for path in KUBEADM_TRACES {
         if exists(host, path)? {
@@ -33,7 +33,7 @@ pub fn trace(host: &dyn Host) -> Result<Option<&'static str>, StepError> {
     Ok(None)
 }
 
-/// The result of a kubeadm command that waits for no part of the control plane. `what` is the command in short.
+/// Like [`told_of`], for a kubeadm command that does not wait for a control plane component.
 pub fn ended(
     host: &dyn Host,
     spec: &NodeSpec,
@@ -52,7 +52,11 @@ pub fn ended(
     )
 }
 
-/// Keeps the output of a command in [`KUBEADM_LOG`]. An error has kubeadm's own message first, then `why`.
+/// Appends a kubeadm command's output to [`KUBEADM_LOG`], and converts a failure into a transient error.
+///
+/// - `what` is a short name for the command.
+/// - `why` is extra detail, which follows kubeadm's own message in the error.
+/// - `starved` is the remedy for a timeout.
 pub fn told_of(
     host: &dyn Host,
     spec: &NodeSpec,
@@ -67,12 +71,12 @@ pub fn told_of(
         Err(error) => error.output(),
     };
     if let Some(output) = output {
-        // kubeadm prints the token in the join command that it proposes.
+        // Mask secrets: kubeadm prints the bootstrap token in its suggested join command.
         let text = Mask::of(spec).hide(&format!("$ {command}\n{}{}", output.stdout, output.stderr));
-        // The output of all commands is kept, as many may have followed the one that failed. A log that cannot be
-        // written is no reason to fail.
+        // Keep the previous output, because many commands may run after the one that failed. A failure to
+        // write the log is ignored.
         let before = readable_text(host, KUBEADM_LOG).unwrap_or_default();
-        let from = before.len().saturating_sub(LOG_KEPT);
+        let from = before.len().saturating_sub(MAX_OLD_LOG_BYTES);
         let from = (from..before.len()).find(|n| before.is_char_boundary(*n)).unwrap_or(before.len());
         let _ = host.write(Path::new(KUBEADM_LOG), (before[from..].to_owned() + &text).as_bytes(), 0o600);
     }
@@ -86,7 +90,8 @@ pub fn told_of(
     })
 }
 
-/// kubeadm's own error first, then the component that ended, last how kubeadm was called.
+/// Formats a kubeadm failure: kubeadm's own message, then `why` (such as the component that crashed), then
+/// the command and its exit status.
 pub fn told(error: &CommandError, what: &str, why: &str) -> String {
     match error {
         CommandError::Failed { status, output, .. } => match error_summary(output) {
@@ -102,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cause_is_kubeadms_error_and_how_it_was_called_comes_last() {
+    fn cause_starts_with_kubeadm_error_and_ends_with_command() {
         let failed = |stderr: &str| CommandError::Failed {
             command: "kubeadm join --config /etc/kindling/kubeadm.yaml --skip-phases=preflight".into(),
             status: "exit status: 1".into(),

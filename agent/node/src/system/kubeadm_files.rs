@@ -1,5 +1,7 @@
-//! The files that kubeadm and the kubelet write. Neither syncs them: a power cut within half a minute may leave each of them
-//! empty, cut short or missing, and both take a file that exists for a whole one.
+//! Detects and removes incomplete files that kubeadm or the kubelet wrote.
+//!
+//! Neither syncs its files. A power failure within 30 seconds of a write can leave a file empty, truncated or
+//! missing. Both assume that any existing file is complete.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,9 +26,9 @@ use model::role::components::Component;
 use model::role::types::KubernetesVersion;
 use model::text::yaml;
 
-/// CAs below [`PKI`], each a pair of .crt and .key.
+/// The CAs in [`PKI`], each a .crt and .key pair.
 pub const AUTHORITIES: [&str; 3] = ["ca", "front-proxy-ca", "etcd/ca"];
-/// Certificates that kubeadm issues below [`PKI`], each a pair, too.
+/// The certificates that kubeadm issues in [`PKI`], each a .crt and .key pair.
 pub const LEAVES: &[&str] = &[
     "apiserver",
     "apiserver-kubelet-client",
@@ -37,15 +39,16 @@ pub const LEAVES: &[&str] = &[
     "etcd/healthcheck-client",
 ];
 
-/// Kubeconfigs below [`KUBERNETES`] in which kubeadm puts a certificate. The kubelet's own refer to files.
+/// The kubeconfigs in [`KUBERNETES`] in which kubeadm embeds a certificate. The kubelet's kubeconfigs refer
+/// to files instead.
 pub const CONFS: [&str; 4] = ["admin", "super-admin", "controller-manager", "scheduler"];
 
-/// The path of one of [`CONFS`].
+/// Returns the path of a kubeconfig in [`CONFS`].
 pub fn conf(name: &str) -> String {
     format!("{KUBERNETES}/{name}.conf")
 }
 
-/// The static pods of a control plane. Each needs the ones before it.
+/// The control plane's static pods, in dependency order: each needs the ones listed before it.
 pub const COMPONENTS: [&str; 4] = [
     Component::Etcd.name(),
     Component::ApiServer.name(),
@@ -53,30 +56,32 @@ pub const COMPONENTS: [&str; 4] = [
     Component::Scheduler.name(),
 ];
 
-/// The first kubeadm that writes [`KUBELET_INSTANCE_CONFIG`] without being asked to (its gate NodeLocalCRISocket).
+/// The first minor version of kubeadm that writes [`KUBELET_INSTANCE_CONFIG`] by default (feature gate
+/// NodeLocalCRISocket).
 const INSTANCE_CONFIG_SINCE: u32 = 34;
 
-/// The times at which the certificate in a PEM file or in a kubeconfig begins and ends.
+/// Returns the start and end of the validity period of the certificate in a PEM file or a kubeconfig.
 pub fn life(text: &str) -> Option<(OffsetDateTime, OffsetDateTime)> {
     match kubeconfig::user(text).and_then(|user| user.client_certificate_data) {
         Some(data) => validity(&String::from_utf8(STANDARD.decode(data).ok()?).ok()?),
-        // The kubelet's files hold the key as well, in either order.
+        // The kubelet's PEM files also contain the key, before or after the certificate.
         None => validity(&text[text.find("-----BEGIN CERTIFICATE-----")?..]),
     }
 }
 
-/// The time at which the kubelet's certificate ended, if it has: a kubelet that is started then ends at once.
+/// Returns the expiry time of the kubelet's certificate if it has expired. A kubelet that starts with an
+/// expired certificate exits immediately.
 pub fn end_of_kubelet(host: &dyn Host) -> Result<Option<OffsetDateTime>, StepError> {
     let life = read_text(host, KUBELET_CERTIFICATE)?.and_then(|text| life(&text));
     Ok(life.map(|(_, end)| end).filter(|end| *end <= date(host)))
 }
 
-/// Whether a PEM text has the end of its last block.
+/// Whether the text ends with a complete PEM `-----END` line.
 fn is_pem(text: &str) -> bool {
     text.lines().next_back().is_some_and(|line| line.starts_with("-----END ") && line.ends_with("-----"))
 }
 
-/// Whether a file has a certificate and its key.
+/// Whether the text is complete PEM with both a certificate and a key.
 fn is_identity(text: &str) -> bool {
     is_pem(text) && ["CERTIFICATE-----", "KEY-----"].iter().all(|end| text.contains(end))
 }
@@ -85,18 +90,20 @@ fn is_document(text: &str) -> bool {
     text.ends_with('\n') && yaml::read::<BTreeMap<String, IgnoredAny>>(text).is_ok()
 }
 
-/// Whether a file sets a variable in quotes, as kubeadm writes it.
+/// Whether an environment file is complete: kubeadm ends it with a closing quote and a newline.
 fn is_environment(text: &str) -> bool {
     text.ends_with("\"\n")
 }
 
-/// The user of a kubeconfig that is whole. The credentials come last in one that kubeadm or the kubelet writes, and cut
-/// short they may be YAML all the same: only the end of the line shows that they are whole.
+/// Returns the user of a kubeconfig, or `None` if the kubeconfig is incomplete.
+///
+/// kubeadm and the kubelet write the credentials last. Truncated credentials can still be valid YAML, so only
+/// the final newline shows that they are complete.
 fn whole_user(kubeconfig: &str) -> Option<User> {
     kubeconfig::user(kubeconfig).filter(|user| kubeconfig.ends_with('\n') && user.has_credentials())
 }
 
-/// Whether a kubelet that is started now has its certificate, or can come to it.
+/// Whether the kubelet has a valid certificate and kubeconfig, or can obtain them through TLS bootstrapping.
 pub fn kubelet_can_start(host: &dyn Host) -> Result<bool, StepError> {
     let is_kubeconfig = |text: &str| whole_user(text).is_some();
     let has_certificate =
@@ -104,12 +111,12 @@ pub fn kubelet_can_start(host: &dyn Host) -> Result<bool, StepError> {
     if has_certificate && has_whole(host, KUBELET_CONF, &is_kubeconfig)? {
         return Ok(true);
     }
-    // The kubelet does not ask for another certificate where it finds one that it cannot read.
+    // The kubelet does not request a new certificate if it finds an unreadable one.
     Ok(has_whole(host, BOOTSTRAP_CONF, &is_kubeconfig)?
         && (has_certificate || !exists(host, KUBELET_CERTIFICATE)?))
 }
 
-/// Whether the file is there, and is text that this test takes for whole.
+/// Whether the file exists, is valid UTF-8, and passes the `is_whole` check.
 fn has_whole(
     host: &dyn Host,
     path: impl AsRef<Path>,
@@ -120,13 +127,13 @@ fn has_whole(
     Ok(bytes.is_some_and(|bytes| std::str::from_utf8(&bytes).is_ok_and(is_whole)))
 }
 
-/// Whether the file is there and its last line is complete. No more can be known, as an operator may have changed the
-/// file.
+/// Whether the file exists and ends with a newline. A stricter check is not possible, because an operator may
+/// have edited the file.
 pub fn is_there(host: &dyn Host, path: &str) -> Result<bool, StepError> {
     has_whole(host, path, &|text| text.ends_with('\n'))
 }
 
-/// Whether one of these files is there, and not all of them are there and whole.
+/// Whether a group of files is partly written: at least one file exists, and at least one is missing or incomplete.
 fn are_torn(
     host: &dyn Host,
     paths: &[impl AsRef<Path>],
@@ -140,13 +147,14 @@ fn are_torn(
     Ok(there > 0 && whole < paths.len())
 }
 
-/// A certificate and its key. Without one of the two kubeadm and the kubelet refuse the other.
+/// Returns the paths of a certificate and its key. kubeadm and the kubelet reject either file if the other is missing.
 fn pair(name: &str) -> [String; 2] {
     ["crt", "key"].map(|kind| format!("{name}.{kind}"))
 }
 
-/// Removes what a power cut left half written, and certificates that have ended since: kubeadm and the kubelet refuse them, or
-/// use them all the same. Returns the paths.
+/// Removes expired certificates and the files that a power failure left incomplete. Returns the removed paths.
+///
+/// kubeadm and the kubelet do not replace such files: they either reject them or use them as they are.
 pub fn mend(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let now = date(host);
     let has_ended = |text: &str| life(text).is_some_and(|(_, end)| end <= now);
@@ -173,8 +181,9 @@ pub fn mend(host: &dyn Host) -> Result<Vec<String>, StepError> {
     keep(&[KUBELET_CONFIG.into()], &is_document)?;
     keep(&[KUBELET_INSTANCE_CONFIG.into()], &is_document)?;
     keep(&[KUBEADM_FLAGS.into()], &is_environment)?;
-    // The kubelet writes its kubeconfig before it has the certificate that stands in it; kubeadm, when it has waited for
-    // that in vain, takes the token away from it, and neither ends by itself.
+    // The kubelet writes its kubeconfig before it has the certificate that the kubeconfig refers to. If
+    // kubeadm times out waiting for that certificate, it removes the kubelet's bootstrap token. Neither
+    // recovers from this state, so a kubeconfig that refers to a missing certificate is removed too.
     let has_certificate = exists(host, KUBELET_CERTIFICATE)?;
     let is_usable = |text: &str| {
         let user = whole_user(text).filter(|_| !has_ended(text));
@@ -186,11 +195,12 @@ pub fn mend(host: &dyn Host) -> Result<Vec<String>, StepError> {
     Ok(removed)
 }
 
-/// The files on a machine that has joined that kubeadm or the kubelet wrote, and that cannot be used. What an operator may
-/// have left so counts as whole.
+/// Returns the unusable files that kubeadm or the kubelet wrote on a node that has joined.
+///
+/// The checks are more lenient than those of [`mend`], because an operator may have edited the files.
 pub fn torn(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let mut torn = Vec::new();
-    // It is a link, and what it leads to may be gone.
+    // The path is a symlink, and its target may be missing.
     if !exists(host, KUBELET_CERTIFICATE)? {
         torn.push(KUBELET_CERTIFICATE.to_owned());
     }
@@ -222,8 +232,8 @@ pub fn torn(host: &dyn Host) -> Result<Vec<String>, StepError> {
     Ok(torn)
 }
 
-/// The files that `kubeadm join` writes and that are not there, but for etcd's manifest. [`mend`] comes first, as a file that
-/// exists counts as whole.
+/// Returns the missing files among those that `kubeadm join` writes, except etcd's manifest. Call [`mend`]
+/// first, because this function treats any existing file as complete.
 pub fn missing(
     host: &dyn Host,
     control_plane: Option<&ControlPlaneRole>,
@@ -239,7 +249,7 @@ pub fn missing(
         let leaves = LEAVES.iter().filter(|leaf| has_etcd || !leaf.starts_with("etcd/"));
         wanted.extend(leaves.map(|leaf| format!("{PKI}/{leaf}.crt")));
         wanted.extend(["admin", "controller-manager", "scheduler"].map(conf));
-        // etcd's manifest comes later.
+        // etcd's manifest is written later.
         wanted.extend(COMPONENTS[1..].iter().map(|component| format!("{MANIFESTS}/{component}.yaml")));
     }
     let mut missing = Vec::new();
@@ -256,7 +266,7 @@ mod tests {
     use super::*;
     use host::fake::Fake;
 
-    /// Each as its writer leaves it, with what else must be there.
+    /// The path and the complete content of each test file.
     const FILES: &[(&str, &str)] = &[
         ("/etc/kubernetes/pki/ca.crt", "-----BEGIN CERTIFICATE-----\nMII=\n-----END CERTIFICATE-----\n"),
         (
@@ -271,9 +281,9 @@ mod tests {
     ];
 
     #[test]
-    fn a_file_that_was_cut_short_anywhere_is_removed() {
+    fn file_truncated_at_any_offset_is_removed() {
         for (path, text) in FILES {
-            // What is cut off at the end of a line of a plain list cannot be known.
+            // A plain YAML mapping that is truncated at the end of a line looks complete.
             let lines = text.match_indices('\n').map(|(at, _)| at + 1);
             let unknown: Vec<usize> =
                 if *path == KUBELET_CONFIG { lines.collect() } else { vec![text.len()] };
@@ -290,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_a_pair_is_removed() {
+    fn certificate_without_its_key_is_removed() {
         let host = Fake::new();
         host.put("/var/lib/kubelet/pki/kubelet.crt", FILES[0].1);
         assert_eq!(mend(&host).map(|removed| removed.len()), Ok(2));

@@ -1,4 +1,4 @@
-//! Runs `kubeadm upgrade`, for an upgrade and after the restore of an older snapshot.
+//! Runs `kubeadm upgrade`, during an upgrade and after an older snapshot is restored.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use model::render;
 use model::role::NodeSpec;
 use model::role::types::KubernetesVersion;
 
-/// Runs `kubeadm upgrade`. `program`: the kubeadm of the version `to`.
+/// Runs `kubeadm upgrade` with the arguments `what`. `program` is the command line that starts kubeadm of version `to`.
 pub fn run(
     host: &dyn Host,
     spec: &NodeSpec,
@@ -32,7 +32,7 @@ pub fn run(
     let text = render::kubeadm_upgrade(kubernetes, &environment(spec, kubernetes, facts), to);
     files::write(host, &FileSpec::public(UPGRADE_CONFIG, text))?;
     let args = program[1..].iter().chain(&["upgrade"]).chain(what).chain(&["--config", UPGRADE_CONFIG]);
-    // Each of four components has its own deadline in kubeadm.
+    // kubeadm applies its timeout separately to each of the four components.
     let command = Command::new(program[0], args.copied())
         .timeout(Duration::from_secs(spec.deadlines.kubeadm.saturating_mul(4)));
     log::info!("kubeadm upgrade {} runs", what[0]);

@@ -1,4 +1,4 @@
-//! Finds files that Kindling wrote and the role file no longer asks for.
+//! Finds files that Kindling wrote and that the role file no longer specifies.
 
 use std::path::{Path, PathBuf};
 
@@ -7,17 +7,18 @@ use host::error::StepError;
 use model::file_spec::FileSpec;
 use model::render::is_written_by_us;
 
-/// Files that the role file names no more, as far as Kindling wrote them.
+/// A location that may hold obsolete files. Only files that Kindling wrote count.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Leftover {
-    /// `HOST/hosts.toml` below this folder with the CA beside it, and a CA that is marked as ours.
+    /// A directory with a `HOST/hosts.toml` and `HOST/ca.crt` for each registry. A `ca.crt` counts if it has
+    /// Kindling's marker, or if its `hosts.toml` is obsolete.
     Registries(&'static str),
-    /// One file.
+    /// A single file.
     File(&'static str),
 }
 
 impl Leftover {
-    /// The files that are there and are not `wanted`.
+    /// Returns the files at this location that Kindling wrote and that are not in `wanted`.
     pub fn found(&self, host: &dyn Host, wanted: &[FileSpec]) -> Result<Vec<PathBuf>, StepError> {
         let is_wanted = |path: &Path| wanted.iter().any(|file| file.path == path);
         let read = |path: &Path| -> Result<String, StepError> {

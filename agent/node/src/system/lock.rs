@@ -1,4 +1,4 @@
-//! The node lock: only one command at a time changes a node.
+//! Provides the node lock, which allows only one command at a time to change a node.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Write};
@@ -10,9 +10,9 @@ use host::Host;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
 
-/// Seconds for which a timer's command waits for the machine's lock.
-const LOCK_WITHIN: u64 = 600;
-const WHEN_IT_IS_DONE: &str = "try again when it is done; what a unit or a timer began is tried again by it";
+/// How long a command that a timer starts waits for the node lock.
+const LOCK_TIMEOUT_SECS: u64 = 600;
+const LOCK_HELD_REMEDY: &str = "try again when it is done; what a unit or a timer began is tried again by it";
 
 pub fn await_lock(
     host: &dyn Host,
@@ -24,7 +24,7 @@ pub fn await_lock(
         Ok(lock) => Attempt::Ready(lock),
         Err(error) => Attempt::not_yet(error.cause),
     };
-    wait(host, RetryPolicy::seconds(LOCK_WITHIN), waiting, attempt, WHEN_IT_IS_DONE)
+    wait(host, RetryPolicy::seconds(LOCK_TIMEOUT_SECS), waiting, attempt, LOCK_HELD_REMEDY)
 }
 
 pub fn lock_at(path: &Path, command: &str) -> Result<Flock<File>, StepError> {
@@ -32,7 +32,7 @@ pub fn lock_at(path: &Path, command: &str) -> Result<Flock<File>, StepError> {
     let file = file.map_err(|error| StepError::file("open", path, &error))?;
     match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
         Ok(lock) => {
-            // The name is only for the message of another command.
+            // The name appears only in the error of a command that finds the lock held, so ignore write errors.
             let mut file: &File = &lock;
             let _ = file.set_len(0).and_then(|()| file.write_all(command.as_bytes()));
             Ok(lock)
@@ -44,7 +44,7 @@ pub fn lock_at(path: &Path, command: &str) -> Result<Flock<File>, StepError> {
                 format!(
                     "`kindling {holder}` runs on this machine, and changes it: `kindling {command}` must wait"
                 ),
-                WHEN_IT_IS_DONE,
+                LOCK_HELD_REMEDY,
             ))
         }
     }
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_command_at_a_time_changes_the_machine_and_the_other_says_which() {
+    fn lock_is_exclusive_and_error_reports_the_holder() {
         let path = std::env::temp_dir().join(format!("kindling-lock-{}", std::process::id()));
         let renewal = lock_at(&path, "certs renew").expect("it is free");
         let error = lock_at(&path, "reset").expect_err("a renewal has it");
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_that_meets_another_goes_on_after_it_and_does_not_wait_for_ever() {
+    fn await_lock_succeeds_after_release_and_times_out_otherwise() {
         let host = host::fake::Fake::new();
         let path = std::env::temp_dir().join(format!("kindling-timers-{}", std::process::id()));
         let mut snapshot = lock_at(&path, "snapshot now").ok();

@@ -1,4 +1,4 @@
-//! etcd's static pod, as kubeadm writes it.
+//! Validates kubeadm's static pod manifests, and edits the one for etcd.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -18,7 +18,7 @@ type Rest = BTreeMap<String, Value>;
 #[derive(Serialize, Deserialize)]
 struct StaticPod {
     spec: Spec,
-    /// The last key: kubeadm writes without a sync, and a file that was cut short lacks it.
+    /// The last key in the file, so a truncated manifest lacks it. kubeadm does not sync the file after writing it.
     status: Value,
     #[serde(flatten)]
     rest: Rest,
@@ -42,7 +42,8 @@ pub fn is_whole(manifest: &str) -> bool {
     yaml::read::<StaticPod>(manifest).is_ok_and(|pod| pod.status.is_object())
 }
 
-/// The manifest of a first member as that of `own` at `address`, one among `members`.
+/// Rewrites the manifest of a first etcd member so that the member joins the existing cluster of `members`.
+/// `own` and `address` are this node's name and address.
 pub fn of_existing_cluster(
     manifest: &str,
     own: &DnsName,
@@ -70,7 +71,7 @@ pub fn of_existing_cluster(
     Ok(document_of(serde_json::to_value(pod).expect("every key is a text")))
 }
 
-/// The version of etcd in a manifest's image, and its text with the image of this tag in its place.
+/// Returns the etcd version in the manifest's image tag, and the manifest with that tag replaced by `tag`.
 pub fn with_etcd(manifest: &str, tag: &str) -> Option<(EtcdVersion, String)> {
     let mut pod: StaticPod = yaml::read(manifest).ok()?;
     let image = pod.spec.containers.first_mut()?.rest.get_mut("image")?;
@@ -80,7 +81,7 @@ pub fn with_etcd(manifest: &str, tag: &str) -> Option<(EtcdVersion, String)> {
     Some((version, document_of(serde_json::to_value(pod).expect("every key is a text"))))
 }
 
-/// The version of etcd in a manifest's image.
+/// Returns the etcd version in the manifest's image tag.
 pub fn etcd_version(manifest: &str) -> Option<EtcdVersion> {
     with_etcd(manifest, "").map(|(version, _)| version)
 }
@@ -89,11 +90,11 @@ pub fn etcd_version(manifest: &str) -> Option<EtcdVersion> {
 mod tests {
     use super::*;
 
-    /// As kubeadm 1.37.2 writes it.
+    /// The etcd manifest that kubeadm 1.37.2 writes.
     const MANIFEST: &str = include_str!("../../../tests/data/kubeadm/etcd.yaml");
 
     #[test]
-    fn a_manifest_that_was_cut_short_is_not_whole() {
+    fn truncated_manifest_is_incomplete() {
         assert!(is_whole(MANIFEST));
         let end = MANIFEST.len() - "\n".len();
         for length in 0..end {
@@ -113,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_says_who_the_members_are_is_changed() {
+    fn only_the_initial_cluster_flags_are_changed() {
         let member = |id, name: &str, ip: &str| Member {
             id,
             name: name.into(),

@@ -1,9 +1,10 @@
-//! Properties of the container runtimes.
+//! Describes the systemd units and the image store of each container runtime.
 
 use model::paths::unit;
 use model::role::types::RuntimeName;
 
-/// The units that the image leaves off, and that this runtime needs: what needs another comes first.
+/// Returns the units that the runtime needs and that the node image leaves disabled. A unit is listed before
+/// the units that it depends on.
 pub fn units(runtime: RuntimeName) -> &'static [&'static str] {
     match runtime {
         RuntimeName::Containerd => &[],
@@ -12,7 +13,8 @@ pub fn units(runtime: RuntimeName) -> &'static [&'static str] {
     }
 }
 
-/// Whether the runtime uses containerd's image store, which holds the preloaded images. CRI-O has a separate store, and pulls.
+/// Whether the runtime uses containerd's image store, which holds the preloaded images. CRI-O has a separate
+/// store and pulls its images.
 pub fn uses_containerd_store(runtime: RuntimeName) -> bool {
     match runtime {
         RuntimeName::Containerd | RuntimeName::Docker => true,

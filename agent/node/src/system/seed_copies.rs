@@ -11,17 +11,20 @@ use super::files;
 use host::error::StepError;
 use host::{Host, exists};
 
-/// cloud-init's folder, with a copy of the seed on some hypervisors. `instance` in it is a link to one of `instances`.
+/// cloud-init's state directory, which holds a copy of the seed on some hypervisors. Its `instance` entry is
+/// a symlink to a directory in `instances`.
 const CLOUD_INIT: &str = "/var/lib/cloud";
-/// Files in memory, gone at the next boot. The second has the user-data in base64, and only cloud-init reads it.
+/// This file and [`CLOUD_INIT_SENSITIVE`] are on tmpfs, so they do not survive a reboot. The latter holds the
+/// user-data in base64, and only cloud-init reads it.
 const CLOUD_INIT_MERGED: &str = "/run/cloud-init/combined-cloud-config.json";
 pub const CLOUD_INIT_SENSITIVE: &str = "/run/cloud-init/instance-data-sensitive.json";
 const SEED_DISK: &str = "/dev/disk/by-label/CIDATA";
-const DEEPEST: usize = 8;
-/// The most bytes of a file that is checked: cloud-init writes no larger ones.
-const LARGEST: usize = 4 << 20;
+const MAX_DIRECTORY_DEPTH: usize = 8;
+/// Larger files are not checked, because cloud-init writes none.
+const MAX_FILE_BYTES: usize = 4 << 20;
 
-/// Takes the secrets out of what cloud-init keeps of the seed. Returns what is left to an operator.
+/// Removes the secrets from cloud-init's copies of the seed. Returns a note for the operator if the seed
+/// disk, which also holds the secrets, is still attached.
 pub fn seed(host: &dyn Host) -> Result<Option<String>, StepError> {
     for (path, blanked) in secret_files(host)? {
         let path = Path::new(&path);
@@ -33,7 +36,7 @@ pub fn seed(host: &dyn Host) -> Result<Option<String>, StepError> {
     Ok(exists(host, SEED_DISK)?.then(|| remark.to_owned()))
 }
 
-/// Files of cloud-init with secrets in them, and what is to be in their place.
+/// Returns the path and the redacted content of each cloud-init file that contains secrets.
 pub fn secret_files(host: &dyn Host) -> Result<Vec<(String, Vec<u8>)>, StepError> {
     let mut paths = vec![PathBuf::from(CLOUD_INIT_MERGED)];
     walk(host, Path::new(CLOUD_INIT), 0, &mut paths)?;
@@ -41,22 +44,22 @@ pub fn secret_files(host: &dyn Host) -> Result<Vec<(String, Vec<u8>)>, StepError
     for path in paths {
         let bytes = match host.read(&path) {
             Ok(bytes) => bytes,
-            // An empty folder.
+            // `walk` also returns empty directories.
             Err(error) if error.kind() == io::ErrorKind::IsADirectory => None,
             Err(error) => return Err(StepError::file("read", &path, &error)),
         };
-        let blanked = bytes.filter(|bytes| bytes.len() <= LARGEST).and_then(|bytes| blank(&bytes));
+        let blanked = bytes.filter(|bytes| bytes.len() <= MAX_FILE_BYTES).and_then(|bytes| blank(&bytes));
         files.extend(blanked.map(|blanked| (path.display().to_string(), blanked)));
     }
     Ok(files)
 }
 
-/// Collects the files and the empty folders below a folder.
+/// Recursively collects the files and empty directories in `folder`.
 fn walk(host: &dyn Host, folder: &Path, depth: usize, paths: &mut Vec<PathBuf>) -> Result<(), StepError> {
     let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
     for name in names {
         let path = folder.join(&name);
-        if (depth == 0 && name == "instance") || depth >= DEEPEST {
+        if (depth == 0 && name == "instance") || depth >= MAX_DIRECTORY_DEPTH {
             continue;
         }
         match host.list(&path) {
@@ -69,15 +72,16 @@ fn walk(host: &dyn Host, folder: &Path, depth: usize, paths: &mut Vec<PathBuf>) 
     Ok(())
 }
 
-/// `bytes` with an `x` for each character of a secret of a role file in it; `None` where there is none. The length
-/// stays, so a pickled object of Python's stays whole, and so do quotes and line ends, escaped ones too.
+/// Returns `bytes` with the characters of each role file secret replaced by `x`, or `None` if there are no secrets.
+///
+/// The length does not change, so a Python pickle stays valid. Quotes and line breaks are preserved, even if escaped.
 fn blank(bytes: &[u8]) -> Option<Vec<u8>> {
     blank_within(bytes, 0)
 }
 
 fn blank_within(bytes: &[u8], depth: usize) -> Option<Vec<u8>> {
     let mut text = bytes.to_vec();
-    if depth < NESTED {
+    if depth < MAX_BASE64_DEPTH {
         blank_encoded(&mut text, depth);
     }
     blank_keys(&mut text);
@@ -93,7 +97,7 @@ fn blank_within(bytes: &[u8], depth: usize) -> Option<Vec<u8>> {
     (text != bytes).then_some(text)
 }
 
-/// The place of `what` from `from` on. The search for texts is quicker where both are valid UTF-8.
+/// Returns the position of the first `what` at or after `from`. Uses the faster string search if both are valid UTF-8.
 fn find(text: &[u8], what: &[u8], from: usize) -> Option<usize> {
     let rest = text.get(from..)?;
     let at = match (std::str::from_utf8(rest), std::str::from_utf8(what)) {
@@ -103,20 +107,21 @@ fn find(text: &[u8], what: &[u8], from: usize) -> Option<usize> {
     at.map(|at| from + at)
 }
 
-/// A seed is in base64 where a hypervisor hands it over, and so are the files in it.
-const NESTED: usize = 3;
-/// The fewest characters of a text in base64 that may be a role file.
-const SHORTEST: usize = 200;
-/// Lines of base64 that belong together have at least so many characters, but for the last one: MIME has 76, PEM 64.
-const LINE: usize = 60;
+/// How many nested layers of base64 are decoded. A hypervisor may pass the seed in base64, and the files in
+/// the seed are base64-encoded too.
+const MAX_BASE64_DEPTH: usize = 3;
+/// A shorter base64 string cannot hold a role file.
+const MIN_BASE64_CHARS: usize = 200;
+/// The minimum length of every line but the last in wrapped base64. MIME wraps at 76 characters, and PEM at 64.
+const MIN_WRAPPED_LINE_CHARS: usize = 60;
 
-/// Blanks the secrets of texts that are in base64, in their place.
+/// Redacts the secrets inside base64 strings, in place.
 fn blank_encoded(text: &mut [u8], depth: usize) {
     for lines in encoded(text) {
         let all: Vec<u8> = lines.iter().flat_map(|line| text[line.clone()].iter().copied()).collect();
-        // Where a letter or a digit stands in front, as a length in a pickled object does, the text begins after it.
+        // Try each alignment: a preceding byte, such as a length in a pickle, can look like a base64 character.
         for start in 0..4.min(all.len()) {
-            // Whole groups: what follows the text may have letters, too.
+            // Decode only complete groups of four, because the bytes after the string can also look like base64.
             let end = all.len() - (all.len() - start) % 4;
             let decoded = STANDARD_NO_PAD.decode(&all[start..end]).ok();
             let Some(blanked) = decoded.and_then(|decoded| blank_within(&decoded, depth + 1)) else {
@@ -134,7 +139,7 @@ fn blank_encoded(text: &mut [u8], depth: usize) {
     }
 }
 
-/// The places of texts in base64, each with its lines.
+/// Finds the base64 strings in `text`. Returns the byte ranges of each string's lines.
 fn encoded(text: &[u8]) -> Vec<Vec<Range<usize>>> {
     let is_base64 = |b: &u8| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'/');
     let mut found: Vec<Vec<Range<usize>>> = Vec::new();
@@ -142,26 +147,26 @@ fn encoded(text: &[u8]) -> Vec<Vec<Range<usize>>> {
     while at < text.len() {
         let length = text[at..].iter().take_while(|b| is_base64(b)).count();
         if length == 0 {
-            // A letter after a backslash is none of the text.
+            // An escaped character, such as the `n` in `\n`, is not part of a base64 string.
             at += if text[at] == b'\\' { 2 } else { 1 };
             continue;
         }
         let line = at..at + length;
         at = line.end;
-        // A line end, which may be escaped, and an indentation.
+        // The lines of one string are separated only by a line break, which may be escaped, and indentation.
         let goes_on = |last: &Range<usize>| {
-            last.len() >= LINE
+            last.len() >= MIN_WRAPPED_LINE_CHARS
                 && text[last.end..line.start].iter().all(|b| b.is_ascii_whitespace() || b"\\nr".contains(b))
         };
         match found.last_mut() {
             Some(lines) if lines.last().is_some_and(goes_on) => lines.push(line),
             _ => {
-                found.pop_if(|lines| lines.iter().map(Range::len).sum::<usize>() < SHORTEST);
+                found.pop_if(|lines| lines.iter().map(Range::len).sum::<usize>() < MIN_BASE64_CHARS);
                 found.push(vec![line]);
             }
         }
     }
-    found.retain(|lines| lines.iter().map(Range::len).sum::<usize>() >= SHORTEST);
+    found.retain(|lines| lines.iter().map(Range::len).sum::<usize>() >= MIN_BASE64_CHARS);
     found
 }
 
@@ -184,7 +189,7 @@ fn blank_keys(text: &mut [u8]) {
     }
 }
 
-/// Blanks the secret of a token. The token's id stays, as it is public.
+/// Redacts the secret part of a bootstrap token. The token ID is public, so it is kept.
 fn blank_token(text: &mut [u8], start: usize) {
     let Some(token) = text.get_mut(start..start + 23) else { return };
     let good = |part: &[u8]| part.iter().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
@@ -199,7 +204,7 @@ fn blank_until_quote(text: &mut [u8], quote: usize, start: usize) {
     let Some(closing) = opening.last().copied() else { return };
     let mut at = start;
     while at < text.len() && text[at] != closing && text[at] != b'\n' {
-        // An escape and what it escapes; in a JSON text the closing quote has one as well.
+        // Skip an escape sequence, unless it is the closing quote, which is escaped inside a JSON string.
         if text[at] == b'\\' {
             if text[at..].starts_with(&opening) {
                 return;
@@ -227,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_secret_becomes_x_and_everything_else_stays() {
+    fn only_secrets_are_replaced_with_x() {
         let expected = ROLE
             .replace("0123456789abcdef", &"x".repeat(16))
             .replace("dummyvrr", "xxxxxxxx")
@@ -238,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn indented_in_yaml_and_escaped_in_json_it_is_found_as_well() {
+    fn secrets_are_found_in_indented_yaml_and_escaped_json() {
         let yaml: String = ROLE.lines().map(|line| format!("      {line}\n")).collect();
         let json = serde_json::to_string(ROLE).unwrap();
         for text in [&yaml, &json] {
@@ -254,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn in_base64_it_is_found_whatever_stands_around() {
+    fn secrets_are_found_in_embedded_base64() {
         let once = STANDARD.encode(ROLE);
         let lines = |text: &str, end: &str| -> String {
             text.as_bytes()
@@ -265,7 +270,7 @@ mod tests {
         let twice = STANDARD.encode(format!("#cloud-config\ncontent: {once}\n"));
         for (text, before) in [
             (format!("content: {once}\nnext: 1\n"), 9),
-            // A pickled object has the length in front, which may be a letter.
+            // A pickle stores the length before the string, and a length byte can be a letter.
             (format!("XAA\0\0{once}u."), 5),
             (format!("X\0\0aa{once}u."), 5),
         ] {
@@ -289,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_secret_of_ours_is_left_alone() {
+    fn text_without_role_file_secrets_is_unchanged() {
         for text in [
             "",
             "lock_passwd: true",

@@ -1,8 +1,10 @@
-//! A machine with a member of etcd that was off while its cluster went on without it: after a restore from a snapshot, or when others had
-//! taken it out.
+//! Prevents an etcd member from starting if its cluster no longer includes it.
 //!
-//! Its disk still has the old cluster's data. Two such machines are a majority of three, and would go on with the old cluster under the
-//! same names and the same CA. So the units of the kubelet and of etcd ask before each start, and the agent says what to do.
+//! This happens if the node was powered off while the cluster was restored from a snapshot, or while its
+//! member was removed. The node's disk still has the old cluster's data. Two such nodes have quorum in a
+//! cluster of three, and would run the old cluster with the same names and the same CA.
+//!
+//! The kubelet and etcd units therefore run this check before each start, and the agent reports the remedy.
 
 use host::api::etcd::{Etcd, member_at};
 use host::error::StepError;
@@ -10,8 +12,8 @@ use host::{Host, exists};
 use model::paths::ETCD_MEMBER;
 use model::role::{NodeSpec, Role};
 
-/// An error if the etcd of another control plane runs and does not know this machine's member, whose data is here. Those that
-/// do not answer say nothing: all may have been off.
+/// Fails if this node has etcd data, but a reachable peer does not list this node as an etcd member.
+/// Unreachable peers are ignored, because the whole cluster may have been powered off.
 pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let (ca, others) = match &spec.role {
         Role::ControlPlane(role) if role.etcd.is_none() => (role.pki.etcd_authority(), role.peers.clone()),

@@ -10,15 +10,15 @@ use model::ports::API_SERVER;
 use model::role::NodeSpec;
 use model::role::components::Component;
 
-/// The time that a component has to end before it is killed.
-const GRACE: Duration = Duration::from_secs(10);
+/// How long a component has to exit before it is killed.
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// The running containers of a static pod; none where the kubelet is about to start one.
+/// Returns the IDs of a static pod's running containers. The list is empty while the kubelet has yet to start one.
 pub fn containers(host: &dyn Host, component: &str) -> Result<Vec<String>, StepError> {
     list_containers(host, component, &["ps", "--quiet"])
 }
 
-/// The containers of a static pod, with those that have ended.
+/// Returns the IDs of a static pod's containers, including exited ones.
 pub fn all_containers(host: &dyn Host, component: &str) -> Result<Vec<String>, StepError> {
     list_containers(host, component, &["ps", "--quiet", "--all"])
 }
@@ -31,12 +31,12 @@ fn list_containers(host: &dyn Host, component: &str, list: &[&str]) -> Result<Ve
     Ok(output.stdout.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Stops the control plane's containers, those that need others first. A kubelet that runs starts them again.
+/// Stops the control plane containers in reverse dependency order. If the kubelet is running, it restarts them.
 pub fn stop_control_plane(host: &dyn Host) -> Result<(), StepError> {
-    COMPONENTS.iter().rev().try_for_each(|component| stop_component(host, component, GRACE))
+    COMPONENTS.iter().rev().try_for_each(|component| stop_component(host, component, GRACE_PERIOD))
 }
 
-/// Stops a component of the control plane, where it runs.
+/// Stops a control plane component if it is running.
 pub fn stop_component(host: &dyn Host, component: &str, grace_period: Duration) -> Result<(), StepError> {
     let running = containers(host, component)?;
     if !running.is_empty() {
@@ -45,19 +45,21 @@ pub fn stop_component(host: &dyn Host, component: &str, grace_period: Duration) 
     Ok(())
 }
 
-/// Stops the containers; each has this long to end by itself.
+/// Returns the command that stops the containers. Each container has `grace_period` to exit before it is killed.
 pub fn stop_containers(containers: &[String], grace_period: Duration) -> Command {
     let timeout = format!("--timeout={}", grace_period.as_secs());
     let stop = ["stop", &timeout].into_iter().chain(containers.iter().map(String::as_str));
     Command::new("crictl", stop).timeout(grace_period * 2)
 }
 
-/// Stops the API server beside an etcd whose manifest has changed; the kubelet starts it again. Before it starts the new etcd, the kubelet
-/// has that very API server remove the old pod's mirror, and without etcd the request hangs for half a minute. One that is gone
-/// refuses it at once.
+/// Stops the local API server after etcd's manifest has changed. The kubelet then restarts the API server.
+///
+/// Before the kubelet starts the new etcd, it asks this API server to delete the old mirror pod. Without
+/// etcd, that request hangs for 30 seconds. If the API server is stopped, the request fails immediately.
 pub fn restart_api_server(host: &dyn Host, spec: &NodeSpec) {
     let address = SocketAddr::from((spec.address(), API_SERVER));
-    // It may be gone already, and each stop makes the kubelet wait longer. Where the stop fails the new etcd only comes later.
+    // Skip an API server that is already down, because each stop increases the kubelet's restart backoff. A
+    // failed stop only delays the new etcd.
     if host.accepts(address, Duration::from_secs(1))
         && let Err(error) = stop_component(host, Component::ApiServer.name(), Duration::from_secs(1))
     {

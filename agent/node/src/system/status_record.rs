@@ -7,8 +7,9 @@ use host::error::StepError;
 use model::paths::STATUS_FILE;
 use model::status::{RecordError, Status};
 
-/// The record of earlier runs on this machine; `None` before the first one. A record that cannot be read is an error: a
-/// step that was cut in the middle would be taken for one that never began.
+/// Returns the status record of previous runs on this node, or `None` before the first run.
+///
+/// An unreadable record is an error. Ignoring it would make an interrupted step look as if it had never started.
 pub fn earlier(host: &dyn Host) -> Result<Option<Status>, StepError> {
     let path = Path::new(STATUS_FILE);
     let record = host.read(path).map_err(|error| StepError::file("read", path, &error))?;

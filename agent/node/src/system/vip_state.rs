@@ -1,4 +1,4 @@
-//! The watcher's saved state, from which other processes learn whether this node owns the VIP.
+//! Saves and loads the VIP watcher's state. Other processes read it to find out whether this node owns the VIP.
 
 use std::path::Path;
 use std::{fs, io};
@@ -7,23 +7,23 @@ use host::atomic;
 use model::paths::WATCHER_STATE;
 use model::status::VipMove;
 
-/// What must outlive a restart of this process.
+/// The state that must survive a restart of the watcher.
 #[derive(Debug, Clone, Default, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct State {
-    /// Whether this machine is healthy; `None` until it was for the first time.
+    /// Whether this node is healthy. `None` until the node is healthy for the first time.
     pub healthy: Option<bool>,
-    /// Seconds since boot at which this machine became MASTER.
+    /// The time at which this node became VRRP master, in seconds since boot.
     pub master_since: Option<f64>,
-    /// The last moves of the VIP, for `kindling status --json`.
+    /// The most recent times that this node acquired or released the VIP, for `kindling status --json`.
     #[serde(default)]
     pub moves: Vec<VipMove>,
-    /// Seconds since boot at which the warning about a restless VIP was last logged.
+    /// The time of the last warning about a flapping VIP, in seconds since boot.
     #[serde(default)]
     pub restless_said: Option<f64>,
 }
 
 impl State {
-    /// The state that an earlier process saved; without one the state that keepalived begins with.
+    /// Loads the saved state. If there is none, returns the default, which matches keepalived's initial state.
     pub fn load() -> Self {
         fs::read(WATCHER_STATE).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
@@ -35,12 +35,12 @@ impl State {
     }
 }
 
-/// When this machine took the VIP and gave it up since it booted.
+/// Returns the most recent times since boot that this node acquired or released the VIP.
 pub fn moves() -> Vec<VipMove> {
     State::load().moves
 }
 
-/// Whether the VIP is on this machine.
+/// Whether this node owns the VIP.
 pub fn has_vip() -> bool {
     moves().last().is_some_and(|last| last.holds)
 }

@@ -1,4 +1,4 @@
-//! Certificates that this machine issues for itself from a CA in its role file, as kubeadm does for its own.
+//! Issues the certificates that kubeadm does not manage, from a CA in the node's role file.
 
 use std::path::PathBuf;
 
@@ -12,21 +12,21 @@ use model::paths::{ETCD_CLIENT_PAIR, ETCD_PKI};
 use model::pki::{Leaf, Pair, end_of, issue, outdated};
 use model::role::NodeSpec;
 
-/// The life of a certificate, the same as kubeadm's.
-const LIFE: Duration = Duration::days(365);
-/// The folder's mode with the set-group-ID bit: new files in it belong to its group.
-const GROUP_FOLDER: u32 = 0o2750;
+/// The validity period of an issued certificate. kubeadm uses the same period.
+const VALIDITY: Duration = Duration::days(365);
+/// The mode of the certificate directory. The set-group-ID bit makes new files inherit the directory's group.
+const SETGID_DIR_MODE: u32 = 0o2750;
 
-/// The certificates of a member of an external etcd below [`ETCD_PKI`], each a pair of .crt and .key: towards clients,
-/// towards the other members, and the agent's as a client.
+/// The certificates of an external etcd member, each a .crt and .key pair in [`ETCD_PKI`]: the server
+/// certificate, the peer certificate, and the agent's client certificate.
 pub const ETCD_LEAVES: [&str; 3] = ["server", "peer", "client"];
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Certificates {
     pub ca: Pair,
-    /// The folder to make, and the group that may read in it.
+    /// The directory to create, and the group that may read its files.
     pub folder: Option<(&'static str, &'static str)>,
-    /// The CA's certificate.
+    /// The CA certificate file, if it must be written too.
     pub files: Vec<FileSpec>,
     pub leaves: Vec<LeafFile>,
 }
@@ -36,9 +36,9 @@ pub struct LeafFile {
     /// The path without `.crt` and `.key`.
     pub path: PathBuf,
     pub common_name: String,
-    /// DNS names and addresses; empty for a client.
+    /// The subject alternative names (DNS names and IP addresses). Empty for a client certificate.
     pub names: Vec<String>,
-    /// The mode of the key.
+    /// The file mode of the private key.
     pub mode: u32,
 }
 
@@ -61,7 +61,7 @@ impl LeafFile {
 }
 
 impl Certificates {
-    /// The certificates of a member of an external etcd: [`ETCD_LEAVES`].
+    /// Returns the certificates of an external etcd member ([`ETCD_LEAVES`]), or `None` for any other role.
     pub fn of_etcd_member(spec: &NodeSpec) -> Option<Self> {
         let role = spec.etcd()?;
         let names = vec![
@@ -86,13 +86,14 @@ impl Certificates {
             leaves: vec![
                 leaf(server, spec.name.as_str(), &names, 0o640),
                 leaf(peer, spec.name.as_str(), &names, 0o640),
-                // etcd itself has no use for it
+                // etcd does not use this key, so the group needs no read access.
                 leaf(client, "kube-etcd-healthcheck-client", &[], 0o600),
             ],
         })
     }
 
-    /// The API server's certificate for an external etcd: kubeadm issues one only for a local etcd.
+    /// Returns the API server's client certificate for an external etcd. kubeadm issues this certificate only
+    /// for a local etcd.
     pub fn of_etcd_client(spec: &NodeSpec) -> Option<Self> {
         let role = spec.control_plane()?;
         role.etcd.as_ref()?;
@@ -109,10 +110,11 @@ impl Certificates {
         })
     }
 
-    /// Issues what is missing or near its end; returns the names.
+    /// Issues each certificate that is missing, invalid or due for renewal. Returns the names of the issued
+    /// certificates.
     pub fn ensure(&self, host: &dyn Host) -> Result<Vec<String>, StepError> {
         if let (Some((path, group)), true) = (self.folder, self.lacks_folder(host)?) {
-            let mode = format!("{GROUP_FOLDER:o}");
+            let mode = format!("{SETGID_DIR_MODE:o}");
             host.run(&Command::new("install", ["-d", "-m", &mode, "-o", "root", "-g", group, path]))?;
         }
         for file in &self.files {
@@ -131,13 +133,14 @@ impl Certificates {
                     "compare this machine's clock; else make a new cluster: a CA lives ten years",
                 ));
             }
-            let pair = issue(&self.ca, &leaf.leaf(LIFE.min(left)), now).map_err(|error| {
+            let pair = issue(&self.ca, &leaf.leaf(VALIDITY.min(left)), now).map_err(|error| {
                 StepError::permanent(
                     format!("cannot issue {}: {error}", leaf.certificate().display()),
                     "the CA of this role file cannot be used: render the seed again with the cluster's secrets",
                 )
             })?;
-            // After a power cut in between, the key does not fit the old certificate, and both are made again.
+            // If power fails between the two writes, the new key does not match the old certificate. The next
+            // run then reissues both.
             files::write(
                 host,
                 &FileSpec { mode: leaf.mode, ..FileSpec::secret(leaf.key(), pair.key.expose()) },
@@ -151,7 +154,7 @@ impl Certificates {
     pub(crate) fn lacks_folder(&self, host: &dyn Host) -> Result<bool, StepError> {
         let Some((path, _)) = self.folder else { return Ok(false) };
         let mode = host.mode(path.as_ref()).map_err(|e| StepError::file("read", path.as_ref(), &e))?;
-        Ok(mode != Some(GROUP_FOLDER))
+        Ok(mode != Some(SETGID_DIR_MODE))
     }
 
     pub(crate) fn flaw(&self, host: &dyn Host, leaf: &LeafFile) -> Result<Option<String>, StepError> {
@@ -168,6 +171,6 @@ impl Certificates {
             (Ok(certificate), Ok(key)) => Pair { certificate, key },
             (Err(flaw), _) | (_, Err(flaw)) => return Ok(Some(flaw)),
         };
-        Ok(outdated(&pair, &self.ca.certificate, &leaf.leaf(LIFE), date(host)))
+        Ok(outdated(&pair, &self.ca.certificate, &leaf.leaf(VALIDITY), date(host)))
     }
 }

@@ -1,4 +1,4 @@
-//! Every certificate that Kindling, kubeadm or the kubelet keep on a node.
+//! Lists the certificates that Kindling, kubeadm and the kubelet store on a node.
 
 use std::fmt;
 
@@ -14,20 +14,20 @@ use model::paths::{
     CA_FILE, ETCD_CLIENT_PAIR, ETCD_PKI, KUBELET_CERTIFICATE, KUBELET_PKI, PKI, ROOT_KUBECONFIG,
 };
 
-/// The program that renews a certificate.
+/// How a certificate is renewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Renewer {
-    /// `kubeadm certs renew`, which `kindling certs renew` runs.
+    /// Renewed by `kubeadm certs renew`, which `kindling certs renew` runs.
     Kubeadm,
-    /// `kindling certs renew`, from the CA in the role file; and each run of the agent.
+    /// Issued from the CA in the role file, by `kindling certs renew` and by each agent run.
     Kindling,
-    /// The kubelet rotates its own.
+    /// Rotated automatically by the kubelet.
     Kubelet,
-    /// The copy of another file.
+    /// A copy of admin.conf, updated when admin.conf is renewed.
     Copy,
-    /// No client verifies it, so it needs no new one.
+    /// Never renewed, because no client verifies the certificate.
     Nobody,
-    /// An operator: a CA lives ten years.
+    /// Renewed manually by an operator. This applies to CAs, which are valid for ten years.
     Hand,
 }
 
@@ -43,7 +43,7 @@ impl Renewer {
         }
     }
 
-    /// Whether `kindling certs renew` makes a new one.
+    /// Whether `kindling certs renew` renews the certificate.
     pub fn is_ours(self) -> bool {
         matches!(self, Self::Kubeadm | Self::Kindling | Self::Copy)
     }
@@ -58,7 +58,7 @@ impl Serialize for Renewer {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Entry {
     pub path: String,
-    /// `None` where the file is not a certificate.
+    /// The start of the validity period, or `None` if the file is not a certificate.
     #[serde(serialize_with = "text")]
     pub starts: Option<OffsetDateTime>,
     #[serde(serialize_with = "text")]
@@ -66,7 +66,7 @@ pub struct Entry {
     pub renewed_by: Renewer,
 }
 
-/// The certificate with its end, for one that has ended.
+/// Describes an expired certificate with its expiry date, or a file that is not a certificate.
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.ends {
@@ -83,7 +83,7 @@ fn text<S: Serializer>(date: &Option<OffsetDateTime>, serializer: S) -> Result<S
     }
 }
 
-/// Every path at which a certificate may be.
+/// Returns every path that may hold a certificate, and how that certificate is renewed.
 fn files(host: &dyn Host) -> Vec<(String, Renewer)> {
     let certificate = |pair: &str| format!("{pair}.crt");
     let below = |folder: &str, name: &str| certificate(&format!("{folder}/{name}"));
@@ -98,7 +98,7 @@ fn files(host: &dyn Host) -> Vec<(String, Renewer)> {
     files.extend(AUTHORITIES.map(|name| (below(PKI, name), Hand)));
     files.extend(ETCD_LEAVES.map(|name| (below(ETCD_PKI, name), Kindling)));
     files.extend(CONFS.map(|name| (conf(name), Kubeadm)));
-    // kubeadm issues the API server's certificate for etcd only where etcd is local.
+    // kubeadm issues the API server's etcd client certificate only if etcd is local.
     let client = (!may_exist(host, below(PKI, "etcd/server"))).then(|| certificate(ETCD_CLIENT_PAIR));
     files.extend(LEAVES.iter().map(|name| {
         let path = below(PKI, name);
@@ -108,22 +108,22 @@ fn files(host: &dyn Host) -> Vec<(String, Renewer)> {
     files
 }
 
-/// The certificates that are there, the first to end first.
+/// Returns the certificates on this node, sorted by expiry date, earliest first.
 pub fn entries(host: &dyn Host) -> Vec<Entry> {
     let mut list = Vec::new();
     for (path, renewed_by) in files(host) {
-        // One that cannot be read is listed as one without a certificate in it.
+        // An unreadable file is listed as a file that is not a certificate.
         let Some(text) = read_text(host, &path).unwrap_or_else(|_| Some(String::new())) else { continue };
         let life = life(&text);
         let (starts, ends) = (life.map(|l| l.0), life.map(|l| l.1));
-        // A file without an end is no certificate, and comes first in the list.
+        // A file that is not a certificate has no expiry date, so it sorts first.
         list.push(Entry { path, starts, ends, renewed_by });
     }
     list.sort_by(|a: &Entry, b| (a.ends, &a.path).cmp(&(b.ends, &b.path)));
     list
 }
 
-/// The certificates that have ended, and that a program here renews.
+/// Returns the expired certificates among those that are normally renewed automatically.
 pub fn ended(host: &dyn Host) -> Vec<Entry> {
     let now = date(host);
     let is_renewed = |e: &Entry| !matches!(e.renewed_by, Nobody | Hand);

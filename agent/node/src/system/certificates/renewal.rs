@@ -1,5 +1,7 @@
-//! The files of a renewal. kubeadm writes neither atomically nor durably, so what it will overwrite is kept first, and a mark
-//! records how far the renewal is. All of this is done under the machine's lock ([`crate::agent::lock`]).
+//! Replaces the certificate files during a renewal in a way that survives a power failure.
+//!
+//! kubeadm's writes are neither atomic nor durable, so the files that it overwrites are backed up first. A marker file
+//! records the progress of the renewal. Callers must hold the node lock ([`crate::system::lock`]).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,7 +18,7 @@ use model::role::NodeSpec;
 const RENEWING: &str = "renewing\n";
 const RESTARTING: &str = "restarting\n";
 
-/// Whether the new files are there, and what uses them may still run with the old ones.
+/// Whether the new certificates are written, but the components may still need a restart to load them.
 pub fn are_new(host: &dyn Host) -> Result<bool, StepError> {
     Ok(read_text(host, CERTS_RENEWAL)?.as_deref() == Some(RESTARTING))
 }
@@ -25,15 +27,17 @@ fn is_renewing(host: &dyn Host) -> Result<bool, StepError> {
     Ok(read_text(host, CERTS_RENEWAL)?.as_deref() == Some(RENEWING))
 }
 
-/// kubeadm's command for all certificates of a control plane. Without a configuration it asks the API for one.
+/// Returns the kubeadm command that renews all certificates of a control plane node. Without a
+/// `configuration` file, kubeadm reads its configuration from the API.
 pub fn command(configuration: Option<&Path>) -> Command {
     let mut args = ["certs", "renew", "all"].map(str::to_owned).to_vec();
     args.extend(configuration.map(|path| format!("--config={}", path.display())));
     Command::new("kubeadm", args).timeout(Duration::from_secs(300))
 }
 
-/// Makes the new files by `kubeadm`, which runs the [`command`]. Where that fails the old ones are put back, as
-/// whatever starts until the next renewal needs them.
+/// Backs up the certificate files, then renews them by calling `kubeadm`, which must run [`command`].
+///
+/// If the renewal fails, the backup is restored: any component that starts before the next renewal needs the old files.
 pub fn renew(
     host: &dyn Host,
     spec: &NodeSpec,
@@ -54,7 +58,7 @@ pub fn renew(
     renewed
 }
 
-/// Makes the files that kubeadm does not write, and checks those that it wrote.
+/// Writes the files that kubeadm does not manage, and verifies the certificates that kubeadm wrote.
 fn complete(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     if let Some(certificates) = Certificates::of_etcd_client(spec) {
         certificates.ensure(host)?;
@@ -72,22 +76,24 @@ fn complete(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     write(host, CERTS_RENEWAL.as_ref(), RESTARTING, 0o600)
 }
 
-/// Removes what was kept, once all that uses the new files runs with them.
+/// Removes the backup and the marker file. Call this after all components have loaded the new certificates.
 pub fn forget(host: &dyn Host) -> Result<(), StepError> {
-    // The old keys first: a mark that stays has the restarts done once more, and then this.
+    // Remove the old keys first. If the marker file survives a crash, the next run repeats the restarts and
+    // this cleanup.
     [CERTS_BEFORE, CERTS_RENEWAL].into_iter().try_for_each(|path| {
         host.remove(path.as_ref()).map_err(|error| StepError::file("remove", path.as_ref(), &error))
     })
 }
 
-/// Puts back what a renewal was overwriting when the power was cut. With what kubeadm left of it neither etcd nor the API
-/// server may start, and without these nothing can be renewed. Returns whether there was such a renewal.
+/// Restores the backup if a renewal was interrupted, for example by a power failure. Returns whether one was.
+///
+/// Partly written files can prevent etcd and the API server from starting, and a renewal needs both.
 pub fn restore_certs(host: &dyn Host) -> Result<bool, StepError> {
     if !is_renewing(host)? {
         return Ok(false);
     }
     for path in overwritten() {
-        // What cannot be read as text is what kubeadm was writing.
+        // A file that is not readable as text was being written by kubeadm, so it is restored too.
         let now = readable_text(host, &path);
         if let Some(old) = read_text(host, kept(&path))?.filter(|old| now.as_ref() != Some(old)) {
             write(host, &path, &old, mode(&path))?;
@@ -100,12 +106,12 @@ fn write(host: &dyn Host, path: &Path, content: &str, mode: u32) -> Result<(), S
     host.write(path, content.as_bytes(), mode).map_err(|e| StepError::file("write", path, &e))
 }
 
-/// Where a file is kept while it is renewed.
+/// Returns the backup path of a file.
 fn kept(path: &Path) -> PathBuf {
     PathBuf::from(format!("{CERTS_BEFORE}{}", path.display()))
 }
 
-/// What kubeadm writes: each pair, and each kubeconfig.
+/// Returns the files that kubeadm overwrites: each certificate, its key, and each kubeconfig.
 fn overwritten() -> Vec<PathBuf> {
     let pki = LEAVES.iter().flat_map(|leaf| ["crt", "key"].map(|k| format!("{PKI}/{leaf}.{k}")));
     pki.chain(CONFS.map(conf)).map(PathBuf::from).collect()

@@ -1,4 +1,4 @@
-//! The snapshots on this machine: a folder each, which gets its name when all is in it.
+//! Lists the etcd snapshots on this node. Each snapshot is a directory that gets its final name once it is complete.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -13,25 +13,25 @@ use model::paths::{SNAPSHOT_BEGUN, SNAPSHOTS};
 /// The version of [`Record`]'s format.
 pub const VERSION: u32 = 1;
 
-/// etcd's data, in the folder of a snapshot.
+/// The etcd database file in a snapshot directory.
 pub const DATA: &str = "etcd.db";
-/// The keys by which API servers encrypt what is in it.
+/// The file with the keys that the API servers use to encrypt the data in the snapshot.
 pub const KEYS: &str = "encryption.yaml";
 pub const RECORD: &str = "record.json";
-/// A mark that the snapshot is copied off this machine.
+/// The marker file that shows that the snapshot has been copied off this node.
 pub const COPIED: &str = "copied";
 
-/// What is known of a snapshot.
+/// The metadata of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     pub version: u32,
     pub cluster: String,
-    /// The machine whose member made it.
+    /// The node whose etcd member the snapshot was taken from.
     pub node: String,
     pub taken: Time,
     pub kubernetes: String,
     pub etcd: String,
-    /// The number of the newest change that is in it.
+    /// The latest etcd revision in the snapshot.
     pub revision: u64,
     pub keys: u64,
     pub bytes: u64,
@@ -52,12 +52,12 @@ impl fmt::Display for Snapshot {
     }
 }
 
-/// The snapshots on this machine, the newest last. What has no record is none.
+/// Returns the snapshots on this node, oldest first. A directory without a valid record is skipped.
 pub fn all(host: &dyn Host) -> Result<Vec<Snapshot>, StepError> {
     all_in(host, Path::new(SNAPSHOTS))
 }
 
-/// The same of any folder.
+/// Like [`all`], but lists the snapshots in `folder`.
 pub fn all_in(host: &dyn Host, folder: &Path) -> Result<Vec<Snapshot>, StepError> {
     let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
     let mut all = Vec::new();
@@ -69,7 +69,7 @@ pub fn all_in(host: &dyn Host, folder: &Path) -> Result<Vec<Snapshot>, StepError
     Ok(all)
 }
 
-/// The record in the folder of a snapshot.
+/// Reads the record in a snapshot directory. Returns `None` if it is missing, invalid or has another format version.
 pub fn record(host: &dyn Host, folder: &Path) -> Result<Option<Record>, StepError> {
     let text = read_text(host, folder.join(RECORD))?;
     Ok(text

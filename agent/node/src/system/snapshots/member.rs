@@ -1,4 +1,5 @@
-//! The etcd member on this machine: a pod of a control plane, or the service of a machine of an external etcd.
+//! Runs etcdctl against the local etcd member: a static pod on a control plane node, or a service on an
+//! external etcd node.
 
 use serde::Deserialize;
 
@@ -10,14 +11,14 @@ use model::ports::ETCD_CLIENT;
 use model::role::NodeSpec;
 
 pub struct Member {
-    /// How etcdctl asks it.
+    /// The etcdctl options that connect to the member.
     options: [String; 5],
 }
 
-/// What it says of itself.
+/// The member's status, from `etcdctl endpoint status`.
 pub struct Status {
     pub version: String,
-    /// The size of its database in bytes: a snapshot has no more.
+    /// The database size in bytes, which is an upper bound for the size of a snapshot.
     pub bytes: u64,
 }
 
@@ -39,7 +40,8 @@ impl Member {
                 format!("--cacert={ca}"),
                 format!("--cert={pair}.crt"),
                 format!("--key={pair}.key"),
-                // etcdctl's own 2 s, and 5 s for an answer, are too few on a machine that has just unpacked an image.
+                // etcdctl's default timeouts (2 s to connect, 5 s for a response) are too short on a node
+                // that has just unpacked an image.
                 "--dial-timeout=20s".to_owned(),
             ],
         })
@@ -61,14 +63,14 @@ impl Member {
             version: String,
             db_size: u64,
         }
-        // Not among the options, as it would bound the whole of a snapshot, too.
+        // --command-timeout is not in `options`, because it would also limit the duration of a snapshot.
         let args = self.etcdctl(&["--command-timeout=30s", "endpoint", "status", "--write-out=json"]);
         let [Answer { status: Told { version, db_size } }]: [Answer; 1] =
             ask(host, Command::query("etcdctl", args))?;
         Ok(Status { version, bytes: db_size })
     }
 
-    /// The command that has the member send all that it has into a new file.
+    /// Returns the command that saves a snapshot of the member's database to `path`.
     pub fn save(&self, path: &str) -> Command {
         Command::new("etcdctl", self.etcdctl(&["snapshot", "save", path])).timeout(LONG)
     }

@@ -1,4 +1,4 @@
-//! The etcd snapshots on a node. Backups, upgrades and resets all take them.
+//! Takes and lists the etcd snapshots on a node. Backups, upgrades and resets all take snapshots.
 
 pub mod list;
 pub mod member;

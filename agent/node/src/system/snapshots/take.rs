@@ -1,4 +1,4 @@
-//! Takes a snapshot of the etcd member on this machine, and removes the oldest ones.
+//! Takes a snapshot of the local etcd member, and removes the oldest snapshots.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,9 +21,9 @@ use model::role::NodeSpec;
 use model::role::shared::{COPIED_ANNOTATION, SNAPSHOT_ANNOTATION, SNAPSHOT_WANTED};
 use model::role::types::Timestamp;
 
-/// The part of /var in percent that stays free as long as there are old snapshots to remove: the kubelet removes images and pods where it
-/// has less than 15.
-const FREE: u64 = 15;
+/// Old snapshots are removed to keep this percentage of /var free. Below 15%, the kubelet removes images and
+/// evicts pods.
+const TARGET_FREE_PERCENT: u64 = 15;
 
 pub struct Snapshotter<'a> {
     pub host: &'a dyn Host,
@@ -31,15 +31,16 @@ pub struct Snapshotter<'a> {
 }
 
 impl Snapshotter<'_> {
-    /// Whether the newest snapshot is as old as the operator lets it become. The timer looks every hour.
+    /// Whether the newest snapshot is `every_hours` old, or there is none. The timer runs hourly, so a
+    /// snapshot is due 30 minutes early.
     pub fn is_due(&self) -> Result<bool, StepError> {
         let Some(newest) = all(self.host)?.pop() else { return Ok(true) };
         let age = (date(self.host) - newest.record.taken.0).whole_minutes();
-        // A snapshot of the future was made by a wrong clock.
+        // A snapshot dated in the future was taken while the clock was wrong.
         Ok(age < 0 || age + 30 >= i64::from(self.spec.snapshots.every_hours) * 60)
     }
 
-    /// Whether an administrator wants one more; where the API is silent nobody can.
+    /// Whether an administrator has requested a snapshot by annotating this Node. False if the API is unreachable.
     pub fn is_wanted(&self) -> bool {
         self.spec.control_plane().is_some_and(|role| role.etcd.is_none()) && {
             let api = as_kubelet(self.host, self.spec);
@@ -49,29 +50,29 @@ impl Snapshotter<'_> {
         }
     }
 
-    /// Takes a snapshot, has etcd check it, and keeps as many as the operator wants.
+    /// Takes a snapshot, verifies it with etcdutl, and removes the oldest snapshots beyond `[snapshots] keep`.
     pub fn take(&self) -> Result<Snapshot, StepError> {
         let host = self.host;
         let member = Member::here(host, self.spec)?;
         let status = member.status(host)?;
-        self.remove_what_was_cut_short()?;
-        self.make_room(status.bytes)?;
+        self.remove_incomplete()?;
+        self.free_disk_space(status.bytes)?;
         for folder in [SNAPSHOTS, SNAPSHOT_BEGUN] {
             host.run(&Command::new("install", ["-d", "-m", "700", folder]))?;
         }
         let record = self.fill(&member, status.version).inspect_err(|_| {
-            // Half of a snapshot would only take the space.
+            // An incomplete snapshot would only waste disk space.
             let _ = files::remove(host, SNAPSHOT_BEGUN);
         })?;
         let folder = Path::new(SNAPSHOTS).join(Timestamp(record.taken.0).in_a_name());
         let to = folder.display().to_string();
         host.run(&Command::new("mv", ["--no-target-directory", SNAPSHOT_BEGUN, &to]))?;
         host.sync();
-        while self.forget_oldest(self.spec.snapshots.keep as usize)? {}
+        while self.remove_oldest(self.spec.snapshots.keep as usize)? {}
         Ok(Snapshot { folder, record })
     }
 
-    /// Fills the folder of the snapshot that is being taken.
+    /// Writes the database, the encryption keys and the record into [`SNAPSHOT_BEGUN`].
     fn fill(&self, member: &Member, etcd: String) -> Result<Record, StepError> {
         let (host, spec) = (self.host, self.spec);
         let begun = Path::new(SNAPSHOT_BEGUN);
@@ -79,7 +80,7 @@ impl Snapshotter<'_> {
         host.run(&member.save(&data))?;
         let content = check(host, &data)?;
         let version = spec.kubernetes().map(|kubernetes| kubernetes.version);
-        // No upgrade changes the role file of a machine without a kubelet.
+        // An upgrade does not update the role file of a node without a kubelet, so prefer its image's version.
         let of_image = || running(host)?.version.split('-').next()?.parse().ok();
         let record = Record {
             version: VERSION,
@@ -95,14 +96,14 @@ impl Snapshotter<'_> {
             keys: content.total_key,
             bytes: content.total_size,
         };
-        self.keep_keys(&begun.join(KEYS))?;
+        self.copy_encryption_keys(&begun.join(KEYS))?;
         let text = serde_json::to_vec_pretty(&record).expect("a record has only types that JSON knows");
         self.write(&begun.join(RECORD), &text)?;
         Ok(record)
     }
 
-    /// Notes the times of the newest snapshot, and of the newest one that is copied, at this control plane's Node, where `kindling status
-    /// --cluster` finds them.
+    /// Annotates this control plane Node with the times of the newest snapshot and of the newest copied
+    /// snapshot, for `kindling status --cluster`. Also clears any snapshot request.
     pub fn announce(&self) -> Result<(), StepError> {
         let Some(role) = self.spec.control_plane() else { return Ok(()) };
         let mut annotations = BTreeMap::from([(SNAPSHOT_WANTED.to_owned(), None)]);
@@ -122,8 +123,8 @@ impl Snapshotter<'_> {
         })
     }
 
-    /// Snapshots whose making or whose removal the power cut.
-    fn remove_what_was_cut_short(&self) -> Result<(), StepError> {
+    /// Removes the snapshots whose creation or removal was interrupted by a power failure.
+    fn remove_incomplete(&self) -> Result<(), StepError> {
         let (host, folder) = (self.host, Path::new(SNAPSHOTS));
         let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
         for folder in names.iter().map(|name| folder.join(name)) {
@@ -134,8 +135,9 @@ impl Snapshotter<'_> {
         Ok(())
     }
 
-    /// Without the keys by which an API server encrypts, a snapshot is worth nothing once they are replaced.
-    fn keep_keys(&self, to: &Path) -> Result<(), StepError> {
+    /// Saves the API server's encryption configuration, if any. Without it, the snapshot cannot be decrypted
+    /// once the keys have been replaced.
+    fn copy_encryption_keys(&self, to: &Path) -> Result<(), StepError> {
         let role = self.spec.control_plane();
         let Some(file) =
             role.and_then(|role| role.arguments.api_server_args.get("encryption-provider-config"))
@@ -153,13 +155,15 @@ impl Snapshotter<'_> {
         self.write(to, &keys)
     }
 
-    /// Removes the oldest ones until /var has room for another one, and still the part that should stay free. The newest stays; where that is
-    /// not enough, another one is worth more than that part.
-    fn make_room(&self, bytes: u64) -> Result<(), StepError> {
+    /// Removes the oldest snapshots until a new one of size `bytes` leaves [`TARGET_FREE_PERCENT`] of /var free.
+    ///
+    /// The newest snapshot is never removed. A new snapshot matters more than that target, so this function
+    /// fails only if less than [`LEAST`] percent would stay free.
+    fn free_disk_space(&self, bytes: u64) -> Result<(), StepError> {
         loop {
             let space = Space::of_var(self.host)?;
             let has_room = |percent| space.has_room("a snapshot", bytes, percent);
-            if has_room(FREE).is_ok() || !self.forget_oldest(1)? {
+            if has_room(TARGET_FREE_PERCENT).is_ok() || !self.remove_oldest(1)? {
                 return has_room(LEAST).map_err(|error| {
                     let remedy = format!("{}; defragmenting etcd makes its snapshots smaller", error.remedy);
                     StepError { remedy, ..error }
@@ -168,8 +172,8 @@ impl Snapshotter<'_> {
         }
     }
 
-    /// Removes the oldest snapshot where there are more than `keep`. Returns whether there were.
-    fn forget_oldest(&self, keep: usize) -> Result<bool, StepError> {
+    /// Removes the oldest snapshot if there are more than `keep`. Returns whether a snapshot was removed.
+    fn remove_oldest(&self, keep: usize) -> Result<bool, StepError> {
         let host = self.host;
         let all = all(host)?;
         let Some(oldest) = all.first().filter(|_| all.len() > keep) else { return Ok(false) };

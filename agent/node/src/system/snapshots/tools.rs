@@ -1,4 +1,4 @@
-//! etcd's own programs, and what they print.
+//! Runs etcdctl and etcdutl, and parses their output.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use serde::de::DeserializeOwned;
 use host::error::StepError;
 use host::{Command, Host};
 
-/// The time for a program that reads or writes the whole database, which has 8 GiB at most.
+/// The timeout for a command that reads or writes the entire etcd database, which is at most 8 GiB.
 pub const LONG: Duration = Duration::from_secs(1800);
 
-/// What etcd says of a snapshot whose hash is right.
+/// The output of `etcdutl snapshot status` for a valid snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Content {
@@ -20,7 +20,7 @@ pub struct Content {
     pub total_size: u64,
 }
 
-/// Has etcd read a snapshot as a whole.
+/// Verifies a snapshot with `etcdutl snapshot status`, which reads the entire database.
 pub fn check(host: &dyn Host, path: &str) -> Result<Content, StepError> {
     ask(host, Command::query("etcdutl", ["snapshot", "status", path, "--write-out=json"]).timeout(LONG))
         .map_err(|error| {
@@ -31,7 +31,7 @@ pub fn check(host: &dyn Host, path: &str) -> Result<Content, StepError> {
         })
 }
 
-/// The JSON that a program prints.
+/// Runs `command` and parses its output as JSON.
 pub fn ask<T: DeserializeOwned>(host: &dyn Host, command: Command) -> Result<T, StepError> {
     let output = host.run(&command)?;
     serde_json::from_str(&output.stdout).map_err(|error| {
