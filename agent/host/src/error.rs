@@ -1,4 +1,4 @@
-//! Why a step failed, and what the operator can do about it.
+//! Defines [`StepError`]: why a step failed, and what the operator can do about it.
 
 use std::io;
 use std::path::Path;
@@ -10,17 +10,17 @@ use crate::command::CommandError;
 pub struct StepError {
     pub cause: String,
     pub remedy: String,
-    /// Whether trying again later can help without an operator.
+    /// Whether a later retry can succeed without operator action.
     pub retry: bool,
 }
 
 impl StepError {
-    /// Waiting can help: the unit tries again.
+    /// An error that a retry may fix. The systemd unit retries it.
     pub fn transient(cause: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { cause: cause.into(), remedy: remedy.into(), retry: true }
     }
 
-    /// Waiting cannot help: the operator must change something.
+    /// An error that a retry cannot fix. The operator must change something.
     pub fn permanent(cause: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { cause: cause.into(), remedy: remedy.into(), retry: false }
     }

@@ -1,4 +1,4 @@
-//! Effects on a machine behind one trait, [`Host`], and clients of Kubernetes and etcd ([`api`]).
+//! Puts all side effects on a node behind the [`Host`] trait, and provides the Kubernetes and etcd clients ([`api`]).
 
 pub mod api;
 pub mod atomic;
@@ -36,7 +36,7 @@ pub use error_summary::error_summary;
 use crate::error::StepError;
 use crate::kube::{Credentials, KubeError, Request, Server};
 
-/// The agent's effects on its own machine, and its requests to others.
+/// The agent's side effects on the local node, and its network requests.
 pub trait Host {
     /// The content of a file; `None` if there is no such file.
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>>;
@@ -48,31 +48,33 @@ pub trait Host {
     }
     /// The permission bits of a file; `None` if there is no such file.
     fn mode(&self, path: &Path) -> io::Result<Option<u32>>;
-    /// The names in a folder, sorted; empty if there is no such folder.
+    /// The sorted entry names of a directory; empty if the directory does not exist.
     fn list(&self, path: &Path) -> io::Result<Vec<String>>;
     fn hostname(&self) -> String;
 
-    /// Writes a file atomically and durably: temporary file in the same folder with the mode set,
-    /// fsync, rename, fsync of the folder. Makes missing folders (0755).
+    /// Writes a file atomically and durably, creating missing directories with mode 0755.
+    ///
+    /// The content goes to a temporary file with `mode` in the same directory. That file is fsynced and renamed, and
+    /// then the directory is fsynced.
     fn write(&self, path: &Path, content: &[u8], mode: u32) -> io::Result<()>;
-    /// Writes into a file of /proc or /sys, which can be neither renamed nor synced.
+    /// Writes in place to a file in /proc or /sys, which supports neither rename nor fsync.
     fn write_kernel(&self, path: &Path, value: &str) -> io::Result<()>;
-    /// Removes a file or a whole folder, durably; nothing if there is none.
+    /// Durably removes a file or a directory tree. Succeeds if the path does not exist.
     fn remove(&self, path: &Path) -> io::Result<()>;
     fn set_hostname(&self, name: &str) -> io::Result<()>;
     fn run(&self, command: &Command) -> Result<Output, CommandError>;
 
-    /// As [`Host::run`]; `meanwhile` is called every so often while the command runs, and ends it by a break.
+    /// Like [`Host::run`], but calls `meanwhile` at the interval `every`. If it returns `Break`, the command is killed.
     fn run_watched(
         &self,
         command: &Command,
         every: Duration,
         meanwhile: &mut dyn FnMut() -> ControlFlow<()>,
     ) -> Result<Output, CommandError>;
-    /// Brings everything on stable storage that this or any other program has written.
+    /// Flushes the pending writes of all processes to disk, as sync(2) does.
     fn sync(&self);
 
-    /// A request to an API server, or to etcd's JSON gateway.
+    /// Sends a request to an API server or to etcd's JSON gateway.
     fn request(
         &self,
         server: &Server,
@@ -89,29 +91,32 @@ pub trait Host {
     ) -> Result<String, KubeError> {
         self.request(server, credentials, &Request::get(path), timeout)
     }
-    /// Fetches what a URL leads to, into a file; it comes to be only with this SHA-256, in hexadecimal, and `room` bytes at most.
+    /// Downloads `url` to the file `to`.
+    ///
+    /// The file is created only if its hexadecimal SHA-256 equals `digest` and its size is at most `room` bytes.
     fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError>;
-    /// Copies a file into a bucket, under this name.
+    /// Uploads a file to an S3 bucket as the object `name`.
     fn upload(&self, to: &S3, name: &str, file: &Path) -> Result<(), StepError>;
-    /// Has a program stand still for so long, if it runs.
+    /// Pauses all processes named `program` for `time` (SIGSTOP). Succeeds if there are none.
     fn pause_process(&self, program: &str, time: Duration) -> io::Result<()>;
-    /// A short text from a server to which nothing is trusted.
+    /// Fetches a short text without verifying the server's certificate. The caller must treat the text as untrusted.
     fn read_url(&self, url: &str, timeout: Duration) -> Result<String, StepError>;
-    /// Whether connections are taken at this address, whatever is answered there.
+    /// Whether a TCP connection to this address succeeds. No request is sent.
     fn accepts(&self, address: SocketAddr, timeout: Duration) -> bool;
-    /// The IPv4 addresses of a name.
+    /// Resolves a host name to its IPv4 addresses.
     fn resolve(&self, name: &str) -> io::Result<Vec<std::net::Ipv4Addr>>;
 
-    /// Processor seconds and the most resident MiB of this process, its children not counted.
+    /// The CPU time in seconds and the peak resident memory in MiB of this process, excluding its children.
     fn usage(&self) -> (f64, f64);
-    /// Time since an arbitrary start; never goes back.
+    /// Monotonic time since an arbitrary start.
     fn now(&self) -> Duration;
     /// Seconds since the epoch.
     fn wall_clock(&self) -> u64;
     fn clock(&self) -> Clock {
         Clock { at: self.wall_clock() as f64, up: self.now().as_secs_f64() }
     }
-    /// Notes the clock by which certificates are made and judged from now on: [`retry::wait`] ends when it is set back.
+    /// Records the clock reading used to issue and validate certificates.
+    /// [`retry::wait`] fails if the clock is later set back by 30 minutes or more.
     fn rely_on(&self, _clock: Option<Clock>) {}
     fn relied_on(&self) -> Option<Clock> {
         None
@@ -120,11 +125,11 @@ pub trait Host {
     /// A random number in 0..1, for jitter.
     fn random(&self) -> f64;
 
-    /// Asks which machines on a link hold these addresses, and which speak VRRP there; takes three seconds.
+    /// Probes a network link for the owners of these addresses (ARP) and for VRRP advertisements. Takes three seconds.
     fn ask_link(&self, interface: &str, addresses: &[std::net::Ipv4Addr]) -> io::Result<link::Heard>;
 }
 
-/// The host's clock as a date, for certificates and the API's times.
+/// The host's wall clock as a date and time, for certificates and API timestamps.
 pub fn date(host: &dyn Host) -> OffsetDateTime {
     i64::try_from(host.wall_clock())
         .ok()
@@ -132,8 +137,9 @@ pub fn date(host: &dyn Host) -> OffsetDateTime {
         .unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
-/// The text of a file, or `None` if there is no such file. One that cannot be read or is no text (UTF-8) is an error, as
-/// what is decided by a file must not take it for missing.
+/// Reads a text file; `None` if it does not exist.
+///
+/// An unreadable or non-UTF-8 file is an error, so that callers do not mistake it for a missing file.
 pub fn read_text(host: &dyn Host, path: impl AsRef<Path>) -> Result<Option<String>, StepError> {
     let path = path.as_ref();
     let text = host.read(path).and_then(|bytes| {
@@ -145,19 +151,19 @@ pub fn read_text(host: &dyn Host, path: impl AsRef<Path>) -> Result<Option<Strin
     text.map_err(|error| StepError::file("read", path, &error))
 }
 
-/// The text of a file that is only shown, or is a hint: `None` also where it cannot be read.
+/// Like [`read_text`], but also returns `None` if the file is unreadable. Use it only for display or for hints.
 pub fn readable_text(host: &dyn Host, path: impl AsRef<Path>) -> Option<String> {
     read_text(host, path).ok().flatten()
 }
 
-/// Whether there is a file or a folder. What cannot be examined is an error.
+/// Whether a file or directory exists. Returns an error if the path cannot be checked.
 pub fn exists(host: &dyn Host, path: impl AsRef<Path>) -> Result<bool, StepError> {
     let path = path.as_ref();
     let mode = host.mode(path).map_err(|error| StepError::file("read", path, &error))?;
     Ok(mode.is_some())
 }
 
-/// Whether there may be a file or a folder: what cannot be examined counts as there.
+/// Like [`exists`], but assumes that the path exists if it cannot be checked.
 pub fn may_exist(host: &dyn Host, path: impl AsRef<Path>) -> bool {
     exists(host, path).unwrap_or(true)
 }

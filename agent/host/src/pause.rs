@@ -1,4 +1,4 @@
-//! Has a program stand still for a moment.
+//! Pauses a process briefly with SIGSTOP and resumes it with SIGCONT.
 
 use std::fs;
 use std::io;
@@ -7,19 +7,21 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Stops all processes with this name for so long. Should this process be killed meanwhile they would stay as they are: only for programs whose
-/// liveness somebody watches.
+/// Pauses all processes named `program` for `time`.
+///
+/// If the caller is killed during the pause, the processes stay stopped. Use this only for processes that a liveness
+/// check would restart.
 pub fn pause_process(program: &str, time: Duration) -> io::Result<()> {
     let mut held = Vec::new();
     for entry in fs::read_dir("/proc")? {
         let name = entry?.file_name();
         let Some(id) = name.to_str().and_then(|name| name.parse().ok()) else { continue };
-        // One that has ended meanwhile has no name any more.
+        // A process that has exited since the listing has no `comm` file.
         if fs::read_to_string(format!("/proc/{id}/comm")).is_ok_and(|name| name.trim_end() == program) {
             held.push(Pid::from_raw(id));
         }
     }
-    // Each is told, whatever becomes of the others.
+    // Signal every process, even if signalling one of them fails.
     let tell = |signal| held.iter().map(|process| kill(*process, signal)).fold(Ok(()), Result::and);
     let stopped = tell(Signal::SIGSTOP);
     std::thread::sleep(time);
@@ -33,10 +35,10 @@ mod tests {
     use std::process::Command;
 
     #[test]
-    fn a_program_stands_still_and_goes_on() {
+    fn process_is_paused_and_resumed() {
         let folder = std::env::temp_dir().join(format!("kindling-hold-{}", std::process::id()));
         fs::create_dir_all(&folder).unwrap();
-        // A name that no other process has.
+        // Use a unique name so that no other process is paused.
         let program = folder.join("stands-still");
         fs::copy("/bin/sleep", &program).unwrap();
         let mut child = Command::new(&program).arg("60").spawn().unwrap();
@@ -45,7 +47,7 @@ mod tests {
             status.rsplit(") ").next().unwrap().chars().next()
         };
         let begun = std::time::Instant::now();
-        // It is there a moment before it has its name.
+        // The child process exists briefly before exec sets its name.
         while fs::read_to_string(format!("/proc/{}/comm", child.id())).unwrap() != "stands-still\n" {
             assert!(begun.elapsed() < Duration::from_secs(20), "it has another name");
         }

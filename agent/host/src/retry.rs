@@ -1,4 +1,4 @@
-//! Waiting with a deadline, jitter, and a message about what is waited for.
+//! Retries an operation with a timeout, backoff and jitter, and reports the reason for the wait.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use crate::Host;
 use crate::error::StepError;
 use crate::kube::KubeError;
 
-/// How long to wait, and how often to try.
+/// The timeout and backoff intervals of a retry loop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetryPolicy {
     pub deadline: Duration,
-    /// The first pause; each next one is half as long again, up to `longest`.
+    /// The first retry interval. Each later interval is 1.5 times the previous one, up to `longest`.
     pub first: Duration,
     pub longest: Duration,
 }
@@ -24,8 +24,10 @@ impl RetryPolicy {
         }
     }
 
-    /// The patience of all nodes of a cluster that wait for one server. Each asks twice a second, or less often the
-    /// more nodes there are, so that all together ask some 200 times a second at most.
+    /// The policy for a server that all nodes of a cluster poll at the same time.
+    ///
+    /// Each node starts at two requests per second. In a large cluster the interval is longer, to limit the total to
+    /// about 200 requests per second.
     pub fn shared(deadline: u64, nodes: usize) -> Self {
         let first = Duration::from_secs_f64((nodes as f64 / 200.0).max(0.5));
         Self { deadline: Duration::from_secs(deadline), first, longest: first * 3 }
@@ -35,9 +37,9 @@ impl RetryPolicy {
 pub enum Attempt<T> {
     Ready(T),
     NotYet(Reason),
-    /// As `NotYet`, but the attempt reached no server, so the pauses do not grow.
+    /// Like `NotYet`, but no server was reachable, so the retry interval is reset instead of increased.
     Silent(Reason),
-    /// Waiting cannot help.
+    /// A failure that retrying cannot fix.
     Never(StepError),
 }
 
@@ -62,11 +64,11 @@ impl<T, E: Into<Reason>> From<Result<T, E>> for Attempt<T> {
     }
 }
 
-/// Why an attempt must be repeated, and what an operator can do about it.
+/// Why an attempt must be retried, and what an operator can do about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reason {
     pub text: String,
-    /// `None` where the remedy of the whole wait fits.
+    /// `None` if the default remedy passed to [`wait`] applies.
     pub remedy: Option<String>,
 }
 
@@ -75,19 +77,19 @@ impl Reason {
         Self { text: text.into(), remedy: Some(remedy.into()) }
     }
 
-    /// Several reasons as one, with the first remedy among them.
+    /// Combines several reasons into one, keeping the first remedy.
     pub fn all(reasons: &[Self]) -> Self {
         let texts: Vec<&str> = reasons.iter().map(|reason| reason.text.as_str()).collect();
         Self { text: texts.join(", "), remedy: reasons.iter().find_map(|reason| reason.remedy.clone()) }
     }
 
-    /// Adds this remedy where the reason has none.
+    /// Sets the remedy if the reason has none.
     pub fn or_remedy(mut self, remedy: &str) -> Self {
         self.remedy.get_or_insert_with(|| remedy.to_owned());
         self
     }
 
-    /// The same reason in other words.
+    /// Rewrites the text and keeps the remedy.
     pub fn reworded(self, words: impl FnOnce(&str) -> String) -> Self {
         Self { text: words(&self.text), ..self }
     }
@@ -117,8 +119,9 @@ impl From<Reason> for StepError {
     }
 }
 
-/// Repeats `attempt` until it is ready or the deadline has passed: then its last reason is the error, with `remedy` where
-/// the reason has none of its own.
+/// Retries `attempt` until it succeeds, fails permanently or times out.
+///
+/// On a timeout the last reason becomes the error. `remedy` is used if that reason has no remedy.
 pub fn wait<T>(
     host: &dyn Host,
     retry_policy: RetryPolicy,
@@ -139,25 +142,27 @@ pub fn wait<T>(
                 reason
             }
         };
-        clock_holds(host)?;
+        check_clock_not_set_back(host)?;
         if host.now().saturating_sub(start) >= retry_policy.deadline {
             let late = |text: &str| format!("{text} (waited {} s)", retry_policy.deadline.as_secs());
             return Err(reason.reworded(late).or_remedy(remedy).into());
         }
-        // A reason is reported once, not at every attempt.
+        // Report a reason only when it changes.
         if reason.text != told {
             waiting(&reason.text);
             told = reason.text;
         }
-        // Half of the pause is random: machines that start together must not ask together.
+        // Add ±50% jitter so that nodes that boot together do not send their requests together.
         host.sleep(pause.mul_f64(0.5 + host.random()));
         pause = (pause * 3 / 2).min(retry_policy.longest);
     }
 }
 
-/// Fails where the clock was set back so far that this run's certificates may not be valid yet: they begin an hour before they are made.
-/// Whoever is shown one closes the connection, which looks like any other reason to wait.
-fn clock_holds(host: &dyn Host) -> Result<(), StepError> {
+/// Fails if the clock was set back so far that the certificates issued in this run may not be valid yet.
+///
+/// Certificates are backdated by only one hour. A peer closes the connection if a certificate is not valid yet, which
+/// would otherwise look like any other transient failure.
+fn check_clock_not_set_back(host: &dyn Host) -> Result<(), StepError> {
     let Some(before) = host.relied_on() else { return Ok(()) };
     let now = host.clock();
     let minutes = ((before.at - before.up) - (now.at - now.up)) / 60.0;

@@ -1,4 +1,4 @@
-//! What kubeadm keeps in the cluster, and writes over when it upgrades: a copy of it is a part of the way back.
+//! Backs up the ConfigMaps that `kubeadm upgrade` overwrites, and restores them during a rollback.
 
 use std::collections::BTreeMap;
 
@@ -11,17 +11,17 @@ use crate::kube::{KubeError, Method};
 use model::role::types::KubernetesVersion;
 
 const NAME: &str = "kindling-before-upgrade";
-/// kubeadm's ConfigMaps. The one with the cluster's version comes last: it says that the others are back, too.
-const THEIRS: [&str; 2] = ["kubelet-config", "kubeadm-config"];
+/// In restore order. `kubeadm-config` is last because its Kubernetes version marks the restore as complete.
+const KUBEADM_CONFIG_MAPS: [&str; 2] = ["kubelet-config", "kubeadm-config"];
 
 fn path(name: &str) -> String {
     format!("{FOLDER}/{name}")
 }
 
-/// Makes the copy anew.
+/// Backs up kubeadm's ConfigMaps, replacing any earlier backup.
 pub fn keep(api: &AdminClient<'_>) -> Result<(), KubeError> {
     let mut data = BTreeMap::new();
-    for name in THEIRS {
+    for name in KUBEADM_CONFIG_MAPS {
         let map: ConfigMap = api.read(&path(name))?;
         let text = serde_json::to_string(&map.data).expect("texts are JSON");
         data.insert(name.to_owned(), Some(text));
@@ -33,7 +33,9 @@ pub fn keep(api: &AdminClient<'_>) -> Result<(), KubeError> {
     write(api, NAME, data)
 }
 
-/// Gives the cluster the copy, unless it has this version; returns whether there is one of this version.
+/// Restores kubeadm's ConfigMaps from the backup, unless `kubeadm-config` already specifies `version`.
+///
+/// Returns `false` if a restore is needed but there is no backup for `version`.
 pub fn restore(api: &AdminClient<'_>, version: KubernetesVersion) -> Result<bool, KubeError> {
     let is_of = |map: &ConfigMap| ClusterConfiguration::of(map).and_then(|it| it.version()) == Some(version);
     if is_of(&api.read(cluster_configuration::PATH)?) {
@@ -41,7 +43,7 @@ pub fn restore(api: &AdminClient<'_>, version: KubernetesVersion) -> Result<bool
     }
     let Some(kept) = api.find::<ConfigMap>(&path(NAME))? else { return Ok(false) };
     let mut copies = Vec::new();
-    for name in THEIRS {
+    for name in KUBEADM_CONFIG_MAPS {
         let Some(data) = kept.data.get(name).and_then(|text| serde_json::from_str(text).ok()) else {
             return Ok(false);
         };

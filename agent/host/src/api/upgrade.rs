@@ -1,11 +1,14 @@
-//! The upgrade as it stands in the cluster: ConfigMap `kube-system/kindling-upgrade` has the plan, annotations of the Nodes have
-//! their turns and reports.
+//! Reads and writes the upgrade state stored in the cluster.
 //!
-//! Load balancers and machines of an external etcd have no Node, and no credentials. What is known of them is in the ConfigMap,
-//! too, and a copy of it in `kube-public` is for them: they read it as they do [`super::control_planes`]. How far they are they
-//! say themselves, at a port of their own, while there is an upgrade. Nobody has to trust that: who can answer at the address of a
-//! load balancer could as well hold the VIP, and the members of etcd are asked with certificates before the next one is given
-//! its turn.
+//! The ConfigMap `kube-system/kindling-upgrade` holds the plan. Node annotations hold the assignments and reports.
+//! The keys `wish`, `said`, `quiet` and `held` keep their spelling because released agents read them.
+//!
+//! Load balancers and external etcd nodes have no Node object and no API credentials, so their status is also stored
+//! in the ConfigMap. They read a copy of it in `kube-public` anonymously, as they read [`super::control_planes`].
+//! During an upgrade they report their progress on a dedicated port. That report needs no authentication:
+//!
+//! - Anyone who can respond at a load balancer's address could also take the VIP.
+//! - The coordinator checks the etcd members with certificates before it assigns a task to the next member.
 
 use std::collections::BTreeMap;
 
@@ -31,30 +34,31 @@ const PHASE: &str = "phase";
 const MESSAGE: &str = "said";
 const KUBELETS: &str = "kubelets";
 const SINCE: &str = "since";
-const QUIET: &str = "quiet";
-const HELD: &str = "held";
-/// What the keys of machines without a Node begin with; the name follows.
+const PAUSE_AT: &str = "quiet";
+const BLOCKED_SINCE: &str = "held";
+/// The key prefix for the status of a host without a Node object. The host name follows it.
 const MACHINE: &str = "machine.";
 
-/// The upgrade that the cluster knows.
+/// The content of the upgrade ConfigMap.
 #[derive(Debug, Clone, PartialEq)]
 pub struct UpgradeState {
     pub upgrade_spec: UpgradeSpec,
     pub phase: Phase,
-    /// What is waited for, or why it stopped.
+    /// What the upgrade is waiting for, or why it stopped.
     pub message: String,
-    /// The newest kubelet that every API server takes.
+    /// The newest kubelet version that every API server supports.
     pub kubelets: KubernetesVersion,
-    /// The plan's machines without a Node, as they were last seen.
+    /// The last known status of each host in the plan that has no Node object.
     pub machines: Vec<NodeStatus>,
-    /// When all API servers stand still for a moment, in seconds since the epoch.
+    /// When all API servers pause for an etcd leadership transfer, in seconds since the epoch.
     pub pause_at: Option<f64>,
-    /// Since when the next turn waits for the cluster to be well, in seconds since the epoch.
+    /// When failing health checks started to block the next assignment, in seconds since the epoch.
     pub blocked_since: Option<u64>,
 }
 
-/// Reads the upgrade; `None` where there never was one. A text that cannot be read is an error: another version may have
-/// written it.
+/// Reads the upgrade state; `None` if the cluster has never had an upgrade.
+///
+/// A value that cannot be parsed is an error, because another version of Kindling may have written it.
 pub fn read(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
     read_at(api, PATH)
 }
@@ -82,22 +86,22 @@ fn read_at(api: &impl Reader, path: &str) -> Result<Option<UpgradeState>, KubeEr
         message: data.get(MESSAGE).cloned().unwrap_or_default(),
         kubelets,
         machines,
-        pause_at: data.contains_key(QUIET).then(|| parse(&data, QUIET)).transpose()?,
-        blocked_since: if data.contains_key(HELD) { parse(&data, HELD)? } else { None },
+        pause_at: data.contains_key(PAUSE_AT).then(|| parse(&data, PAUSE_AT)).transpose()?,
+        blocked_since: if data.contains_key(BLOCKED_SINCE) { parse(&data, BLOCKED_SINCE)? } else { None },
     }))
 }
 
-/// As [`read`], for a node: where there never was an upgrade, no rule lets it ask.
+/// Like [`read`], but returns `None` if access is denied. Nodes have no RBAC rule for it until the first upgrade.
 pub fn read_as_node(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
-    if_allowed(read(api))
+    none_if_denied(read(api))
 }
 
-/// The copy for machines that have no credentials.
+/// Reads the public copy of the upgrade state, for hosts without API credentials. `None` if access is denied.
 pub fn read_as_anybody(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
-    if_allowed(read_at(api, &public::path(NAME)))
+    none_if_denied(read_at(api, &public::path(NAME)))
 }
 
-fn if_allowed(
+fn none_if_denied(
     upgrade_state: Result<Option<UpgradeState>, KubeError>,
 ) -> Result<Option<UpgradeState>, KubeError> {
     match upgrade_state {
@@ -106,7 +110,7 @@ fn if_allowed(
     }
 }
 
-/// Brings the copy for machines without credentials up to date. It leaves out what is said of pods.
+/// Updates the public copy for hosts without API credentials. It omits the status message, which may list pods.
 pub fn publish(api: &AdminClient<'_>) -> Result<(), KubeError> {
     let data = |path: &str| -> Result<BTreeMap<String, String>, KubeError> {
         Ok(api.find::<ConfigMap>(path)?.map(|map| map.data).unwrap_or_default())
@@ -125,7 +129,7 @@ fn machine_key(name: &str) -> String {
     format!("{MACHINE}{name}")
 }
 
-/// The patch by which the control plane that conducts notes what it knows of a machine without a Node.
+/// Builds the patch that records the status of a host without a Node object.
 pub fn note(machine: &NodeStatus) -> Patch {
     Patch { data: [(machine_key(&machine.name), Some(text(machine)))].into(), ..Patch::default() }
 }
@@ -139,7 +143,7 @@ fn text(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("a plan has only types that JSON knows")
 }
 
-/// The ConfigMap of an upgrade that is about to begin.
+/// Builds the ConfigMap for a new upgrade.
 pub fn config_map(upgrade_spec: &UpgradeSpec) -> ConfigMap {
     let data = [
         (PLAN, text(&upgrade_spec.plan)),
@@ -152,7 +156,7 @@ pub fn config_map(upgrade_spec: &UpgradeSpec) -> ConfigMap {
     ConfigMap { metadata: Metadata::new(Some("kube-system"), NAME), data }
 }
 
-/// The patch by which an operator changes what is to be done.
+/// Builds the patch that pauses, resumes or aborts the upgrade. It also resets the phase to `Running`.
 pub fn set_desired_state(upgrade_spec: &UpgradeSpec) -> Patch {
     change([
         (DESIRED_STATE, text(&upgrade_spec.desired_state)),
@@ -162,17 +166,17 @@ pub fn set_desired_state(upgrade_spec: &UpgradeSpec) -> Patch {
     ])
 }
 
-/// The patch by which an operator names another place of the same image.
+/// Builds the patch that points the plan to another location of the same image.
 pub fn move_source(plan: &Plan) -> Patch {
     change([(PLAN, text(plan))])
 }
 
-/// The patch by which the control plane that conducts says how it stands.
+/// Builds the patch that reports the upgrade's phase and status message.
 pub fn set_status(phase: Phase, message: &str) -> Patch {
     change([(PHASE, text(&phase)), (MESSAGE, message.to_owned())])
 }
 
-/// The patch that ends an upgrade wherever its nodes are.
+/// Builds the patch that marks the upgrade as aborted and done, without waiting for assigned tasks.
 pub fn abort() -> Patch {
     change([
         (DESIRED_STATE, text(&DesiredState::Abort)),
@@ -181,33 +185,33 @@ pub fn abort() -> Patch {
     ])
 }
 
-/// The patch by which the control plane that conducts notes [`UpgradeState::blocked_since`].
+/// Builds the patch that sets [`UpgradeState::blocked_since`].
 pub fn set_blocked_since(since: Option<u64>) -> Patch {
-    change([(HELD, text(&since))])
+    change([(BLOCKED_SINCE, text(&since))])
 }
 
-/// The patch by which it says that every API server takes kubelets of this version.
+/// Builds the patch that records that every API server supports kubelets of this version.
 pub fn take_kubelets(version: KubernetesVersion) -> Patch {
     change([(KUBELETS, text(&version))])
 }
 
-/// The patch by which it has all API servers stand still at this moment, in seconds since the epoch.
+/// Builds the patch that schedules a pause of all API servers for `at`, in seconds since the epoch.
 pub fn schedule_pause(at: f64) -> Patch {
-    change([(QUIET, text(&at))])
+    change([(PAUSE_AT, text(&at))])
 }
 
 fn change<const N: usize>(data: [(&str, String); N]) -> Patch {
     Patch { data: data.map(|(key, value)| (key.to_owned(), Some(value))).into(), ..Patch::default() }
 }
 
-/// The patch of a Node with a turn or a report; `None` takes it away.
+/// Builds the patch that sets a Node's assignment or report annotation. `None` removes the annotation.
 pub fn annotate(key: &str, value: Option<&impl Serialize>) -> Patch {
     let metadata =
         MetadataPatch { annotations: [(key.to_owned(), value.map(text))].into(), ..MetadataPatch::default() };
     Patch { metadata, ..Patch::default() }
 }
 
-/// Gives a Node this turn, or none, and cordons or uncordons it in the same request.
+/// Sets or removes a Node's assignment. If `unschedulable` is set, the same request cordons or uncordons the Node.
 pub fn set_assignment(
     api: &AdminClient<'_>,
     node: &str,
@@ -221,7 +225,9 @@ pub fn set_assignment(
     api.send(Method::Patch, &format!("/api/v1/nodes/{node}"), Some(&body))
 }
 
-/// A Node as [`model::upgrade::next`] sees it. An annotation that cannot be read counts as none: what it says of is done again.
+/// Converts a Node to the status that [`model::upgrade::next()`] uses.
+///
+/// An annotation that cannot be parsed counts as absent, so the step that it describes is repeated.
 pub fn member(node: &Node) -> NodeStatus {
     fn annotation<T: DeserializeOwned>(node: &Node, key: &str) -> Option<T> {
         serde_json::from_str(node.metadata.annotations.get(key)?).ok()

@@ -1,8 +1,11 @@
-//! An upgrade of a running cluster to another image: the plan, what its machines say of it, and what is next.
+//! Defines the upgrade of a running cluster to another image: the plan, node assignments and node reports.
 //!
-//! Every machine brings the new image into its other *slot* by itself. Then they change one after the other, each when it is
-//! given its *turn*. One of the control planes conducts: it gives the turns and takes them back. All that is known is in
-//! the cluster, so that another one can go on at any moment: [`next()`] decides by it alone.
+//! Each node first stages the new image in its inactive slot. The nodes then switch to it in a rolling upgrade. One
+//! control plane node, the coordinator, assigns each task and removes the assignment when the task is complete.
+//! All state is stored in the cluster and [`next()`] decides from that state alone, so another control plane node can
+//! take over at any time.
+//!
+//! The stored names `kindling/turn`, `turn` and `goesBack` keep their spelling because released agents read them.
 
 mod next;
 
@@ -16,111 +19,113 @@ use crate::window::Window;
 
 pub use next::{Action, Next, next};
 
-/// Annotation of a Node with its [`Assignment`], written by the control plane that conducts.
+/// The Node annotation that holds the node's [`Assignment`]. The coordinator writes it.
 pub const ASSIGNMENT: &str = "kindling/turn";
-/// Annotation of a Node with its [`Report`], written by the node itself.
+/// The Node annotation that holds the node's [`Report`]. The node itself writes it.
 pub const REPORT: &str = "kindling/upgrade";
 
-/// What an operator wants; it does not change once it has begun.
+/// The upgrade that the operator requested. Only the source URL can change after the upgrade has started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Plan {
-    /// A name that no other plan has.
+    /// The unique identifier of this plan.
     pub id: String,
-    /// The version of the image, as the label `kindling/image` of its nodes has it.
+    /// The target image version, as it appears in the Node label `kindling/image`.
     pub image: String,
-    /// The version of Kubernetes in the image.
+    /// The Kubernetes version in the target image.
     pub kubernetes: KubernetesVersion,
-    /// The version that the cluster has before.
+    /// The cluster's Kubernetes version before the upgrade.
     pub from: KubernetesVersion,
     pub source: Source,
-    /// The number of workers that change at the same time, all in one zone.
+    /// The maximum number of workers that are upgraded at the same time. They must all be in one zone.
     pub workers: usize,
-    /// Minutes that the pods of a node have to leave it.
+    /// The drain timeout of each node, in minutes.
     pub drain: u64,
-    /// The tag of etcd's image that every member has before Kubernetes is upgraded; `None` where none is needed.
+    /// The etcd image tag that every etcd member must reach before Kubernetes is upgraded.
+    /// `None` if etcd needs no intermediate patch upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd: Option<String>,
-    /// When nodes may begin; none: always.
+    /// The maintenance windows in which a node may start its upgrade. An empty list allows any time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub windows: Vec<Window>,
-    /// The version of the image that the machines ran before; `None` where they ran several.
+    /// The image version that the nodes ran before the upgrade; `None` if they ran different versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
-    /// Whether the image is the one before, which is in each machine's other slot: nothing is fetched.
+    /// Whether the target is the previous image. It is still in each node's inactive slot, so nothing is downloaded.
     #[serde(default, rename = "goesBack", skip_serializing_if = "std::ops::Not::not")]
     pub is_rollback: bool,
-    /// Machines of the cluster that have no Node.
+    /// The cluster's hosts that have no Node object, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub machines: BTreeMap<String, Machine>,
 }
 
-/// A load balancer, or a member of an external etcd.
+/// A host without a Node object: a load balancer or an external etcd node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Machine {
     pub role: RoleName,
     pub address: Ipv4Addr,
 }
 
-/// Where nodes fetch the image.
+/// The location from which nodes download the image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
-    /// The URL of the folder that `make image UPDATE=1` writes.
+    /// The URL of the directory that `make image UPDATE=1` writes.
     pub url: String,
-    /// The SHA-256 of its SHA256SUMS, in hexadecimal: by it everything that comes from there is known to be right.
+    /// The hexadecimal SHA-256 of the directory's SHA256SUMS file, against which every download is verified.
     pub sums: String,
 }
 
-/// What is to be done with the plan now.
+/// The operator's choice to run, pause or abort the plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DesiredState {
     Run,
-    /// Nodes whose turn it is finish it, and no other one begins.
+    /// Nodes finish their assigned tasks, and no new tasks are assigned.
     Pause,
-    /// The same, and nodes that have not begun forget the new image.
+    /// Like `Pause`, but nodes that have not started their upgrade also discard the staged image.
     Abort,
 }
 
-/// The plan as it stands in the cluster.
+/// The plan and its desired state, as stored in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpgradeSpec {
     pub plan: Plan,
     pub desired_state: DesiredState,
-    /// Counts how often the plan was resumed: what failed before that is tried again.
+    /// The attempt number, which each resume increments. Tasks that failed in an earlier attempt are retried.
     pub attempt: u32,
-    /// When this attempt began, in seconds since the epoch.
+    /// When this attempt started, in seconds since the epoch.
     pub since: u64,
 }
 
-/// How it stands, as the control plane that conducts says it.
+/// The overall status of the upgrade, as reported by the coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
     Running,
-    /// An operator must look at it.
+    /// The upgrade cannot continue until an operator intervenes.
     Stopped,
     Done,
 }
 
-/// What a node does when it is its turn.
+/// A step that the coordinator assigns to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Task {
-    /// Brings the new image into its other slot.
+    /// Download the new image and write it to the inactive slot.
     Stage,
-    /// Brings its member of etcd to [`Plan::etcd`].
+    /// Upgrade the node's etcd member to [`Plan::etcd`].
     Etcd,
-    /// Has the new kubeadm change the control plane, while the old system runs; or puts back what it changed.
+    /// Upgrade the control plane with the new kubeadm while the previous image still runs.
+    /// In a rollback, revert kubeadm's changes instead.
     Kubeadm,
-    /// Waits until its pods have left it.
+    /// Wait until the coordinator has evicted the node's pods.
     Drain,
-    /// Starts with the new image.
+    /// Reboot into the new image.
     Boot,
 }
 
 impl Task {
-    /// Whether the machine's API server and its member of etcd are away meanwhile.
+    /// Whether the node's API server and etcd member are unavailable during this task.
     pub fn stops_servers(self) -> bool {
         matches!(self, Self::Etcd | Self::Kubeadm | Self::Boot)
     }
@@ -132,30 +137,30 @@ pub struct Assignment {
     pub plan: String,
     pub attempt: u32,
     pub task: Task,
-    /// When the task was given, in seconds since the epoch.
+    /// When the task was assigned, in seconds since the epoch.
     pub since: u64,
-    /// Whether an operator had taken the node out of scheduling before: it stays so.
+    /// Whether the node was already cordoned before its drain. If so, the upgrade leaves it cordoned.
     #[serde(default)]
     pub cordoned_before: bool,
 }
 
 impl Assignment {
-    /// Whether the upgrade has taken the node out of scheduling, and has to undo that.
+    /// Whether the upgrade cordoned the node and must therefore uncordon it.
     pub fn has_cordoned(&self) -> bool {
         matches!(self.task, Task::Drain | Task::Boot) && !self.cordoned_before
     }
 }
 
-/// How far a node has come, in order.
+/// The last step that a node has completed. The variants are in upgrade order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Done {
     Nothing,
-    /// The new image is in the other slot, verified.
+    /// The new image is verified and written to the inactive slot.
     Staged,
-    /// Its member of etcd has the version of [`Plan::etcd`].
+    /// The node's etcd member runs at least the version in [`Plan::etcd`].
     Etcd,
-    /// The control plane is of the plan's version.
+    /// The node's control plane components run the plan's Kubernetes version.
     Kubeadm,
 }
 
@@ -164,27 +169,27 @@ pub struct Report {
     pub plan: String,
     pub attempt: u32,
     pub done: Done,
-    /// Why it does not go on.
+    /// The error that stopped this node's upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
 }
 
-/// A machine of the cluster, as its Node shows it or, where it has none, as it says itself.
+/// The upgrade status of one node. It comes from the Node object or, for a host without one, from the host itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     pub name: String,
     pub role: RoleName,
-    /// Whether the node is Ready, or the machine does what it is for.
+    /// Whether the Node is Ready. For a host without a Node, whether its agent has seen its services running.
     pub ready: bool,
-    /// Whether it is known that the VIP is on this machine.
+    /// Whether this host is known to own the VIP.
     #[serde(default)]
     pub has_vip: bool,
-    /// The label `topology.kubernetes.io/zone` of its Node.
+    /// The Node's `topology.kubernetes.io/zone` label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// The version of the image that it runs.
+    /// The version of the running image.
     pub image: Option<String>,
-    /// When it came into the cluster, in seconds since the epoch; 0 where that is not known.
+    /// When the node joined the cluster, in seconds since the epoch; 0 if unknown.
     #[serde(default)]
     pub since: u64,
     #[serde(rename = "turn")]
@@ -193,7 +198,7 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
-    /// A machine without a Node, of which nothing was heard yet.
+    /// The initial status of a host that has no Node object and has not reported yet.
     pub fn unheard(name: &str, machine: &Machine) -> Self {
         Self {
             name: name.to_owned(),
@@ -208,17 +213,17 @@ impl NodeStatus {
         }
     }
 
-    /// Whether it runs the plan's image.
+    /// Whether the node runs the plan's image.
     pub fn has(&self, plan: &Plan) -> bool {
         self.image.as_ref() == Some(&plan.image)
     }
 
-    /// How far the node has come with this plan.
+    /// The last step of this plan that the node has completed.
     pub fn done(&self, plan: &Plan) -> Done {
         self.report(plan).map_or(Done::Nothing, |report| report.done)
     }
 
-    /// Why the node does not go on, unless the upgrade was resumed since.
+    /// The error that the node reported in the current attempt. Errors from before the last resume are ignored.
     pub fn failed(&self, upgrade_spec: &UpgradeSpec) -> Option<&str> {
         self.report(&upgrade_spec.plan)
             .filter(|report| report.attempt == upgrade_spec.attempt)?
@@ -230,30 +235,32 @@ impl NodeStatus {
         self.assignment.as_ref().filter(|assignment| assignment.plan == plan.id)
     }
 
-    /// Whether its turn takes an API server away.
+    /// Whether this is a control plane node whose assigned task stops its API server.
     pub fn leaves(&self, plan: &Plan) -> bool {
         let stops = |assignment: &Assignment| assignment.task.stops_servers();
         self.role == RoleName::ControlPlane && self.assignment(plan).is_some_and(stops)
     }
 
-    /// Whether its API server, if it has one, is of the plan's version. An image brings its own, but not on the way back.
+    /// Whether the node's API server runs the plan's Kubernetes version. Always true for a node without an API server.
+    ///
+    /// Running the plan's image implies that version, except during a downgrade.
     pub fn has_new_api(&self, plan: &Plan) -> bool {
         self.role != RoleName::ControlPlane
             || self.done(plan) >= Done::Kubeadm
             || (self.has(plan) && !plan.downgrades_kubernetes())
     }
 
-    /// Whether the plan has nothing more for it.
+    /// Whether the node has reached the plan's image and Kubernetes version.
     pub fn is_through(&self, plan: &Plan) -> bool {
         self.has(plan) && self.has_new_api(plan)
     }
 
-    /// Its last report, if that is of this plan, of whichever attempt.
+    /// The node's last report, if it belongs to any attempt of this plan.
     fn report(&self, plan: &Plan) -> Option<&Report> {
         self.report.as_ref().filter(|report| report.plan == plan.id)
     }
 
-    /// What the node does now, in words.
+    /// Describes the node's current upgrade state for the operator.
     pub fn state(&self, upgrade_spec: &UpgradeSpec) -> String {
         if let Some(why) = self.failed(upgrade_spec) {
             return format!("failed: {why}");
@@ -270,7 +277,7 @@ impl NodeStatus {
             (Some(Task::Boot), _) if self.has(&upgrade_spec.plan) => {
                 "it runs the new image and is not Ready yet".into()
             }
-            // A slot that fell back is written anew, which takes longer than the boot.
+            // After an automatic rollback the slot is rewritten, which takes longer than the reboot.
             (Some(Task::Boot), _)
                 if self.report(&upgrade_spec.plan).is_some_and(|it| it.failed.is_some()) =>
             {
@@ -292,7 +299,7 @@ impl NodeStatus {
 }
 
 impl Plan {
-    /// A plan for the Nodes alone, one worker at a time, at any hour.
+    /// Creates a plan with the defaults: no hosts without a Node, one worker at a time, no maintenance window.
     pub fn new(
         id: &str,
         image: &str,
@@ -320,12 +327,12 @@ impl Plan {
         self.kubernetes != self.from
     }
 
-    /// Whether control planes get what they had before kubeadm changed them.
+    /// Whether this plan is a rollback that must also revert kubeadm's changes to the control plane nodes.
     pub fn downgrades_kubernetes(&self) -> bool {
         self.is_rollback && self.changes_kubernetes()
     }
 
-    /// Whether a node may begin at this moment, in seconds since the epoch.
+    /// Whether the maintenance windows let a node start its upgrade at `now`, in seconds since the epoch.
     pub fn is_open(&self, now: u64) -> bool {
         self.windows.is_empty() || self.windows.iter().any(|window| window.has(now))
     }

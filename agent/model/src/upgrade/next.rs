@@ -1,34 +1,35 @@
-//! What the control plane that conducts an upgrade does next.
+//! Decides the upgrade coordinator's next actions from the state stored in the cluster.
 
 use super::{DesiredState, Done, NodeStatus, Plan, Task, UpgradeSpec};
 use crate::role::types::RoleName;
 
-/// Seconds after which a node that does not end its task is given up: three boots of 30 minutes, and some more.
-const LONGEST: u64 = 2 * 3600;
+/// The time a node has to finish a task before the upgrade stops. It covers three 30-minute boots plus a margin.
+const MAX_TASK_SECS: u64 = 2 * 3600;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Gives the node this task, if the cluster can do without it now.
+    /// Assign this task to the node. Except for staging, the cluster must pass its health checks first.
     Assign(String, Task),
-    /// Has the node's task count from now on, as the upgrade was resumed since it was given.
+    /// Reassign the node's task with a fresh timeout, because the upgrade was resumed after the task was assigned.
     Renew(String),
-    /// Has pods leave the node, and when none is left has it boot.
+    /// Evict the node's pods, then assign [`Task::Boot`] once none remain.
     Drain(String),
-    /// Takes the turn back: the node is done with it.
+    /// Remove the node's assignment because the task is finished or abandoned.
     Complete(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Next {
-    /// These, all at once; with none it is waited for the nodes.
+    /// Perform all of these actions. An empty list means that the coordinator waits for the nodes.
     Actions(Vec<Action>),
-    /// Nothing more until an operator resumes it: the node, and why.
+    /// Stop until an operator resumes the upgrade. The message gives the node and the reason.
     Stopped(String),
     Done,
 }
 
-/// Decides what is next. `coordinator` comes last among the control planes, as another one must take over then.
-/// `now`: seconds since the epoch.
+/// Decides what the coordinator does next. `now` is in seconds since the epoch.
+///
+/// `coordinator` is the last control plane node to be upgraded, because its upgrade forces another node to take over.
 pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &str, now: u64) -> Next {
     let plan = &upgrade_spec.plan;
     let fault = members
@@ -38,7 +39,7 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
         return Next::Stopped(why);
     }
     let mut actions: Vec<Action> =
-        members.iter().filter_map(|member| of_turn(upgrade_spec, member, now)).collect();
+        members.iter().filter_map(|member| action_for_assignment(upgrade_spec, member, now)).collect();
     let at_work = members.iter().filter(|member| member.assignment(plan).is_some()).count();
     if upgrade_spec.desired_state != DesiredState::Run {
         return if at_work == 0 && upgrade_spec.desired_state == DesiredState::Abort {
@@ -51,22 +52,22 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
     if behind.is_empty() && at_work == 0 {
         return Next::Done;
     }
-    // No node begins before all have the image: it may not fit everywhere.
+    // Stage the image on all nodes before upgrading any, because some node may lack the disk space.
     if behind.iter().any(|member| member.done(plan) < Done::Staged) {
-        actions.extend(to_stage(plan, &behind, at_work));
+        actions.extend(staging_actions(plan, &behind, at_work));
         return Next::Actions(actions);
     }
     if !plan.is_open(now) {
         return Next::Actions(actions);
     }
     if let Some((name, task)) = next_serial_task(plan, members, coordinator) {
-        // One at a time, and none beside a worker.
+        // Serial tasks run one at a time, and never while a worker has a task.
         if at_work == 0 {
             actions.push(Action::Assign(name, task));
         }
     } else {
         let free = plan.workers.saturating_sub(at_work);
-        // Replicas are spread over zones so that one zone may be away, not two.
+        // Upgrade one zone at a time: replicas spread across zones tolerate the loss of one zone, not two.
         let busy = members.iter().find(|member| member.assignment(plan).is_some());
         let zone = busy.map(|member| &member.zone).or_else(|| behind.iter().map(|member| &member.zone).min());
         let waiting =
@@ -76,21 +77,23 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
     Next::Actions(actions)
 }
 
-/// Who fetches the image now. It takes the disk's time, which etcd needs for each write: control planes and machines of an external etcd
-/// are alone with it, and the others as many as may change at the same time.
-fn to_stage(plan: &Plan, behind: &[&NodeStatus], at_work: usize) -> Vec<Action> {
+/// Selects the nodes that stage the image next.
+///
+/// Staging competes with etcd's writes for disk I/O, so a control plane node or external etcd node stages while no
+/// other node does. The remaining nodes stage up to [`Plan::workers`] at a time.
+fn staging_actions(plan: &Plan, behind: &[&NodeStatus], at_work: usize) -> Vec<Action> {
     if plan.is_rollback {
-        // Each looks by itself whether it still has the image.
+        // Each node checks without an assignment that it still has the previous image.
         return Vec::new();
     }
     let is_needed = |member: &NodeStatus| matches!(member.role, RoleName::ControlPlane | RoleName::Etcd);
-    // One that was not heard yet could not hear of its turn either.
+    // Skip hosts that have not reported yet: they would not receive the assignment either.
     let waiting = behind.iter().filter(|member| {
         member.done(plan) < Done::Staged && member.assignment(plan).is_none() && member.image.is_some()
     });
     let (mut needed, others): (Vec<&NodeStatus>, Vec<&NodeStatus>) =
         waiting.copied().partition(|it| is_needed(it));
-    // They find out whether the update has what their etcd needs.
+    // External etcd nodes go first, because they check that the update contains the etcd binary they need.
     needed.sort_by_key(|member| member.role != RoleName::Etcd);
     let is_alone = behind.iter().any(|member| member.assignment(plan).is_some() && is_needed(member));
     let free = match needed.len() {
@@ -102,10 +105,10 @@ fn to_stage(plan: &Plan, behind: &[&NodeStatus], at_work: usize) -> Vec<Action> 
     next.map(|member| Action::Assign(member.name.clone(), Task::Stage)).collect()
 }
 
-/// The next task of those that change one after the other, all but the workers.
+/// Returns the next node and task among those that run one at a time, which covers every role except workers.
 fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &str) -> Option<(String, Task)> {
     let with = |role: RoleName| members.iter().filter(move |member| member.role == role);
-    // What the new image does to a machine shows at the one that nobody needs now.
+    // Upgrade the VIP owner last, so that a faulty image shows up first on a standby load balancer.
     let mut balancers: Vec<&NodeStatus> = with(RoleName::LoadBalancer).collect();
     balancers.sort_by_key(|member| member.has_vip);
     let mut planes: Vec<&NodeStatus> = with(RoleName::ControlPlane).collect();
@@ -117,42 +120,41 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
     let of_etcd = if external.is_empty() { &planes } else { &external };
     let unpatched = of_etcd.iter().find(|m| plan.etcd.is_some() && !m.has(plan) && m.done(plan) < Done::Etcd);
     let next = boot(&balancers).or(unpatched.map(|member| (*member, Task::Etcd))).or_else(|| boot(&external));
-    // No kubelet may be newer than any API server that it asks.
+    // Version skew policy: a kubelet must not be newer than any API server that it connects to.
     let next = next.or_else(|| plane(Task::Kubeadm, &|m| plan.changes_kubernetes() && !m.has_new_api(plan)));
     let next = next.or_else(|| plane(Task::Drain, &|m| !m.has(plan)));
     next.map(|(member, task)| (member.name.clone(), task))
 }
 
 impl NodeStatus {
-    /// Why the upgrade cannot go on with this machine.
+    /// The failure or timeout of this node that stops the upgrade, if any.
     fn fault(&self, upgrade_spec: &UpgradeSpec, now: u64) -> Option<String> {
-        let lost = || format!("{}, for more than {} minutes", self.state(upgrade_spec), LONGEST / 60);
-        self.failed(upgrade_spec).map(str::to_owned).or_else(|| self.is_lost(upgrade_spec, now).then(lost))
+        let lost = || format!("{}, for more than {} minutes", self.state(upgrade_spec), MAX_TASK_SECS / 60);
+        self.failed(upgrade_spec).map(str::to_owned).or_else(|| self.timed_out(upgrade_spec, now).then(lost))
     }
 
-    /// Whether the node has had its task, or the image to fetch, for too long. Pods that do not leave it have a deadline of
-    /// their own.
-    fn is_lost(&self, upgrade_spec: &UpgradeSpec, now: u64) -> bool {
+    /// Whether the node has exceeded the timeout for its task or for its first report. A drain has its own timeout.
+    fn timed_out(&self, upgrade_spec: &UpgradeSpec, now: u64) -> bool {
         let plan = &upgrade_spec.plan;
         let since = match self.assignment(plan) {
             Some(assignment) => (assignment.attempt == upgrade_spec.attempt
                 && assignment.task != Task::Drain)
                 .then_some(assignment.since),
-            // The others wait for each other to fetch the image.
+            // Waiting for a staging assignment never times out. Only a node that should report without one does.
             None => {
                 let is_silent = self.done(plan) < Done::Staged && (plan.is_rollback || self.image.is_none());
                 (is_silent && !self.is_through(plan)).then_some(self.since.max(upgrade_spec.since))
             }
         };
-        since.is_some_and(|since| now.saturating_sub(since) > LONGEST)
+        since.is_some_and(|since| now.saturating_sub(since) > MAX_TASK_SECS)
     }
 }
 
-/// What follows from the turn that a node has.
-fn of_turn(upgrade_spec: &UpgradeSpec, member: &NodeStatus, now: u64) -> Option<Action> {
+/// Returns the action that the node's current assignment requires, if any.
+fn action_for_assignment(upgrade_spec: &UpgradeSpec, member: &NodeStatus, now: u64) -> Option<Action> {
     let plan = &upgrade_spec.plan;
     let assignment = member.assignment.as_ref()?;
-    // Of an upgrade that was given up; or it is given up now, and this one would not end.
+    // Remove an assignment left by an earlier plan. During an abort, also remove a failed or timed-out assignment.
     if assignment.plan != plan.id
         || (upgrade_spec.desired_state == DesiredState::Abort && member.fault(upgrade_spec, now).is_some())
     {
@@ -163,7 +165,7 @@ fn of_turn(upgrade_spec: &UpgradeSpec, member: &NodeStatus, now: u64) -> Option<
     }
     let is_done = match assignment.task {
         Task::Drain => return Some(Action::Drain(member.name.clone())),
-        // Whether it is Ready does not matter: nothing was taken from it.
+        // Staging does not disrupt the node, so its readiness is irrelevant.
         Task::Stage => member.done(plan) >= Done::Staged,
         Task::Etcd => member.done(plan) >= Done::Etcd && member.ready,
         Task::Kubeadm => member.has_new_api(plan) && member.ready,
@@ -203,12 +205,12 @@ mod tests {
         ["cp1", "cp2", "cp3", "w1", "w2", "w3"].map(member).into()
     }
 
-    fn say(member: &mut NodeStatus, done: Done) {
+    fn set_done(member: &mut NodeStatus, done: Done) {
         member.report = Some(Report { plan: "a".into(), attempt: 1, done, failed: None });
     }
 
-    /// Plays an upgrade in which each node does at once what it is told, and checks at each step what must always hold.
-    /// Returns the tasks in their order.
+    /// Simulates an upgrade in which each node completes its task immediately, and checks the invariants at each step.
+    /// Returns the tasks in the order of assignment.
     fn play(upgrade_spec: &UpgradeSpec, members: &mut Vec<NodeStatus>, coordinator: &str) -> Vec<String> {
         let mut told = Vec::new();
         for _ in 0..200 {
@@ -231,9 +233,9 @@ mod tests {
                         let at = find(members, &name);
                         members[at].assignment = assignment(task);
                         match task {
-                            Task::Stage => say(&mut members[at], Done::Staged),
-                            Task::Etcd => say(&mut members[at], Done::Etcd),
-                            Task::Kubeadm => say(&mut members[at], Done::Kubeadm),
+                            Task::Stage => set_done(&mut members[at], Done::Staged),
+                            Task::Etcd => set_done(&mut members[at], Done::Etcd),
+                            Task::Kubeadm => set_done(&mut members[at], Done::Kubeadm),
                             Task::Boot => members[at].image = Some(upgrade_spec.plan.image.clone()),
                             Task::Drain => {}
                         }
@@ -243,7 +245,7 @@ mod tests {
                         let at = find(members, &name);
                         members[at].assignment = assignment(Task::Boot);
                         members[at].image = Some(upgrade_spec.plan.image.clone());
-                        // Its kubelet is as new as the image.
+                        // After the reboot the node runs the new image's kubelet.
                         let are_new = members.iter().all(|member| member.has_new_api(&upgrade_spec.plan));
                         assert!(are_new || !upgrade_spec.plan.changes_kubernetes());
                     }
@@ -268,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn control_planes_change_one_by_one_in_two_passes_and_then_workers_by_twos() {
+    fn control_plane_nodes_upgrade_serially_in_two_passes_then_workers_in_pairs() {
         let mut members = cluster();
         let told = play(&upgrade_spec(), &mut members, "cp1").join(", ");
         let (fetched, changed) = told.split_at(told.find("cp2 Kubeadm").expect("a first one"));
@@ -280,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn workers_change_zone_by_zone() {
+    fn workers_upgrade_zone_by_zone() {
         let mut members = vec![member("cp1")];
         for (n, zone) in (1..).zip([Some("b"), Some("a"), Some("b"), None, Some("a"), Some("a")]) {
             members.push(NodeStatus { zone: zone.map(str::to_owned), ..member(&format!("w{n}")) });
@@ -290,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_fetches_the_image_beside_a_control_plane() {
+    fn no_other_node_stages_while_a_control_plane_node_does() {
         let (upgrade_spec, mut members) = (upgrade_spec(), cluster());
         let assignment =
             Assignment { plan: "a".into(), attempt: 1, task: Task::Stage, since: 0, cordoned_before: false };
@@ -300,18 +302,18 @@ mod tests {
         };
         members[2].assignment = Some(assignment.clone());
         assert_eq!(told(&members), 0);
-        members[..2].iter_mut().for_each(|member| say(member, Done::Staged));
+        members[..2].iter_mut().for_each(|member| set_done(member, Done::Staged));
         assert_eq!(told(&members), 0, "the last control plane is still at it");
-        say(&mut members[2], Done::Staged);
+        set_done(&mut members[2], Done::Staged);
         members[2].assignment = None;
         assert_eq!(told(&members), 2);
         members[3].assignment = Some(assignment);
         assert_eq!(told(&members), 1);
     }
 
-    /// The upgrade stopped while the control planes changed: those that had are told to go back, and nobody starts again.
+    /// The upgrade stopped during the kubeadm pass. The control plane nodes are reverted, and no node reboots.
     #[test]
-    fn the_way_back_over_kubeadm_begins_with_the_control_planes() {
+    fn kubernetes_downgrade_starts_with_the_control_plane_nodes() {
         let mut upgrade_spec = upgrade_spec();
         let plan = &mut upgrade_spec.plan;
         (plan.from, plan.kubernetes, plan.is_rollback) = (plan.kubernetes, plan.from, true);
@@ -322,24 +324,24 @@ mod tests {
             Next::Actions(Vec::new()),
             "each looks by itself"
         );
-        members.iter_mut().for_each(|member| say(member, Done::Staged));
+        members.iter_mut().for_each(|member| set_done(member, Done::Staged));
         let told = play(&upgrade_spec, &mut members, "cp1").join(", ");
         assert_eq!(told, "cp2 Kubeadm, cp3 Kubeadm, cp1 Kubeadm");
-        // Of the same minor version all may have the new image by now.
+        // After a patch upgrade, all nodes may already run the new image when the rollback starts.
         members.iter_mut().for_each(|member| {
             member.image = Some(NEW.into());
-            say(member, Done::Staged);
+            set_done(member, Done::Staged);
         });
         let next = next(&upgrade_spec, &members, "cp1", 0);
         assert_eq!(next, Next::Actions(vec![Action::Assign("cp2".into(), Task::Kubeadm)]));
     }
 
     #[test]
-    fn machines_without_a_node_come_first_and_the_one_with_the_vip_after_its_peer() {
+    fn hosts_without_a_node_upgrade_first_and_the_vip_owner_after_its_peer() {
         let mut members = cluster();
         members.extend(["etcd1", "etcd2", "ha1", "ha2"].map(member));
         members[8].has_vip = true;
-        members.iter_mut().for_each(|member| say(member, Done::Staged));
+        members.iter_mut().for_each(|member| set_done(member, Done::Staged));
         members[6].image = None;
         members[6].report = None;
         assert_eq!(
@@ -348,16 +350,16 @@ mod tests {
             "etcd1 was not heard yet"
         );
         let why = "etcd1: its agent does not take part yet, for more than 120 minutes";
-        assert_eq!(next(&upgrade_spec(), &members, "cp1", LONGEST + 1), Next::Stopped(why.into()));
+        assert_eq!(next(&upgrade_spec(), &members, "cp1", MAX_TASK_SECS + 1), Next::Stopped(why.into()));
         members[6].since = 10;
-        assert_eq!(next(&upgrade_spec(), &members, "cp1", LONGEST + 1), Next::Actions(Vec::new()));
-        say(&mut members[6], Done::Staged);
+        assert_eq!(next(&upgrade_spec(), &members, "cp1", MAX_TASK_SECS + 1), Next::Actions(Vec::new()));
+        set_done(&mut members[6], Done::Staged);
         let told = play(&upgrade_spec(), &mut members, "cp1").join(", ");
         assert!(told.starts_with("ha2 Boot, ha1 Boot, etcd1 Boot, etcd2 Boot, cp2 Kubeadm"), "{told}");
     }
 
     #[test]
-    fn an_external_etcd_has_its_last_patch_before_the_first_member_boots() {
+    fn external_etcd_is_patched_before_its_first_node_reboots() {
         let mut upgrade_spec = upgrade_spec();
         upgrade_spec.plan.etcd = Some("3.6.11-0".into());
         let told = play(&upgrade_spec, &mut ["cp1", "etcd1", "etcd2"].map(member).into(), "cp1").join(", ");
@@ -365,15 +367,15 @@ mod tests {
         assert_eq!(told, format!("etcd1 Stage, etcd2 Stage, cp1 Stage, {changed}"));
     }
 
-    /// Etcd's documents want it of all members before the first one goes to the next minor version.
+    /// The etcd upgrade guide requires the patch on all members before any member moves to the next minor version.
     #[test]
-    fn every_etcd_has_its_last_patch_before_the_first_kubeadm_runs() {
+    fn every_etcd_member_is_patched_before_kubeadm_first_runs() {
         let mut upgrade_spec = upgrade_spec();
         let before = etcd_before(upgrade_spec.plan.from, upgrade_spec.plan.kubernetes).expect("3.6 to 3.7");
         assert_eq!(before.to_string(), "3.6.11");
         upgrade_spec.plan.etcd = Some("3.6.11-0".into());
         let mut members = cluster();
-        members.iter_mut().for_each(|member| say(member, Done::Staged));
+        members.iter_mut().for_each(|member| set_done(member, Done::Staged));
         let told = play(&upgrade_spec, &mut members, "cp1").join(", ");
         assert!(
             told.starts_with(
@@ -385,9 +387,9 @@ mod tests {
     }
 
     #[test]
-    fn outside_of_its_window_a_node_finishes_and_none_begins() {
+    fn outside_the_window_tasks_finish_but_none_are_assigned() {
         let (mut upgrade_spec, mut members) = (upgrade_spec(), cluster());
-        members.iter_mut().for_each(|member| say(member, Done::Staged));
+        members.iter_mut().for_each(|member| set_done(member, Done::Staged));
         upgrade_spec.plan.windows = vec!["22:00-04:00".parse().expect("a window")];
         let (noon, night) = (12 * 3600, 23 * 3600);
         assert_eq!(next(&upgrade_spec, &members, "cp1", noon), Next::Actions(Vec::new()));
@@ -407,19 +409,19 @@ mod tests {
     }
 
     #[test]
-    fn an_image_of_the_same_kubernetes_needs_no_kubeadm() {
+    fn same_kubernetes_version_skips_kubeadm() {
         let mut upgrade_spec = upgrade_spec();
         upgrade_spec.plan.from = upgrade_spec.plan.kubernetes;
         let mut members = cluster();
-        members.iter_mut().for_each(|member| say(member, Done::Staged));
+        members.iter_mut().for_each(|member| set_done(member, Done::Staged));
         let told = play(&upgrade_spec, &mut members, "cp3").join(", ");
         assert_eq!(told, "cp1 Drain, cp2 Drain, cp3 Drain, w1 Drain, w2 Drain, w3 Drain");
     }
 
     #[test]
-    fn a_failure_stops_it_until_it_is_resumed_and_a_pause_lets_a_node_finish() {
+    fn failure_stops_the_upgrade_until_resumed_and_pause_lets_tasks_finish() {
         let (mut upgrade_spec, mut members) = (upgrade_spec(), cluster());
-        members.iter_mut().for_each(|member| say(member, Done::Staged));
+        members.iter_mut().for_each(|member| set_done(member, Done::Staged));
         members[3].report.as_mut().expect("a report").failed = Some("no space".into());
         assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Stopped("w1: no space".into()));
         upgrade_spec.attempt = 2;
@@ -435,13 +437,13 @@ mod tests {
         upgrade_spec.desired_state = DesiredState::Pause;
         assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(vec![Action::Drain("cp2".into())]));
         members[1].assignment.as_mut().expect("its turn").task = Task::Boot;
-        assert!(matches!(next(&upgrade_spec, &members, "cp1", LONGEST), Next::Actions(_)));
-        let lost = next(&upgrade_spec, &members, "cp1", LONGEST + 1);
+        assert!(matches!(next(&upgrade_spec, &members, "cp1", MAX_TASK_SECS), Next::Actions(_)));
+        let lost = next(&upgrade_spec, &members, "cp1", MAX_TASK_SECS + 1);
         let why = "cp2: it starts with the new image, for more than 120 minutes";
         assert_eq!(lost, Next::Stopped(why.into()));
         upgrade_spec.attempt = 3;
         assert_eq!(
-            next(&upgrade_spec, &members, "cp1", LONGEST + 1),
+            next(&upgrade_spec, &members, "cp1", MAX_TASK_SECS + 1),
             Next::Actions(vec![Action::Renew("cp2".into())])
         );
         upgrade_spec.attempt = 2;
@@ -450,9 +452,9 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_fell_back_is_not_said_to_boot_at_once() {
+    fn state_after_automatic_rollback_mentions_the_download() {
         let (upgrade_spec, mut member) = (UpgradeSpec { attempt: 2, ..upgrade_spec() }, cluster().remove(3));
-        say(&mut member, Done::Staged);
+        set_done(&mut member, Done::Staged);
         member.assignment = Some(Assignment {
             plan: "a".into(),
             attempt: 2,
@@ -466,9 +468,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_up_leaves_no_node_without_pods() {
+    fn aborted_or_replaced_upgrade_leaves_no_node_cordoned() {
         let (mut upgrade_spec, mut members) = (upgrade_spec(), cluster());
-        members.iter_mut().for_each(|member| say(member, Done::Staged));
+        members.iter_mut().for_each(|member| set_done(member, Done::Staged));
         members[3].assignment = Some(Assignment {
             plan: "a".into(),
             attempt: 1,
@@ -483,7 +485,7 @@ mod tests {
         assert_eq!(next(&upgrade_spec, &members, "cp1", 0), release);
         members[3].assignment = None;
         assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Done);
-        // Or another upgrade follows.
+        // A new plan also removes the stale assignment.
         members[3].assignment = Some(Assignment {
             plan: "a".into(),
             attempt: 1,

@@ -1,8 +1,8 @@
-//! Etcd's leader is another member before its own machine's stops.
+//! Transfers etcd leadership to another member before an upgrade stops the leader.
 //!
-//! While the leader changes, a write that another member passes on to the old one is dropped without a word (`ErrProposalDropped` in
-//! <https://github.com/etcd-io/raft/blob/main/raft.go>), and who wrote it hears of it after seven seconds. So nobody writes in that
-//! instant: all API servers stand still for half a second, and their clients wait that long.
+//! During the transfer, a write that a follower forwards to the old leader is silently dropped (`ErrProposalDropped`
+//! in <https://github.com/etcd-io/raft/blob/main/raft.go>). The client gets an error only after seven seconds. To
+//! prevent such writes, all API servers pause for 0.6 seconds, which only delays their clients by that time.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -18,12 +18,12 @@ use host::kube::{KubeError, Method};
 use model::role::components::Component;
 use model::role::{ControlPlaneRole, NodeSpec};
 
-/// The time for which API servers stand still; the leader changes in its middle.
-const STILL: Duration = Duration::from_millis(600);
-/// Seconds ahead of it that a control plane waits for the moment; one that is further away is another day's.
-const AHEAD: f64 = 30.0;
+/// How long the API servers pause. The leadership transfer happens at the midpoint.
+const API_PAUSE: Duration = Duration::from_millis(600);
+/// A node waits for a scheduled pause only if it is less than this far ahead. A later time is treated as unrelated.
+const MAX_NOTICE_SECS: f64 = 30.0;
 
-/// The member at this address leads the others, and another one is to.
+/// A scheduled transfer of etcd leadership from the member at `leader` to the member with the ID `next`.
 pub struct Change<'a> {
     host: &'a dyn Host,
     etcd: Etcd<'a>,
@@ -33,8 +33,10 @@ pub struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    /// Tells all control planes when the leader changes: `notice` from now. Nothing is to be changed where the member at `leader` does not
-    /// lead, or is the only one. `next`: who is to lead, where it has a member.
+    /// Schedules the transfer for `notice` from now, and announces that time to all control plane nodes.
+    ///
+    /// The member at `next` is the preferred successor, if there is one. Returns `None` if the member at `leader` is
+    /// not the leader or if there is no other voting member.
     pub fn announce(
         client: &AdminClient<'a>,
         role: &ControlPlaneRole,
@@ -45,7 +47,7 @@ impl<'a> Change<'a> {
         let host = client.host();
         let etcd = Etcd::of_control_plane(host, role)?;
         let announced = || -> Result<_, KubeError> {
-            // One that does not answer leads nobody, and its machine must be able to go on.
+            // Treat an unreachable member as a follower, so that it does not block its node's upgrade.
             if !etcd.leads(leader).unwrap_or(false) {
                 return Ok(None);
             }
@@ -61,12 +63,14 @@ impl<'a> Change<'a> {
         Ok(announced.map(|(next, at)| Self { host, etcd, leader, next, at }))
     }
 
-    /// Waits for the moment, and has the other member lead. Where that fails etcd does it by itself when the leader stops.
+    /// Waits for the scheduled time, then transfers leadership.
+    ///
+    /// A failed transfer is only logged, because etcd elects a new leader anyway when the current leader stops.
     pub fn make(self, lock: &Lock<'_>) -> Result<(), StepError> {
-        // As late as the API servers still answer.
-        until(self.host, self.at - 1.0);
+        // Check the Lease as late as possible before the API servers pause.
+        sleep_until(self.host, self.at - 1.0);
         lock.check()?;
-        until(self.host, self.at + STILL.as_secs_f64() / 2.0);
+        sleep_until(self.host, self.at + API_PAUSE.as_secs_f64() / 2.0);
         match self.etcd.follow(self.leader, self.next) {
             Ok(()) => log::info!("another member of etcd leads"),
             Err(error) => log_wait(&format!("etcd keeps its leader: {error}")),
@@ -75,20 +79,20 @@ impl<'a> Change<'a> {
     }
 }
 
-/// Has the API server of this machine stand still when it is time for that.
+/// If a leadership transfer is imminent, waits for its scheduled time and pauses this node's API server.
 pub fn pause_apiserver(host: &dyn Host, spec: &NodeSpec, upgrade_state: &UpgradeState) {
-    let is_near = |at: &f64| (0.0..AHEAD).contains(&(at - host.clock().at));
+    let is_near = |at: &f64| (0.0..MAX_NOTICE_SECS).contains(&(at - host.clock().at));
     let Some(at) = upgrade_state.pause_at.filter(is_near).filter(|_| spec.control_plane().is_some()) else {
         return;
     };
-    until(host, at);
-    // The kubelet starts it again should it not go on.
-    if let Err(error) = host.pause_process(Component::ApiServer.name(), STILL) {
+    sleep_until(host, at);
+    // If the API server is never resumed, its liveness probe fails and the kubelet restarts it.
+    if let Err(error) = host.pause_process(Component::ApiServer.name(), API_PAUSE) {
         log::warn!("the API server does not stand still: {error}");
     }
 }
 
-/// Sleeps until this time, in seconds since the epoch.
-fn until(host: &dyn Host, at: f64) {
+/// `at` is in seconds since the epoch.
+fn sleep_until(host: &dyn Host, at: f64) {
     host.sleep(Duration::from_secs_f64((at - host.clock().at).max(0.0)));
 }

@@ -1,8 +1,8 @@
-//! This machine's part in an upgrade of its cluster, run by kindling-upgrade.service: `kindling upgrade` on a workstation writes
-//! the plan, and the nodes do it.
+//! Runs this node's part of a cluster upgrade, under kindling-upgrade.service.
 //!
-//! [`follow`] does what it is this node's turn for. On a control plane [`conduct`] runs beside it: one of them gives the
-//! turns, by what [`model::upgrade::next`] decides.
+//! `kindling upgrade` on a workstation writes the plan, and the nodes carry it out. [`node::NodeUpgrader`] performs
+//! the tasks assigned to this node. Control plane nodes also run [`coordinator::Coordinator`]. The coordinator that
+//! holds the Lease assigns the tasks that [`model::upgrade::next()`] selects.
 
 pub mod coordinator;
 pub mod etcd_leader;

@@ -1,4 +1,4 @@
-//! The plan as this node reads it, and what both sides do while they wait.
+//! Reads the upgrade state from the cluster, and defines how often to poll it.
 
 use std::time::Duration;
 
@@ -10,11 +10,12 @@ use host::api::upgrade::{UpgradeState, read_as_anybody, read_as_node};
 use host::kube::{Credentials, KubeError};
 use model::role::NodeSpec;
 
-/// The pause between two looks at the cluster.
+/// The interval between polls of the cluster.
 pub const PAUSE: Duration = Duration::from_secs(2);
 
-/// The upgrade, asked for as the kubelet, or as anybody where there is none; `None` where there is no upgrade, and where the API does not
-/// say.
+/// Reads the upgrade state with the kubelet's credentials, or anonymously on a host without a kubelet.
+///
+/// Returns `None` if there is no upgrade or if the request fails.
 pub fn upgrade_state(host: &dyn Host, spec: &NodeSpec) -> Option<UpgradeState> {
     let is_node = spec.kubernetes().is_some();
     let (server, credentials) = if is_node {

@@ -9,20 +9,21 @@ use model::status::exit;
 use std::path::Path;
 use std::time::Duration;
 
-/// The deadline of a request that a command cannot do without. It is the API server's own (`--request-timeout`): a busy one is no silent one.
-const ANSWER: Duration = Duration::from_secs(60);
+/// The timeout for requests that a command depends on. It equals the API server's `--request-timeout`, so that a busy
+/// server is not mistaken for an unreachable one.
+const API_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What an administrator gives; or the exit code, after the error was printed.
+/// Loads the kubeconfig and the optional cluster file. On failure, prints the error and returns the exit code.
 pub fn files(kubeconfig: &Path, cluster: &Path) -> Result<(Kubeconfig, Option<Cluster>), u8> {
     let config = Kubeconfig::read(kubeconfig).map_err(|error| {
         eprintln!("kindling: {error}");
         exit::CONFIG
     })?;
-    Ok((config, cluster_if_there(cluster)?))
+    Ok((config, optional_cluster(cluster)?))
 }
 
-/// The cluster of a file that need not be there; or the exit code, after every error in it was printed.
-fn cluster_if_there(path: &Path) -> Result<Option<Cluster>, u8> {
+/// Loads the cluster file if it exists. On failure, prints all its errors and returns the exit code.
+fn optional_cluster(path: &Path) -> Result<Option<Cluster>, u8> {
     if !path.exists() {
         return Ok(None);
     }
@@ -32,7 +33,9 @@ fn cluster_if_there(path: &Path) -> Result<Option<Cluster>, u8> {
     })
 }
 
-/// Does what an administrator wants of the API; or prints why that cannot be. Returns the exit code. The cluster file need not be there.
+/// Connects to the API as an administrator, runs `act` and returns the exit code.
+///
+/// Errors are printed with their remedy. The cluster file is optional.
 pub fn as_administrator(
     kubeconfig: &Path,
     cluster: &Path,
@@ -43,7 +46,7 @@ pub fn as_administrator(
         Err(code) => return code,
     };
     let reached = reach(&config, cluster.as_ref()).map_err(refused);
-    reached.and_then(|(kube, ..)| act(&kube.within(ANSWER), cluster.as_ref())).unwrap_or_else(|error| {
+    reached.and_then(|(kube, ..)| act(&kube.within(API_TIMEOUT), cluster.as_ref())).unwrap_or_else(|error| {
         eprintln!("kindling: {error}\n  remedy: {}", error.remedy);
         if error.retry { exit::FAILED } else { exit::CONFIG }
     })

@@ -1,4 +1,4 @@
-//! The command line of an upgrade.
+//! Defines the `kindling upgrade` command line, and starts a new upgrade.
 
 use std::path::PathBuf;
 
@@ -144,7 +144,7 @@ impl Options {
         session.watch_to_the_end()
     }
 
-    /// Prints the plan, and what speaks against it; returns whether it may begin.
+    /// Prints the plan, the failed pre-checks and the warnings. Returns whether the upgrade may start.
     fn show(&self, session: &Session<'_>, before: &Before<'_>, image: &Image) -> Result<bool, StepError> {
         let text = describe(before, image, self.workers.into());
         session.say(&text);

@@ -6,7 +6,6 @@ use host::api::upgrade::member;
 use model::role::types::RoleName;
 use model::upgrade::NodeStatus;
 
-/// The plan in words.
 pub fn describe(before: &Before<'_>, image: &Image, workers: usize) -> String {
     let members: Vec<_> = before
         .nodes

@@ -1,4 +1,4 @@
-//! What the cluster keeps, or is asked for, that the new version of Kubernetes does not have.
+//! Finds flags, feature gates and APIs that the cluster uses but the new Kubernetes version does not support.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +11,13 @@ use model::role::components::{Component, gates_told, objections};
 use model::role::types::KubernetesVersion;
 use model::text::yaml;
 
-/// Where kubeadm keeps what it writes on every disk as the kubelet's configuration.
+/// The API path of the ConfigMap from which kubeadm writes each node's kubelet configuration.
 pub const KUBELET_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubelet-config";
 
 const COMPONENTS: [Component; 4] =
     [Component::ApiServer, Component::ControllerManager, Component::Scheduler, Component::Etcd];
 
-/// Flags and feature gates at which a component of the new version ends, while the one of now takes them.
+/// Finds the flags and feature gates that a control plane component accepts in version `from` but exits on in `to`.
 pub fn flags(kept: &ClusterConfiguration, from: KubernetesVersion, to: KubernetesVersion) -> Refusals {
     let mut found = Refusals::new();
     for component in COMPONENTS {
@@ -36,7 +36,7 @@ pub fn flags(kept: &ClusterConfiguration, from: KubernetesVersion, to: Kubernete
     found
 }
 
-/// Feature gates at which a kubelet of the new version ends.
+/// Finds the feature gates that the kubelet accepts in version `from` but exits on in `to`.
 pub fn kubelet_gates(kept: &ConfigMap, from: KubernetesVersion, to: KubernetesVersion) -> Refusals {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
@@ -67,8 +67,10 @@ pub fn kubelet_gates(kept: &ConfigMap, from: KubernetesVersion, to: KubernetesVe
     found
 }
 
-/// The APIs that the new version no longer serves, and that somebody asked this API server for since it started:
-/// <https://kubernetes.io/docs/reference/using-api/deprecation-guide/>. `metrics`: its answer at `/metrics`.
+/// Lists the APIs that the new version removes and that clients have requested since the API server started.
+///
+/// `metrics` is the API server's `/metrics` response. See
+/// <https://kubernetes.io/docs/reference/using-api/deprecation-guide/>.
 pub fn removed_apis(metrics: &str, from: KubernetesVersion, to: KubernetesVersion) -> Vec<String> {
     let labels = metrics.lines().filter_map(|line| line.strip_prefix("apiserver_requested_deprecated_apis{"));
     let found: BTreeSet<String> = labels
@@ -106,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_that_goes_away_with_the_new_version_is_refused_and_others_are_not() {
+    fn only_flags_removed_in_the_new_version_are_refused() {
         let (from, to) = (version("v1.36.3"), version("v1.37.2"));
         let found = flags(&kept("experimental-compact-hash-check-time"), from, to);
         assert_eq!(found.len(), 1, "{found:?}");
@@ -119,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gate_that_goes_away_with_the_new_version_is_refused() {
+    fn feature_gate_removed_in_the_new_version_is_refused() {
         let (from, to) = (version("v1.36.3"), version("v1.37.2"));
         let gone = "AnyVolumeDataSource";
         let config = config_map("kubelet", &format!("featureGates: {{ {gone}: true, AllBeta: false }}\n"));
@@ -131,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn apis_that_are_asked_for_are_named_when_the_new_version_lacks_them() {
+    fn requested_apis_removed_in_the_new_version_are_listed() {
         const METRICS: &str = r#"# TYPE apiserver_requested_deprecated_apis gauge
 apiserver_requested_deprecated_apis{group="",removed_release="",resource="endpoints",subresource="",version="v1"} 1
 apiserver_requested_deprecated_apis{group="flowcontrol.apiserver.k8s.io",removed_release="1.37",resource="flowschemas",subresource="",version="v1alpha1"} 1

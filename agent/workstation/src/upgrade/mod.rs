@@ -1,5 +1,6 @@
-//! `kindling upgrade`: an operator's side of an upgrade. It writes a plan into the cluster and watches; the nodes do it, and go on when
-//! this ends.
+//! Implements `kindling upgrade`, which writes an upgrade plan to the cluster and watches its progress.
+//!
+//! The nodes carry out the plan, and continue if the command exits.
 
 mod command;
 mod cri_socket;

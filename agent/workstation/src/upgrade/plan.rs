@@ -1,4 +1,4 @@
-//! What an upgrade would do, and what speaks against it, before anything is changed.
+//! Builds the upgrade plan from the cluster's current state, without changing the cluster.
 
 use std::collections::BTreeMap;
 
@@ -18,35 +18,37 @@ use model::window::Window;
 pub struct Before<'a> {
     pub nodes: &'a [Node],
     pub kubeadm: Option<ClusterConfiguration>,
-    /// [`fits::KUBELET_CONFIG`].
+    /// The ConfigMap at [`super::fits::KUBELET_CONFIG`].
     pub kubelet: Option<&'a ConfigMap>,
-    /// The upgrade before this one.
+    /// The most recent upgrade, if any.
     pub last: Option<&'a UpgradeState>,
-    /// The cluster file, which alone knows the machines without a Node.
+    /// The cluster file, which is the only record of hosts without a Node object.
     pub cluster: Option<&'a Cluster>,
 }
 
-/// How fast the operator wants it to go.
+/// The operator's limits on the pace of the rollout.
 pub struct RolloutOptions {
-    /// Workers that change at the same time.
+    /// The maximum number of workers that are upgraded at the same time.
     pub workers: usize,
-    /// Minutes that the pods of a node have to leave it.
+    /// The drain timeout of each node, in minutes.
     pub drain: u64,
     pub windows: Vec<Window>,
 }
 
-/// The version that kubeadm keeps in the cluster. The first control plane of an upgrade changes it.
+/// The Kubernetes version in `kubeadm-config`, which changes when the first control plane node is upgraded.
 pub fn newest(before: &Before<'_>) -> Option<KubernetesVersion> {
     before.kubeadm.as_ref()?.version()
 }
 
-/// The oldest version in the cluster: after an upgrade that was given up, kubeadm has still to come to some nodes.
+/// The oldest Kubernetes version in the cluster. After an aborted upgrade, some nodes may lag behind `kubeadm-config`.
 pub fn from(before: &Before<'_>) -> Option<KubernetesVersion> {
     let of_kubelet = |node: &Node| KubernetesVersion::of_program(&node.status.node_info.kubelet_version);
     before.nodes.iter().filter_map(of_kubelet).chain([newest(before)?]).min()
 }
 
-/// The tag of the image to which every member of etcd goes before Kubernetes is upgraded.
+/// The etcd image tag that every etcd member must reach before Kubernetes is upgraded.
+///
+/// `None` if no patch upgrade is needed, or if etcd is external and its nodes are not part of the upgrade.
 pub fn etcd(before: &Before<'_>, image: &Image) -> Option<String> {
     let kept = before.kubeadm.as_ref()?;
     let version = etcd_before(from(before)?, image.kubernetes)?;
@@ -54,14 +56,14 @@ pub fn etcd(before: &Before<'_>, image: &Image) -> Option<String> {
     (takes_part || !kept.has_external_etcd()).then(|| format!("{version}-0"))
 }
 
-/// The machines without a Node, by their names.
+/// The hosts without a Node object, by name.
 pub fn machines(before: &Before<'_>) -> BTreeMap<String, Machine> {
     let all = before.cluster.iter().flat_map(|cluster| &cluster.nodes);
     let those = all.filter(|machine| !machine.role.runs_kubelet());
     those.map(|it| (it.name.to_string(), Machine { role: it.role, address: it.address.ip() })).collect()
 }
 
-/// The order that is written into the cluster.
+/// Builds the spec of a new upgrade, ready to be written to the cluster.
 pub fn upgrade_spec(
     before: &Before<'_>,
     image: &Image,
@@ -84,14 +86,16 @@ pub fn upgrade_spec(
     UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: seconds(now) }
 }
 
-/// The version that all nodes run; `None` where they run several.
+/// The image version that all nodes run; `None` if they run different versions.
 fn image_of(nodes: &[Node]) -> Option<String> {
     let mut images = nodes.iter().map(|node| member(node).image);
     let first = images.next()??;
     images.all(|image| image.as_ref() == Some(&first)).then_some(first)
 }
 
-/// A machine that needs the source when the upgrade is resumed: it never had the image, fell back from it, or forgot it at an abort.
+/// Finds a node that must download the image when the upgrade is resumed.
+///
+/// Such a node never staged the image, was rolled back automatically, or discarded the image after an abort.
 pub fn must_fetch<'a>(upgrade_state: &UpgradeState, members: &'a [NodeStatus]) -> Option<&'a NodeStatus> {
     let (upgrade_spec, plan) = (&upgrade_state.upgrade_spec, &upgrade_state.upgrade_spec.plan);
     members.iter().filter(|member| !plan.is_rollback && !member.has(plan)).find(|member| {

@@ -1,14 +1,14 @@
-//! The checks that refuse an upgrade before anything changes.
+//! Runs the pre-checks that can refuse an upgrade before anything changes.
 
 use super::fits;
 use super::plan::{Before, from, newest};
 use super::source::Image;
 use model::upgrade::Phase;
 
-/// Why the upgrade is refused: each with its remedy.
+/// Failed pre-checks, as pairs of cause and remedy.
 pub type Refusals = Vec<(String, String)>;
 
-/// All that speaks against it.
+/// Runs all pre-checks and returns the failures.
 pub fn refusals(before: &Before<'_>, image: &Image) -> Refusals {
     let mut found = Refusals::new();
     if let Some(last) = before.last.filter(|last| last.phase == Phase::Running) {

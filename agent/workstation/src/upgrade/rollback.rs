@@ -8,7 +8,9 @@ use model::role::types::{RoleName, Timestamp};
 use model::upgrade::{DesiredState, Done, NodeStatus, Phase, Plan, Task, UpgradeSpec};
 use time::OffsetDateTime;
 
-/// The way back from an upgrade: another order, or none where nothing has changed yet. It is an error where there is no way back.
+/// Builds the spec that rolls back an upgrade; `None` if no node has changed yet.
+///
+/// Fails if a task is still in progress or if a rollback is not possible.
 pub fn plan_rollback(
     upgrade_state: &UpgradeState,
     members: &[NodeStatus],
@@ -23,7 +25,7 @@ pub fn plan_rollback(
             "`kindling upgrade pause`, and when it is done `kindling upgrade rollback`",
         ));
     }
-    // What failed in the middle may have changed half of it.
+    // A task that failed partway may have left partial changes.
     let changed = |member: &NodeStatus| {
         let begun = member.assignment(plan).is_some_and(|assignment| assignment.task != Task::Stage);
         member.has(plan) || member.done(plan) > Done::Staged || begun
@@ -56,7 +58,10 @@ pub fn plan_rollback(
     Ok(Some(UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: seconds(now) }))
 }
 
-/// Why the cluster cannot go back to the version before: all that keep its data have the new one, and write what the old one need not read.
+/// Returns the reason why a minor upgrade can no longer be rolled back, if any.
+///
+/// Once all API servers or all etcd members run the new version, they may write data that the previous version cannot
+/// read.
 fn rollback_blocker(plan: &Plan, members: &[NodeStatus]) -> Option<String> {
     if (plan.from.major, plan.from.minor) == (plan.kubernetes.major, plan.kubernetes.minor) {
         return None;

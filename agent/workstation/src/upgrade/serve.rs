@@ -1,4 +1,6 @@
-//! Serves the files of an image to the nodes. They know each by its digest, and it has no secret, so plain HTTP is enough.
+//! Serves the files of an image to the nodes over HTTP.
+//!
+//! TLS is not needed, because the nodes verify each file's digest and the image contains no secrets.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -9,11 +11,12 @@ use std::time::Duration;
 
 use host::error::StepError;
 
-/// The most that a request has.
-const REQUEST: u64 = 8 << 10;
+const MAX_REQUEST_BYTES: u64 = 8 << 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Serves these files of a folder until this process ends, at the address by which this machine reaches `node`; returns the URL.
+/// Serves `files` from `folder` until this process exits, and returns the base URL.
+///
+/// The server listens on the local address that routes to `node`.
 pub fn serve(folder: &Path, mut files: Vec<String>, node: IpAddr) -> Result<String, StepError> {
     let failed = |error: io::Error| {
         StepError::transient(
@@ -21,7 +24,7 @@ pub fn serve(folder: &Path, mut files: Vec<String>, node: IpAddr) -> Result<Stri
             "put the folder on a web server, and give its URL",
         )
     };
-    // No packet is sent: the kernel only says which address it would take.
+    // Connecting a UDP socket sends no packet. It only makes the kernel choose the source address.
     let socket = UdpSocket::bind("0.0.0.0:0").map_err(failed)?;
     socket.connect((node, 9)).map_err(failed)?;
     let address = socket.local_addr().map_err(failed)?.ip();
@@ -39,7 +42,7 @@ pub fn serve(folder: &Path, mut files: Vec<String>, node: IpAddr) -> Result<Stri
         for connection in listener.incoming().flatten() {
             let shared = Arc::clone(&shared);
             std::thread::spawn(move || {
-                // A node that went away asks again.
+                // Ignore errors: a node retries an interrupted download.
                 let _ = answer(&connection, &shared.0, &shared.1);
             });
         }
@@ -47,15 +50,15 @@ pub fn serve(folder: &Path, mut files: Vec<String>, node: IpAddr) -> Result<Stri
     Ok(url)
 }
 
-/// Answers one request, `GET /NAME HTTP/1.1`, and closes the connection.
+/// Handles one `GET /NAME HTTP/1.1` request. The connection is not reused.
 fn answer(mut connection: &TcpStream, folder: &Path, files: &[String]) -> io::Result<()> {
     connection.set_read_timeout(Some(TIMEOUT))?;
     connection.set_write_timeout(Some(TIMEOUT))?;
-    let mut lines = BufReader::new(connection.take(REQUEST)).lines();
+    let mut lines = BufReader::new(connection.take(MAX_REQUEST_BYTES)).lines();
     let first = lines.next().transpose()?.unwrap_or_default();
     while lines.next().transpose()?.is_some_and(|line| !line.is_empty()) {}
     let name = first.strip_prefix("GET /").and_then(|rest| rest.split(' ').next()).unwrap_or_default();
-    // By the list alone, so that no name leads out of the folder.
+    // Serve only listed names, to prevent path traversal.
     let Some(name) = files.iter().find(|file| *file == name) else {
         return connection
             .write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
@@ -72,7 +75,7 @@ mod tests {
     use host::download::{download, sha256};
 
     #[test]
-    fn a_node_gets_the_files_of_the_list_and_no_others() {
+    fn only_listed_files_are_served() {
         let folder = std::env::temp_dir().join(format!("kindling-serve-{}", std::process::id()));
         std::fs::create_dir_all(&folder).expect("a folder");
         let content = "x".repeat(3 << 20);

@@ -1,4 +1,4 @@
-//! The operator's requests to a cluster during an upgrade, and their output.
+//! Implements the `kindling upgrade` subcommands and prints their output.
 
 use super::plan::{must_fetch, seconds};
 use super::rollback::plan_rollback;
@@ -17,20 +17,20 @@ use model::upgrade::{DesiredState, Phase, UpgradeSpec};
 use std::io::{BufRead, IsTerminal, Write};
 use time::OffsetDateTime;
 
-/// An administrator's way to the cluster, and to whoever reads what is printed.
+/// An administrator's API connection and the output format of one command.
 pub struct Session<'a> {
     pub kube: &'a Kube,
-    /// Whether standard output is for JSON alone.
+    /// Whether standard output is reserved for JSON.
     pub json: bool,
 }
 
 impl Session<'_> {
-    /// Prints text for people where it disturbs no reader of JSON.
+    /// Prints human-readable text to standard output, or to standard error in JSON mode.
     pub fn say(&self, text: &str) {
         if self.json { eprintln!("{text}") } else { println!("{text}") }
     }
 
-    /// The URL at which nodes find the image; a folder is served until this process ends.
+    /// Returns the URL from which nodes download the image. A local directory is served until this process exits.
     pub fn offer(&self, image: &Image, nodes: &[Node]) -> Result<String, StepError> {
         let (path, files) = match &image.location {
             ImageLocation::Url(url) => return Ok(url.clone()),
@@ -67,7 +67,8 @@ impl Session<'_> {
         self.status()
     }
 
-    /// With a source it watches to the end, as the nodes may fetch from this process.
+    /// Resumes the upgrade. If `source` is given, also watches until the upgrade finishes or stops, because the nodes
+    /// may be downloading from this process.
     pub fn resume(&self, source: Option<&str>) -> Result<u8, StepError> {
         let upgrade_state = self.upgrade_state()?;
         let mut plan = upgrade_state.upgrade_spec.plan.clone();
@@ -142,7 +143,8 @@ impl Session<'_> {
     }
 }
 
-/// The error of an order or a wish: the API may have kept one that it did not answer.
+/// Converts the error of a write request. If the API did not respond, the remedy warns that the write may have been
+/// applied anyway.
 pub fn unconfirmed(error: KubeError) -> StepError {
     match error {
         KubeError::Unreachable { .. } => StepError::transient(
@@ -153,7 +155,7 @@ pub fn unconfirmed(error: KubeError) -> StepError {
     }
 }
 
-/// Asks the operator; nobody is there to answer where there is no terminal.
+/// Prompts the operator for confirmation. Returns `false` if standard input is not a terminal.
 pub fn confirm() -> bool {
     if !std::io::stdin().is_terminal() {
         eprintln!("kindling: nobody can be asked here: add --yes to do it");

@@ -1,4 +1,4 @@
-//! The image that the cluster changes to: the folder `update` that `make image UPDATE=1` writes, here or on a server.
+//! Inspects the source of an upgrade: the local or remote `update` directory that `make image UPDATE=1` writes.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,26 +10,26 @@ use model::role::types::KubernetesVersion;
 const SUMS: &str = "SHA256SUMS";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What is known of the image before any node has it.
+/// The target image's metadata, derived from the source's SHA256SUMS file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Image {
-    /// The image's version, `1.37.2-261224.0146-449d57b`.
+    /// The image version, such as `1.37.2-261224.0146-449d57b`.
     pub version: String,
     pub kubernetes: KubernetesVersion,
-    /// The SHA-256 of its SHA256SUMS.
+    /// The SHA-256 of the SHA256SUMS file.
     pub sums: String,
     pub location: ImageLocation,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ImageLocation {
-    /// Where nodes fetch it.
+    /// A URL from which the nodes download the image directly.
     Url(String),
-    /// This workstation serves it to them.
+    /// A local directory that this workstation serves to the nodes.
     Folder { path: PathBuf, files: Vec<String> },
 }
 
-/// Looks at a source. `sums`: the digest that its SHA256SUMS must have, where the operator gives it.
+/// Reads the image metadata from a directory or URL. If `sums` is given, SHA256SUMS must have that digest.
 pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     let is_url = source.contains("://");
     if source.starts_with("http://") && sums.is_none() {

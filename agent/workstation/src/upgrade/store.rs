@@ -5,21 +5,21 @@ use host::api::upgrade::{FOLDER, NAME, config_map};
 use host::kube::{Kube, KubeError, Method, Request};
 use model::upgrade::UpgradeSpec;
 
-/// Nodes that join, by kubeadm's bootstrap tokens: they wait for what is under way.
-const JOINING: &str = "system:bootstrappers:kubeadm:default-node-token";
+/// The group of kubeadm's bootstrap tokens. A joining node reads the plan to decide whether to wait for the upgrade.
+const BOOTSTRAP_GROUP: &str = "system:bootstrappers:kubeadm:default-node-token";
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/kube-system";
 
-/// Writes the plan, and before it the rules by which nodes may read it.
+/// Writes the RBAC rules that let nodes read the plan, then the plan itself.
 pub fn write(kube: &Kube, upgrade_spec: &UpgradeSpec) -> Result<(), KubeError> {
-    let groups = ["system:nodes", JOINING].map(|group| Reference::to("Group", group));
+    let groups = ["system:nodes", BOOTSTRAP_GROUP].map(|group| Reference::to("Group", group));
     let (role, binding) = readers("kube-system", NAME, groups.into());
     put(kube, &format!("{RBAC}/roles"), &role)?;
     put(kube, &format!("{RBAC}/rolebindings"), &binding)?;
     put(kube, FOLDER, &config_map(upgrade_spec))
 }
 
-/// Creates an object, or writes it over the one of this name.
+/// Creates the object, or replaces it if it already exists.
 fn put(kube: &Kube, folder: &str, object: &impl Object) -> Result<(), KubeError> {
     let body = object.body();
     match kube.send(&Request { method: Method::Post, path: folder, body: Some(&body) }) {

@@ -11,7 +11,7 @@ use model::upgrade::{Assignment, Report};
 use model::upgrade::{DesiredState, Done, Machine, NodeStatus, Phase, Plan, Source, Task, UpgradeSpec};
 use time::OffsetDateTime;
 
-/// An upgrade that has stopped, and its machines: `changed` of the control planes are of the new version.
+/// Builds a stopped upgrade and its nodes. kubeadm has upgraded the first `changed` control plane nodes.
 fn stopped(to: &str, changed: usize) -> (UpgradeState, Vec<NodeStatus>) {
     let (from, to) = ("v1.36.3".parse().expect("a version"), to.parse().expect("a version"));
     let source = Source { url: "http://images.example/".into(), sums: "0".repeat(64) };
@@ -44,7 +44,7 @@ fn way(upgrade_state: &UpgradeState, members: &[NodeStatus]) -> Result<Option<Pl
 }
 
 #[test]
-fn there_is_a_way_back_as_long_as_a_control_plane_has_the_old_version() {
+fn rollback_is_possible_while_a_control_plane_node_runs_the_previous_version() {
     let (upgrade_state, members) = stopped("v1.37.2", 0);
     assert_eq!(way(&upgrade_state, &members), Ok(None), "nothing has changed");
     let (upgrade_state, members) = stopped("v1.37.2", 2);
@@ -53,14 +53,14 @@ fn there_is_a_way_back_as_long_as_a_control_plane_has_the_old_version() {
     let (upgrade_state, members) = stopped("v1.37.2", 3);
     let why = way(&upgrade_state, &members).expect_err("there is none");
     assert!(why.starts_with("all control planes are of v1.37.2 already"), "{why}");
-    // A patch version reads what a later one wrote.
+    // A patch upgrade can always be rolled back, because patch versions read each other's data.
     let (upgrade_state, members) = stopped("v1.36.4", 3);
     assert!(way(&upgrade_state, &members).is_ok_and(|plan| plan.is_some()));
 }
 
-/// The first control plane's kubeadm has written the new version into the cluster, and then the upgrade was aborted.
+/// The upgrade was aborted after kubeadm on the first control plane node wrote the new version to `kubeadm-config`.
 #[test]
-fn an_upgrade_that_is_begun_anew_does_what_the_last_one_left_undone() {
+fn new_upgrade_completes_an_aborted_one() {
     let node = r#"{"metadata": {"name": "cp2", "uid": "1"}, "status": {"nodeInfo": {"kubeletVersion": "v1.36.3"},
         "conditions": [{"type": "Ready", "status": "True"}]}}"#;
     let kept = r#"{"metadata": {"name": "kubeadm-config", "uid": "2"}, "data": {"ClusterConfiguration": "kubernetesVersion: v1.37.2"}}"#;
@@ -86,7 +86,7 @@ fn an_upgrade_that_is_begun_anew_does_what_the_last_one_left_undone() {
 }
 
 #[test]
-fn the_source_is_needed_again_by_a_node_that_fell_back_or_never_had_the_image() {
+fn resume_needs_the_source_if_a_node_rolled_back_or_never_staged() {
     let (upgrade_state, mut members) = stopped("v1.37.2", 3);
     assert_eq!(must_fetch(&upgrade_state, &members), None);
     members[3].report = None;
@@ -98,7 +98,7 @@ fn the_source_is_needed_again_by_a_node_that_fell_back_or_never_had_the_image() 
 }
 
 #[test]
-fn what_failed_in_the_middle_goes_back_and_who_is_at_work_ends_first() {
+fn rollback_reverts_a_failed_task_but_is_refused_during_a_running_one() {
     let (mut upgrade_state, mut members) = stopped("v1.37.2", 0);
     members[0].assignment = Some(Assignment {
         plan: "a".into(),

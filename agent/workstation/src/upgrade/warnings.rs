@@ -1,4 +1,4 @@
-//! What may stop an upgrade or be lost by it, and is the operator's to judge.
+//! Warns about conditions that may stall an upgrade or lose workloads. The operator decides whether to continue.
 
 use super::fits::removed_apis;
 use host::api::objects::{List, Pod, PodDisruptionBudget};
@@ -6,7 +6,7 @@ use host::api::read::Reader;
 use host::kube::{Kube, KubeError};
 use model::role::types::KubernetesVersion;
 
-/// The warnings for an upgrade between these versions, a line each.
+/// Returns one line for each warning about an upgrade from `from` to `to`.
 pub fn warnings(
     kube: &Kube,
     from: Option<KubernetesVersion>,
@@ -26,7 +26,7 @@ pub fn warnings(
             ));
         }
     }
-    // A large cluster's pods may be more than one answer holds, which is no reason to keep it from an upgrade.
+    // A large cluster's pod list may exceed the response size limit. That must not block the upgrade.
     match kube.read::<List<Pod>>("/api/v1/pods") {
         Ok(pods) => found.extend(pods.items.iter().filter_map(without_controller)),
         Err(error) => found.push(format!(

@@ -1,4 +1,4 @@
-//! A line for each node whenever it comes further.
+//! Watches an upgrade and prints a line whenever a node's state changes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,19 +12,19 @@ use host::kube::{Kube, KubeError};
 use model::text::output::plain;
 use model::upgrade::{NodeStatus, Phase};
 
-const PAUSE: Duration = Duration::from_secs(2);
-/// The deadline of one request.
-const LOOK: Duration = Duration::from_secs(10);
-/// An upgrade restarts the API servers one after the other, and a single one is away for longer.
-const SILENCE: Duration = Duration::from_secs(900);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the watch tolerates failing requests. An upgrade restarts the API servers one at a time, so a cluster with
+/// a single API server has a long outage.
+const MAX_API_OUTAGE: Duration = Duration::from_secs(900);
 
-/// All Nodes, and the plan's machines without one.
+/// The status of every Node and of each host in the plan that has no Node object.
 pub fn members(kube: &Kube, upgrade_state: &UpgradeState) -> Result<Vec<NodeStatus>, KubeError> {
     let nodes = kube.read::<List<Node>>("/api/v1/nodes")?.items;
     Ok(nodes.iter().map(member).chain(upgrade_state.machines.iter().cloned()).collect())
 }
 
-/// What each node does, by its name.
+/// A description of each node's upgrade state, by node name.
 pub fn states(kube: &Kube, upgrade_state: &UpgradeState) -> Result<BTreeMap<String, String>, KubeError> {
     let members = members(kube, upgrade_state)?;
     Ok(members
@@ -33,16 +33,18 @@ pub fn states(kube: &Kube, upgrade_state: &UpgradeState) -> Result<BTreeMap<Stri
         .collect())
 }
 
-/// How the upgrade stands, for a machine.
+/// The upgrade status as JSON, for scripts.
 pub fn status(upgrade_state: &UpgradeState, states: &BTreeMap<String, String>) -> Value {
     let UpgradeState { upgrade_spec, phase, message, .. } = upgrade_state;
     json!({ "version": 1, "image": upgrade_spec.plan.image, "wish": upgrade_spec.desired_state, "phase": phase, "said": message, "nodes": states })
 }
 
-/// Prints what changes until the upgrade is over or has stopped; returns how it stands then. As JSON each change is a whole [`status`].
+/// Prints each change until the upgrade finishes or stops, and returns the final state.
+///
+/// In JSON mode, each change prints a complete [`status`] object.
 pub fn watch(kube: &Kube, json: bool) -> Result<UpgradeState, KubeError> {
-    // A request may be led to a machine that has just gone down, and is asked again anyway.
-    let kube = &kube.within(LOOK);
+    // Use a short timeout: a request may be routed to a node that has just gone down, and the next poll retries it.
+    let kube = &kube.within(REQUEST_TIMEOUT);
     let begun = Instant::now();
     let mut heard = Instant::now();
     let mut message = BTreeMap::new();
@@ -70,9 +72,9 @@ pub fn watch(kube: &Kube, json: bool) -> Result<UpgradeState, KubeError> {
                     return Ok(upgrade_state);
                 }
             }
-            Err(error) if heard.elapsed() >= SILENCE => return Err(error),
+            Err(error) if heard.elapsed() >= MAX_API_OUTAGE => return Err(error),
             Err(_) => {}
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -1,4 +1,4 @@
-//! The cluster as the coordinator saw it in one poll.
+//! Holds the cluster state that the coordinator read in one poll, and writes assignments.
 
 use std::net::Ipv4Addr;
 
@@ -12,18 +12,18 @@ use host::kube::{KubeError, Method};
 use model::role::ControlPlaneRole;
 use model::upgrade::{Assignment, NodeStatus};
 
-/// The cluster at one look.
+/// The cluster state from one poll.
 pub struct ClusterView<'a> {
     pub client: &'a AdminClient<'a>,
     pub lock: &'a Lock<'a>,
     pub upgrade_state: &'a UpgradeState,
     pub nodes: Vec<Node>,
-    /// All Nodes, and the plan's machines without one.
+    /// The status of every Node and of each host in the plan that has no Node object.
     pub members: Vec<NodeStatus>,
 }
 
 impl ClusterView<'_> {
-    /// A member that [`next`] has named.
+    /// The status of a node that [`model::upgrade::next()`] selected. Panics if `name` is not in `members`.
     pub fn member(&self, name: &str) -> &NodeStatus {
         self.members.iter().find(|member| member.name == name).expect("it was decided by this list")
     }
@@ -32,7 +32,7 @@ impl ClusterView<'_> {
         self.nodes.iter().find(|node| node.name() == name)
     }
 
-    /// The address of the machine, if it has a member of etcd.
+    /// The address of the node `name`, if it runs an etcd member.
     pub fn etcd_of(&self, name: &str, role: &ControlPlaneRole) -> Option<Ipv4Addr> {
         match &role.etcd {
             Some(members) => members.iter().find(|(member, _)| member.as_str() == name).map(|(_, at)| *at),
@@ -44,7 +44,7 @@ impl ClusterView<'_> {
         self.member(name).assignment.as_ref().expect("only members with a turn come here")
     }
 
-    /// Gives a machine this turn, or none; `unschedulable` is for Nodes.
+    /// Sets or removes a node's assignment. `unschedulable` is ignored for a host without a Node object.
     pub fn patch(
         &self,
         name: &str,

@@ -1,4 +1,4 @@
-//! Pods leave a node before it starts again: by the Eviction API, so that disruption budgets hold.
+//! Drains a node before its reboot, using the Eviction API so that PodDisruptionBudgets are respected.
 
 use host::api::admin_client::AdminClient;
 use host::api::dns;
@@ -7,8 +7,10 @@ use host::api::objects::{List, Node, Pod};
 use host::api::read::Reader;
 use host::kube::KubeError;
 
-/// Asks pods to leave the node, those of the lowest priority first: what serves the others, storage for instance, has a higher one.
-/// Returns what is waited for, each with what keeps it; nothing when the node is empty.
+/// Evicts the node's pods in order of increasing priority.
+///
+/// Pods that others depend on, such as storage, have a higher priority and so are evicted last. Returns a message for
+/// each pod or for the volumes that the drain still waits for. The list is empty when the drain is complete.
 pub fn evict_pods(client: &AdminClient<'_>, node: &Node) -> Result<Vec<String>, KubeError> {
     let pods: List<Pod> =
         client.read(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", node.name()))?;
@@ -24,8 +26,9 @@ pub fn evict_pods(client: &AdminClient<'_>, node: &Node) -> Result<Vec<String>, 
     Ok(attached(node, &staying).into_iter().collect())
 }
 
-/// The node's volumes, while there are more of them than the pods that stay can have. One that is attached to a machine that restarts
-/// keeps its pod from starting elsewhere.
+/// Lists the node's attached volumes if there are more than its static and DaemonSet pods claim.
+///
+/// A volume that is still attached to a rebooting node prevents its pod from starting on another node.
 fn attached(node: &Node, staying: &[&Pod]) -> Option<String> {
     let volumes: Vec<&str> = node.status.volumes_attached.iter().map(|volume| volume.name.as_str()).collect();
     (volumes.len() > staying.iter().map(|pod| pod.claims()).sum())
@@ -41,16 +44,16 @@ fn evict_all(client: &AdminClient<'_>, pods: &[&Pod]) -> Result<Vec<String>, Kub
             left.push(format!("{name} ends"));
             continue;
         }
-        if namespace == "kube-system" && is_last_of_dns(client, pod)? {
+        if namespace == "kube-system" && is_last_dns_pod(client, pod)? {
             left.push(format!("{name} stays: no other pod of cluster DNS is ready yet"));
             continue;
         }
         match evict(client, namespace, pod.name(), &pod.metadata.uid) {
             Ok(()) => left.push(format!("{name} ends")),
-            // 404: gone; 409: another pod has its name by now.
+            // 404: the pod is already deleted. 409: a new pod has the same name.
             Err(error) if matches!(error.status(), Some(404 | 409)) => {}
             Err(KubeError::Status { message, .. }) => left.push(format!("{name} stays: {message}")),
-            // The lease is lost.
+            // This node has lost the Lease.
             Err(error @ KubeError::Client(_)) => return Err(error),
             Err(error) => left.push(format!("{name} stays: {error}")),
         }
@@ -58,9 +61,11 @@ fn evict_all(client: &AdminClient<'_>, pods: &[&Pod]) -> Result<Vec<String>, Kub
     Ok(left)
 }
 
-/// Whether this pod alone resolves names, and another one is on its way. kubeadm gives CoreDNS no disruption budget, and one of Kindling's
-/// would keep a cluster's only node from being drained.
-fn is_last_of_dns(client: &AdminClient<'_>, pod: &Pod) -> Result<bool, KubeError> {
+/// Whether this is the only ready cluster DNS pod while another DNS pod is not ready yet.
+///
+/// kubeadm creates no PodDisruptionBudget for CoreDNS. Kindling adds none either, because a budget would block the
+/// drain of a single-node cluster.
+fn is_last_dns_pod(client: &AdminClient<'_>, pod: &Pod) -> Result<bool, KubeError> {
     let all = client.read::<List<Pod>>(dns::PODS)?.items;
     let works = |it: &&Pod| it.metadata.deletion_timestamp.is_none() && it.is_ready();
     let placed = all.iter().filter(|it| !it.is_over() && !it.has_no_place());

@@ -1,4 +1,4 @@
-//! Whether the cluster is as well as it can be, and so can do without one more machine.
+//! Checks that the cluster is fully healthy before the upgrade takes another node out of service.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -22,7 +22,8 @@ pub struct HealthGate<'a> {
 }
 
 impl HealthGate<'_> {
-    /// Looks at all machines but the workers, the API servers, etcd, and the Leases. The error says what is waited for.
+    /// Checks that all nodes except workers are ready, that the API servers and etcd are healthy, and that no other
+    /// maintenance holds a Lease. The error describes the first failed check.
     pub fn check(&self, nodes: &[Node], members: &[NodeStatus]) -> Result<(), String> {
         let is_missed = |member: &&NodeStatus| member.role != RoleName::Worker && !member.ready;
         if let Some(member) = members.iter().find(is_missed) {
@@ -35,7 +36,7 @@ impl HealthGate<'_> {
         let etcd =
             Etcd::of_control_plane(self.client.host(), self.role).map_err(|error| error.to_string())?;
         etcd.check_whole(&machines)?;
-        // These may have begun before the upgrade did.
+        // A control plane restart or an etcd membership change may have started before the upgrade.
         for name in [lease::CONTROL_PLANE, lease::ETCD_JOIN] {
             if let Some(work) = lease::work_under(self.client, name).map_err(|error| error.to_string())? {
                 return Err(work);
@@ -44,7 +45,9 @@ impl HealthGate<'_> {
         Ok(())
     }
 
-    /// Checks that pods which leave a node come again elsewhere. What sees to that waits for its Lease after a restart.
+    /// Checks that the controller manager and the scheduler each have a leader, so that evicted pods are replaced.
+    ///
+    /// After a restart, both are inactive until they acquire their Leases.
     pub fn replaces_pods(&self) -> Result<(), String> {
         for name in [Component::ControllerManager, Component::Scheduler].map(Component::name) {
             if lease::is_leaderless(self.client, name).map_err(|error| error.to_string())? {
@@ -54,7 +57,7 @@ impl HealthGate<'_> {
         Ok(())
     }
 
-    /// The address of this control plane, if its API server is ready.
+    /// Checks that the API server on this control plane node is ready, and returns the node's address.
     fn api_server(&self, plane: &Node) -> Result<Ipv4Addr, String> {
         let host = self.client.host();
         let address = plane.address().ok_or_else(|| format!("{} has no address", plane.name()))?;

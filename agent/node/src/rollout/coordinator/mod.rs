@@ -1,5 +1,7 @@
-//! One control plane conducts: it gives each node its turn and takes it back. All that it knows stands in the cluster, so another one goes
-//! on where it stops.
+//! Coordinates an upgrade: assigns tasks to nodes and removes the assignments when the tasks are complete.
+//!
+//! The coordinator is the control plane node that holds the upgrade Lease. All its state is stored in the cluster, so
+//! another control plane node can take over at any point.
 
 pub mod cluster_view;
 pub mod drain;
@@ -31,15 +33,15 @@ use model::role::types::RoleName;
 use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::{Action, Assignment, Next, NodeStatus, Phase, Plan, Task, UpgradeSpec, next};
 
-/// Seconds for which the Lease is waited for before the plan is looked at again.
-const LEASE: u64 = 60;
-/// The time in which every proxy has heard which control plane leaves, and every control plane when etcd changes its leader: they ask every
-/// three seconds.
-const HEARD: Duration = Duration::from_secs(8);
-/// Minutes for which a turn waits for the cluster to be well.
-const HELD: u64 = 30;
-/// The most bytes that a machine without a Node says of itself.
-const LONGEST: usize = 8 << 10;
+/// How long to wait for the Lease before reading the plan again.
+const LEASE_WAIT_SECS: u64 = 60;
+/// The time allowed for an announcement to reach its readers, which poll every three seconds. Proxies must learn which
+/// API server is about to stop, and control plane nodes must learn when etcd leadership is transferred.
+const NOTICE: Duration = Duration::from_secs(8);
+/// How long failing health checks may block the next assignment before the upgrade stops.
+const MAX_BLOCKED_MINUTES: u64 = 30;
+/// The size limit for the status that a host without a Node object reports.
+const MAX_STATUS_BYTES: usize = 8 << 10;
 
 pub struct Coordinator<'a> {
     pub host: &'a dyn Host,
@@ -47,22 +49,22 @@ pub struct Coordinator<'a> {
     pub role: &'a ControlPlaneRole,
 }
 
-/// Why conducting ends here.
+/// Why this node stops coordinating.
 pub enum End {
-    /// The upgrade is over, or an operator must look at it.
+    /// The upgrade has finished, or has stopped and needs an operator.
     Over,
-    /// Another control plane must go on.
+    /// This node is about to reboot, so another control plane node must take over.
     HandOver,
 }
 
 impl Coordinator<'_> {
-    /// Conducts whenever no other control plane does, until the upgrade is over or has stopped.
+    /// Coordinates whenever this node can acquire the Lease, until the upgrade finishes or stops.
     pub fn run(&self) {
         loop {
             match self.coordinate() {
                 Ok(End::Over) => return,
                 Ok(End::HandOver) => self.host.sleep(Duration::from_secs(30)),
-                // The others' turn comes meanwhile, and the API may be silent for a moment.
+                // Errors are expected while another node holds the Lease or the API is briefly unreachable.
                 Err(error) => log::debug!("{error}"),
             }
             self.host.sleep(PAUSE);
@@ -75,7 +77,7 @@ impl Coordinator<'_> {
             return Ok(End::Over);
         }
         let name = self.spec.name.as_str();
-        let lock = lease::acquire(&client, lease::UPGRADE, name, LEASE, &mut |_| {})?;
+        let lock = lease::acquire(&client, lease::UPGRADE, name, LEASE_WAIT_SECS, &mut |_| {})?;
         log::info!("this control plane conducts the upgrade");
         let end = loop {
             match self.step(&client, &lock) {
@@ -83,12 +85,13 @@ impl Coordinator<'_> {
                 Ok(Some(end)) => break end,
                 Err(error) if error.retry => {
                     log_wait(&error.cause);
-                    // A pause or the wait for a window may outlast the client's certificate: the next round issues another one.
+                    // The client certificate may expire during a pause or while waiting for a maintenance window.
+                    // This check then fails, and the next call of `coordinate` issues a new certificate.
                     lock.check()?;
                 }
                 Err(error) => return Err(error),
             }
-            // Another one holds the Lease where this fails.
+            // If the renewal fails, assume that another node holds the Lease.
             lock.keep()?;
             self.host.sleep(PAUSE);
         };
@@ -96,7 +99,7 @@ impl Coordinator<'_> {
         Ok(end)
     }
 
-    /// Looks at the cluster once, and does what is next, as long as this machine holds the lease.
+    /// Polls the cluster once and performs the next actions. Each write first checks that this node holds the Lease.
     pub fn step(&self, client: &AdminClient<'_>, lock: &Lock<'_>) -> Result<Option<End>, StepError> {
         let holds_it = || lock.check();
         let client = &client.fenced(&holds_it);
@@ -115,7 +118,9 @@ impl Coordinator<'_> {
         Ok(end)
     }
 
-    /// Asks a machine without a Node how far it is; one that does not answer is as it was, and not ready.
+    /// Polls a host without a Node object for its status, and records any change in the cluster.
+    ///
+    /// A host that does not respond keeps its last status but is marked as not ready.
     fn poll_host(
         &self,
         client: &AdminClient<'_>,
@@ -128,8 +133,8 @@ impl Coordinator<'_> {
         } else {
             None
         };
-        // Anybody may have written it, and it is kept in the cluster.
-        let answer = answer.filter(|text| text.len() <= LONGEST);
+        // Limit the size, because the response is unauthenticated and is stored in the cluster.
+        let answer = answer.filter(|text| text.len() <= MAX_STATUS_BYTES);
         let message = answer.and_then(|text| serde_json::from_str::<NodeStatus>(&text).ok());
         let now = match message.filter(|message| message.name == seen.name) {
             Some(message) => NodeStatus { role: seen.role, assignment: seen.assignment.clone(), ..message },
@@ -165,7 +170,7 @@ impl Coordinator<'_> {
         let (mut waits, mut blocked_since) = (Vec::new(), None);
         for act in actions {
             match act {
-                // It takes nothing from the cluster.
+                // Staging does not disrupt the cluster, so it needs no health check.
                 Action::Assign(node, Task::Stage) => self.assign(view, &node, Task::Stage)?,
                 Action::Assign(node, task) => match self.check_health(view, task) {
                     Ok(()) => self.assign(view, &node, task)?,
@@ -202,7 +207,9 @@ impl Coordinator<'_> {
         Ok(None)
     }
 
-    /// Notes since when the next turn is held back, and says so when that is too long. `why`: what holds it back now.
+    /// Records when the next assignment became blocked, and returns a failure message once that has lasted too long.
+    ///
+    /// `why` is the failing health check, or `None` if nothing is blocked.
     fn check_blocked_timeout(
         &self,
         view: &ClusterView<'_>,
@@ -216,8 +223,10 @@ impl Coordinator<'_> {
                 .send(Method::Patch, PATH, Some(&set_blocked_since(since).body()))
                 .map_err(retryable)?;
         }
-        let is_late = since.is_some_and(|since| now.saturating_sub(since) > HELD * 60);
-        Ok(why.filter(|_| is_late).map(|why| format!("no node could begin for {HELD} minutes: {why}")))
+        let is_late = since.is_some_and(|since| now.saturating_sub(since) > MAX_BLOCKED_MINUTES * 60);
+        Ok(why
+            .filter(|_| is_late)
+            .map(|why| format!("no node could begin for {MAX_BLOCKED_MINUTES} minutes: {why}")))
     }
 
     fn end(
@@ -227,7 +236,7 @@ impl Coordinator<'_> {
         phase: Phase,
         message: &str,
     ) -> Result<Option<End>, StepError> {
-        // One that failed may well answer.
+        // Let proxies route to all API servers again: a node whose task failed may still serve requests.
         set_leaving(client, None).map_err(retryable)?;
         self.publish_status(client, upgrade_state, phase, message)?;
         Ok(Some(End::Over))
@@ -257,12 +266,12 @@ impl Coordinator<'_> {
         let cordoned_before =
             task == Task::Drain && view.node(name).is_some_and(|node| node.spec.unschedulable);
         log::info!("{name}: {task:?}");
-        // With the turn in one request: a Node that nobody gives back would stay without pods.
+        // Cordon and assign in one request. A cordoned Node without an assignment would never be uncordoned.
         let cordon = (task == Task::Drain && !cordoned_before).then_some(true);
         self.start_task(view, name, cordon, task, cordoned_before)
     }
 
-    /// Gives a machine a task that begins now.
+    /// Writes an assignment that starts now. If the task stops the node's servers, first moves traffic off the node.
     fn start_task(
         &self,
         view: &ClusterView<'_>,
@@ -279,29 +288,29 @@ impl Coordinator<'_> {
         view.patch(name, cordon, Some(&Assignment { plan, attempt, task, since, cordoned_before }))
     }
 
-    /// Proxies lead new clients to other API servers than that of this machine, and another member of etcd leads.
+    /// Tells the proxies to route new connections to other API servers, and transfers etcd leadership off the node.
     fn shift_traffic_from(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
         let is_plane = view.member(name).role == RoleName::ControlPlane;
         let leaves = is_plane && set_leaving(view.client, Some(name)).map_err(retryable)?;
         let change = match view.etcd_of(name, self.role) {
-            Some(leader) => Change::announce(view.client, self.role, leader, self.spec.address(), HEARD)?,
+            Some(leader) => Change::announce(view.client, self.role, leader, self.spec.address(), NOTICE)?,
             None => None,
         };
         if let Some(change) = change {
             change.make(view.lock)?;
         } else if leaves {
-            self.host.sleep(HEARD);
+            self.host.sleep(NOTICE);
         }
         Ok(())
     }
 
-    /// Takes the turn back, and lets pods come again unless an operator keeps them away.
+    /// Removes the node's assignment, and uncordons the node if the upgrade cordoned it.
     fn complete(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
         log::info!("{name} is done at {}", date(self.host));
         view.patch(name, view.assignment_of(name).has_cordoned().then_some(false), None)
     }
 
-    /// Has pods leave the node; once all have, the node may boot.
+    /// Evicts the node's pods, and assigns the reboot once none remain.
     fn drain(&self, view: &ClusterView<'_>, name: &str) -> Result<DrainProgress, StepError> {
         let upgrade_spec = &view.upgrade_state.upgrade_spec;
         let assignment = view.assignment_of(name);
@@ -310,7 +319,7 @@ impl Coordinator<'_> {
         let (late, why) = if !left.is_empty() {
             ("pods did not leave it", left.join(", "))
         } else if node.is_control_plane()
-            // Another one may have failed in the minutes of the drain: without both, etcd has no quorum.
+            // Another node may have failed during the drain. With both down, etcd would lose quorum.
             && let Err(why) = self.check_health(view, Task::Boot)
         {
             ("it could not be restarted", why)
@@ -328,7 +337,7 @@ impl Coordinator<'_> {
 
 enum DrainProgress {
     Drained,
-    /// What is waited for.
+    /// The drain is still in progress. The message says what it is waiting for.
     Waiting(String),
     TimedOut(String),
 }

@@ -1,4 +1,4 @@
-//! Etcd goes to its next minor version only from a late patch of the one before: each member is brought there first.
+//! Upgrades a stacked etcd member to the patch version that etcd requires before its next minor version.
 
 use std::time::Duration;
 
@@ -14,14 +14,16 @@ use model::paths::ETCD_MANIFEST;
 use model::role::etcd_version::EtcdVersion;
 use model::role::{ControlPlaneRole, NodeSpec};
 
-/// Seconds that the member has to come back; its image may have to be pulled.
-const START: u64 = 600;
+/// How long the etcd member has to restart, including a possible image pull.
+const START_TIMEOUT_SECS: u64 = 600;
 
-/// Gives this machine's member the image with this tag, unless it has a later one, and waits until it takes part again. When it
-/// does not, the image of before is back.
+/// Switches this node's etcd member to the image tag `tag`, and waits until the member is healthy again.
+///
+/// A member that already has this version or a later one is not changed. If the member does not recover, the previous
+/// manifest is restored.
 pub fn bring(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole, tag: &str) -> Result<(), StepError> {
     if role.etcd.is_some() {
-        // The members run on machines of their own.
+        // External etcd nodes upgrade their members themselves.
         return Ok(());
     }
     let before = read_text(host, ETCD_MANIFEST)?.unwrap_or_default();
@@ -41,14 +43,14 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole, tag: &st
     host.sync();
     restart_api_server(host, spec);
     runs(host, &etcd, spec, &|version| version >= wanted).map(|_| ()).inspect_err(|_| {
-        // Both versions read the same data.
+        // Reverting is safe because both patch versions use the same data format.
         if let Err(error) = files::write(host, &FileSpec::secret(ETCD_MANIFEST, before)) {
             log::error!("{error}");
         }
     })
 }
 
-/// Waits until this machine's member has a version that fits, and takes part. Returns that version.
+/// Waits until this node's etcd member has quorum and runs a version that `fits` accepts. Returns that version.
 pub fn runs(
     host: &dyn Host,
     etcd: &Etcd<'_>,
@@ -63,7 +65,8 @@ pub fn runs(
         }
         etcd.answers(address).map(|()| version).map_err(|error| format!("etcd has no quorum: {error}"))
     };
-    let retry_policy = RetryPolicy { first: Duration::from_secs(1), ..RetryPolicy::seconds(START) };
+    let retry_policy =
+        RetryPolicy { first: Duration::from_secs(1), ..RetryPolicy::seconds(START_TIMEOUT_SECS) };
     let remedy = match spec.etcd() {
         Some(_) => "`journalctl -u etcd` on that machine says why",
         None => "`crictl images` must have its image, or the registry; `crictl logs` says why it ended",

@@ -1,8 +1,9 @@
-//! The step of [`super::etcd`] on a machine of an external etcd, where no container runs.
+//! Performs the patch upgrade of [`super::etcd`] on an external etcd node, which runs no containers.
 //!
-//! The update has the patch version as a program. etcd.service mounts the file in [`ETCD_PATCHES`] that is named as the running image
-//! over that image's own program. So the next image runs its own etcd, and a slot that falls back has the patch again.
-//! Where that is too old for the cluster by then, the other slot's program takes its place.
+//! The update contains the patch version as a binary, which is installed in [`ETCD_PATCHES`] under the running image's
+//! version. etcd.service mounts that file over the image's own etcd binary. The next image therefore runs its own
+//! etcd, and after an automatic rollback the previous image runs the patch version again. If the patch version is too
+//! old for the cluster by then, the binary from the inactive slot replaces it.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,10 +20,12 @@ use model::role::NodeSpec;
 use model::role::etcd_version::EtcdVersion;
 use model::upgrade::Plan;
 
-/// The name of the program until it is this machine's turn.
+/// The file name of the patch binary until this node is assigned the etcd task.
 const STAGED: &str = "staged";
 
-/// Keeps the program from the fetched files, where this machine's member needs it. An error where the update lacks it.
+/// Saves the patch binary from the downloaded update if this node's etcd member needs it.
+///
+/// Fails if the binary is needed but missing from the update.
 pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     let Some(role) = spec.etcd() else { return Ok(()) };
     let (folder, in_use) = (Path::new(ETCD_PATCHES), in_use(host)?);
@@ -48,7 +51,9 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     install(host, &program, &folder.join(STAGED))
 }
 
-/// Starts this machine's member with that program, and waits until it takes part again. When it does not, the image's own is back.
+/// Restarts this node's etcd member with the staged patch binary, and waits until the member is healthy again.
+///
+/// If the member does not recover, it is restarted with the image's own binary.
 pub fn bring(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     let Some((role, wanted)) = spec.etcd().zip(wanted(plan)) else { return Ok(()) };
     let etcd = Etcd::new(host, &role.authority())?;
@@ -60,7 +65,7 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     log::info!("etcd goes to {wanted}");
     install(host, &staged, &in_use)?;
     restart(host).and_then(|()| has_it()).inspect_err(|_| {
-        // Both versions read the same data.
+        // Reverting is safe because both patch versions use the same data format.
         if let Err(error) = files::remove(host, &in_use).and_then(|()| restart(host)) {
             log::error!("{error}");
         }
@@ -68,8 +73,11 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     files::remove(host, staged)
 }
 
-/// Gives a slot that runs again the etcd of the slot that was left, where all members have had its minor version: the cluster's version
-/// has risen then, and an older program ends at it. Called before each start of etcd; members that do not answer are asked at the next.
+/// After a rollback, installs the inactive slot's etcd binary if the current binary is too old for the cluster.
+///
+/// Once all members have run a new minor version, etcd raises its cluster version and an older binary exits at
+/// startup. This function runs before each start of etcd. If no other member responds, the check is left to the next
+/// start.
 pub fn ensure_etcd_version(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let Some(role) = spec.etcd() else { return Ok(()) };
     if !exists(host, UPGRADE_BOOTED)? {
@@ -120,7 +128,8 @@ fn install(host: &dyn Host, from: &Path, to: &Path) -> Result<(), StepError> {
     host.write(to, &program, 0o755).map_err(|error| StepError::file("write", to, &error))
 }
 
-/// The stop is waited for, so that the old process answers nobody afterwards. The start ends only with a quorum.
+/// Restarts etcd. Waits for the stop, so that the old process cannot respond to later checks. Does not wait for the
+/// start, which completes only when etcd has quorum.
 fn restart(host: &dyn Host) -> Result<(), StepError> {
     host.run(&systemd::command(Action::Stop, unit::ETCD).timeout(Duration::from_secs(120)))?;
     host.run(&systemd::command(Action::QueueRestart, unit::ETCD))?;

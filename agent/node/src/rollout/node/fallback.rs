@@ -1,5 +1,8 @@
-//! What belongs to a slot and lies outside of it. /var is the same for both slots, and a kubelet ends at flags and checkpoints of another
-//! version (<https://github.com/kubernetes/kubernetes/issues/139069>): a machine that falls back would be no node with either image.
+//! Saves the kubelet's configuration before an upgrade, and restores it if the node boots the previous image again.
+//!
+//! Both slots share /var, and a kubelet exits if it finds flags or checkpoints from another version
+//! (<https://github.com/kubernetes/kubernetes/issues/139069>). Without the restore, a node would have no working
+//! kubelet in either image after an automatic rollback.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,7 +19,8 @@ use model::file_spec::FileSpec;
 use model::paths::{KUBEADM_FLAGS, KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, SLOT_KEPT, unit};
 use model::role::types::KubernetesVersion;
 
-/// What the kubelet notes of its pods' resources, beside its configuration. The node was drained, and it makes them anew.
+/// The kubelet's checkpoint files for pod resources, stored in the same directory as its configuration.
+/// Deleting them is safe because the node was drained and the kubelet recreates them.
 const CHECKPOINTS: [&str; 7] = [
     "actuated_pods_state",
     "allocated_pods_state",
@@ -31,7 +35,7 @@ const CHECKPOINTS: [&str; 7] = [
 #[derive(Serialize, Deserialize)]
 struct Kept {
     image: Option<String>,
-    /// The version in the role file.
+    /// The Kubernetes version in the role file.
     kubernetes: KubernetesVersion,
     files: BTreeMap<String, String>,
 }
@@ -40,7 +44,7 @@ fn image(host: &dyn Host) -> Option<String> {
     running(host).map(|image| image.version)
 }
 
-/// What was kept for the image that runs.
+/// The saved state, if it belongs to the running image.
 fn kept(host: &dyn Host) -> Result<Option<Kept>, StepError> {
     let kept = read_text(host, SLOT_KEPT)?.map(|text| serde_json::from_str::<Kept>(&text)).transpose();
     let kept = kept
@@ -48,7 +52,9 @@ fn kept(host: &dyn Host) -> Result<Option<Kept>, StepError> {
     Ok(kept.filter(|kept| kept.image == image(host)))
 }
 
-/// Keeps what this slot works with, before the machine leaves it for another Kubernetes. A second try keeps what the first one found.
+/// Saves the kubelet's configuration and the role file's version before a reboot into another Kubernetes version.
+///
+/// A retry does not overwrite the state that the first attempt saved.
 pub fn keep(host: &dyn Host) -> Result<(), StepError> {
     if kept(host)?.is_some() {
         return Ok(());
@@ -61,7 +67,9 @@ pub fn keep(host: &dyn Host) -> Result<(), StepError> {
     files::write(host, &FileSpec::secret(SLOT_KEPT, text)).map(|_| ())
 }
 
-/// Gives a slot that was left, and runs again, what it worked with. Called when the agent starts, before it reads the role file.
+/// Restores the saved state if the image that saved it is running again.
+///
+/// The agent calls this at startup, before it reads the role file.
 pub fn restore_slot(host: &dyn Host) -> Result<(), StepError> {
     let Some(kept) = kept(host)? else { return Ok(()) };
     log::info!("the image before the upgrade runs again: its kubelet gets the files that it had");

@@ -1,5 +1,6 @@
-//! A machine without a Node, a load balancer or a member of an external etcd: it has no credentials for the API, so it says at a port of its
-//! own how far it is with an upgrade.
+//! Reports the upgrade progress of a load balancer or external etcd node over HTTP.
+//!
+//! These hosts have no Node object and no API credentials, so the coordinator polls them on a dedicated port.
 
 use std::io;
 use std::net::{TcpListener, TcpStream};
@@ -19,22 +20,22 @@ use model::role::NodeSpec;
 use model::status::State;
 use model::upgrade::{Assignment, NodeStatus, Report};
 
-/// The deadline of a connection.
+/// The time limit for handling one connection.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// This machine as it sees itself, with the turn that it was given.
+/// Builds this host's status from local state and the given assignment.
 pub fn here(host: &dyn Host, spec: &NodeSpec, assignment: Option<Assignment>) -> NodeStatus {
     NodeStatus {
         name: spec.name.to_string(),
         role: spec.role_name(),
-        // The agent has seen that its daemons run.
+        // The agent reaches `State::Done` only after it has seen the host's services running.
         ready: earlier(host).is_ok_and(|status| status.is_some_and(|status| status.state == State::Done)),
         has_vip: vip_state::has_vip(),
         zone: None,
         image: running(host).map(|image| image.version),
         since: 0,
         assignment,
-        // What cannot be read is done again.
+        // An unreadable report counts as absent, so its steps are repeated.
         report: readable_text(host, UPGRADE_REPORT).and_then(|text| serde_json::from_str(&text).ok()),
     }
 }
@@ -45,14 +46,14 @@ pub fn say(host: &dyn Host, report: &Report) -> Result<(), StepError> {
     host.write(path, &text, 0o644).map_err(|error| StepError::file("write", path, &error))
 }
 
-/// Answers whoever asks until this process ends.
+/// Serves this host's status, without authentication, from a background thread until the process exits.
 pub fn serve(spec: &NodeSpec) -> io::Result<()> {
     let listener = TcpListener::bind((spec.address(), UPGRADE))?;
     let spec = spec.clone();
     std::thread::Builder::new().name("upgrade".into()).spawn(move || {
         for stream in listener.incoming() {
             match stream {
-                // Who asked badly gets no answer.
+                // A malformed request gets no response.
                 Ok(stream) => drop(answer(&stream, &spec)),
                 Err(_) => std::thread::sleep(Duration::from_millis(100)),
             }

@@ -1,4 +1,6 @@
-//! The new kubeadm changes what is kept on this disk: manifests and certificates of a control plane, the kubelet's configuration.
+//! Runs the new image's `kubeadm upgrade` on this node.
+//!
+//! kubeadm updates the kubelet's configuration and, on a control plane node, the manifests and certificates.
 
 use std::path::Path;
 
@@ -20,17 +22,17 @@ use model::role::{NodeSpec, RoleFile};
 use model::text::input::Source;
 use model::upgrade::Plan;
 
-/// kubeadm's checks of the cluster, before it changes anything. They fail for a while after etcd or the machine was restarted: the
-/// controller manager and the scheduler wait for their Leases then.
+/// The kubeadm preflight errors that are retried. These checks fail for a while after etcd or the node restarts,
+/// because the controller manager and the scheduler are still waiting for their Leases.
 const HEALTH_CHECKS: [&str; 2] = ["[ERROR CreateJob]", "[ERROR ControlPlaneNodesReady]"];
 
-/// Runs the new version's kubeadm on this node, and notes the version in the role file. All of it may be repeated.
+/// Runs the new version's kubeadm on this node, and records the version in the role file. Safe to repeat.
 pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> Result<(), StepError> {
     let applies = match spec.control_plane() {
         None => false,
         Some(role) => {
             manifests::restore_manifests(host)?;
-            // A turn may come again when kubeadm is through, and the manifests are the new ones then.
+            // The task may be repeated after kubeadm has finished. Do not back up the new manifests in that case.
             let before = noted(host)?;
             if before != plan.kubernetes {
                 manifests::keep(host, before)?;
@@ -46,7 +48,7 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
         }
     };
     files::write(host, &FileSpec::public(UPGRADING, "by kubeadm\n"))?;
-    // The first one changes what the cluster keeps, too.
+    // The first control plane node runs `upgrade apply`, which also updates the cluster-wide configuration.
     let what: &[&str] = if applies { &["apply", "--yes"] } else { &["node"] };
     let attempt = || match run(host, spec, facts, plan.kubernetes, &["kindling-slot", "run", "kubeadm"], what)
     {
@@ -59,19 +61,19 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
     let remedy = "the cluster must be able to run a pod: `kindling status --cluster` says what is amiss";
     wait(host, RetryPolicy::seconds(API), &mut log_wait, attempt, remedy)?;
     host.sync();
-    forget_copies(host)?;
+    remove_etcd_backups(host)?;
     note(host, plan.kubernetes)?;
     files::remove(host, UPGRADING)
 }
 
-/// An error where kubeadm's copy of etcd's data would fill /var.
+/// Fails if kubeadm's backup of the etcd data would fill /var.
 pub fn check_room(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let bytes = if spec.has_etcd() { size_of(host, ETCD_DATA)? } else { 0 };
     Space::of_var(host)?.has_room("kubeadm's copies", bytes, LEAST)
 }
 
-/// Removes kubeadm's copies of etcd's data, which it keeps for ever.
-fn forget_copies(host: &dyn Host) -> Result<(), StepError> {
+/// Removes kubeadm's backups of the etcd data, which kubeadm never deletes.
+fn remove_etcd_backups(host: &dyn Host) -> Result<(), StepError> {
     let folder = Path::new(KUBEADM_COPIES);
     let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
     let copies = names.iter().filter(|name| name.starts_with("kubeadm-backup-etcd"));
@@ -86,12 +88,14 @@ fn role_file(host: &dyn Host) -> Result<RoleFile, StepError> {
     Ok(file)
 }
 
-/// The version that this node has: the agent may have been started before it changed.
+/// Reads the Kubernetes version from the role file on disk, which may have changed since the agent started.
 pub fn noted(host: &dyn Host) -> Result<KubernetesVersion, StepError> {
     Ok(role_file(host)?.kubernetes)
 }
 
-/// The agent compares the image with the version in its role file, and kubeadm's files are made again by it.
+/// Records the Kubernetes version in the role file and in its accepted copy.
+///
+/// The agent checks the image against this version, and uses it to regenerate kubeadm's files.
 pub fn note(host: &dyn Host, version: KubernetesVersion) -> Result<(), StepError> {
     let file = RoleFile { kubernetes: version, ..role_file(host)? };
     files::write(host, &FileSpec::secret(ROLE_FILE, file.to_toml()))?;

@@ -1,5 +1,6 @@
-//! What a node does of an upgrade by itself: it brings the new image into the other slot, and at its turn has kubeadm change what
-//! is kept on this disk, or starts with the new image.
+//! Performs the upgrade tasks that the coordinator assigns to this node.
+//!
+//! The tasks are to stage the new image in the inactive slot, patch etcd, run kubeadm and reboot into the new image.
 
 pub mod etcd;
 pub mod etcd_service;
@@ -38,12 +39,12 @@ pub struct NodeUpgrader<'a> {
     pub host: &'a dyn Host,
     pub spec: &'a NodeSpec,
     pub facts: &'a Facts,
-    /// Takes this machine's lock; `None` while another command changes the machine. What it returns holds it.
+    /// Tries to acquire the node lock and returns its guard; `None` while another command holds the lock.
     pub with_node_lock: &'a dyn Fn() -> Option<Box<dyn Any>>,
 }
 
 impl NodeUpgrader<'_> {
-    /// Goes on until the upgrade is over or has stopped, or this machine starts again.
+    /// Polls for tasks until the upgrade finishes or stops, or until this node reboots.
     pub fn run(&self) {
         loop {
             match upgrade_state(self.host, self.spec) {
@@ -56,14 +57,14 @@ impl NodeUpgrader<'_> {
                         Err(error) => log::warn!("{error}"),
                     }
                 }
-                // The API server beside the kubelet may be the one that changes now.
+                // The kubelet's API server may be the one that is being upgraded, so keep polling.
                 None => {}
             }
             self.host.sleep(PAUSE.mul_f64(0.5 + self.host.random()));
         }
     }
 
-    /// Does what is to be done now, one thing; returns whether this machine starts again.
+    /// Performs at most one upgrade step. Returns whether this node is rebooting.
     pub fn poll(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
         let plan = &upgrade_spec.plan;
         let image = running(self.host).map(|image| image.version);
@@ -71,7 +72,7 @@ impl NodeUpgrader<'_> {
         if has_image && !plan.downgrades_kubernetes() {
             return Ok(false);
         }
-        // Its Node may not say yet what it is and runs.
+        // Use the local role and image version, because the Node's labels may not be up to date yet.
         let member = NodeStatus { role: self.spec.role_name(), image, ..self.member()? };
         if member.is_through(plan) || member.failed(upgrade_spec).is_some() {
             return Ok(false);
@@ -79,7 +80,7 @@ impl NodeUpgrader<'_> {
         let done = member.done(plan);
         let task = member.assignment(plan).map(|assignment| assignment.task);
         let result = match task {
-            _ if self.fell_back(upgrade_spec)? => Err(StepError::permanent(
+            _ if self.was_rolled_back(upgrade_spec)? => Err(StepError::permanent(
                 format!("{} did not make this node Ready in three boots, and was left again", plan.image),
                 "its console says why, or `journalctl -b -1 -u kindling` on it",
             )),
@@ -90,7 +91,7 @@ impl NodeUpgrader<'_> {
             Some(_) if !plan.is_rollback && !self.is_staged(upgrade_spec)? => {
                 self.stage(upgrade_spec).map(|()| None)
             }
-            Some(_) if done < Done::Staged => self.keep_snapshot().map(|()| Some(Done::Staged)),
+            Some(_) if done < Done::Staged => self.take_snapshot().map(|()| Some(Done::Staged)),
             Some(Task::Etcd) if done < Done::Etcd => self.etcd(upgrade_spec).map(|()| Some(Done::Etcd)),
             Some(Task::Kubeadm) if done < Done::Kubeadm => {
                 self.kubeadm(upgrade_spec).map(|()| Some(Done::Kubeadm))
@@ -110,7 +111,7 @@ impl NodeUpgrader<'_> {
         }
     }
 
-    /// Tells the cluster why this node does not go on; nobody else would.
+    /// Reports the error to the cluster, which has no other way to learn why this node stopped.
     fn fail(&self, upgrade_spec: &UpgradeSpec, done: Done, error: &StepError) -> Result<bool, StepError> {
         log::error!("{error}");
         self.say(upgrade_spec, done, Some(format!("{error}; {}", error.remedy)))?;
@@ -123,13 +124,13 @@ impl NodeUpgrader<'_> {
         if self.spec.kubernetes().is_none() {
             return host_report::say(self.host, &report);
         }
-        self.ask(Some(&report)).map(|_| ())
+        self.get_or_patch_node(Some(&report)).map(|_| ())
     }
 
-    /// This machine, with its turn.
+    /// This node's status, including its assignment.
     fn member(&self) -> Result<NodeStatus, StepError> {
         if self.spec.kubernetes().is_some() {
-            return Ok(member(&self.ask(None)?));
+            return Ok(member(&self.get_or_patch_node(None)?));
         }
         let upgrade_state =
             upgrade_state(self.host, self.spec).into_iter().flat_map(|upgrade_state| upgrade_state.machines);
@@ -137,8 +138,10 @@ impl NodeUpgrader<'_> {
         Ok(host_report::here(self.host, self.spec, seen.and_then(|seen| seen.assignment)))
     }
 
-    /// This machine's Node, read or with another report. The kubelet may change its own Node and no other.
-    fn ask(&self, report: Option<&Report>) -> Result<Node, StepError> {
+    /// Returns this node's Node object, after writing `report` to it if one is given.
+    ///
+    /// The request uses the kubelet's credentials, which can modify only this Node.
+    fn get_or_patch_node(&self, report: Option<&Report>) -> Result<Node, StepError> {
         let path = format!("/api/v1/nodes/{}", self.spec.name);
         let body = report.map(|report| annotate(REPORT, Some(report)).body());
         let method = if body.is_some() { Method::Patch } else { Method::Get };
@@ -151,14 +154,15 @@ impl NodeUpgrader<'_> {
         wait(self.host, RetryPolicy::seconds(API), &mut log_wait, || Attempt::from(attempt()), UNANSWERED)
     }
 
-    /// Whether the new image is in the other slot, and its kernel waits to be put before the loader.
+    /// Whether the new image is in the inactive slot and its kernel is ready to be installed for the boot loader.
     fn is_staged(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
         exists(self.host, format!("{STAGED}/kindling_{}.efi", upgrade_spec.plan.image))
     }
 
-    /// Whether this machine was started with the new image, and runs the old one again.
-    fn fell_back(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
-        Ok(read_text(self.host, UPGRADE_BOOTED)?.is_some_and(|text| text == mark(upgrade_spec)))
+    /// Whether this node already rebooted into the new image in this attempt. If it runs the previous image
+    /// nevertheless, it was rolled back automatically.
+    fn was_rolled_back(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
+        Ok(read_text(self.host, UPGRADE_BOOTED)?.is_some_and(|text| text == boot_marker(upgrade_spec)))
     }
 
     fn slot(&self, args: &[&str]) -> Result<(), StepError> {
@@ -179,21 +183,21 @@ impl NodeUpgrader<'_> {
         ))
     }
 
-    /// Whatever the upgrade does to etcd's data, this snapshot is of before it.
-    fn keep_snapshot(&self) -> Result<(), StepError> {
+    /// Takes an etcd snapshot before the upgrade can change etcd's data.
+    fn take_snapshot(&self) -> Result<(), StepError> {
         if !self.spec.has_etcd() {
             return Ok(());
         }
         let snapshotter = Snapshotter { host: self.host, spec: self.spec };
         self.with_node_lock(|| snapshotter.take().map(|_| ()))?;
-        // The timer will not tell of it: it finds that none is due.
+        // Announce the snapshot here. The snapshot timer will not, because it will find that no snapshot is due.
         if let Err(error) = snapshotter.announce() {
             log::warn!("the cluster does not know of the snapshot: {error}");
         }
         Ok(())
     }
 
-    /// Holds this machine's lock while `work` changes it; certificates may be renewed at this moment.
+    /// Runs `work` while holding the node lock. Waits for the lock, because a certificate renewal may be in progress.
     fn with_node_lock(&self, work: impl FnOnce() -> Result<(), StepError>) -> Result<(), StepError> {
         let retry_policy = RetryPolicy::seconds(API);
         let _lock = wait(
@@ -225,7 +229,7 @@ impl NodeUpgrader<'_> {
             kubeadm::upgrade
         };
         self.with_node_lock(|| {
-            // The way back copies nothing, and must be open to a machine that stopped for its full disk.
+            // Skip the disk space check in a rollback: it copies nothing, and must work on a node whose disk is full.
             if !upgrade_spec.plan.downgrades_kubernetes() {
                 kubeadm::check_room(self.host, self.spec)?;
             }
@@ -235,14 +239,14 @@ impl NodeUpgrader<'_> {
         })
     }
 
-    /// Starts with the new image.
+    /// Reboots into the plan's image.
     fn boot(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
         let plan = &upgrade_spec.plan;
         self.with_node_lock(|| {
             if plan.changes_kubernetes() && self.spec.kubernetes().is_some() {
                 fallback::keep(self.host)?;
             }
-            // A control plane has done it at its first turn.
+            // Control plane nodes have already run kubeadm in `Task::Kubeadm`.
             if plan.changes_kubernetes() && matches!(self.spec.role, Role::Worker(_)) {
                 kubeadm::upgrade(self.host, self.spec, self.facts, plan)?;
             }
@@ -251,17 +255,18 @@ impl NodeUpgrader<'_> {
             } else {
                 self.slot(&["arm"])?
             }
-            // After that: with the mark alone, a machine whose power was cut here would seem to have fallen back.
+            // Write the marker after selecting the slot. In the reverse order, a power cut between the two steps
+            // would look like an automatic rollback.
             let path = Path::new(UPGRADE_BOOTED);
             self.host
-                .write(path, mark(upgrade_spec).as_bytes(), 0o644)
+                .write(path, boot_marker(upgrade_spec).as_bytes(), 0o644)
                 .map_err(|error| StepError::file("write", path, &error))?;
             log::info!("starting with {}", plan.image);
-            // First, while all here still answers.
+            // Move traffic away first, while this node's services still respond.
             traffic::leave(self.host, self.spec);
             if self.spec.kubernetes().is_some() {
-                // The API server ends at once while its etcd is there, and within a minute and a half without. What does not end here is
-                // ended by the reboot.
+                // Stop the control plane in order: the API server exits at once if etcd is still up, but otherwise
+                // takes up to 90 seconds. The reboot kills anything that fails to stop here.
                 let stopped = self.host.run(&systemd::command(Action::Stop, unit::KUBELET));
                 let stopped = stopped.map_err(StepError::from).and_then(|_| stop_control_plane(self.host));
                 if let Err(error) = stopped {
@@ -275,6 +280,6 @@ impl NodeUpgrader<'_> {
 }
 
 /// The content of [`UPGRADE_BOOTED`].
-fn mark(upgrade_spec: &UpgradeSpec) -> String {
+fn boot_marker(upgrade_spec: &UpgradeSpec) -> String {
     format!("{} {}\n", upgrade_spec.plan.id, upgrade_spec.attempt)
 }

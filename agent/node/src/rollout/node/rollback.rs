@@ -1,7 +1,8 @@
-//! The way back over kubeadm: the cluster gets the configuration that it had before, and a control plane its manifests.
+//! Reverts `kubeadm upgrade` by restoring kubeadm's ConfigMaps and this control plane node's manifests.
 //!
-//! While one member of etcd has the old version the others keep to what that one understands
-//! (<https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/>), so `kindling upgrade rollback` refuses it after the last control plane.
+//! etcd stays compatible with the previous minor version only while at least one member still runs that version
+//! (<https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/>). `kindling upgrade rollback` therefore refuses to revert a
+//! minor upgrade after the last control plane node is upgraded.
 
 use std::time::Duration;
 
@@ -31,11 +32,12 @@ use model::role::types::KubernetesVersion;
 use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::Plan;
 
-/// Seconds that an API server has to come back.
-const START: u64 = 600;
+/// How long the API server has to restart.
+const START_TIMEOUT_SECS: u64 = 600;
 
-/// Gives this control plane, and the cluster, what they had before kubeadm. All of it may be repeated; nothing is done where kubeadm has
-/// not come.
+/// Restores the cluster configuration and this node's control plane to their state before `kubeadm upgrade`.
+///
+/// Safe to repeat. The node itself is not changed if kubeadm has not run on it.
 pub fn rollback_control_plane(
     host: &dyn Host,
     spec: &NodeSpec,
@@ -50,13 +52,13 @@ pub fn rollback_control_plane(
     }
     let client = AdminClient::new(host, spec, role)?;
     if !retry_api(host, || kept::restore(&client, version).map_err(api_error))? {
-        return Err(lost(format!("the cluster has no copy of its configuration of {version}")));
+        return Err(cannot_roll_back(format!("the cluster has no copy of its configuration of {version}")));
     }
     if noted(host)? == version && !exists(host, UPGRADING)? {
         return Ok(());
     }
     if !is_kept {
-        return Err(lost(format!("this control plane has no copy of its manifests of {version}")));
+        return Err(cannot_roll_back(format!("this control plane has no copy of its manifests of {version}")));
     }
     files::write(host, &FileSpec::public(UPGRADING, "back to the version before\n"))?;
     for component in COMPONENTS {
@@ -68,11 +70,11 @@ pub fn rollback_control_plane(
             static_pods::restart_api_server(host, spec);
         }
         if component == Component::ApiServer.name() {
-            api_server_is(host, spec, role, version)?;
+            wait_for_api_server(host, spec, role, version)?;
         } else if component == Component::Etcd.name()
             && let Some(wanted) = etcd_version
         {
-            // An image's tag may name another patch version than its program.
+            // Compare only the minor version: the image tag and the binary may have different patch versions.
             let fits = |version: EtcdVersion| version.minor == wanted.minor;
             etcd::runs(host, &Etcd::of_control_plane(host, role)?, spec, &fits)?;
         }
@@ -85,8 +87,10 @@ pub fn rollback_control_plane(
     files::remove(host, UPGRADING)
 }
 
-/// An error where the etcd of the kept manifest would not start any more. kubeadm changes etcd first, so one that failed on the last
-/// control plane may have done that.
+/// Fails if the etcd version in the backed-up manifest is too old to start with the cluster's data.
+///
+/// kubeadm upgrades etcd first. Even a failed run on the last control plane node may therefore have raised etcd's
+/// cluster version.
 fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Result<(), StepError> {
     let kept = manifests::kept(host, Component::Etcd.name())?;
     let Some(old) = kept.and_then(|text| manifest::etcd_version(&text)) else { return Ok(()) };
@@ -95,21 +99,21 @@ fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Resu
     if agreed.minor <= old.minor {
         return Ok(());
     }
-    Err(lost(format!(
+    Err(cannot_roll_back(format!(
         "all members of etcd have had 3.{}, and {old} does not start with their data",
         agreed.minor
     )))
 }
 
-fn lost(cause: String) -> StepError {
+fn cannot_roll_back(cause: String) -> StepError {
     StepError::permanent(
         cause,
         "`kindling upgrade SOURCE` goes on to the new version; what the cluster had before is in the snapshots: `kindling restore`",
     )
 }
 
-/// Waits until this machine's API server is of this version, and ready.
-fn api_server_is(
+/// Waits until this node's API server runs version `wanted` and is ready.
+fn wait_for_api_server(
     host: &dyn Host,
     spec: &NodeSpec,
     role: &ControlPlaneRole,
@@ -130,5 +134,5 @@ fn api_server_is(
         api.text("/readyz").map(|_| ()).map_err(silent)
     };
     let remedy = "`crictl ps -a` and `crictl logs` show why it does not start";
-    wait(host, RetryPolicy::seconds(START), &mut log_wait, || Attempt::from(attempt()), remedy)
+    wait(host, RetryPolicy::seconds(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), remedy)
 }

@@ -1,6 +1,7 @@
-//! Brings the new image into the other slot, and never fills /var with it.
+//! Downloads the new image and writes it to the inactive slot, without filling /var.
 //!
-//! It comes from a server that need not be trusted: the plan has the digest of the list of its files, and the list has theirs.
+//! The server does not need to be trusted. The plan contains the digest of SHA256SUMS, which in turn contains the
+//! digest of every file.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -19,26 +20,27 @@ use model::role::NodeSpec;
 use model::upgrade::{Plan, Source};
 
 const SUMS: &str = "SHA256SUMS";
-/// Seconds for which a file that did not come is asked for again.
-const AGAIN: u64 = 600;
-/// The bytes that an image with kubeadm's container images takes on its way: as it is fetched, unpacked, and imported.
-const ROOM: u64 = 3 << 30;
-/// The bytes that may be written between two looks at /var.
-const MARGIN: u64 = 512 << 20;
-/// The time between two syncs while the image is unpacked. The kernel would collect a tenth of the memory before it writes, and etcd,
-/// which syncs each of its own writes, would then wait for all of that.
-const SYNC: Duration = Duration::from_millis(100);
-/// The same on an emulated machine, which writes little in that time, and whose control plane needs what a look costs.
-const EMULATED_SYNC: Duration = Duration::from_secs(5);
+/// How long a failed download is retried.
+const DOWNLOAD_RETRY_SECS: u64 = 600;
+/// The disk space needed to download, unpack and import an image that includes kubeadm's container images.
+const STAGING_BYTES: u64 = 3 << 30;
+/// The amount of data that may be written between two checks of the free space in /var.
+const MARGIN_BYTES: u64 = 512 << 20;
+/// The interval between syncs while the image is unpacked. Without them the kernel would buffer up to 10% of memory in
+/// dirty pages, and etcd, which fsyncs every write, would stall until those pages are flushed.
+const SYNC_INTERVAL: Duration = Duration::from_millis(100);
+/// The sync interval under CPU emulation. An emulated node writes slowly, and frequent checks would take CPU time from
+/// its control plane.
+const EMULATED_SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Fetches the image and has `kindling-slot` stage it. Nothing of its files stays beside that, also after a failure.
+/// Downloads the image and stages it with `kindling-slot`. Temporary files are removed, even after a failure.
 pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
-    // What an earlier attempt left may be half a file.
+    // An earlier attempt may have left partial files.
     clear(host, plan)?;
     if spec.kubernetes().is_some_and(|it| uses_containerd_store(it.runtime)) {
         images::unpin_earlier(host)?;
     }
-    Space::of_var(host)?.has_room("the image", ROOM, EVICTION)?;
+    Space::of_var(host)?.has_room("the image", STAGING_BYTES, EVICTION)?;
     let staged = fetch_all(host, &plan.source)
         .and_then(|()| etcd_service::stage(host, spec, plan))
         .and_then(|()| unpack(host));
@@ -52,14 +54,17 @@ fn clear(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
     archives.chain([FETCHED.into(), UNPACKED.into()]).try_for_each(|path| files::remove(host, path))
 }
 
-/// How much an operator's own container images take shows only as they are unpacked.
+/// Runs `kindling-slot stage`, and kills it if /var runs low on space.
+///
+/// The size of the operator's additional container images is not known until they are unpacked.
 fn unpack(host: &dyn Host) -> Result<(), StepError> {
     let command = Command::new("kindling-slot", ["stage", FETCHED]).timeout(Duration::from_secs(3600));
     let mut room = Ok(());
-    let every = if host::emulated::here() { EMULATED_SYNC } else { SYNC };
+    let every = if host::emulated::here() { EMULATED_SYNC_INTERVAL } else { SYNC_INTERVAL };
     let ran = host.run_watched(&command, every, &mut || {
         host.sync();
-        room = Space::of_var(host).and_then(|space| space.has_room("more of the image", MARGIN, EVICTION));
+        room =
+            Space::of_var(host).and_then(|space| space.has_room("more of the image", MARGIN_BYTES, EVICTION));
         if room.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
     room?;
@@ -67,31 +72,31 @@ fn unpack(host: &dyn Host) -> Result<(), StepError> {
     Ok(())
 }
 
-/// Fetches all files of the source, each verified.
+/// Downloads SHA256SUMS and every file that it lists, and verifies each digest.
 fn fetch_all(host: &dyn Host, source: &Source) -> Result<(), StepError> {
     let folder = Path::new(FETCHED);
     let list = folder.join(SUMS);
-    one(host, source, SUMS, &source.sums)?;
+    fetch_file(host, source, SUMS, &source.sums)?;
     for line in read_text(host, &list)?.unwrap_or_default().lines() {
         let (digest, name) = line.split_once("  ").unwrap_or_default();
-        // Nothing outside of the folder, whatever the list says.
+        // Reject names that could point outside the download directory.
         if name.is_empty() || name.contains('/') {
             return Err(StepError::permanent(
                 format!("{}/{SUMS} has a line that names no file beside it: {line}", source.url),
                 "name the folder `update` that `make image UPDATE=1` wrote",
             ));
         }
-        one(host, source, name, digest)?;
+        fetch_file(host, source, name, digest)?;
     }
     Ok(())
 }
 
-fn one(host: &dyn Host, source: &Source, name: &str, digest: &str) -> Result<(), StepError> {
+fn fetch_file(host: &dyn Host, source: &Source, name: &str, digest: &str) -> Result<(), StepError> {
     let url = format!("{}/{name}", source.url.trim_end_matches('/'));
     let room = Space::of_var(host)?.spare(EVICTION);
     wait(
         host,
-        RetryPolicy::seconds(AGAIN),
+        RetryPolicy::seconds(DOWNLOAD_RETRY_SECS),
         &mut log_wait,
         || match host.download(&url, digest, &Path::new(FETCHED).join(name), room) {
             Ok(()) => Attempt::Ready(()),

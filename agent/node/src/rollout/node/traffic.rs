@@ -1,4 +1,4 @@
-//! Clients of the API leave this machine before what they use here stops.
+//! Moves API traffic off this node before its API server, etcd member or proxy stops.
 
 use std::time::Duration;
 
@@ -13,36 +13,40 @@ use model::paths::{VIP_LEAVES, unit};
 use model::role::NodeSpec;
 use model::role::components::Component;
 
-/// The time in which another healthy machine takes the VIP, and the pause between two looks.
-const TAKEN: Duration = Duration::from_secs(5);
-const LOOK: Duration = Duration::from_millis(100);
-/// The time in which an API server answers what it was asked before it ends. It would wait a minute for those who watch.
-const ANSWERS: Duration = Duration::from_secs(5);
+/// How long to wait for another healthy node to take over the VIP.
+const VIP_FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
+const VIP_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The API server's grace period to finish in-flight requests. Otherwise it would wait a minute for open watches.
+const API_GRACE: Duration = Duration::from_secs(5);
 
-/// Has another machine take the VIP, if it is here. Until it does this one serves it; then this machine's proxy tells its clients
-/// that they have to connect again.
+/// Hands the VIP to another node, then stops this node's proxy so that its clients reconnect.
+///
+/// This node keeps serving the VIP until the handover.
 pub fn leave(host: &dyn Host, spec: &NodeSpec) {
-    vip_leaves(host, spec);
+    release_vip(host, spec);
     if spec.proxy().is_some() {
         change_unit(host, Action::Stop, unit::proxy(spec.endpoint.proxy));
     }
 }
 
-/// Runs `work`, which takes this machine's API server or its etcd away, without clients. Proxies lead nobody here by then.
+/// Moves API traffic off this node, then runs `work`, which restarts its API server or etcd member.
+///
+/// The coordinator has already told the proxies to stop routing new connections to this node.
 pub fn without(
     host: &dyn Host,
     spec: &NodeSpec,
     work: impl FnOnce() -> Result<(), StepError>,
 ) -> Result<(), StepError> {
-    // A proxy beside it leads to the other API servers.
+    // If this node runs a proxy, the VIP can stay, because the proxy routes to the other API servers.
     let leads_here = spec.proxy().is_none();
     if leads_here {
-        vip_leaves(host, spec);
+        release_vip(host, spec);
     }
-    // It ends each connection between two requests. The kubelet starts it again, and then nobody knows it. The only one has no other to
-    // lead to, and is needed for what follows.
+    // A graceful stop closes each connection between two requests. The kubelet restarts the API server, but no
+    // clients are routed to it then. Do not stop a cluster's only API server: clients have no alternative, and `work`
+    // needs it.
     let is_alone = spec.control_plane().is_none_or(|role| role.peers.is_empty());
-    if !is_alone && let Err(error) = stop_component(host, Component::ApiServer.name(), ANSWERS) {
+    if !is_alone && let Err(error) = stop_component(host, Component::ApiServer.name(), API_GRACE) {
         log::warn!("{error}");
     }
     let done = work();
@@ -59,19 +63,19 @@ fn has_peers(spec: &NodeSpec) -> bool {
     spec.vrrp().is_some_and(|vrrp| !vrrp.peers.is_empty())
 }
 
-fn vip_leaves(host: &dyn Host, spec: &NodeSpec) {
+fn release_vip(host: &dyn Host, spec: &NodeSpec) {
     if !has_peers(spec) {
         return;
     }
     if let Err(error) = files::write(host, &FileSpec::public(VIP_LEAVES, "this machine is upgraded\n")) {
         log::warn!("{error}");
     }
-    let end = host.now() + TAKEN;
+    let end = host.now() + VIP_FAILOVER_TIMEOUT;
     while has_vip() && host.now() < end {
-        host.sleep(LOOK);
+        host.sleep(VIP_POLL_INTERVAL);
     }
     if has_vip() {
-        // No other one is healthy; one of them takes it all the same.
+        // No other node is healthy. Stopping keepalived forces one of them to take the VIP anyway.
         change_unit(host, Action::Stop, unit::KEEPALIVED);
     }
 }
