@@ -40,7 +40,7 @@ struct Options {
     closed: bool,
     /// Seconds from power-on after which a worker that still waits has given up
     #[arg(long, default_value_t = 120)]
-    retry_policy: u64,
+    timeout_secs: u64,
 }
 
 /// What became of one worker.
@@ -57,7 +57,7 @@ fn main() {
     let options = Options::parse();
     assert!(options.workers > 0, "--workers is at least 1");
     more_files();
-    let (spec, join, server) = cluster(options.workers, options.retry_policy);
+    let (spec, join, server) = cluster(options.workers, options.timeout_secs);
     let timeline = Timeline {
         answers: Duration::from_secs_f64(options.silent),
         knows: Duration::from_secs_f64(options.silent + options.unknown),
@@ -85,9 +85,9 @@ fn main() {
 }
 
 /// A cluster of so many workers: what one of them knows, its join, and the API's certificate.
-fn cluster(workers: usize, retry_policy: u64) -> (NodeSpec, Join, api::Identity) {
+fn cluster(workers: usize, timeout_secs: u64) -> (NodeSpec, Join, api::Identity) {
     let mut text = format!(
-        "version = 1\nname = \"simulation\"\nkubernetes = \"v1.37.2\"\npods = \"10.128.0.0/9\"\n[deadlines]\ncluster = {retry_policy}\n\
+        "version = 1\nname = \"simulation\"\nkubernetes = \"v1.37.2\"\npods = \"10.128.0.0/9\"\n[deadlines]\ncluster = {timeout_secs}\n\
          [endpoint]\nhost = \"kubeapi.test\"\nvip = \"10.0.0.10\"\nby = \"stacked\"\n\
          [network]\ngateway = \"10.0.0.2\"\n[nodes]\n"
     );

@@ -73,15 +73,15 @@ impl Capture {
         Self([Stream::of(stdout), Stream::of(stderr)])
     }
 
-    /// Reads once, and waits up to `retry_policy` for something to read. Returns whether there was anything, or a stream
+    /// Reads once, and waits up to `timeout` for something to read. Returns whether there was anything, or a stream
     /// ended.
-    pub fn read(&mut self, retry_policy: Duration) -> bool {
+    pub fn read(&mut self, timeout: Duration) -> bool {
         let mut open: Vec<&mut Stream> = self.0.iter_mut().filter(|stream| stream.pipe.is_some()).collect();
         let pipes = open.iter().filter_map(|stream| stream.pipe.as_ref());
         let mut waited: Vec<PollFd<'_>> =
             pipes.map(|pipe| PollFd::new(pipe.as_fd(), PollFlags::POLLIN)).collect();
-        let retry_policy = PollTimeout::try_from(retry_policy).unwrap_or(PollTimeout::MAX);
-        if !poll(&mut waited, retry_policy).is_ok_and(|ready| ready > 0) {
+        let timeout = PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX);
+        if !poll(&mut waited, timeout).is_ok_and(|ready| ready > 0) {
             return false;
         }
         let ready: Vec<bool> = waited.iter().map(|pipe| pipe.any().unwrap_or(true)).collect();

@@ -3,7 +3,7 @@
 mod apply;
 mod certs;
 mod client;
-mod conduct;
+mod coordinator;
 mod dns;
 mod formation;
 mod guestinfo;

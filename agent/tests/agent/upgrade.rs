@@ -64,9 +64,9 @@ fn report(host: &Fake) -> Report {
 /// Looks until nothing new is said, or the machine starts again.
 fn follow(host: &Fake, name: &str, upgrade_spec: &UpgradeSpec) -> bool {
     let spec = spec(&format!("{name}@v1.36.3"));
-    let with_node_lock = || -> Option<Box<dyn Any>> { Some(Box::new(())) };
+    let try_node_lock = || -> Option<Box<dyn Any>> { Some(Box::new(())) };
     let upgrader =
-        NodeUpgrader { host, spec: &spec, facts: &facts(&spec, host), with_node_lock: &with_node_lock };
+        NodeUpgrader { host, spec: &spec, facts: &facts(&spec, host), try_node_lock: &try_node_lock };
     (0..4).any(|_| upgrader.poll(upgrade_spec).unwrap_or(false))
 }
 

@@ -83,8 +83,8 @@ pub fn run_upgrade_agent() -> u8 {
     }
     let copy = spec.clone();
     std::thread::spawn(move || coordinate(&copy));
-    let with_node_lock = || lock("upgrade").map(|lock| -> Box<dyn std::any::Any> { Box::new(lock) });
-    NodeUpgrader { host: &host, spec: &spec, facts: &facts, with_node_lock: &with_node_lock }.run();
+    let try_node_lock = || lock("upgrade").map(|lock| -> Box<dyn std::any::Any> { Box::new(lock) });
+    NodeUpgrader { host: &host, spec: &spec, facts: &facts, try_node_lock: &try_node_lock }.run();
     host.sleep(SHUTDOWN_DELAY);
     exit::DONE
 }

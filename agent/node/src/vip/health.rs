@@ -27,7 +27,7 @@ pub struct Rules {
     ///
     /// The server is already unhealthy by then, so waiting delays no failover. Abandoning and retrying TLS handshakes
     /// would take server time from the handshakes that could succeed.
-    pub retry_policy: Duration,
+    pub extended_timeout: Duration,
     refused: u32,
     silent: u32,
     late: u32,
@@ -48,7 +48,7 @@ impl Rules {
             Check::Proxy => Self {
                 pause: Duration::from_millis(50),
                 deadline: Duration::from_millis(240),
-                retry_policy: Duration::from_millis(240),
+                extended_timeout: Duration::from_millis(240),
                 refused: 2,
                 silent: 1,
                 late: 6,
@@ -59,7 +59,7 @@ impl Rules {
             Check::ApiServer => Self {
                 pause: Duration::from_millis(200),
                 deadline: Duration::from_secs(2),
-                retry_policy: Duration::from_secs(20),
+                extended_timeout: Duration::from_secs(20),
                 refused: 2,
                 silent: 2,
                 late: 4,

@@ -43,7 +43,11 @@ impl Probe {
         let target = match (check, address.ip()) {
             (Check::ApiServer, IpAddr::V4(ip)) => {
                 let server = Server::at(ca, ip, address.port());
-                Target::ApiServer(Box::new(Kube::new(server, Credentials::Anonymous, rules.retry_policy)?))
+                Target::ApiServer(Box::new(Kube::new(
+                    server,
+                    Credentials::Anonymous,
+                    rules.extended_timeout,
+                )?))
             }
             _ => Target::Proxy(address),
         };
@@ -58,7 +62,7 @@ impl Probe {
             Target::Proxy(address) => proxy(*address, self.rules.deadline),
             Target::ApiServer(kube) => {
                 let decided = self.silent >= self.rules.decided();
-                let deadline = if decided { self.rules.retry_policy } else { self.rules.deadline };
+                let deadline = if decided { self.rules.extended_timeout } else { self.rules.deadline };
                 let start = Instant::now();
                 let outcome = api_server(kube, deadline);
                 let took = start.elapsed();
@@ -110,8 +114,8 @@ fn answer(stream: &mut TcpStream, deadline: Duration) -> io::Result<[u8; 12]> {
     // On a 250 Hz kernel, the timer wheel makes a socket timeout fire up to 36 ms late, which looks like CPU
     // starvation. poll(2) uses a high-resolution timer.
     let deadline = deadline.max(MIN_TIMEOUT);
-    let retry_policy = PollTimeout::try_from(deadline).map_err(io::Error::other)?;
-    if poll(&mut [PollFd::new(stream.as_fd(), PollFlags::POLLIN)], retry_policy)? == 0 {
+    let timeout = PollTimeout::try_from(deadline).map_err(io::Error::other)?;
+    if poll(&mut [PollFd::new(stream.as_fd(), PollFlags::POLLIN)], timeout)? == 0 {
         return Err(ErrorKind::TimedOut.into());
     }
     stream.set_read_timeout(Some(deadline))?;

@@ -163,7 +163,7 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return Err(io::Error::other("a thread has ended")),
         }
-        if now() - checked < (rules.retry_policy + WATCHDOG_GRACE).as_secs_f64() {
+        if now() - checked < (rules.extended_timeout + WATCHDOG_GRACE).as_secs_f64() {
             systemd.notify("WATCHDOG=1");
         }
     }

@@ -47,7 +47,7 @@ pub fn watch(kube: &Kube, json: bool) -> Result<UpgradeState, KubeError> {
     let kube = &kube.within(REQUEST_TIMEOUT);
     let begun = Instant::now();
     let mut heard = Instant::now();
-    let mut message = BTreeMap::new();
+    let mut printed = BTreeMap::new();
     let mut last = Value::Null;
     loop {
         let answer = read(kube).and_then(|upgrade_state| match upgrade_state {
@@ -60,14 +60,14 @@ pub fn watch(kube: &Kube, json: bool) -> Result<UpgradeState, KubeError> {
                 let now = status(&upgrade_state, &states);
                 if !json {
                     for (name, state) in
-                        states.iter().filter(|(name, state)| message.get(*name) != Some(*state))
+                        states.iter().filter(|(name, state)| printed.get(*name) != Some(*state))
                     {
                         println!("[{:5} s] {name}: {}", begun.elapsed().as_secs(), plain(state));
                     }
                 } else if now != last {
                     println!("{now}");
                 }
-                (message, last) = (states, now);
+                (printed, last) = (states, now);
                 if upgrade_state.phase != Phase::Running {
                     return Ok(upgrade_state);
                 }

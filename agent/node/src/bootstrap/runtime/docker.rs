@@ -25,9 +25,10 @@ use model::role::{Kubernetes, NodeSpec, Registry};
 
 const CERTS_D: containerd::Folder = containerd::Folder(DOCKER_REGISTRIES);
 pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<FileSpec>) -> Vec<Step> {
-    let below = Service::new(unit::CONTAINERD, vec![FileSpec::public(CONTAINERD_CONFIG, containerd_no_cri())])
-        .answering("ctr", &["version"])
-        .instead_of(&[unit::CRIO]);
+    let below =
+        Service::new(unit::CONTAINERD, vec![FileSpec::public(CONTAINERD_CONFIG, containerd_no_cri())])
+            .answering("ctr", &["version"])
+            .instead_of(&[unit::CRIO]);
     let mut files = vec![FileSpec::public(DOCKER_CONFIG, config(kubernetes, facts.keeps_oom_scores()))];
     files.extend(trust(kubernetes).into_iter().map(|(path, text)| FileSpec::public(path, text)));
     // dockerd stores no credentials. The kubelet passes those of the image's registry with each pull.

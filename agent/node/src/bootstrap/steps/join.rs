@@ -49,8 +49,7 @@ fn stage(host: &dyn Host) -> Result<Option<Stage>, StepError> {
 }
 
 fn set_stage(host: &dyn Host, stage: Stage) -> Result<(), StepError> {
-    let (_, word) =
-        STAGES.iter().find(|(upgrade_state, _)| *upgrade_state == stage).expect("every stage has a word");
+    let (_, word) = STAGES.iter().find(|(known, _)| *known == stage).expect("every stage has a word");
     let path = Path::new(JOINING);
     host.write(path, word.as_bytes(), 0o644).map_err(|e| StepError::file("write", path, &e))
 }
@@ -276,8 +275,8 @@ fn retry_phase(
     let start = cx.host.now();
     loop {
         let Err(error) = run(cx) else { return Ok(()) };
-        let retry_policy = Duration::from_secs(cx.spec.deadlines.kubeadm);
-        if cx.host.now().saturating_sub(start) >= retry_policy {
+        let timeout = Duration::from_secs(cx.spec.deadlines.kubeadm);
+        if cx.host.now().saturating_sub(start) >= timeout {
             return Err(error);
         }
         (cx.working)(&format!("tried again: {error}"));

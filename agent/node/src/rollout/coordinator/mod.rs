@@ -135,9 +135,9 @@ impl Coordinator<'_> {
         };
         // Limit the size, because the response is unauthenticated and is stored in the cluster.
         let answer = answer.filter(|text| text.len() <= MAX_STATUS_BYTES);
-        let message = answer.and_then(|text| serde_json::from_str::<NodeStatus>(&text).ok());
-        let now = match message.filter(|message| message.name == seen.name) {
-            Some(message) => NodeStatus { role: seen.role, assignment: seen.assignment.clone(), ..message },
+        let reported = answer.and_then(|text| serde_json::from_str::<NodeStatus>(&text).ok());
+        let now = match reported.filter(|reported| reported.name == seen.name) {
+            Some(reported) => NodeStatus { role: seen.role, assignment: seen.assignment.clone(), ..reported },
             None => NodeStatus { ready: false, ..seen.clone() },
         };
         if now != *seen {
@@ -167,14 +167,14 @@ impl Coordinator<'_> {
             Next::Stopped(why) => return self.end(client, upgrade_state, Phase::Stopped, &why),
             Next::Actions(actions) => actions,
         };
-        let (mut waits, mut blocked_since) = (Vec::new(), None);
+        let (mut waits, mut blocker) = (Vec::new(), None);
         for act in actions {
             match act {
                 // Staging does not disrupt the cluster, so it needs no health check.
                 Action::Assign(node, Task::Stage) => self.assign(view, &node, Task::Stage)?,
                 Action::Assign(node, task) => match self.check_health(view, task) {
                     Ok(()) => self.assign(view, &node, task)?,
-                    Err(why) => blocked_since = Some(why),
+                    Err(why) => blocker = Some(why),
                 },
                 Action::Renew(node) => {
                     let assignment = view.assignment_of(&node);
@@ -193,10 +193,10 @@ impl Coordinator<'_> {
                 },
             }
         }
-        if let Some(why) = self.check_blocked_timeout(view, blocked_since.as_deref())? {
+        if let Some(why) = self.check_blocked_timeout(view, blocker.as_deref())? {
             return self.end(client, upgrade_state, Phase::Stopped, &why);
         }
-        waits.extend(blocked_since);
+        waits.extend(blocker);
         let busy = members.iter().filter(|member| member.assignment.is_some());
         waits.extend(busy.map(|member| format!("{}: {}", member.name, member.state(upgrade_spec))));
         if !plan.is_open(self.host.wall_clock()) {

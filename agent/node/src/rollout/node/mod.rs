@@ -40,7 +40,7 @@ pub struct NodeUpgrader<'a> {
     pub spec: &'a NodeSpec,
     pub facts: &'a Facts,
     /// Tries to acquire the node lock and returns its guard; `None` while another command holds the lock.
-    pub with_node_lock: &'a dyn Fn() -> Option<Box<dyn Any>>,
+    pub try_node_lock: &'a dyn Fn() -> Option<Box<dyn Any>>,
 }
 
 impl NodeUpgrader<'_> {
@@ -205,7 +205,7 @@ impl NodeUpgrader<'_> {
             retry_policy,
             &mut log_wait,
             || {
-                (self.with_node_lock)()
+                (self.try_node_lock)()
                     .map_or_else(|| Attempt::not_yet("another command changes this machine"), Attempt::Ready)
             },
             "see which one: `journalctl -u kindling -u kindling-certs`",

@@ -58,7 +58,9 @@ pub fn rollback_control_plane(
         return Ok(());
     }
     if !is_kept {
-        return Err(cannot_roll_back(format!("this control plane has no copy of its manifests of {version}")));
+        return Err(cannot_roll_back(format!(
+            "this control plane has no copy of its manifests of {version}"
+        )));
     }
     files::write(host, &FileSpec::public(UPGRADING, "back to the version before\n"))?;
     for component in COMPONENTS {
