@@ -9,7 +9,7 @@ use crate::bootstrap::steps::certificates;
 use crate::system::kubeadm::told_of;
 use crate::system::systemd::{self, Action};
 use host::error::StepError;
-use host::{Command, Host};
+use host::Command;
 use model::paths::{KUBEADM_FILE, unit};
 use model::ports::{API_SERVER, CONTROLLER_MANAGER, ETCD_CLIENT, ETCD_PEER, KUBELET, SCHEDULER};
 use model::role::types::KubernetesVersion;

@@ -1,22 +1,18 @@
 //! Implements `kindling apply`: loads the role file, gathers the facts, then plans and runs the bootstrap steps.
 
-use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
 use super::support::{failed, lock};
 use crate::backup::restore;
-use crate::bootstrap::peer_server;
 use crate::bootstrap::plan::plan;
-use crate::bootstrap::previous_seeds;
 use crate::bootstrap::steps::Action;
-use crate::bootstrap::{banner, guestinfo};
+use crate::bootstrap::{banner, guestinfo, peer_server, previous_seeds};
 use crate::rollout::node::{fallback, manifests};
 use crate::system::certificates::renewal;
 use crate::system::console::{Lines, Observer};
 use crate::system::facts::Facts;
-use crate::system::image;
-use crate::system::{identity, status_record};
+use crate::system::{identity, image, status_record};
 use host::error::StepError;
 use host::linux::Linux;
 use host::retry::{Attempt, RetryPolicy, wait};
@@ -123,7 +119,7 @@ fn sync_seed(host: &dyn Host) -> Result<(), StepError> {
 }
 
 /// Gathers this node's facts. Waits up to a minute for the node's address to appear on an interface.
-pub fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
+fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
     let mut last = Facts::gather(spec, host)?;
     if last.interface_of(spec.address()).is_none() {
         let retry_policy = RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(60) };

@@ -6,7 +6,6 @@ use crate::bootstrap::plan::plan;
 use crate::bootstrap::steps::Action;
 use crate::system::facts::Facts;
 use crate::system::identity;
-use host::Host;
 use host::linux::Linux;
 use host::role_file::load_here;
 use model::role::{NodeSpec, emulated};

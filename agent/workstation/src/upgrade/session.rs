@@ -6,7 +6,7 @@ use super::source::{Image, ImageLocation, inspect};
 use super::store::write;
 use super::{cri_socket, serve, watch};
 use crate::survey::refused;
-use host::api::objects::{List, Node, Object, Patch};
+use host::api::objects::{List, Node, Patch};
 use host::api::read::Reader;
 use host::api::upgrade::{PATH, UpgradeState, move_source, read, set_desired_state};
 use host::error::StepError;

@@ -5,7 +5,6 @@ use std::net::Ipv4Addr;
 use host::api::admin_client::AdminClient;
 use host::api::lease::Lock;
 use host::api::objects::Node;
-use host::api::read::Reader;
 use host::api::upgrade::{PATH, UpgradeState, note, set_assignment};
 use host::error::StepError;
 use host::kube::{KubeError, Method};
