@@ -59,8 +59,14 @@ pub struct NodeResult {
     pub ready_after: Option<f64>,
     pub console: PathBuf,
     /// The last lines of the console log, or of the driver's own log, where the node is not ready.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(flatten, serialize_with = "serialize_log_end")]
     pub log_end: Vec<String>,
+}
+
+/// Writes the lines under both released keys, `last_words` (faf0e18) and `log_end` (121c2fb), unless there are none.
+fn serialize_log_end<S: serde::Serializer>(lines: &[String], serializer: S) -> Result<S::Ok, S::Error> {
+    let keys = ["log_end", "last_words"].into_iter().filter(|_| !lines.is_empty());
+    serializer.collect_map(keys.map(|key| (key, lines)))
 }
 
 /// How many lines of a console the result has.
@@ -253,5 +259,23 @@ impl fmt::Display for UpResult {
         // The program as it was called, which need not be in the PATH.
         let program = std::env::args().next().unwrap_or_else(|| "kindling".into());
         write!(f, "  stop it: {program} down --state {}", self.state.display())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use serde_json::value::Serializer;
+
+    use super::serialize_log_end;
+
+    #[test]
+    fn the_end_of_a_log_has_both_released_keys() {
+        let lines = ["panic".to_owned()];
+        assert_eq!(
+            serialize_log_end(&lines, Serializer).ok(),
+            Some(json!({ "log_end": lines, "last_words": lines }))
+        );
+        assert_eq!(serialize_log_end(&[], Serializer).ok(), Some(json!({})));
     }
 }
