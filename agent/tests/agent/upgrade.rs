@@ -340,11 +340,15 @@ fn another_image_than_the_operator_saw_is_refused_and_leaves_nothing() {
 }
 
 #[test]
-fn kubeadm_runs_again_only_where_it_found_the_cluster_not_well_yet() {
+fn kubeadm_is_retried_only_after_a_failed_health_check_or_a_lost_connection() {
     let unwell = "error execution phase preflight: [ERROR CreateJob]: Job did not complete in 1m0s";
-    for (message, version) in
-        [(unwell, "\"v1.37.2\""), ("error execution phase control-plane", "\"v1.36.3\"")]
-    {
+    let reset =
+        "error execution phase kubelet-config: error patching Node: read tcp: read: connection reset by peer";
+    for (message, version) in [
+        (unwell, "\"v1.37.2\""),
+        (reset, "\"v1.37.2\""),
+        ("error execution phase control-plane", "\"v1.36.3\""),
+    ] {
         let host = node("cp1");
         host.kubeadm_fails.borrow_mut().insert("upgrade".into(), format!("error: {message}"));
         give(&host, Task::Kubeadm);

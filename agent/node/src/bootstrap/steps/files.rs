@@ -5,8 +5,8 @@ use std::time::Duration;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::files::{differing, write_all};
 use crate::system::systemd::{self, Action};
-use host::error::StepError;
 use host::Command;
+use host::error::StepError;
 use model::file_spec::FileSpec;
 
 /// The timeout for `systemctl restart`. It exceeds containerd's five-minute start timeout, which systemd enforces

@@ -25,6 +25,8 @@ use model::upgrade::Plan;
 /// The kubeadm preflight errors that are retried. These checks fail for a while after etcd or the node restarts,
 /// because the controller manager and the scheduler are still waiting for their Leases.
 const HEALTH_CHECKS: [&str; 2] = ["[ERROR CreateJob]", "[ERROR ControlPlaneNodesReady]"];
+/// Go's errors for an established connection that broke, as it does when the VIP moves. kubeadm does not retry every request.
+const LOST_CONNECTION: [&str; 2] = ["connection reset by peer", "http2: client connection lost"];
 
 /// Runs the new version's kubeadm on this node, and records the version in the role file. Safe to repeat.
 pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> Result<(), StepError> {
@@ -53,7 +55,7 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
     let attempt = || match run(host, spec, facts, plan.kubernetes, &["kindling-slot", "run", "kubeadm"], what)
     {
         Ok(()) => Attempt::Ready(()),
-        Err(error) if HEALTH_CHECKS.iter().any(|check| error.cause.contains(check)) => {
+        Err(error) if HEALTH_CHECKS.iter().chain(&LOST_CONNECTION).any(|text| error.cause.contains(text)) => {
             Attempt::not_yet(error.cause)
         }
         Err(error) => Attempt::Never(error),
