@@ -87,6 +87,19 @@ fn a_control_plane_leaves_the_cluster_and_the_machine_clean() {
     assert!(places.iter().all(Option::is_some) && places.is_sorted(), "{places:?}: {log}");
 }
 
+#[test]
+fn deleting_the_node_is_retried_after_a_failed_request() {
+    let (spec, machine) = (spec("cp2"), member());
+    let retried = (1..100).any(|n| {
+        let host = machine.clone();
+        host.fail_at(n, Cut::After);
+        let result = reset(false).run(&spec, &host, &mut |_| {});
+        let deletions = host.log.borrow().iter().filter(|line| line.contains("delete node cp2")).count();
+        result.is_ok() && deletions == 2
+    });
+    assert!(retried);
+}
+
 /// What kubeadm prints on its way is not its error.
 #[test]
 fn kubeadms_own_error_comes_first() {

@@ -18,6 +18,7 @@ use host::api::admin_client::AdminClient;
 use host::api::etcd::{Etcd, Member, member_at};
 use host::api::{control_planes, lease};
 use host::error::StepError;
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, Output, exists, read_text};
 use model::cri_socket::socket;
 use model::paths::{
@@ -30,6 +31,8 @@ use model::role::{NodeSpec, Role};
 /// The services that the image runs even without a role file, and that Kindling reconfigures or stops.
 const IMAGE_SERVICES: [&str; 2] = [unit::CONTAINERD, unit::CHRONY];
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(180);
+const CLUSTER_REMEDY: &str =
+    "fix the cause and repeat the reset. If the cluster no longer exists, use --force";
 
 #[derive(Debug, Clone)]
 pub struct Reset {
@@ -242,14 +245,8 @@ impl Reset {
     fn kubectl(&self, host: &dyn Host, args: &[&str]) -> Result<Output, StepError> {
         let kubeconfig = self.kubeconfig.as_deref().unwrap_or(Path::new(ADMIN_CONF)).display().to_string();
         let all = ["--kubeconfig", kubeconfig.as_str()].into_iter().chain(args.iter().copied());
-        host.run(&Command::new("kubectl", all).timeout(DRAIN_TIMEOUT + Duration::from_secs(30))).map_err(
-            |error| {
-                StepError::transient(
-                    error.to_string(),
-                    "repair it and run the reset again; if the cluster is gone for good: --force",
-                )
-            },
-        )
+        host.run(&Command::new("kubectl", all).timeout(DRAIN_TIMEOUT + Duration::from_secs(30)))
+            .map_err(|error| StepError::transient(error.to_string(), CLUSTER_REMEDY))
     }
 
     fn drain(&self, host: &dyn Host, name: &str) -> Result<(), StepError> {
@@ -261,6 +258,15 @@ impl Reset {
             Ok(found) if found.stdout.trim().is_empty() => Ok(()),
             _ => Err(error),
         }
+    }
+
+    /// Retries, because the endpoint may still route to this node's API server, which has just lost its etcd member.
+    fn delete_node(&self, host: &dyn Host, name: &str, tell: &mut dyn FnMut(&str)) -> Result<(), StepError> {
+        let attempt = || match self.kubectl(host, &["delete", "node", name, "--ignore-not-found"]) {
+            Ok(_) => Attempt::Ready(()),
+            Err(error) => Attempt::not_yet(error.cause),
+        };
+        wait(host, RetryPolicy::seconds(60), tell, attempt, CLUSTER_REMEDY)
     }
 
     fn reset_kubeadm(&self, spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
@@ -294,7 +300,7 @@ impl Reset {
                 }
                 Ok(())
             }
-            Part::Node => self.kubectl(host, &["delete", "node", name, "--ignore-not-found"]).map(|_| ()),
+            Part::Node => self.delete_node(host, name, tell),
             Part::Kubeadm => self.reset_kubeadm(spec, host),
             Part::Services(units) => {
                 for unit in units {
@@ -342,12 +348,8 @@ fn restart_image_services(host: &dyn Host) -> Result<(), StepError> {
 fn withdraw(spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
     let Some(role) = spec.control_plane() else { return Ok(()) };
     let client = AdminClient::new(host, spec, role)?;
-    control_planes::set(&client, &spec.name, None).map_err(|error| {
-        StepError::transient(
-            error.to_string(),
-            "repair it and run the reset again; if the cluster is gone for good: --force",
-        )
-    })
+    control_planes::set(&client, &spec.name, None)
+        .map_err(|error| StepError::transient(error.to_string(), CLUSTER_REMEDY))
 }
 
 /// Returns the etcd CA and the addresses of the other etcd members in the role file.
