@@ -31,6 +31,9 @@ impl Forward {
             &format!("--listen={}", self.listen),
             // The listener hands on no other variable of its environment, and the process is found by this one.
             &format!("--setenv={MARK}"),
+            // The proxy relies on systemd to ignore SIGPIPE. Otherwise one client that disconnects can kill it.
+            "env",
+            "--ignore-signal=PIPE",
             "nsenter",
             &format!("--net={}", text(&self.netns)),
             proxy,
@@ -98,8 +101,8 @@ mod tests {
         assert_eq!(
             forward.args(PROXY).join(" ").split_once("systemd-socket-activate ").map(|(_, rest)| rest),
             Some(
-                "--listen=127.0.0.1:40001 --setenv=KINDLING_MACHINE nsenter --net=/run/netns/kindling-ab12cd \
-                 /usr/lib/systemd/systemd-socket-proxyd 10.0.0.10:6443"
+                "--listen=127.0.0.1:40001 --setenv=KINDLING_MACHINE env --ignore-signal=PIPE \
+                 nsenter --net=/run/netns/kindling-ab12cd /usr/lib/systemd/systemd-socket-proxyd 10.0.0.10:6443"
             )
         );
     }
