@@ -8,6 +8,7 @@ mod command_line;
 mod json;
 mod markdown;
 mod messages;
+mod reference;
 mod run;
 mod shell;
 #[path = "../files/support.rs"]
@@ -29,18 +30,12 @@ use workstation::help::schema;
 const UNCHECKED: [(&str, &str, &str); 3] = [
     ("docs/vsphere.md", "kang-master1: poweredOn: done in 64 s", "what `tests/vsphere/run` has govc say"),
     ("CONTRIBUTING.md", "The crates, from the top down:", "`tests/house` compares it"),
-    ("docs/day-two.md", "Kubernetes v1.37.2 at 10.0.0.10:6443", "tests/files/survey.rs compares it"),
+    ("docs/nodes.md", "Kubernetes v1.37.2 at 10.0.0.10:6443", "tests/files/survey.rs compares it"),
 ];
 
 /// Code in the text that looks like a command line and is none: document, code, why.
-const NO_COMMAND_LINES: [(&str, &str, &str); 2] = [
-    (
-        "docs/quick-start.md",
-        "kindling power off|on|new-disk NODE",
-        "a synopsis: one of the three words is meant",
-    ),
-    ("CONTRIBUTING.md", "kindling render --target", "only named: one of two words is missing"),
-];
+const NO_COMMAND_LINES: [(&str, &str, &str); 1] =
+    [("CONTRIBUTING.md", "kindling render --target", "only named: one of two words is missing")];
 
 /// Programs that documents may name besides ours.
 const OTHERS: [&str; 31] = [

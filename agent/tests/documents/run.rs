@@ -15,10 +15,12 @@ use crate::support::here;
 
 /// Documents whose commands are run, in their order, in a folder of their own; all but the first begin with the lecture's
 /// cluster in it, and with the records of a formation.
-const RUN: [&str; 7] = [
-    "docs/quick-start.md",
+const RUN: [&str; 9] = [
+    "docs/getting-started.md",
     "docs/README.md",
-    "docs/day-two.md",
+    "docs/nodes.md",
+    "docs/backup-and-restore.md",
+    "docs/certificates-and-secrets.md",
     "docs/troubleshooting.md",
     "docs/air-gap.md",
     "docs/vsphere.md",
