@@ -125,7 +125,8 @@ live_key_paths() { # KINDLING
     mkdir -p "$source"
     touch "$source/$kernel"
     (cd "$source" && sha256sum "$kernel" >SHA256SUMS)
-    on_the_bridge "$1" upgrade "$source" --plan "${access[@]}" --json | key_paths upgrade-plan
+    # A plan with blockers, such as two control plane nodes, exits with 78.
+    { on_the_bridge "$1" upgrade "$source" --plan "${access[@]}" --json || (($? == 78)); } | key_paths upgrade-plan
 }
 
 # Today's JSON output has every key that a release printed.
