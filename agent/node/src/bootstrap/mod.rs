@@ -21,3 +21,4 @@ pub mod reconcile;
 pub mod requests;
 pub mod runtime;
 pub mod steps;
+mod token_access;

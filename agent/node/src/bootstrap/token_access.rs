@@ -1,0 +1,243 @@
+//! Waits until the cluster accepts this node's bootstrap token, and explains why it does not.
+
+use std::time::Duration;
+
+use super::cluster_version;
+use super::reconcile::Context;
+use host::api::endpoint::endpoint_servers;
+use host::api::objects::ConfigMap;
+use host::api::read::{OneServer, Reader};
+use host::api::{cluster_configuration, upgrade};
+use host::error::StepError;
+use host::kube::{Credentials, KubeError, Server};
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
+use host::{Host, date};
+use model::role::types::{BootstrapToken, KubernetesVersion, Secret};
+use model::role::{Kubernetes, NodeSpec};
+use model::upgrade::Phase;
+
+/// Waits until the bootstrap token can read the `kubeadm-config` ConfigMap.
+///
+/// A successful read shows that the API is reachable, the token is valid and the cluster configuration exists.
+/// `/readyz` succeeds too early to show this.
+pub fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Result<(), StepError> {
+    let (host, spec) = (cx.host, cx.spec);
+    let kubernetes = spec.kubernetes().expect("only Kubernetes nodes join");
+    if spec.scrubbed {
+        return Err(StepError::permanent(
+            "this machine had joined, so its role file has no bootstrap token any more; but the record of it is gone",
+            format!(
+                "`kindling render --node {}` on the workstation, and boot this machine with that seed",
+                spec.name
+            ),
+        ));
+    }
+    let endpoint = spec.control_plane_endpoint();
+    let mut unknown_since: Option<Duration> = None;
+    wait(
+        host,
+        RetryPolicy::shared(spec.deadlines.cluster, spec.hosts.len()),
+        cx.waiting,
+        || {
+            let servers = match endpoint_servers(host, spec) {
+                Ok(servers) => servers,
+                Err(reason) => return Attempt::NotYet(reason),
+            };
+            let mut reason = Reason::from(format!("no server answers at {endpoint}"));
+            let mut silent = true;
+            for server in servers {
+                match read_config(host, &server, &kubernetes.token) {
+                    Ok(config) => {
+                        let control_plane = spec.control_plane().is_some();
+                        if !control_plane
+                            && let Some(reason) = skew_blocker(host, &server, &kubernetes.token, version)
+                        {
+                            return Attempt::NotYet(reason);
+                        }
+                        return cluster_version::verdict(&config, version, control_plane);
+                    }
+                    Err(error) if error.status() == Some(401) => {
+                        silent = false;
+                        let lost = UnknownToken::of(host, spec, kubernetes);
+                        reason = match lost.evaluate(host, &server, &endpoint, &mut unknown_since) {
+                            Ok(reason) => reason,
+                            Err(error) => return Attempt::Never(error),
+                        };
+                    }
+                    Err(error) => {
+                        silent &= error.reached_nobody();
+                        reason = explain(error, &endpoint);
+                    }
+                }
+            }
+            if silent { Attempt::Silent(reason) } else { Attempt::NotYet(reason) }
+        },
+        "the control planes' consoles show what they wait for; check that this machine reaches the endpoint",
+    )
+}
+
+const NO_TOKENS_YET: &str =
+    "the control planes' consoles show what they wait for; the tokens are not made yet";
+
+/// How long an API server may keep rejecting the bootstrap token after `cluster-info` exists.
+///
+/// kubeadm creates the tokens before `cluster-info`, so a token that is still rejected after this time does not
+/// exist in the cluster.
+const UNKNOWN_TOKEN_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Replaces `error` with an unknown-token error if the cluster rejects the bootstrap token. kubeadm itself reports
+/// only that access was denied.
+///
+/// The token is checked after a phase fails, not before it runs, because the API may be unavailable until this
+/// node's etcd member is running.
+pub fn diagnose_token_error(cx: &Context<'_>, error: StepError) -> StepError {
+    let (host, spec) = (cx.host, cx.spec);
+    let Some(kubernetes) = spec.kubernetes() else { return error };
+    let unknown = |server: &Server| {
+        let answer = read_config(host, server, &kubernetes.token);
+        answer.is_err_and(|e| e.status() == Some(401)) && has_tokens(host, server) == Some(true)
+    };
+    match endpoint_servers(host, spec) {
+        Ok(servers) if servers.iter().any(unknown) => UnknownToken::of(host, spec, kubernetes).into(),
+        _ => error,
+    }
+}
+
+fn by_token<'a>(host: &'a dyn Host, server: &Server, token: &BootstrapToken) -> OneServer<'a> {
+    let (server, credentials) = (server.clone(), Credentials::Bearer(Secret::new(token.expose())));
+    OneServer { host, server, credentials, timeout: Duration::from_secs(10) }
+}
+
+/// Reads the cluster configuration with the bootstrap token, as kubeadm does during the join.
+fn read_config(host: &dyn Host, server: &Server, token: &BootstrapToken) -> Result<ConfigMap, KubeError> {
+    by_token(host, server, token).read(cluster_configuration::PATH)
+}
+
+/// Returns a reason to delay a worker's join if its kubelet version, `own`, is too new for an upgrade in progress.
+///
+/// The worker must wait while some API servers still run an older minor version than its kubelet.
+fn skew_blocker(
+    host: &dyn Host,
+    server: &Server,
+    token: &BootstrapToken,
+    own: KubernetesVersion,
+) -> Option<Reason> {
+    let upgrade_state = match upgrade::read_as_node(&by_token(host, server, token)) {
+        Ok(upgrade_state) => upgrade_state?,
+        Err(error) => return Some(error.into()),
+    };
+    let plan = &upgrade_state.upgrade_spec.plan;
+    let is_on_its_way = upgrade_state.phase != Phase::Done && own.minor <= plan.kubernetes.minor;
+    (is_on_its_way && own.minor > upgrade_state.kubelets.minor).then(|| {
+        Reason::new(
+            format!("the cluster goes to {}, and this node joins when all control planes have it", plan.image),
+            "`kindling upgrade status` on the workstation says how it stands; or boot this machine with the image of before",
+        )
+    })
+}
+
+/// Whether kubeadm has created the `cluster-info` ConfigMap, and therefore the bootstrap tokens. Returns `None` if
+/// the request fails for another reason.
+///
+/// A 403 counts as "not created": the API denies the request until kubeadm adds the RBAC rule for anonymous access.
+fn has_tokens(host: &dyn Host, server: &Server) -> Option<bool> {
+    let path = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
+    match host.get(server, &Credentials::Anonymous, path, Duration::from_secs(10)) {
+        Ok(_) => Some(true),
+        Err(error) if matches!(error.status(), Some(403 | 404)) => Some(false),
+        Err(_) => None,
+    }
+}
+
+/// The remedy for a node that has no valid bootstrap token.
+pub fn fresh_seed(spec: &NodeSpec) -> String {
+    format!(
+        "`kindling render --node {}` on the workstation has the cluster make a fresh token: boot this machine with that seed, its disk may stay",
+        spec.name
+    )
+}
+
+/// The error for a seed whose bootstrap token does not exist in the cluster.
+struct UnknownToken {
+    cause: String,
+    remedy: String,
+    expired: bool,
+}
+
+impl UnknownToken {
+    fn of(host: &dyn Host, spec: &NodeSpec, kubernetes: &Kubernetes) -> Self {
+        let (endpoint, id) = (spec.control_plane_endpoint(), kubernetes.token.id());
+        let expires = kubernetes.token_expires;
+        let expired = expires.is_some_and(|end| end.0 <= date(host));
+        let cause = match expires {
+            Some(end) if expired => format!(
+                "the bootstrap token {id} of this seed expired at {end}: the API at {endpoint} does not know it any more"
+            ),
+            Some(end) => format!(
+                "the API at {endpoint} does not know the bootstrap token {id}, which would live until {end}: `kubeadm init` has not made it yet, it was removed, or this machine's clock is wrong"
+            ),
+            None => format!(
+                "the API at {endpoint} does not know the bootstrap token {id}: `kubeadm init` has not made it yet, or it was removed"
+            ),
+        };
+        Self { cause, remedy: fresh_seed(spec), expired }
+    }
+
+    /// Decides whether to keep waiting after `server` rejected the token.
+    ///
+    /// Returns an error if `cluster-info` has existed for [`UNKNOWN_TOKEN_TIMEOUT`], and otherwise the reason to
+    /// wait. `since` tracks when the token was first rejected while `cluster-info` existed.
+    fn evaluate(
+        self,
+        host: &dyn Host,
+        server: &Server,
+        endpoint: &str,
+        since: &mut Option<Duration>,
+    ) -> Result<Reason, StepError> {
+        let has_tokens = has_tokens(host, server);
+        if has_tokens == Some(true) {
+            let first = *since.get_or_insert(host.now());
+            if host.now().saturating_sub(first) >= UNKNOWN_TOKEN_TIMEOUT {
+                return Err(self.into());
+            }
+        } else {
+            *since = None;
+        }
+        let text = match has_tokens {
+            // This is a normal state during every cluster bootstrap.
+            Some(false) => {
+                format!("the API at {endpoint} answers; `kubeadm init` has not made its bootstrap tokens yet")
+            }
+            Some(true) | None => self.cause,
+        };
+        Ok(Reason::new(text, NO_TOKENS_YET))
+    }
+}
+
+impl From<UnknownToken> for StepError {
+    /// The error is permanent if the token has expired, because a retry cannot succeed.
+    fn from(lost: UnknownToken) -> Self {
+        Self { cause: lost.cause, remedy: lost.remedy, retry: !lost.expired }
+    }
+}
+
+/// Converts an API error into a reason to wait. Each kind of error has a fixed message, so that a long wait does
+/// not log a new line every second.
+fn explain(error: KubeError, endpoint: &str) -> Reason {
+    let text = match &error {
+        KubeError::Unreachable { .. } => format!("the API at {endpoint} does not answer yet"),
+        KubeError::Untrusted { .. } => {
+            format!("the server at {endpoint} is not of this cluster: its certificate is of another CA")
+        }
+        KubeError::Ended { on, .. } => format!("the certificate of the API at {endpoint} ended on {on}"),
+        KubeError::Clock { .. } => format!(
+            "the certificate of the API at {endpoint} is not valid at this machine's time: one of the two clocks is wrong"
+        ),
+        KubeError::Status { status: 403 | 404, .. } => {
+            format!("the API at {endpoint} answers, but kubeadm-config is not there yet")
+        }
+        KubeError::Status { status, .. } => format!("the API at {endpoint} answers {status}"),
+        error @ (KubeError::Answer { .. } | KubeError::Client(_)) => error.to_string(),
+    };
+    Reason::from(error).reworded(|_| text)
+}
