@@ -22,7 +22,7 @@ help: ## This list
 
 .PHONY: demo
 demo: demo-build ## A control plane and a worker behind a VIP, from nothing to Ready; DRIVER=qemu|machines (default: QEMU where KVM works)
-	tests/demo $(or $(DRIVER),auto)
+	tools/demo $(or $(DRIVER),auto)
 
 .PHONY: demo-down
 demo-down: ## Stop the demo's machines and remove them
@@ -30,7 +30,7 @@ demo-down: ## Stop the demo's machines and remove them
 
 .PHONY: demo-ha
 demo-ha: demo-build ## The lecture's topology in machines: three control planes, two load balancers, a worker (root)
-	tests/demo-ha
+	tools/demo-ha
 
 .PHONY: demo-ha-down
 demo-ha-down: ## Stop the HA demo's machines and remove them
@@ -76,19 +76,19 @@ test-quick: ## The part of it that needs no machine and no image, and lint: minu
 
 .PHONY: e2e
 e2e: test-build test-image ## The real cluster once more, in QEMU, from the baked disk: two machines, one where there is no KVM
-	tests/e2e qemu
+	tests/cluster/e2e qemu
 
 .PHONY: e2e-ha
 e2e-ha: test-build test-image ## Three control planes in QEMU, from the baked disk, powered on one after the other
-	tests/e2e qemu ha
+	tests/cluster/e2e qemu ha
 
 .PHONY: e2e-faults
 e2e-faults: test-build test-image ## A full disk and a wrong clock in QEMU: the nodes say so, and are Ready once it is mended
-	tests/e2e qemu faults
+	tests/cluster/e2e qemu faults
 
 .PHONY: e2e-upgrade
 e2e-upgrade: test-build ## Upgrade a cluster in QEMU to the next minor version, through two automatic rollbacks (root)
-	tests/upgrade qemu
+	tests/cluster/upgrade qemu
 
 .PHONY: e2e-released
 e2e-released: test-build ## Upgrade a cluster of each released commit to today's image, and roll it back (root)
@@ -105,45 +105,45 @@ check-kvm: ## Fail unless QEMU can use KVM
 
 .PHONY: e2e-operator
 e2e-operator: test-build test-tree ## What takes long of the operator's day: libvirt, later nodes, certificates that are renewed, a cluster that is restored, one that is upgraded (root)
-	tests/libvirt
-	tests/ha later
-	tests/ha direct form certs restore
-	tests/ha external-etcd form restore
-	tests/ha single form copies
-	tests/upgrade
-	tests/upgrade external-etcd form upgrade
-	tests/upgrade single form begun_anew
-	tests/upgrade stacked form troubles
-	tests/upgrade stacked form cut_upgrade
-	PLANES=1 tests/upgrade external-etcd form cut_upgrade etcd_falls_back
-	WORKERS=2 tests/upgrade single form long_pause
+	tests/hypervisor/libvirt
+	tests/cluster/ha later
+	tests/cluster/ha direct form certs restore
+	tests/cluster/ha external-etcd form restore
+	tests/cluster/ha single form copies
+	tests/cluster/upgrade
+	tests/cluster/upgrade external-etcd form upgrade
+	tests/cluster/upgrade single form begun_anew
+	tests/cluster/upgrade stacked form troubles
+	tests/cluster/upgrade stacked form cut_upgrade
+	PLANES=1 tests/cluster/upgrade external-etcd form cut_upgrade etcd_falls_back
+	WORKERS=2 tests/cluster/upgrade single form long_pause
 
 .PHONY: e2e-image
 e2e-image: test-build test-image ## The disk in QEMU: sealed, updated, rolled back, under Secure Boot, with docker; baked twice to the same bytes, with an operator's options, from packages
-	tests/sealed another-card
-	tests/initrd-failure
-	tests/update
-	tests/update control-plane
-	tests/upgrade qemu
-	tests/secure-boot
-	tests/image-twice
+	tests/disk/verity another-card
+	tests/disk/initrd-failure
+	tests/disk/update
+	tests/disk/update control-plane
+	tests/cluster/upgrade qemu
+	tests/disk/secure-boot
+	tests/image/twice
 	tests/kubernetes/check-same
-	tests/image-options
-	tests/image-apt
-	TEST_IMAGE=build/image/apt tests/e2e machines load-balancer
-	tests/e2e qemu docker
+	tests/image/options
+	tests/image/apt
+	TEST_IMAGE=build/image/apt tests/cluster/e2e machines load-balancer
+	tests/cluster/e2e qemu docker
 
 .PHONY: matrix
 matrix: test-build ## Every supported minor of Kubernetes in machines, through a power cut, a lost control plane, renewed certificates: a table (root)
-	tests/matrix $(VERSIONS)
+	tests/cluster/matrix $(VERSIONS)
 
 .PHONY: chaos
 chaos: test-build test-tree ## N=3 formations with random faults, of the seeds SEED=1, ...; in machines (root)
-	tests/chaos $(or $(N),3) $(or $(SEED),1)
+	tests/cluster/chaos $(or $(N),3) $(or $(SEED),1)
 
 .PHONY: e2e-formation
 e2e-formation: test-build test-tree ## The network cut at each step of a formation, machines that come late or with other disks; in machines (root)
-	tests/formation $(PROOFS)
+	tests/cluster/formation $(PROOFS)
 
 .PHONY: fuzz
 fuzz: ## Damaged and hostile texts for every reader, a minute each: READERS="cluster pem" SECONDS_EACH=60
@@ -151,11 +151,11 @@ fuzz: ## Damaged and hostile texts for every reader, a minute each: READERS="clu
 
 .PHONY: bench
 bench: build test-image ## The figures, beside plain kubeadm by script: WHAT="demo image simulation formation vip" RUNS=3
-	tests/bench
+	tools/bench
 
 .PHONY: lint
 lint: ## rustfmt, clippy, shellcheck, ruff, mypy, actionlint, the dependencies' licences and advisories; changes nothing
-	tests/lint
+	tools/lint
 
 .PHONY: clean
 clean: ## Remove what was built, and clusters that run of it; what is kept in KINDLING_CACHE stays
@@ -167,12 +167,12 @@ clean: ## Remove what was built, and clusters that run of it; what is kept in KI
 	done
 	rm -rf build target
 
-# The image that the tests and the demo boot; tests/image lists its options.
+# The image that the tests and the demo boot; tools/test-image lists its options.
 .PHONY: test-image
 test-image: node-build
-	tests/image
+	tools/test-image
 
 # Without its disk, which only QEMU needs.
 .PHONY: test-tree
 test-tree: node-build
-	TREE_ONLY=1 tests/image
+	TREE_ONLY=1 tools/test-image

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154  # set by the reader
-# A real cluster under test: what tests/e2e and tests/ha share. A script that sources this sets `work`, `kindling` and `driver`.
+# A real cluster under test: what tests/cluster/e2e and tests/cluster/ha share. A script that sources this sets `work`, `kindling` and `driver`.
 # KUBERNETES_VERSION= names another version than the default of tests/kubernetes/build, TEST_IMAGE= the folder of its image.
 
 # The tests' addresses may exist outside their network namespace, so `kindling render` must not probe the endpoint from here.
@@ -9,7 +9,7 @@ export KINDLING_NO_ENDPOINT_CHECK=1
 image=${TEST_IMAGE:-build/image/test}
 folder=$(tests/kubernetes/build)
 bin=$folder/bin
-# shellcheck disable=SC2034  # tests/ha reads it
+# shellcheck disable=SC2034  # tests/cluster/ha reads it
 version=$(<"$folder/VERSION")
 
 # Emulated machines need minutes for what takes seconds elsewhere: the number of tries and each deadline are multiplied by this.

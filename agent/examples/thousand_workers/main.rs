@@ -1,6 +1,6 @@
 //! A thousand workers that boot at the same moment: each runs the agent's own join step, with its real requests and
 //! its real pauses, against one HTTPS server on loopback that stands for the API. Nothing on this machine is changed.
-//! `tests/bench` runs it; `--help` says what can be varied.
+//! `tools/bench` runs it; `--help` says what can be varied.
 
 mod api;
 mod worker;

@@ -4,7 +4,7 @@
 //! 2. The features do not import each other: [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`vip`] and [`reset`].
 //! 3. [`system`] has what several features need.
 //!
-//! `tests/house --check` enforces this.
+//! `tools/house --check` enforces this.
 
 #[macro_use]
 extern crate model;

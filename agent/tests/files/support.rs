@@ -1,7 +1,7 @@
 //! What the tests of the operator's side share.
 #![allow(dead_code)] // each test file uses a part
 
-#[path = "../../../tests/lib/here.rs"]
+#[path = "here.rs"]
 pub mod here;
 
 use std::fs;

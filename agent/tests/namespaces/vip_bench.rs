@@ -1,5 +1,5 @@
 //! The figures of the VIP, beside the lecture's configuration and kubeadm's documented one, under the same
-//! client and the same faults. `make bench` runs it (tests/bench.d/vip.py): TRIALS times each, with the
+//! client and the same faults. `make bench` runs it (tools/bench.d/vip.py): TRIALS times each, with the
 //! result as JSON in the file that OUT names.
 
 use std::collections::BTreeSet;
@@ -49,14 +49,14 @@ impl Way {
         macro_rules! rival {
             ($name:literal) => {{
                 let keepalived = [
-                    include_str!(concat!("../../../tests/bench.d/vip/", $name, "/keepalived-1.conf")),
-                    include_str!(concat!("../../../tests/bench.d/vip/", $name, "/keepalived-2.conf")),
+                    include_str!(concat!("../../../tools/bench.d/vip/", $name, "/keepalived-1.conf")),
+                    include_str!(concat!("../../../tools/bench.d/vip/", $name, "/keepalived-2.conf")),
                 ];
                 vec![
                     ("keepalived/keepalived.conf", keepalived[number].to_owned()),
                     (
                         "haproxy/haproxy.cfg",
-                        include_str!(concat!("../../../tests/bench.d/vip/", $name, "/haproxy.cfg"))
+                        include_str!(concat!("../../../tools/bench.d/vip/", $name, "/haproxy.cfg"))
                             .to_owned(),
                     ),
                 ]

@@ -1,0 +1,57 @@
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034  # shared with tests/cluster/ha
+# Scenarios that bootstrap a cluster.
+
+# Scenario: All nodes boot at once and bootstrap the cluster.
+form() {
+    say "power on, all at the same moment: ${machines[*]}"
+    [[ -z $spare && ${RUNTIME-} != crio ]] || up --prepare
+    if [[ ${RUNTIME-} == crio ]]; then
+        serve_registry
+        push_all_images
+    fi
+    bring_up
+    all_asserted "first boot"
+    if [[ -n $operators_registry ]]; then
+        [[ ${RUNTIME:-containerd} != containerd ]] || take_archive
+        [[ ${RUNTIME-} == crio ]] || serve_registry
+        within "images are pulled from the operator's registry, with its login and CA, and through it as a mirror" 60 private_images_are_pulled
+        eventually "the HTTP proxy was asked for what is outside, and for nothing of the cluster" 1 proxy_is_asked_right
+    fi
+    eventually "a second run changes nothing" 1 clean_second_run
+}
+
+# An archive that an operator puts on a machine is imported by the agent's next run; its layers lie there unpacked alone.
+take_archive() {
+    local archives=$work/state/nodes/master1/var/lib/kindling/images
+    mkdir -p "$archives"
+    skopeo copy --quiet "docker-archive:$folder/images/tools-1.tar" "docker-archive:$archives/later.tar:kindling.test/later:1"
+    inside master1 systemctl restart kindling.service
+    within "an archive that came later is imported and pinned, its layers unpacked alone" 60 archive_is_imported
+}
+archive_is_imported() {
+    local packed
+    inside master1 ctr --namespace k8s.io images ls | tee /dev/stderr | grep '^kindling.test/later:1 .*pinned=pinned' || return 1
+    # containerd's garbage collector drops them a moment later.
+    packed=$(inside master1 ctr --namespace k8s.io content ls | awk '$2 ~ /[MG]i?B$/')
+    echo "packed beside containerd's snapshots: ${packed:-nothing}"
+    [[ -z $packed ]]
+}
+
+# Scenario: The same, but a control plane node loses power before etcd has recorded anything.
+form_blank() {
+    local first
+    beside=yes up --timeout 300 >"$work/first-up" 2>&1 &
+    first=$!
+    eventually "etcd has begun its log" 120 test -e "$(etcd_log master1)"
+    # Not SIGINT: a shell has its background commands ignore it. The machines go on by themselves.
+    kill "$first"
+    wait "$first" || true
+    if console_has master1 '\] init: done'; then fail "the power cut comes too late to show anything"; fi
+    say "power cut of master1, as if its etcd had recorded nothing yet"
+    power off master1
+    blank_etcd master1
+    power on master1
+    form
+    eventually "etcd began anew" 1 console_has master1 'removed what was cut short: .*etcd had recorded nothing yet'
+}

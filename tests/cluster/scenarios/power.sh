@@ -1,0 +1,87 @@
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034  # shared with tests/cluster/ha
+# Scenarios in which nodes lose power or their disks.
+
+# Scenario: The VIP owner loses power while a client writes through the VIP.
+holder() {
+    local holder n acknowledged=0
+    holder=$(holders)
+    : >"$work/acknowledged"
+    for ((n = 0; n < 60; n++)); do
+        if api_at "$vip:$port" create configmap "write-$n" --from-literal "n=$n" >/dev/null 2>"$work/write.err"; then
+            echo "configmap/write-$n" >>"$work/acknowledged"
+        fi
+        ((n != 15)) || { say "power cut of $holder, which holds the VIP" && power off "$holder"; }
+    done
+    acknowledged=$(wc -l <"$work/acknowledged")
+    say "$acknowledged of 60 writes were acknowledged"
+    power on "$holder"
+    all_asserted "after the holder's power cut"
+    kubectl get configmaps -o name | grep write- | sort >"$work/found"
+    if ! sort "$work/acknowledged" | comm -23 - "$work/found" | diff - /dev/null; then
+        fail "acknowledged writes are lost"
+    fi
+    eventually "writes went on without the holder" 1 test "$acknowledged" -ge 30
+}
+
+# Scenario: All nodes lose power, then boot in another order.
+cold() {
+    local machine
+    say "power cut of all machines"
+    power off "${machines[@]}"
+    while read -r machine; do
+        say "power on: $machine"
+        power on "$machine"
+        sleep 4
+    done < <(printf '%s\n' "${machines[@]}" | tac)
+    bring_up
+    all_asserted "after a cold start in the reverse order"
+}
+
+# Scenario: One external etcd node loses its disk. Another is reset and rejoins empty.
+rebuild_etcd() {
+    say "etcd2 is destroyed, and comes back with an empty disk"
+    power off etcd2
+    power new-disk etcd2
+    bring_up
+    all_asserted "after an etcd machine was rebuilt"
+    say "etcd3 is reset"
+    inside etcd3 kindling reset --yes
+    members=(etcd1 etcd2)
+    eventually "etcd's members are those that are left" 15 members_are_right
+    power off etcd3
+    power new-disk etcd3
+    members=(etcd1 etcd2 etcd3)
+    bring_up
+    all_asserted "after another one was reset and came back"
+}
+
+# Scenario: All nodes lose power and a control plane node loses its disk. It must not create a second cluster.
+lost_disk() {
+    local uid
+    uid=$(sort -u "$work/uids")
+    say "power cut of all machines; master1 comes back with an empty disk, before all others"
+    power off "${machines[@]}"
+    power new-disk master1
+    power on master1
+    # If the API of the others were up, master1 would not wait. Its console log is new, too.
+    eventually "it asks the others, which are still off" 60 console_has master1 'did not say yet whether the cluster exists'
+    power on "${machines[@]}"
+    bring_up
+    all_asserted "after a control plane lost its disk while all were off"
+    eventually "it is the cluster that was there before" 1 test "$(sort -u "$work/uids")" = "$uid"
+    eventually "it waited for the others" 1 console_has master1 'exists already, and does not answer yet'
+}
+
+# Scenario: A control plane node loses its disk and rejoins with the same seed.
+rebuild() {
+    say "master1 is destroyed, and comes back with an empty disk"
+    power off master1
+    # Its other part is elsewhere already: Kubernetes would move what was on master1 after five minutes.
+    within "the cluster has its names without it" 150 names_lead_elsewhere node1
+    power new-disk master1
+    bring_up
+    all_asserted "after a control plane was rebuilt"
+    eventually "it joined, it did not init" 1 console_has master1 'joining it'
+    eventually "a second run changes nothing" 1 clean_second_run
+}

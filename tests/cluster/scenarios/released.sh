@@ -1,0 +1,167 @@
+# shellcheck shell=bash
+# shellcheck disable=SC2154  # shared with tests/cluster/ha
+# Scenarios of tests/cluster/ha for compatibility with the released commits. tests/released/upgrade runs all but released_json.
+
+fixtures=agent/tests/data/released
+
+# The assertions that hold for every release.
+cluster_works() { # WHEN
+    eventually "every agent has finished ($1)" 10 agents_ended
+    eventually "all nodes are Ready ($1)" 120 nodes_ready
+    eventually "etcd has the expected members ($1)" 60 members_are_right
+    eventually "all API servers belong to one cluster ($1)" 30 one_uid
+    eventually "one node owns the VIP ($1)" 15 one_holder
+    eventually "the API responds through the VIP ($1)" 10 vip_answers
+    eventually "the data is still there ($1)" 5 kubectl get configmap written-by-the-release
+    eventually "the test pods are recreated ($1)" 15 recreate_workload
+    eventually "a test pod runs on each node ($1)" 60 workload_runs "${nodes[@]}"
+    within "a Service name resolves to a pod on another node ($1)" 120 names_lead_elsewhere "${nodes[@]}"
+}
+recreate_workload() { workload && kubectl delete pods -l app=web --grace-period=1 --timeout=60s; }
+
+# The release's manifest may specify another flannel tag than the image that the tests build. The agent imports this archive.
+supply_flannel() {
+    local name node archives
+    name=$(sed -n 's|^ *image: \(.*/flannel:.*\)|\1|p' "$image/tree/usr/share/kindling/addons/flannel.yaml" | sort -u)
+    [[ ! -e $folder/images/flannel-${name##*:}.tar ]] || return 0
+    for node in "${nodes[@]}"; do
+        archives=$work/state/nodes/$node/var/lib/kindling/images
+        mkdir -p "$archives"
+        skopeo copy --quiet "docker-archive:$(echo "$folder"/images/flannel-v*.tar)" "docker-archive:$archives/flannel.tar:$name"
+    done
+}
+
+# Scenario: The cluster bootstraps with a release's image and seeds. Run by tests/released/upgrade.
+released_bootstrap() {
+    say "bootstrap with the image and seeds of release $RELEASE"
+    up --prepare
+    supply_flannel
+    bring_up
+    kubectl create configmap written-by-the-release
+    cluster_works "release $RELEASE"
+    [[ -z ${RECORD-} ]] || record_nodes
+}
+
+# Release faf0e18 has no slots in an nspawn container, so this does to each node what `kindling-slot update` does to a disk.
+# tests/disk/slot runs that release's kindling-slot.
+# Scenario: Each node of a faf0e18 cluster boots today's image.
+boot_next_slot() {
+    local machine boot next
+    next=$(<"$UPDATE_FROM/../version")
+    for machine in "${machines[@]}"; do
+        boot=$work/state/nodes/$machine/boot
+        cp "$UPDATE_FROM"/*.root.raw "$boot/roots/kindling_$next.root.raw"
+        touch "$boot/EFI/Linux/kindling_$next+3-0.efi"
+        reboot_node "$machine"
+    done
+    within "each node runs $next" 60 images_are "$next"
+    within "each node has marked the boot as good" 120 all_are_blessed
+    cluster_works "after the upgrade"
+    # The first control plane node applies the new image's add-ons in its second run.
+    inside master1 systemctl restart kindling.service
+    eventually "a later run changes nothing" 1 clean_second_run
+    eventually "kindling status --cluster finds nothing wrong" 60 status_is_well
+}
+
+# Scenario: Each node boots the faf0e18 image again.
+boot_previous_slot() {
+    local machine previous
+    previous=$(<"$image/version")
+    for machine in "${machines[@]}"; do
+        inside "$machine" kindling-slot back "$previous"
+        reboot_node "$machine"
+    done
+    within "each node runs $previous again" 60 images_are "$previous"
+    cluster_works "after the rollback"
+}
+
+reboot_node() { # MACHINE
+    local runs
+    runs=$(agent_runs "$1")
+    power off "$1"
+    power on "$1"
+    within "the agent on $1 starts" 120 agent_ran_since "$1" "$runs"
+    within "the agent on $1 finishes" 300 inside "$1" kindling status --wait=60
+}
+agent_runs() { jq .runs "$work/state/nodes/$1/var/lib/kindling/status.json"; }
+agent_ran_since() { (($(agent_runs "$1") > $2)); }
+
+# The released workstation command and the released coordinator start the upgrade; today's agents finish it.
+# Scenario: A 121c2fb cluster is upgraded to today's image.
+released_upgrade() {
+    local watcher
+    kindling=$RELEASED_KINDLING upgrade_command "$UPDATE_FROM" --yes >"$work/upgrade" &
+    watcher=$!
+    [[ -z ${RECORD-} ]] || within "the upgrade's objects are recorded" 900 record_upgrade
+    wait "$watcher" || fail "the upgrade exited with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
+    cat "$work/upgrade"
+    eventually "each node runs the new image" 1 images_are "$(<"$UPDATE_FROM/../version")"
+    cluster_works "after the upgrade"
+    eventually "today's agent lists the released agent's snapshots" 1 snapshots_of "${members[0]}" "$version"
+}
+
+# Scenario: The cluster rolls back to the 121c2fb image.
+released_rollback() {
+    rollback
+    cluster_works "after the rollback"
+}
+
+# Prints each key path of the JSON documents on stdin, prefixed with NAME. Keys that are node names become `*`.
+key_paths() { # NAME
+    jq -r --arg name "$1" --args 'paths | select(.[-1] | strings)
+        | $name + " " + (map(if type == "number" then "[]" elif IN($ARGS.positional[]) then ".*" else "." + . end) | join(""))' \
+        "${!address[@]}"
+}
+
+# Prints the key paths of every --json command that needs a running cluster.
+live_key_paths() { # KINDLING
+    local machine source=$work/empty-update kernel=kindling_${version#v}-991231.0000-0000000.efi
+    local access=(--cluster "$work/cluster.toml" --kubeconfig "$work/seeds/admin.conf")
+    for machine in "${machines[@]}"; do
+        inside "$machine" kindling status --json | tee "$work/$machine.json" | key_paths status
+        inside "$machine" kindling certs --json | key_paths certs
+    done
+    "$1" report --json "$work/master1.json" "$work/node1.json" --out "$work/report" | key_paths report
+    on_the_bridge "$1" status "${access[@]}" --json | key_paths status-cluster
+    [[ ${RELEASE-} != faf0e18 ]] || return 0
+    inside "${members[0]}" kindling snapshot now >/dev/null
+    inside "${members[0]}" kindling snapshot list --json | key_paths snapshot-list
+    # A plan needs only the name of an update.
+    mkdir -p "$source"
+    touch "$source/$kernel"
+    (cd "$source" && sha256sum "$kernel" >SHA256SUMS)
+    # A plan with blockers, such as two control plane nodes, exits with 78.
+    { on_the_bridge "$1" upgrade "$source" --plan "${access[@]}" --json || (($? == 78)); } | key_paths upgrade-plan
+}
+
+# Scenario: The JSON output has every key that an earlier release printed.
+released_json() {
+    within "kindling status --cluster finds nothing wrong" 120 status_is_well
+    live_key_paths "$kindling" | sort -u >"$work/key-paths"
+    eventually "no released JSON key is missing" 1 diff /dev/null <(sort -u "$fixtures"/*/live-keys.txt | comm -23 - "$work/key-paths")
+}
+
+record_nodes() {
+    local machine out=$fixtures/$RELEASE/nodes
+    live_key_paths "$RELEASED_KINDLING" | sort -u >"$fixtures/$RELEASE/live-keys.txt"
+    rm -rf "$out"
+    mkdir -p "$out"
+    for machine in master1 master2 node1 ha1 etcd1; do
+        inside "$machine" cat /etc/kindling/role.toml >"$out/$machine.role.toml"
+        inside "$machine" cat /var/lib/kindling/status.json >"$out/$machine.status.json"
+    done
+    # shellcheck disable=SC2016  # the node's shell expands it
+    [[ $RELEASE == faf0e18 ]] || inside etcd1 sh -c 'set -- /var/lib/kindling/snapshots/*; cat "$1/record.json"' >"$fixtures/$RELEASE/snapshot.json"
+}
+
+# Succeeds once a Node has both an assigned task and a report. No node runs the new image yet.
+record_upgrade() {
+    local namespace out=$fixtures/$RELEASE/upgrade
+    mkdir -p "$out"
+    kubectl get nodes -o json | jq '{items: [.items[] | {metadata: (.metadata | {name, labels, annotations, creationTimestamp})}]}' >"$out/nodes.json"
+    jq -e 'any(.items[].metadata.annotations; has("kindling/turn") and has("kindling/upgrade"))' "$out/nodes.json" || return 1
+    for namespace in kube-system kube-public; do
+        kubectl -n "$namespace" get configmap kindling-upgrade -o json >"$out/$namespace.json" || return 1
+    done
+    { kindling=$RELEASED_KINDLING upgrade_command status --json || (($? == 3)); } >"$out/status.json"
+}

@@ -1,0 +1,200 @@
+# shellcheck shell=bash
+# shellcheck disable=SC2154  # shared with tests/cluster/ha
+# One upgrade to the next minor version, in which one thing after the other goes wrong:
+#   tests/cluster/upgrade stacked form troubles
+# MIXED=86400 has the cluster stay half upgraded for a day, and not for 30 s.
+
+# Scenario: One upgrade meets refused versions, a damaged file, a full disk, a lost coordinator, a new worker, power cuts and an automatic rollback. `MIXED=` sets the seconds with mixed versions (default: 30).
+troubles() {
+    # It comes again in the middle.
+    power off node2
+    kubectl delete node node2
+    refused_versions
+    damaged_file
+    disk_too_small
+    kubectl cordon node1
+    inside node1 sh -ec "$(failing_kubelet)"
+    every=500ms start_clients
+    keep_watch >"$work/broken-rules" &
+    helpers+=($!)
+    beside=yes upgrade_command resume "$UPDATE_FROM" &>"$work/upgrade" &
+    helpers+=($!)
+    conductors_fail
+    paused
+    new_worker_waits
+    no_room_for_copies
+    all_lose_power
+    never_back
+    worker_falls_back
+    eventually "an operator's cordon stayed" 1 test "$(cordoned)" = node1
+    kubectl uncordon node1
+    cat "$work/broken-rules"
+    eventually "never had two machines a turn, nor was a kubelet newer than an API server" 1 test ! -s "$work/broken-rules"
+    is_upgraded
+}
+
+refused_versions() {
+    local minor=${version#v1.} folder=$work/other-version
+    minor=${minor%.*}
+    mkdir "$folder"
+    echo "0  kindling_1.$((minor + 2)).0-1.efi" >"$folder/SHA256SUMS"
+    ends_with 78 'a minor version would be left out' "$folder" --yes
+    echo "0  kindling_1.$((minor - 1)).0-1.efi" >"$folder/SHA256SUMS"
+    ends_with 78 'Kubernetes has no way back' "$folder" --yes
+    ends_with 78 'the SHA-256 of its SHA256SUMS is' "$UPDATE_FROM" --sums 00 --yes
+    ends_with 78 'there is no upgrade' status
+}
+
+damaged_file() {
+    local kernel
+    cp -rs "$(realpath "$UPDATE_FROM")" "$work/damaged"
+    kernel=$(echo "$work"/damaged/*.efi)
+    rm "$kernel"
+    echo another >"$kernel"
+    ends_with 1 'it stopped: master1: .*efi is not what was there' "$work/damaged" --yes
+    eventually "nothing of it is on the machine" 1 nothing_staged master1
+    upgrade_command abort || true
+    ends_with 0 aborted watch
+}
+nothing_staged() { [[ -z $(inside "$1" find /var/lib/kindling/{fetched,update,slot} /boot/roots -type f 2>/dev/null) ]]; }
+
+disk_too_small() {
+    small_var master1 1G
+    ends_with 1 'it stopped: master1: /var has .* MiB free, and .* for the image' "$UPDATE_FROM" --yes
+    eventually "nothing of it is on the machine" 1 nothing_staged master1
+    eventually "the API answers" 1 vip_answers
+    small_var master1
+    ends_with 78 'kindling upgrade resume SOURCE' resume
+}
+
+# The machines share the host's file system, so the unit that upgrades one gets a /var of its own with this size; without, the machine's.
+small_var() { # MACHINE [SIZE]
+    local binds=$'\nBindPaths=/var/lib /var/log'
+    upgrade_unit "$1" "${2:+TemporaryFileSystem=/var:size=$2$binds}"
+}
+
+# Prints each look at the cluster that breaks a rule.
+keep_watch() {
+    local seen
+    while sleep 3; do
+        seen=$(kubectl get nodes -o 'jsonpath={range .items[*]}{.status.nodeInfo.kubeletVersion} {.metadata.annotations.kindling/turn}{"\n"}{end}' 2>/dev/null) || continue
+        (($(grep -c task <<<"$seen") <= 1)) || echo "$seen"
+        grep -qv "^$version " <<<"$seen" || continue
+        kubectl -n kube-system get pods -l component=kube-apiserver -o 'jsonpath={..spec.containers[*].image}' 2>/dev/null | grep ":$version" || true
+    done
+}
+
+conductor() { kubectl -n kube-system get lease kindling-upgrade -o 'jsonpath={.spec.holderIdentity}' | grep .; }
+another_conducts() { conductor | grep -vx "$1"; }
+frozen() { # MACHINE yes|no
+    local group state=(THAWED 0)
+    group=kindling-$(id)-$1
+    [[ $2 == no ]] || state=(FROZEN 1)
+    if [[ -d /sys/fs/cgroup/freezer ]]; then
+        echo "${state[0]}" >"/sys/fs/cgroup/freezer/$group/freezer.state"
+    else
+        echo "${state[1]}" >"/sys/fs/cgroup/$group/cgroup.freeze"
+    fi
+}
+apart() { # MACHINE yes|no
+    local verb=-D
+    [[ $2 == no ]] || verb=-I
+    inside "$1" iptables --wait -t raw "$verb" PREROUTING ! -i lo -j DROP
+    inside "$1" iptables --wait -t raw "$verb" OUTPUT ! -o lo -j DROP
+}
+off() { if [[ $2 == yes ]]; then power off "$1"; else power on "$1"; fi; } # MACHINE yes|no
+
+conductors_fail() {
+    local fault holder
+    for fault in frozen apart off; do
+        within "a control plane conducts" 180 conductor
+        holder=$(<"$work/last")
+        "$fault" "$holder" yes
+        sleep 60
+        within "$holder is $fault, and another one conducts" 180 another_conducts "$holder"
+        "$fault" "$holder" no
+        within "$holder is back" 300 api_at "${address[$holder]}:6443" get --raw /readyz
+    done
+}
+
+nobody_has_a_turn() { local all && all=$(turns) && [[ -z $all ]]; }
+
+# The cluster stays half upgraded for a while.
+paused() {
+    local before
+    within "kubeadm changes the first control plane" 1800 grep -q 'kubeadm changes' "$work/upgrade"
+    within "it is paused" 60 wish pause
+    within "that control plane comes to an end" 900 nobody_has_a_turn
+    before=$(upgrade_command status | grep upgraded) || true
+    eventually "it alone is upgraded" 1 test "$(grep -c 'its control plane is upgraded' <<<"$before")" = 1
+    eventually "no certificate is renewed meanwhile" 1 inside "${control_planes[-1]}" sh -c 'kindling certs renew --now | grep "is being upgraded"'
+    within "with both versions a Service's name leads to a pod of another node" 120 names_lead_elsewhere "${control_planes[@]}" node1
+    sleep "${MIXED:-30}"
+    eventually "no other one began" 1 nobody_has_a_turn
+    eventually "nor came to an end" 1 test "$(upgrade_command status | grep upgraded)" = "$before"
+}
+
+# It has a disk of the new image, and the cluster file names the new version already.
+new_worker_waits() {
+    local next file=$work/state/state.json
+    next=$(<"$UPDATE_FROM/../version")
+    version=v${next%%-*} take_version
+    render_for node2 on_the_bridge
+    # `kindling up` has one image for all machines: the new one while this disk is made, and later boots find it in a slot.
+    cp "$file" "$work/state.json"
+    jq --arg tree "$(realpath "$UPDATE_FROM/../tree")" '.plan.image = $tree' "$work/state.json" >"$file"
+    power new-disk node2
+    cp "$work/state.json" "$file"
+    cp "$UPDATE_FROM"/*.root.raw "$work/state/nodes/node2/boot/roots/kindling_$next.root.raw"
+    within "a worker of the new version waits, and says why" 300 console_has node2 'joins when all control planes have it'
+}
+
+no_room_for_copies() {
+    local node
+    for node in "${control_planes[@]}"; do small_var "$node" 64K; done
+    ends_with 3 'under way' resume
+    ends_with 1 "it stopped: master.: /var has .* for kubeadm's copies" watch
+    inside master1 systemd-run --pipe -p TemporaryFileSystem=/var:size=64K -p BindPaths=/var/lib kindling snapshot now 2>&1 | tee "$work/said" || true
+    eventually "a snapshot is refused, too" 1 grep -q 'MiB free, .* for a snapshot' "$work/said"
+    eventually "the one before stays" 1 snapshots_of master1
+    eventually "the API answers" 5 vip_answers
+    for node in "${control_planes[@]}"; do small_var "$node"; done
+    ends_with 3 'under way' resume
+}
+
+# While kubeadm runs. It has moved a manifest away, and not yet the new one into its place.
+all_lose_power() {
+    local disk
+    within "kubeadm changes the next control plane" 600 compgen -G "$work/state/nodes/*/var/lib/kindling/upgrading"
+    disk=$(<"$work/last")
+    power off "${machines[@]}"
+    rm "${disk%/var/lib/*}/upper/etc/kubernetes/manifests/kube-apiserver.yaml"
+    power on "${machines[@]}"
+    within "the API is back after a power cut of all machines" 600 vip_answers
+}
+
+turns() { kubectl get nodes -o json | jq -r '.items[].metadata | .name + " " + (.annotations["kindling/turn"] // empty)'; }
+boots() { turns | grep '"task":"boot"'; }
+
+never_back() {
+    local node turn
+    within "a control plane is to start with the new image" 2400 boots
+    read -r node turn <"$work/last"
+    power off "$node"
+    within "$node stays off, and another one conducts" 180 another_conducts "$node"
+    sleep 30
+    eventually "no other one gets a turn" 1 test "$(turns)" = "$node $turn"
+    eventually "etcd takes a write: that turn is two hours old" 5 \
+        kubectl annotate --overwrite node "$node" "kindling/turn=$(jq -c '.since -= 7200' <<<"$turn")"
+    ends_with 1 "it stopped: $node: .* for more than 120 minutes" watch
+    power on "$node"
+    ends_with 3 'under way' resume
+}
+
+worker_falls_back() {
+    ends_with 1 'it stopped: node1: .* did not make this node Ready in three boots' watch
+    eventually "all nodes are Ready all the same, also the one that waited" 60 nodes_ready
+    ends_with 78 'kindling restore' rollback --yes
+    ends_with 78 'node1 has to fetch the image' resume
+    ends_with 0 '^done' resume "$UPDATE_FROM"
+}

@@ -1,0 +1,358 @@
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034  # shared with tests/cluster/ha
+# Upgrade and rollback scenarios.
+
+# UPDATE_FROM is the update directory of the new image. tests/cluster/upgrade bakes both images.
+# Scenario: The cluster is upgraded while clients write. The worker loses power after staging the image.
+upgrade() {
+    # It waits for its turn with the image in its other slot, and must still have it after a power cut.
+    (
+        for _ in {1..600}; do
+            ! grep -q 'node1: has the image' "$work/upgrade" 2>/dev/null || break
+            sleep 1
+        done
+        power off node1
+        power on node1
+    ) >/dev/null &
+    local recorder minimum
+    minimum=$(required_etcd_patch)
+    if [[ -n $minimum ]]; then
+        record_etcd_versions >"$work/etcd-versions" 2>/dev/null &
+        recorder=$!
+    fi
+    upgrade_under_clients
+    [[ -n $minimum ]] || return 0
+    kill "$recorder"
+    cat "$work/etcd-versions"
+    eventually "every etcd member ran $minimum or later before any ran the next minor version" 1 etcd_was_patched_first "$minimum"
+}
+
+# Prints the etcd patch release that this upgrade must pass through, or nothing if etcd keeps its minor version.
+required_etcd_patch() {
+    local from to
+    from=$("$bin/etcd" --version | sed -n 's/^etcd Version: //p')
+    to=$("${NEXT_BIN:-$bin}/etcd" --version | sed -n 's/^etcd Version: //p')
+    # From etcd's upgrade guides. Not read from the product, which is under test.
+    case ${from%.*}-${to%.*} in
+        3.5-3.6) echo 3.5.26 ;;
+        3.6-3.7) echo 3.6.11 ;;
+    esac
+}
+
+# Prints "MEMBER VERSION" whenever an etcd member reports a different version.
+record_etcd_versions() {
+    local member now
+    local -A last
+    trap - ERR
+    while kill -0 $$; do
+        for member in "${members[@]}"; do
+            now=$(ask_etcd "$member" /version --max-time 2) || continue
+            [[ $now =~ \"etcdserver\":\"([^\"]+) && ${BASH_REMATCH[1]} != "${last[$member]-}" ]] || continue
+            last[$member]=${BASH_REMATCH[1]}
+            echo "$member ${last[$member]}"
+        done
+        sleep 1
+    done
+}
+
+etcd_was_patched_first() { # MINIMUM
+    local member now
+    local -A last
+    while read -r member now; do
+        if [[ ${now%.*} == "${1%.*}" ]]; then
+            last[$member]=$now
+            continue
+        fi
+        for member in "${members[@]}"; do
+            echo "$member ran ${last[$member]:-no known version} when $now first appeared"
+            [[ -n ${last[$member]-} ]] && ((${last[$member]##*.} >= ${1##*.})) || return 1
+        done
+        return 0
+    done <"$work/etcd-versions"
+    echo "no etcd member reported the next minor version"
+    return 1
+}
+
+# Scenario: An upgrade without faults, while a client also queries a Service. Needs `WORKERS=2`.
+serving_upgrade() {
+    kubectl apply -f tests/lib/service.yaml
+    eventually "the Service has its two pods" 10 kubectl rollout status deployment/shop --timeout=15s
+    upgrade_under_clients 30080
+    next_update_unpins
+}
+
+# The images of the version before are pinned until another update begins. This one fails at its first file.
+next_update_unpins() {
+    local kernel=kindling_${version#v}-991231.0000-0000000.efi
+    mkdir "$work/later"
+    echo another >"$work/later/$kernel"
+    echo "0  $kernel" >"$work/later/SHA256SUMS"
+    ends_with 1 'it stopped: master1' "$work/later" --yes
+    eventually "only the running version's images are pinned then" 1 pinned_are master1 "$version"
+}
+pinned_are() { # MACHINE VERSION...
+    local got
+    got=$(inside "$1" crictl images -o json | jq -r '.images[] | select(.pinned) | .repoTags[]' | sed -n 's,.*/kube-proxy:,,p' | sort -V)
+    echo "$got"
+    [[ ${got//$'\n'/ } == "${*:2}" ]]
+}
+
+# Scenario: The power is cut in every step, at times that `SEED=` selects.
+cut_upgrade() {
+    # Nothing is timed, and the machines need the processors.
+    local cutter every=500ms
+    : >"$work/upgrade"
+    tests/lib/cutter "${SEED:-1}" "$kindling" "$work/state" "kindling-$(id)" "$work/upgrade" >"$work/cuts" &
+    cutter=$!
+    upgrade_under_clients
+    kill "$cutter" || fail "the power could not be cut"
+    cat "$work/cuts"
+    eventually "$(wc -l <"$work/cuts") power cuts, also inside of programs" 1 grep -q systemd-sysupda "$work/cuts"
+}
+
+upgrade_under_clients() { # [NODEPORT]
+    start_clients "$@"
+    upgrade_command "${UPDATE_FROM:?the folder update of the next image}" --yes >"$work/upgrade" ||
+        fail "the upgrade ended with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
+    cat "$work/upgrade"
+    is_upgraded
+}
+
+start_clients() { # [NODEPORT]
+    local program
+    kubectl create configmap written-before
+    program=$(tests/kubernetes/client)
+    beside=yes on_the_bridge "$program" -every "${every:-20ms}" "$vip:$port" "$work/seeds/admin.conf" "$@" >"$work/requests.json" &
+    client=$!
+}
+
+# Ends the clients, and asserts all that holds after an upgrade.
+is_upgraded() {
+    local image
+    image=$(<"$UPDATE_FROM/../version")
+    kill "$client"
+    wait "$client" || fail "the client of the API ended badly"
+    cat "$work/requests.json"
+    eventually "every acknowledged write is there" 1 grep -q '"forgotten": \[\]' "$work/requests.json"
+    etcd_stays=''
+    [[ $version == "v${image%%-*}" ]] || eventually "the images of both versions are pinned" 1 pinned_are master1 "$version" "v${image%%-*}"
+    version=v${image%%-*}
+    bin=${NEXT_BIN:-$bin}
+    eventually "each machine runs $image" 1 images_are "$image"
+    within "the loader counts no machine's tries any more" 120 all_are_blessed
+    [[ $topology != external-etcd ]] || eventually "etcd went by its last patch, where it had to" 1 went_by_patch
+    eventually "a snapshot names the new version" 10 takes_snapshot_of "$version"
+    eventually "every node takes pods" 1 all_take_pods
+    eventually "what was written before is there" 1 kubectl get configmap written-before -o name
+    all_asserted "after the upgrade"
+    eventually "a second run changes nothing" 1 clean_second_run
+}
+
+all_are_blessed() { ! compgen -G "$work/state/nodes/*/boot/EFI/Linux/*+*"; }
+takes_snapshot_of() { inside "${members[0]}" kindling snapshot now && snapshots_of "${members[0]}" "$1"; }
+went_by_patch() {
+    local machine ran
+    grep -q "etcd's members go to" "$work/upgrade" || return 0
+    for machine in "${members[@]}"; do
+        ran=$(inside "$machine" journalctl -u etcd | grep -o '"etcd-version":"[^"]*"' | uniq | tee /dev/stderr)
+        # After a power cut it may have gone back to the first one for a while.
+        [[ ! -s $work/cuts ]] || ran=$(tail -n 3 <<<"$ran")
+        [[ $(sort -uV <<<"$ran") == "$ran" && $(wc -l <<<"$ran") == 3 ]] || return 1
+    done
+}
+
+# Scenario: A disruption budget blocks a drain. The upgrade stops, reports the pod and is resumed.
+blocked_drain() {
+    local update=${UPDATE_FROM:?the folder update of the next image} code=0
+    kubectl run lonely --image kindling.test/tools:1 --image-pull-policy Never \
+        --overrides '{"spec": {"nodeName": "node1", "terminationGracePeriodSeconds": 1}}' --command -- sleep 9999
+    kubectl create poddisruptionbudget keeps-it --selector run=lonely --min-available 1
+    eventually "the budget counts its pod" 10 kubectl wait pdb/keeps-it '--for=jsonpath={.status.currentHealthy}=1' --timeout=8s
+    kubectl cordon master1
+    upgrade_command "$update" --yes --drain 1 >"$work/upgrade" 2>&1 || code=$?
+    cat "$work/upgrade"
+    eventually "the plan warned of the budget" 1 grep -q 'warning: .*budget default/keeps-it' "$work/upgrade"
+    eventually "and of the pod that nothing makes again" 1 grep -q 'warning: .*pod default/lonely' "$work/upgrade"
+    eventually "the upgrade stopped" 1 test "$code" = 1
+    eventually "it names the pod and its budget" 1 grep -q 'it stopped: node1: .*default/lonely stays: .*budget keeps-it' "$work/upgrade"
+    eventually "its own cordon is undone, the operator's is kept" 1 test "$(cordoned)" = master1
+    kubectl uncordon master1
+    kubectl delete pdb keeps-it
+    upgrade_command resume || true
+    upgrade_command watch || fail "the upgrade did not go on"
+    eventually "each machine runs the new image" 1 images_are "$(<"$update/../version")"
+    eventually "every node takes pods" 1 all_take_pods
+}
+
+# Scenario: The upgrade is aborted after kubeadm has run, then started again.
+begun_anew() {
+    local watching
+    every=500ms start_clients
+    beside=yes upgrade_command "$UPDATE_FROM" --yes --json >"$work/upgrade" &
+    watching=$!
+    within "kubeadm changes the first control plane" 1200 grep -q 'kubeadm changes' "$work/upgrade"
+    within "it is aborted" 60 wish abort
+    wait "$watching" || fail "who watched the upgrade did not see its end"
+    eventually "the last line says so" 1 jq -se '.[-1] | .wish == "abort" and .phase == "done"' "$work/upgrade"
+    upgrade_command "$UPDATE_FROM" --plan --json >"$work/plan"
+    eventually "the next plan goes from the old version" 1 jq -e ".from == \"$version\" and .refusals == []" "$work/plan"
+    ends_with 0 '^done' "$UPDATE_FROM" --yes
+    is_upgraded
+}
+wish() { upgrade_command "$1" || (($? == 3)); } # pause|resume|abort
+
+# Only the agent's clock can be set. It is set back by almost two days, and corrected once the agent has issued the certificate.
+# Scenario: The upgrade is paused for two days of the agent's clock, which outlasts the coordinator's certificate. Needs `WORKERS=2`.
+long_pause() {
+    local clock=$work/state/nodes/master1/var/lib/clock watching looking
+    need_packages faketime:faketime
+    every=500ms start_clients
+    beside=yes upgrade_command "$UPDATE_FROM" --workers 2 --yes >"$work/upgrade" &
+    watching=$!
+    within "kubeadm changes the control plane" 1800 grep -q 'kubeadm changes' "$work/upgrade"
+    within "it is paused" 300 wish pause
+    within "the control plane comes to an end" 900 nobody_has_a_turn
+    mkdir "$clock"
+    cp /usr/lib/*/faketime/libfaketimeMT.so.1 "$clock/libfaketime.so"
+    # The agent must trust the API server at that time.
+    inside master1 sh -ec 'cd /etc/kubernetes/pki
+        LD_PRELOAD=/var/lib/clock/libfaketime.so FAKETIME=-3d openssl x509 -in apiserver.crt -CA ca.crt -CAkey ca.key -days 365 -out older.crt
+        mv older.crt apiserver.crt'
+    within "the API server's certificate is three days old" 90 inside master1 sh -c \
+        'openssl s_client -connect localhost:6443 </dev/null | openssl x509 -noout -checkend 31400000 | grep "will expire"'
+    echo "-$((2 * 24 * 3600 - 90))" >"$clock/offset"
+    upgrade_unit master1 "Environment=LD_PRELOAD=/var/lib/clock/libfaketime.so FAKETIME_TIMESTAMP_FILE=/var/lib/clock/offset \
+        FAKETIME_NO_CACHE=1 DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1"
+    within "it conducts two days ago" 80 renewed_at "$(date -u -d '2 days ago' +%F)"
+    echo +0 >"$clock/offset"
+    kubectl -n kube-system delete secrets --field-selector type=bootstrap.kubernetes.io/token
+    within "its certificate has ended" 150 inside master1 journalctl -u kindling-upgrade --grep Unauthorized
+    eventually "the timers of a day end well" 1 inside master1 sh -ec 'systemctl start kindling-snapshot; systemctl start kindling-certs'
+    within "with both versions a Service's name leads to a pod of another node" 120 names_lead_elsewhere "${nodes[@]}"
+    eventually "no node began meanwhile" 1 nobody_has_a_turn
+    within "it is resumed" 60 wish resume
+    within "the conductor goes on" 300 grep -q 'master1: its pods leave' "$work/upgrade"
+    within "the control plane has the new image" 900 grep -q 'node.: its pods leave' "$work/upgrade"
+    count_dns >"$work/dns" &
+    looking=$!
+    wait "$watching" || fail "the upgrade ended with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
+    kill "$looking"
+    cat "$work/upgrade"
+    uniq -c "$work/dns"
+    eventually "a pod of cluster DNS was ready all the time" 1 test "$(sort -n "$work/dns" | head -n 1)" -ge 1
+    is_upgraded
+}
+renewed_at() { kubectl -n kube-system get lease kindling-upgrade -o 'jsonpath={.spec.renewTime}' | grep "^$1"; } # DAY
+# A look that the API does not answer counts as no pod.
+count_dns() {
+    while sleep 0.5; do
+        kubectl -n kube-system get pods -l k8s-app=kube-dns -o json |
+            jq '[.items[] | select(.metadata.deletionTimestamp == null and .status.containerStatuses[0].ready)] | length' || echo 0
+    done
+}
+
+# Starts the unit that upgrades a machine anew, with this setting until the next boot; without one, as the image has it.
+upgrade_unit() { # MACHINE [SETTING]
+    # shellcheck disable=SC2016  # the machine's
+    inside "$1" sh -ec 'mkdir -p "$0"
+        printf "[Service]\n%s\n" "$1" >"$0/test.conf"
+        systemctl daemon-reload
+        systemctl restart kindling-upgrade' /run/systemd/system/kindling-upgrade.service.d "${2-}"
+}
+
+# Scenario: After an etcd minor upgrade, an external etcd node rolls back automatically to an etcd that is too old.
+etcd_falls_back() {
+    local before
+    before=$(<"$image/version")
+    inside etcd3 kindling-slot back "$before"
+    power off etcd3
+    power on etcd3
+    within "it runs the image before" 120 inside etcd3 grep "$before" /usr/lib/os-release
+    within "its member has the others' version all the same" 120 etcd_is_right
+    within "and takes part" 60 ask_etcd etcd3 /health
+    ends_with 0 '^done' "$UPDATE_FROM" --yes
+    eventually "each machine runs the new image again" 1 images_are "$(<"$UPDATE_FROM/../version")"
+    all_asserted "after a machine of etcd fell back"
+}
+
+# Scenario: The operator rolls back after kubeadm has upgraded one control plane node.
+turn_back() {
+    local update=${UPDATE_FROM:?the folder update of the next image} before watching
+    before=$(<"$image/version")
+    kubectl create configmap written-before
+    beside=yes upgrade_command "$update" --yes >"$work/upgrade" &
+    watching=$!
+    within "the first control plane is upgraded" 1200 grep -q 'its control plane is upgraded' "$work/upgrade"
+    wish pause
+    kubectl create configmap written-meanwhile
+    within "the cluster goes back" 900 upgrade_command rollback --yes
+    wait "$watching" || fail "who watched the upgrade did not see its end"
+    cat "$work/upgrade"
+    eventually "each API server is of $version" 1 api_servers_are "$version"
+    eventually "so is what kubeadm keeps" 1 kubeadm_keeps "$version"
+    eventually "each machine still runs $before" 1 images_are "$before"
+    eventually "every node takes pods" 1 all_take_pods
+    eventually "what was written is there" 1 kubectl get configmap written-before written-meanwhile -o name
+    # The last patch before its next minor version, to which it goes first.
+    etcd_stays=$(ask_etcd "${members[0]}" /version | sed 's/.*"etcdserver":"\([^"]*\)".*/\1/')
+    eventually "etcd is of the minor version before" 1 grep -q "^${etcd_stays%.*}" <("$bin/etcd" --version | sed -n 's/^etcd Version: //p')
+    all_asserted "after the way back"
+    eventually "a second run changes nothing" 1 clean_second_run
+    etcd_stays=''
+    kubectl delete configmap written-before
+}
+upgrade_command() { on_the_bridge "$kindling" upgrade "$@" --cluster "$work/cluster.toml" --kubeconfig "$work/seeds/admin.conf"; }
+api_servers_are() { # VERSION
+    local got
+    got=$(for node in "${control_planes[@]}"; do api_at "${address[$node]}:6443" get --raw /version | grep gitVersion; done)
+    echo "$got"
+    [[ $(sort -u <<<"$got") == *"\"$1\""* && $(sort -u <<<"$got" | wc -l) == 1 ]]
+}
+kubeadm_keeps() { kubectl -n kube-system get configmap kubeadm-config -o yaml | tee /dev/stderr | grep -q "kubernetesVersion: $1\$"; }
+
+# Scenario: After `upgrade`, the cluster rolls back to the image in the inactive slots.
+rollback() {
+    local before
+    before=$(<"$image/version")
+    upgrade_command rollback --yes >"$work/rollback" ||
+        fail "the way back ended with $?"$'\n'"$(tail -n 20 "$work/rollback")"
+    cat "$work/rollback"
+    eventually "each machine runs $before again" 1 images_are "$before"
+    eventually "every node takes pods" 1 all_take_pods
+    all_asserted "after the way back"
+}
+images_are() { # VERSION
+    local got machine
+    got=$(kubectl get nodes -o jsonpath='{range .items[*]}{.metadata.labels.kindling/image}{"\n"}{end}')
+    echo "$got"
+    [[ $(sort -u <<<"$got") == "$1" ]] || return 1
+    for machine in "${machines[@]}"; do
+        [[ $(inside "$machine" sed -n 's/^IMAGE_VERSION="\?\([^"]*\)"\?$/\1/p' /usr/lib/os-release | tee /dev/stderr) == "$1" ]] || return 1
+    done
+}
+cordoned() { kubectl get nodes -o jsonpath='{.items[?(@.spec.unschedulable)].metadata.name}'; }
+all_take_pods() { [[ -z $(cordoned | tee /dev/stderr) ]]; }
+
+# `kindling upgrade` ends with this code, and says this.
+ends_with() { # CODE PATTERN ARGUMENT...
+    local code=0
+    upgrade_command "${@:3}" 2>&1 | tee "$work/said" || code=$?
+    eventually "it ends with $1" 1 test "$code" = "$1"
+    eventually "and says: $2" 1 grep -q "$2" "$work/said"
+}
+
+# A script for a machine: its kubelet does not start while the loader counts tries, until that has given a version up. Each try is
+# much shorter than half an hour.
+failing_kubelet() {
+    echo "deadline=$((40 * slow))"
+    cat <<'SCRIPT'
+cd /etc/systemd/system
+mkdir -p kubelet.service.d kindling-boot-deadline.timer.d
+printf '[Timer]\nOnBootSec=\nOnBootSec=%s\n' "$deadline" >kindling-boot-deadline.timer.d/99-test.conf
+printf '[Service]\nExecStartPre=sh /etc/failing-kubelet\n' >kubelet.service.d/99-test.conf
+cat >/etc/failing-kubelet <<'CHECK'
+[ ! -e /boot/counted ] && ! ls /sys/firmware/efi/efivars/LoaderBootCountPath-* || exit 1
+! ls "$(bootctl --print-boot-path || echo /boot)"/EFI/Linux/*+0-3.efi || rm -f /etc/systemd/system/*/99-test.conf
+CHECK
+SCRIPT
+}
