@@ -1,10 +1,16 @@
-//! The agent continues from what a released agent stored on a node.
+//! The agent continues from what a released agent stored on a node and in the cluster.
 
 use std::fs;
 use std::path::Path;
 
-use model::paths::{FORMATION, JOINING, STATUS_FILE};
+use host::api::objects::{List, Node};
+use host::api::read::Reader;
+use host::api::upgrade;
+use host::fake::Fake;
+use host::kube::KubeError;
+use model::paths::{FORMATION, JOINING, SNAPSHOTS, STATUS_FILE};
 use model::status::{State, Status};
+use model::upgrade::{ASSIGNMENT, REPORT};
 use serde_json::{Value, json};
 
 use crate::support::{machine, run, spec};
@@ -18,16 +24,13 @@ fn parsed(text: &str) -> Value {
     serde_json::from_str(text).unwrap()
 }
 
-/// The releases whose nodes have been recorded.
-const RELEASES: [&str; 1] = ["faf0e18"];
-
 /// The recorded nodes, each with the node of the same role in the test cluster.
 const NODES: [(&str, &str); 5] =
     [("master1", "xcp1"), ("master2", "xcp2"), ("node1", "w1"), ("ha1", "ha1"), ("etcd1", "etcd1")];
 
 #[test]
 fn released_status_records_are_read_whole() {
-    for release in RELEASES {
+    for release in ["faf0e18", "121c2fb"] {
         for (node, _) in NODES {
             let text = fixture(&format!("{release}/nodes/{node}.status.json"));
             let status = Status::read(text.as_bytes()).unwrap();
@@ -44,7 +47,7 @@ fn join_steps(status: &Status) -> Vec<&str> {
 
 #[test]
 fn a_node_of_a_release_does_not_join_again_and_can_roll_back() {
-    for release in RELEASES {
+    for release in ["faf0e18", "121c2fb"] {
         for (recorded, node) in NODES {
             let (spec, host) = (spec(node), machine(node));
             let joined = run(&spec, &host).joined;
@@ -71,4 +74,70 @@ fn a_node_of_a_release_does_not_join_again_and_can_roll_back() {
             }
         }
     }
+}
+
+#[test]
+fn released_snapshot_metadata_is_read_whole() {
+    let (host, text) = (Fake::new(), fixture("121c2fb/snapshot.json"));
+    host.put(&format!("{SNAPSHOTS}/1/record.json"), &text);
+    let snapshots = node::system::snapshots::list::all(&host).unwrap();
+    assert_eq!(snapshots.iter().map(|snapshot| json!(snapshot.record)).collect::<Vec<_>>(), [parsed(&text)]);
+}
+
+/// The API server's responses during an upgrade that release 121c2fb coordinates.
+struct RecordedUpgrade;
+
+impl Reader for RecordedUpgrade {
+    fn text(&self, path: &str) -> Result<String, KubeError> {
+        let name = match path {
+            "/api/v1/nodes" => "nodes",
+            "/api/v1/namespaces/kube-system/configmaps/kindling-upgrade" => "kube-system",
+            "/api/v1/namespaces/kube-public/configmaps/kindling-upgrade" => "kube-public",
+            _ => panic!("the release stored nothing at {path}"),
+        };
+        Ok(fixture(&format!("121c2fb/upgrade/{name}.json")))
+    }
+}
+
+/// Nodes of both releases take part in one upgrade, so today's agent must also write what it has read.
+#[test]
+fn released_upgrade_state_is_read_whole_and_written_unchanged() {
+    let state = upgrade::read(&RecordedUpgrade).unwrap().unwrap();
+    let public = upgrade::read_as_anybody(&RecordedUpgrade).unwrap().unwrap();
+    assert_eq!(public.upgrade_spec, state.upgrade_spec);
+
+    let stored = &parsed(&fixture("121c2fb/upgrade/kube-system.json"))["data"];
+    let hosts = state.machines.iter().flat_map(|host| upgrade::note(host).data);
+    let hosts: Vec<_> = hosts
+        .filter(|(key, _)| stored.get(key).is_some())
+        .map(|(key, value)| (key, value.unwrap()))
+        .collect();
+    assert!(!hosts.is_empty());
+    for (key, value) in upgrade::config_map(&state.upgrade_spec).data.into_iter().chain(hosts) {
+        assert_eq!(parsed(&value), parsed(stored[&key].as_str().unwrap()), "{key}");
+    }
+
+    let mut compared = Vec::new();
+    for node in RecordedUpgrade.read::<List<Node>>("/api/v1/nodes").unwrap().items {
+        let member = upgrade::member(&node);
+        for (key, value) in [(ASSIGNMENT, json!(member.assignment)), (REPORT, json!(member.report))] {
+            if let Some(stored) = node.metadata.annotations.get(key) {
+                assert_eq!(value, parsed(stored), "{key}");
+                compared.push(key);
+            }
+        }
+    }
+    assert!(compared.contains(&ASSIGNMENT) && compared.contains(&REPORT));
+}
+
+#[test]
+fn upgrade_status_keeps_its_released_json_keys() {
+    let state = upgrade::read(&RecordedUpgrade).unwrap().unwrap();
+    let today = workstation::upgrade::status(&state, &[("master1".to_owned(), "upgraded".to_owned())].into());
+    let released = parsed(&fixture("121c2fb/upgrade/status.json"));
+    for key in ["version", "image", "wish", "phase"] {
+        assert_eq!(today[key], released[key], "{key}");
+    }
+    assert!(released.as_object().unwrap().keys().all(|key| today.get(key).is_some()));
+    assert!(released["nodes"]["master1"].is_string() && today["nodes"]["master1"].is_string());
 }

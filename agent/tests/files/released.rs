@@ -65,8 +65,7 @@ fn secrets(path: &Path, cluster: Option<&Cluster>) -> Secrets {
 /// Every role file that a release rendered, or scrubbed on a node.
 fn role_files(release: &str) -> Vec<PathBuf> {
     let mut directories = entries(&fixture(release, "clusters"));
-    // The nodes of 121c2fb have not been recorded.
-    directories.extend((release != "121c2fb").then(|| fixture(release, "nodes")));
+    directories.push(fixture(release, "nodes"));
     let files = directories.iter().flat_map(|directory| entries(directory));
     files.filter(|path| path.to_str().unwrap().ends_with(".role.toml")).collect()
 }
