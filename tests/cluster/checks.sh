@@ -159,4 +159,4 @@ cluster_status() {
     done
     on_the_bridge "$kindling" status --cluster "$work/present.toml" --kubeconfig "$work/seeds/admin.conf"
 }
-status_is_well() { [[ $(cluster_status | tee /dev/stderr | tail -n 1) == "all is well" ]]; }
+status_is_well() { [[ $(cluster_status | tee /dev/stderr | tail -n 1) == "the cluster is healthy" ]]; }

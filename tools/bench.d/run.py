@@ -18,7 +18,7 @@ STARTED = re.compile(rb"kindling\[\d+/\d+\] ")
 SCRIPTS_KUBEADM = re.compile(rb"kindling\[\d+/\d+\] (init: started|join: started|join: waiting: try )")
 KUBEADM_DONE = re.compile(rb"kindling\[\d+/\d+\] (init|join): done")
 # `join: started` on the agent's console is where its waiting for the cluster begins.
-AGENTS_KUBEADM = re.compile(rb"kindling\[\d+/\d+\] (init|join): waiting: kubeadm (init|join) runs")
+AGENTS_KUBEADM = re.compile(rb"kindling\[\d+/\d+\] (init|join): waiting: running kubeadm (init|join) ")
 
 
 def need_tools(driver):

@@ -58,7 +58,7 @@ impl Stream {
     fn text(mut self) -> String {
         self.trim();
         if self.left_out > 0 {
-            self.head.extend(format!("\n[{} bytes are left out here]\n", self.left_out).into_bytes());
+            self.head.extend(format!("\n[{} bytes of output omitted]\n", self.left_out).into_bytes());
         }
         self.head.append(&mut self.tail);
         String::from_utf8_lossy(&self.head).into_owned()

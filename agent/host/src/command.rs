@@ -54,11 +54,11 @@ pub struct Output {
 
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
-    #[error("`{command}` cannot be started: {source}")]
+    #[error("cannot start `{command}`: {source}")]
     Start { command: String, source: io::Error },
-    #[error("`{command}` did not end within {} s{}", seconds, tail(.output))]
+    #[error("`{command}` timed out after {} s{}", seconds, tail(.output))]
     Timeout { command: String, seconds: u64, output: Output },
-    #[error("`{command}` was ended{}", tail(.output))]
+    #[error("`{command}` was killed{}", tail(.output))]
     Ended { command: String, output: Output },
     #[error("`{command}` failed ({status}){}", tail(.output))]
     Failed { command: String, status: String, output: Output },

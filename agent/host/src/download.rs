@@ -23,8 +23,8 @@ const UNSYNCED: u64 = 16 << 20;
 pub fn download(url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
     let failed = |error: &dyn std::fmt::Display| {
         StepError::transient(
-            format!("cannot fetch {url}: {}", shown(&error.to_string())),
-            "this machine must reach that server",
+            format!("cannot download {url}: {}", shown(&error.to_string())),
+            "check that the server is reachable from this node",
         )
     };
     let client = Client::builder()
@@ -72,8 +72,8 @@ pub fn download(url: &str, digest: &str, to: &Path, room: u64) -> Result<(), Ste
 pub fn read(url: &str, anybody: bool, timeout: Duration) -> Result<String, StepError> {
     let failed = |error: &dyn std::fmt::Display| {
         StepError::transient(
-            format!("cannot fetch {url}: {}", shown(&error.to_string())),
-            "see whether this machine reaches that server, and trusts its certificate",
+            format!("cannot download {url}: {}", shown(&error.to_string())),
+            "check that this host can reach the server and trusts its TLS certificate",
         )
     };
     let client = Client::builder().tls_danger_accept_invalid_certs(anybody).timeout(timeout).build();
@@ -89,22 +89,25 @@ pub(crate) fn fits(url: &str, bytes: u64, room: u64) -> Result<(), StepError> {
         return Ok(());
     }
     Err(StepError::permanent(
-        format!("{url} has more than the {} MiB that the disk can spare", room >> 20),
-        "free space in /var, or give the machine a larger disk",
+        format!(
+            "not enough disk space to download {url}: the file is larger than the {} MiB available",
+            room >> 20
+        ),
+        "give the node a larger disk, or free up space in /var",
     ))
 }
 
-/// Fails where something has another digest than it should have.
+/// Fails if a file does not have the expected digest.
 pub fn check(url: &str, expected: &str, found: &str) -> Result<(), StepError> {
     if found == expected {
         return Ok(());
     }
     Err(StepError::permanent(
         format!(
-            "{url} is not what was there when the upgrade began: its SHA-256 is {found}, not {}",
+            "checksum mismatch: {url} has changed since the upgrade started: its SHA-256 is {found}, expected {}",
             shown(expected)
         ),
-        "begin the upgrade anew: `kindling upgrade` reads what is there now",
+        "start a new upgrade with `kindling upgrade`, which reads the current files",
     ))
 }
 
@@ -136,7 +139,7 @@ mod tests {
         });
         let folder = std::env::temp_dir().join(format!("kindling-download-{}", std::process::id()));
         let error = download(&url, "", &folder.join("image"), 2 << 20).expect_err("too much");
-        assert!(error.cause.contains("more than the 2 MiB") && !error.retry, "{error}");
+        assert!(error.cause.contains("larger than the 2 MiB") && !error.retry, "{error}");
         std::fs::remove_dir(folder).expect("nothing of it stays");
     }
 }

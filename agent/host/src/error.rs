@@ -27,12 +27,12 @@ impl StepError {
 
     pub fn file(what: &str, path: &Path, error: &io::Error) -> Self {
         let remedy = match error.kind() {
-            io::ErrorKind::StorageFull => "free space on that file system, or give the machine a larger disk",
+            io::ErrorKind::StorageFull => "free up space on that file system, or give the host a larger disk",
             io::ErrorKind::ReadOnlyFilesystem => {
-                "see the kernel's log for disk errors; /etc and /var must be writable"
+                "check the kernel log for disk errors; /etc and /var must be writable"
             }
-            io::ErrorKind::PermissionDenied => "only root may do that: run it as root",
-            _ => "see the kernel's log for disk errors",
+            io::ErrorKind::PermissionDenied => "run the command as root",
+            _ => "check the kernel log for disk errors",
         };
         Self::transient(format!("cannot {what} {}: {error}", path.display()), remedy)
     }
@@ -41,10 +41,14 @@ impl StepError {
 impl From<CommandError> for StepError {
     fn from(error: CommandError) -> Self {
         let remedy = match &error {
-            CommandError::Start { .. } => "the image lacks this program: bake it with `make image`",
-            CommandError::Timeout { .. } => "the machine may be starved of CPU or disk; it is tried again",
+            CommandError::Start { .. } => {
+                "bake the image again with `make image`: this binary is missing from the image"
+            }
+            CommandError::Timeout { .. } => {
+                "check whether the node is starved of CPU or disk I/O; the operation is retried automatically"
+            }
             CommandError::Ended { .. } | CommandError::Failed { .. } => {
-                "read the message above; `journalctl -b` has the whole of it"
+                "see the error above; for the full log, with a shell on the node: `journalctl -b`"
             }
         };
         Self::transient(error.to_string(), remedy)

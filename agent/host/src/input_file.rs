@@ -12,7 +12,7 @@ pub fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read = File::open(path)?.take(most + 1).read_to_end(&mut bytes)?;
     if read as u64 > most {
-        let message = format!("it has more than {} MiB", most >> 20);
+        let message = format!("the file is larger than {} MiB", most >> 20);
         return Err(io::Error::new(ErrorKind::FileTooLarge, message));
     }
     Ok(bytes)
@@ -21,5 +21,5 @@ pub fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
 /// As [`read`], for a text of at most [`WRITTEN`] bytes. The error's kind is [`ErrorKind::InvalidData`] where it is none.
 pub fn read_text(path: &Path) -> io::Result<String> {
     String::from_utf8(read(path, WRITTEN)?)
-        .map_err(|_| io::Error::new(ErrorKind::InvalidData, "it is not a text file (UTF-8)"))
+        .map_err(|_| io::Error::new(ErrorKind::InvalidData, "the file is not UTF-8 text"))
 }

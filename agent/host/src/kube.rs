@@ -68,23 +68,23 @@ impl Server {
 
 #[derive(Debug, thiserror::Error)]
 pub enum KubeError {
-    /// No server answers there (yet).
-    #[error("{address} does not answer: {reason}")]
+    /// No server responds at the address (yet).
+    #[error("{address} is not responding: {reason}")]
     Unreachable { address: SocketAddr, reason: String, timed_out: bool },
-    /// A server answers, but not with a certificate of this cluster's CA.
+    /// A server responds, but not with a certificate of this cluster's CA.
     #[error("{address} does not belong to this cluster: {reason}")]
     Untrusted { address: SocketAddr, reason: String },
-    /// The server's certificate has ended.
-    #[error("the certificate of {address} ended on {on}")]
+    /// The server's certificate has expired.
+    #[error("the certificate of {address} expired on {on}")]
     Ended { address: SocketAddr, on: Date },
     /// The server cannot be verified: its certificate is not valid yet at this machine's time, or the whole cluster's
     /// life is over by it.
-    #[error("the certificate of {address} is not valid at this machine's time: {reason}")]
+    #[error("the certificate of {address} is not valid according to this host's clock: {reason}")]
     Clock { address: SocketAddr, reason: String },
-    #[error("{address} answered {status} to {path}: {message}")]
+    #[error("{address} returned HTTP {status} for {path}: {message}")]
     Status { address: SocketAddr, status: u16, path: String, message: String },
-    /// The answer is no JSON, or lacks a required field.
-    #[error("the answer to {path} is not what was asked for: {reason}")]
+    /// The response is not JSON, or lacks a required field.
+    #[error("unexpected response from {path}: {reason}")]
     Answer { path: String, reason: String },
     #[error("{0}")]
     Client(String),
@@ -98,17 +98,17 @@ impl KubeError {
         }
     }
 
-    /// What helps where two machines do not agree, whatever was asked; `None` where that depends on the question.
+    /// The remedy for a certificate or clock error; `None` if the remedy depends on the request.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::Untrusted { .. } => {
-                Some("boot all nodes with seeds of one `kindling render`, or choose another endpoint")
-            }
-            Self::Ended { .. } => {
-                Some("`systemctl restart kindling` on that machine, or its next boot, renews what has ended")
-            }
+            Self::Untrusted { .. } => Some(
+                "boot all nodes with seeds from the same `kindling render`, or choose a different endpoint",
+            ),
+            Self::Ended { .. } => Some(
+                "reboot that node to renew its expired certificates; or, with a shell on the node: `systemctl restart kindling`",
+            ),
             Self::Clock { .. } => Some(
-                "compare `date -u` on both; give the VMs the hypervisor's clock in UTC, or servers under [network] ntp",
+                "set NTP servers in [network] ntp, or give the VMs the hypervisor's clock in UTC; to check for clock skew, with a shell on both hosts: `date -u`",
             ),
             _ => None,
         }
@@ -151,7 +151,7 @@ impl Kube {
             Credentials::Certificate(pem) => {
                 // reqwest's own error may quote the PEM, so it is not passed on
                 let identity = reqwest::Identity::from_pem(pem.expose().as_bytes()).map_err(|_| {
-                    KubeError::Client("the client certificate or its key cannot be read".into())
+                    KubeError::Client("cannot parse the client certificate or its key".into())
                 })?;
                 builder = builder.identity(identity);
             }
@@ -180,8 +180,10 @@ impl Kube {
         const PATH: &str = "/version";
         let answer = self.client.get(self.url(PATH)).send().map_err(|error| self.classify(&error))?;
         let date = answer.headers().get(DATE).and_then(|date| date.to_str().ok());
-        date.and_then(|text| OffsetDateTime::parse(text, &Rfc2822).ok())
-            .ok_or_else(|| KubeError::Answer { path: PATH.to_owned(), reason: "it has no date".to_owned() })
+        date.and_then(|text| OffsetDateTime::parse(text, &Rfc2822).ok()).ok_or_else(|| KubeError::Answer {
+            path: PATH.to_owned(),
+            reason: "no valid Date header".to_owned(),
+        })
     }
 
     /// The body of a 2xx answer.

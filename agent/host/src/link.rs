@@ -53,7 +53,7 @@ impl Heard {
         }
         let sender = Ipv4Addr::new(arp[14], arp[15], arp[16], arp[17]);
         if !sender.is_unspecified() {
-            let mac: [u8; 6] = arp[8..14].try_into().expect("six bytes");
+            let mac: [u8; 6] = arp[8..14].try_into().expect("a MAC address has six bytes");
             self.own(sender, MacAddress(mac));
         }
     }
@@ -125,7 +125,9 @@ impl Question {
     }
 
     pub fn answer(self) -> io::Result<Heard> {
-        self.answer.join().unwrap_or_else(|_| Err(io::Error::other("the listener fell over")))
+        self.answer
+            .join()
+            .unwrap_or_else(|_| Err(io::Error::other("the ARP and VRRP listener thread panicked")))
     }
 }
 

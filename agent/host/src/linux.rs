@@ -50,7 +50,7 @@ impl Default for Linux {
 impl Linux {
     /// Begins [`Host::ask_link`] in the background: the next call with the same addresses takes this answer.
     pub fn ask_link_ahead(&self, interface: &str, addresses: Vec<Ipv4Addr>) {
-        *self.asked.lock().expect("no thread panics with it") = Some(Question::ask(interface, addresses));
+        *self.asked.lock().expect("the mutex is not poisoned") = Some(Question::ask(interface, addresses));
     }
 }
 
@@ -235,11 +235,11 @@ impl Host for Linux {
     }
 
     fn rely_on(&self, clock: Option<Clock>) {
-        *self.relied_on.lock().expect("no thread panics with it") = clock;
+        *self.relied_on.lock().expect("the mutex is not poisoned") = clock;
     }
 
     fn relied_on(&self) -> Option<Clock> {
-        *self.relied_on.lock().expect("no thread panics with it")
+        *self.relied_on.lock().expect("the mutex is not poisoned")
     }
 
     fn sleep(&self, duration: Duration) {
@@ -274,7 +274,7 @@ impl Host for Linux {
     }
 
     fn ask_link(&self, interface: &str, addresses: &[Ipv4Addr]) -> io::Result<crate::link::Heard> {
-        let ahead = self.asked.lock().expect("no thread panics with it").take();
+        let ahead = self.asked.lock().expect("the mutex is not poisoned").take();
         match ahead.filter(|question| question.is(interface, addresses)) {
             Some(question) => question.answer(),
             None => crate::link::ask(interface, addresses),
@@ -344,7 +344,7 @@ mod tests {
         let command = sh("echo head; yes | head -c 50000000; echo tail");
         let output = Linux::default().run(&command).expect("the shell ends well").stdout;
         assert!(output.starts_with("head\ny\n") && output.ends_with("y\ntail\n"));
-        assert!(output.contains(" bytes are left out here]") && output.len() < 5_000_000, "{}", output.len());
+        assert!(output.contains(" bytes of output omitted]") && output.len() < 5_000_000, "{}", output.len());
         let end = &mut || ControlFlow::Break(());
         let ended =
             Linux::default().run_watched(&Command::new("yes", ["x"]), Duration::from_millis(500), end);

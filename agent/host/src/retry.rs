@@ -171,8 +171,8 @@ fn check_clock_not_set_back(host: &dyn Host) -> Result<(), StepError> {
     }
     Err(StepError::transient(
         format!(
-            "this machine's clock was set back by {minutes:.0} minutes: the certificates that it made before may not be valid yet"
+            "this node's clock was set back by {minutes:.0} minutes: certificates issued before the change may not be valid yet"
         ),
-        "it is tried again with new ones; with servers under [network] ntp in cluster.toml the clock is set before any is made",
+        "wait for the automatic retry, which issues new certificates; set [network] ntp in cluster.toml to synchronize the clock before certificates are issued",
     ))
 }

@@ -18,13 +18,16 @@ pub fn load(path: &Path) -> Result<(NodeSpec, Report), Report> {
     };
     let metadata = std::fs::metadata(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => unreadable(
-            "there is no role file, so this machine does not know what to become".into(),
-            "boot it with a seed made by `kindling render`; `cloud-init status --long` says whether a seed was found",
+            "the role file does not exist, so this node cannot be configured".into(),
+            "boot the node with a seed from `kindling render`; to check whether a seed was found, with a shell on the node: `cloud-init status --long`",
         ),
-        _ => unreadable(format!("cannot be read: {error}"), "run as root"),
+        _ => unreadable(format!("cannot read the role file: {error}"), "run as root"),
     })?;
     let text = input_file::read_text(path).map_err(|error| {
-        unreadable(format!("cannot be read: {error}"), "run as root, and name a role file")
+        unreadable(
+            format!("cannot read the role file: {error}"),
+            "run as root, and pass the path of a role file",
+        )
     })?;
     let parsed = NodeSpec::parse(Source::new(path, text));
     let mode = metadata.permissions().mode() & 0o7777;
@@ -33,8 +36,8 @@ pub fn load(path: &Path) -> Result<(NodeSpec, Report), Report> {
     }
     let (Ok((_, mut report)) | Err(mut report)) = parsed;
     let open = unreadable(
-        format!("its mode is {mode:04o}: others than its owner can read secrets in it"),
-        "chmod 0600 it; the seeds of `kindling render` do so. If others had access, make new secrets",
+        format!("the role file has mode {mode:04o}: users other than its owner can read its secrets"),
+        "set the file's mode to 0600 (`chmod 0600`), as seeds from `kindling render` do; if other users had access, generate new secrets",
     );
     report.problems.splice(0..0, open.problems);
     Err(report)
@@ -61,14 +64,14 @@ pub fn restore_keys(spec: &mut NodeSpec, host: &dyn Host) -> Vec<String> {
                 Ok(read) => *key = read,
                 Err(error) => missing.push(format!("{path} {error}")),
             },
-            Ok(None) => missing.push(format!("{path} is gone")),
+            Ok(None) => missing.push(format!("{path} is missing")),
             Err(error) => missing.push(error.cause),
         }
     }
     missing
 }
 
-/// Loads the role file of a machine that may have joined, with its keys from kubeadm's files.
+/// Loads the role file of a node that may have joined, with its keys from kubeadm's files.
 pub fn load_here(path: &Path, host: &dyn Host) -> Result<(NodeSpec, Report), Report> {
     let (mut spec, report) = load(path)?;
     let missing = restore_keys(&mut spec, host);
@@ -78,8 +81,8 @@ pub fn load_here(path: &Path, host: &dyn Host) -> Result<(NodeSpec, Report), Rep
     let findings = Findings::default();
     findings.error(
         "",
-        format!("its keys were taken out when this machine had joined, but: {}", missing.join("; ")),
-        "restore it from a backup or another control plane; or give the machine a fresh disk and boot it with its seed: it joins again",
+        format!("the keys were removed from the role file after this node joined, and cannot be loaded from disk: {}", missing.join("; ")),
+        "boot the node with a new disk and its seed to rejoin the cluster; or, with a shell on the node, restore the key files from a backup or another control plane node",
     );
     Err(findings.into_report(Source::new(path, "")))
 }

@@ -46,7 +46,7 @@ pub fn put(to: &S3, name: &str, file: &Path) -> Result<(), StepError> {
     }
     let begun = store.send(&bucket.create_multipart_upload(key, name), Ok)?;
     let begun = CreateMultipartUpload::parse_response(&text(begun)).map_err(|error| {
-        StepError::transient(format!("the bucket's answer cannot be read: {error}"), REMEDY)
+        StepError::transient(format!("cannot parse the S3 server's response: {error}"), REMEDY)
     })?;
     let id = begun.upload_id();
     let copied = (1u16..).zip((0..size).step_by(PART as usize)).map(|(number, from)| {
@@ -69,21 +69,25 @@ pub fn put(to: &S3, name: &str, file: &Path) -> Result<(), StepError> {
 }
 
 const REMEDY: &str =
-    "[snapshots.s3] names the server, the bucket and the key; the machine's clock must be right";
+    "check the endpoint, bucket and access key in [snapshots.s3], and that the node's clock is correct";
 
 impl Store {
     fn new(to: &S3) -> Result<Self, StepError> {
         let wrong = |error: String| StepError::permanent(error, REMEDY);
-        let url = to.endpoint.parse().map_err(|error| wrong(format!("{}: {error}", to.endpoint)))?;
+        let url = to
+            .endpoint
+            .parse()
+            .map_err(|error| wrong(format!("invalid S3 endpoint {}: {error}", to.endpoint)))?;
         let bucket = Bucket::new(url, UrlStyle::Path, to.bucket.clone(), to.region.clone());
         let own = to.ca.as_ref().map(|ca| Certificate::from_pem_bundle(ca.as_bytes())).transpose();
-        let own = own.map_err(|error| wrong(format!("the CA of the bucket's server: {error}")))?;
+        let own = own.map_err(|error| wrong(format!("invalid CA certificate for the S3 server: {error}")))?;
         let mut client =
             Client::builder().no_proxy().connect_timeout(Duration::from_secs(10)).timeout(TIMEOUT);
         if let Some(own) = own {
             client = client.tls_certs_only(own);
         }
-        let secret = to.secret_key.as_ref().ok_or_else(|| wrong("the access key has no secret".into()))?;
+        let secret =
+            to.secret_key.as_ref().ok_or_else(|| wrong("the S3 access key has no secret key".into()))?;
         Ok(Self {
             client: client.build().map_err(|error| wrong(error.to_string()))?,
             bucket: bucket.map_err(|error| wrong(error.to_string()))?,
@@ -96,7 +100,7 @@ impl Store {
         action: &A,
         fill: impl FnOnce(RequestBuilder) -> Result<RequestBuilder, StepError>,
     ) -> Result<Response, StepError> {
-        let method = A::METHOD.to_str().parse().expect("a method of HTTP");
+        let method = A::METHOD.to_str().parse().expect("S3 actions use valid HTTP methods");
         sent(fill(self.client.request(method, action.sign(TIMEOUT)))?)
     }
 }
@@ -105,7 +109,7 @@ impl Store {
 fn sent(request: RequestBuilder) -> Result<Response, StepError> {
     let answer = request.send().map_err(|error| {
         StepError::transient(
-            format!("the bucket's server does not answer: {}", chain(&error.without_url())),
+            format!("the S3 server is not responding: {}", chain(&error.without_url())),
             REMEDY,
         )
     })?;
@@ -120,12 +124,12 @@ fn text(answer: Response) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// What S3 says in its XML: `<Code>AccessDenied</Code><Message>...</Message>`.
+/// Builds the error from S3's XML response: `<Code>AccessDenied</Code><Message>...</Message>`.
 fn refused(status: &str, answer: &str) -> StepError {
     let between = |name: &str| {
         let (_, rest) = answer.split_once(&format!("<{name}>"))?;
         Some(rest.split_once("</")?.0)
     };
     let said = [between("Code"), between("Message")].into_iter().flatten().collect::<Vec<_>>().join(": ");
-    StepError::transient(format!("the bucket's server answered {status} {}", shown(&said)), REMEDY)
+    StepError::transient(format!("the S3 server returned HTTP {status} {}", shown(&said)), REMEDY)
 }

@@ -23,9 +23,9 @@ const BACKDATE: Duration = Duration::hours(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
-    #[error("cannot make a key or a certificate: {0}")]
+    #[error("cannot generate a key or certificate: {0}")]
     Make(#[from] rcgen::Error),
-    #[error("the kernel's random generator failed")]
+    #[error("the kernel's random number generator failed")]
     Random,
 }
 
@@ -47,7 +47,7 @@ impl Pair {
     }
 }
 
-const OWN: &str = "what rcgen writes is PEM";
+const OWN: &str = "rcgen produces valid PEM";
 
 /// A bare key pair.
 #[derive(Debug, Clone)]
@@ -170,13 +170,11 @@ impl Flaw {
     /// The problem as an operator reads it.
     pub fn message(self) -> &'static str {
         match self {
-            Self::NotAnAuthority => {
-                "is not the certificate of a CA (basic constraints say CA:FALSE, or nothing)"
-            }
+            Self::NotAnAuthority => "is not a CA certificate (basic constraints are missing or CA:FALSE)",
             Self::NotYet => "is not valid yet",
-            Self::Ended => "has ended",
-            Self::NoKey => "is of a kind that cannot sign here: give an RSA, ECDSA or Ed25519 key",
-            Self::WrongKey => "does not belong to the certificate: their public keys differ",
+            Self::Ended => "has expired",
+            Self::NoKey => "has an unsupported key type: use an RSA, ECDSA or Ed25519 key",
+            Self::WrongKey => "does not match the certificate: their public keys differ",
             Self::WrongIssuer => "was not signed by `pki.ca`",
         }
     }
@@ -194,8 +192,8 @@ fn der(pem: &str) -> Option<Vec<u8>> {
 
 /// Calls `look` with the parsed certificate.
 fn with<T>(certificate: &Certificate, look: impl FnOnce(&X509Certificate<'_>) -> T) -> T {
-    let bytes = der(certificate).expect("the type has read it");
-    look(&X509Certificate::from_der(&bytes).expect("the type has read it").1)
+    let bytes = der(certificate).expect("the certificate was validated when it was parsed");
+    look(&X509Certificate::from_der(&bytes).expect("the certificate was validated when it was parsed").1)
 }
 
 fn check_dates(certificate: &X509Certificate<'_>, now: OffsetDateTime) -> Option<Flaw> {
@@ -242,8 +240,8 @@ pub fn outdated(pair: &Pair, ca: &Certificate, leaf: &Leaf<'_>, now: OffsetDateT
     let flaw = check_client(pair, ca, now).into_iter().next();
     if let Some(flaw) = flaw {
         return Some(match flaw {
-            Flaw::WrongIssuer => "was signed by another CA".into(),
-            Flaw::Ended => format!("ended on {}", end_of(&pair.certificate)?.date()),
+            Flaw::WrongIssuer => "was signed by a different CA".into(),
+            Flaw::Ended => format!("expired on {}", end_of(&pair.certificate)?.date()),
             other => other.message().into(),
         });
     }
@@ -252,16 +250,16 @@ pub fn outdated(pair: &Pair, ca: &Certificate, leaf: &Leaf<'_>, now: OffsetDateT
         if common_name != Some(leaf.common_name)
             || names_of(certificate) != leaf.names.iter().cloned().collect()
         {
-            return Some("has other names".into());
+            return Some("has a different common name or different SANs".into());
         }
         let usage = certificate.extended_key_usage().ok().flatten();
         if usage.is_some_and(|usage| usage.value.server_auth) != leaf.server {
-            return Some("has another usage".into());
+            return Some("has a different extended key usage".into());
         }
         let end = certificate.validity().not_after.to_datetime();
         let possible = end_of(ca).map_or(now, |ca| ca.min(now + leaf.life));
         (end - now < leaf.life / 2 && possible - end > Duration::days(1))
-            .then(|| format!("ends in {} days", (end - now).whole_days()))
+            .then(|| format!("expires in {} days", (end - now).whole_days()))
     })
 }
 

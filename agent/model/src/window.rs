@@ -61,8 +61,9 @@ impl FromStr for Window {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        read(text)
-            .ok_or_else(|| "write 22:00-04:00, or with days `Sat,Sun 22:00-04:00`; times are UTC".to_owned())
+        read(text).ok_or_else(|| {
+            "expected a time range in UTC, such as `22:00-04:00` or `Sat,Sun 22:00-04:00`".to_owned()
+        })
     }
 }
 

@@ -103,7 +103,10 @@ fn a_conductor_goes_on_after_more_days_than_its_certificate_lasts() {
         message.send(host.cluster.borrow().upgrade.clone().expect("it stays")["said"].clone())
     });
     let message = ended.recv_timeout(Duration::from_secs(120)).expect("it comes to an end");
-    assert_eq!(message, "no node could begin for 30 minutes: cp2 is not ready");
+    assert_eq!(
+        message,
+        "health checks blocked the upgrade of the next node for 30 minutes: cp2 is not ready"
+    );
 }
 
 #[test]
@@ -148,7 +151,10 @@ fn an_upgrade_stops_when_no_node_could_begin_for_half_an_hour() {
         format!("{} {}", data["phase"], data["said"])
     };
     assert_eq!([after(0), after(29)], ["\"running\" cp2 is not ready"; 2]);
-    assert_eq!(after(2), "\"stopped\" no node could begin for 30 minutes: cp2 is not ready");
+    assert_eq!(
+        after(2),
+        "\"stopped\" health checks blocked the upgrade of the next node for 30 minutes: cp2 is not ready"
+    );
 }
 
 #[test]

@@ -46,7 +46,7 @@ fn without_a_dns_server_coredns_answers_for_the_cluster_alone() {
     let corefile = dns(&host).corefile;
     assert!(!corefile.contains("forward") && corefile.contains("kubernetes cluster.local"), "{corefile}");
     let said = record(&status, "cluster").detail.expect("a remark");
-    assert!(said.starts_with("/run/systemd/resolve/resolv.conf names no DNS server"), "{said}");
+    assert!(said.starts_with("/run/systemd/resolve/resolv.conf lists no DNS server"), "{said}");
     assert_eq!(record(&status, "dns").state, StepState::Unchanged, "it was there at once");
 }
 
@@ -124,7 +124,7 @@ fn a_cluster_is_up_when_the_service_leads_to_cluster_dns() {
     change_dns(&host, |dns| dns.unled = 5);
     let (status, told) = run_told(&spec, &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
-    let said = |line: &&String| line.contains("the Service kube-dns does not lead to them");
+    let said = |line: &&String| line.contains("has not added them to the endpoints of the kube-dns Service");
     assert_eq!(told.0.iter().filter(said).count(), 1, "{:?}", told.0);
     assert_eq!(dns(&host).unled, 0, "it did not wait");
 }
@@ -194,12 +194,19 @@ fn cluster_dns_that_kubeadm_was_told_not_to_make_is_not_waited_for_and_one_that_
     });
     let status = run(&spec, &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
-    assert_eq!(record(&status, "dns").detail.as_deref(), Some("kubeadm was told to make no DNS"));
+    assert_eq!(
+        record(&status, "dns").detail.as_deref(),
+        Some("cluster DNS is disabled in the kubeadm configuration")
+    );
 
     let host = machine("cp1");
     change_dns(&host, |dns| *dns = FakeDns { has_deployment: false, pods: Vec::new(), ..FakeDns::on("cp1") });
     let failure = run(&spec, &host).failure.expect("it must fail");
-    assert!(failure.cause.contains("there is no Deployment coredns in kube-system"), "{}", failure.cause);
+    assert!(
+        failure.cause.contains("the coredns Deployment does not exist in kube-system"),
+        "{}",
+        failure.cause
+    );
 }
 
 /// Without add-ons the operator brings the pod network.
@@ -219,7 +226,7 @@ fn where_the_operator_brings_the_pod_network_cluster_dns_waits_for_it_elsewhere(
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert_eq!(
         record(&status, "dns").detail.as_deref(),
-        Some("cluster DNS waits for the pod network that you apply (addons = [])")
+        Some("cluster DNS is unavailable until you install a pod network add-on (addons = [])")
     );
 }
 
@@ -236,7 +243,7 @@ fn a_fault_beside_the_network_that_the_operator_brings_is_not_passed_over() {
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert_eq!(
         record(&status, "ready").detail.as_deref(),
-        Some("the Node waits for the pod network that you apply (addons = [])")
+        Some("the Node stays NotReady until you install a pod network add-on (addons = [])")
     );
 }
 
@@ -261,7 +268,7 @@ fn a_pod_that_cannot_move_delays_no_step() {
     assert_eq!((status.state, evictions(&host)), (State::Done, 1));
     assert_eq!(
         record(&status, "dns-spread").detail.as_deref(),
-        Some("CoreDNS runs on cp1 alone: the scheduler placed it there again")
+        Some("CoreDNS runs only on cp1: the scheduler placed the replacement pod on the same node")
     );
 
     let host = machine("cp2");
@@ -278,7 +285,7 @@ fn no_pod_is_moved_while_not_all_of_them_are_ready() {
     let status = run(&spec, &host);
     assert_eq!((status.state, evictions(&host)), (State::Done, 0));
     let said = record(&status, "dns-spread").detail.expect("a warning");
-    assert!(said.starts_with("warning: CoreDNS runs on cp1 alone, and not all"), "{said}");
+    assert!(said.starts_with("warning: CoreDNS runs only on cp1, and not all"), "{said}");
 }
 
 /// The API goes on saying that the pods of machines without power are ready, until it has missed them for a while.
@@ -293,7 +300,10 @@ fn pods_of_machines_that_did_not_come_back_resolve_no_names() {
     });
     let status = run(&spec, &host);
     let said = record(&status, "dns").detail.expect("a warning");
-    assert!(said.contains("its pods have not reported since their machines started"), "{said}");
+    assert!(
+        said.contains("the status of the CoreDNS pods has not been updated since their nodes booted"),
+        "{said}"
+    );
     change_dns(&host, |dns| dns.dark.clear());
     host.boot();
     assert_eq!(record(&run(&spec, &host), "dns").state, StepState::Unchanged);

@@ -80,7 +80,7 @@ fn a_failed_step_is_told_with_cause_and_remedy_and_the_seed_stays() {
     assert_eq!(status.state, State::Failed);
     let text = status_told(&host);
     let failure = status.failure.unwrap();
-    assert!(text.starts_with("failed, tries again: step join: "), "{text}");
+    assert!(text.starts_with("failed, will retry: step join: "), "{text}");
     assert!(
         text.contains(" | remedy: ") && text.contains(failure.cause.split(['\n', ':']).next().unwrap()),
         "{text}"

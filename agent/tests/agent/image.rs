@@ -71,11 +71,11 @@ fn the_login_banner_names_the_node_its_image_its_state_and_where_to_look() {
         banner
     };
     banner::running(&host, &spec, None);
-    assert!(shown().contains("Kindling: w1 (worker): it is being brought up\n"), "{}", shown());
+    assert!(shown().contains("Kindling: w1 (worker): bootstrap in progress\n"), "{}", shown());
     // No cluster ever answers.
     let status = run(&spec, &host, "1.37.2-old", None);
     banner::ended(&host, &status);
-    assert!(shown().contains("Kindling: w1 (worker): FAILED in join: the API at"), "{}", shown());
+    assert!(shown().contains("Kindling: w1 (worker): FAILED in step join: the API server at"), "{}", shown());
     assert!(shown().contains("  remedy: ") && shown().contains("image 1.37.2-old\n"), "{}", shown());
 }
 
@@ -93,18 +93,23 @@ fn archives_that_come_later_are_imported_beside_all_else() {
     let again = || images(&run(&spec, &host, "1.37.2-old", None));
     again();
     host.put("/var/lib/kindling/images/later.tar", "");
-    let background = "later.tar imported in the background".to_owned();
+    let background = "importing later.tar in the background".to_owned();
     assert_eq!(again(), (StepState::Done, background.clone()));
     assert_eq!(again(), (StepState::Unchanged, background.clone()));
     host.run(&Command::new("systemctl", ["stop", UNIT])).expect("it ends");
     let (state, said) = again();
     assert_eq!(state, StepState::Unchanged);
-    assert!(said.starts_with("warning: later.tar not imported: `journalctl -u"), "{said}");
+    assert!(
+        said.starts_with(
+            "warning: failed to import later.tar; reboot to retry; with a shell on the node: `journalctl -u"
+        ),
+        "{said}"
+    );
     // Another one, and another boot.
     host.put("/var/lib/kindling/images/more.tar", "");
     assert_eq!(again().0, StepState::Done);
     host.boot();
-    assert_eq!(again(), (StepState::Done, "later.tar, more.tar imported in the background".into()));
+    assert_eq!(again(), (StepState::Done, "importing later.tar, more.tar in the background".into()));
     host.put("/var/lib/kindling/images.imported", "later.tar\nmore.tar\n");
     assert_eq!(again(), (StepState::Unchanged, String::new()));
 }

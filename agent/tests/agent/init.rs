@@ -63,7 +63,7 @@ fn what_a_cluster_has_once_is_made_by_one_of_them() {
     let (status, _) = run_told(&spec("cp2"), &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     let step = status.steps.iter().find(|step| step.id == "cluster").expect("the step");
-    assert_eq!(step.detail.as_deref(), Some("cp1 made it"));
+    assert_eq!(step.detail.as_deref(), Some("already created by cp1"));
     let inits = host.log.borrow().iter().filter(|line| line.starts_with("run kubeadm init")).count();
     assert_eq!(inits, 1);
 }
@@ -90,7 +90,7 @@ fn a_machine_that_the_others_formed_the_cluster_without_joins_it() {
     has_voted(&host, 2, "b", &theirs);
     has_voted(&host, 3, "c", &theirs);
     let failure = run(&spec, &host).failure.expect("their API does not answer");
-    assert!(failure.cause.starts_with("the cluster of cp2, cp3 exists already"), "{}", failure.cause);
+    assert!(failure.cause.starts_with("a cluster already exists on cp2, cp3"), "{}", failure.cause);
     assert!(failure.retry && !has_inited(&host));
     host.cluster_is_up.set(true);
     host.cluster.borrow_mut().members = vec![("cp2".into(), "https://10.0.0.12:2380".into())];
@@ -127,11 +127,11 @@ fn seeds_that_name_other_control_planes_form_no_cluster() {
     host.seeds_of_others.set(Some(5));
     let failure = run(&spec, &host).failure.expect("it must fail");
     assert!(
-        failure.cause.starts_with("the seed of cp2, cp3 names other machines than this one's"),
+        failure.cause.starts_with("the seed of cp2, cp3 lists different peers than this node's seed"),
         "{}",
         failure.cause
     );
-    assert!(failure.remedy.contains("seeds of one `kindling render`") && !has_inited(&host));
+    assert!(failure.remedy.contains("seeds from the same `kindling render`") && !has_inited(&host));
 }
 
 #[test]
@@ -139,8 +139,7 @@ fn silence_of_a_majority_is_waited_for_and_forms_no_cluster() {
     let (spec, host) = (spec("cp1"), machine("cp1"));
     peers_say(&host, &[Peer::Silent; 2]);
     let (status, told) = run_told(&spec, &host);
-    let said =
-        "cp2, cp3 did not say yet whether the cluster exists: no agent answers on port 6442 of cp2, cp3";
+    let said = "cannot determine whether a cluster already exists on cp2, cp3: no agent is reachable on port 6442 of cp2, cp3";
     assert!(told.0.iter().any(|line| line.contains(said)), "{:?}", told.0);
     let failure = status.failure.expect("it must fail");
     assert!(failure.cause.starts_with(said) && failure.retry, "{}", failure.cause);
@@ -161,7 +160,8 @@ fn of_two_control_planes_both_must_answer() {
     role.peers.truncate(1);
     peers_say(&host, &[Peer::Silent]);
     let failure = run(&spec, &host).failure.expect("cp2 is silent");
-    let cause = "cp2 did not say yet whether the cluster exists: no agent answers on port 6442 of cp2";
+    let cause =
+        "cannot determine whether a cluster already exists on cp2: no agent is reachable on port 6442 of cp2";
     assert!(failure.cause.starts_with(cause) && !has_inited(&host), "{}", failure.cause);
     peers_say(&host, &[Peer::Fresh]);
     assert!(run(&spec, &host).failure.is_none() && has_inited(&host));
@@ -172,7 +172,7 @@ fn an_agent_that_runs_and_gives_no_answer_is_waited_for() {
     let (spec, host) = (spec("cp1"), machine("cp1"));
     peers_say(&host, &[Peer::Fresh, Peer::Mute]);
     let failure = run(&spec, &host).failure.expect("it must fail");
-    let cause = "cp3 did not say yet whether the cluster exists: port 6442 of cp3 is open, but gives no proper answer";
+    let cause = "cannot determine whether a cluster already exists on cp3: port 6442 of cp3 is open but returns no valid response";
     assert!(failure.cause.starts_with(cause) && !has_inited(&host), "{}", failure.cause);
 }
 
@@ -188,12 +188,12 @@ fn a_peer_whose_certificate_is_refused_is_an_error_and_not_silent() {
     host.cluster.borrow_mut().other_clock = None;
     host.cluster.borrow_mut().untrusted = cp3;
     let failure = run(&spec, &host).failure.expect("it must fail");
+    assert!(failure.cause.contains("the host at 10.0.0.13:6442 does not belong to"), "{}", failure.cause);
     assert!(
-        failure.cause.contains("10.0.0.13:6442 is answered by a machine that is not of"),
+        failure.retry && failure.remedy.contains("seeds from the same `kindling render`"),
         "{}",
-        failure.cause
+        failure.remedy
     );
-    assert!(failure.retry && failure.remedy.contains("seeds of one `kindling render`"), "{}", failure.remedy);
     assert!(host.now() < Duration::from_secs(60) && !has_inited(&host));
 }
 
@@ -214,7 +214,7 @@ fn a_control_plane_with_a_new_disk_never_makes_a_second_cluster() {
     peers_say(&host, &[Peer::Member; 2]);
     let failure = run(&spec, &host).failure.expect("it must fail");
     assert!(
-        failure.cause.starts_with("the cluster of cp2, cp3 exists already, and does not answer yet"),
+        failure.cause.starts_with("a cluster already exists on cp2, cp3, but is not responding yet"),
         "{}",
         failure.cause
     );
@@ -240,7 +240,7 @@ fn one_peer_that_has_the_cluster_counts_more_than_others_that_are_new_or_off() {
     ] {
         peers_say(&host, &said);
         let failure = run(&spec, &host).failure.expect("it must fail");
-        let cause = format!("the cluster of {who} exists already");
+        let cause = format!("a cluster already exists on {who}");
         assert!(failure.cause.starts_with(&cause) && failure.retry, "{said:?}: {}", failure.cause);
     }
     assert!(!host.log.borrow().iter().any(|l| l.contains("kubeadm init")));
@@ -249,7 +249,7 @@ fn one_peer_that_has_the_cluster_counts_more_than_others_that_are_new_or_off() {
     peers_say(&host, &[Peer::Fresh, Peer::Silent, Peer::Fresh]);
     let (status, told) = run_told(&spec, &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
-    let said = "cp3 did not say yet whether the cluster exists";
+    let said = "bootstrapping the cluster without cp3 (no response yet)";
     assert!(told.0.iter().any(|line| line.contains(said)), "{:?}", told.0);
 }
 
@@ -287,8 +287,8 @@ fn a_machine_whose_formation_came_to_nothing_asks_for_an_empty_disk() {
 
     has_voted(&host, 2, "c", &vote(&[(2, "c"), (3, "d")]));
     let failure = run(&spec, &host).failure.expect("cp2 has another disk");
-    assert!(failure.cause.ends_with("can never come up: cp2 has another disk now"), "{}", failure.cause);
-    assert!(!failure.retry && failure.remedy.contains("an empty disk"), "{}", failure.remedy);
+    assert!(failure.cause.ends_with("cannot complete: the disk was replaced on cp2"), "{}", failure.cause);
+    assert!(!failure.retry && failure.remedy.contains("a new disk"), "{}", failure.remedy);
 
     host.cluster_is_up.set(true);
     host.cluster.borrow_mut().members =
@@ -296,8 +296,8 @@ fn a_machine_whose_formation_came_to_nothing_asks_for_an_empty_disk() {
     host.cluster.borrow_mut().made_by = Some("cp3".into());
     host.cluster.borrow_mut().made_with = "another".into();
     let failure = run(&spec, &host).failure.expect("it has no part in that cluster");
-    assert!(failure.cause.starts_with("cp3 formed the cluster without this machine"), "{}", failure.cause);
-    assert!(!failure.retry && failure.remedy.contains("an empty disk"), "{}", failure.remedy);
+    assert!(failure.cause.starts_with("cp3 bootstrapped the cluster without this node"), "{}", failure.cause);
+    assert!(!failure.retry && failure.remedy.contains("a new disk"), "{}", failure.remedy);
 }
 
 /// January 2020: a battery that is empty, a template that was never set.
@@ -309,7 +309,7 @@ fn nothing_is_made_by_a_clock_that_cannot_be_right() {
     host.wrong_clock.set(Some((LONG_AGO, Duration::MAX)));
     let failure = run(&spec, &host).failure.expect("it must fail");
     assert!(
-        failure.cause.contains("clock is wrong: 2020-01-01 is before the cluster's CA was made"),
+        failure.cause.contains("clock is wrong: 2020-01-01 is before the cluster CA was issued"),
         "{}",
         failure.cause
     );
@@ -329,13 +329,13 @@ fn time_servers_that_do_not_answer_are_waited_for_once() {
     host.no_time_server.set(true);
     let (status, told) = run_told(&spec, &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
-    assert!(told.0.iter().any(|l| l.contains("waiting: no time server has answered yet")), "{:?}", told.0);
+    assert!(told.0.iter().any(|l| l.contains("waiting: no NTP server has responded yet")), "{:?}", told.0);
     let clock = |status: &model::status::Status| {
         status.steps.iter().find(|step| step.id == "clock").cloned().unwrap()
     };
     assert_eq!(
         clock(&status).detail.as_deref(),
-        Some("no time server answered within 30 s: the machine's own clock counts")
+        Some("no NTP server responded within 30 s; using the local clock")
     );
     assert!(clock(&run(&spec, &host)).seconds.unwrap() < 1.0, "a second run waited again");
 }
@@ -362,9 +362,9 @@ fn an_etcd_that_recorded_nothing_before_the_power_cut_begins_anew() {
     let host = with_blank_log();
     let (status, told) = run_told(&spec("cp1"), &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
-    let said = "going over it again; removed what was cut short: ";
+    let said = "rerunning an interrupted kubeadm init; removed incomplete files: ";
     let line = told.0.iter().find(|line| line.contains(said)).expect("it says so");
-    assert!(line.ends_with("/var/lib/etcd/member (etcd had recorded nothing yet)"), "{line}");
+    assert!(line.ends_with("/var/lib/etcd/member (the etcd write-ahead log was empty)"), "{line}");
 }
 
 #[test]
@@ -380,7 +380,11 @@ fn an_etcd_that_the_others_know_and_that_lost_its_data_joins() {
     host.log.borrow_mut().clear();
     let (status, told) = run_told(&spec("cp1"), &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
-    assert!(told.0.iter().any(|line| line.ends_with("whose data is gone: joining")), "{:?}", told.0);
+    assert!(
+        told.0.iter().any(|line| line.ends_with("listed as an etcd member, but its etcd data is missing")),
+        "{:?}",
+        told.0
+    );
     assert!(!has_inited(&host), "it began a second time as the same member");
     assert_eq!(host.cluster.borrow().members.len(), 3);
     assert_eq!(run(&spec("cp1"), &host).state, State::Done, "and stays so");
@@ -400,6 +404,6 @@ fn add_ons_are_not_applied_again_by_one_that_lost_the_lease_over_it() {
         })
     }));
     let status = run(&spec("cp1"), &host);
-    assert!(format!("{status:?}").contains("lost the lease kindling-formation"), "{status:?}");
+    assert!(format!("{status:?}").contains("lost the Lease kindling-formation"), "{status:?}");
     assert_eq!(host.log.borrow().iter().filter(applies).count(), 1);
 }

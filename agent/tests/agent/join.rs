@@ -33,7 +33,11 @@ fn a_learner_whose_join_was_interrupted_gets_its_vote() {
     host.dies_before_promotion.set(true);
     let (status, told) = run_told(&spec, &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
-    assert!(told.0.iter().any(|line| line.contains("has got its vote")), "{:?}", told.0);
+    assert!(
+        told.0.iter().any(|line| line.contains("was promoted from learner to voting member")),
+        "{:?}",
+        told.0
+    );
     assert_eq!(host.cluster.borrow().learner, None);
 }
 
@@ -49,7 +53,7 @@ fn a_member_that_never_starts_is_taken_out_a_few_times_and_then_told() {
         let failure = run(&spec, &host).failure.expect("it must fail");
         failures.push(failure.retry);
         if !failure.retry {
-            assert!(failure.cause.contains("taken out again 3 times"), "{}", failure.cause);
+            assert!(failure.cause.contains("removing the etcd member 3 times"), "{}", failure.cause);
             break;
         }
         let members: Vec<_> = host.cluster.borrow().members.iter().map(|m| m.0.clone()).collect();
@@ -125,7 +129,7 @@ fn a_holder_that_was_frozen_for_longer_than_its_lease_changes_no_member() {
             assert_eq!(log[at..].iter().find(changes), None, "{why}");
         }
         if let Some(failure) = &status.failure {
-            assert!(failure.retry && failure.cause.contains("lost the lease kindling-etcd-join"), "{why}");
+            assert!(failure.retry && failure.cause.contains("lost the Lease kindling-etcd-join"), "{why}");
         }
         assert_eq!(run(&spec, &host).state, State::Done, "{why}");
         assert_eq!(host.cluster.borrow().learner, None, "{why}");
@@ -152,10 +156,10 @@ fn a_silent_api_ends_what_a_lease_guards_after_the_leases_life_alone() {
         }
     });
     assert_eq!(asked, [true, true, false]);
-    assert!(ended.expect_err("it is too old").cause.contains("the API does not say"));
+    assert!(ended.expect_err("it is too old").cause.contains("cannot confirm that this node still holds"));
     lock.keep().expect("a wait goes on");
     let error = lock.check().expect_err("the API does not answer");
-    assert!(error.retry && error.remedy.contains("another machine may go on"), "{error:?}");
+    assert!(error.retry && error.remedy.contains("another node may proceed"), "{error:?}");
     // No other machine could take the lease meanwhile.
     host.cluster_is_up.set(true);
     lock.check().expect("it is this machine's still");
@@ -236,7 +240,11 @@ fn a_kubelet_that_was_started_again_before_its_certificate_was_signed_gets_its_t
         host.unsigned.set(0);
         let (status, told) = run_told(&spec, &host);
         assert_eq!(status.state, State::Done, "{name}: {:?}", status.failure);
-        assert!(told.0.iter().any(|line| line.contains("lost its bootstrap token")), "{:?}", told.0);
+        assert!(
+            told.0.iter().any(|line| line.contains("restoring the kubelet's bootstrap kubeconfig")),
+            "{:?}",
+            told.0
+        );
         assert!(host.text("/var/lib/kubelet/pki/kubelet-client-current.pem").is_some());
         assert_eq!(host.text("/etc/kubernetes/bootstrap-kubelet.conf"), None, "the token stays");
     }
@@ -258,7 +266,7 @@ fn a_worker_waits_until_an_upgrade_has_reached_all_control_planes() {
     let failed = run(&spec, &host);
     let said = format!("{failed:?}");
     assert!(
-        said.contains("the cluster goes to 1.37.2-1, and this node joins when all control planes have it"),
+        said.contains("an upgrade to 1.37.2-1 is in progress; this node will join after all control plane nodes are upgraded"),
         "{said}"
     );
     under_way.insert("kubelets".into(), "\"v1.37.2\"".into());
@@ -276,7 +284,7 @@ fn a_control_plane_of_another_minor_version_than_the_clusters_does_not_join() {
         assert!(
             failure
                 .cause
-                .starts_with(&format!("the cluster is of Kubernetes {cluster}, this image has v1.3"))
+                .starts_with(&format!("the cluster runs Kubernetes {cluster}, but the node image has v1.3"))
                 && !failure.retry,
             "{name}: {failure:?}"
         );
@@ -309,7 +317,7 @@ fn a_lost_etcd_manifest_is_written_again_by_a_kubeadm_of_the_clusters_version_al
     // The two members have no quorum without this one, so the API is silent; the other member says its version.
     let (status, told) = run_told(&spec(name), &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
-    assert!(told.0.iter().any(|line| line.contains("its manifest was lost")), "{:?}", told.0);
+    assert!(told.0.iter().any(|line| line.contains("recreating the etcd manifest")), "{:?}", told.0);
     let manifest = host.text("/etc/kubernetes/manifests/etcd.yaml").unwrap();
     assert!(manifest.contains("cp1=https://10.0.0.11:2380,cp2=https://10.0.0.12:2380"), "{manifest}");
     assert!(manifest.contains("--initial-cluster-state=existing"), "{manifest}");
@@ -323,9 +331,9 @@ fn a_lost_etcd_manifest_is_written_again_by_a_kubeadm_of_the_clusters_version_al
         }
         let failure = run(&spec(name), &host).failure.expect("it must fail");
         let cause = if members == 3 {
-            "the cluster is of Kubernetes v1.37.2"
+            "the cluster runs Kubernetes v1.37.2"
         } else {
-            "the other etcd members are of version 3.7"
+            "the other etcd members run version 3.7"
         };
         assert!(failure.cause.starts_with(cause) && !failure.retry, "{failure:?}");
         assert_eq!(host.text("/etc/kubernetes/manifests/etcd.yaml"), None);
@@ -354,7 +362,10 @@ fn tokens_that_are_not_made_yet_are_no_fault_of_the_seed() {
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     let waits: Vec<_> = told.0.iter().filter(|line| line.contains("token")).collect();
     assert_eq!(waits.len(), 1, "{waits:?}");
-    assert!(waits[0].ends_with("answers; `kubeadm init` has not made its bootstrap tokens yet"), "{waits:?}");
+    assert!(
+        waits[0].ends_with("is reachable, but `kubeadm init` has not created the bootstrap tokens yet"),
+        "{waits:?}"
+    );
 }
 
 /// The seed was rendered by secrets whose token has expired since, or is good for long.
@@ -374,9 +385,12 @@ fn a_token_that_expired_is_told_with_its_end_and_the_way_to_a_new_one() {
     let failure = run(&with_token_until(&host, -3600), &host).failure.expect("it must fail");
     let cause = &failure.cause;
     assert_eq!(failure.step, "join");
-    assert!(cause.contains("of this seed expired at 2030-03-17T"), "{cause}");
     assert!(
-        failure.remedy.starts_with("`kindling render --node w1` on the workstation"),
+        cause.contains("this seed's bootstrap token ") && cause.contains(" expired at 2030-03-17T"),
+        "{cause}"
+    );
+    assert!(
+        failure.remedy.starts_with("run `kindling render --node w1` on the workstation"),
         "{}",
         failure.remedy
     );
@@ -399,10 +413,11 @@ fn a_join_that_was_interrupted_goes_on_with_the_token_of_a_fresh_seed() {
     host.cluster.borrow_mut().token_is_unknown = true;
     let second = run(&spec, &host).failure.expect("it must fail");
     assert!(
-        second.cause.starts_with("the bootstrap token ") && second.cause.contains("does not know it"),
+        second.cause.starts_with("this seed's bootstrap token ")
+            && second.cause.contains("is no longer accepted"),
         "{second:?}"
     );
-    assert!(second.remedy.starts_with("`kindling render --node cp2`"), "{second:?}");
+    assert!(second.remedy.starts_with("run `kindling render --node cp2`"), "{second:?}");
     host.cluster.borrow_mut().token_is_unknown = false;
     let model::role::Role::ControlPlane(role) = &mut spec.role else { panic!("cp2 is a control plane") };
     role.kubernetes.token = "fresh1.0123456789abcdef".parse().expect("a token");
@@ -416,7 +431,7 @@ fn a_token_that_was_removed_may_be_made_again() {
     let host = machine("w1");
     host.cluster.borrow_mut().token_is_unknown = true;
     let failure = run(&with_token_until(&host, 3600), &host).failure.expect("it must fail");
-    assert!(failure.cause.contains("which would live until") && failure.retry, "{failure:?}");
+    assert!(failure.cause.contains("(valid until") && failure.retry, "{failure:?}");
     host.cluster.borrow_mut().token_is_unknown = false;
     assert_eq!(run(&with_token_until(&host, 3600), &host).state, State::Done);
 }
@@ -429,6 +444,6 @@ fn a_worker_whose_endpoint_is_silent_is_told_to_look_there() {
     host.boot();
     host.cluster_is_up.set(false);
     let failure = run(&spec, &host).failure.expect("it must fail");
-    assert!(failure.cause.starts_with("the API at 10.0.0.10:8443 does not answer"), "{failure:?}");
-    assert!(failure.remedy.contains("check that this machine reaches the endpoint"), "{failure:?}");
+    assert!(failure.cause.starts_with("the API server at 10.0.0.10:8443 is unreachable"), "{failure:?}");
+    assert!(failure.remedy.contains("check that this node can reach the endpoint"), "{failure:?}");
 }

@@ -32,43 +32,42 @@ const CHANGES: [(&str, Change, &str); 8] = [
     (
         "w1",
         |spec| spec.name = "w9".parse().unwrap(),
-        "the node's name was w1 when this node joined, and is w9 now",
+        "the node's name has changed from w1 to w9 since this node joined",
     ),
     (
         "cp2",
         |spec| spec.network.address = "10.0.0.19/24".parse().unwrap(),
-        "the node's address was 10.0.0.12 when this node joined, and is 10.0.0.19 now",
+        "the node's address has changed from 10.0.0.12 to 10.0.0.19 since this node joined",
     ),
     (
         "cp1",
         |spec| kubernetes(spec).unwrap().networking.pods = "10.200.0.0/16".parse().unwrap(),
-        "the pod network was 10.244.0.0/16 when this node joined, and is 10.200.0.0/16 now",
+        "the pod CIDR has changed from 10.244.0.0/16 to 10.200.0.0/16 since this node joined",
     ),
     (
         "cp2",
         |spec| kubernetes(spec).unwrap().networking.services = "10.100.0.0/16".parse().unwrap(),
-        "the service network was 10.96.0.0/12 when this node joined, and is 10.100.0.0/16 now",
+        "the service CIDR has changed from 10.96.0.0/12 to 10.100.0.0/16 since this node joined",
     ),
     (
         "w1",
         |spec| kubernetes(spec).unwrap().networking.dns_domain = "kang.test".parse().unwrap(),
-        "the cluster's DNS domain was cluster.local when this node joined, and is kang.test now",
+        "the cluster's DNS domain has changed from cluster.local to kang.test since this node joined",
     ),
     (
         "xcp2",
         |spec| spec.endpoint.port = 7443,
-        "the endpoint was kubeapi.test:6443 when this node joined, and is kubeapi.test:7443 now",
+        "the endpoint has changed from kubeapi.test:6443 to kubeapi.test:7443 since this node joined",
     ),
     (
         "w1",
         |spec| kubernetes(spec).unwrap().runtime = RuntimeName::Crio,
-        "the container runtime's socket was unix:///run/containerd/containerd.sock when this node joined, \
-         and is unix:///run/crio/crio.sock now",
+        "the container runtime's socket has changed from unix:///run/containerd/containerd.sock to unix:///run/crio/crio.sock since this node joined",
     ),
     (
         "etcd1",
         |spec| spec.network.address = "10.0.0.49/24".parse().unwrap(),
-        "the node's address was 10.0.0.41 when this node joined, and is 10.0.0.49 now",
+        "the node's address has changed from 10.0.0.41 to 10.0.0.49 since this node joined",
     ),
 ];
 
@@ -83,7 +82,7 @@ fn what_a_node_joined_with_is_refused_by_name_when_it_changes_and_nothing_is_wri
         let failure = run(&new, &host).failure.unwrap_or_else(|| panic!("{cause}"));
         assert_eq!(failure.step, "preflight", "{failure:?}");
         assert!(failure.cause.split("; ").any(|part| part == cause), "{failure:?}");
-        assert!(!failure.retry && failure.remedy.contains("put the old value back"), "{failure:?}");
+        assert!(!failure.retry && failure.remedy.contains("restore the previous value"), "{failure:?}");
         assert!(files(&host) == before, "{cause}");
 
         let status = run(&old, &host);
@@ -105,7 +104,7 @@ fn a_machine_keeps_its_role_and_is_a_node_as_before_when_it_has_it_again() {
         (new.name, new.network, new.hosts) = (spec.name.clone(), spec.network.clone(), spec.hosts.clone());
         let failure = run(&new, &host).failure.expect("it has another role");
         let cause =
-            format!("the node's role was {was} when this node joined, and is {} now", new.role_name());
+            format!("the node's role has changed from {was} to {} since this node joined", new.role_name());
         assert!(failure.cause.starts_with(&cause) && !failure.retry, "{failure:?}");
 
         let status = run(&spec, &host);
@@ -157,7 +156,10 @@ fn a_node_without_the_record_gets_it_at_its_next_good_run_and_not_before() {
         host.cluster_is_up.set(true);
         assert_eq!(run(&old, &host).state, State::Done, "{forget}: a run that failed has recorded nothing");
         let failure = run(&new, &host).failure.expect("it is recorded now");
-        assert!(failure.cause.starts_with("the pod network was 10.244.0.0/16"), "{forget}: {failure:?}");
+        assert!(
+            failure.cause.starts_with("the pod CIDR has changed from 10.244.0.0/16"),
+            "{forget}: {failure:?}"
+        );
         assert_eq!(run(&old, &host).state, State::Done, "{forget}");
     }
 }

@@ -17,22 +17,22 @@ use node::system::facts::{Disk, Facts};
 
 #[test]
 fn a_machine_of_an_external_etcd_refuses_an_image_whose_etcd_is_too_old_or_missing() {
-    const NONE: &str = "this image has no etcd that runs";
+    const NONE: &str = "etcd is missing from the node image or cannot be run";
     for (node, etcd, cause) in [
         (
             "etcd1@v1.32.3",
             "3.5.9",
-            "this image has etcd 3.5.9: kubeadm v1.32.3 takes an external etcd from 3.5.11 on",
+            "the node image has etcd 3.5.9, but kubeadm v1.32.3 requires external etcd 3.5.11 or later",
         ),
         (
             "etcd1@v1.34.0",
             "3.5.16",
-            "this image has etcd 3.5.16: kubeadm v1.34.0 takes an external etcd from 3.5.21 on",
+            "the node image has etcd 3.5.16, but kubeadm v1.34.0 requires external etcd 3.5.21 or later",
         ),
         (
             "etcd1@v1.37.2",
             "3.5.16",
-            "this image has etcd 3.5.16: kubeadm v1.37.2 takes an external etcd from 3.5.24 on",
+            "the node image has etcd 3.5.16, but kubeadm v1.37.2 requires external etcd 3.5.24 or later",
         ),
         ("etcd1", "", NONE),
     ] {
@@ -69,7 +69,9 @@ fn preflight_names_everything_at_once_and_nothing_is_changed() {
     let before = host.outcome();
     let status = apply(&spec, &facts, &plan(&spec, &facts), &host, &mut Told::default());
     let failure = status.failure.expect("it must fail");
-    for part in ["10.0.0.11", "machine-id", "ufw", "1 CPU", "900 MiB", "v1.31.0", "port 6443", "port 10250"] {
+    for part in
+        ["10.0.0.11", "machine-id", "ufw", "CPUs: found 1,", "900 MiB", "v1.31.0", "port 6443", "port 10250"]
+    {
         assert!(failure.cause.contains(part), "{part} is not in: {}", failure.cause);
     }
     assert!(!failure.retry);
@@ -95,7 +97,7 @@ fn another_minor_version_is_a_warning_where_the_machine_has_joined_and_refused_w
         let failure = boot(&host).failure.expect("it has not joined");
         assert_eq!(
             failure.cause,
-            format!("this image has kubeadm {image}, the cluster file says Kubernetes v1.36.3")
+            format!("the node image has kubeadm {image}, but the cluster file specifies Kubernetes v1.36.3")
         );
         assert!(!failure.retry && failure.remedy.contains("render again"), "{failure:?}");
 
@@ -106,7 +108,7 @@ fn another_minor_version_is_a_warning_where_the_machine_has_joined_and_refused_w
         let status = boot(&host);
         assert_eq!(status.state, State::Done, "{node} {image}: {:?}", status.failure);
         let remark = status.steps[0].detail.clone().unwrap_or_default();
-        assert!(remark.contains(&format!("Kubernetes {image}, the cluster's is v1.36.3")), "{remark}");
+        assert!(remark.contains(&format!("Kubernetes {image}, but the cluster runs v1.36.3")), "{remark}");
         assert!(remark.contains(word), "{remark}");
     }
     // Two are too many for a kubelet beside these API servers, or for the way back.
@@ -139,7 +141,7 @@ fn cgroup_v1_is_the_hosts_in_a_system_container_and_refused_elsewhere() {
     let findings = preflight::check(&spec, &updated);
     let refusal = findings.iter().find(|finding| finding.weight == Weight::Lasting);
     assert!(
-        refusal.is_some_and(|finding| finding.message.contains("kubelet v1.35.4 refuses")),
+        refusal.is_some_and(|finding| finding.message.contains("kubelet v1.35.4 does not support")),
         "{findings:?}"
     );
 }
@@ -148,9 +150,13 @@ fn cgroup_v1_is_the_hosts_in_a_system_container_and_refused_elsewhere() {
 fn a_runtime_that_this_image_cannot_run_is_refused_with_the_reason() {
     let host = machine("w1");
     for (runtime, have, says) in [
-        (RuntimeName::Docker, Facts::default(), "this image has no docker"),
-        (RuntimeName::Docker, Facts { docker: true, ..Facts::default() }, "this image has no cri-dockerd"),
-        (RuntimeName::Crio, Facts::default(), "this image has no CRI-O"),
+        (RuntimeName::Docker, Facts::default(), "Docker is missing from the node image"),
+        (
+            RuntimeName::Docker,
+            Facts { docker: true, ..Facts::default() },
+            "cri-dockerd is missing from the node image",
+        ),
+        (RuntimeName::Crio, Facts::default(), "CRI-O is missing from the node image"),
     ] {
         let spec = with_runtime("w1", runtime);
         let facts = Facts { docker: have.docker, cri_dockerd: have.cri_dockerd, ..facts(&spec, &host) };
@@ -169,7 +175,7 @@ fn a_port_that_another_program_holds_is_refused_with_who_needs_it() {
         ("cp1", 10256, Some("kube-proxy")),
         ("cp1", 30080, Some("NodePort services")),
         ("cp1", 2381, Some("etcd")),
-        ("cp1", 8888, Some("the proxy's own page")),
+        ("cp1", 8888, Some("the proxy's stats page")),
         ("xcp1", 2379, None),
         ("w1", 10248, Some("the kubelet")),
         ("w1", 6443, None),
@@ -181,8 +187,10 @@ fn a_port_that_another_program_holds_is_refused_with_who_needs_it() {
         let facts = Facts { listening: [port].into(), ..facts(&spec, &host) };
         let messages: Vec<String> =
             preflight::check(&spec, &facts).into_iter().map(|finding| finding.message).collect();
-        let expected: Vec<String> =
-            who.iter().map(|who| format!("port {port} is in use, {who} needs it")).collect();
+        let expected: Vec<String> = who
+            .iter()
+            .map(|who| format!("port {port} is already in use, but is required by {who}"))
+            .collect();
         assert_eq!(messages, expected, "{node}");
     }
 }
@@ -193,14 +201,16 @@ fn a_disk_is_too_full_by_the_thresholds_that_its_kubelet_has() {
         (
             14,
             "",
-            Some("only 14 % of the disk is free: the kubelet removes images below 15 % and pods below 10 %"),
+            Some(
+                "low disk space: only 14 % is free; the kubelet removes images below 15 % and pods below 10 %",
+            ),
         ),
         (15, "", None),
         (14, "imageGCHighThresholdPercent = 95\nevictionHard = { \"nodefs.available\" = \"3%\" }", None),
         (
             20,
             "evictionHard = { \"imagefs.available\" = \"25%\" }",
-            Some("only 20 % of the disk is free: the kubelet removes images below 25 %"),
+            Some("low disk space: only 20 % is free; the kubelet removes images below 25 %"),
         ),
     ] {
         let text = role_text("w1") + "[kubelet]\n" + settings;
@@ -244,7 +254,7 @@ fn a_login_that_docker_does_not_bring_is_refused_where_the_images_are_not_baked_
         kubernetes(&mut spec).unwrap().registries = vec![registry_with_login("harbor.test")];
         let found = preflight::check(&spec, &facts);
         let message = found.first().map_or("", |finding| finding.message.as_str());
-        assert_eq!(message.split_once(" does not have ").map_or("", |(_, list)| list), lacks, "{node}");
+        assert_eq!(message.split_once(" are not preloaded: ").map_or("", |(_, list)| list), lacks, "{node}");
         assert!(found.iter().all(|finding| finding.weight == Weight::Lasting), "{found:?}");
         for later in [Facts { joined: true, ..facts.clone() }, Facts { has_archives: true, ..facts }] {
             assert_eq!(preflight::check(&spec, &later), [], "{node}");

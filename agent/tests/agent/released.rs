@@ -69,7 +69,10 @@ fn a_node_of_a_release_does_not_join_again_and_can_roll_back() {
                 let status = run(&spec, &host);
                 assert_eq!(status.state, State::Done, "{release} {node}: {:?}", status.failure);
                 let log = host.log.take();
-                assert!(!log.iter().any(|line| line.starts_with("kubeadm ")), "{release} {node}: {log:?}");
+                assert!(
+                    !log.iter().any(|line| line.starts_with("run kubeadm ")),
+                    "{release} {node}: {log:?}"
+                );
                 assert_eq!(join_steps(&status), join_steps(&record), "{release} {node}");
             }
         }
@@ -95,7 +98,12 @@ impl Reader for RecordedUpgrade {
             "/api/v1/namespaces/kube-public/configmaps/kindling-upgrade" => "kube-public",
             _ => panic!("the release stored nothing at {path}"),
         };
-        Ok(fixture(&format!("121c2fb/upgrade/{name}.json")))
+        let mut response = parsed(&fixture(&format!("121c2fb/upgrade/{name}.json")));
+        // The recorded Nodes omit the UID, which the API server always returns.
+        for node in response.get_mut("items").and_then(Value::as_array_mut).into_iter().flatten() {
+            node["metadata"]["uid"] = node["metadata"]["name"].clone();
+        }
+        Ok(response.to_string())
     }
 }
 

@@ -107,7 +107,7 @@ fn an_etcd_manifest_is_not_written_again_where_the_members_data_is_gone() {
     host.disk.borrow_mut().files.retain(|path, _| !path.starts_with("/var/lib/etcd"));
     host.boot();
     let failure = run(&spec, &host).failure.expect("it must not go on");
-    assert!(!failure.retry && failure.cause.contains("the data of this etcd member is gone"), "{failure:?}");
+    assert!(!failure.retry && failure.cause.contains("this etcd member's data is missing"), "{failure:?}");
     assert_eq!(host.text("/etc/kubernetes/manifests/etcd.yaml").as_deref(), Some(""));
 }
 
@@ -124,8 +124,11 @@ fn a_worker_asks_for_the_seed_that_it_needs_and_joins_again_with_it() {
             NodeSpec::parse(Source::new("role.toml", text)).unwrap_or_else(|e| panic!("{e}")).0
         };
         let failure = run(&here(&host), &host).failure.unwrap_or_else(|| panic!("{path}"));
-        assert!(failure.cause.starts_with(&format!("{path} is gone or was cut short")), "{failure:?}");
-        assert!(!failure.retry && failure.remedy.starts_with("`kindling render --node w1`"), "{failure:?}");
+        assert!(failure.cause.starts_with(&format!("{path} is missing or truncated")), "{failure:?}");
+        assert!(
+            !failure.retry && failure.remedy.starts_with("run `kindling render --node w1`"),
+            "{failure:?}"
+        );
         cloud_init(&host, "w1");
         let status = run(&here(&host), &host);
         assert_eq!(status.state, State::Done, "{path}: {:?}", status.failure);

@@ -188,7 +188,7 @@ fn plan_promises_pinned_images_only_for_containerd() {
         let steps = plan(&spec, &facts(&spec, &machine("w1")));
         steps.into_iter().find(|step| step.id == "images").map(|step| step.title)
     };
-    assert_eq!(title(RuntimeName::Containerd).as_deref(), Some("preloaded images pinned"));
-    assert!(title(RuntimeName::Docker).is_some_and(|title| title.contains("docker does not pin")));
+    assert_eq!(title(RuntimeName::Containerd).as_deref(), Some("pin the preloaded images"));
+    assert!(title(RuntimeName::Docker).is_some_and(|title| title.contains("Docker does not pin")));
     assert_eq!(title(RuntimeName::Crio), None);
 }

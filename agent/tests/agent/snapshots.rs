@@ -104,7 +104,11 @@ fn a_full_disk_costs_old_snapshots_and_never_the_newest() {
     assert_eq!(all(&host).expect("they can be read"), [taken[2].clone(), newest.clone()]);
     host.free.set(2_500_000_000);
     let error = take(&host, 5).expect_err("there is no room");
-    assert!(error.retry && error.cause.starts_with("/var has 2384 MiB free, and 2931 are needed"), "{error}");
+    assert!(
+        error.retry
+            && error.cause.starts_with("not enough disk space: /var has 2384 MiB free but needs 2931 MiB"),
+        "{error}"
+    );
     assert_eq!(all(&host).expect("they can be read"), [newest]);
 }
 
@@ -117,7 +121,7 @@ fn the_keys_by_which_it_is_encrypted_are_kept_with_it() {
     role.arguments.api_server_args.insert("encryption-provider-config".into(), keys.into());
     let taking = Snapshotter { host: &host, spec: &spec };
     let error = taking.take().expect_err("the keys are not there");
-    assert!(error.cause.starts_with(keys), "{error}");
+    assert!(error.cause.starts_with(&format!("encryption configuration {keys} does not exist")), "{error}");
     assert!(all(&host).expect("they can be read").is_empty());
     assert_eq!(files(&host), Vec::<String>::new(), "half of a snapshot stays");
     host.put(keys, "secretbox");
@@ -217,13 +221,13 @@ fn nothing_is_changed_while_another_control_plane_is_on_or_the_snapshot_is_not_w
     let before = host.disk.borrow().clone();
     host.cluster_is_up.set(true);
     let error = restore(&host, &snapshot.folder).expect_err("others are on");
-    assert!(error.cause.starts_with("10.0.0.12, 10.0.0.13 is still on") && !error.retry, "{error}");
+    assert!(error.cause.ends_with("is still running on 10.0.0.12, 10.0.0.13") && !error.retry, "{error}");
     host.cluster_is_up.set(false);
     host.put("/root/cut.db", "half of a snapsh");
     let error = restore(&host, Path::new("/root/cut.db")).expect_err("it is half of one");
-    assert!(error.cause.starts_with("/root/cut.db is not a whole snapshot"), "{error}");
+    assert!(error.cause.starts_with("/root/cut.db is not a valid etcd snapshot"), "{error}");
     let error = restore(&host, Path::new("/root/none.db")).expect_err("it is not there");
-    assert_eq!(error.cause, "/root/none.db is not there");
+    assert_eq!(error.cause, "snapshot /root/none.db does not exist");
     host.disk.borrow_mut().files.remove(Path::new("/root/cut.db"));
     assert!(*host.disk.borrow() == before, "it changed the disk");
 }
@@ -233,7 +237,7 @@ fn a_snapshot_of_a_newer_kubernetes_is_refused() {
     let (host, snapshot) = after_a_snapshot();
     let restore = Restore { host: &host, spec: &spec("cp1@v1.36.3"), snapshot: &snapshot.folder };
     let error = restore.run(&mut |_| {}).expect_err("it is newer");
-    assert!(error.cause.contains("is of Kubernetes v1.37"), "{error}");
+    assert!(error.cause.contains("was taken with Kubernetes v1.37"), "{error}");
     assert_eq!(host.text(ETCD_MEMBER).as_deref(), Some("what came later"));
 }
 
@@ -305,5 +309,5 @@ fn a_machine_that_its_cluster_left_behind_says_so() {
     check(&host).expect("the others know it");
     host.cluster.borrow_mut().members = vec![("cp2".into(), "https://10.0.0.12:2380".into())];
     let error = check(&host).expect_err("cp2 does not know it");
-    assert!(!error.retry && error.cause.starts_with("the cluster went on without this machine"), "{error}");
+    assert!(!error.retry && error.cause.starts_with("this node has stale etcd data"), "{error}");
 }

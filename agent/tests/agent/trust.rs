@@ -45,7 +45,7 @@ fn a_clock_that_is_years_wrong_is_no_other_cluster_and_an_ended_certificate_no_w
         assert!(matches!(error, KubeError::Clock { .. }), "{name:?}, made in a year: {error}");
         let made = now - 3 * YEAR;
         let address = server(&ca, made);
-        let ended = format!("the certificate of {address} ended on {}", (made + YEAR).date());
+        let ended = format!("the certificate of {address} expired on {}", (made + YEAR).date());
         assert_eq!(asked(&ca, address, name).to_string(), ended);
         // Such a clock is after the end of the cluster's CA, too.
         let old = authority("kubernetes", now - 12 * YEAR).unwrap();

@@ -197,7 +197,7 @@ fn no_control_plane_goes_back_once_all_of_etcd_has_the_next_version() {
     give_of(&host, "b", Task::Kubeadm);
     follow(&host, "cp1", &way_back(&upgrade_spec));
     let failed = report(&host).failed.expect("it is refused");
-    assert!(failed.contains("all members of etcd have had 3.7"), "{failed}");
+    assert!(failed.contains("all etcd members have already run version 3.7"), "{failed}");
     assert_eq!(state(), before);
 }
 
@@ -267,7 +267,7 @@ fn an_update_without_the_patch_that_an_external_etcd_needs_is_not_staged() {
     host.etcd_version.replace("3.6.8".into());
     machine_follows(&host, "etcd1", upgrade_spec(), Task::Stage);
     let report = host.text(UPGRADE_REPORT).expect("a report");
-    assert!(report.contains("the update has no etcd_3.6.11"), "{report}");
+    assert!(report.contains("the update does not contain etcd_3.6.11"), "{report}");
     assert!(host.list(STAGED.as_ref()).expect("no folder").is_empty());
 }
 
@@ -335,7 +335,7 @@ fn another_image_than_the_operator_saw_is_refused_and_leaves_nothing() {
     give(&host, Task::Stage);
     assert!(!follow(&host, "w1", &upgrade_spec));
     let failed = report(&host).failed.expect("it is refused");
-    assert!(failed.contains("is not what was there when the upgrade began"), "{failed}");
+    assert!(failed.contains("has changed since the upgrade started"), "{failed}");
     assert!(host.list(STAGED.as_ref()).expect("no folder").is_empty());
 }
 
@@ -360,7 +360,7 @@ fn kubeadm_is_retried_only_after_a_failed_health_check_or_a_lost_connection() {
 #[test]
 fn nothing_begins_that_would_fill_the_disk() {
     for (task, free, cause) in
-        [(Task::Stage, 12, "for the image"), (Task::Kubeadm, 2, "for kubeadm's copies")]
+        [(Task::Stage, 12, "for the image"), (Task::Kubeadm, 2, "for kubeadm's backups")]
     {
         let (host, upgrade_spec) = (node("cp1"), upgrade_spec());
         if task == Task::Kubeadm {
@@ -373,7 +373,7 @@ fn nothing_begins_that_would_fill_the_disk() {
         give(&host, task);
         follow(&host, "cp1", &upgrade_spec);
         let failed = report(&host).failed.expect("there is no room");
-        assert!(failed.contains(cause) && failed.contains("free space in /var"), "{failed}");
+        assert!(failed.contains(cause) && failed.contains("free up space in /var"), "{failed}");
         assert_eq!(state(), before);
     }
 }
@@ -386,7 +386,7 @@ fn an_image_that_turns_out_too_large_is_removed_again() {
     give(&host, Task::Stage);
     follow(&host, "w1", &upgrade_spec);
     let failed = report(&host).failed.expect("there is no room");
-    assert!(failed.contains("for more of the image"), "{failed}");
+    assert!(failed.contains("for the next part of the image"), "{failed}");
     assert_eq!(host.list(ARCHIVES.as_ref()).expect("a list"), ["operators.tar"]);
 }
 
@@ -399,9 +399,9 @@ fn a_node_that_runs_the_old_image_again_says_so_once_and_tries_anew_when_it_is_r
     host.boot();
     assert!(!follow(&host, "w1", &upgrade_spec));
     let failed = report(&host).failed.expect("it fell back");
-    assert!(failed.contains("was left again"), "{failed}");
+    assert!(failed.contains("was rolled back automatically"), "{failed}");
     upgrade_spec.attempt = 2;
-    assert!(follow(&host, "w1", &upgrade_spec), "it starts with the new image again");
+    assert!(follow(&host, "w1", &upgrade_spec), "retrying the reboot into the new image");
 }
 
 #[test]

@@ -28,7 +28,11 @@ use workstation::help::schema;
 
 /// Blocks that cannot be checked: document, first line, why.
 const UNCHECKED: [(&str, &str, &str); 3] = [
-    ("docs/vsphere.md", "kang-master1: poweredOn: done in 64 s", "what `tests/hypervisor/vsphere` has govc say"),
+    (
+        "docs/vsphere.md",
+        "kang-master1: poweredOn: done in 64 s",
+        "what `tests/hypervisor/vsphere` has govc say",
+    ),
     ("CONTRIBUTING.md", "The crates, from the top down:", "`tools/house` compares it"),
     ("docs/nodes.md", "Kubernetes v1.37.2 at 10.0.0.10:6443", "tests/files/survey.rs compares it"),
 ];

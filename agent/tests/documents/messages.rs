@@ -5,7 +5,10 @@ use std::path::Path;
 
 use crate::json::root;
 
-/// A message that the code no longer prints must leave the document. Words in capitals stand for what differs.
+/// Words in capitals that are part of a message. All others are placeholders.
+const ACRONYMS: [&str; 8] = ["API", "CA", "DNS", "HTTP", "TLS", "VIP", "VRID", "VRRP"];
+
+/// Every listed message must occur literally in the source, apart from its placeholders.
 #[test]
 fn every_message_of_troubleshooting_is_said_by_the_code() {
     fn collect(folder: &Path, text: &mut String) {
@@ -34,12 +37,10 @@ fn every_message_of_troubleshooting_is_said_by_the_code() {
             if !capitals.is_empty()
                 && placeholder(&capitals)
                 && capitals.bytes().all(|b| b.is_ascii_uppercase())
+                && !ACRONYMS.contains(&capitals)
             {
-                // CPU and TWO CLUSTERS under one CA are said so
-                if !["CPU", "TWO", "CLUSTERS", "CA", "CA:", "VRID", "VRRP"].contains(&capitals) {
-                    parts.push(String::new());
-                    continue;
-                }
+                parts.push(String::new());
+                continue;
             }
             let part = parts.last_mut().unwrap();
             if !part.is_empty() {

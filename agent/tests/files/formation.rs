@@ -85,7 +85,7 @@ fn machines_whose_clocks_differ_are_brought_together_by_their_boot() {
     let document = recorded("vip", Align::Boot);
     let kernels: Vec<Option<f64>> = document.nodes.iter().map(|n| n.runs[0].kernel).collect();
     assert!(kernels[0].is_some() && kernels[0] == kernels[1], "{kernels:?}");
-    assert!(document.notes[0].starts_with("Times are from the start of each machine's kernel"));
+    assert!(document.notes[0].starts_with("Times are relative to each node's kernel start"));
 }
 
 #[test]

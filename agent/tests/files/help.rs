@@ -66,8 +66,8 @@ fn what_was_meant_is_guessed_everywhere() {
         (&scratch, &["rendre"], 2, "'render'"),
         (&scratch, &["render", "--target", "vshpere"], 2, "'vsphere'"),
         (&scratch, &["secrets", "rotat"], 2, "'rotate'"),
-        (&typo, &["check", "cluster.toml"], 78, "did you mean `load-balancer`? write "),
-        (&typo, &["check", "cluster.toml"], 78, "did you mean `worker`? write "),
+        (&typo, &["check", "cluster.toml"], 78, "did you mean `load-balancer`? set `by` to "),
+        (&typo, &["check", "cluster.toml"], 78, "did you mean `worker`? specify "),
         (&typo, &["check", "cluster.toml"], 78, "did you mean `gateway`?"),
     ] {
         let output = kindling(&folder.0, args);

@@ -135,7 +135,7 @@ fn a_seed_that_guestinfo_cannot_hold_is_refused_with_a_way_out() {
     let mut cluster = lecture("");
     cluster.registries[0].ca = Some(REAL.ca.certificate.repeat(50).parse().unwrap());
     let error = hypervisor::outputs(&cluster, &dummies(), None, Target::Vsphere).err().unwrap().to_string();
-    assert!(error.contains("guestinfo.userdata of ") && error.contains("remedy: "), "{error}");
+    assert!(error.contains("guestinfo.userdata for ") && error.contains("remedy: "), "{error}");
 }
 
 #[test]

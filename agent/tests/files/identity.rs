@@ -244,7 +244,7 @@ fn endpoint_that_closes_is_no_cluster_and_one_that_stalls_is_refused() {
 #[test]
 fn lost_secrets_lead_to_the_backup_and_not_to_new_secrets() {
     let workstation = Workstation::rendered();
-    let remedy = "remedy: restore it from a backup";
+    let remedy = "remedy: restore the secrets file from a backup";
     workstation.0.write("secrets.toml", "");
     workstation.refuses(&["render"], remedy);
     fs::remove_file(workstation.0.path("secrets.toml")).unwrap();
@@ -252,13 +252,13 @@ fn lost_secrets_lead_to_the_backup_and_not_to_new_secrets() {
     assert!(!text.contains("kindling new"), "{text}");
     workstation.refuses(&["new"], "kindling secrets recover");
     fs::remove_file(workstation.0.path("cluster.toml")).unwrap();
-    workstation.refuses(&["new"], "holds the seeds of an existing cluster");
+    workstation.refuses(&["new"], "contains the seeds of an existing cluster");
 }
 
 #[test]
 fn secrets_are_recovered_from_every_form_of_a_control_plane_seed() {
     let workstation = Workstation::rendered();
-    workstation.refuses(&["secrets", "recover"], "secrets.toml is there already");
+    workstation.refuses(&["secrets", "recover"], "secrets.toml already exists");
     for from in
         ["", "cp1", "cp1/role.toml", "cp1/user-data", "cp1/seed.img", "vsphere/cp1/guestinfo.userdata"]
     {
@@ -291,7 +291,7 @@ fn recover_reads_a_pki_directory_and_can_encrypt() {
     }
     workstation.0.write("pki/sa.pub", &OLD.service_account.public);
     let recover = ["secrets", "recover", "--from", "pki"];
-    workstation.refuses(&recover, "pki has no usable sa_key");
+    workstation.refuses(&recover, "pki contains no valid `sa_key`");
     workstation.0.write("pki/sa.key", NEW.service_account.key.expose());
     workstation.refuses(&recover, "the recovered secrets are invalid");
     workstation.0.write("pki/sa.key", OLD.service_account.key.expose());
@@ -309,7 +309,7 @@ fn recover_reads_a_pki_directory_and_can_encrypt() {
 fn recover_refuses_seeds_without_keys_and_seeds_of_two_clusters() {
     let (workstation, other) = (Workstation::rendered(), Workstation::new(CLOSED_PORT, &NEW));
     fs::remove_file(workstation.0.path("secrets.toml")).unwrap();
-    workstation.refuses(&["secrets", "recover", "--from", "seeds/w1"], "seeds/w1 has no usable ca_key");
+    workstation.refuses(&["secrets", "recover", "--from", "seeds/w1"], "seeds/w1 contains no valid `ca_key`");
     other.succeeds(&["render"]);
     fs::rename(other.0.path("seeds/cp1"), workstation.0.path("seeds/cp2")).unwrap();
     workstation.refuses(&["secrets", "recover"], "belong to different clusters");

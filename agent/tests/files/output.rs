@@ -81,6 +81,6 @@ fn an_ordinary_user_who_may_not_read_the_record_is_told_so() {
         command.args(["--mount", "sh", "-c", inside, env!("CARGO_BIN_EXE_kindling")]).output().unwrap();
     let told = String::from_utf8_lossy(&ended.stderr).into_owned();
     assert!(told.starts_with("kindling: cannot read /var/lib/kindling/status.json: "), "{told}");
-    assert!(told.ends_with("run it as root\n"), "{told}");
+    assert!(told.ends_with("run the command as root\n"), "{told}");
     assert_eq!(ended.status.code(), Some(1));
 }

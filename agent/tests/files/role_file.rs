@@ -45,8 +45,8 @@ fn a_good_one_is_read_back_whole() {
 fn missing() {
     assert_eq!(
         report("missing", None, 0),
-        "DIR/role.toml:1:1: error: there is no role file, so this machine does not know what to become\n  \
-         remedy: boot it with a seed made by `kindling render`; `cloud-init status --long` says whether a seed was found"
+        "DIR/role.toml:1:1: error: the role file does not exist, so this node cannot be configured\n  \
+         remedy: boot the node with a seed from `kindling render`; to check whether a seed was found, with a shell on the node: `cloud-init status --long`"
     );
 }
 
@@ -54,7 +54,7 @@ fn missing() {
 fn empty() {
     assert_eq!(
         report("empty", Some("\n"), 0o600),
-        "DIR/role.toml:1:1: error: the file is empty\n  remedy: write it anew with `kindling new` or `kindling render`"
+        "DIR/role.toml:1:1: error: the file is empty\n  remedy: recreate the file with `kindling new` or `kindling render`"
     );
 }
 
@@ -97,8 +97,8 @@ fn a_role_file_is_told_from_a_cluster_file() {
 
 #[test]
 fn readable_by_the_group() {
-    let open = "DIR/role.toml:1:1: error: its mode is 0640: others than its owner can read secrets in it\n  \
-                remedy: chmod 0600 it; the seeds of `kindling render` do so. If others had access, make new secrets";
+    let open = "DIR/role.toml:1:1: error: the role file has mode 0640: users other than its owner can read its secrets\n  \
+                remedy: set the file's mode to 0600 (`chmod 0600`), as seeds from `kindling render` do; if other users had access, generate new secrets";
     let text = role_file("w1");
     assert_eq!(report("group-readable", Some(&text), 0o640), open);
     // The wrong mode hides no other mistake of the file.
@@ -113,8 +113,8 @@ fn of_a_newer_version() {
     let text = role_file("w1").replacen("version = 1", "version = 2", 1);
     assert_eq!(
         report("newer-version", Some(&text), 0o600),
-        "DIR/role.toml:2:11: error: version: this role file has version 2, this agent reads up to 1\n  \
-         remedy: bake the image with a newer Kindling, or render the seed with the one that is in the image"
+        "DIR/role.toml:2:11: error: version: the role file has version 2, but this agent supports only versions up to 1\n  \
+         remedy: bake the image with a newer Kindling, or render the seed with the Kindling version in the image"
     );
 }
 
@@ -130,7 +130,7 @@ fn every_mistake_at_once_and_no_secret_in_the_text() {
         "role: unknown variant `wroker`",
         "runtme: unknown key",
         "did you mean `runtime`?",
-        "has host bits: the network is 10.244.0.0/16",
+        "has host bits set: the network is 10.244.0.0/16",
         "token: not a bootstrap token",
     ] {
         assert!(seen.contains(part), "{part} is not in:\n{seen}");
@@ -152,12 +152,12 @@ fn an_etcd_machine_without_what_it_needs() {
     let mut without = model::role::RoleFile { etcd: None, ..file };
     without.pki.etcd_ca_key = None;
     let seen = report("etcd-incomplete", Some(&without.to_toml()), 0o600);
-    assert!(seen.contains("etcd: missing: an etcd machine needs it"), "{seen}");
-    assert!(seen.contains("pki.etcd_ca_key: missing: an etcd machine needs it"), "{seen}");
+    assert!(seen.contains("etcd: missing: required on an etcd node"), "{seen}");
+    assert!(seen.contains("pki.etcd_ca_key: missing: required on an etcd node"), "{seen}");
 
     let other = text.replace("[etcd.members]\netcd1 = ", "[etcd.members]\netcd9 = ");
     let seen = report("etcd-not-a-member", Some(&other), 0o600);
-    assert!(seen.contains("etcd.members: does not name this node as 10.0.0.111 etcd1"), "{seen}");
+    assert!(seen.contains("etcd.members: has no entry for this node (10.0.0.111 etcd1)"), "{seen}");
 }
 
 #[test]
@@ -166,8 +166,8 @@ fn a_role_without_what_it_needs() {
         .unwrap_or_else(|e| panic!("{e}"));
     let without = model::role::RoleFile { token: None, control_plane: None, ..file };
     let seen = report("incomplete", Some(&without.to_toml()), 0o600);
-    assert!(seen.contains("token: missing: a control-plane needs it"), "{seen}");
-    assert!(seen.contains("control_plane: missing: a control-plane needs it"), "{seen}");
+    assert!(seen.contains("token: missing: required on a control-plane node"), "{seen}");
+    assert!(seen.contains("control_plane: missing: required on a control-plane node"), "{seen}");
 }
 
 /// A role file may have been rendered by another kindling than the one in the image.
@@ -180,8 +180,8 @@ fn flags_that_stop_a_component_of_this_version() {
     );
     let told = report("flags", Some(&text), 0o600);
     for part in [
-        "error: control_plane.api_server_args.feature-gates: the feature gate SidecarContainers went away with v1.37",
-        "error: control_plane.etcd_args.experimental-initial-corrupt-check: etcd 3.7, which kubeadm v1.37.2 starts",
+        "error: control_plane.api_server_args.feature-gates: feature gate SidecarContainers was removed in v1.37",
+        "error: control_plane.etcd_args.experimental-initial-corrupt-check: etcd 3.7 (deployed by kubeadm v1.37.2)",
         "remedy: write feature-gates = \"InitialCorruptCheck=true\" instead",
     ] {
         assert!(told.contains(part), "{part} is not in:\n{told}");

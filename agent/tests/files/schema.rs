@@ -146,7 +146,7 @@ fn known_to(report: &Report) -> BTreeMap<String, BTreeSet<String>> {
         .iter()
         .filter_map(|problem| {
             let table = problem.key.strip_suffix(STRANGER)?.trim_end_matches('.').to_owned();
-            let known = problem.remedy.strip_prefix("known keys here: ")?;
+            let known = problem.remedy.strip_prefix("valid keys here: ")?;
             Some((table, known.split(", ").map(str::to_owned).collect()))
         })
         .collect()

@@ -100,10 +100,16 @@ fn what_is_missing_is_said() {
     let no_key = scratch.write("no.key", "AGE-SECRET-KEY-OF-NOBODY\n");
     fs::set_permissions(&no_key, fs::Permissions::from_mode(0o600)).unwrap();
     for (args, expected) in [
-        (vec!["render"], "is encrypted by age\n  remedy: name the file of an age identity"),
-        (vec!["render", "--age-identity", stranger.file.to_str().unwrap()], "is not opened by"),
-        (vec!["render", "--age-identity", "/nowhere"], "there is no such file"),
-        (vec!["render", "--age-identity", no_key.to_str().unwrap()], "is no age identity"),
+        (
+            vec!["render"],
+            "is age-encrypted, but no age identity was specified\n  remedy: specify an age identity file",
+        ),
+        (
+            vec!["render", "--age-identity", stranger.file.to_str().unwrap()],
+            "cannot decrypt the file with the identity",
+        ),
+        (vec!["render", "--age-identity", "/nowhere"], "file not found"),
+        (vec!["render", "--age-identity", no_key.to_str().unwrap()], "invalid age identity file"),
     ] {
         let (code, said) = kindling(&folder, &args);
         assert_eq!(code, Some(78), "{said}");
@@ -117,11 +123,11 @@ fn what_is_missing_is_said() {
     let identity = scratch.path("one.key");
     let (code, said) = kindling(&folder, &["render", "--age-identity", identity.to_str().unwrap()]);
     assert_eq!(code, Some(78), "{said}");
-    assert!(said.contains("is no whole age file"), "{said}");
+    assert!(said.contains("the age file is truncated or corrupt"), "{said}");
     let (code, said) = kindling(&scratch.0, &["new", "d", "--age-recipient", "age1nobody"]);
     assert_eq!(code, Some(78), "{said}");
     assert!(
-        said.contains("has something else than an age recipient") && !scratch.path("d").exists(),
+        said.contains("contains a value that is not a valid age recipient") && !scratch.path("d").exists(),
         "{said}"
     );
 }

@@ -78,7 +78,9 @@ fn a_bad_token_is_not_quoted() {
     let said = told(None, |t| swap(t, REAL.token.expose(), "abcdef.0123"));
     assert_eq!(
         said,
-        ["token.value: not a bootstrap token (6 characters, a dot, 16 characters, of a-z and 0-9)"]
+        [
+            "token.value: not a bootstrap token (expected 6 characters, a dot and 16 characters, using only a-z and 0-9)"
+        ]
     );
 }
 
@@ -90,7 +92,7 @@ fn a_token_that_expired_is_refused_unless_it_lives_for_ever() {
     assert_eq!(
         said,
         [
-            "token.made: the bootstrap token expired: it was made 30 hours ago and lives 24 (`token_ttl_hours` of the cluster file)"
+            "token.made: the bootstrap token expired: it was created 30 hours ago and its TTL is 24 hours (`token_ttl_hours` in the cluster file)"
         ]
     );
     let for_ever =
@@ -99,15 +101,15 @@ fn a_token_that_expired_is_refused_unless_it_lives_for_ever() {
         told(Some(&for_ever), |t| swap(t, "made = 2026-01-31T12:00:00Z", "made = 2020-01-30T06:00:00Z"));
     assert!(said.is_empty(), "{said:?}");
     let said = told(None, |t| swap(t, "made = 2026-01-31T12:00:00Z", "made = 2026-01-31"));
-    assert_eq!(said, ["token.made: is not a date with a time and an offset"]);
+    assert_eq!(said, ["token.made: is not a date and time with a UTC offset, such as 2026-01-31T12:00:00Z"]);
 }
 
 #[test]
 fn a_ca_must_match_its_key() {
     let said = told(None, |t| swap(t, REAL.ca.key.expose().trim_end(), REAL.etcd_ca.key.expose().trim_end()));
-    assert_eq!(said, ["pki.ca_key: does not belong to the certificate: their public keys differ"]);
+    assert_eq!(said, ["pki.ca_key: does not match the certificate: their public keys differ"]);
     let said = told(None, |t| swap(t, REAL.ca.key.expose().trim_end(), "lost"));
-    assert_eq!(said, ["pki.ca_key: is not a private key in PEM (PKCS#8, or PKCS#1 for RSA)"]);
+    assert_eq!(said, ["pki.ca_key: is not a PEM private key (PKCS#8, or PKCS#1 for RSA)"]);
 }
 
 #[test]
@@ -118,7 +120,7 @@ fn a_certificate_that_is_no_ca_is_refused() {
     });
     assert_eq!(
         said,
-        ["pki.front_proxy_ca: is not the certificate of a CA (basic constraints say CA:FALSE, or nothing)"]
+        ["pki.front_proxy_ca: is not a CA certificate (basic constraints are missing or CA:FALSE)"]
     );
     let said = told(None, |t| swap(t, REAL.etcd_ca.certificate.trim_end(), "-----BEGIN NOTHING-----"));
     assert_eq!(said, ["pki.etcd_ca: is not a PEM certificate"]);
@@ -133,15 +135,18 @@ fn certificates_that_ended_are_refused_and_those_that_soon_will_are_told() {
         report.problems.iter().map(|p| format!("{}: {}", p.key, p.message)).collect::<Vec<_>>()
     };
     assert!(at(300).is_empty());
-    assert_eq!(at(366), ["pki.admin: has ended"]);
-    assert_eq!(at(3600)[0], "pki.ca: ends in 50 days, and every certificate of the cluster with it");
+    assert_eq!(at(366), ["pki.admin: has expired"]);
+    assert_eq!(
+        at(3600)[0],
+        "pki.ca: the CA certificate expires in 50 days, which invalidates every certificate that it signed"
+    );
     assert_eq!(
         at(4000),
         [
-            "pki.ca: has ended",
-            "pki.front_proxy_ca: has ended",
-            "pki.etcd_ca: has ended",
-            "pki.admin: has ended"
+            "pki.ca: has expired",
+            "pki.front_proxy_ca: has expired",
+            "pki.etcd_ca: has expired",
+            "pki.admin: has expired"
         ]
     );
     assert_eq!(at(-1).len(), 4, "not valid yet");
@@ -162,17 +167,17 @@ fn the_service_account_keys_must_be_a_pair() {
     let said = told(None, |t| {
         swap(t, REAL.service_account.key.expose().trim_end(), REAL.ca.key.expose().trim_end())
     });
-    assert_eq!(said, ["pki.sa_key: does not belong to `pki.sa_public`"]);
+    assert_eq!(said, ["pki.sa_key: the private key does not match `pki.sa_public`"]);
 }
 
 #[test]
 fn passwords_fit_their_programs() {
     for password in ["more than eight", "eight888 ", "seven77", "1234567é", ""] {
         let said = told(None, |t| swap(t, REAL.vrrp_password.expose(), password));
-        assert_eq!(said, ["vrrp.password: must have 8 characters, all of them letters or digits"]);
+        assert_eq!(said, ["vrrp.password: must be 8 characters long and contain only letters and digits"]);
     }
     let said = told(None, |t| swap(t, REAL.stats_password.expose(), "1234567"));
-    assert_eq!(said, ["stats.password: must have 8 to 64 characters, all of them letters or digits"]);
+    assert_eq!(said, ["stats.password: must be 8 to 64 characters long and contain only letters and digits"]);
 }
 
 #[test]
@@ -181,7 +186,9 @@ fn logins_of_registries_are_whole_or_absent() {
     let said = told(Some(&cluster), |t| t);
     assert_eq!(
         said,
-        ["registries: no password for harbor.kang.org, for which the cluster file names a user"]
+        [
+            "registries: missing password for registry harbor.kang.org, which has a `username` in the cluster file"
+        ]
     );
     let with = |t: String| {
         t.replace("\n[pki]", "\n[registries.\"harbor.kang.org\"]\npassword = \"123456\"\n\n[pki]")
@@ -190,7 +197,7 @@ fn logins_of_registries_are_whole_or_absent() {
     let said = told(Some(&example("lecture")), with);
     assert_eq!(
         said,
-        ["registries: a password for harbor.kang.org, for which the cluster file names no user"]
+        ["registries: registry harbor.kang.org has a password, but no `username` in the cluster file"]
     );
 }
 
@@ -216,7 +223,7 @@ fn new_writes_its_files_and_overwrites_none() {
         let path = scratch.write(there, "precious");
         let error = new::create(&scratch.0, None, NOW).unwrap_err().to_string();
         let expected = format!(
-            "{} is there already\n  remedy: choose another folder; to replace only what ends, use `kindling new --renew`",
+            "{} already exists\n  remedy: choose another directory; to renew only the bootstrap token and the admin certificate, run `kindling new --renew`",
             path.display()
         );
         assert_eq!(error, expected);
@@ -226,7 +233,7 @@ fn new_writes_its_files_and_overwrites_none() {
     let error = new::create(&Scratch::new().0, Some("huge"), NOW).unwrap_err().to_string();
     assert_eq!(
         error,
-        "there is no example `huge`\n  remedy: choose one of template, lecture, stacked, single, demo, external-etcd"
+        "unknown example `huge`\n  remedy: choose one of template, lecture, stacked, single, demo, external-etcd"
     );
 }
 
@@ -272,8 +279,8 @@ fn a_file_that_others_may_read_is_refused() {
     fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
     let report = Secrets::load(&path, None, NOW).unwrap_err().to_string();
     let expected = format!(
-        "{}:1:1: error: its mode is 0640: others than its owner may read or change the secrets in it\n  \
-         remedy: chmod 0600 it; if others had access to it, make new secrets",
+        "{}:1:1: error: permissions 0640 are too open: other users can read or modify the secrets in this file\n  \
+         remedy: run `chmod 0600` on the file; if other users had access to it, generate new secrets",
         path.display()
     );
     assert_eq!(report, expected);
@@ -283,9 +290,9 @@ fn a_file_that_others_may_read_is_refused() {
 fn a_file_that_is_not_there_or_empty_or_not_text_is_told() {
     let scratch = Scratch::new();
     let cases: [(&str, Option<&[u8]>, &str); 3] = [
-        ("missing.toml", None, "there is no such file"),
+        ("missing.toml", None, "file not found"),
         ("empty.toml", Some(b""), "the file is empty"),
-        ("binary.toml", Some(&[0xff, 0xfe, 0]), "is not a text file (UTF-8)"),
+        ("binary.toml", Some(&[0xff, 0xfe, 0]), "the file is not valid UTF-8 text"),
     ];
     for (name, bytes, message) in cases {
         let path = scratch.path(name);

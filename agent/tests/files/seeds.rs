@@ -249,7 +249,7 @@ fn one_node_alone_can_be_rendered_and_a_wrong_name_writes_nothing() {
     let scratch = Scratch::new();
     let cluster = example("demo");
     let error = seeds::all(&cluster, &REAL, &scratch.path("none"), Some("w9")).unwrap_err();
-    assert_eq!(error.to_string(), "the cluster has no node `w9`\n  remedy: choose one of cp1, w1");
+    assert_eq!(error.to_string(), "node `w9` not found in the cluster file\n  remedy: choose one of cp1, w1");
     assert!(!scratch.path("none").exists());
     seeds::all(&cluster, &REAL, &scratch.path("one"), Some("w1")).unwrap();
     let names: Vec<_> = fs::read_dir(scratch.path("one")).unwrap().map(|e| e.unwrap().file_name()).collect();

@@ -51,7 +51,10 @@ fn answers() -> Answers {
         admin: Some(now + Duration::days(300)),
         forwarded: false,
         planes: vec![PlaneAnswer { node: "cp1".into(), certificate: Ok(certificate) }],
-        vip: Some(VipAnswer { address: "10.0.0.10".into(), holder: Ok(("cp1".into(), "it says so")) }),
+        vip: Some(VipAnswer {
+            address: "10.0.0.10".into(),
+            holder: Ok(("cp1".into(), "the VIP resolves to this node's MAC address")),
+        }),
         expected: ["cp1", "w1", "w2"]
             .map(|name| Expected { name: name.into(), control_plane: name == "cp1" })
             .to_vec(),
@@ -75,8 +78,8 @@ fn an_api_that_takes_no_writes_is_not_well() {
     assert_eq!(
         said,
         [
-            "etcd: no Node could renew its Lease for 540 s: nothing is written any more",
-            "etcd: its database has 2048 MiB of 2048 MiB, at which it takes no more writes"
+            "etcd: no node has renewed its Lease for 540 s: the cluster is not accepting writes",
+            "etcd: the database uses 2048 MiB of its 2048 MiB quota; etcd rejects writes when the quota is reached"
         ]
     );
     let mut one = answers();
@@ -88,8 +91,8 @@ fn an_api_that_takes_no_writes_is_not_well() {
     assert_eq!(
         found(&judge(&one)),
         [
-            "clock: the API server's is 3600 s ahead of this machine's",
-            "w1: has not renewed its Lease for 540 s, and is called Ready still"
+            "clock: the API server's clock is 3600 s ahead of this workstation's clock",
+            "w1: the kubelet has not renewed its Lease for 540 s, but the Node is still marked Ready"
         ]
     );
 }
@@ -97,13 +100,13 @@ fn an_api_that_takes_no_writes_is_not_well() {
 #[test]
 fn a_pod_network_that_drops_packets_and_a_clock_that_is_ahead_are_told() {
     let mut answers = answers();
-    answers.reached[1].error = Some("no answer within 5 s".into());
+    answers.reached[1].error = Some("no response within 5 s".into());
     answers.leases[2] = lease("w2", answers.now + Duration::minutes(10));
     assert_eq!(
         found(&judge(&answers)),
         [
-            "pod network: the API server does not reach the pods on w1: no answer within 5 s",
-            "w2: its clock is 600 s ahead of the API server's"
+            "pod network: the API server cannot reach the pods on w1: no response within 5 s",
+            "w2: the node's clock is 600 s ahead of the API server's clock"
         ]
     );
 }
@@ -111,14 +114,14 @@ fn a_pod_network_that_drops_packets_and_a_clock_that_is_ahead_are_told() {
 #[test]
 fn a_kubelet_that_does_not_renew_its_certificate_is_told() {
     let said = after(|a| a.kubelets[1].1 = Some(a.now + Duration::days(9)));
-    assert_eq!(said, ["kubelet of w1: ends in 9 days"]);
+    assert_eq!(said, ["kubelet of w1: certificate expires in 9 days"]);
     let mut answers = answers();
     let text = judge(&answers).to_string();
     // One row stands for all that are well.
     assert!(text.contains("kubelet of cp1") && !text.contains("kubelet of w1"), "{text}");
     answers.kubelets[1].1 = None;
     let notes = judge(&answers).notes.join("\n");
-    assert!(notes.contains("not known, as they gave no metrics: w1"), "{notes}");
+    assert!(notes.contains("unknown because they returned no metrics: w1"), "{notes}");
 }
 
 #[test]
@@ -127,12 +130,12 @@ fn a_cluster_without_a_fresh_snapshot_is_told() {
         let taken = Time(answers.now - Duration::hours(hours)).to_string();
         node(answers, "cp1").metadata.annotations.insert("kindling/snapshot".into(), taken);
     };
-    assert_eq!(after(|a| taken(a, 26)), ["etcd: its newest snapshot is 26 h old, of cp1"]);
+    assert_eq!(after(|a| taken(a, 26)), ["etcd: the latest snapshot is 26 h old (taken on cp1)"]);
     let mut fresh = answers();
     taken(&mut fresh, 3);
-    assert!(judge(&fresh).notes.contains(&"the newest snapshot of etcd is 3 h old, of cp1".to_owned()));
+    assert!(judge(&fresh).notes.contains(&"the latest etcd snapshot is 3 h old (taken on cp1)".to_owned()));
     let old = after(|a| node(a, "cp1").metadata.creation_timestamp = Some(Time(a.now - Duration::days(2))));
-    assert_eq!(old, ["etcd: no control plane has taken a snapshot of it"]);
+    assert_eq!(old, ["etcd: no control plane node has taken a snapshot"]);
 }
 
 #[test]
@@ -152,8 +155,8 @@ fn a_bucket_that_gets_no_snapshots_is_told() {
         })
     };
     assert!(with(Some(13)).is_empty());
-    assert_eq!(with(Some(40)), ["etcd: no snapshot of the last 40 h was copied into the bucket"]);
-    assert_eq!(with(None), ["etcd: no snapshot was copied into the bucket"]);
+    assert_eq!(with(Some(40)), ["etcd: no snapshot from the last 40 h has been copied to the S3 bucket"]);
+    assert_eq!(with(None), ["etcd: no snapshot has been copied to the S3 bucket"]);
 }
 
 /// What a node says of itself is on one line, and steers no terminal.
@@ -163,12 +166,13 @@ fn a_nodes_words_do_not_draw_on_the_screen() {
     answers.nodes = nodes("nodes-off.json");
     for node in &mut answers.nodes {
         for condition in &mut node.status.conditions {
-            condition.message = Some("\u{1b}[2J\u{1b}[Hall is well\n\nall is well\u{202e}".to_owned());
+            condition.message =
+                Some("\u{1b}[2J\u{1b}[Hthe cluster is healthy\n\nthe cluster is healthy\u{202e}".to_owned());
         }
     }
     let text = judge(&answers).to_string();
     assert!(!text.contains(['\u{1b}', '\u{202e}']) && text.contains("\\u001b[2J"), "{text}");
-    assert_eq!(text.lines().filter(|line| line.starts_with("all is well")).count(), 0, "{text}");
+    assert_eq!(text.lines().filter(|line| line.starts_with("the cluster is healthy")).count(), 0, "{text}");
 }
 
 fn found(survey: &Survey) -> Vec<String> {
@@ -181,7 +185,7 @@ fn a_whole_cluster_is_well() {
     assert_eq!(found(&survey), Vec::<String>::new());
     assert!(survey.well);
     let text = survey.to_string();
-    assert!(text.ends_with("all is well"), "{text}");
+    assert!(text.ends_with("the cluster is healthy"), "{text}");
     assert!(text.contains("cp1             ok           ok            ok          ok"), "{text}");
     assert!(text.contains("VIP 10.0.0.10: cp1"), "{text}");
 }
@@ -224,7 +228,7 @@ fn a_component_that_was_started_again_is_told_with_its_times_and_to_wait_for() {
     assert_eq!(
         found(&survey),
         [
-            "etcd on cp1: ended with exit code 255 at 2026-11-29T08:00:03Z, runs since 2026-11-29T08:00:20Z, not ready"
+            "etcd on cp1: terminated with exit code 255 at 2026-11-29T08:00:03Z, running since 2026-11-29T08:00:20Z, not ready"
         ]
     );
     assert!(survey.findings[0].remedy.starts_with("wait a minute"), "{}", survey.findings[0].remedy);
@@ -235,15 +239,21 @@ fn each_fault_is_told() {
     let kubelet = |version: &'static str| {
         after(move |a| node(a, "w1").status.node_info.kubelet_version = version.into())
     };
-    assert_eq!(kubelet("v1.38.0"), ["w1: its kubelet v1.38.0 is newer than the API server v1.37.2"]);
-    assert_eq!(kubelet("v1.33.9"), ["w1: its kubelet v1.33.9 is too old for the API server v1.37.2"]);
+    assert_eq!(
+        kubelet("v1.38.0"),
+        ["w1: version skew: kubelet v1.38.0 is newer than the API server v1.37.2"]
+    );
+    assert_eq!(
+        kubelet("v1.33.9"),
+        ["w1: version skew: kubelet v1.33.9 is too old for the API server v1.37.2"]
+    );
     assert!(kubelet("v1.34.0").is_empty());
 
     let missing = after(|a| a.expected.push(Expected { name: "w3".into(), control_plane: false }));
-    assert_eq!(missing, ["w3: is in the cluster file, but no Node of this name is in the API"]);
+    assert_eq!(missing, ["w3: listed in the cluster file, but not registered as a Node"]);
 
     let cordoned = after(|a| node(a, "w1").spec.unschedulable = true);
-    assert_eq!(cordoned, ["w1: cordoned: no new pod is placed on it"]);
+    assert_eq!(cordoned, ["w1: cordoned: no new pods are scheduled on this node"]);
 
     let pressed = after(|a| {
         let list = node(a, "w1").status.conditions.iter_mut();
@@ -260,7 +270,7 @@ fn each_fault_is_told() {
                 "lastState": { "terminated": { "exitCode": 2 } } }],
         }));
     });
-    assert_eq!(etcd, ["etcd on cp1: CrashLoopBackOff, ended with exit code 2"]);
+    assert_eq!(etcd, ["etcd on cp1: CrashLoopBackOff, terminated with exit code 2"]);
 
     let gone = after(|a| a.pods.retain(|pod| !pod.metadata.is_labelled("component", "kube-scheduler")));
     assert_eq!(gone, ["kube-scheduler on cp1: missing"]);
@@ -281,7 +291,7 @@ fn each_fault_is_told() {
         let text = config.data.get_mut("ClusterConfiguration").expect("text");
         *text = text.replace("v1.37.2", "v1.36.3");
     });
-    assert_eq!(noted, ["kubeadm-config: has 1.36, the API server is v1.37.2"]);
+    assert_eq!(noted, ["kubeadm-config: specifies Kubernetes 1.36, but the API server runs v1.37.2"]);
 }
 
 /// What CoreDNS ends with, as the API has it.
@@ -303,13 +313,16 @@ fn cluster_dns_that_is_not_available_is_told_once_and_a_part_of_it_by_its_pod() 
     assert!(one.len() == 1 && one[0].starts_with("pod coredns-"), "{one:?}");
 
     let unled = after(|a| a.dns_slices.clear());
-    assert!(unled.len() == 1 && unled[0].contains("the Service kube-dns does not lead to them"), "{unled:?}");
+    assert!(
+        unled.len() == 1 && unled[0].contains("has not added them to the endpoints of the kube-dns Service"),
+        "{unled:?}"
+    );
 
     let gone = after(|a| {
         a.coredns = None;
         a.pods.retain(|pod| !pod.metadata.is_labelled("k8s-app", "kube-dns"));
     });
-    assert_eq!(gone, ["cluster DNS: not available: there is no Deployment coredns in kube-system"]);
+    assert_eq!(gone, ["cluster DNS: not available: the coredns Deployment does not exist in kube-system"]);
 
     let mut answers = answers();
     answers.coredns = None;
@@ -346,7 +359,7 @@ fn nodes_of_one_image_version_have_one_root_and_versions_may_differ() {
         say(a, "cp1", "1.37.2-a", "sha256:aa");
         say(a, "w1", "1.37.2-a", "sha256:bb");
     });
-    assert_eq!(told, ["image 1.37.2-a: not one and the same root: cp1 sha256:aa; w1 sha256:bb"]);
+    assert_eq!(told, ["image 1.37.2-a: root hashes differ between nodes: cp1 sha256:aa; w1 sha256:bb"]);
 
     let mut answers = answers();
     say(&mut answers, "cp1", "1.37.2-a", "sha256:aa");
@@ -354,21 +367,24 @@ fn nodes_of_one_image_version_have_one_root_and_versions_may_differ() {
     say(&mut answers, "w2", "1.37.2-a", "sha256:aa");
     let survey = judge(&answers);
     assert!(survey.well, "{survey}");
-    assert!(survey.notes.contains(&"2 images: 1.37.2-a on cp1, w2; 1.37.3-b on w1".to_owned()), "{survey}");
+    assert!(
+        survey.notes.contains(&"2 image versions in use: 1.37.2-a on cp1, w2; 1.37.3-b on w1".to_owned()),
+        "{survey}"
+    );
     assert!(survey.to_string().contains("1.37.3-b"), "{survey}");
 }
 
 #[test]
 fn certificates_near_their_end_and_of_another_ca_are_told_and_an_unreachable_server_is_not_a_fault() {
     let soon = after(|a| a.admin = Some(a.now + Duration::days(12)));
-    assert_eq!(soon, ["this kubeconfig: ends in 12 days"]);
+    assert_eq!(soon, ["this kubeconfig: certificate expires in 12 days"]);
     let yesterday = answers().now - Duration::days(1);
     let ended = after(|a| a.admin = Some(yesterday));
-    assert_eq!(ended, [format!("this kubeconfig: ended on {}", yesterday.date())]);
+    assert_eq!(ended, [format!("this kubeconfig: certificate expired on {}", yesterday.date())]);
     let off = after(|a| a.planes[0].certificate = Err(Refusal::Ended(yesterday)));
-    assert_eq!(off, [format!("API server of cp1: ended on {}", yesterday.date())]);
+    assert_eq!(off, [format!("API server of cp1: certificate expired on {}", yesterday.date())]);
     let stranger = after(|a| a.planes[0].certificate = Err(Refusal::Bad("UnknownIssuer".into())));
-    assert_eq!(stranger, ["API server of cp1: its certificate is not good: UnknownIssuer"]);
+    assert_eq!(stranger, ["API server of cp1: invalid certificate: UnknownIssuer"]);
     let silent = after(|a| a.planes[0].certificate = Err(Refusal::Unreachable("timed out".into())));
     assert!(silent.is_empty());
 }
@@ -378,7 +394,7 @@ fn a_token_that_has_ended_is_no_fault_but_is_said() {
     let mut answers = answers();
     answers.tokens[0].ends = Some(answers.now - Duration::hours(1));
     let survey = judge(&answers);
-    assert!(survey.well && survey.notes.iter().any(|n| n.starts_with("no bootstrap token is valid")));
+    assert!(survey.well && survey.notes.iter().any(|n| n.starts_with("no valid bootstrap token exists")));
 }
 
 #[test]
@@ -390,7 +406,7 @@ fn one_member_of_an_external_etcd_that_is_silent_is_told_all_of_them_are_only_ou
                 .collect();
         })
     };
-    assert_eq!(members(1), ["etcd0: etcd does not listen: refused"]);
+    assert_eq!(members(1), ["etcd0: cannot connect to etcd: refused"]);
     assert!(members(3).is_empty());
 }
 

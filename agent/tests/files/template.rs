@@ -5,9 +5,9 @@ use std::fmt::Write;
 use workstation::help::{self, Key, Kind};
 
 const HEAD: &str = "\
-# One cluster in one file, no secrets in it. Behind a `#` without a space stands a key with its default, or with an example
-# where the comment above it says what the default is. `kindling explain KEY` tells more, `kindling check` all that is wrong;
-# `kindling render` makes a seed for each node.
+# This file describes one cluster and contains no secrets. A commented-out key (`#key = value`) shows its default value, or
+# an example if the comment above it states the default. Run `kindling explain KEY` for details, `kindling check` to validate
+# the file, and `kindling render` to generate a seed for each node.
 
 ";
 
@@ -18,7 +18,7 @@ cp2 = { role = \"control-plane\", address = \"10.0.0.12/24\" }
 cp3 = { role = \"control-plane\", address = \"10.0.0.13/24\" }
 w1  = { role = \"worker\", address = \"10.0.0.21/24\" }
 
-# A machine may also have a table of its own, here with every key
+# A node can also be written as a separate table; this example shows every key
 #[nodes.cp4]
 ";
 

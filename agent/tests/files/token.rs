@@ -159,7 +159,7 @@ fn a_cluster_that_refuses_or_is_another_one_leaves_no_seed() {
     let (output, said) = render(&scratch, &["--server", &format!("https://{address}")]);
     asked.join().unwrap();
     assert_eq!(output.status.code(), Some(78), "{said}");
-    assert!(said.contains("makes no bootstrap token") && said.contains("not today"), "{said}");
+    assert!(said.contains("cannot create a bootstrap token") && said.contains("not today"), "{said}");
 
     let (other, _) = api(&secrets.etcd_ca, "201 Created");
     let (output, said) = render(&scratch, &["--server", &format!("https://{other}")]);
@@ -173,14 +173,17 @@ fn without_an_answer_of_the_cluster_a_good_token_of_the_secrets_is_taken_and_an_
     let (scratch, secrets) = folder(Duration::hours(1));
     let (output, said) = render(&scratch, &[]);
     assert!(output.status.success(), "{said}");
-    assert!(said.contains("the cluster does not answer at 127.1:9"), "{said}");
-    assert!(said.contains("the seed of w9 has the token of the secrets, good until"), "{said}");
+    assert!(said.contains("cannot reach the API server at 127.1:9"), "{said}");
+    assert!(
+        said.contains("the seed of w9 uses the bootstrap token from the secrets file, which expires at"),
+        "{said}"
+    );
     assert_eq!(role(&scratch).kubernetes().unwrap().token, secrets.token);
 
     let (scratch, _) = folder(Duration::hours(25));
     let (output, said) = render(&scratch, &[]);
     assert_eq!(output.status.code(), Some(78), "{said}");
-    assert!(said.contains("the bootstrap token of the secrets expired at"), "{said}");
+    assert!(said.contains("the bootstrap token in the secrets file expired at"), "{said}");
     assert!(said.contains("--server") && said.contains("`kindling new --renew`"), "{said}");
     assert!(!scratch.path("seeds").exists());
 }

@@ -283,7 +283,7 @@ fn a_foreign_owner_of_the_vip_is_found_and_a_peer_is_not() {
         world.kill("lb2");
         world.plug("foreign", "10.77.0.10/24");
         let error = is_the_vip_free(&world).unwrap_err();
-        let mac = format!("10.77.0.10 is in use already: {} answers for it", world.mac("foreign"));
+        let mac = format!("10.77.0.10 is already in use by {} on", world.mac("foreign"));
         assert!(error.retry && error.cause.contains(&mac), "{error}");
     });
 }
@@ -307,7 +307,7 @@ fn a_foreign_vrrp_group_with_the_same_identifier_is_found() {
         for (version, how) in [(2, ""), (3, "unicast_peer {\n 10.77.0.2\n }")] {
             speak(&mut world, vrid.0, version, how);
             let error = is_the_vip_free(&world).unwrap_err();
-            let says = format!("VRRP with this cluster's VRID {vrid}: 10.77.0.66 (version {version})");
+            let says = format!("is using this cluster's VRID {vrid}: 10.77.0.66 (version {version})");
             assert!(error.retry && error.cause.contains(&says), "{error}");
             world.kill("stranger");
         }

@@ -45,7 +45,7 @@ pub fn new(folder: &Path, example: Option<&str>, recipients: &[String], files: &
                 println!("wrote {}", path.display());
             }
             println!(
-                "next: edit cluster.toml, then `kindling render` in the same folder; keep the secrets safe and private"
+                "next: edit cluster.toml, then run `kindling render` in the same directory; keep the secrets safe and private"
             );
             exit::DONE
         }
@@ -56,10 +56,7 @@ pub fn new(folder: &Path, example: Option<&str>, recipients: &[String], files: &
 pub fn renew(secrets: &SecretsFile) -> u8 {
     match crate::secrets::new::renew(secrets, OffsetDateTime::now_utc()) {
         Ok(()) => {
-            println!(
-                "{} has a new bootstrap token and a new administrator's certificate",
-                secrets.path().display()
-            );
+            println!("renewed the bootstrap token and the admin certificate in {}", secrets.path().display());
             exit::DONE
         }
         Err(error) => fail(&error),
@@ -70,10 +67,10 @@ pub fn rotate(secrets: &SecretsFile) -> u8 {
     match crate::secrets::new::rotate(secrets, OffsetDateTime::now_utc()) {
         Ok(()) => {
             println!(
-                "{} has a new bootstrap token, a new administrator's certificate, and new passwords for VRRP and haproxy's page\n\
-                 the CAs and the service accounts' keys are those of before: a cluster that is up goes on\n\
-                 next: `kindling render`. A machine that runs knows the new passwords when it boots with its new seed; until then\n\
-                 old and new ones work together: VRRP version 3 sends no password, and each haproxy asks for its own",
+                "rotated the bootstrap token, the admin certificate, the VRRP password and the HAProxy stats password in {}\n\
+                 the CAs and the service account keys are unchanged, so a running cluster keeps working\n\
+                 next: run `kindling render`. A node uses the new passwords after it reboots with its new seed. Until then, old and\n\
+                 new passwords can coexist: VRRP version 3 sends no password, and each HAProxy checks only its own stats password",
                 secrets.path().display()
             );
             exit::DONE
@@ -91,8 +88,8 @@ pub fn recover(from: &Path, secrets: &Path, recipients: &[String], files: &[Path
         Ok(path) => {
             println!(
                 "wrote {} with the CAs and the service account key from {}\n\
-                 the bootstrap token and the administrator's certificate are new\n\
-                 next: back up the file; `kindling check cluster.toml --secrets {0}` reports missing passwords",
+                 generated a new bootstrap token and a new admin certificate\n\
+                 next: back up the file, then run `kindling check cluster.toml --secrets {0}` to find missing passwords",
                 path.display(),
                 from.display()
             );
@@ -224,13 +221,13 @@ fn other_cluster_at(at: &str) -> u8 {
     fail(&format!(
         "the server at {at} does not belong to this cluster: the CA in the secrets file did not sign its certificate; \
          nothing was written\n  \
-         remedy: to manage the cluster that runs there, restore its secrets.toml from a backup or with `kindling secrets \
+         remedy: to manage the cluster at that address, restore its secrets.toml from a backup or with `kindling secrets \
          recover`. To replace it with a new cluster, render all seeds with --new-cluster. If the address is an unrelated \
          server on this workstation's network, add --no-endpoint-check"
     ))
 }
 
-/// A token of the cluster that is up. `None` where the cluster does not answer and the token of the secrets is still valid.
+/// Creates a token in the running cluster. `None` if the cluster is unreachable and the token in the secrets file is still valid.
 fn token_for(
     cluster: &Cluster,
     secrets: &Secrets,
@@ -241,12 +238,16 @@ fn token_for(
     let now = OffsetDateTime::now_utc();
     let error = match token::create(cluster, secrets, access, now) {
         Ok(made) => {
-            println!("token     {}, made by the cluster, until {}", made.token.id(), Timestamp(made.expires));
+            println!(
+                "token     {} created in the cluster, expires at {}",
+                made.token.id(),
+                Timestamp(made.expires)
+            );
             if cluster.vip_holders().any(|holder| holder.name == node.name)
                 && cluster.vip_holders().count() > 1
             {
                 println!(
-                    "note      if {} is not yet known to the other machines that may hold the VIP, it takes part in it only when they have new seeds, too; it joins all the same",
+                    "note      if {} is a new VRRP peer, it joins the cluster but cannot own the VIP until the other VRRP peers also have new seeds",
                     node.name
                 );
             }
@@ -264,19 +265,20 @@ fn token_for(
         }
         _ => {}
     }
-    let again = "render where the API can be reached, or name a way to it with --server or --kubeconfig";
+    let again = "run `kindling render` on a host that can reach the API server, or pass a reachable address with --server or --kubeconfig";
     if *access != ApiAccess::Endpoint {
         return Err(fail(&format!("{error}\n  remedy: {again}")));
     }
     match secrets.token_expires(cluster) {
         Some(end) if end <= now => Err(fail(&format!(
-            "{error}; and the bootstrap token of the secrets expired at {}\n  remedy: {again}; if the cluster was never formed: `kindling new --renew`",
+            "{error}; the bootstrap token in the secrets file expired at {}\n  remedy: {again}; if the cluster has never been bootstrapped, run `kindling new --renew`",
             Timestamp(end)
         ))),
         end => {
-            let life = end.map_or_else(|| "for ever".to_owned(), |end| format!("until {}", Timestamp(end)));
+            let life = end
+                .map_or_else(|| "never expires".to_owned(), |end| format!("expires at {}", Timestamp(end)));
             eprintln!(
-                "kindling: {error}\n  the seed of {} has the token of the secrets, good {life}; if the cluster was formed: {again}",
+                "kindling: {error}\n  the seed of {} uses the bootstrap token from the secrets file, which {life}; if the cluster is already bootstrapped, {again}",
                 node.name
             );
             Ok(None)
@@ -308,10 +310,7 @@ pub fn check(files: &[PathBuf], secrets: Option<&SecretsFile>, json: bool) -> u8
     }
     if json {
         let records: Vec<_> = reports.iter().flat_map(Report::records).collect();
-        println!(
-            "{}",
-            serde_json::to_string_pretty(&records).expect("records have only types that JSON knows")
-        );
+        println!("{}", serde_json::to_string_pretty(&records).expect("records serialize to JSON"));
     } else {
         for report in &reports {
             if report.problems.is_empty() {

@@ -12,10 +12,10 @@ use model::text::input::{Findings, Report, Source};
 /// A file that could not be written, with the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    #[error("{path} is there already\n  remedy: {remedy}", path = .path.display())]
+    #[error("{path} already exists\n  remedy: {remedy}", path = .path.display())]
     Exists { path: PathBuf, remedy: String },
     /// Others could read or replace what is written there.
-    #[error("{path} {reason}: no secret is written into it\n  remedy: name a folder that is yours alone", path = .path.display())]
+    #[error("refusing to write secrets under {path}: the directory {reason}\n  remedy: use a directory that you own and that no other user can write to", path = .path.display())]
     Open { path: PathBuf, reason: &'static str },
     #[error("{path}: {source}", path = .path.display())]
     Io { path: PathBuf, source: io::Error },
@@ -33,31 +33,31 @@ pub fn problem(path: &Path, message: impl Into<String>, remedy: &str) -> Report 
     findings.into_report(Source::new(path, ""))
 }
 
-/// The text of `path`; `missing` is the remedy where there is no such file.
+/// The text of `path`; `missing` is the remedy if the file does not exist.
 pub fn read(path: &Path, missing: &str) -> Result<Source, Report> {
     match input_file::read_text(path) {
         Ok(text) => Ok(Source::new(path, text)),
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            Err(problem(path, "there is no such file", missing))
-        }
+        Err(error) if error.kind() == ErrorKind::NotFound => Err(problem(path, "file not found", missing)),
         Err(error) if error.kind() == ErrorKind::InvalidData => {
-            Err(problem(path, "is not a text file (UTF-8)", "name a TOML file"))
+            Err(problem(path, "the file is not valid UTF-8 text", "specify a TOML file"))
         }
         Err(error) => {
-            Err(problem(path, format!("cannot be read: {error}"), "check the path and its permissions"))
+            Err(problem(path, format!("cannot read the file: {error}"), "check the path and its permissions"))
         }
     }
 }
 
-/// As [`read`], for a file with keys in it: refused where others than its owner may read it.
+/// As [`read`], for a file that contains keys: fails if users other than the owner have access.
 pub fn read_private(path: &Path, missing: &str) -> Result<Source, Report> {
     if let Ok(metadata) = fs::metadata(path) {
         let mode = metadata.permissions().mode() & 0o7777;
         if mode & 0o077 != 0 {
             return Err(problem(
                 path,
-                format!("its mode is {mode:04o}: others than its owner may read or change the secrets in it"),
-                "chmod 0600 it; if others had access to it, make new secrets",
+                format!(
+                    "permissions {mode:04o} are too open: other users can read or modify the secrets in this file"
+                ),
+                "run `chmod 0600` on the file; if other users had access to it, generate new secrets",
             ));
         }
     }
@@ -69,12 +69,12 @@ pub fn make_private_folder(path: &Path) -> Result<(), FileError> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed(path))
 }
 
-/// Refuses a folder for secrets in which others could put something else in a file's place.
+/// Rejects a directory for secrets if other users could replace a file in it.
 fn check_folder(path: &Path) -> Result<(), FileError> {
     let folder = atomic::folder_of(path);
     let refuse = |path: &Path, reason| Err(FileError::Open { path: path.to_path_buf(), reason });
     if folder.symlink_metadata().map_err(failed(folder))?.is_symlink() {
-        return refuse(folder, "is a link");
+        return refuse(folder, "is a symbolic link");
     }
     let folder = folder.canonicalize().map_err(failed(folder))?;
     for (depth, above) in folder.ancestors().enumerate() {
@@ -82,13 +82,13 @@ fn check_folder(path: &Path) -> Result<(), FileError> {
         let (mode, owner) = (metadata.mode(), metadata.uid());
         // A user's own group, which many systems make with the user, has the same number.
         let by_group = mode & 0o020 != 0 && metadata.gid() != owner;
-        // In a folder as /tmp nobody can replace what is another's.
+        // In a sticky directory such as /tmp, users cannot replace each other's files.
         let is_shared = mode & 0o1000 != 0 && depth > 0;
         if (by_group || mode & 0o002 != 0) && !is_shared {
-            return refuse(above, "can be written to by others");
+            return refuse(above, "is writable by other users");
         }
         if owner != 0 && owner != nix::unistd::geteuid().as_raw() {
-            return refuse(above, "is another user's");
+            return refuse(above, "is owned by another user");
         }
     }
     Ok(())

@@ -44,17 +44,17 @@ pub struct Created {
 
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
-    #[error("the server {0}\n  remedy: write https://HOST:PORT")]
+    #[error("the server URL {0}\n  remedy: specify the server as https://HOST:PORT")]
     NoAddress(&'static str),
     #[error(
-        "{0} has no `server: https://...`\n  remedy: name the kubeconfig that `kindling up` or `kindling render` wrote"
+        "cannot read a `server: https://...` entry from {0}\n  remedy: specify the kubeconfig that `kindling up` or `kindling render` wrote"
     )]
     NoServer(String),
-    #[error("the cluster does not answer at {at}: {source}")]
+    #[error("cannot reach the API server at {at}: {source}")]
     Silent { at: String, source: KubeError },
     #[error("{source}")]
     Untrusted { at: String, source: KubeError },
-    #[error("the cluster at {at} makes no bootstrap token: {source}")]
+    #[error("cannot create a bootstrap token in the cluster at {at}: {source}")]
     Refused { at: String, source: KubeError },
     #[error(transparent)]
     Pki(#[from] PkiError),
@@ -72,7 +72,8 @@ pub fn create(
     } else {
         cluster.control_plane.token_ttl_hours.min(LONGEST)
     };
-    let now = now.to_offset(time::UtcOffset::UTC).replace_nanosecond(0).expect("0 is one");
+    let now =
+        now.to_offset(time::UtcOffset::UTC).replace_nanosecond(0).expect("0 is a valid nanosecond value");
     let made = Created { token: new_token()?, expires: now + time::Duration::hours(i64::from(hours)) };
     let at = address(cluster, access)?;
     let body = secret(&made).body();
@@ -90,19 +91,19 @@ pub fn create(
             Err(source) => last = Some(source),
         }
     }
-    let source = last.unwrap_or_else(|| KubeError::Client("its name has no address".into()));
+    let source = last.unwrap_or_else(|| KubeError::Client("the host name resolves to no address".into()));
     Err(TokenError::Silent { at, source })
 }
 
 /// The Secret of a bootstrap token, as kubeadm writes it.
 fn secret(made: &Created) -> objects::Secret {
     let (id, secret) = made.token.expose().split_at(6);
-    let expires = made.expires.format(&Rfc3339).expect("RFC 3339 knows every year that a clock shows");
+    let expires = made.expires.format(&Rfc3339).expect("the expiry time is within the RFC 3339 range");
     objects::Secret {
         metadata: Metadata::new(Some("kube-system"), &format!("bootstrap-token-{id}")),
         kind: "bootstrap.kubernetes.io/token",
         string_data: NewToken {
-            description: "Made by `kindling render --node` for a node that comes later.",
+            description: "Created by `kindling render --node` to add a node to the running cluster.",
             token_id: id.to_owned(),
             token_secret: secret[1..].to_owned(),
             expiration: expires,
@@ -147,7 +148,7 @@ fn resolve(at: &str) -> Result<Vec<SocketAddr>, TokenError> {
         Ok(addresses) => Ok(addresses.collect()),
         Err(error) => Err(TokenError::Silent {
             at: at.to_owned(),
-            source: KubeError::Client(format!("the name is not known to the resolver: {error}")),
+            source: KubeError::Client(format!("cannot resolve the host name: {error}")),
         }),
     }
 }

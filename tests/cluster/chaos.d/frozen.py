@@ -10,7 +10,7 @@ import time
 FROZEN = 35
 MEMBERS, RENEWAL = "kindling-etcd-join", "kindling-control-plane"
 # What a renewal says in the middle of each of its effects, and the program that the next one would stop.
-RENEWING = {"kubeadm certs renew runs": "etcd", "etcd is starting": "kube-apiserver", "machine's API server is not ready": None}
+RENEWING = {"running `kubeadm certs renew`": "etcd", "etcd is starting": "kube-apiserver", "node's API server is not ready": None}
 
 
 def give(proof, lease, holder):
@@ -73,7 +73,7 @@ def while_making(proof):
     with frozen(proof, holder):
         proof.until("another one completes the cluster", lambda: proof.has_note(other))
         before = note()
-    proof.waits(holder, "lost the lease kindling-formation")
+    proof.waits(holder, "lost the Lease kindling-formation")
     proof.expect(note() == before, f"{holder} changed the note that the cluster is made")
 
 
@@ -89,11 +89,11 @@ def while_renewing(proof):
         renewal.says(effect)
         with frozen(proof, "cp3"):
             give(proof, RENEWAL, "another")
-        renewal.ends_with(f"lost the lease {RENEWAL}")
+        renewal.ends_with(f"lost the Lease {RENEWAL}")
         later = renewal.log.read_text().partition(effect)[2]
-        proof.expect(process() == before and "with the new certificates" not in later, f"after {effect!r} it went on: {later}")
+        proof.expect(process() == before and "load the new certificates" not in later, f"after {effect!r} it went on: {later}")
         give(proof, RENEWAL, "")
-    Command(proof, "certs renew").ends_with("renewed, and")
+    Command(proof, "certs renew").ends_with("renewed the certificates and")
 
 
 def while_changing_members(proof):
@@ -112,7 +112,7 @@ def while_changing_members(proof):
         with frozen(proof, "cp3"):
             give(proof, MEMBERS, "another")
             before, said = members(proof), len(proof.console("cp3"))
-        proof.until("cp3 says that it lost the lease", lambda: f"lost the lease {MEMBERS}" in proof.console("cp3")[said:], 60)
+        proof.until("cp3 says that it lost the lease", lambda: f"lost the Lease {MEMBERS}" in proof.console("cp3")[said:], 60)
         # A kubeadm that ran before the freeze thaws with the agent, and may announce its learner before it is ended.
         after = {member: votes for member, votes in members(proof).items() if votes or member in before}
         proof.expect(after == before, f"frozen when {moment}, it changed {before} to {after}")
@@ -133,6 +133,6 @@ def leave(proof):
     with frozen(proof, "cp3"):
         proof.machines.inside("cp3", "iptables", "-D", *silence)
         give(proof, MEMBERS, "another")
-    reset.ends_with(f"lost the lease {MEMBERS}")
+    reset.ends_with(f"lost the Lease {MEMBERS}")
     proof.expect(members(proof) == before, "the reset removed its member")
     give(proof, MEMBERS, "")

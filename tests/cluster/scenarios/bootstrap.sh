@@ -53,5 +53,5 @@ form_blank() {
     blank_etcd master1
     power on master1
     form
-    eventually "etcd began anew" 1 console_has master1 'removed what was cut short: .*etcd had recorded nothing yet'
+    eventually "etcd began anew" 1 console_has master1 'removed incomplete files: .*the etcd write-ahead log was empty'
 }

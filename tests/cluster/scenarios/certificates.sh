@@ -45,7 +45,7 @@ certs() {
     read -r acknowledged _ n <"$work/written"
     eventually "the client wrote all the time" 1 test "$n" -ge 100
     eventually "one write of a hundred was lost at most" 1 test $((n - acknowledged)) -le $((n / 100 + 3))
-    eventually "each control plane renewed" 1 test "$(grep -l '^renewed, and' "$work"/*.renewal | wc -l)" == "${#control_planes[@]}"
+    eventually "each control plane renewed" 1 test "$(grep -l '^renewed the certificates and' "$work"/*.renewal | wc -l)" == "${#control_planes[@]}"
     eventually "each waited for the one before it" 1 test "$(grep -l 'is renewing its certificates' "$work"/*.renewal | wc -l)" -ge 2
     for node in "${control_planes[@]}"; do
         eventually "$node: nothing ends soon" 1 inside "$node" kindling certs
@@ -53,7 +53,7 @@ certs() {
         eventually "$node: its API server shows the new certificate" 1 inside "$node" sh -c \
             'openssl s_client -connect localhost:6443 </dev/null 2>/dev/null | openssl x509 -noout -checkend $((300 * 24 * 3600))'
         eventually "$node: the manifests are kubeadm's to the letter" 1 manifests_are_kept "$node"
-        eventually "$node: nothing is due any more" 1 inside "$node" sh -c 'kindling certs renew | grep -q "nothing is due"'
+        eventually "$node: nothing is due any more" 1 inside "$node" sh -c 'kindling certs renew | grep -q "no certificates are due"'
     done
     all_asserted "after all control planes renewed their certificates"
     eventually "kindling status --cluster finds nothing wrong" 60 status_is_well

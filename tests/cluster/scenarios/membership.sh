@@ -85,7 +85,7 @@ later() {
     sed -i 's/^made = .*/made = 2020-01-01T00:00:00Z/' "$work/secrets.toml"
     say "power on: node2, with a seed that has it"
     power on node2
-    eventually "node2 reports what is wrong with its seed" 60 console_has node2 'does not know the bootstrap token'
+    eventually "node2 reports what is wrong with its seed" 60 console_has node2 'rejected bootstrap token'
     power off node2
     if render_for node2 unshare --net 2>"$work/refused"; then
         fail "a seed with an expired token was rendered"

@@ -65,12 +65,12 @@ lost_disk() {
     power new-disk master1
     power on master1
     # If the API of the others were up, master1 would not wait. Its console log is new, too.
-    eventually "it asks the others, which are still off" 60 console_has master1 'did not say yet whether the cluster exists'
+    eventually "it asks the others, which are still off" 60 console_has master1 'cannot determine whether a cluster already exists'
     power on "${machines[@]}"
     bring_up
     all_asserted "after a control plane lost its disk while all were off"
     eventually "it is the cluster that was there before" 1 test "$(sort -u "$work/uids")" = "$uid"
-    eventually "it waited for the others" 1 console_has master1 'exists already, and does not answer yet'
+    eventually "it waited for the others" 1 console_has master1 'a cluster already exists on .*, but is not responding yet'
 }
 
 # Scenario: A control plane node loses its disk and rejoins with the same seed.
@@ -82,6 +82,6 @@ rebuild() {
     power new-disk master1
     bring_up
     all_asserted "after a control plane was rebuilt"
-    eventually "it joined, it did not init" 1 console_has master1 'joining it'
+    eventually "it joined, it did not init" 1 console_has master1 'joining the existing cluster'
     eventually "a second run changes nothing" 1 clean_second_run
 }

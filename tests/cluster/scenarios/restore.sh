@@ -18,7 +18,7 @@ restore() {
     kubectl create configmap later-than-the-snapshot
     kubectl delete pod "$(basename "$(web_pod node1)")" --wait=false
     if inside "$first" kindling restore --yes "$snapshot" 2>"$work/refused"; then fail "restored beside a cluster that is well"; fi
-    eventually "nothing is restored while the others are on" 1 grep -q 'is still on, with the old cluster' "$work/refused"
+    eventually "nothing is restored while the others are on" 1 grep -q 'of the old cluster is still running on' "$work/refused"
     say "${lost[*]} are lost"
     power off "${lost[@]}"
     begun=$SECONDS
@@ -27,7 +27,7 @@ restore() {
     say "the API is back after $((SECONDS - begun)) s"
     say "power on: ${lost[0]}, with its old disk"
     power on "${lost[0]}"
-    eventually "it does not go on with the old cluster, and says what it needs" 60 console_has "${lost[0]}" 'the cluster went on without this machine'
+    eventually "it does not go on with the old cluster, and says what it needs" 60 console_has "${lost[0]}" 'this node has stale etcd data'
     eventually "its etcd stays off" 1 etcd_is_off "${lost[0]}"
     power off "${lost[0]}"
     power new-disk "${lost[@]}"
@@ -44,7 +44,7 @@ has_started_anew() {
     local id
     id=$(kubectl -n kube-system get configmap kindling-restored -o 'jsonpath={.data.etcdCluster}') || return 1
     [[ $(<"$work/state/nodes/$1/var/lib/kindling/restore-seen") == "$id" ]] || return 1
-    inside "$1" journalctl -u kindling-upgrade --grep 'the kubelet starts anew'
+    inside "$1" journalctl -u kindling-upgrade --grep 'restored from a snapshot: restarting the kubelet'
 }
 
 # Scenario: Snapshots are copied to a mounted directory, and a `single` cluster is restored from a copy.
@@ -53,7 +53,7 @@ copies() {
     kubectl create configmap known-to-the-copy
     inside master1 mkdir -p "$backup"
     inside master1 kindling snapshot now 2>"$work/refused" && fail "copied where nothing is mounted"
-    eventually "it says that nothing is mounted there" 1 grep 'no folder of a mounted file system' "$work/refused"
+    eventually "it says that nothing is mounted there" 1 grep 'is on the same file system as /var' "$work/refused"
     inside master1 mount -t tmpfs -o size=64K backup "$backup"
     inside master1 systemctl start kindling-snapshot && fail "copied where there is no room"
     eventually "half a copy does not stay" 1 test -z "$(inside master1 find "$backup" -type f)"

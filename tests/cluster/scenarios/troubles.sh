@@ -38,11 +38,11 @@ refused_versions() {
     minor=${minor%.*}
     mkdir "$folder"
     echo "0  kindling_1.$((minor + 2)).0-1.efi" >"$folder/SHA256SUMS"
-    ends_with 78 'a minor version would be left out' "$folder" --yes
+    ends_with 78 'would skip a minor version' "$folder" --yes
     echo "0  kindling_1.$((minor - 1)).0-1.efi" >"$folder/SHA256SUMS"
-    ends_with 78 'Kubernetes has no way back' "$folder" --yes
-    ends_with 78 'the SHA-256 of its SHA256SUMS is' "$UPDATE_FROM" --sums 00 --yes
-    ends_with 78 'there is no upgrade' status
+    ends_with 78 'Kubernetes does not support downgrades' "$folder" --yes
+    ends_with 78 'the SHA-256 of SHA256SUMS is' "$UPDATE_FROM" --sums 00 --yes
+    ends_with 78 'no upgrade found' status
 }
 
 damaged_file() {
@@ -51,7 +51,7 @@ damaged_file() {
     kernel=$(echo "$work"/damaged/*.efi)
     rm "$kernel"
     echo another >"$kernel"
-    ends_with 1 'it stopped: master1: .*efi is not what was there' "$work/damaged" --yes
+    ends_with 1 'stopped: master1: .*efi has changed since the upgrade started' "$work/damaged" --yes
     eventually "nothing of it is on the machine" 1 nothing_staged master1
     upgrade_command abort || true
     ends_with 0 aborted watch
@@ -60,7 +60,7 @@ nothing_staged() { [[ -z $(inside "$1" find /var/lib/kindling/{fetched,update,sl
 
 disk_too_small() {
     small_var master1 1G
-    ends_with 1 'it stopped: master1: /var has .* MiB free, and .* for the image' "$UPDATE_FROM" --yes
+    ends_with 1 'stopped: master1: not enough disk space: /var has .* MiB free but needs .* for the image' "$UPDATE_FROM" --yes
     eventually "nothing of it is on the machine" 1 nothing_staged master1
     eventually "the API answers" 1 vip_answers
     small_var master1
@@ -119,19 +119,22 @@ conductors_fail() {
 
 nobody_has_a_turn() { local all && all=$(turns) && [[ -z $all ]]; }
 
+# A node that is only staged is "waiting to be upgraded", which must not match.
+upgraded_nodes() { upgrade_command status | grep -E ': (control plane )?upgraded'; }
+
 # The cluster stays half upgraded for a while.
 paused() {
     local before
-    within "kubeadm changes the first control plane" 1800 grep -q 'kubeadm changes' "$work/upgrade"
+    within "kubeadm changes the first control plane" 1800 grep -q 'upgrading the control plane with kubeadm' "$work/upgrade"
     within "it is paused" 60 wish pause
     within "that control plane comes to an end" 900 nobody_has_a_turn
-    before=$(upgrade_command status | grep upgraded) || true
-    eventually "it alone is upgraded" 1 test "$(grep -c 'its control plane is upgraded' <<<"$before")" = 1
-    eventually "no certificate is renewed meanwhile" 1 inside "${control_planes[-1]}" sh -c 'kindling certs renew --now | grep "is being upgraded"'
+    before=$(upgraded_nodes) || true
+    eventually "it alone is upgraded" 1 test "$(grep -c ': control plane upgraded' <<<"$before")" = 1
+    eventually "no certificate is renewed meanwhile" 1 inside "${control_planes[-1]}" sh -c 'kindling certs renew --now | grep "skipped: an upgrade is in progress"'
     within "with both versions a Service's name leads to a pod of another node" 120 names_lead_elsewhere "${control_planes[@]}" node1
     sleep "${MIXED:-30}"
     eventually "no other one began" 1 nobody_has_a_turn
-    eventually "nor came to an end" 1 test "$(upgrade_command status | grep upgraded)" = "$before"
+    eventually "nor came to an end" 1 test "$(upgraded_nodes)" = "$before"
 }
 
 # It has a disk of the new image, and the cluster file names the new version already.
@@ -146,20 +149,20 @@ new_worker_waits() {
     power new-disk node2
     cp "$work/state.json" "$file"
     cp "$UPDATE_FROM"/*.root.raw "$work/state/nodes/node2/boot/roots/kindling_$next.root.raw"
-    within "a worker of the new version waits, and says why" 300 console_has node2 'joins when all control planes have it'
+    within "a worker of the new version waits, and says why" 300 console_has node2 'will join after all control plane nodes are upgraded'
 }
 
 no_room_for_copies() {
     local node
     for node in "${control_planes[@]}"; do small_var "$node" 64K; done
-    ends_with 3 'under way' resume
-    ends_with 1 "it stopped: master.: /var has .* for kubeadm's copies" watch
+    ends_with 3 ': in progress$' resume
+    ends_with 1 "stopped: master.: not enough disk space: /var has .* for kubeadm's backups" watch
     inside master1 systemd-run --pipe -p TemporaryFileSystem=/var:size=64K -p BindPaths=/var/lib kindling snapshot now 2>&1 | tee "$work/said" || true
-    eventually "a snapshot is refused, too" 1 grep -q 'MiB free, .* for a snapshot' "$work/said"
+    eventually "a snapshot is refused, too" 1 grep -q 'MiB free but needs .* for a snapshot' "$work/said"
     eventually "the one before stays" 1 snapshots_of master1
     eventually "the API answers" 5 vip_answers
     for node in "${control_planes[@]}"; do small_var "$node"; done
-    ends_with 3 'under way' resume
+    ends_with 3 ': in progress$' resume
 }
 
 # While kubeadm runs. It has moved a manifest away, and not yet the new one into its place.
@@ -186,15 +189,15 @@ never_back() {
     eventually "no other one gets a turn" 1 test "$(turns)" = "$node $turn"
     eventually "etcd takes a write: that turn is two hours old" 5 \
         kubectl annotate --overwrite node "$node" "kindling/turn=$(jq -c '.since -= 7200' <<<"$turn")"
-    ends_with 1 "it stopped: $node: .* for more than 120 minutes" watch
+    ends_with 1 "stopped: $node: timed out after 120 minutes" watch
     power on "$node"
-    ends_with 3 'under way' resume
+    ends_with 3 ': in progress$' resume
 }
 
 worker_falls_back() {
-    ends_with 1 'it stopped: node1: .* did not make this node Ready in three boots' watch
+    ends_with 1 'stopped: node1: this node did not become Ready in three boots' watch
     eventually "all nodes are Ready all the same, also the one that waited" 60 nodes_ready
     ends_with 78 'kindling restore' rollback --yes
-    ends_with 78 'node1 has to fetch the image' resume
+    ends_with 78 'node1 must download the image' resume
     ends_with 0 '^done' resume "$UPDATE_FROM"
 }

@@ -8,7 +8,7 @@ upgrade() {
     # It waits for its turn with the image in its other slot, and must still have it after a power cut.
     (
         for _ in {1..600}; do
-            ! grep -q 'node1: has the image' "$work/upgrade" 2>/dev/null || break
+            ! grep -q 'node1: image staged' "$work/upgrade" 2>/dev/null || break
             sleep 1
         done
         power off node1
@@ -87,7 +87,7 @@ next_update_unpins() {
     mkdir "$work/later"
     echo another >"$work/later/$kernel"
     echo "0  $kernel" >"$work/later/SHA256SUMS"
-    ends_with 1 'it stopped: master1' "$work/later" --yes
+    ends_with 1 'stopped: master1' "$work/later" --yes
     eventually "only the running version's images are pinned then" 1 pinned_are master1 "$version"
 }
 pinned_are() { # MACHINE VERSION...
@@ -152,7 +152,7 @@ all_are_blessed() { ! compgen -G "$work/state/nodes/*/boot/EFI/Linux/*+*"; }
 takes_snapshot_of() { inside "${members[0]}" kindling snapshot now && snapshots_of "${members[0]}" "$1"; }
 went_by_patch() {
     local machine ran
-    grep -q "etcd's members go to" "$work/upgrade" || return 0
+    grep -q "upgrade the etcd members to" "$work/upgrade" || return 0
     for machine in "${members[@]}"; do
         ran=$(inside "$machine" journalctl -u etcd | grep -o '"etcd-version":"[^"]*"' | uniq | tee /dev/stderr)
         # After a power cut it may have gone back to the first one for a while.
@@ -171,10 +171,10 @@ blocked_drain() {
     kubectl cordon master1
     upgrade_command "$update" --yes --drain 1 >"$work/upgrade" 2>&1 || code=$?
     cat "$work/upgrade"
-    eventually "the plan warned of the budget" 1 grep -q 'warning: .*budget default/keeps-it' "$work/upgrade"
+    eventually "the plan warned of the budget" 1 grep -q 'warning: PodDisruptionBudget default/keeps-it' "$work/upgrade"
     eventually "and of the pod that nothing makes again" 1 grep -q 'warning: .*pod default/lonely' "$work/upgrade"
     eventually "the upgrade stopped" 1 test "$code" = 1
-    eventually "it names the pod and its budget" 1 grep -q 'it stopped: node1: .*default/lonely stays: .*budget keeps-it' "$work/upgrade"
+    eventually "it names the pod and its budget" 1 grep -q 'stopped: node1: .*cannot evict default/lonely: .*budget keeps-it' "$work/upgrade"
     eventually "its own cordon is undone, the operator's is kept" 1 test "$(cordoned)" = master1
     kubectl uncordon master1
     kubectl delete pdb keeps-it
@@ -190,7 +190,7 @@ begun_anew() {
     every=500ms start_clients
     beside=yes upgrade_command "$UPDATE_FROM" --yes --json >"$work/upgrade" &
     watching=$!
-    within "kubeadm changes the first control plane" 1200 grep -q 'kubeadm changes' "$work/upgrade"
+    within "kubeadm changes the first control plane" 1200 grep -q 'upgrading the control plane with kubeadm' "$work/upgrade"
     within "it is aborted" 60 wish abort
     wait "$watching" || fail "who watched the upgrade did not see its end"
     eventually "the last line says so" 1 jq -se '.[-1] | .wish == "abort" and .phase == "done"' "$work/upgrade"
@@ -209,7 +209,7 @@ long_pause() {
     every=500ms start_clients
     beside=yes upgrade_command "$UPDATE_FROM" --workers 2 --yes >"$work/upgrade" &
     watching=$!
-    within "kubeadm changes the control plane" 1800 grep -q 'kubeadm changes' "$work/upgrade"
+    within "kubeadm changes the control plane" 1800 grep -q 'upgrading the control plane with kubeadm' "$work/upgrade"
     within "it is paused" 300 wish pause
     within "the control plane comes to an end" 900 nobody_has_a_turn
     mkdir "$clock"
@@ -231,8 +231,8 @@ long_pause() {
     within "with both versions a Service's name leads to a pod of another node" 120 names_lead_elsewhere "${nodes[@]}"
     eventually "no node began meanwhile" 1 nobody_has_a_turn
     within "it is resumed" 60 wish resume
-    within "the conductor goes on" 300 grep -q 'master1: its pods leave' "$work/upgrade"
-    within "the control plane has the new image" 900 grep -q 'node.: its pods leave' "$work/upgrade"
+    within "the conductor goes on" 300 grep -q 'master1: draining' "$work/upgrade"
+    within "the control plane has the new image" 900 grep -q 'node.: draining' "$work/upgrade"
     count_dns >"$work/dns" &
     looking=$!
     wait "$watching" || fail "the upgrade ended with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
@@ -282,7 +282,7 @@ turn_back() {
     kubectl create configmap written-before
     beside=yes upgrade_command "$update" --yes >"$work/upgrade" &
     watching=$!
-    within "the first control plane is upgraded" 1200 grep -q 'its control plane is upgraded' "$work/upgrade"
+    within "the first control plane is upgraded" 1200 grep -q ': control plane upgraded' "$work/upgrade"
     wish pause
     kubectl create configmap written-meanwhile
     within "the cluster goes back" 900 upgrade_command rollback --yes

@@ -31,7 +31,7 @@ pub fn client_certificate(
     let pair = pki::issue(ca, &leaf, date(host)).map_err(|error| {
         StepError::permanent(
             error.to_string(),
-            "the CA's key in the role file cannot sign: render the seeds again",
+            "render the seeds again: the CA key in the role file cannot sign certificates",
         )
     })?;
     Ok(Credentials::Certificate(pair.in_one()))
@@ -115,7 +115,7 @@ impl<'a> AdminClient<'a> {
 
     /// The answer of the first server that gives one; a refusal is an answer.
     fn ask(&self, request: &Request<'_>) -> Result<String, KubeError> {
-        let mut silence = KubeError::Client("the cluster's endpoint has no address".into());
+        let mut silence = KubeError::Client("the cluster endpoint does not resolve to any address".into());
         let (before, from_last) = self.servers.split_at(self.last.get());
         for (place, server) in (self.last.get()..).zip(from_last).chain((0..).zip(before)) {
             // For each server anew: one that is silent takes a third of the lease's life.

@@ -9,7 +9,7 @@ use crate::Host;
 use crate::kube::Server;
 use crate::retry::Reason;
 
-/// Where the cluster's endpoint answers, as far as names can be resolved.
+/// The addresses of the cluster endpoint. Fails if its host name cannot be resolved.
 pub fn endpoint_servers(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Server>, Reason> {
     let port = spec.endpoint.port;
     if let Some(vip) = spec.endpoint.vip {
@@ -20,8 +20,8 @@ pub fn endpoint_servers(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Server>,
         HostOrAddress::Name(name) => {
             let addresses = host.resolve(name.as_str()).map_err(|error| {
                 Reason::new(
-                    format!("the endpoint's name {name} is not known to the resolver: {error}"),
-                    "the servers under [network] dns must know the name; or write an address as [endpoint] host",
+                    format!("cannot resolve the endpoint host name {name}: {error}"),
+                    "add the name to the DNS servers in [network] dns, or set [endpoint] host to an IP address",
                 )
             })?;
             Ok(addresses

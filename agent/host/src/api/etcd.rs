@@ -151,32 +151,32 @@ impl<'a> Etcd<'a> {
         parse(path, &self.ask(at, path, &json!({}), self.timeout)?)
     }
 
-    /// Checks that these machines list the same members, and that each member has its vote, answers, and has no alarm. One
-    /// without a known machine counts for the quorum all the same. The error says what is amiss.
+    /// Checks that these hosts list the same members, and that each member votes, responds, and has no alarm. A member
+    /// on an unknown host still counts towards the quorum. The error describes the first failed check.
     pub fn check_whole(&self, machines: &BTreeSet<Ipv4Addr>) -> Result<(), String> {
         let mut lists = Vec::new();
         for at in machines {
             let mut list =
-                self.members(*at).map_err(|error| format!("etcd at {at} does not answer: {error}"))?;
+                self.members(*at).map_err(|error| format!("etcd at {at} is not responding: {error}"))?;
             list.sort_by_key(|member| member.id);
             lists.push((at, list));
         }
-        let (first, members) = lists.first().ok_or("no machine has a member of etcd")?;
+        let (first, members) = lists.first().ok_or("no node runs an etcd member")?;
         if let Some((other, _)) = lists.iter().find(|(_, list)| list != members) {
-            return Err(format!("etcd at {first} and at {other} list different members"));
+            return Err(format!("the etcd member lists at {first} and {other} differ"));
         }
         members.iter().try_for_each(|member| {
-            self.check_member(member).map_err(|why| format!("the etcd member {} {why}", member.label()))
+            self.check_member(member).map_err(|why| format!("etcd member {} {why}", member.label()))
         })
     }
 
     fn check_member(&self, member: &Member) -> Result<(), String> {
         if member.learner {
-            return Err("has no vote yet".into());
+            return Err("is still a learner (non-voting)".into());
         }
         let at = member.address().ok_or("has no IPv4 address")?;
         let status = self.answers(at).and_then(|()| self.status(at));
-        match status.map_err(|error| format!("does not answer: {error}"))?.errors.first() {
+        match status.map_err(|error| format!("is not responding: {error}"))?.errors.first() {
             Some(error) => Err(format!("reports {}", error.trim())),
             None => Ok(()),
         }
@@ -225,8 +225,10 @@ impl<'a> Etcd<'a> {
     ) -> Result<EtcdVersion, KubeError> {
         let path = "/version";
         let text = self.host.get(&Server::at(&self.ca, at, port), &self.credentials, path, self.timeout)?;
-        read(&text)
-            .ok_or_else(|| KubeError::Answer { path: path.into(), reason: "it names no version".into() })
+        read(&text).ok_or_else(|| KubeError::Answer {
+            path: path.into(),
+            reason: "the response contains no version".into(),
+        })
     }
 
     /// Announces a new member with a vote through the one at `at`.
@@ -266,10 +268,10 @@ impl<'a> Etcd<'a> {
                     return Attempt::Never(error);
                 }
                 self.forget(at, id)
-                    .map_err(|error| format!("etcd does not remove the member yet: {error}"))
+                    .map_err(|error| format!("cannot remove the etcd member yet: {error}"))
                     .into()
             },
-            "etcd removes a member only with a quorum: power the others on",
+            "power on the other etcd members: removing a member requires quorum",
         )
     }
 }

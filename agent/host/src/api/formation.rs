@@ -71,7 +71,7 @@ pub fn ask(
     question: &Question,
 ) -> Result<Heard, KubeError> {
     let server = Server { ca: ca.to_owned(), address, name: None };
-    let body: Value = serde_json::to_value(question).expect("a question has only types that JSON knows");
+    let body: Value = serde_json::to_value(question).expect("a bootstrap request serializes to JSON");
     let request = Request { method: Method::Post, path: PATH, body: Some(&body) };
     let timeout = if *question == Question::State { STATE_TIMEOUT } else { TIMEOUT };
     match host.request(&server, credentials, &request, timeout) {
@@ -102,7 +102,7 @@ pub fn hear(host: &dyn Host, file: &Path, question: &Question) -> io::Result<Vot
         }
     };
     if voter.hear(question) || is_new {
-        let text = serde_json::to_vec(&voter).expect("a voter has only types that JSON knows");
+        let text = serde_json::to_vec(&voter).expect("the voter state serializes to JSON");
         host.write(file, &text, 0o644)?;
     }
     Ok(voter)

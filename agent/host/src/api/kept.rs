@@ -23,7 +23,7 @@ pub fn keep(api: &AdminClient<'_>) -> Result<(), KubeError> {
     let mut data = BTreeMap::new();
     for name in KUBEADM_CONFIG_MAPS {
         let map: ConfigMap = api.read(&path(name))?;
-        let text = serde_json::to_string(&map.data).expect("texts are JSON");
+        let text = serde_json::to_string(&map.data).expect("a string map serializes to JSON");
         data.insert(name.to_owned(), Some(text));
     }
     api.create(

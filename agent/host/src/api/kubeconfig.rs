@@ -27,13 +27,13 @@ impl Kubeconfig {
     pub fn read(path: &Path) -> Result<Self, String> {
         let text = std::fs::read_to_string(path).map_err(|error| {
             format!(
-                "cannot read {}: {error}\n  remedy: name the administrator's kubeconfig with --kubeconfig; `kindling render` writes seeds/admin.conf",
+                "cannot read {}: {error}\n  remedy: pass the admin kubeconfig with --kubeconfig; `kindling render` writes it to seeds/admin.conf",
                 path.display()
             )
         })?;
         Self::parse(&text).map_err(|what| {
             format!(
-                "{} {what}\n  remedy: give a kubeconfig as `kindling render` or kubeadm writes it, with the certificates in it",
+                "{} {what}\n  remedy: use a kubeconfig with embedded certificates, as written by `kindling render` or kubeadm",
                 path.display()
             )
         })
@@ -48,7 +48,7 @@ impl Kubeconfig {
         // The error of base64 would quote what is secret.
         let pem = |key: &str, value: Option<String>| {
             let bytes = STANDARD.decode(need(key, value)?).ok().and_then(|b| String::from_utf8(b).ok());
-            bytes.ok_or_else(|| format!("has a `{key}` that is not PEM in base64"))
+            bytes.ok_or_else(|| format!("has a `{key}` that is not base64-encoded PEM"))
         };
         let server = need("server", cluster.server)?;
         let (host, port) = host_and_port(&server).map_err(|what| format!("has a `server` that {what}"))?;
@@ -64,12 +64,12 @@ impl Kubeconfig {
 }
 
 /// The host and the port of an API server's URL; an IPv6 address without its brackets. No error quotes the text, which may have
-/// a login in it.
+/// credentials in it.
 pub fn host_and_port(url: &str) -> Result<(String, u16), &'static str> {
-    const NO_URL: &str = "is not https://HOST:PORT";
+    const NO_URL: &str = "is not of the form https://HOST:PORT";
     let url = reqwest::Url::parse(url).map_err(|_| NO_URL)?;
     if !url.username().is_empty() || url.password().is_some() {
-        return Err("has a login in it, and an API server takes none");
+        return Err("contains a user name or password, which an API server does not accept");
     }
     let is_whole =
         url.scheme() == "https" && url.path() == "/" && url.query().is_none() && url.fragment().is_none();
@@ -205,7 +205,7 @@ mod tests {
             "clusters:\n- cluster:\n    server: https://a:6443\n    certificate-authority-data: c2VjcmV0*\n";
         assert_eq!(
             Kubeconfig::parse(text).unwrap_err(),
-            "has a `certificate-authority-data` that is not PEM in base64"
+            "has a `certificate-authority-data` that is not base64-encoded PEM"
         );
         assert!(!Kubeconfig::parse("clusters: c2VjcmV0\n").unwrap_err().contains("c2Vj"));
     }

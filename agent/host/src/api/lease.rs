@@ -22,7 +22,7 @@ pub const ETCD_JOIN: &str = "kindling-etcd-join";
 /// Held by the control plane that gives a new cluster what it gets once.
 pub const FORMATION: &str = "kindling-formation";
 
-/// Held by the control plane that conducts an upgrade.
+/// Held by the control plane node that coordinates an upgrade.
 pub const UPGRADE: &str = "kindling-upgrade";
 
 /// The life of a lease that is not renewed: longer than a migration or a snapshot freezes a machine.
@@ -34,7 +34,7 @@ const EFFECT: Duration = Duration::from_secs(10);
 /// started again within that time.
 const ANSWER: u64 = 120;
 
-const AGAIN: &str = "another machine may go on meanwhile; it is tried again";
+const AGAIN: &str = "wait for the automatic retry; another node may proceed in the meantime";
 
 /// A lease that is held. Dropped without [`Lock::release`] it ends by itself.
 pub struct Lock<'a> {
@@ -86,19 +86,20 @@ pub fn acquire<'a>(
                 Ok(Some(other)) => Attempt::NotYet(Reason::new(
                     work(name, &other),
                     format!(
-                        "`kubectl -n kube-system get lease {name}` shows the holder: its console shows what it waits for"
+                        "find the Lease holder with `kubectl -n kube-system get lease {name}`, then check that node's console to see what it is waiting for"
                     ),
                 )),
                 Err(error) => {
-                    // While the API is silent its holder cannot renew, so that time does not count.
+                    // While the API is unreachable the holder cannot renew, so that time does not count.
                     seen = Seen::default();
                     Attempt::NotYet(
-                        Reason::from(error).reworded(|error| format!("the API does not answer: {error}")),
+                        Reason::from(error)
+                            .reworded(|error| format!("the API server is not responding: {error}")),
                     )
                 }
             }
         },
-        "see the control planes' consoles: the API answers once most of their etcd members run",
+        "check the consoles of the control plane nodes: the API server responds once etcd has quorum",
     )
 }
 
@@ -106,8 +107,8 @@ pub fn acquire<'a>(
 fn work(name: &str, holder: &str) -> String {
     let what = match name {
         ETCD_JOIN => "adding its etcd member",
-        FORMATION => "making the cluster's tokens, DNS and kube-proxy",
-        UPGRADE => "conducting the upgrade",
+        FORMATION => "creating the bootstrap tokens, cluster DNS and kube-proxy",
+        UPGRADE => "coordinating the upgrade",
         _ => "renewing its certificates",
     };
     format!("{holder} is {what}")
@@ -174,8 +175,8 @@ fn attempt(
 fn contended(result: Result<(), KubeError>) -> Result<Option<String>, KubeError> {
     match result {
         Ok(()) => Ok(None),
-        // Another machine was faster.
-        Err(error) if error.status() == Some(409) => Ok(Some("another control plane".into())),
+        // Another node was faster.
+        Err(error) if error.status() == Some(409) => Ok(Some("another control plane node".into())),
         Err(error) => Err(error),
     }
 }
@@ -231,7 +232,7 @@ impl Lock<'_> {
         &self,
         run: impl FnOnce(&mut dyn FnMut() -> ControlFlow<()>) -> T,
     ) -> Result<T, StepError> {
-        let too_old = || StepError::transient(self.silent("its last answer is too old"), AGAIN);
+        let too_old = || StepError::transient(self.silent("the last successful renewal is too old"), AGAIN);
         self.check()?;
         let mut lost = None;
         let result = run(&mut || {
@@ -313,15 +314,15 @@ impl Lock<'_> {
     }
 
     fn lost(&self, other: &str) -> StepError {
-        let other = if other.is_empty() { "no machine" } else { other };
+        let other = if other.is_empty() { "no node" } else { other };
         let cause = format!(
-            "this machine was silent for too long, and lost the lease {}: {other} holds it now",
+            "this node lost the Lease {} because it was not renewed in time: {other} holds it now",
             self.name
         );
         StepError::transient(cause, AGAIN)
     }
 
     fn silent(&self, why: &str) -> String {
-        format!("the API does not say whether this machine still holds the lease {}: {why}", self.name)
+        format!("cannot confirm that this node still holds the Lease {}: {why}", self.name)
     }
 }

@@ -140,7 +140,7 @@ fn parse<T: DeserializeOwned>(data: &BTreeMap<String, String>, key: &str) -> Res
 }
 
 fn text(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("a plan has only types that JSON knows")
+    serde_json::to_string(value).expect("the upgrade state serializes to JSON")
 }
 
 /// Builds the ConfigMap for a new upgrade.

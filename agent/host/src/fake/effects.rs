@@ -17,7 +17,7 @@ impl Host for Fake {
         let content = there
             .ok()
             .flatten()
-            .ok_or_else(|| StepError::transient(format!("cannot fetch {url}: 404"), ""))?;
+            .ok_or_else(|| StepError::transient(format!("cannot download {url}: 404"), ""))?;
         crate::download::fits(url, content.len() as u64, room)?;
         crate::download::check(url, digest, &crate::download::sha256(&content))?;
         self.write(to, &content, 0o644).map_err(|error| StepError::file("write", to, &error))
@@ -26,7 +26,7 @@ impl Host for Fake {
     /// The bucket is `/fake/s3`, unless nobody answers there.
     fn upload(&self, _: &S3, name: &str, file: &Path) -> Result<(), StepError> {
         if self.s3_is_away.get() {
-            return Err(StepError::transient("the bucket's server does not answer", ""));
+            return Err(StepError::transient("the S3 server is not responding", ""));
         }
         let content = self.text(&file.display().to_string()).expect("a file");
         self.put(&format!("/fake/s3/{name}"), &content);

@@ -25,10 +25,9 @@ use crate::text::input::{Report, Section, Source};
 pub const VERSION: i64 = 1;
 
 /// The remedy for a mistake in a role file, which is not meant to be edited by hand.
-const RENDER: &str = "the role file is written by `kindling render`: mend cluster.toml and render it again";
+const RENDER: &str = "the role file is generated: fix cluster.toml and run `kindling render` again";
 
-/// What one machine may know of its cluster, secrets among it. `kindling render` writes the file, and the agent reads
-/// it.
+/// One node's configuration and secrets. `kindling render` writes the file, and the agent reads it.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(title = "Kindling's role file", deny_unknown_fields))]
@@ -40,11 +39,11 @@ pub struct RoleFile {
     pub shape: Shape,
     /// The cluster's name.
     pub cluster: ClusterName,
-    /// This machine's host name, and its Node's.
+    /// The node's host name, which is also the name of its Node object.
     pub name: DnsName,
-    /// What this machine is for.
+    /// The node's role.
     pub role: RoleName,
-    /// Whether the agent has removed the secrets that a machine no longer needs after its join.
+    /// Whether the agent has removed the secrets that the node no longer needs after joining.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(default))]
     pub scrubbed: bool,
@@ -56,51 +55,51 @@ pub struct RoleFile {
     pub networking: Networking,
     #[serde(flatten)]
     pub images: Images,
-    /// How the pod network's add-on reaches the pods of other nodes.
+    /// How flannel carries pod traffic between nodes.
     #[serde(skip_serializing_if = "Flannel::is_default")]
     #[cfg_attr(feature = "schema", schemars(default))]
     pub flannel: Flannel,
-    /// This machine in its network.
+    /// The node's network settings.
     pub network: Network,
     #[cfg_attr(feature = "schema", schemars(with = "EndpointKeys"))]
     pub endpoint: Endpoint,
     /// The addresses of all nodes by name, for /etc/hosts.
     pub hosts: BTreeMap<DnsName, Ipv4Addr>,
-    /// How long the machine waits.
+    /// The node's timeouts.
     #[cfg_attr(feature = "schema", schemars(default))]
     pub deadlines: Deadlines,
-    /// Snapshots of etcd, for its members.
+    /// The etcd snapshot settings, for nodes that run etcd.
     #[serde(skip_serializing_if = "Snapshots::is_default")]
     #[cfg_attr(feature = "schema", schemars(default))]
     pub snapshots: Snapshots,
-    /// Settings of every kubelet of the cluster.
+    /// Settings for all kubelets in the cluster.
     #[serde(skip_serializing_if = "KubeletSettings::is_empty")]
     #[cfg_attr(feature = "schema", schemars(default))]
     pub kubelet: KubeletSettings,
-    /// Settings of this machine's Node and its kubelet.
+    /// Settings for this node's Node object and kubelet.
     #[serde(skip_serializing_if = "NodeSettings::is_empty")]
     #[cfg_attr(feature = "schema", schemars(default, extend("additionalProperties" = false)))]
     pub node: NodeSettings,
-    /// Registries that have mirrors, a CA of their own or a login.
+    /// Registries that have mirrors, a custom CA or credentials.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(default))]
     pub registries: Vec<Registry>,
-    /// VRRP, on machines that may hold the VIP.
+    /// The VRRP settings, for hosts that can own the VIP.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub vrrp: Option<Vrrp>,
-    /// The proxy, on machines that run haproxy or nginx.
+    /// The proxy settings, for hosts that run HAProxy or nginx.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<Proxy>,
-    /// Settings that only control planes have.
+    /// Settings for control plane nodes only.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub control_plane: Option<ControlPlane>,
-    /// The external etcd cluster, for its members and for control planes that use it.
+    /// The external etcd cluster, for its members and for the control plane nodes that use it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd: Option<Etcd>,
-    /// The bootstrap token, for control planes and workers.
+    /// The bootstrap token, for control plane nodes and workers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<BootstrapToken>,
-    /// When the token ends, for the error when the cluster no longer accepts it. The cluster itself decides.
+    /// When the token expires. Used only in error messages; the cluster decides whether the token is valid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token_expires: Option<Timestamp>,
     /// Keys and certificates.
@@ -111,7 +110,7 @@ pub struct RoleFile {
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(deny_unknown_fields))]
 pub struct Network {
-    /// The address with its prefix.
+    /// The node's IPv4 address with its prefix length.
     pub address: HostAddress,
     #[serde(flatten)]
     pub time: Time,
@@ -125,11 +124,11 @@ pub struct Network {
 pub struct Vrrp {
     #[serde(flatten)]
     pub settings: VrrpSettings,
-    /// The priority, 1 to 254: of the machines whose check passes, the one with the highest holds the VIP.
+    /// The VRRP priority, 1 to 254. The healthy host with the highest priority owns the VIP.
     pub priority: u8,
-    /// The addresses of the other machines that may hold the VIP.
+    /// The addresses of the other hosts that can own the VIP.
     pub peers: Vec<Ipv4Addr>,
-    /// keepalived's password.
+    /// The VRRP password for keepalived.
     pub password: Secret,
 }
 
@@ -139,9 +138,9 @@ pub struct Vrrp {
 pub struct Proxy {
     /// The API servers behind the proxy.
     pub servers: BTreeMap<DnsName, Ipv4Addr>,
-    /// The port of haproxy's statistics page, and of the proxy's health check.
+    /// The port of the HAProxy stats page and of the proxy's health check.
     pub stats_port: u16,
-    /// The password of haproxy's statistics page; nginx has none.
+    /// The password of the HAProxy stats page. nginx has no stats page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stats_password: Option<Secret>,
 }
@@ -150,11 +149,12 @@ pub struct Proxy {
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(deny_unknown_fields))]
 pub struct ControlPlane {
-    /// Whether the cluster was up when this seed was rendered: this control plane joins it, and forms none.
+    /// Whether the cluster was running when this seed was rendered. If so, the node joins it and never bootstraps a
+    /// new cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(default))]
     pub joins: bool,
-    /// The addresses of the other control planes.
+    /// The addresses of the other control plane nodes.
     pub peers: Vec<Ipv4Addr>,
     #[serde(flatten)]
     pub settings: ControlPlaneSettings,
@@ -169,14 +169,14 @@ pub struct ControlPlane {
 pub struct Etcd {
     /// The addresses of all members by name.
     pub members: BTreeMap<DnsName, Ipv4Addr>,
-    /// Flags of the member on this machine, without their dashes.
+    /// Flags for this host's etcd member, without the leading dashes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(default))]
     pub args: BTreeMap<String, String>,
 }
 
-/// Certificates and keys as PEM texts. Workers and load balancers have only `ca`; members of an external etcd cluster
-/// also have etcd's CA.
+/// Certificates and keys in PEM format. Workers and load balancers have only `ca`; external etcd nodes also have the
+/// etcd CA.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(deny_unknown_fields))]
@@ -198,10 +198,10 @@ pub struct Pki {
     /// The key of etcd's CA.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd_ca_key: Option<PrivateKey>,
-    /// The public key that service-account tokens are verified with.
+    /// The public key that verifies service account tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sa_public: Option<PublicKey>,
-    /// The key that signs them.
+    /// The private key that signs service account tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sa_key: Option<PrivateKey>,
 }
@@ -260,11 +260,11 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Option<RoleFile> {
         Some(version) if version > VERSION => {
             root.error(
                 "version",
-                format!("this role file has version {version}, this agent reads up to {VERSION}"),
-                "bake the image with a newer Kindling, or render the seed with the one that is in the image",
+                format!("the role file has version {version}, but this agent supports only versions up to {VERSION}"),
+                "bake the image with a newer Kindling, or render the seed with the Kindling version in the image",
             );
         }
-        Some(version) if version < 1 => root.error("version", "versions start at 1", RENDER),
+        Some(version) if version < 1 => root.error("version", "must be at least 1", RENDER),
         _ => {}
     }
     let findings = root.findings();

@@ -50,8 +50,8 @@ fn check_version(file: &RoleFile, findings: &Findings) {
     if file.kubernetes < OLDEST_KUBERNETES {
         findings.error(
             "kubernetes",
-            format!("{} is older than {OLDEST_KUBERNETES}, the oldest that is supported", file.kubernetes),
-            "choose a newer version in cluster.toml and bake an image with it",
+            format!("{} is older than {OLDEST_KUBERNETES}, the oldest supported version", file.kubernetes),
+            "set a newer version in cluster.toml and bake an image for that version",
         );
     }
 }
@@ -60,7 +60,7 @@ fn check_version(file: &RoleFile, findings: &Findings) {
 fn check_own_name(key: &str, list: &BTreeMap<DnsName, Ipv4Addr>, file: &RoleFile, findings: &Findings) {
     let address = file.network.address.ip();
     if list.get(&file.name) != Some(&address) {
-        findings.error(key, format!("does not name this node as {address} {}", file.name), RENDER);
+        findings.error(key, format!("has no entry for this node ({address} {})", file.name), RENDER);
     }
 }
 
@@ -74,8 +74,8 @@ impl Needs<'_> {
     fn need<T: Clone>(&self, key: &str, value: Option<&T>) -> Option<T> {
         if value.is_none() {
             let message = match self.role {
-                RoleName::Etcd => "missing: an etcd machine needs it".to_owned(),
-                role => format!("missing: a {role} needs it"),
+                RoleName::Etcd => "missing: required on an etcd node".to_owned(),
+                role => format!("missing: required on a {role} node"),
             };
             self.findings.error(key, message, RENDER);
         }

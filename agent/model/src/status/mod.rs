@@ -62,9 +62,9 @@ const VERSION: u32 = 1;
 /// Why this version of Kindling cannot resume from a status record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    #[error("it is of version {0}, and this image knows version {VERSION}")]
+    #[error("the status record has format version {0}, but this image supports only version {VERSION}")]
     Version(u32),
-    #[error("it is damaged: {0}")]
+    #[error("the status record is corrupt: {0}")]
     Damaged(String),
 }
 
@@ -221,7 +221,7 @@ impl Status {
         }
         let value = serde_json::from_slice(record).map_err(damaged)?;
         if !has_times(&value) {
-            return Err(RecordError::Damaged("it has a time that cannot be".to_owned()));
+            return Err(RecordError::Damaged("a timestamp or duration is out of range".to_owned()));
         }
         serde_json::from_value(value).map_err(damaged)
     }
@@ -288,11 +288,11 @@ impl fmt::Display for Status {
         if let Some(container) = &self.container {
             writeln!(
                 f,
-                "in a system container ({container}): modules, swap and global sysctls are the host's"
+                "running in a system container ({container}): the host controls kernel modules, swap and global sysctls"
             )?;
         }
         if let Some(Image { version, root_hash }) = &self.image {
-            let root = root_hash.as_deref().unwrap_or("not sealed");
+            let root = root_hash.as_deref().unwrap_or("not protected by dm-verity");
             writeln!(f, "image {version}, root {root}")?;
         }
         for (n, step) in self.steps.iter().enumerate() {
@@ -316,9 +316,9 @@ impl fmt::Display for Status {
                 f,
                 "{}",
                 if failure.retry {
-                    "the unit tries again by itself"
+                    "kindling.service will retry automatically"
                 } else {
-                    "the unit does not try again: systemctl restart kindling"
+                    "kindling.service will not retry: fix the cause, then reboot (with a shell on the node: `systemctl restart kindling`)"
                 }
             )?;
         }

@@ -131,7 +131,7 @@ impl fmt::Display for Report {
 
 impl std::error::Error for Report {}
 
-/// The most problems that are told of a file.
+/// The maximum number of problems reported for a file.
 const TOLD: usize = 100;
 /// The most that are kept: a damaged file may have one at each of its bytes.
 const KEPT: usize = 1000;
@@ -259,8 +259,8 @@ impl Findings {
             problems.push(Problem {
                 key: String::new(),
                 span: problems.last().map_or(0..0, |last| last.span.clone()),
-                message: format!("{surplus} more are not told"),
-                remedy: "mend these first".to_owned(),
+                message: format!("{surplus} more problems are not shown"),
+                remedy: "fix the problems above first".to_owned(),
                 severity,
             });
         }

@@ -55,7 +55,7 @@ pub fn escaped<'t>(text: &'t str, kept: &[char]) -> Cow<'t, str> {
         if is_escaped(c) {
             let mut units = [0; 2];
             for unit in c.encode_utf16(&mut units) {
-                write!(written, "\\u{unit:04x}").expect("a String takes every text");
+                write!(written, "\\u{unit:04x}").expect("writing to a String cannot fail");
             }
         } else {
             written.push(c);

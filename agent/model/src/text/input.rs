@@ -30,7 +30,7 @@ pub fn read<T>(
     let text = source.text.clone();
     if text.trim().is_empty() {
         let findings = Findings::default();
-        findings.error("", "the file is empty", "write it anew with `kindling new` or `kindling render`");
+        findings.error("", "the file is empty", "recreate the file with `kindling new` or `kindling render`");
         return Err(findings.into_report(source));
     }
     let first = if text.len() > LARGE { DeTable::parse(&text).err() } else { None };
@@ -66,7 +66,12 @@ pub fn read<T>(
 fn check_keys(table: &DeTable<'_>, findings: &Findings) {
     for (key, value) in table {
         if let Some(found) = hidden_in(key.get_ref()) {
-            findings.error_at("", key.span(), format!("this key has {found}"), "write the key anew");
+            findings.error_at(
+                "",
+                key.span(),
+                format!("key contains {found}"),
+                "retype the key without that character",
+            );
         }
         let inner = match value.get_ref() {
             DeValue::Array(items) => items.iter().collect(),
@@ -217,8 +222,8 @@ impl<'a, 'i> Section<'a, 'i> {
     fn take<T: DeserializeOwned>(&mut self, key: &str, remedy: &str, rules: Rules) -> Option<T> {
         let value = self.value(key)?;
         if let Some(found) = hidden_of(value.get_ref()).filter(|_| !rules.is_pem) {
-            let remedy = "write it anew, on one line: such a character may come along with a copied text";
-            self.malformed(key, format!("has {found}"), remedy);
+            let remedy = "retype the value on one line; such characters often come from pasted text";
+            self.malformed(key, format!("contains {found}"), remedy);
             return None;
         }
         let error = match T::deserialize(value.clone().into_deserializer()) {
@@ -299,7 +304,7 @@ impl<'a, 'i> Section<'a, 'i> {
             let remedy = match suggest::nearest(key.get_ref(), self.asked.iter().map(String::as_str)) {
                 Some(known) => format!("did you mean `{known}`?"),
                 None => {
-                    format!("known keys here: {}", self.asked.iter().cloned().collect::<Vec<_>>().join(", "))
+                    format!("valid keys here: {}", self.asked.iter().cloned().collect::<Vec<_>>().join(", "))
                 }
             };
             self.findings.malformed_at(&self.path_of(key.get_ref()), key.span(), "unknown key", remedy);

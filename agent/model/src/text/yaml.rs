@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 /// The error for a text that is not YAML or lacks a required value. The message quotes nothing, because the text may
 /// have secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("is not as expected{}", .line.map(|line| format!(" at line {line}")).unwrap_or_default())]
+#[error("has invalid YAML or an unexpected structure{}", .line.map(|line| format!(" at line {line}")).unwrap_or_default())]
 pub struct YamlError {
     line: Option<usize>,
 }
@@ -28,7 +28,7 @@ mod tests {
         assert_eq!(read("a: 1\nb: 2 # two\n"), Ok([("a".to_owned(), 1), ("b".to_owned(), 2)].into()));
         for text in ["a: 1\nb: s3cret\n", "a: 1\nb: [s3cret\n"] {
             let error = read(text).expect_err("it is wrong").to_string();
-            assert!(error.starts_with("is not as expected") && !error.contains("s3cret"), "{error}");
+            assert!(error.starts_with("has invalid YAML") && !error.contains("s3cret"), "{error}");
         }
     }
 }

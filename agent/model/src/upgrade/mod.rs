@@ -267,33 +267,33 @@ impl NodeStatus {
         }
         let task = self.assignment(&upgrade_spec.plan).map(|assignment| assignment.task);
         match (task, self.done(&upgrade_spec.plan)) {
-            (Some(Task::Stage), _) => "fetches the image".into(),
-            (Some(Task::Etcd), _) => "its member of etcd goes to a later patch version".into(),
+            (Some(Task::Stage), _) => "downloading the image".into(),
+            (Some(Task::Etcd), _) => "upgrading etcd to a newer patch version".into(),
             (Some(Task::Kubeadm), _) if upgrade_spec.plan.downgrades_kubernetes() => {
-                "its control plane goes back to the version before".into()
+                "rolling back the control plane to the previous version".into()
             }
-            (Some(Task::Kubeadm), _) => "kubeadm changes its control plane".into(),
-            (Some(Task::Drain), _) => "its pods leave it".into(),
+            (Some(Task::Kubeadm), _) => "upgrading the control plane with kubeadm".into(),
+            (Some(Task::Drain), _) => "draining".into(),
             (Some(Task::Boot), _) if self.has(&upgrade_spec.plan) => {
-                "it runs the new image and is not Ready yet".into()
+                "running the new image, not Ready yet".into()
             }
             // After an automatic rollback the slot is rewritten, which takes longer than the reboot.
             (Some(Task::Boot), _)
                 if self.report(&upgrade_spec.plan).is_some_and(|it| it.failed.is_some()) =>
             {
-                "it starts with the new image again, and may have to fetch it first".into()
+                "retrying the reboot into the new image, which may have to be downloaded again".into()
             }
-            (Some(Task::Boot), _) => "it starts with the new image".into(),
+            (Some(Task::Boot), _) => "rebooting into the new image".into(),
             (None, _) if self.is_through(&upgrade_spec.plan) => "upgraded".into(),
             (None, Done::Nothing) if !self.role.runs_kubelet() && self.image.is_none() => {
-                "its agent does not take part yet".into()
+                "waiting for the agent to report".into()
             }
             (None, Done::Nothing) if upgrade_spec.plan.is_rollback => {
-                "looks whether it still has that image".into()
+                "checking that the previous image is still on disk".into()
             }
-            (None, Done::Nothing) => "waits until it may fetch the image".into(),
-            (None, Done::Staged | Done::Etcd) => "has the image, and waits for its turn".into(),
-            (None, Done::Kubeadm) => "its control plane is upgraded, and it waits for its next turn".into(),
+            (None, Done::Nothing) => "waiting to download the image".into(),
+            (None, Done::Staged | Done::Etcd) => "image staged, waiting to be upgraded".into(),
+            (None, Done::Kubeadm) => "control plane upgraded, waiting to drain and reboot".into(),
         }
     }
 }

@@ -129,7 +129,7 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
 impl NodeStatus {
     /// The failure or timeout of this node that stops the upgrade, if any.
     fn fault(&self, upgrade_spec: &UpgradeSpec, now: u64) -> Option<String> {
-        let lost = || format!("{}, for more than {} minutes", self.state(upgrade_spec), MAX_TASK_SECS / 60);
+        let lost = || format!("timed out after {} minutes: {}", MAX_TASK_SECS / 60, self.state(upgrade_spec));
         self.failed(upgrade_spec).map(str::to_owned).or_else(|| self.timed_out(upgrade_spec, now).then(lost))
     }
 
@@ -349,7 +349,7 @@ mod tests {
             Next::Actions(Vec::new()),
             "etcd1 was not heard yet"
         );
-        let why = "etcd1: its agent does not take part yet, for more than 120 minutes";
+        let why = "etcd1: timed out after 120 minutes: waiting for the agent to report";
         assert_eq!(next(&upgrade_spec(), &members, "cp1", MAX_TASK_SECS + 1), Next::Stopped(why.into()));
         members[6].since = 10;
         assert_eq!(next(&upgrade_spec(), &members, "cp1", MAX_TASK_SECS + 1), Next::Actions(Vec::new()));
@@ -439,7 +439,7 @@ mod tests {
         members[1].assignment.as_mut().expect("its turn").task = Task::Boot;
         assert!(matches!(next(&upgrade_spec, &members, "cp1", MAX_TASK_SECS), Next::Actions(_)));
         let lost = next(&upgrade_spec, &members, "cp1", MAX_TASK_SECS + 1);
-        let why = "cp2: it starts with the new image, for more than 120 minutes";
+        let why = "cp2: timed out after 120 minutes: rebooting into the new image";
         assert_eq!(lost, Next::Stopped(why.into()));
         upgrade_spec.attempt = 3;
         assert_eq!(
@@ -462,9 +462,9 @@ mod tests {
             since: 0,
             cordoned_before: false,
         });
-        assert_eq!(member.state(&upgrade_spec), "it starts with the new image");
+        assert_eq!(member.state(&upgrade_spec), "rebooting into the new image");
         member.report.as_mut().expect("a report").failed = Some("it was left again".into());
-        assert!(member.state(&upgrade_spec).ends_with("may have to fetch it first"));
+        assert!(member.state(&upgrade_spec).ends_with("may have to be downloaded again"));
     }
 
     #[test]

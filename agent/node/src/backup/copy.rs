@@ -61,8 +61,10 @@ fn to_folder(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -> R
     // A copy on the /var file system would fill /var, and would be lost together with the original.
     if !exists(host, folder)? || is_in_var(host, folder)? {
         return Err(StepError::transient(
-            format!("{folder} is no folder of a mounted file system, so no snapshot is copied there"),
-            "`systemctl --failed` shows a mount that failed; `[snapshots] folder` must exist on it",
+            format!(
+                "cannot copy snapshots to {folder}: the directory does not exist, or is on the same file system as /var"
+            ),
+            "set `[snapshots] folder` to an existing directory on a separately mounted file system; to find a failed mount, with a shell on the node: `systemctl --failed`",
         ));
     }
     let to = Path::new(folder).join(relative_path(snapshot));
@@ -75,6 +77,6 @@ fn to_folder(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -> R
         // A partial copy only wastes disk space.
         let _ = files::remove(host, &to);
     })?;
-    let there = all_in(host, to.parent().expect("the machine's folder"))?;
+    let there = all_in(host, to.parent().expect("a snapshot's path includes the node's directory"))?;
     there.iter().rev().skip(keep as usize).try_for_each(|old| files::remove(host, &old.folder))
 }

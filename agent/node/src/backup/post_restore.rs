@@ -68,7 +68,7 @@ impl<'a> PendingRestore<'a> {
         // `settle` may keep failing for a long time. This marker prevents a control plane restart on every retry.
         let started = format!("{id}, not settled");
         if read_text(*host, RESTORE_SEEN)?.as_ref() != Some(&started) {
-            log::info!("the cluster was restored from a snapshot: the kubelet starts anew");
+            log::info!("the cluster was restored from a snapshot: restarting the kubelet");
             host.run(&systemd::command(Action::Restart, unit::KUBELET))?;
             if role.is_some() {
                 // The kubelet restarts the stopped containers.

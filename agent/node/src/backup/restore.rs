@@ -53,8 +53,8 @@ impl Restore<'_> {
         let path = if exists(self.host, &inside)? { &inside } else { self.snapshot };
         if !exists(self.host, path)? {
             return Err(StepError::permanent(
-                format!("{} is not there", path.display()),
-                "`kindling snapshot list` shows the snapshots of this machine",
+                format!("snapshot {} does not exist", path.display()),
+                "run `kindling snapshot list` to list the snapshots on this node",
             ));
         }
         Ok(path.display().to_string())
@@ -73,8 +73,8 @@ impl Restore<'_> {
         let place = EtcdTopology::of(spec)?;
         if !exists(host, ETCD_MANIFEST)? && !exists(host, ETCD_BEGUN)? {
             return Err(StepError::permanent(
-                format!("{} has never had a member of etcd", spec.name),
-                "restore on a machine that was in the cluster; if none is left, let the machines form a new one from new disks, and restore there",
+                format!("cannot restore: {} has never run an etcd member", spec.name),
+                "run the restore on a node that has run one of the cluster's etcd members; if no such node is left, bootstrap a new cluster from new disks and restore on one of its nodes",
             ));
         }
         let data = self.data()?;
@@ -82,12 +82,12 @@ impl Restore<'_> {
         record.iter().try_for_each(|record| self.check_compatible(&data, record))?;
         let content = check(host, &data)?;
         check_others_are_off(host, spec, &place)?;
-        let from = record.map_or(String::new(), |record| format!(" at {}", record.taken));
+        let from = record.map_or(String::new(), |record| format!(" taken at {}", record.taken));
         let plan = format!(
-            "the cluster {} would go back to what it was{from}: revision {}, {} keys in {data}\n\
-             - whatever was written later is lost\n\
-             - {} becomes its only member of etcd; what etcd has now is kept in {ETCD_BEFORE}\n\
-             - power the other machines that had one on with new disks, and they join; Nodes of such control planes are removed\n",
+            "cluster {} would be restored from the snapshot{from}: revision {}, {} keys in {data}\n\
+             - all changes made after the snapshot will be lost\n\
+             - {} will be the only etcd member; its current etcd data will be kept in {ETCD_BEFORE}\n\
+             - the other nodes that ran etcd must be booted with new disks to rejoin; if they are control plane nodes, their Node objects will be deleted\n",
             spec.cluster, content.revision, content.total_key, spec.name
         );
         Ok((plan, content.revision))
@@ -98,16 +98,21 @@ impl Restore<'_> {
         let cluster = &self.spec.cluster;
         if record.cluster != cluster.as_str() {
             return Err(StepError::permanent(
-                format!("{data} is of the cluster {}, and this machine is of {cluster}", record.cluster),
+                format!(
+                    "snapshot {data} belongs to cluster {}, but this node belongs to cluster {cluster}",
+                    record.cluster
+                ),
                 "choose a snapshot of this cluster",
             ));
         }
         let own = self.spec.kubernetes().map(|kubernetes| kubernetes.version);
         match own.zip(record.kubernetes.parse().ok()) {
             Some((own, taken)) if !own.reads_data_of(taken) => Err(StepError::permanent(
-                format!("{data} is of Kubernetes {taken}, whose data this machine's {own} need not read"),
                 format!(
-                    "let machines with an image of {taken} form the cluster from new disks, and restore there"
+                    "snapshot {data} was taken with Kubernetes {taken}, and Kubernetes {own} on this node may be unable to read its data"
+                ),
+                format!(
+                    "bootstrap the cluster from new disks with a Kubernetes {taken} image, then run the restore again"
                 ),
             )),
             _ => Ok(()),
@@ -122,7 +127,7 @@ impl Restore<'_> {
         for path in [RESTORED, ETCD_BEFORE] {
             files::remove(host, path)?;
         }
-        waiting("etcdutl makes the new member's data");
+        waiting("etcdutl is restoring the snapshot into a new data directory");
         host.run(&self.restored(&data, revision))?;
         host.sync();
         files::write(host, &FileSpec::public(RESTORING, format!("{data} is restored\n")))?;
@@ -167,8 +172,8 @@ impl<'a> EtcdTopology<'a> {
             Role::ControlPlane(role) if role.etcd.is_none() => Ok(Self::Stacked(role)),
             Role::Etcd(role) => Ok(Self::External(role)),
             _ => Err(StepError::permanent(
-                format!("{} has no member of etcd", spec.name),
-                "run it on a machine that has one: a control plane, or with an external etcd one of its machines",
+                format!("cannot restore: {} does not run an etcd member", spec.name),
+                "run the restore on a control plane node or, if etcd is external, on an etcd node",
             )),
         }
     }
@@ -218,7 +223,7 @@ impl<'a> EtcdTopology<'a> {
                     RetryPolicy::seconds(spec.deadlines.ready),
                     waiting,
                     || Attempt::from(etcd.answers(spec.address())),
-                    "`journalctl -b -u etcd` shows why it does not start; `systemctl restart kindling` goes on with the restore",
+                    "run `journalctl -b -u etcd` to see why etcd does not start, then `systemctl restart kindling` to resume the restore",
                 )
             }
         }
@@ -236,8 +241,11 @@ fn check_others_are_off(host: &dyn Host, spec: &NodeSpec, place: &EtcdTopology<'
         return Ok(());
     }
     Err(StepError::permanent(
-        format!("{} is still on, with the old cluster's data", on.join(", ")),
-        "power all other machines with a member of etcd off first. If a majority of them is well, the cluster needs no restore",
+        format!(
+            "cannot restore: etcd or an API server of the old cluster is still running on {}",
+            on.join(", ")
+        ),
+        "power off all other nodes that run an etcd member, then retry; if etcd still has quorum, the cluster does not need a restore",
     ))
 }
 
@@ -255,7 +263,7 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
     let place = EtcdTopology::of(spec)?;
     let restored = format!("{RESTORED}/member");
     if exists(host, &restored)? {
-        waiting("etcd stops, and what needs it");
+        waiting("stopping etcd and the components that depend on it");
         place.stop(host)?;
         if !exists(host, ETCD_BEFORE)? {
             if exists(host, ETCD_MEMBER)? {
@@ -273,7 +281,9 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
         remove_other_control_planes(&client, spec, waiting)?;
         let etcd = Etcd::of_control_plane(host, role)?;
         let id = retry_api(host, || etcd.cluster_id(spec.address()).map_err(api_error))?;
-        waiting("the cluster gets this machine's version, and its nodes hear of the restore");
+        waiting(
+            "updating the cluster to this node's Kubernetes version and notifying the other nodes of the restore",
+        );
         settle(&client, spec, &id)?;
         seen(host, &id)?;
     }
@@ -297,7 +307,7 @@ fn wait_for_api_server(
         RetryPolicy::seconds(spec.deadlines.ready),
         waiting,
         || Attempt::from(host.get(&server, &credentials, "/readyz", Duration::from_secs(5)).map(|_| ())),
-        "`crictl ps -a` and `crictl logs` show why the API server or etcd does not start; `systemctl restart kindling` goes on with the restore",
+        "run `crictl ps -a` and `crictl logs` to see why the API server or etcd does not start, then `systemctl restart kindling` to resume the restore",
     )
 }
 
@@ -332,6 +342,6 @@ fn remove_other_control_planes(
         RetryPolicy::seconds(60),
         waiting,
         || Attempt::from(forget()),
-        "`kubectl get nodes`: delete the Nodes of the other control planes",
+        "find the other control plane nodes with `kubectl get nodes`, and delete them with `kubectl delete node`",
     )
 }

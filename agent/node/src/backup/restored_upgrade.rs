@@ -21,7 +21,10 @@ use model::upgrade::Phase;
 pub fn abort_upgrade(client: &AdminClient<'_>) -> Result<(), KubeError> {
     let Some(upgrade_state) = read(client)? else { return Ok(()) };
     if upgrade_state.phase != Phase::Done {
-        log::info!("the snapshot has an upgrade to {}: it is aborted", upgrade_state.upgrade_spec.plan.image);
+        log::info!(
+            "aborting the unfinished upgrade to {} that is recorded in the snapshot",
+            upgrade_state.upgrade_spec.plan.image
+        );
         client.send(Method::Patch, PATH, Some(&abort().body()))?;
     }
     for node in client.read::<List<Node>>("/api/v1/nodes")?.items {
@@ -37,12 +40,14 @@ pub fn abort_upgrade(client: &AdminClient<'_>) -> Result<(), KubeError> {
 /// version.
 pub fn reconcile_version(client: &AdminClient<'_>, spec: &NodeSpec) -> Result<(), StepError> {
     let host = client.host();
-    let own = spec.kubernetes().expect("only control planes have this client").version;
+    let own = spec.kubernetes().expect("only control plane nodes have an admin client").version;
     let kept = retry_api(host, || cluster_version(client))?;
     if kept == own || !own.reads_data_of(kept) {
         return Ok(());
     }
-    log::info!("the snapshot is of {kept}: kube-proxy, CoreDNS and kubeadm's configuration go to {own}");
+    log::info!(
+        "the snapshot was taken with Kubernetes {kept}: updating kube-proxy, CoreDNS and the kubeadm configuration for {own}"
+    );
     let facts = Facts::of_system(spec, host);
     // Between the kubeadm task and the boot task of an upgrade, the control plane is newer than the booted image.
     // The matching kubeadm is then in the inactive slot.

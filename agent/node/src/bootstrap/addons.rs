@@ -37,8 +37,8 @@ impl Addons {
                 let path = PathBuf::from(ADDONS).join(format!("{name}.yaml"));
                 let text = read_text(host, &path)?.ok_or_else(|| {
                     StepError::permanent(
-                        format!("{} is not in this image", path.display()),
-                        "bake it in, or take it out of `addons`",
+                        format!("add-on manifest {} is missing from the node image", path.display()),
+                        "bake the manifest into the image, or remove the add-on from `addons`",
                     )
                 })?;
                 Ok(FileSpec::public(manifest(name), render::substitute(&text, kubernetes)))
@@ -60,7 +60,7 @@ impl Addons {
             return Ok(CheckResult::matches());
         }
         if cx.interrupted {
-            return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
+            return Ok(CheckResult::Differs("a previous run was interrupted during this step".into()));
         }
         Ok(CheckResult::differing(&files::differing(cx.host, &manifests)?))
     }
@@ -96,6 +96,8 @@ fn apply(cx: &mut Context<'_>, file: &FileSpec, lock: Option<&Lock<'_>>) -> Resu
         RetryPolicy::seconds(cx.spec.deadlines.ready),
         cx.waiting,
         || run().map_or_else(Attempt::Never, |ran| ran.map(|_| ()).map_err(|error| error.to_string()).into()),
-        &format!("apply {path} by hand to see what the API server says of it"),
+        &format!(
+            "apply the add-on manifest manually to see the API server's error; with a shell on the node: `kubectl apply -f {path}`"
+        ),
     )
 }

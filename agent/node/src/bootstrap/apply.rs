@@ -98,8 +98,7 @@ impl Run<'_> {
     fn save(&mut self) -> Result<(), StepError> {
         self.status.seconds = self.elapsed();
         (self.status.cpu_seconds, self.status.memory_mb) = self.host.usage();
-        let text =
-            serde_json::to_string_pretty(&self.status).expect("a status has only types that JSON knows");
+        let text = serde_json::to_string_pretty(&self.status).expect("a status is serializable as JSON");
         let path = Path::new(STATUS_FILE);
         self.host.write(path, text.as_bytes(), 0o644).map_err(|error| StepError::file("write", path, &error))
     }
@@ -159,8 +158,8 @@ impl Run<'_> {
             if let CheckResult::Differs(what) = self.check(spec, n, step)? {
                 self.status.steps[n].half = true;
                 return Err(StepError::transient(
-                    format!("done, but the machine still differs: {what}"),
-                    "another program may be changing the same thing; it is tried again",
+                    format!("the step ran, but the node is still not in the desired state: {what}"),
+                    "wait for the automatic retry; if the error persists, check whether another process is changing the same files or settings",
                 ));
             }
             self.status.steps[n].changed += 1;

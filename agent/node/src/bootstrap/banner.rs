@@ -11,7 +11,7 @@ use model::status::{State, Status};
 use model::text::hidden::shown;
 
 const BANNER_FILES: [&str; 2] = ["/run/issue.d/kindling.issue", "/run/motd.d/kindling"];
-const RUNNING: &str = "it is being brought up";
+const RUNNING: &str = "bootstrap in progress";
 
 /// Shows that a run is in progress, with the node's name and role from the role file.
 pub fn running(host: &dyn Host, spec: &NodeSpec, image: Option<&Image>) {
@@ -23,7 +23,7 @@ pub fn ended(host: &dyn Host, status: &Status) {
     let role = if status.role.is_empty() { String::new() } else { format!(" ({})", status.role) };
     let state = match (&status.failure, status.state) {
         (Some(failure), _) => format!(
-            "FAILED in {}: {}\n  remedy: {}",
+            "FAILED in step {}: {}\n  remedy: {}",
             failure.step,
             shown(&failure.cause),
             shown(&failure.remedy)
@@ -41,7 +41,7 @@ fn show(host: &dyn Host, state: &str, image: Option<&Image>) {
         // agetty treats a backslash as the start of an escape sequence.
         let text = if place.ends_with(".issue") { text.replace('\\', "\\\\") } else { text.clone() };
         if let Err(error) = host.write(Path::new(place), text.as_bytes(), 0o644) {
-            log::warn!("the login banner {place} is not up to date: {error}");
+            log::warn!("cannot update the login banner {place}: {error}");
         }
     }
     // Redraw the open login prompts. Ignore errors: if no getty runs, there is no prompt to redraw.
@@ -51,6 +51,6 @@ fn show(host: &dyn Host, state: &str, image: Option<&Image>) {
 fn text(state: &str, image: Option<&Image>) -> String {
     let image = image.map(|image| format!("  image {}\n", image.version)).unwrap_or_default();
     format!(
-        "\nKindling: {state}\n{image}  `kindling status` shows every step; the log: journalctl -u kindling -u kubelet\n\n"
+        "\nKindling: {state}\n{image}  with a shell on the node: `kindling status` for all steps, `journalctl -u kindling -u kubelet` for logs\n\n"
     )
 }

@@ -22,8 +22,8 @@ pub fn verdict(config: &ConfigMap, kubeadm: KubernetesVersion, control_plane: bo
         Some(None) => Attempt::Ready(()),
         Some(Some(error)) => Attempt::Never(error),
         None => Attempt::NotYet(Reason::new(
-            "the ConfigMap kubeadm-config names no version",
-            "`kubectl -n kube-system edit configmap kubeadm-config`: ClusterConfiguration must have `kubernetesVersion`",
+            "the kubeadm-config ConfigMap has no valid Kubernetes version",
+            "set `kubernetesVersion` in the ClusterConfiguration with `kubectl -n kube-system edit configmap kubeadm-config`",
         )),
     }
 }
@@ -33,16 +33,16 @@ fn refusal(kubeadm: KubernetesVersion, cluster: KubernetesVersion, control_plane
     let newer = (kubeadm.major, kubeadm.minor) > (cluster.major, cluster.minor);
     let older = (kubeadm.major, kubeadm.minor) < (cluster.major, cluster.minor);
     let why = if control_plane && (newer || older) {
-        "it would start an etcd member and a control plane of its own version"
+        "this node would start etcd and control plane components of a different version"
     } else if newer {
-        "its kubelet would be newer than the API servers"
+        "this node's kubelet would be newer than the API servers"
     } else {
         return None;
     };
     Some(StepError::permanent(
-        format!("the cluster is of Kubernetes {cluster}, this image has {kubeadm}: {why}"),
+        format!("the cluster runs Kubernetes {cluster}, but the node image has {kubeadm}: {why}"),
         format!(
-            "boot this machine with an image of v{}.{}; or upgrade the cluster with `kindling upgrade` first",
+            "boot this node with a Kubernetes v{}.{} image, or upgrade the cluster with `kindling upgrade` first",
             cluster.major, cluster.minor
         ),
     ))
@@ -60,7 +60,7 @@ pub fn may_write_etcd(
     lock: Option<&Lock<'_>>,
 ) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    let peers = &spec.control_plane().expect("only control planes have etcd members").peers;
+    let peers = &spec.control_plane().expect("only control plane nodes have stacked etcd members").peers;
     wait(
         host,
         RetryPolicy::seconds(spec.deadlines.cluster),
@@ -78,18 +78,19 @@ pub fn may_write_etcd(
                 Some(minor) if minor == etcd_minor(kubeadm) => Attempt::Ready(()),
                 Some(minor) => Attempt::Never(StepError::permanent(
                     format!(
-                        "the other etcd members are of version 3.{minor}, and kubeadm {kubeadm} starts 3.{}",
+                        "the other etcd members run version 3.{minor}, but kubeadm {kubeadm} would start etcd 3.{}",
                         etcd_minor(kubeadm)
                     ),
-                    "boot this machine with the image that the others run",
+                    "boot this node with the same image as the other control plane nodes",
                 )),
-                None => Attempt::NotYet(
-                    Reason::from(error)
-                        .reworded(|error| format!("the cluster's version is not known: {error}")),
-                ),
+                None => {
+                    Attempt::NotYet(Reason::from(error).reworded(|error| {
+                        format!("cannot determine the cluster's Kubernetes version: {error}")
+                    }))
+                }
             }
         },
-        "power the other control planes on: their consoles say what they wait for",
+        "power on the other control plane nodes and check their consoles",
     )
 }
 

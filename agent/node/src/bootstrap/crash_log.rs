@@ -27,7 +27,7 @@ pub fn of_unit(host: &dyn Host, unit: &str) -> String {
 /// Empty if none crashed recently: a component that crashed hours ago and has run since is not the cause.
 pub fn of_control_plane(host: &dyn Host) -> String {
     let said = |component| {
-        last_error(host, component).map(|line| format!("; {component} ended, and said last: {line}"))
+        last_error(host, component).map(|line| format!("; {component} exited; last error: {line}"))
     };
     // The components are in dependency order, so the first crash may be the cause of the others.
     COMPONENTS.into_iter().find_map(said).unwrap_or_default()
@@ -122,7 +122,7 @@ mod tests {
                 "2026-11-26T16:01:02.003Z stderr F Error: unknown flag: --evnt-ttl\n2026-11-26T16:01:02.004Z stderr F Usage:\n",
             ),
         ]));
-        assert_eq!(said, "; kube-apiserver ended, and said last: Error: unknown flag: --evnt-ttl");
+        assert_eq!(said, "; kube-apiserver exited; last error: Error: unknown flag: --evnt-ttl");
     }
 
     #[test]
@@ -136,7 +136,7 @@ mod tests {
             ("kube-apiserver-cp1_2a/kube-apiserver/0.log", "x stderr F E1126 16:01:02.003 no etcd\n"),
             ("kube-apiserver-cp1_2a/kube-apiserver/1.log", ""),
         ]));
-        assert_eq!(said, "; etcd ended, and said last: {\"level\":\"fatal\",\"msg\":\"no space\"}");
+        assert_eq!(said, "; etcd exited; last error: {\"level\":\"fatal\",\"msg\":\"no space\"}");
     }
 
     #[test]

@@ -48,7 +48,7 @@ pub fn ended(host: &dyn Host, status: &Status) {
     if status.state == State::Done
         && let Err(error) = redact(host)
     {
-        log::warn!("the seed's secrets are still in {USER_DATA}: {error}");
+        log::warn!("cannot remove the seed's secrets from {USER_DATA}: {error}");
     }
 }
 
@@ -56,7 +56,7 @@ pub fn ended(host: &dyn Host, status: &Status) {
 /// information.
 fn report_status(host: &dyn Host, text: &str) {
     if let Err(error) = set(host, STATUS, text) {
-        log::warn!("vCenter does not take this node's state: {error}");
+        log::warn!("cannot report this node's status to vCenter: {error}");
     }
 }
 
@@ -64,7 +64,7 @@ fn report_status(host: &dyn Host, text: &str) {
 fn summary(status: &Status) -> String {
     let text = match (&status.failure, status.state) {
         (Some(failure), _) => {
-            let again = if failure.retry { ", tries again" } else { "" };
+            let again = if failure.retry { ", will retry" } else { "" };
             format!(
                 "failed{again}: step {}: {} | remedy: {}",
                 failure.step,

@@ -11,8 +11,8 @@ use model::role::NodeSpec;
 
 /// The old value must be restored first, because `kindling reset` reads the role file. With the new values it would
 /// remove a different Node from the cluster.
-const REMEDY: &str = "put the old value back in cluster.toml, render this node's seed again and boot with it; a new value \
-                      needs a new node: after that run `kindling reset`, and boot from a fresh disk with the new seed";
+const REMEDY: &str = "restore the previous value in cluster.toml, render this node's seed again and boot with that seed; \
+                      to change the value, recreate the node afterwards: run `kindling reset`, then boot from a new disk with the new seed";
 
 /// One setting that cannot change after the join.
 struct Fixed {
@@ -34,8 +34,8 @@ fn fixed(spec: &NodeSpec) -> Vec<Fixed> {
     if let Some(kubernetes) = spec.kubernetes() {
         let networking = &kubernetes.networking;
         all.extend([
-            fixed("pods", "the pod network", networking.pods.to_string()),
-            fixed("services", "the service network", networking.services.to_string()),
+            fixed("pods", "the pod CIDR", networking.pods.to_string()),
+            fixed("services", "the service CIDR", networking.services.to_string()),
             fixed("dns_domain", "the cluster's DNS domain", networking.dns_domain.to_string()),
             fixed("endpoint", "the endpoint", spec.control_plane_endpoint()),
             fixed("runtime_socket", "the container runtime's socket", socket(kubernetes.runtime).to_owned()),
@@ -58,7 +58,7 @@ pub fn changes(spec: &NodeSpec, record: &BTreeMap<String, String>) -> Vec<Findin
     let finding = |Fixed { key, name, value }: Fixed| {
         let before = record.get(key).filter(|before| **before != value)?;
         Some(Finding {
-            message: format!("{name} was {before} when this node joined, and is {value} now"),
+            message: format!("{name} has changed from {before} to {value} since this node joined"),
             remedy: REMEDY.to_owned(),
             weight: Weight::Lasting,
         })

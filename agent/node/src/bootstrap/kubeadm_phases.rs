@@ -171,13 +171,16 @@ fn run_watched(
     args: Vec<String>,
     meanwhile: &mut dyn FnMut() -> ControlFlow<()>,
 ) -> Result<(), StepError> {
-    (cx.working)(&format!("kubeadm {what} runs"));
+    (cx.working)(&format!("running kubeadm {what}"));
     if meanwhile().is_break() {
-        return Err(StepError::transient(format!("kubeadm {what} may not begin"), "it is tried again"));
+        return Err(StepError::transient(
+            format!("kubeadm {what} was aborted before it started"),
+            "wait for the automatic retry",
+        ));
     }
     let command = Command::new("kubeadm", args).timeout(Duration::from_secs(cx.spec.deadlines.kubeadm));
     let result = cx.host.run_watched(&command, Duration::from_secs(1), meanwhile);
-    let starved = "the machine may be starved of CPU or disk: raise [deadlines] kubeadm";
+    let starved = "if the node is short of CPU or disk I/O, increase [deadlines] kubeadm in cluster.toml";
     let why = result.as_ref().err().map(|_| crash_log::of_control_plane(cx.host)).unwrap_or_default();
     told_of(cx.host, cx.spec, what, &command, result, &why, starved)
 }

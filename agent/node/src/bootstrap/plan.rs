@@ -28,50 +28,53 @@ use model::{cri_socket, render};
 /// Returns the steps that bring up a node, in execution order.
 pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
     let mut steps = vec![
-        step(
-            step_id::PREFLIGHT,
-            "can this machine be what its role file says",
-            Preflight(preflight::check(spec, facts)),
-        ),
-        step("hostname", format!("host name {}", spec.name), Hostname(spec.name.clone())),
+        step(step_id::PREFLIGHT, "run preflight checks", Preflight(preflight::check(spec, facts))),
+        step("hostname", format!("set the host name to {}", spec.name), Hostname(spec.name.clone())),
         step(
             "hosts",
-            "every node and the endpoint in /etc/hosts",
+            "add all nodes and the endpoint to /etc/hosts",
             Files(vec![FileSpec::public(HOSTS, render::hosts(spec))]),
         ),
     ];
     steps.extend(time(spec, facts));
     if !matches!(spec.role, Role::Etcd(_)) {
-        steps.push(step("kernel", "modules and sysctls", kernel(spec, facts)));
+        steps.push(step("kernel", "load kernel modules and set sysctls", kernel(spec, facts)));
     }
     if facts.emulated {
         // Only containerd needs a restart, because it starts at boot. Later steps start the other units.
         let unit = unit::CONTAINERD;
         // Workers get the patches too, because kubeadm fails if the patch directory does not exist.
         let files = [render::emulated::drop_ins(), render::emulated::patient_probes()].concat();
-        let what = "few switches between processes, and patient probes, on emulated processors";
+        let what = "reduce context switches and relax probes for emulated CPUs";
         steps.push(step("emulated", what, Reread { files, unit }));
     }
     if spec.kubernetes().is_some() && facts.container.is_none() {
-        steps.push(step("swap", "swap off for good", SwapOff));
+        steps.push(step("swap", "disable swap permanently", SwapOff));
     }
-    steps.push(step("ca", "the cluster's CA certificate", Files(vec![FileSpec::public(CA_FILE, &*spec.ca)])));
+    steps.push(step(
+        "ca",
+        "install the cluster CA certificate",
+        Files(vec![FileSpec::public(CA_FILE, &*spec.ca)]),
+    ));
     if let Some(kubernetes) = spec.kubernetes() {
         steps.extend(runtime::steps(spec, kubernetes, facts));
         if let Some(text) = render::kubelet_patch(kubernetes) {
             let patch = Files(vec![FileSpec::public(KUBELET_PATCH, text)]);
-            steps.push(step("kubelet-settings", "what this machine's kubelet has of its own", patch));
+            steps.push(step("kubelet-settings", "write the node-specific kubelet settings", patch));
         }
     } else {
         // The image starts containerd at boot, because most nodes need it.
-        steps.push(step("runtime", "no container runtime runs", Off(vec![unit::CONTAINERD])));
+        steps.push(step("runtime", "disable the container runtime", Off(vec![unit::CONTAINERD])));
     }
     steps.extend(endpoint(spec, facts));
     match &spec.role {
         Role::LoadBalancer(_) => {}
         Role::Etcd(role) => {
-            steps.extend(certificates("this member's certificates", Certificates::of_etcd_member(spec)));
-            let title = format!("etcd, one of {} members", role.members.len());
+            steps.extend(certificates(
+                "issue the etcd member's certificates",
+                Certificates::of_etcd_member(spec),
+            ));
+            let title = format!("start etcd as one of {} members", role.members.len());
             // Preflight fails if the image has no etcd, so the fallback version is never used.
             steps.push(step(
                 step_id::ETCD,
@@ -81,53 +84,57 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         }
         Role::Worker(kubernetes) => steps.push(join(spec, kubernetes, facts)),
         Role::ControlPlane(role) => {
-            steps.push(step("pki", "the cluster's CAs and service-account keys", Files(pki(spec))));
+            steps.push(step("pki", "install the cluster CAs and service account keys", Files(pki(spec))));
             if facts.joined {
                 // Must run after the clock is set, and before any step that needs the API server, etcd or the kubelet.
                 steps.push(repair(spec, role, facts));
             }
             steps.extend(external_etcd(spec));
             steps.extend(form_or_join(spec, role, facts));
-            steps.push(step("kubeconfig", "root's kubeconfig", Kubeconfig));
+            steps.push(step("kubeconfig", "write the kubeconfig for root", Kubeconfig));
         }
     }
     steps.push(ready(spec));
     if let (Some(_), Some(image)) = (spec.kubernetes(), &facts.image) {
-        steps.push(step("image", "the Node says which image it runs", NodeImage(image.clone())));
+        steps.push(step("image", "label the Node with its image version", NodeImage(image.clone())));
     }
     if let Some(role) = spec.control_plane() {
         let kubeadm = facts.kubeadm.unwrap_or(role.kubernetes.version);
         if model::cri_socket::needs_annotation(kubeadm) {
             let socket = CriSocket(cri_socket::socket(role.kubernetes.runtime));
-            steps.push(step("cri-socket", "the Node has the CRI socket annotation for kubeadm", socket));
+            steps.push(step("cri-socket", "annotate the Node with its CRI socket for kubeadm", socket));
         }
         // Also runs on control plane nodes that joined an existing cluster.
         if KubeletAccess::is_needed(kubeadm) {
-            steps.push(step("kubelet-access", "this API server may ask the kubelets", KubeletAccess));
+            steps.push(step(
+                "kubelet-access",
+                "authorize the API server to access the kubelets",
+                KubeletAccess,
+            ));
         }
-        steps.push(step("publish", "the load balancers learn of this API server", Publish));
-        steps.push(step("one-cluster", "every API server is of one cluster", OneCluster));
+        steps.push(step("publish", "register this API server with the load balancers", Publish));
+        steps.push(step("one-cluster", "verify that all API servers belong to the same cluster", OneCluster));
     }
     steps.extend(dns(spec));
-    steps.push(step("scrub", "no secret stays that this machine needs no more", Scrub));
+    steps.push(step("scrub", "remove secrets that are no longer needed", Scrub));
     steps
 }
 
 fn time(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
     let mut steps = Vec::new();
     if let Some(timezone) = &spec.network.time.timezone {
-        steps.push(step("timezone", format!("time zone {timezone}"), Timezone(timezone.clone())));
+        steps.push(step("timezone", format!("set the time zone to {timezone}"), Timezone(timezone.clone())));
     }
     // A system container uses its host's clock, and chrony.service does not start in a container.
     let chrony = render::chrony(spec).filter(|_| facts.container.is_none());
     let has_servers = chrony.is_some();
     if let Some(text) = chrony {
         let service = Service::new(unit::CHRONY, vec![FileSpec::public(CHRONY_CONFIG, text)]);
-        steps.push(step("time", "chrony with the given servers", service));
+        steps.push(step("time", "configure chrony with the NTP servers", service));
     }
     steps.push(step(
         "clock",
-        "a clock that can be right",
+        "check the system clock",
         Clock::new(spec, has_servers, facts.container.is_some()),
     ));
     steps
@@ -158,7 +165,7 @@ fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
                 .checked_by("haproxy", &["-c", "-q", "-f"])
                 .reloaded_but_for(&["bind"])
                 .instead_of(&[unit::NGINX]);
-            steps.push(step("haproxy", "haproxy in front of the API servers", service));
+            steps.push(step("haproxy", "configure HAProxy to load balance the API servers", service));
         }
         Some(ProxyKind::Nginx) => {
             let file = FileSpec::public(NGINX_CONFIG, render::nginx(spec));
@@ -166,7 +173,7 @@ fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
                 .checked_by("nginx", &["-t", "-q", "-c"])
                 .reloaded_but_for(&["listen"])
                 .instead_of(&[unit::HAPROXY]);
-            steps.push(step("nginx", "nginx in front of the API servers", service));
+            steps.push(step("nginx", "configure nginx to load balance the API servers", service));
         }
         Some(ProxyKind::None) | None => {}
     }
@@ -175,12 +182,12 @@ fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         let interface = facts.interface_of(spec.address()).unwrap_or("eth0");
         let question =
             VipFree { interface: interface.into(), vip, vrid: vrrp.settings.vrid, peers: vrrp.peers.clone() };
-        steps.push(step("vip", format!("no other machine holds {vip}"), question));
+        steps.push(step("vip", format!("check for address conflicts on VIP {vip}"), question));
         if let Some(text) = render::watched(spec) {
             let service = Service::new(unit::WATCHER, vec![FileSpec::public(WATCHER_FILE, text)]);
             steps.push(step(
                 "watcher",
-                "what decides who holds the VIP, and learns of later API servers",
+                "start the watcher for VIP failover and API server discovery",
                 service,
             ));
         }
@@ -193,7 +200,7 @@ fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         if !facts.no_sys_resource {
             service = service.reloaded_but_for(&["global_defs"]);
         }
-        steps.push(step("keepalived", format!("keepalived for {vip}"), service));
+        steps.push(step("keepalived", format!("configure keepalived for VIP {vip}"), service));
     }
     steps
 }
@@ -206,8 +213,8 @@ fn certificates(title: &str, certificates: Option<Certificates>) -> Option<Step>
 fn external_etcd(spec: &NodeSpec) -> Vec<Step> {
     let Some(healthy) = healthy(spec) else { return Vec::new() };
     let certificates =
-        certificates("the API server's certificate for etcd", Certificates::of_etcd_client(spec));
-    let wait = step("etcd", "the external etcd answers", Ready::Etcd(healthy));
+        certificates("issue the API server's etcd client certificate", Certificates::of_etcd_client(spec));
+    let wait = step("etcd", "wait for the external etcd cluster", Ready::Etcd(healthy));
     certificates.into_iter().chain([wait]).collect()
 }
 
@@ -259,7 +266,7 @@ fn repair(spec: &NodeSpec, role: &ControlPlaneRole, facts: &Facts) -> Step {
         kubelet: FileSpec::secret(KUBELET_CONF, render::kubelet_kubeconfig(spec)),
         kubeadm: environment.kubeadm,
     };
-    step("repair", "kubeadm's files are whole, and no certificate has ended", repair)
+    step("repair", "repair damaged kubeadm files and renew expired certificates", repair)
 }
 
 /// Returns the init and cluster steps. Any control plane node may take part in bootstrapping the cluster. If the
@@ -275,13 +282,13 @@ fn form_or_join(spec: &NodeSpec, role: &ControlPlaneRole, facts: &Facts) -> [Ste
     let named = |addon: &String| if addon == "flannel" { flannel.named() } else { addon.clone() };
     let once: Vec<String> = once.chain(role.kubernetes.images.addons.iter().map(named)).collect();
     [
-        step(step_id::INIT, "kubeadm init with the others, unless the cluster is there already", init),
-        step("cluster", format!("what the cluster has once: {}", once.join(", ")), cluster),
+        step(step_id::INIT, "bootstrap the cluster with kubeadm init, or join the existing cluster", init),
+        step("cluster", format!("create cluster-wide resources: {}", once.join(", ")), cluster),
     ]
 }
 
 fn join(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Step {
-    step(step_id::JOIN, "wait for the cluster, then kubeadm join", build_join(spec, kubernetes, facts))
+    step(step_id::JOIN, "wait for the cluster, then run kubeadm join", build_join(spec, kubernetes, facts))
 }
 
 fn build_join(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Join {
@@ -311,19 +318,19 @@ fn build_join(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Join {
 
 fn ready(spec: &NodeSpec) -> Step {
     if let (Role::Etcd(_), Some(healthy)) = (&spec.role, healthy(spec)) {
-        return step(step_id::READY, "a majority of etcd's members answers", Ready::Etcd(healthy));
+        return step(step_id::READY, "wait for etcd quorum", Ready::Etcd(healthy));
     }
     match spec.kubernetes() {
         Some(kubernetes) => {
             let ready =
                 Ready::Node { name: spec.name.clone(), network_addon: !kubernetes.images.addons.is_empty() };
-            step(step_id::READY, format!("Node {} is Ready", spec.name), ready)
+            step(step_id::READY, format!("wait for Node {} to be Ready", spec.name), ready)
         }
         None => {
             let watcher = render::watched(spec).map(|_| unit::WATCHER);
             let proxy = spec.proxy().map(|_| unit::proxy(spec.endpoint.proxy));
             let services = proxy.into_iter().chain([unit::KEEPALIVED]).chain(watcher).collect();
-            step(step_id::READY, "the proxy and keepalived run", Ready::Services(services))
+            step(step_id::READY, "wait for the proxy and keepalived to be running", Ready::Services(services))
         }
     }
 }
@@ -333,7 +340,7 @@ fn dns(spec: &NodeSpec) -> Vec<Step> {
     let Some(role) = spec.control_plane() else { return Vec::new() };
     let network_addon = !role.kubernetes.images.addons.is_empty();
     vec![
-        step("dns", "names are resolved in the cluster", Dns::Available { network_addon }),
-        step("dns-spread", "cluster DNS is not on one machine alone", Dns::Spread),
+        step("dns", "wait for cluster DNS", Dns::Available { network_addon }),
+        step("dns-spread", "spread the CoreDNS pods across nodes", Dns::Spread),
     ]
 }

@@ -63,8 +63,12 @@ fn address(spec: &NodeSpec, facts: &Facts, found: &mut Vec<Finding>) {
     add(
         found,
         Weight::Passing,
-        format!("no interface has this node's address {}; there is {}", spec.address(), have.join(", ")),
-        "the seed's network-config matches by MAC address (or by interface name): compare it with the VM's",
+        format!(
+            "no network interface has this node's address {}; found: {}",
+            spec.address(),
+            have.join(", ")
+        ),
+        "check that the MAC address (or interface name) in the seed's network-config matches the VM's network interface",
     );
 }
 
@@ -75,7 +79,7 @@ fn machine_id(facts: &Facts, found: &mut Vec<Finding>) {
             found,
             Weight::Lasting,
             "/etc/machine-id is empty or not set",
-            "boot the image unchanged: systemd makes a fresh one at the first boot (machine-id(5))",
+            "boot an unmodified node image, so that systemd generates a machine ID at first boot (machine-id(5))",
         );
     }
 }
@@ -85,8 +89,8 @@ fn firewalls(facts: &Facts, found: &mut Vec<Finding>) {
         add(
             found,
             Weight::Lasting,
-            format!("{firewall} is on and would block the cluster's traffic"),
-            "turn it off, and guard the cluster's network in front of its machines: Kindling cannot see what this firewall lets through",
+            format!("{firewall} is active and would block cluster traffic"),
+            "disable the host firewall and use a network firewall instead; Kindling cannot check which traffic the host firewall allows",
         );
     }
 }
@@ -97,7 +101,10 @@ fn size(facts: &Facts, found: &mut Vec<Finding>) {
         add(
             found,
             Weight::Lasting,
-            format!("{} CPU: a control plane needs {CONTROL_PLANE_CPUS}", facts.cpus),
+            format!(
+                "not enough CPUs: found {}, but a control plane node requires {CONTROL_PLANE_CPUS}",
+                facts.cpus
+            ),
             "give the VM more CPUs",
         );
     }
@@ -105,7 +112,10 @@ fn size(facts: &Facts, found: &mut Vec<Finding>) {
         add(
             found,
             Weight::Lasting,
-            format!("{} MiB of memory: a control plane needs {CONTROL_PLANE_MEMORY_MB}", facts.memory_mb),
+            format!(
+                "not enough memory: found {} MiB, but a control plane node requires {CONTROL_PLANE_MEMORY_MB} MiB",
+                facts.memory_mb
+            ),
             "give the VM more memory",
         );
     }
@@ -118,18 +128,20 @@ fn kernel_of_host(spec: &NodeSpec, facts: &Facts, container: &str, found: &mut V
             found,
             Weight::Warning,
             format!(
-                "the host swaps to {}: in a {container} container that is the host's to turn off",
+                "swap is enabled on the host ({}) and cannot be disabled from inside this {container} container",
                 facts.swap.join(", ")
             ),
-            "swapoff -a on the host",
+            "run `swapoff -a` on the host",
         );
     }
     for module in model::render::modules(spec).into_iter().filter(|module| !facts.modules.contains(*module)) {
         add(
             found,
             Weight::Lasting,
-            format!("the kernel module {module} is not loaded, and a {container} container cannot load it"),
-            format!("modprobe {module} on the host"),
+            format!(
+                "kernel module {module} is not loaded and cannot be loaded from inside this {container} container"
+            ),
+            format!("run `modprobe {module}` on the host"),
         );
     }
 }
@@ -141,7 +153,7 @@ fn version(kubernetes: &Kubernetes, may_form: bool, facts: &Facts, found: &mut V
     let wanted = kubernetes.version;
     let Some(kubeadm) = facts.kubeadm else {
         let remedy = "bake the image with KUBERNETES=apt or KUBERNETES=dir";
-        return add(found, Lasting, "this image has no kubeadm that runs", remedy);
+        return add(found, Lasting, "kubeadm is missing from the node image or cannot be run", remedy);
     };
     let is_same_minor = (kubeadm.major, kubeadm.minor) == (wanted.major, wanted.minor);
     let is_next_minor = kubeadm.major == wanted.major && kubeadm.minor.abs_diff(wanted.minor) == 1;
@@ -150,9 +162,9 @@ fn version(kubernetes: &Kubernetes, may_form: bool, facts: &Facts, found: &mut V
             found,
             Lasting,
             format!(
-                "this image's kubeadm is {kubeadm}: older than {OLDEST_KUBERNETES}, the oldest that is supported"
+                "the node image has kubeadm {kubeadm}, but the minimum supported version is {OLDEST_KUBERNETES}"
             ),
-            "bake the image with a newer Kubernetes",
+            "bake the image with a newer Kubernetes version",
         );
     } else if facts.joined && is_next_minor {
         warn_version_skew(kubeadm, wanted, found);
@@ -160,9 +172,11 @@ fn version(kubernetes: &Kubernetes, may_form: bool, facts: &Facts, found: &mut V
         add(
             found,
             Lasting,
-            format!("this image has kubeadm {kubeadm}, the cluster file says Kubernetes {wanted}"),
             format!(
-                "write `kubernetes = \"{kubeadm}\"` in cluster.toml and render again, or bake the image with {wanted}"
+                "the node image has kubeadm {kubeadm}, but the cluster file specifies Kubernetes {wanted}"
+            ),
+            format!(
+                "set `kubernetes = \"{kubeadm}\"` in cluster.toml and render again, or bake the image with {wanted}"
             ),
         );
     } else if may_form && !facts.joined && kubeadm != wanted {
@@ -172,10 +186,10 @@ fn version(kubernetes: &Kubernetes, may_form: bool, facts: &Facts, found: &mut V
             found,
             Warning,
             format!(
-                "this image has kubeadm {kubeadm}, the cluster file says Kubernetes {wanted}: a new cluster is of {wanted}, and its images are pulled where they are not baked in"
+                "the node image has kubeadm {kubeadm}, but the cluster file specifies Kubernetes {wanted}: a new cluster will run {wanted} and pull any container images that are not preloaded"
             ),
             format!(
-                "write `kubernetes = \"{kubeadm}\"` in cluster.toml and render again before the first boot"
+                "set `kubernetes = \"{kubeadm}\"` in cluster.toml and render again before the first boot"
             ),
         );
     }
@@ -188,16 +202,18 @@ fn version(kubernetes: &Kubernetes, may_form: bool, facts: &Facts, found: &mut V
 fn warn_version_skew(kubeadm: KubernetesVersion, wanted: KubernetesVersion, found: &mut Vec<Finding>) {
     let (remark, remedy) = if kubeadm > wanted {
         (
-            "its kubelet is newer than the API servers may be, and pods may fail on it",
-            "boot the image of before, and bring the whole cluster to the new one with `kindling upgrade`",
+            "the kubelet may be newer than the API servers, and pods may fail on this node",
+            "boot the previous image, then upgrade the whole cluster with `kindling upgrade`",
         )
     } else {
         (
-            "its kubelet goes with the newer API servers, and its kubeadm must not write manifests",
-            "boot an image with the cluster's version when there is one",
+            "the kubelet is compatible with the newer API servers, but the older kubeadm must not write manifests",
+            "boot an image with the cluster's Kubernetes version as soon as such an image is available",
         )
     };
-    let message = format!("this image has Kubernetes {kubeadm}, the cluster's is {wanted}: {remark}");
+    let message = format!(
+        "version skew: the node image has Kubernetes {kubeadm}, but the cluster runs {wanted}; {remark}"
+    );
     add(found, Weight::Warning, message, remedy);
 }
 
@@ -215,8 +231,8 @@ fn disk(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
     add(
         found,
         Weight::Warning,
-        format!("only {} % of the disk is free: the kubelet removes {removes}", disk.free),
-        "give the machine a larger disk, or free space on it",
+        format!("low disk space: only {} % is free; the kubelet removes {removes}", disk.free),
+        "give the node a larger disk, or free up disk space",
     );
 }
 
@@ -232,21 +248,23 @@ fn cgroup(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
         add(
             found,
             Warning,
-            format!("the host runs cgroup v1: in a {container} container that is the host's to change"),
+            format!(
+                "the host uses cgroup v1, which cannot be changed from inside this {container} container"
+            ),
             "boot the host with systemd.unified_cgroup_hierarchy=1",
         );
     } else if kubelet >= REFUSES_CGROUP_V1 {
         add(
             found,
             Lasting,
-            format!("the machine runs cgroup v1, which kubelet {kubelet} refuses"),
+            format!("this node uses cgroup v1, which kubelet {kubelet} does not support"),
             "boot with systemd.unified_cgroup_hierarchy=1",
         );
     } else {
         add(
             found,
             Warning,
-            "the machine runs cgroup v1: kubelets from v1.35 on refuse it",
+            "this node uses cgroup v1, which kubelet v1.35 and later do not support",
             "boot with systemd.unified_cgroup_hierarchy=1 before you upgrade",
         );
     }
@@ -258,22 +276,22 @@ fn addons(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
         add(
             found,
             Weight::Lasting,
-            format!("this image has no add-on `{addon}`; it has: {have}"),
-            "name one of these in `addons`, or bake NAME.yaml into /usr/share/kindling/addons",
+            format!("add-on `{addon}` is missing from the node image; available add-ons: {have}"),
+            "list only available add-ons in `addons`, or bake NAME.yaml into /usr/share/kindling/addons",
         );
     }
 }
 
 fn etcd(kubernetes: KubernetesVersion, facts: &Facts, found: &mut Vec<Finding>) {
     let oldest = oldest_etcd(kubernetes);
-    let remedy = "bake the image with the container image of etcd that kubeadm names among IMAGES=, or with etcd in bin/ of the Kubernetes folder";
+    let remedy = "bake the image with kubeadm's etcd container image in IMAGES=, or with the etcd binary in bin/ of the Kubernetes directory";
     match facts.etcd {
-        None => add(found, Weight::Lasting, "this image has no etcd that runs", remedy),
+        None => add(found, Weight::Lasting, "etcd is missing from the node image or cannot be run", remedy),
         Some(version) if version < oldest => add(
             found,
             Weight::Lasting,
             format!(
-                "this image has etcd {version}: kubeadm {kubernetes} takes an external etcd from {oldest} on"
+                "the node image has etcd {version}, but kubeadm {kubernetes} requires external etcd {oldest} or later"
             ),
             remedy,
         ),
@@ -295,7 +313,7 @@ fn listeners(spec: &NodeSpec) -> Vec<Listener> {
     }
     if let Some(proxy) = spec.proxy() {
         let (port, page) = (spec.endpoint.port, proxy.stats_port);
-        all.extend([("the proxy", port..=port), ("the proxy's own page", page..=page)]);
+        all.extend([("the proxy", port..=port), ("the proxy's stats page", page..=page)]);
     }
     all
 }
@@ -310,8 +328,10 @@ fn ports(spec: &NodeSpec, facts: &Facts, found: &mut Vec<Finding>) {
             add(
                 found,
                 Weight::Lasting,
-                format!("port {port} is in use, {who} needs it"),
-                format!("`ss -tlnp sport = :{port}` shows by whom; stop it"),
+                format!("port {port} is already in use, but is required by {who}"),
+                format!(
+                    "stop the process that uses the port; with a shell on the node: `ss -tlnp sport = :{port}`"
+                ),
             );
         }
     }

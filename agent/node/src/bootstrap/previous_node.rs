@@ -45,13 +45,13 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
             }
         };
         found.map_err(|error| {
-            Reason::from(error).reworded(|error| format!("the API does not answer: {error}"))
+            Reason::from(error).reworded(|error| format!("the API server is not responding: {error}"))
         })
     };
     let is_ready = if began {
-        format!("the API still calls the Node {} Ready, whose kubelet has stopped", spec.name)
+        format!("Node {} is still reported as Ready although its kubelet has stopped", spec.name)
     } else {
-        format!("a machine that is not this one is Ready as Node {}", spec.name)
+        format!("another host is already registered as Node {} and is Ready", spec.name)
     };
     let node = wait(
         host,
@@ -60,21 +60,21 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
         || match find() {
             Ok(Some(node)) if node.is_ready() => Attempt::NotYet(Reason::new(
                 is_ready.clone(),
-                "two machines have one seed: turn one off; a machine that was replaced is not Ready 40 s after its end",
+                "if two nodes use the same seed, power off one of them; a replaced node becomes NotReady 40 s after it stops",
             )),
             found => found.into(),
         },
         UNREACHED,
     )?;
     if let (Some(_), Some(client), false) = (node, client, began) {
-        (cx.working)(&format!("removing the Node {} of the machine that this one replaces", spec.name));
+        (cx.working)(&format!("deleting the stale Node object {}, which this node replaces", spec.name));
         match client.send(Method::Delete, &path, None) {
             Ok(()) => {}
             Err(error) if error.status() == Some(404) => {}
             Err(error) => {
                 return Err(StepError::transient(
-                    format!("cannot remove the old Node {}: {error}", spec.name),
-                    "it is tried again; or `kubectl delete node` it",
+                    format!("cannot delete the stale Node object {}: {error}", spec.name),
+                    "wait for the automatic retry, or delete the Node with `kubectl delete node`",
                 ));
             }
         }

@@ -24,7 +24,7 @@ pub fn forget(host: &dyn Host) -> Result<(), StepError> {
     if !ids.iter().any(|id| id == current.trim()) {
         return Ok(());
     }
-    let synced = Path::new(SEED_IS_READ).file_name().expect("the path names a file");
+    let synced = Path::new(SEED_IS_READ).file_name().expect("the path has a file name");
     for id in ids.iter().filter(|id| *id != current.trim()) {
         remove(host, instances.join(id).join(synced))?;
         remove(host, instances.join(id).join(SEMAPHORES))?;

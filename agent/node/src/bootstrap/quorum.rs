@@ -155,7 +155,7 @@ impl<'a> Voters<'a> {
         let absent = self.names(absent);
         (!absent.is_empty()).then(|| {
             format!(
-                "{absent} did not say yet whether the cluster exists; a majority has new disks, and forms it"
+                "bootstrapping the cluster without {absent} (no response yet), because a majority of the nodes have new disks"
             )
         })
     }
@@ -190,8 +190,8 @@ impl<'a> Voters<'a> {
         let others = those(&is_other);
         if !others.is_empty() {
             return Decision::Wait(Reason::new(
-                format!("the seed of {} names other machines than this one's", self.names(others)),
-                "boot all of them with seeds of one `kindling render`",
+                format!("the seed of {} lists different peers than this node's seed", self.names(others)),
+                "boot all nodes with seeds from the same `kindling render` run",
             ));
         }
         // A formation that already has votes may have been decided by absent nodes. A majority is enough to complete
@@ -207,7 +207,7 @@ impl<'a> Voters<'a> {
     }
 
     fn exists(&self, members: impl IntoIterator<Item = Ipv4Addr>) -> Reason {
-        format!("the cluster of {} exists already, and does not answer yet", self.names(members)).into()
+        format!("a cluster already exists on {}, but is not responding yet", self.names(members)).into()
     }
 
     /// Explains why too few nodes have responded.
@@ -215,21 +215,21 @@ impl<'a> Voters<'a> {
         let mut why = Vec::new();
         if !round.silent.is_empty() {
             let those = self.names(round.silent.iter().copied());
-            why.push(format!("no agent answers on port {WAITING_ROOM} of {those}"));
+            why.push(format!("no agent is reachable on port {WAITING_ROOM} of {those}"));
         }
         if !round.mute.is_empty() {
             let those = self.names(round.mute.iter().copied());
-            why.push(format!("port {WAITING_ROOM} of {those} is open, but gives no proper answer"));
+            why.push(format!("port {WAITING_ROOM} of {those} is open but returns no valid response"));
         }
         let whom = self.names(round.silent.iter().chain(&round.mute).copied());
         let (new, all) = (round.answers.len(), self.may_form.len());
         Reason::new(
             format!(
-                "{whom} did not say yet whether the cluster exists: {}; {new} of {all} have new disks, {least} are needed",
+                "cannot determine whether a cluster already exists on {whom}: {}; {new} of {all} nodes have new disks, bootstrap requires {least}",
                 why.join(", ")
             ),
             format!(
-                "power on {whom}, and let port {WAITING_ROOM} through between these machines; the cluster is formed when {least} of them say that their disks are new"
+                "power on {whom} and allow port {WAITING_ROOM} between the nodes; cluster bootstrap starts when {least} nodes report a new disk"
             ),
         )
     }
@@ -254,7 +254,10 @@ impl<'a> Voters<'a> {
             AGREEING.into()
         } else {
             let (absent, grace) = (self.names(absent.iter().copied()), ABSENT_PEER_GRACE.as_secs());
-            format!("{absent} does not answer yet: the others form the cluster after {grace} s").into()
+            format!(
+                "no response from {absent} yet; the other nodes will bootstrap the cluster after {grace} s"
+            )
+            .into()
         })
     }
 
@@ -306,7 +309,7 @@ fn last_ballot(answers: &Answers) -> Option<Ballot> {
     answers.values().filter_map(|answer| answer.voter.promised).max()
 }
 
-const AGREEING: &str = "the machines agree on who forms the cluster";
+const AGREEING: &str = "voting on which nodes bootstrap the cluster";
 
 fn new_formation(ballot: Ballot, promised: &Answers) -> Formation {
     let seat = |answer: &Answer| Participant { name: answer.name.clone(), disk: answer.voter.disk.clone() };
@@ -324,11 +327,11 @@ pub fn refused(error: KubeError) -> StepError {
         KubeError::Ended { .. } => Reason::from(error).into(),
         KubeError::Clock { .. } => StepError::transient(
             error.to_string(),
-            "one of the two clocks is wrong: compare `date -u` on both; it is tried again",
+            "correct the clock on this node or on the peer, then wait for the automatic retry; with a shell on both nodes: compare `date -u`",
         ),
         KubeError::Untrusted { address, reason } => StepError::transient(
-            format!("{address} is answered by a machine that is not of this cluster: {reason}"),
-            "two clusters share an address, or the seeds were rendered with other secrets: choose another VIP or boot all nodes with seeds of one `kindling render`",
+            format!("the host at {address} does not belong to this cluster: {reason}"),
+            "if two clusters share an address, choose a different VIP; if the seeds were rendered with different secrets, boot all nodes with seeds from the same `kindling render` run",
         ),
         error => StepError::permanent(error.to_string(), "render the seeds again with `kindling render`"),
     }

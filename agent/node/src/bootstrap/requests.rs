@@ -7,7 +7,7 @@ use host::retry::{Reason, RetryPolicy, wait};
 
 /// Returns an API client that connects through the endpoint or to any control plane node.
 pub fn admin_client<'a>(cx: &Context<'a>) -> Result<AdminClient<'a>, StepError> {
-    let role = cx.spec.control_plane().expect("only control planes have API servers");
+    let role = cx.spec.control_plane().expect("only control plane nodes have API servers");
     AdminClient::new(cx.host, cx.spec, role)
 }
 

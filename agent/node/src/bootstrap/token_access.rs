@@ -25,9 +25,9 @@ pub fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Res
     let kubernetes = spec.kubernetes().expect("only Kubernetes nodes join");
     if spec.scrubbed {
         return Err(StepError::permanent(
-            "this machine had joined, so its role file has no bootstrap token any more; but the record of it is gone",
+            "cannot join: the record of this node's earlier join is missing, and the bootstrap token was removed from the role file after that join",
             format!(
-                "`kindling render --node {}` on the workstation, and boot this machine with that seed",
+                "run `kindling render --node {}` on the workstation, then boot this node with the new seed",
                 spec.name
             ),
         ));
@@ -43,7 +43,7 @@ pub fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Res
                 Ok(servers) => servers,
                 Err(reason) => return Attempt::NotYet(reason),
             };
-            let mut reason = Reason::from(format!("no server answers at {endpoint}"));
+            let mut reason = Reason::from(format!("no API server is responding at {endpoint}"));
             let mut silent = true;
             for server in servers {
                 match read_config(host, &server, &kubernetes.token) {
@@ -72,12 +72,12 @@ pub fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Res
             }
             if silent { Attempt::Silent(reason) } else { Attempt::NotYet(reason) }
         },
-        "the control planes' consoles show what they wait for; check that this machine reaches the endpoint",
+        "check the consoles of the control plane nodes, and check that this node can reach the endpoint",
     )
 }
 
 const NO_TOKENS_YET: &str =
-    "the control planes' consoles show what they wait for; the tokens are not made yet";
+    "check the consoles of the control plane nodes to see why the bootstrap tokens have not been created yet";
 
 /// How long an API server may keep rejecting the bootstrap token after `cluster-info` exists.
 ///
@@ -130,8 +130,8 @@ fn skew_blocker(
     let is_on_its_way = upgrade_state.phase != Phase::Done && own.minor <= plan.kubernetes.minor;
     (is_on_its_way && own.minor > upgrade_state.kubelets.minor).then(|| {
         Reason::new(
-            format!("the cluster goes to {}, and this node joins when all control planes have it", plan.image),
-            "`kindling upgrade status` on the workstation says how it stands; or boot this machine with the image of before",
+            format!("an upgrade to {} is in progress; this node will join after all control plane nodes are upgraded", plan.image),
+            "check the progress with `kindling upgrade status` on the workstation, or boot this node with the previous image",
         )
     })
 }
@@ -152,7 +152,7 @@ fn has_tokens(host: &dyn Host, server: &Server) -> Option<bool> {
 /// The remedy for a node that has no valid bootstrap token.
 pub fn fresh_seed(spec: &NodeSpec) -> String {
     format!(
-        "`kindling render --node {}` on the workstation has the cluster make a fresh token: boot this machine with that seed, its disk may stay",
+        "run `kindling render --node {}` on the workstation to create a new bootstrap token, then boot this node with the new seed; you can keep the existing disk",
         spec.name
     )
 }
@@ -171,13 +171,13 @@ impl UnknownToken {
         let expired = expires.is_some_and(|end| end.0 <= date(host));
         let cause = match expires {
             Some(end) if expired => format!(
-                "the bootstrap token {id} of this seed expired at {end}: the API at {endpoint} does not know it any more"
+                "this seed's bootstrap token {id} expired at {end} and is no longer accepted by the API server at {endpoint}"
             ),
             Some(end) => format!(
-                "the API at {endpoint} does not know the bootstrap token {id}, which would live until {end}: `kubeadm init` has not made it yet, it was removed, or this machine's clock is wrong"
+                "the API server at {endpoint} rejected bootstrap token {id} (valid until {end}): `kubeadm init` has not created the token yet, the token was deleted, or this node's clock is wrong"
             ),
             None => format!(
-                "the API at {endpoint} does not know the bootstrap token {id}: `kubeadm init` has not made it yet, or it was removed"
+                "the API server at {endpoint} rejected bootstrap token {id}: `kubeadm init` has not created the token yet, or the token was deleted"
             ),
         };
         Self { cause, remedy: fresh_seed(spec), expired }
@@ -206,7 +206,9 @@ impl UnknownToken {
         let text = match has_tokens {
             // This is a normal state during every cluster bootstrap.
             Some(false) => {
-                format!("the API at {endpoint} answers; `kubeadm init` has not made its bootstrap tokens yet")
+                format!(
+                    "the API server at {endpoint} is reachable, but `kubeadm init` has not created the bootstrap tokens yet"
+                )
             }
             Some(true) | None => self.cause,
         };
@@ -225,18 +227,24 @@ impl From<UnknownToken> for StepError {
 /// not log a new line every second.
 fn explain(error: KubeError, endpoint: &str) -> Reason {
     let text = match &error {
-        KubeError::Unreachable { .. } => format!("the API at {endpoint} does not answer yet"),
+        KubeError::Unreachable { .. } => format!("the API server at {endpoint} is not reachable yet"),
         KubeError::Untrusted { .. } => {
-            format!("the server at {endpoint} is not of this cluster: its certificate is of another CA")
+            format!(
+                "the server at {endpoint} does not belong to this cluster: its certificate is signed by a different CA"
+            )
         }
-        KubeError::Ended { on, .. } => format!("the certificate of the API at {endpoint} ended on {on}"),
+        KubeError::Ended { on, .. } => {
+            format!("the certificate of the API server at {endpoint} expired on {on}")
+        }
         KubeError::Clock { .. } => format!(
-            "the certificate of the API at {endpoint} is not valid at this machine's time: one of the two clocks is wrong"
+            "the certificate of the API server at {endpoint} is not valid at this node's current time: the clock is wrong on this node or on the server"
         ),
         KubeError::Status { status: 403 | 404, .. } => {
-            format!("the API at {endpoint} answers, but kubeadm-config is not there yet")
+            format!(
+                "the API server at {endpoint} is reachable, but the kubeadm-config ConfigMap is not available yet"
+            )
         }
-        KubeError::Status { status, .. } => format!("the API at {endpoint} answers {status}"),
+        KubeError::Status { status, .. } => format!("the API server at {endpoint} returned HTTP {status}"),
         error @ (KubeError::Answer { .. } | KubeError::Client(_)) => error.to_string(),
     };
     Reason::from(error).reworded(|_| text)

@@ -39,7 +39,7 @@ use model::upgrade::Phase;
 ///
 /// The wait is short because it blocks the agent, which needs the node lock but no API server to renew the certificate.
 const EXPIRED_WAIT_SECS: u64 = 60;
-pub const RENEW_ENDED: &str = "`systemctl restart kindling` renews what has ended, without the cluster; on a worker it says what is missing";
+pub const RENEW_ENDED: &str = "reboot the node or run `systemctl restart kindling`: the agent renews expired certificates without contacting the cluster or, on a worker, reports what is missing";
 
 /// If a certificate expires within this time, the renewal proceeds even if other control plane nodes stay unready.
 const URGENT_VALIDITY: time::Duration = time::Duration::days(7);
@@ -74,30 +74,36 @@ impl Renewal<'_> {
         if validity(&self.spec.ca).is_some_and(|(from, to)| !(from..to).contains(&now)) {
             return Err(StepError::transient(
                 format!(
-                    "this machine's clock says {}, which is outside of the life of the cluster's CA",
+                    "cannot renew certificates: this node's date ({}) is outside the validity period of the cluster CA",
                     now.date()
                 ),
-                "`chronyc tracking` says why it is not set; it is tried again tomorrow",
+                "run `chronyc tracking` to see why the clock is not synchronized; the renewal is retried tomorrow",
             ));
         }
         if let Some(certificates) = Certificates::of_etcd_member(self.spec) {
             // etcd reloads its certificates on every connection, so it needs no restart.
             let issued = certificates.ensure(self.host)?;
-            return Ok(issued_summary(&issued, "etcd's certificates are good: nothing was done"));
+            return Ok(issued_summary(
+                &issued,
+                "the etcd certificates are not due for renewal; nothing was changed",
+            ));
         }
         let Some(role) = self.spec.control_plane() else {
-            return Ok("no certificate here is renewed by Kindling: the kubelet renews its own".into());
+            return Ok(
+                "Kindling renews no certificates on this node; a kubelet rotates its own certificates".into(),
+            );
         };
         if restore_certs(self.host)? {
-            waiting("an earlier renewal was interrupted: the old files are back");
+            waiting("an earlier renewal was interrupted: restored the previous certificate files");
         }
         let list = entries(self.host);
         let begun = exists(self.host, CERTS_RENEWAL)?;
         let due = due(&list, date(self.host), self.left);
         if due.is_empty() && !begun && !self.now {
             let first = list.iter().filter(|e| e.renewed_by.is_ours()).find_map(|e| e.ends);
-            let first = first.map_or(String::new(), |e| format!("; the first one ends on {}", e.date()));
-            return Ok(format!("nothing is due{first}"));
+            let first =
+                first.map_or(String::new(), |e| format!("; the next certificate expires on {}", e.date()));
+            return Ok(format!("no certificates are due for renewal{first}"));
         }
         let client = AdminClient::new(self.host, self.spec, role)?;
         let ended = ended(self.host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm);
@@ -112,7 +118,7 @@ impl Renewal<'_> {
         if ended.is_none() && self.is_upgraded(&client, waiting)? {
             lock.release();
             return Ok(
-                "the cluster is being upgraded, by which kubeadm renews certificates too: nothing was done"
+                "renewal skipped: an upgrade is in progress, and kubeadm renews certificates during an upgrade"
                     .into(),
             );
         }
@@ -123,7 +129,7 @@ impl Renewal<'_> {
             .map_err(|error| lock.explain(error))?;
         renewal::forget(self.host)?;
         lock.release();
-        Ok("renewed, and the control plane's pods restarted with them".into())
+        Ok("renewed the certificates and restarted the control plane pods".into())
     }
 
     /// Returns whether an upgrade is in progress. Fails if the upgrade state cannot be read.
@@ -133,7 +139,7 @@ impl Renewal<'_> {
         waiting: &mut dyn FnMut(&str),
     ) -> Result<bool, StepError> {
         let ask = || upgrade::read(client).map_err(Reason::from).into();
-        let remedy = "nothing is renewed during an upgrade: `kindling upgrade status` on the workstation says whether there is one";
+        let remedy = "run `kindling upgrade status` on the workstation to check whether an upgrade is in progress; certificates are not renewed during an upgrade";
         let upgrade_state = wait(self.host, RetryPolicy::seconds(20), waiting, ask, remedy)?;
         Ok(upgrade_state.is_some_and(|upgrade_state| upgrade_state.phase == Phase::Running))
     }
@@ -187,12 +193,12 @@ impl Renewal<'_> {
             RetryPolicy::seconds(300),
             waiting,
             || lock.keep().map_or_else(Attempt::Never, |()| ready().into()),
-            "bring that control plane back, or take it out of the cluster; the certificates are renewed all the same when the first has less than 7 days left",
+            "recover that control plane node, or remove it from the cluster; the renewal proceeds anyway once a certificate expires within 7 days",
         );
         match waited {
             Err(error) if urgent => {
                 lock.check()?;
-                waiting(&format!("{error}: going on, as a certificate ends within 7 days"));
+                waiting(&format!("{error}; continuing because a certificate expires within 7 days"));
                 Ok(())
             }
             other => other,
@@ -206,7 +212,7 @@ impl Renewal<'_> {
         }
         renewal::renew(self.host, self.spec, || {
             lock.check()?;
-            waiting("kubeadm certs renew runs");
+            waiting("running `kubeadm certs renew`");
             let command = renewal::command(None);
             // Let kubeadm finish even if the Lease is lost. It changes only this node, and leaves partially written
             // files if it is killed.
@@ -216,5 +222,5 @@ impl Renewal<'_> {
 }
 
 fn issued_summary(issued: &[String], nothing: &str) -> String {
-    if issued.is_empty() { nothing.to_owned() } else { format!("issued {}", issued.join(", ")) }
+    if issued.is_empty() { nothing.to_owned() } else { format!("issued certificates: {}", issued.join(", ")) }
 }

@@ -64,7 +64,7 @@ impl Restart<'_> {
         self.stop(&[API], &old, waiting)?;
         self.wait(waiting, || {
             let answer = self.host.get(&server, &credentials, "/readyz", Duration::from_secs(5));
-            answer.map(|_| ()).map_err(|error| format!("this machine's API server is not ready: {error}"))
+            answer.map(|_| ()).map_err(|error| format!("this node's API server is not ready: {error}"))
         })?;
         self.stop(&CLIENTS, &old, waiting)?;
         self.wait(waiting, || components.iter().try_for_each(|component| self.is_ready(component, &old)))
@@ -90,7 +90,7 @@ impl Restart<'_> {
         running.retain(|container| old.contains(container));
         if !running.is_empty() {
             self.lock.check()?;
-            waiting(&format!("starting {} again with the new certificates", components.join(" and ")));
+            waiting(&format!("restarting {} to load the new certificates", components.join(" and ")));
             self.lock.keep_while(&static_pods::stop_containers(&running, STOP_GRACE_PERIOD))?;
         }
         Ok(())
@@ -108,7 +108,7 @@ impl Restart<'_> {
             waiting,
             || self.lock.keep().map_or_else(Attempt::Never, |()| attempt().into()),
             &format!(
-                "`crictl ps -a`, `crictl logs` and `journalctl -u kubelet` say why; the files from before are in {CERTS_BEFORE}"
+                "find the cause with `crictl ps -a`, `crictl logs` and `journalctl -u kubelet`; the previous certificate files are in {CERTS_BEFORE}"
             ),
         )
     }

@@ -58,7 +58,7 @@ pub fn run(role_file: &Path) -> u8 {
         && let Err(error) = peer_server::open(spec, Path::new("/"))
     {
         log::warn!(
-            "port {} does not answer whether this machine is new: {error}",
+            "cannot start the peer server on port {}, so other nodes cannot check whether this node is new: {error}",
             model::ports::WAITING_ROOM
         );
     }
@@ -73,23 +73,23 @@ pub fn run(role_file: &Path) -> u8 {
     if let Some(spec) = &accepted
         && let Err(error) = restore::finish(&host, spec, &mut |what| log::info!("waiting: {what}"))
     {
-        let cause = format!("the restore of a snapshot is not done: {error}");
+        let cause = format!("cannot finish the pending snapshot restore: {error}");
         return failed(&StepError { cause, ..error });
     }
     let facts = match facts(&spec, &host) {
         Ok(facts) => facts,
         Err(error) => {
-            eprintln!("kindling: cannot read this machine's facts: {error}");
+            eprintln!("kindling: cannot gather facts about this node: {error}");
             return exit::FAILED;
         }
     };
     if let Some(container) = &facts.container {
         log::info!(
-            "this node runs in a system container ({container}): modules, swap and global sysctls are the host's"
+            "this node runs in a system container ({container}): kernel modules, swap and global sysctls are managed by the host"
         );
     }
     if facts.emulated {
-        log::info!("this machine's processor is emulated: it gets more time, and so do its components");
+        log::info!("this node's CPU is emulated: using longer timeouts for the node and its components");
     }
     let spec = emulated::suit(spec, facts.emulated);
     guestinfo::running(&host);
@@ -136,7 +136,7 @@ fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
                     if there {
                         Attempt::Ready(())
                     } else {
-                        Attempt::not_yet(format!("no interface has {address} yet"))
+                        Attempt::not_yet(format!("no network interface has the address {address} yet"))
                     }
                 }
                 Err(error) => Attempt::not_yet(error.to_string()),
@@ -150,7 +150,8 @@ fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
 /// Reports an invalid role file like any other failure: on the console, in the journal and in the status file.
 fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> u8 {
     let cause = report.to_string();
-    let remedy = "nothing was changed on this machine; render the seed again and boot with it".to_owned();
+    let remedy =
+        "render the seed again and boot the node with it; nothing was changed on this node".to_owned();
     let node = host.hostname();
     let line = ConsoleLine {
         n: 0,

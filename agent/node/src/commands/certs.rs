@@ -53,12 +53,12 @@ fn show(threshold: i64, json: bool) -> u8 {
     let now = date(&host);
     let list = entries(&host);
     if json {
-        println!("{}", serde_json::to_string_pretty(&list).expect("entries have only types that JSON knows"));
+        println!("{}", serde_json::to_string_pretty(&list).expect("the certificate list serializes to JSON"));
     } else if list.is_empty() {
-        println!("no certificate is on this machine yet");
+        println!("no certificates on this node yet");
     } else {
         let row = |cells: [&str; 4]| cells.map(str::to_owned).to_vec();
-        let mut rows = vec![row(["CERTIFICATE", "ENDS", "DAYS", "RENEWED BY"])];
+        let mut rows = vec![row(["CERTIFICATE", "EXPIRES", "DAYS", "RENEWED BY"])];
         rows.extend(list.iter().map(|e| {
             let ends = e.ends.map_or("not a certificate".to_owned(), |e| e.date().to_string());
             let days = days(e, now).map_or("-".to_owned(), |d| d.to_string());
@@ -71,7 +71,7 @@ fn show(threshold: i64, json: bool) -> u8 {
     for entry in &list {
         match entry.ends {
             Some(ends) if ends > now => {
-                eprintln!("kindling: {} ends in {} days", entry.path, (ends - now).whole_days());
+                eprintln!("kindling: {} expires in {} days", entry.path, (ends - now).whole_days());
             }
             _ => eprintln!("kindling: {entry}"),
         }
@@ -82,7 +82,7 @@ fn show(threshold: i64, json: bool) -> u8 {
     let remedy = if list.iter().any(|entry| entry.ends.is_some_and(|ends| ends <= now)) {
         RENEW_ENDED
     } else {
-        "`journalctl -u kindling-certs` says why it was not renewed; `kindling certs renew` does it now"
+        "run `kindling certs renew` to renew now; check `journalctl -u kindling-certs` to see why automatic renewal did not happen"
     };
     eprintln!("  remedy: {remedy}");
     exit::FAILED

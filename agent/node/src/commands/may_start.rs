@@ -24,7 +24,7 @@ pub fn may_start() -> u8 {
     match split_brain::check(&host, &spec).and_then(|()| etcd_service::ensure_etcd_version(&host, &spec)) {
         Err(error) if !error.retry => failed(&error),
         Err(error) => {
-            eprintln!("kindling: {error}; the unit starts all the same");
+            eprintln!("kindling: {error}; starting the unit anyway");
             exit::DONE
         }
         Ok(()) => exit::DONE,

@@ -58,7 +58,7 @@ pub fn plan_here(role_file: &Path, short: bool) -> u8 {
             exit::DONE
         }
         Err(error) => {
-            eprintln!("kindling: cannot read this machine's facts: {error}");
+            eprintln!("kindling: cannot gather facts about this node: {error}");
             exit::FAILED
         }
     }

@@ -35,7 +35,7 @@ pub fn reset(reset: &Reset, yes: bool) -> u8 {
     if !yes {
         return match crate::reset::describe(&spec, &host, reset.force) {
             Ok(parts) => {
-                println!("{parts}nothing was done: add --yes to do it");
+                println!("{parts}nothing was changed: add --yes to proceed");
                 exit::USAGE
             }
             Err(error) => failed(&error),
@@ -48,7 +48,7 @@ pub fn reset(reset: &Reset, yes: bool) -> u8 {
     let Some(_lock) = lock("reset") else { return exit::FAILED };
     match reset.run(&spec, &host, &mut |line| println!("{line}")) {
         Ok(()) => {
-            println!("{} is reset; a reboot clears what kube-proxy left in the firewall", spec.name);
+            println!("{} has been reset; reboot to clear the firewall rules left by kube-proxy", spec.name);
             exit::DONE
         }
         Err(error) => failed(&error),

@@ -29,8 +29,8 @@ pub fn restore(options: &RestoreOptions) -> u8 {
     let host = Linux::default();
     if matches!(exists(&host, &options.role_file), Ok(false)) {
         return failed(&StepError::permanent(
-            format!("this machine is of no cluster: it has no {}", options.role_file.display()),
-            "bring the snapshot to a control plane, or to a machine of an external etcd, and run the command there",
+            format!("this host is not part of a cluster: {} does not exist", options.role_file.display()),
+            "copy the snapshot to a control plane node or an external etcd node, and run the command there",
         ));
     }
     let spec = match spec_here(&options.role_file, &host) {
@@ -41,7 +41,7 @@ pub fn restore(options: &RestoreOptions) -> u8 {
     if !options.yes {
         return match restore.plan() {
             Ok(plan) => {
-                println!("{plan}nothing was done: add --yes to do it");
+                println!("{plan}nothing was changed: add --yes to proceed");
                 exit::USAGE
             }
             Err(error) => failed(&error),
@@ -53,7 +53,7 @@ pub fn restore(options: &RestoreOptions) -> u8 {
     match restored.and_then(|()| apply_again(&host, &spec)) {
         Ok(()) => {
             println!(
-                "{} is back, with {} as its only member of etcd: power the others on with new disks",
+                "cluster {} is restored, with {} as its only etcd member: boot the other etcd members with new disks",
                 spec.cluster, spec.name
             );
             exit::DONE

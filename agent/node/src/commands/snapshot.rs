@@ -52,12 +52,12 @@ fn now(role_file: &Path, if_due: bool) -> u8 {
     // If a copy fails, the timer retries it in an hour.
     let copied = copy(&host, &spec);
     if let (Ok(count @ 1..), Some(target)) = (&copied, spec.snapshots.target()) {
-        println!("{count} copied into {target}");
+        println!("copied {count} snapshot(s) to {target}");
     }
     if (matches!(taken, Ok(Some(_))) || matches!(copied, Ok(1..)))
         && let Err(error) = snapshotter.announce()
     {
-        eprintln!("kindling: the cluster does not know of it: {error}");
+        eprintln!("kindling: cannot record the snapshot in the cluster: {error}");
     }
     copied.map_or_else(|error| failed(&error), |_| exit::DONE)
 }
@@ -69,12 +69,9 @@ pub fn show(json: bool) -> u8 {
         Err(error) => return failed(&error),
     };
     if json {
-        println!(
-            "{}",
-            serde_json::to_string_pretty(&list).expect("snapshots have only types that JSON knows")
-        );
+        println!("{}", serde_json::to_string_pretty(&list).expect("the snapshot list serializes to JSON"));
     } else if list.is_empty() {
-        println!("there is no snapshot on this machine");
+        println!("no snapshots on this node");
     } else {
         let row = |cells: [&str; 5]| cells.map(str::to_owned).to_vec();
         let mut rows = vec![row(["SNAPSHOT", "TAKEN", "REVISION", "MIB", "KUBERNETES"])];

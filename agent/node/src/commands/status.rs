@@ -31,8 +31,7 @@ pub fn status(json: bool, wait_seconds: Option<u64>) -> u8 {
                     status.vip = vip_state::moves();
                     println!(
                         "{}",
-                        serde_json::to_string_pretty(&status)
-                            .expect("a status has only types that JSON knows")
+                        serde_json::to_string_pretty(&status).expect("the status serializes to JSON")
                     );
                 } else {
                     print!("{status}");
@@ -41,7 +40,7 @@ pub fn status(json: bool, wait_seconds: Option<u64>) -> u8 {
             }
             None if over => {
                 eprintln!(
-                    "kindling: {STATUS_FILE} is not there: the agent has not run on this machine\n  remedy: `systemctl status kindling cloud-init` says why"
+                    "kindling: {STATUS_FILE} does not exist: the agent has not run on this host\n  remedy: run `systemctl status kindling cloud-init` to find the cause"
                 );
                 return exit::NEVER_RAN;
             }

@@ -71,14 +71,16 @@ pub fn run_upgrade_agent() -> u8 {
     let facts = match Facts::gather(&spec, &host) {
         Ok(facts) => facts,
         Err(error) => {
-            eprintln!("kindling: cannot read this machine's facts: {error}");
+            eprintln!("kindling: cannot gather facts about this node: {error}");
             return exit::FAILED;
         }
     };
     if !is_node && let Err(error) = host_report::serve(&spec) {
         return failed(&StepError::transient(
-            format!("cannot say at port {UPGRADE} how far this machine is: {error}"),
-            format!("`ss -tlnp sport = :{UPGRADE}` shows who listens there; it is tried again"),
+            format!("cannot serve this host's upgrade status on port {UPGRADE}: {error}"),
+            format!(
+                "wait for the automatic retry; to find the process that uses the port, with a shell on the host: `ss -tlnp sport = :{UPGRADE}`"
+            ),
         ));
     }
     let copy = spec.clone();

@@ -70,22 +70,26 @@ impl Part {
     fn title(&self, spec: &NodeSpec) -> String {
         let name = &spec.name;
         match self {
-            Self::Drain => format!("drain the Node {name}: its pods go elsewhere"),
-            Self::Withdraw => "take this API server out of the load balancers' list".into(),
+            Self::Drain => format!("drain node {name} (evict its pods)"),
+            Self::Withdraw => "remove this API server from the load balancer backends".into(),
             Self::EtcdMember => {
-                "remove this machine's etcd member, if the others have a quorum without it".into()
+                "remove this node's etcd member, if the other members have quorum without it".into()
             }
-            Self::Snapshot => format!("take a last snapshot of etcd, if it answers; {SNAPSHOTS} stays"),
-            Self::Node => format!("remove the Node {name} from the cluster"),
+            Self::Snapshot => {
+                format!("take a final etcd snapshot, if etcd is reachable; {SNAPSHOTS} is kept")
+            }
+            Self::Node => format!("delete Node {name} from the cluster"),
             Self::Kubeadm => "stop the kubelet and all containers (kubeadm reset)".into(),
             Self::Services(units) => format!("stop and disable {}", units.join(", ")),
             Self::Files(paths) => format!("remove {}", paths.join(", ")),
-            Self::Seed => "blank the secrets in cloud-init's copies of the seed".into(),
-            Self::RestoreDefaults(paths) => format!("put the image's own {} back", paths.join(", ")),
-            Self::Restart => {
-                format!("restart {} as the image has them", IMAGE_SERVICES.join(" and "))
+            Self::Seed => "erase the secrets from cloud-init's copies of the seed".into(),
+            Self::RestoreDefaults(paths) => {
+                format!("restore the image's default version of {}", paths.join(", "))
             }
-            Self::RoleFile => "remove the role file: at the next boot this machine becomes nothing".into(),
+            Self::Restart => {
+                format!("restart {} with the image's default configuration", IMAGE_SERVICES.join(" and "))
+            }
+            Self::RoleFile => "remove the role file, so that this node has no role at the next boot".into(),
         }
     }
 }
@@ -232,8 +236,8 @@ impl Reset {
     fn check(&self, spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
         if matches!(spec.role, Role::Worker(_)) && self.kubeconfig.is_none() && exists(host, KUBELET_CONF)? {
             return Err(StepError::permanent(
-                "a worker may not drain and remove its own Node",
-                "give an administrator's kubeconfig (--kubeconfig FILE); or `kubectl drain` and `kubectl delete node` it elsewhere and reset with --force",
+                "a worker's credentials do not allow it to drain and delete its own Node",
+                "pass an admin kubeconfig with --kubeconfig FILE; or run `kubectl drain` and `kubectl delete node` for this node from the workstation, then reset with --force",
             ));
         }
         match parts(spec, host, false)?.contains(&Part::EtcdMember) {
@@ -296,7 +300,7 @@ impl Reset {
             Part::Snapshot => {
                 match (Snapshotter { host, spec }).take() {
                     Ok(snapshot) => tell(&snapshot.to_string()),
-                    Err(error) => tell(&format!("there is no last snapshot: {error}")),
+                    Err(error) => tell(&format!("cannot take a final etcd snapshot: {error}")),
                 }
                 Ok(())
             }
@@ -371,7 +375,7 @@ fn check_quorum_without_self<'a>(
     spec: &NodeSpec,
     host: &'a dyn Host,
 ) -> Result<(Etcd<'a>, Ipv4Addr, Vec<Member>), StepError> {
-    let (ca, peers) = etcd_of(spec).expect("only machines with an etcd member come here");
+    let (ca, peers) = etcd_of(spec).expect("called only on nodes that run an etcd member");
     let etcd = Etcd::new(host, &ca)?;
     // The local member also lists the members that joined after the role file was written.
     let known = etcd.members(spec.address()).unwrap_or_default();
@@ -380,8 +384,8 @@ fn check_quorum_without_self<'a>(
     let told = peers.iter().find_map(|peer| Some((*peer, etcd.members(*peer).ok()?)));
     let Some((teller, members)) = told else {
         return Err(StepError::permanent(
-            "no other etcd member answers: without this machine the cluster would be gone",
-            "power the others on; to end the cluster on this machine: --force",
+            "no other etcd member is reachable: resetting this node would destroy the cluster",
+            "power on the other etcd members; to reset this node anyway, even if that destroys the cluster, use --force",
         ));
     };
     let others: Vec<&Member> = members.iter().filter(|m| !m.is_at(spec.address())).collect();
@@ -390,10 +394,10 @@ fn check_quorum_without_self<'a>(
     if healthy < others.len() / 2 + 1 {
         return Err(StepError::permanent(
             format!(
-                "only {healthy} of the {} other etcd members are healthy: without this one they have no quorum",
+                "only {healthy} of the {} other etcd members are healthy: etcd would lose quorum without this node",
                 others.len()
             ),
-            "bring the others back first; to end the cluster on this machine: --force",
+            "recover the unhealthy etcd members first; to reset this node anyway, even if that destroys the cluster, use --force",
         ));
     }
     Ok((etcd, teller, members))

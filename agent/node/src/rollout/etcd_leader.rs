@@ -58,8 +58,8 @@ impl<'a> Change<'a> {
             client.send(Method::Patch, PATH, Some(&schedule_pause(at).body()))?;
             Ok(Some((next.id, at)))
         };
-        let announced =
-            announced().map_err(|error| StepError::transient(error.to_string(), "it is tried again"))?;
+        let announced = announced()
+            .map_err(|error| StepError::transient(error.to_string(), "wait for the automatic retry"))?;
         Ok(announced.map(|(next, at)| Self { host, etcd, leader, next, at }))
     }
 
@@ -72,8 +72,8 @@ impl<'a> Change<'a> {
         lock.check()?;
         sleep_until(self.host, self.at + API_PAUSE.as_secs_f64() / 2.0);
         match self.etcd.follow(self.leader, self.next) {
-            Ok(()) => log::info!("another member of etcd leads"),
-            Err(error) => log_wait(&format!("etcd keeps its leader: {error}")),
+            Ok(()) => log::info!("transferred etcd leadership to another member"),
+            Err(error) => log_wait(&format!("cannot transfer etcd leadership: {error}")),
         }
         Ok(())
     }
@@ -88,7 +88,7 @@ pub fn pause_apiserver(host: &dyn Host, spec: &NodeSpec, upgrade_state: &Upgrade
     sleep_until(host, at);
     // If the API server is never resumed, its liveness probe fails and the kubelet restarts it.
     if let Err(error) = host.pause_process(Component::ApiServer.name(), API_PAUSE) {
-        log::warn!("the API server does not stand still: {error}");
+        log::warn!("cannot pause the API server for the etcd leadership transfer: {error}");
     }
 }
 

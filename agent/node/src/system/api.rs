@@ -20,7 +20,7 @@ pub fn api_error(error: KubeError) -> StepError {
 /// How long to retry an API request, in seconds.
 pub const API: u64 = 600;
 /// The remedy if the API is still unavailable after [`API`] seconds.
-pub const UNANSWERED: &str = "`kindling status --cluster` on the workstation says which API server or load balancer fails; if none does, check this machine's network";
+pub const UNANSWERED: &str = "run `kindling status --cluster` on the workstation to find the failing API server or load balancer; if all are healthy, check this node's network";
 
 /// Retries `ask` on transient errors for up to [`API`] seconds, because control plane nodes may be restarting.
 pub fn retry_api<T>(host: &dyn Host, ask: impl Fn() -> Result<T, StepError>) -> Result<T, StepError> {
@@ -38,10 +38,9 @@ pub fn log_wait(what: &str) {
 }
 
 /// The remedy if this node's API server does not respond.
-pub const SILENT: &str = "`crictl ps -a` and /var/log/pods say why the API server does not answer";
+pub const SILENT: &str = "run `kindling status --cluster` on the workstation; to see why the API server is not responding, with a shell on the node: `crictl ps -a` and the logs in /var/log/pods";
 /// The remedy if the control plane endpoint is unreachable.
-pub const UNREACHED: &str =
-    "the control planes' consoles show what they wait for; check that this machine reaches the endpoint";
+pub const UNREACHED: &str = "check the consoles of the control plane nodes to see what they are waiting for, and check that this node can reach the endpoint";
 
 /// Returns the API server and the credentials that the kubelet uses. Fails if the kubelet has no certificate yet.
 pub fn kubelet(host: &dyn Host, spec: &NodeSpec) -> Result<(Server, Credentials), Reason> {
@@ -65,5 +64,5 @@ fn server(host: &dyn Host, spec: &NodeSpec) -> Result<Server, Reason> {
     endpoint_servers(host, spec)?
         .into_iter()
         .next()
-        .ok_or_else(|| "the endpoint's name has no address".into())
+        .ok_or_else(|| "the endpoint's host name does not resolve to an address".into())
 }

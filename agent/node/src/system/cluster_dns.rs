@@ -56,23 +56,23 @@ pub fn spread_pods(
             && answers.ready_pods() < answers.wanted()
         {
             return Attempt::not_yet(format!(
-                "a CoreDNS pod went from {node}: the one in its place is not ready yet"
+                "the replacement for the CoreDNS pod evicted from {node} is not ready yet"
             ));
         }
         match spread {
             Spread::Settled(where_) => Attempt::Ready(where_),
             Spread::Settling(why) => Attempt::not_yet(why),
-            Spread::Together { node, .. } if moved.is_some() => {
-                Attempt::Ready(format!("CoreDNS runs on {node} alone: the scheduler placed it there again"))
-            }
+            Spread::Together { node, .. } if moved.is_some() => Attempt::Ready(format!(
+                "CoreDNS runs only on {node}: the scheduler placed the replacement pod on the same node"
+            )),
             Spread::Together { node, pod, uid } => match evict(client, "kube-system", &pod, &uid) {
                 Ok(()) => {
-                    let said = format!("a CoreDNS pod goes from {node} to another machine");
+                    let said = format!("moving a CoreDNS pod from {node} to another node");
                     moved = Some(node);
                     Attempt::not_yet(said)
                 }
                 Err(error) if error.status() == Some(429) => Attempt::Ready(format!(
-                    "CoreDNS runs on {node} alone: a PodDisruptionBudget keeps it there"
+                    "CoreDNS runs only on {node}: a PodDisruptionBudget blocks the eviction"
                 )),
                 // The pod was deleted or replaced: another control plane node evicted it first.
                 Err(error) => Attempt::not_yet(error),

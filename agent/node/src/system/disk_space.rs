@@ -35,9 +35,9 @@ impl Space {
         let [free, needed, taken] = [self.free, needed, bytes].map(|bytes| bytes >> 20);
         Err(StepError::transient(
             format!(
-                "/var has {free} MiB free, and {needed} are needed: {taken} for {what}, and {percent} % that stay free"
+                "not enough disk space: /var has {free} MiB free but needs {needed} MiB ({taken} MiB for {what}, plus a {percent}% reserve)"
             ),
-            "free space in /var, or give the machine a larger disk",
+            "give the node a larger disk, or free up space in /var",
         ))
     }
 }
@@ -59,8 +59,8 @@ fn numbers<const N: usize>(host: &dyn Host, command: &Command) -> Result<[u64; N
     let numbers: Vec<u64> = said.split_whitespace().filter_map(|word| word.parse().ok()).collect();
     numbers.try_into().map_err(|_| {
         StepError::permanent(
-            format!("`{command}` names no number: {}", said.trim()),
-            "run it on that machine to see why",
+            format!("cannot parse the output of `{command}`: {}", said.trim()),
+            "with a shell on the node: run that command and check its output",
         )
     })
 }

@@ -92,7 +92,7 @@ pub fn server_config(
         CertificateDer::from_pem_slice(pair.certificate.as_bytes()).map_err(|e| e.to_string())?;
     // The error may quote the key, so it is not passed on.
     let key = PrivateKeyDer::from_pem_slice(pair.key.expose().as_bytes())
-        .map_err(|_| "the key cannot be read back".to_owned())?;
+        .map_err(|_| "cannot parse the generated private key".to_owned())?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = match clients {
         None => WebPkiClientVerifier::no_client_auth(),

@@ -157,7 +157,7 @@ pub fn import(host: &dyn Host) -> Result<Vec<String>, StepError> {
     }
     Err(StepError::transient(
         failed.join("; "),
-        "bring the archive again, as `docker save` or `ctr images export` writes it",
+        "create the archive again with `docker save` or `ctr images export`, and copy it to the node",
     ))
 }
 

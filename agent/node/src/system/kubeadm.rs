@@ -48,7 +48,7 @@ pub fn ended(
         command,
         result,
         "",
-        "the machine may be starved of CPU or disk: check which programs use them",
+        "check whether the node is starved of CPU or disk I/O, and by which processes",
     )
 }
 
@@ -82,9 +82,9 @@ pub fn told_of(
     }
     result.map(|_| ()).map_err(|error| {
         let remedy = match &error {
-            CommandError::Start { .. } => "the image lacks this program: bake it with `make image`".to_owned(),
-            CommandError::Timeout { .. } => format!("{starved}; {KUBEADM_LOG} has kubeadm's output"),
-            _ => format!("{KUBEADM_LOG} has kubeadm's output; `journalctl -b -u kubelet` and `crictl ps -a` say what the kubelet did"),
+            CommandError::Start { .. } => "bake the node image again with `make image`: this binary is missing from the image".to_owned(),
+            CommandError::Timeout { .. } => format!("{starved}; with a shell on the node: read kubeadm's output in {KUBEADM_LOG}"),
+            _ => format!("fix the cause that kubeadm reports; for details, with a shell on the node: read {KUBEADM_LOG}, and check the kubelet with `journalctl -b -u kubelet` and `crictl ps -a`"),
         };
         StepError::transient(told(&error, what, why), remedy)
     })
@@ -121,12 +121,12 @@ mod tests {
              To see the stack trace of this error execute with --v=5 or higher\n",
         );
         assert_eq!(
-            told(&error, "etcd-join", "; etcd ended, and said last: no space"),
-            "error execution phase etcd-join: etcd cluster is not healthy; etcd ended, and said last: no space \
+            told(&error, "etcd-join", "; etcd exited; last log line: no space"),
+            "error execution phase etcd-join: etcd cluster is not healthy; etcd exited; last log line: no space \
              (kubeadm etcd-join: exit status: 1)"
         );
         let late =
             CommandError::Timeout { command: "kubeadm init".into(), seconds: 9, output: Output::default() };
-        assert_eq!(told(&late, "init", ""), "`kubeadm init` did not end within 9 s");
+        assert_eq!(told(&late, "init", ""), "`kubeadm init` timed out after 9 s");
     }
 }

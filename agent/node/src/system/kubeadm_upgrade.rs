@@ -28,14 +28,14 @@ pub fn run(
     program: &[&str],
     what: &[&str],
 ) -> Result<(), StepError> {
-    let kubernetes = spec.kubernetes().expect("only Kubernetes nodes have turns");
+    let kubernetes = spec.kubernetes().expect("only Kubernetes nodes run kubeadm");
     let text = render::kubeadm_upgrade(kubernetes, &environment(spec, kubernetes, facts), to);
     files::write(host, &FileSpec::public(UPGRADE_CONFIG, text))?;
     let args = program[1..].iter().chain(&["upgrade"]).chain(what).chain(&["--config", UPGRADE_CONFIG]);
     // kubeadm applies its timeout separately to each of the four components.
     let command = Command::new(program[0], args.copied())
         .timeout(Duration::from_secs(spec.deadlines.kubeadm.saturating_mul(4)));
-    log::info!("kubeadm upgrade {} runs", what[0]);
+    log::info!("running `kubeadm upgrade {}`", what[0]);
     let mut manifest = readable_text(host, ETCD_MANIFEST);
     let ended = host.run_watched(&command, Duration::from_secs(1), &mut || {
         let now = readable_text(host, ETCD_MANIFEST);
@@ -54,8 +54,8 @@ pub fn cluster_version(client: &AdminClient<'_>) -> Result<KubernetesVersion, St
     let config: ConfigMap = client.read(PATH).map_err(api_error)?;
     ClusterConfiguration::of(&config).and_then(|config| config.version()).ok_or_else(|| {
         StepError::permanent(
-            "the ConfigMap kubeadm-config names no version",
-            "`kubectl -n kube-system edit configmap kubeadm-config`: ClusterConfiguration must have `kubernetesVersion`",
+            "ConfigMap kubeadm-config does not specify a Kubernetes version",
+            "run `kubectl -n kube-system edit configmap kubeadm-config` and set `kubernetesVersion` in ClusterConfiguration",
         )
     })
 }

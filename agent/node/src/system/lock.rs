@@ -12,7 +12,7 @@ use host::retry::{Attempt, RetryPolicy, wait};
 
 /// How long a command that a timer starts waits for the node lock.
 const LOCK_TIMEOUT_SECS: u64 = 600;
-const LOCK_HELD_REMEDY: &str = "try again when it is done; what a unit or a timer began is tried again by it";
+const LOCK_HELD_REMEDY: &str = "retry after the other command has finished; a command started by a systemd unit or timer is retried automatically";
 
 pub fn await_lock(
     host: &dyn Host,
@@ -42,7 +42,7 @@ pub fn lock_at(path: &Path, command: &str) -> Result<Flock<File>, StepError> {
             let _ = file.read_to_string(&mut holder);
             Err(StepError::transient(
                 format!(
-                    "`kindling {holder}` runs on this machine, and changes it: `kindling {command}` must wait"
+                    "`kindling {holder}` is running and holds the node lock, so `kindling {command}` must wait"
                 ),
                 LOCK_HELD_REMEDY,
             ))
@@ -57,18 +57,19 @@ mod tests {
     #[test]
     fn lock_is_exclusive_and_error_reports_the_holder() {
         let path = std::env::temp_dir().join(format!("kindling-lock-{}", std::process::id()));
-        let renewal = lock_at(&path, "certs renew").expect("it is free");
-        let error = lock_at(&path, "reset").expect_err("a renewal has it");
+        let renewal = lock_at(&path, "certs renew").expect("the lock is free");
+        let error = lock_at(&path, "reset").expect_err("the renewal holds the lock");
         assert!(
-            error.retry && error.cause.starts_with("`kindling certs renew` runs on this machine"),
+            error.retry
+                && error.cause.starts_with("`kindling certs renew` is running and holds the node lock"),
             "{error}"
         );
         drop(renewal);
-        let reset = lock_at(&path, "reset").expect("it is free again");
-        let error = lock_at(&path, "apply").expect_err("a reset has it");
-        assert!(error.cause.starts_with("`kindling reset` runs on this machine"), "{error}");
+        let reset = lock_at(&path, "reset").expect("the lock is free again");
+        let error = lock_at(&path, "apply").expect_err("the reset holds the lock");
+        assert!(error.cause.starts_with("`kindling reset` is running and holds the node lock"), "{error}");
         drop(reset);
-        std::fs::remove_file(&path).expect("it was made here");
+        std::fs::remove_file(&path).expect("the test created the file");
     }
 
     #[test]
@@ -77,12 +78,14 @@ mod tests {
         let path = std::env::temp_dir().join(format!("kindling-timers-{}", std::process::id()));
         let mut snapshot = lock_at(&path, "snapshot now").ok();
         let mut ends_it = |line: &str| {
-            assert!(line.starts_with("`kindling snapshot now` runs on this machine"), "{line}");
+            assert!(line.starts_with("`kindling snapshot now` is running and holds the node lock"), "{line}");
             snapshot = None;
         };
-        let _renewal = await_lock(&host, &path, "certs renew", &mut ends_it).expect("the snapshot has ended");
-        let error = await_lock(&host, &path, "snapshot now", &mut |_| ()).expect_err("the renewal goes on");
+        let _renewal =
+            await_lock(&host, &path, "certs renew", &mut ends_it).expect("the snapshot has finished");
+        let error =
+            await_lock(&host, &path, "snapshot now", &mut |_| ()).expect_err("the renewal is still running");
         assert!(error.retry && error.cause.ends_with("must wait (waited 600 s)"), "{error}");
-        std::fs::remove_file(&path).expect("it was made here");
+        std::fs::remove_file(&path).expect("the test created the file");
     }
 }

@@ -68,7 +68,7 @@ pub fn of_existing_cluster(
         container.command.push(format!("--initial-cluster={}", cluster.join(",")));
         container.command.push("--initial-cluster-state=existing".into());
     }
-    Ok(document_of(serde_json::to_value(pod).expect("every key is a text")))
+    Ok(document_of(serde_json::to_value(pod).expect("every key is a string")))
 }
 
 /// Returns the etcd version in the manifest's image tag, and the manifest with that tag replaced by `tag`.
@@ -78,7 +78,7 @@ pub fn with_etcd(manifest: &str, tag: &str) -> Option<(EtcdVersion, String)> {
     let (name, old) = image.as_str()?.rsplit_once(':')?;
     let version = EtcdVersion::read(old)?;
     *image = format!("{name}:{tag}").into();
-    Some((version, document_of(serde_json::to_value(pod).expect("every key is a text"))))
+    Some((version, document_of(serde_json::to_value(pod).expect("every key is a string"))))
 }
 
 /// Returns the etcd version in the manifest's image tag.
@@ -104,9 +104,9 @@ mod tests {
 
     #[test]
     fn only_the_tag_of_the_image_is_changed() {
-        let (version, text) = with_etcd(MANIFEST, "3.8.1-0").expect("it is whole");
+        let (version, text) = with_etcd(MANIFEST, "3.8.1-0").expect("the manifest is complete");
         assert_eq!(version.to_string(), "3.7.0");
-        let mut expected: Value = yaml::read(MANIFEST).expect("it is whole");
+        let mut expected: Value = yaml::read(MANIFEST).expect("the manifest is complete");
         expected["spec"]["containers"][0]["image"] = "registry.k8s.io/etcd:3.8.1-0".into();
         assert_eq!(yaml::read(&text), Ok(expected));
         let by_digest = MANIFEST.replace("etcd:3.7.0-0", "etcd@sha256:0123");
@@ -124,9 +124,9 @@ mod tests {
         };
         let members = [member(1, "cp1", "10.0.0.11"), member(2, "", "10.0.0.12"), member(3, "", "10.0.0.13")];
         let (own, address) = ("cp2".parse().expect("a name"), Ipv4Addr::new(10, 0, 0, 12));
-        let text = of_existing_cluster(MANIFEST, &own, address, &members).expect("it is whole");
+        let text = of_existing_cluster(MANIFEST, &own, address, &members).expect("the manifest is complete");
         assert_eq!(of_existing_cluster(&text, &own, address, &members).as_ref(), Ok(&text));
-        let mut expected: Value = yaml::read(MANIFEST).expect("it is whole");
+        let mut expected: Value = yaml::read(MANIFEST).expect("the manifest is complete");
         let command = expected["spec"]["containers"][0]["command"].as_array_mut().expect("a list");
         command.retain(|arg| arg != "--initial-cluster=cp2=https://10.0.0.12:2380");
         let all = "cp1=https://10.0.0.11:2380,cp2=https://10.0.0.12:2380,3=https://10.0.0.13:2380";

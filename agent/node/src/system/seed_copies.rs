@@ -32,7 +32,7 @@ pub fn seed(host: &dyn Host) -> Result<Option<String>, StepError> {
         host.write(path, &blanked, mode).map_err(|e| StepError::file("write", path, &e))?;
     }
     files::remove(host, CLOUD_INIT_SENSITIVE)?;
-    let remark = "the seed's disk still has what was removed here: detach it, or keep it for a rebuild";
+    let remark = "the seed disk still contains the secrets that were removed from this node: detach the disk, or keep it to rebuild the node";
     Ok(exists(host, SEED_DISK)?.then(|| remark.to_owned()))
 }
 
@@ -239,7 +239,7 @@ mod tests {
             .replace("dummystats", "xxxxxxxxxx")
             .replace("MIIE+/9=\nabc", "xxxxxxxx\nxxx");
         assert_eq!(blanked(ROLE).as_deref(), Some(expected.as_str()));
-        assert_eq!(blanked(&expected), None, "a second time there is nothing to do");
+        assert_eq!(blanked(&expected), None, "a second pass changes nothing");
     }
 
     #[test]
@@ -255,7 +255,7 @@ mod tests {
             assert_eq!(blanked(&clean), None);
         }
         let back: String = serde_json::from_str(&blanked(&json).unwrap()).unwrap();
-        assert_eq!(Some(back), blanked(ROLE), "it is the same JSON text otherwise");
+        assert_eq!(Some(back), blanked(ROLE), "the rest of the JSON is unchanged");
     }
 
     #[test]
@@ -278,7 +278,7 @@ mod tests {
             let decoded = STANDARD.decode(&clean[before..before + once.len()]).unwrap();
             assert_eq!(Some(String::from_utf8(decoded).unwrap()), blanked(ROLE), "{text}");
             assert_eq!(clean.len(), text.len());
-            assert_eq!(blanked(&clean), None, "a second time there is nothing to do");
+            assert_eq!(blanked(&clean), None, "a second pass changes nothing");
         }
         for text in [
             lines(&once, "\n"),

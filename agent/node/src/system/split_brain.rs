@@ -28,10 +28,8 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let lists = others.filter_map(|other| Some((other, etcd.members(*other).ok()?)));
     match lists.into_iter().find(|(_, members)| member_at(members, spec.address()).is_none()) {
         Some((peer, _)) => Err(StepError::permanent(
-            format!(
-                "the cluster went on without this machine: etcd on {peer} does not know the member whose data is here"
-            ),
-            "boot it with a new disk and its seed: it joins again. What is on this disk is the cluster as it was before",
+            format!("this node has stale etcd data: etcd on {peer} does not list this node as a member"),
+            "boot this node with a new disk and its seed, so that it rejoins; the current disk holds an outdated state of the cluster",
         )),
         None => Ok(()),
     }

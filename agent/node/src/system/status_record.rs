@@ -15,11 +15,11 @@ pub fn earlier(host: &dyn Host) -> Result<Option<Status>, StepError> {
     let record = host.read(path).map_err(|error| StepError::file("read", path, &error))?;
     record.map(|record| Status::read(&record)).transpose().map_err(|error| {
         let remedy = match error {
-            RecordError::Version(_) => "boot the image that this machine ran before",
+            RecordError::Version(_) => "boot the image that this node ran previously",
             RecordError::Damaged(_) => {
-                "see the kernel's log for disk errors; give the machine a new disk, or run `kindling reset` and boot it again"
+                "check the kernel log for disk errors; boot the node with a new disk or, with a shell on the node, run `kindling reset` and reboot"
             }
         };
-        StepError::permanent(format!("cannot go on from {STATUS_FILE}: {error}"), remedy)
+        StepError::permanent(format!("cannot load the status record {STATUS_FILE}: {error}"), remedy)
     })
 }

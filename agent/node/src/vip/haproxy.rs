@@ -47,7 +47,7 @@ pub fn lead_to(servers: &List, leaving: Option<&DnsName>) -> io::Result<()> {
     let state = send_commands(&format!("show servers state {BACKEND}"))?;
     let current = current(&state);
     for commands in changes(&current, servers, draining(&current, leaving)) {
-        log::info!("haproxy gets: {commands}");
+        log::info!("sending commands to HAProxy: {commands}");
         let said = send_commands(&commands)?;
         // HAProxy returns no status code. A successful command prints nothing, or "New server registered".
         let unexpected = |line: &&str| !line.trim().is_empty() && !line.contains("New server registered");

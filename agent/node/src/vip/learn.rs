@@ -95,7 +95,7 @@ pub fn run(given: &Servers, ca: &str) {
         // Log a repeated error once, not on every iteration.
         let error = done.err().map(|error| error.to_string()).unwrap_or_default();
         if !error.is_empty() && error != logged {
-            log::warn!("{} does not take its API servers: {error}", given.proxy);
+            log::warn!("cannot update the API server backends of {}: {error}", given.proxy);
         }
         logged = error;
         thread::sleep(POLL_INTERVAL.mul_f64(0.5 + host.random()));
@@ -106,9 +106,9 @@ pub fn run(given: &Servers, ca: &str) {
                 leaving = leaves;
                 if learnt.hear(list) {
                     let names: Vec<&str> = learnt.named.keys().map(DnsName::as_str).collect();
-                    log::info!("the cluster's control planes are {}", names.join(", "));
+                    log::info!("the cluster's control plane nodes are {}", names.join(", "));
                     if let Err(error) = learnt.save() {
-                        log::warn!("{LEARNED_SERVERS}: {error}");
+                        log::warn!("cannot write {LEARNED_SERVERS}: {error}");
                     }
                 }
             }
@@ -162,13 +162,9 @@ mod tests {
         assert!(learnt.hear(list(&[("cp1", 1), ("cp2", 2), ("cp4", 4)])));
         assert_eq!(names(&learnt.servers(&given, false)), "cp1 cp2 cp3 cp4");
         assert!(learnt.hear(list(&[("cp2", 2), ("cp4", 4)])));
-        assert_eq!(
-            names(&learnt.servers(&given, false)),
-            "cp2 cp3 cp4",
-            "cp1 was named, and is not any more"
-        );
+        assert_eq!(names(&learnt.servers(&given, false)), "cp2 cp3 cp4", "cp1 is no longer listed");
         assert!(!learnt.hear(list(&[("cp2", 2), ("cp4", 4)])));
-        assert!(!learnt.hear(List::new()), "no cluster is without a control plane");
+        assert!(!learnt.hear(List::new()), "a cluster always has a control plane node");
         assert!(learnt.hear(list(&[("cp1", 1), ("cp2", 2)])));
         assert_eq!(names(&learnt.servers(&given, false)), "cp1 cp2 cp3", "cp1 is back, cp4 left");
     }

@@ -27,6 +27,6 @@ pub fn lead_to(servers: &List, given: &List, host: &Linux) -> io::Result<()> {
         atomic::write(Path::new(NGINX_SERVERS), before.as_bytes(), 0o644)?;
         return Err(io::Error::other(error.to_string()));
     }
-    log::info!("nginx leads to {}", servers.keys().map(|n| n.as_str()).collect::<Vec<_>>().join(", "));
+    log::info!("nginx now forwards to {}", servers.keys().map(|n| n.as_str()).collect::<Vec<_>>().join(", "));
     Ok(())
 }

@@ -91,7 +91,7 @@ fn check(probe: &mut Probe, send: &Sender<Event>) {
 fn listen(send: &Sender<Event>) {
     loop {
         if let Err(error) = read_fifo(send) {
-            log::warn!("{FIFO}: {error}");
+            log::warn!("cannot read keepalived's state from {FIFO}: {error}");
         }
         thread::sleep(Duration::from_millis(200));
     }
@@ -161,7 +161,9 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
             }
             Ok(Event::Master(holds)) => state.become_master(holds),
             Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => return Err(io::Error::other("a thread has ended")),
+            Err(RecvTimeoutError::Disconnected) => {
+                return Err(io::Error::other("a watcher thread exited unexpectedly"));
+            }
         }
         if now() - checked < (rules.extended_timeout + WATCHDOG_GRACE).as_secs_f64() {
             systemd.notify("WATCHDOG=1");
@@ -183,7 +185,7 @@ impl State {
     /// Logs health changes and VIP moves to the journal. VIP moves are also printed on the console.
     fn log_changes_since(&mut self, before: &Self) {
         if let Some(healthy) = self.healthy.filter(|_| self.healthy != before.healthy) {
-            log::info!("this machine is {}healthy", if healthy { "" } else { "not " });
+            log::info!("this node is {}healthy", if healthy { "" } else { "not " });
         }
         let Some(last) = self.moves.last().filter(|_| self.moves != before.moves) else { return };
         let (up, line) = (last.up, vip_line(last.holds));
@@ -203,8 +205,8 @@ impl State {
         }
         self.restless_said = Some(now);
         Some(format!(
-            "kindling-watcher: the VIP came here {came} times within {FLAP_WINDOW_SECS} s, and each time cut every connection to \
-             the API | remedy: give the machines that may hold it processors of their own; if they must share them, write \
+            "kindling-watcher: the VIP is flapping: it moved to this node {came} times within {FLAP_WINDOW_SECS} s, and each move dropped all connections to \
+             the API | remedy: give the nodes that can own the VIP dedicated CPUs; if they must share CPUs, set \
              a larger advert_ms under [vrrp] and render again"
         ))
     }
@@ -263,7 +265,7 @@ mod tests {
             (0..200).filter_map(|n| moved(&mut state, 1000.0 + f64::from(n) * 4.0)).collect();
         assert_eq!(said.len(), 2, "{said:?}");
         assert!(
-            said[0].contains("came here 5 times within 60 s") && said[0].contains("advert_ms"),
+            said[0].contains("moved to this node 5 times within 60 s") && said[0].contains("advert_ms"),
             "{said:?}"
         );
     }

@@ -109,10 +109,7 @@ fn without_a_majority_a_known_etcd_member_with_a_new_disk_waits_and_starts_nothi
     let (spec, host) = (spec("etcd1"), machine("etcd1"));
     etcd_members(&host, "etcd1", true);
     let failure = run(&spec, &host).failure.expect("it must fail");
-    assert_eq!(
-        failure.cause,
-        "the cluster exists, and has no majority to take this machine in (waited 1800 s)"
-    );
+    assert_eq!(failure.cause, "cannot add this host to the existing etcd cluster: no quorum (waited 1800 s)");
     assert!(failure.retry && changes_of_members(&host).is_empty());
     assert_eq!(host.text("/var/lib/etcd/member/wal/0.wal"), None);
 }
@@ -122,7 +119,7 @@ fn etcd_data_that_kindling_did_not_write_is_left_alone() {
     let (spec, host) = (spec("etcd1"), machine("etcd1"));
     host.put("/var/lib/etcd/member/wal/0.wal", "somebody's");
     let failure = run(&spec, &host).failure.expect("it must fail");
-    assert!(failure.cause.starts_with("/var/lib/etcd/member is there") && !failure.retry, "{failure:?}");
+    assert!(failure.cause.starts_with("/var/lib/etcd/member exists but") && !failure.retry, "{failure:?}");
     assert_eq!(host.text("/var/lib/etcd/member/wal/0.wal").as_deref(), Some("somebody's"));
 }
 
@@ -133,8 +130,8 @@ fn a_control_plane_says_which_members_of_an_external_etcd_it_waits_for() {
     let failure = run(&spec, &host).failure.expect("it must fail");
     assert_eq!(
         failure.cause,
-        "etcd: 0 of 3 members are healthy, 2 are needed: etcd1 (10.0.0.41) does not answer, \
-         etcd2 (10.0.0.42) does not answer, etcd3 (10.0.0.43) does not answer (waited 1800 s)"
+        "etcd: 0 of 3 members are healthy, quorum requires 2: etcd1 (10.0.0.41) is not responding, \
+         etcd2 (10.0.0.42) is not responding, etcd3 (10.0.0.43) is not responding (waited 1800 s)"
     );
     assert!(failure.retry && !host.log.borrow().iter().any(|line| line.contains("run kubeadm")));
 }
@@ -146,7 +143,7 @@ fn a_control_plane_refuses_an_external_etcd_that_kubeadm_excludes() {
     let failure = run(&spec, &host).failure.expect("it must fail");
     assert_eq!(
         failure.cause,
-        "etcd1 (10.0.0.41) runs etcd 3.5.16: kubeadm takes an external etcd from 3.5.24 on"
+        "etcd1 (10.0.0.41) runs etcd 3.5.16, but kubeadm requires external etcd 3.5.24 or later"
     );
     assert!(!failure.retry && !host.log.borrow().iter().any(|line| line.contains("run kubeadm")));
 }

@@ -195,7 +195,7 @@ fn a_query_that_fails_once_leads_to_no_wrong_act() {
             let log = host.log.borrow().join("\n");
             let what = format!("{node}, query {n}: {:?}", first.failure);
             // A daemon's own check says no by its exit code, whatever the reason: nothing was changed, and the agent stops.
-            let may_stop = |cause: &str| cause.contains("would refuse its configuration");
+            let may_stop = |cause: &str| cause.contains("failed validation");
             assert!(first.failure.as_ref().is_none_or(|f| f.retry || may_stop(&f.cause)), "{what}\n{log}");
             let status = run(&spec, &host);
             assert_eq!(status.state, State::Done, "{what}, then {:?}\n{log}", status.failure);
@@ -210,7 +210,7 @@ fn a_daemon_that_is_late_with_its_check_has_refused_nothing() {
     let (spec, host) = (spec("ha1"), machine("ha1"));
     *host.hangs.borrow_mut() = Some("haproxy".into());
     let failure = run(&spec, &host).failure.expect("it must fail");
-    assert!(failure.retry && failure.cause.contains("did not end within 60 s"), "{failure:?}");
+    assert!(failure.retry && failure.cause.contains("timed out after 60 s"), "{failure:?}");
     host.hangs.take();
     assert_eq!(run(&spec, &host).state, State::Done);
 }
@@ -263,10 +263,10 @@ fn a_record_that_cannot_be_read_ends_the_run_and_stays_as_it_is() {
     let good = host.text(path).expect("a run leaves a record");
     let newer = good.replacen("\"version\": 1", "\"version\": 2", 1);
     for (record, cause, remedy) in [
-        ("", "it is damaged", "disk errors"),
-        (&good[..good.len() / 2], "it is damaged", "disk errors"),
-        ("{}", "it is damaged", "disk errors"),
-        (&newer, "it is of version 2", "boot the image that this machine ran before"),
+        ("", "the status record is corrupt", "disk errors"),
+        (&good[..good.len() / 2], "the status record is corrupt", "disk errors"),
+        ("{}", "the status record is corrupt", "disk errors"),
+        (&newer, "the status record has format version 2", "boot the image that this node ran previously"),
     ] {
         host.put(path, record);
         let effects = host.effects();
@@ -274,12 +274,17 @@ fn a_record_that_cannot_be_read_ends_the_run_and_stays_as_it_is() {
         let failure = status.failure.expect("it must fail");
         assert!(status.state == State::Failed && !failure.retry, "{failure:?}");
         assert!(failure.cause.contains(cause) && failure.remedy.contains(remedy), "{failure:?}");
-        assert!(told.0.len() == 1 && told.0[0].contains("FAILED: cannot go on from"), "{:?}", told.0);
+        assert!(
+            told.0.len() == 1 && told.0[0].contains("FAILED: cannot load the status record"),
+            "{:?}",
+            told.0
+        );
         assert_eq!((host.effects(), host.text(path).as_deref()), (effects, Some(record)));
     }
     host.put(path, &good);
     // `kindling status` of an ordinary user, and a disk that is at its end.
-    for (kind, remedy) in [(ErrorKind::PermissionDenied, "run it as root"), (ErrorKind::Other, "disk errors")]
+    for (kind, remedy) in
+        [(ErrorKind::PermissionDenied, "run the command as root"), (ErrorKind::Other, "disk errors")]
     {
         host.unreadable.borrow_mut().insert(path.into(), kind);
         let error = earlier(&host).expect_err("it cannot be read");
@@ -297,7 +302,7 @@ fn a_node_whose_cluster_never_answers_says_so_after_its_deadline() {
     let status = run(&spec, &host);
     let failure = status.failure.expect("it must fail");
     assert_eq!(failure.step, "join");
-    assert_eq!(failure.cause, "the API at kubeapi.test:8443 does not answer yet (waited 1800 s)");
+    assert_eq!(failure.cause, "the API server at kubeapi.test:8443 is not reachable yet (waited 1800 s)");
     assert!(failure.retry);
 }
 
@@ -358,7 +363,7 @@ fn in_a_system_container_modules_swap_and_the_clock_are_the_hosts() {
     let failure = told.failure.expect("br_netfilter is missing");
     assert_eq!(
         (failure.step.as_str(), failure.remedy.as_str()),
-        ("preflight", "modprobe br_netfilter on the host")
+        ("preflight", "run `modprobe br_netfilter` on the host")
     );
 
     facts.modules.insert("br_netfilter".into());
@@ -379,7 +384,7 @@ fn two_clusters_under_one_ca_are_told_apart_loudly() {
     assert_eq!(failure.step, "one-cluster");
     assert_eq!(
         failure.cause,
-        "TWO CLUSTERS under one CA: 10.0.0.12, 10.0.0.11 have kube-system 1d2e; 10.0.0.13 have kube-system 5c0f"
+        "split brain: the API servers belong to different clusters that share one CA: kube-system UID 1d2e on 10.0.0.12, 10.0.0.11; kube-system UID 5c0f on 10.0.0.13"
     );
     assert!(!failure.retry);
 }
@@ -394,7 +399,7 @@ fn a_containerd_without_its_cri_plugin_is_restarted() {
     let failure = status.failure.expect("one restart is not enough");
     assert_eq!(failure.step, "containerd");
     assert!(
-        failure.cause.contains("containerd.service runs, but without its part `cri`"),
+        failure.cause.contains("containerd.service is running, but its `cri` plugin is not loaded"),
         "{}",
         failure.cause
     );

@@ -55,8 +55,9 @@ fn what_ended_while_a_control_plane_was_off_is_renewed_at_its_boot_without_the_c
         let (status, told) = run_told(&spec(node), &host);
         assert_eq!(status.state, State::Done, "{node}: {:?}", status.failure);
         assert_awake(&host, node);
-        let said =
-            |line: &String| line.contains(" ended on 2031-03-") && line.contains("without the cluster");
+        let said = |line: &String| {
+            line.contains(" expired on 2031-03-") && line.contains("renewing expired certificates locally")
+        };
         assert!(told.0.iter().any(said), "{node}: {:?}", told.0);
         // A file in its place would end the kubelet's own rotation.
         let link = host.disk.borrow().links.get(std::path::Path::new(KUBELET_CERTIFICATE)).cloned();
@@ -91,7 +92,10 @@ fn a_member_of_an_external_etcd_that_slept_a_year_issues_its_certificates_again(
     host.sleep(std::time::Duration::from_secs(400 * 86_400));
     host.boot();
     let before: Vec<String> = ended(&host).iter().map(ToString::to_string).collect();
-    assert!(before.len() == 3 && before.iter().all(|line| line.contains(" ended on 2031-03-")), "{before:?}");
+    assert!(
+        before.len() == 3 && before.iter().all(|line| line.contains(" expired on 2031-03-")),
+        "{before:?}"
+    );
     let status = run(&spec, &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert!(ended(&host).is_empty());
@@ -138,8 +142,12 @@ fn the_timer_leaves_what_has_ended_to_the_agent_where_no_api_answers() {
     let host = slept("cp1");
     let start = host.now();
     let error = renew(&host).expect_err("the API cannot answer");
-    assert!(error.retry && error.cause.contains(" ended on 2031-03-"), "{error}");
-    assert!(error.remedy.starts_with("`systemctl restart kindling`"), "{}", error.remedy);
+    assert!(error.retry && error.cause.contains(" expired on 2031-03-"), "{error}");
+    assert!(
+        error.remedy.starts_with("reboot the node or run `systemctl restart kindling`"),
+        "{}",
+        error.remedy
+    );
     assert!((host.now() - start).as_secs() < 100, "{:?}", host.now() - start);
 }
 
@@ -166,8 +174,8 @@ fn spec_here(host: &Fake) -> NodeSpec {
 fn a_worker_whose_certificate_ended_asks_for_a_fresh_seed_and_joins_again_with_it() {
     let host = slept("w1");
     let failure = run(&spec_here(&host), &host).failure.expect("it has no token");
-    assert!(failure.cause.starts_with("the kubelet's certificate ended on 2031-03-"), "{failure:?}");
-    assert!(failure.remedy.starts_with("`kindling render --node w1`") && !failure.retry, "{failure:?}");
+    assert!(failure.cause.starts_with("the kubelet's certificate expired on 2031-03-"), "{failure:?}");
+    assert!(failure.remedy.starts_with("run `kindling render --node w1`") && !failure.retry, "{failure:?}");
     cloud_init(&host, "w1");
     let spec = spec_here(&host);
     for cut in [Cut::Before, Cut::Half, Cut::After] {

@@ -126,7 +126,11 @@ fn assert_ended(host: &Fake, why: &str) {
 fn what_is_not_due_is_left_alone() {
     let host = control_plane(Duration::days(200));
     let before = host.effects();
-    assert!(renew(&host).expect("nothing to do").starts_with("nothing is due; the first one ends on "));
+    assert!(
+        renew(&host)
+            .expect("nothing to do")
+            .starts_with("no certificates are due for renewal; the next certificate expires on ")
+    );
     assert_eq!(host.effects(), before);
 }
 
@@ -154,7 +158,7 @@ fn what_is_due_is_renewed_and_the_pods_restart_in_the_order_in_which_they_need_e
     assert!(places.iter().all(Option::is_some) && places.is_sorted(), "{places:?}: {log}");
     // A startup probe is waited for once, not for each of the four.
     assert!(host.now() - start < std::time::Duration::from_secs(20), "{:?}", host.now() - start);
-    assert!(renew(&host).expect("nothing to do").starts_with("nothing is due"));
+    assert!(renew(&host).expect("nothing to do").starts_with("no certificates are due for renewal"));
 }
 
 /// Each further restart within minutes has the kubelet wait twice as long.
@@ -223,7 +227,9 @@ fn nothing_is_renewed_while_an_upgrade_is_or_may_be_under_way() {
     let host = control_plane(Duration::days(300));
     let mut upgrade = host::api::upgrade::config_map(&crate::upgrade::upgrade_spec()).data;
     host.cluster.borrow_mut().upgrade = Some(upgrade.clone());
-    assert!(renew(&host).expect("it is left for later").starts_with("the cluster is being upgraded"));
+    assert!(
+        renew(&host).expect("it is left for later").starts_with("renewal skipped: an upgrade is in progress")
+    );
     upgrade.insert("wish".into(), "\"of a later version\"".into());
     host.cluster.borrow_mut().upgrade = Some(upgrade);
     let error = renew(&host).expect_err("it cannot be read");
@@ -246,7 +252,7 @@ fn a_machine_that_was_frozen_for_longer_than_its_lease_restarts_nothing() {
         // What is frozen at its end has nothing left to do.
         let Err(error) = first else { continue };
         lost += 1;
-        assert!(error.retry && error.cause.contains("lost the lease kindling-control-plane"), "{why}");
+        assert!(error.retry && error.cause.contains("lost the Lease kindling-control-plane"), "{why}");
         let later = log[at..].iter().find(|line| line.contains(" stop ") || line.contains("certs renew"));
         assert_eq!(later, None, "{why}");
         renew(&host).unwrap_or_else(|e| panic!("{why}: {e}"));
@@ -328,7 +334,7 @@ fn a_certificate_that_ends_within_days_does_not_wait_for_them() {
     let mut told = Vec::new();
     renew_telling(&host, &mut told).unwrap_or_else(|e| panic!("{e}"));
     assert!(
-        told.iter().any(|line| line.ends_with("going on, as a certificate ends within 7 days")),
+        told.iter().any(|line| line.ends_with("continuing because a certificate expires within 7 days")),
         "{told:?}"
     );
     assert_renewed(&host, "alone");
@@ -339,7 +345,10 @@ fn nothing_is_issued_by_a_clock_that_cannot_be_right() {
     let host = control_plane(Duration::days(300));
     host.wrong_clock.set(Some((1_577_836_800, std::time::Duration::MAX)));
     let error = renew(&host).expect_err("it is 2020");
-    assert!(error.cause.starts_with("this machine's clock says 2020-01-01") && error.retry, "{error}");
+    assert!(
+        error.cause.starts_with("cannot renew certificates: this node's date (2020-01-01") && error.retry,
+        "{error}"
+    );
     assert!(!host.log.borrow().iter().any(|line| line.contains("kubeadm")));
 }
 

@@ -174,7 +174,7 @@ fn a_login_that_containerd_would_not_read_is_refused() {
     let login = "[[registries]]\nhost = \"marked.test\"\nusername = \"marked-user\"";
     let file = |sample: &str| cluster_file(&[BASE, &head(37, 1, RuntimeName::Containerd), sample]);
     let said = Made::new(&file(login), "w1", (2, 7)).err().expect("it is refused");
-    assert!(said.contains("takes no logins to registries from its configuration"), "{said}");
+    assert!(said.contains("does not support registry credentials in its configuration file"), "{said}");
     assert!(Made::new(&file(""), "w1", (2, 7)).is_ok());
     assert!(Made::new(&file(login), "lb1", (2, 7)).is_ok_and(|made| made.is_none()));
 }

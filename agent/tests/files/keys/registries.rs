@@ -118,7 +118,7 @@ pub fn of_registries((major, _): (u32, u32)) -> Vec<Row> {
         .without(mirrored(""))
         .only(Docker),
         row("registries[].insecure", format!("{hub}insecure = true"), "w1", Place::Step("docker"), "")
-            .refused("Docker verifies docker.io in any case")
+            .refused("Docker always verifies the TLS certificate of docker.io")
             .only(Docker),
         row(
             "registries[].insecure",
@@ -155,7 +155,9 @@ pub fn of_registries((major, _): (u32, u32)) -> Vec<Row> {
         )
         .only(Crio),
         row("registries[].plain_http", mirrored("plain_http = true"), "w1", Place::Step("preflight"), "")
-            .refused("speaks plain HTTP by `plain_http`, and is named https://marked.test as a mirror"),
+            .refused(
+                "this registry has `plain_http` set, but is listed as the HTTPS mirror https://marked.test",
+            ),
         row(
             "registries[].insecure",
             with_port("insecure = true"),
@@ -208,7 +210,7 @@ pub fn of_registries((major, _): (u32, u32)) -> Vec<Row> {
         )
         .only(Docker),
         row("registries[].mirrors", registry(mirror), "w1", Place::Step("docker"), "")
-            .refused("Docker knows mirrors for docker.io only, not for marked.test")
+            .refused("Docker supports mirrors only for docker.io, not for marked.test")
             .only(Docker),
         row(
             "registries[].mirrors",
@@ -217,7 +219,7 @@ pub fn of_registries((major, _): (u32, u32)) -> Vec<Row> {
             Place::Step("docker"),
             "",
         )
-        .refused("Docker takes no mirror with a path, as https://mirror.test/v2/hub is")
+        .refused("Docker does not support mirror URLs with a path: https://mirror.test/v2/hub")
         .only(Docker),
         row(
             "registries[].mirrors",
@@ -282,10 +284,10 @@ pub fn of_registries((major, _): (u32, u32)) -> Vec<Row> {
         .and(File(LOGINS), &auth)
         .only(Docker),
         row("registries[].username", mirrored(user), "w1", Place::Step("docker"), "")
-            .refused("Docker asks https://marked.test, a mirror of docker.io, without a login")
+            .refused("Docker does not send credentials to https://marked.test, a mirror of docker.io")
             .only(Docker),
         row("registries[].username", with_port(user), "w1", Place::Step("docker"), "")
-            .refused("a mirror of docker.io, without a login")
+            .refused("Docker does not send credentials to https://marked.test, a mirror of docker.io")
             .only(Docker),
         row("registries[].username", with_port(user), "w1", File(CRIO), "location = \"marked.test\"")
             .and(File(LOGINS), "\"marked.test\"")

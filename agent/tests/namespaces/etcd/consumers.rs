@@ -51,9 +51,9 @@ pub fn an_upgrade_sees_what_is_amiss(world: &World, disk: &Disk, client: &str) {
     let listed = || world.inside("cp1", || ask_first(world, disk, |etcd, at| etcd.members(at))).unwrap();
     sees("whole");
 
-    for (flag, why) in [("--learner=true", "has no vote yet"), ("--learner=false", "does not answer")] {
+    for (flag, why) in [("--learner=true", "is still a learner"), ("--learner=false", "is not responding")] {
         ctl(&["member", "add", "stray", "--peer-urls=https://10.77.0.11:2380", flag]);
-        sees(&format!("the etcd member https://10.77.0.11:2380 {why}"));
+        sees(&format!("etcd member https://10.77.0.11:2380 {why}"));
         let stray = listed().into_iter().find(|member| !member.started).unwrap();
         ctl(&["member", "remove", &format!("{:x}", stray.id)]);
     }

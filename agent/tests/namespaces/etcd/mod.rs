@@ -191,7 +191,7 @@ fn three_members_form_survive_and_take_a_rebuilt_one_back() {
         std::thread::scope(|scope| {
             let early = scope.spawn(|| run(&world, &specs["etcd1"], &disks["etcd1"], &heard));
             world.wait_for("etcd1 says that it waits", || {
-                heard.text().contains("etcd2, etcd3 did not say yet whether the cluster exists")
+                heard.text().contains("cannot determine whether a cluster already exists on etcd2, etcd3")
             });
             let rest: Vec<_> = ["etcd2", "etcd3"]
                 .map(|name| {
@@ -307,7 +307,7 @@ fn three_members_form_survive_and_take_a_rebuilt_one_back() {
         std::thread::scope(|scope| {
             let rebuilt = scope.spawn(|| run(&world, &specs["etcd3"], &disks["etcd3"], &heard));
             world.wait_for("etcd3 says that there is no majority", || {
-                heard.text().contains("has no majority")
+                heard.text().contains("existing etcd cluster: no quorum")
             });
             assert_eq!(disks["etcd3"].etcd(), None);
             world.inside("etcd1", || disks["etcd1"].boot());
@@ -333,18 +333,18 @@ fn three_members_form_survive_and_take_a_rebuilt_one_back() {
         std::thread::scope(|scope| {
             let rebuilt = scope.spawn(|| run(&world, &specs["etcd3"], &disks["etcd3"], &heard));
             world.wait_for("etcd3 says that it is alone", || {
-                heard.text().contains("1 of 3 have new disks, 2 are needed")
+                heard.text().contains("1 of 3 nodes have new disks, bootstrap requires 2")
             });
             disks["etcd3"].pass(Duration::from_secs(20));
             std::thread::sleep(Duration::from_secs(3));
             assert_eq!(disks["etcd3"].etcd(), None, "it does not start over by itself\n{}", heard.text());
             world.cable("etcd2", "up");
             world.wait_for("etcd3 waits for what etcd2 has", || {
-                heard.text().contains("the cluster of etcd2 exists already")
+                heard.text().contains("a cluster already exists on etcd2")
             });
             world.inside("etcd2", || disks["etcd2"].boot());
             world.wait_for("etcd3 says that there is no majority", || {
-                heard.text().contains("has no majority")
+                heard.text().contains("existing etcd cluster: no quorum")
             });
             assert_eq!(disks["etcd3"].etcd(), None);
             world.cable("etcd1", "up");

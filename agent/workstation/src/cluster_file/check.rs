@@ -47,14 +47,14 @@ fn check_version(draft: &Draft, findings: &Findings) {
     if version < OLDEST_KUBERNETES {
         findings.error(
             "kubernetes",
-            format!("{version} is older than {OLDEST_KUBERNETES}, the oldest that is supported"),
+            format!("{version} is older than {OLDEST_KUBERNETES}, the oldest supported version"),
             "choose a newer version and bake an image with it",
         );
     } else if version.minor > NEWEST_MINOR {
         findings.warning(
             "kubernetes",
-            format!("{version} is newer than v1.{NEWEST_MINOR}, the newest that this kindling knows"),
-            "use a newer kindling if there is one; this one treats it as the newest it knows",
+            format!("{version} is newer than v1.{NEWEST_MINOR}, the newest version that this kindling binary supports"),
+            "upgrade kindling if a newer release exists; this binary treats the version as the newest supported one",
         );
     }
 }
@@ -66,14 +66,14 @@ fn check_docker_images(draft: &Draft, findings: &Findings) {
         findings.warning(
             "runtime",
             "Docker does not pin preloaded images: the kubelet may delete them when the disk fills up, and a node \
-             without a registry cannot get them back",
+             without a registry cannot pull them again",
             "set image_repository to a registry that the nodes can reach (\"registry.k8s.io\" with internet access), \
              and make the add-ons' images available too; or choose runtime = \"containerd\"",
         );
     }
 }
 
-/// Two cards in one network answer for each other, and pods' packets have no way past a card.
+/// Two interfaces in one subnet reply to each other's ARP requests, and an overlapping subnet captures pod traffic.
 fn check_cards(draft: &Draft, findings: &Findings) {
     let Networking { pods, services, .. } = &draft.networking;
     let mut addresses: BTreeMap<Ipv4Addr, &DnsName> = BTreeMap::new();
@@ -85,22 +85,25 @@ fn check_cards(draft: &Draft, findings: &Findings) {
             if let Some(taken) = own.iter().find(|net| subnet.overlaps(**net)) {
                 findings.error(
                     &key,
-                    format!("{address} is in {taken}, where another card of {} is", node.name),
-                    "give each card a network of its own",
+                    format!(
+                        "{address} overlaps {taken}, the subnet of another network interface on {}",
+                        node.name
+                    ),
+                    "use a separate subnet for each network interface",
                 );
             }
             if let Some(taken) = [pods, services].into_iter().find(|net| net.overlaps(address.subnet())) {
                 findings.error(
                     &key,
-                    format!("{address} is in a network that overlaps the cluster's {taken}"),
-                    "choose a network that is used nowhere else, or write others in `pods` and `services`",
+                    format!("the subnet of {address} overlaps the pod or service CIDR {taken}"),
+                    "choose an unused subnet, or change the `pods` or `services` CIDR",
                 );
             }
             if let Some(other) = addresses.insert(address.ip(), &node.name) {
                 findings.error(
                     &key,
-                    format!("{} is {other}'s already", address.ip()),
-                    "give every card its own",
+                    format!("{} is already assigned to {other}", address.ip()),
+                    "assign a unique address to each network interface",
                 );
             }
             own.push(address.subnet());
@@ -115,8 +118,8 @@ fn check_networks(draft: &Draft, subnet: Option<Ipv4Net>, findings: &Findings) {
         if net.overlaps(subnet) {
             findings.error(
                 key,
-                format!("{net}{} overlaps the nodes' own network {subnet}", or_default(key, findings)),
-                "choose a private network that is used nowhere else",
+                format!("{net}{} overlaps the node subnet {subnet}", or_default(key, findings)),
+                "choose a private CIDR that is not used elsewhere",
             );
         }
     }
@@ -133,11 +136,11 @@ const MOST_PARTS: u8 = 16;
 /// The longest prefix of the pods' network: ten addresses at least, and the network's own and its broadcast address.
 const SMALLEST_PODS: u8 = 28;
 
-/// Checks that the pods' network has room for all nodes. The controller manager gives each node a part of it, a /24 by
+/// Checks that the pod CIDR is large enough for all nodes. The controller manager allocates each node a subnet, a /24 by
 /// default.
 fn check_room(draft: &Draft, pods_net: Subnet, findings: &Findings) {
     const KEY: &str = "pods";
-    // If the default is too small, the error stands at the nodes: there are too many.
+    // If the default is too small, the error points to `[nodes]`, because there are too many nodes.
     let place = findings.place(if findings.has(KEY) { KEY } else { "nodes" });
     let default = or_default(KEY, findings);
     let part = node_mask(&draft.arguments).unwrap_or(NODE_MASK);
@@ -146,8 +149,8 @@ fn check_room(draft: &Draft, pods_net: Subnet, findings: &Findings) {
         findings.error_at(
             KEY,
             place,
-            format!("{pods_net}{default} is too large for parts of /{part}, of which each node gets one: kubeadm refuses it"),
-            format!("choose a network of /{} to /{part}", part - MOST_PARTS),
+            format!("kubeadm rejects the pod CIDR {pods_net}{default}: it is too large for the node CIDR mask size /{part}"),
+            format!("choose a pod CIDR with a prefix length from /{} to /{part}", part - MOST_PARTS),
         );
         return;
     }
@@ -156,8 +159,8 @@ fn check_room(draft: &Draft, pods_net: Subnet, findings: &Findings) {
         findings.error_at(
             KEY,
             place,
-            format!("{pods_net}{default} has fewer addresses than kubeadm takes for pods"),
-            format!("choose a network of /{SMALLEST_PODS} or larger, as in 10.244.0.0/16"),
+            format!("the pod CIDR {pods_net}{default} has fewer addresses than kubeadm requires"),
+            format!("choose a pod CIDR of size /{SMALLEST_PODS} or larger, such as 10.244.0.0/16"),
         );
         return;
     }
@@ -168,9 +171,9 @@ fn check_room(draft: &Draft, pods_net: Subnet, findings: &Findings) {
             KEY,
             place,
             format!(
-                "each node gets a /{part}, so {pods_net}{default} has room for {room}, and there are {kubelets}"
+                "the pod CIDR {pods_net}{default} is too small: each node needs a /{part} subnet (available: {room}, required: {kubelets})"
             ),
-            "choose a larger network, as in pods = \"10.128.0.0/9\", or smaller parts of it by node-cidr-mask-size-ipv4 in [controller_manager_args]",
+            "choose a larger pod CIDR, such as pods = \"10.128.0.0/9\", or increase node-cidr-mask-size-ipv4 in [controller_manager_args]",
         );
     }
 }
@@ -212,8 +215,8 @@ fn too_many_pods(draft: &Draft, node: &NodeDraft) -> Option<Conflict> {
     let pods = draft.kubelet.patched(&node.settings.kubelet).get(FIELD)?.as_integer()?;
     (pods > room).then(|| Conflict {
         field: FIELD.to_owned(),
-        message: format!("{pods} pods, and each node gets a /{part} with addresses for {room}"),
-        remedy: "write less, or give each node more by node-cidr-mask-size-ipv4 in [controller_manager_args]"
+        message: format!("{pods} pods exceed the {room} pod IP addresses in each node's /{part} subnet"),
+        remedy: "lower maxPods, or enlarge the node subnets by lowering node-cidr-mask-size-ipv4 in [controller_manager_args]"
             .to_owned(),
         stops: false,
     })
@@ -228,8 +231,8 @@ fn check_nodes(nodes: &[NodeDraft], subnet: Option<Ipv4Net>, findings: &Findings
             if let Some(other) = addresses.insert(ip, &node.name) {
                 findings.error(
                     &node.key("address"),
-                    format!("{ip} is {other}'s address already"),
-                    "give every node an address of its own",
+                    format!("{ip} is already assigned to {other}"),
+                    "assign a unique address to each node",
                 );
             }
             if let Some(subnet) = subnet
@@ -237,8 +240,8 @@ fn check_nodes(nodes: &[NodeDraft], subnet: Option<Ipv4Net>, findings: &Findings
             {
                 findings.error(
                     &node.key("address"),
-                    format!("is in {}, the other nodes are in {subnet}", address.subnet()),
-                    "put all nodes into one subnet: they share one gateway, and a VIP is claimed by ARP",
+                    format!("this node is in subnet {}, but the other nodes are in {subnet}", address.subnet()),
+                    "put all nodes in the same subnet: they share one gateway, and the VIP is announced by ARP",
                 );
             }
         }
@@ -247,8 +250,8 @@ fn check_nodes(nodes: &[NodeDraft], subnet: Option<Ipv4Net>, findings: &Findings
             if let Some(other) = macs.insert(mac, &node.name) {
                 findings.error(
                     &node.key(&key),
-                    format!("{mac} is {other}'s MAC address already"),
-                    "give every card a MAC address of its own; a node's first may be left out, and is derived from its name",
+                    format!("MAC address {mac} is already assigned to {other}"),
+                    "assign a unique MAC address to each network interface; omit a node's `mac` to derive its primary MAC address from the node name",
                 );
             }
         }
@@ -265,20 +268,20 @@ fn check_roles(nodes: &[NodeDraft], findings: &Findings) {
         findings.error_at(
             "nodes",
             findings.place(&nodes.first().map_or("nodes".to_owned(), NodeDraft::path)),
-            "there is no control plane",
-            "give one node (better three) role = \"control-plane\"",
+            "the cluster has no control plane node",
+            "set role = \"control-plane\" on at least one node (preferably three)",
         );
         return;
     };
     let etcds = with(RoleName::Etcd);
     check_etcd(&etcds, findings);
-    // With an external etcd, control planes keep no state, and need no majority once the cluster is formed.
+    // With an external etcd, control plane nodes are stateless and need no quorum after cluster bootstrap.
     if control_planes.len().is_multiple_of(2) && etcds.is_empty() {
         let message = match control_planes.len() {
-            2 => "2 control planes: both must run for the cluster to be formed and to serve; 3 survive the loss of one"
+            2 => "2 control plane nodes tolerate no failure: both must be running to bootstrap the cluster and to serve requests; 3 nodes tolerate one failure"
                 .to_owned(),
             all => format!(
-                "{all} control planes survive no more failures than {}: etcd needs a majority",
+                "{all} control plane nodes tolerate no more failures than {}, because etcd requires quorum",
                 all - 1
             ),
         };
@@ -286,12 +289,12 @@ fn check_roles(nodes: &[NodeDraft], findings: &Findings) {
             "nodes",
             findings.place(&last.path()),
             message,
-            "have an odd number of control planes: 1, 3 or 5",
+            "use an odd number of control plane nodes: 1, 3 or 5",
         );
     }
 }
 
-/// The greatest number of etcd machines: more make every write slower for little more safety
+/// The maximum number of external etcd nodes: more nodes slow down every write and add little fault tolerance
 /// (<https://etcd.io/docs/v3.5/faq/#what-is-maximum-cluster-size>).
 const MOST_ETCDS: usize = 7;
 
@@ -301,21 +304,21 @@ fn check_etcd(nodes: &[&NodeDraft], findings: &Findings) {
         findings.error(
             &excess.key("role"),
             format!(
-                "{} etcd machines: more than {MOST_ETCDS} only slow every write down, as a majority must have it",
+                "{} external etcd nodes exceed the maximum of {MOST_ETCDS}: more members only slow down writes, which a quorum must acknowledge",
                 nodes.len()
             ),
-            "have 3 or 5 etcd machines",
+            "use 3 or 5 external etcd nodes",
         );
     } else if nodes.len().is_multiple_of(2) {
         findings.warning_at(
             "nodes",
             findings.place(&last.path()),
             format!(
-                "{} etcd machines survive no more failures than {}: etcd needs a majority",
+                "{} external etcd nodes tolerate no more failures than {}, because etcd requires quorum",
                 nodes.len(),
                 nodes.len() - 1
             ),
-            "have an odd number of etcd machines: 1, 3, 5 or 7",
+            "use an odd number of external etcd nodes: 1, 3, 5 or 7",
         );
     }
 }
@@ -327,15 +330,15 @@ fn check_gateway(draft: &Draft, subnet: Option<Ipv4Net>, findings: &Findings) {
     {
         findings.error(
             "network.gateway",
-            format!("{ip} is not an address of the nodes' subnet {subnet}"),
-            "write the router of that subnet",
+            format!("{ip} is not a host address in the node subnet {subnet}"),
+            "specify the default gateway of the node subnet",
         );
     }
     if let Some(node) = draft.holder_of(ip) {
         findings.error(
             "network.gateway",
-            format!("{ip} is also {node}'s address"),
-            "write the address of the router, or give the node another one",
+            format!("{ip} is also the address of node {node}"),
+            "specify the router address, or assign a different address to the node",
         );
     }
 }

@@ -25,7 +25,7 @@ impl Server {
     fn name(self) -> &'static str {
         match self {
             Self::Dns => "DNS server",
-            Self::Time => "time server",
+            Self::Time => "NTP server",
             Self::Images => "registry",
             Self::Web => "HTTP proxy",
         }
@@ -34,13 +34,13 @@ impl Server {
     fn remedy(self) -> &'static str {
         match self {
             Self::Dns => {
-                "write the DNS servers of the machines' network, outside the cluster, as in [\"10.0.0.2\"]"
+                "use the DNS servers of the node network, outside the cluster, such as [\"10.0.0.2\"]"
             }
-            Self::Time => "write time servers outside the cluster, as in [\"ntp.example.org\"]",
+            Self::Time => "use NTP servers outside the cluster, such as [\"ntp.example.org\"]",
             Self::Images => {
-                "write a registry outside the cluster: the images without which no pod runs come from it"
+                "use a registry outside the cluster: it must serve the system images before any pod can run"
             }
-            Self::Web => "write a proxy outside the cluster, as in http://proxy.example.org:3128",
+            Self::Web => "use an HTTP proxy outside the cluster, such as http://proxy.example.org:3128",
         }
     }
 }
@@ -56,8 +56,8 @@ pub fn addresses(draft: &Draft, subnet: Option<Ipv4Net>, findings: &Findings) {
         if network.settings.dns.len() > MOST_DNS {
             findings.warning(
                 "network.dns",
-                format!("only the first {MOST_DNS} are ever asked (resolv.conf(5)), and each kubelet warns of the others"),
-                format!("write {MOST_DNS} at most"),
+                format!("only the first {MOST_DNS} DNS servers are used (resolv.conf(5)), and each kubelet logs a warning about the rest"),
+                format!("specify at most {MOST_DNS} DNS servers"),
             );
         }
         for server in &network.settings.time.ntp {
@@ -83,8 +83,8 @@ pub fn addresses(draft: &Draft, subnet: Option<Ipv4Net>, findings: &Findings) {
         {
             findings.error(
                 "cert_sans",
-                format!("{address} is not an address by which a server is reached"),
-                "write the names and addresses that clients use",
+                format!("{address} is not a valid unicast server address"),
+                "list the DNS names and IP addresses that clients use to reach the API server",
             );
         }
     }
@@ -109,16 +109,16 @@ fn check_registry(draft: &Draft, subnet: Option<Ipv4Net>, key: &str, host: &str,
     if address.is_loopback() {
         findings.warning(
             key,
-            format!("{host} is each machine itself: only a registry that runs on all of them answers there"),
-            "write a registry that every machine reaches, unless you have such ones",
+            format!("{host} is a loopback address, so it works only if a registry runs on every node"),
+            "use a registry that all nodes can reach, unless every node runs a local registry",
         );
     } else if let Some((reason, remedy)) = refused(draft, subnet, Server::Images, address) {
         findings.error(key, reason, remedy);
     }
 }
 
-/// Why no server of this kind can have an address, and the remedy. CoreDNS exits when a server leads back to itself, and machines
-/// whose server does not exist resolve no names.
+/// Why no server of this kind can have an address, and the remedy. CoreDNS exits if it detects a forwarding loop, and nodes
+/// whose DNS server does not exist cannot resolve names.
 fn refused(
     draft: &Draft,
     subnet: Option<Ipv4Net>,
@@ -128,36 +128,44 @@ fn refused(
     let Networking { pods, services, .. } = &draft.networking;
     let vip = draft.endpoint.as_ref().and_then(|endpoint| endpoint.vip);
     if services.net().contains(&address) {
-        let taken = if server == Server::Dns { ", and the cluster's own DNS server may have it" } else { "" };
+        let taken = if server == Server::Dns {
+            ", and the address may belong to the cluster DNS Service"
+        } else {
+            ""
+        };
         return Some((
             format!(
-                "{address} is in the network of the Services ({services}): no packet leaves the cluster for it{taken}"
+                "{address} is in the service CIDR ({services}): traffic to this address never leaves the cluster{taken}"
             ),
-            "write another server, or another network in `services`",
+            "use a different server, or change the `services` CIDR",
         ));
     }
     if pods.net().contains(&address) {
         return Some((
-            format!("{address} is in the network of the pods ({pods}): no packet leaves the cluster for it"),
-            "write another server, or another network in `pods`",
+            format!(
+                "{address} is in the pod CIDR ({pods}): traffic to this address never leaves the cluster"
+            ),
+            "use a different server, or change the `pods` CIDR",
         ));
     }
     let name = server.name();
     let reason = if address.is_loopback() && server == Server::Dns {
-        format!("{address} is loopback: in a pod that is the pod itself, and CoreDNS would ask itself")
+        format!(
+            "{address} is a loopback address: inside its pod, CoreDNS would forward queries to itself in a loop"
+        )
     } else if address.is_loopback() {
-        format!("{address} is loopback: each machine would ask itself")
+        format!("{address} is a loopback address: each node would send the requests to itself")
     } else if !is_unicast(address)
         || subnet.is_some_and(|net| net.contains(&address) && !is_host_of(net, address))
     {
-        format!("{address} is not an address that a server can have")
+        format!("{address} is not a valid unicast host address")
     } else if vip == Some(address) {
-        format!("{address} is the VIP, where the API answers and no {name} does")
+        format!("{address} is the VIP of the API endpoint, where no {name} runs")
     } else {
         // A registry and a proxy may run on a worker.
         let is_of_nobody = matches!(server, Server::Dns | Server::Time);
         let node = draft.holder_of(address).filter(|_| is_of_nobody)?;
-        format!("{address} is {node}'s address, and no machine of the cluster is a {name}")
+        format!("{address} is the address of node {node}, but no {name} runs on the cluster's nodes")
     };
     Some((reason, server.remedy()))
 }

@@ -1,4 +1,4 @@
-//! Checks of `[endpoint]` against the cluster's machines.
+//! Checks of `[endpoint]` against the cluster's nodes.
 
 use std::net::Ipv4Addr;
 
@@ -21,8 +21,8 @@ pub fn endpoint(draft: &Draft, subnet: Option<Ipv4Net>, findings: &Findings) {
     {
         findings.error(
             "endpoint.host",
-            format!("{name} is each machine's name for itself"),
-            "write a name by which all of them mean the endpoint, as in kubeapi.example.org",
+            format!("{name} resolves to the loopback address on every node"),
+            "use a name that resolves to the endpoint on all nodes, such as kubeapi.example.org",
         );
     }
     let Some(by) = endpoint.by else { return };
@@ -32,8 +32,8 @@ pub fn endpoint(draft: &Draft, subnet: Option<Ipv4Net>, findings: &Findings) {
         }
         Some(HostOrAddress::Name(name)) if draft.node_named(name).is_some() => findings.error(
             "endpoint.host",
-            format!("{name} is also a node's name, and would mean that node's address"),
-            "give the endpoint a name of its own, as in kubeapi.example.org",
+            format!("{name} is also a node name, so it would resolve to that node's address"),
+            "use a dedicated name for the endpoint, such as kubeapi.example.org",
         ),
         _ => {}
     }
@@ -42,10 +42,8 @@ pub fn endpoint(draft: &Draft, subnet: Option<Ipv4Net>, findings: &Findings) {
     {
         findings.error(
             "endpoint.port",
-            format!(
-                "{port} is among the ports of Services (NodePort), which each Node may give to one of them"
-            ),
-            format!("write {} or leave it out", ports::STACKED_PROXY),
+            format!("port {port} is in the NodePort range, so it may be allocated to a Service"),
+            format!("set the port to {}, or remove this key", ports::STACKED_PROXY),
         );
     }
     warn_of_nginx(endpoint, findings);
@@ -56,14 +54,14 @@ fn check_gateway(draft: &Draft, vip: Ipv4Addr, findings: &Findings) {
     if draft.network.as_ref().and_then(|n| n.gateway) == Some(vip) {
         findings.error(
             "endpoint.vip",
-            format!("{vip} is also the gateway's address"),
-            "choose an address that no other machine has",
+            format!("{vip} is also the gateway address"),
+            "choose an unused address for the VIP",
         );
     }
 }
 
-/// Checks an external endpoint as far as the file allows: the address of one of the cluster's machines must be a control
-/// plane's, with the API server's port.
+/// Checks an external endpoint as far as the file allows: if it points to a node, that must be a control plane
+/// node, and the port must be the API server port.
 fn check_leads_to_an_api_server(draft: &Draft, host: &HostOrAddress, port: Option<u16>, findings: &Findings) {
     let node = match host {
         HostOrAddress::Name(name) => draft.node_named(name),
@@ -73,32 +71,35 @@ fn check_leads_to_an_api_server(draft: &Draft, host: &HostOrAddress, port: Optio
         if node.role.is_some_and(|role| role != RoleName::ControlPlane) {
             findings.error(
                 "endpoint.host",
-                format!("is {}, where no API server runs", node.name),
-                "write the address of the load balancer, or with a single control plane that node's",
+                format!("the endpoint points to node {}, which does not run an API server", node.name),
+                "use the load balancer address or, if there is only one control plane node, that node's address",
             );
         } else if port.is_some_and(|port| port != ports::API_SERVER) {
             findings.error(
                 "endpoint.port",
-                format!("`host` is {} itself, whose API server listens on {API_SERVER}", node.name),
-                "leave it out",
+                format!(
+                    "`host` points directly to node {}, whose API server listens on port {API_SERVER}",
+                    node.name
+                ),
+                "remove this key",
             );
         }
         return;
     }
     let HostOrAddress::Address(ip) = host else { return };
     let what = if ip.is_loopback() || ip.is_unspecified() || ip.is_multicast() || ip.is_broadcast() {
-        "is not the address of one other machine"
+        "is not the unicast address of a remote host"
     } else if draft.networking.pods.net().contains(ip) {
-        "is an address of the pods' network"
+        "is in the pod CIDR"
     } else if draft.networking.services.net().contains(ip) {
-        "is an address of the Services' network"
+        "is in the service CIDR"
     } else {
         return;
     };
     findings.error(
         "endpoint.host",
         format!("{ip} {what}"),
-        "write the address by which all nodes reach the load balancer",
+        "use the address at which all nodes reach the load balancer",
     );
 }
 
@@ -106,8 +107,8 @@ fn warn_of_nginx(endpoint: &EndpointKeys, findings: &Findings) {
     if endpoint.proxy == Some(ProxyKind::Nginx) && endpoint.by != Some(EndpointBy::External) {
         findings.warning(
             "endpoint.proxy",
-            "nginx has no active checks: an API server that hangs is found only by connections that fail, and there is no page of figures",
-            "write \"haproxy\" unless you have a reason",
+            "nginx has no active health checks and no stats page: it detects a hung API server only when client connections fail",
+            "set proxy = \"haproxy\" unless you need nginx",
         );
     }
 }
@@ -119,8 +120,8 @@ fn check_load_balancers(draft: &Draft, by: EndpointBy, findings: &Findings) {
         if balancers.next().is_none() && nodes.iter().all(|n| n.role.is_some()) {
             findings.error(
                 "endpoint.by",
-                "no node has role = \"load-balancer\", so no machine would hold the VIP",
-                "add one (better two), or choose by = \"stacked\": the control planes then hold it",
+                "no node has role = \"load-balancer\", so no host can own the VIP",
+                "add a load balancer (preferably two), or set by = \"stacked\" to run the VIP on the control plane nodes",
             );
         }
         return;
@@ -128,8 +129,8 @@ fn check_load_balancers(draft: &Draft, by: EndpointBy, findings: &Findings) {
     for node in balancers {
         findings.error(
             &node.key("role"),
-            "the endpoint is not held by load balancers, so this machine would have nothing to do",
-            "write by = \"load-balancer\" in [endpoint], or leave this node out",
+            "this load balancer would be unused, because `endpoint.by` is not \"load-balancer\"",
+            "set by = \"load-balancer\" in [endpoint], or remove this node",
         );
     }
 }

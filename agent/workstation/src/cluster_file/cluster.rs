@@ -43,9 +43,9 @@ pub struct Cluster {
 #[derive(Debug, Clone)]
 struct Validated;
 
-/// The error for a name that no node of the cluster has.
+/// The error for an unknown node name.
 #[derive(Debug, thiserror::Error)]
-#[error("the cluster has no node `{name}`\n  remedy: {remedy}")]
+#[error("node `{name}` not found in the cluster file\n  remedy: {remedy}")]
 pub struct NoSuchNode {
     name: String,
     remedy: String,

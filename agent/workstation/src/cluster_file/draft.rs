@@ -25,22 +25,23 @@ use model::text::input::Section;
 /// The newest cluster file version this binary reads.
 pub const VERSION: i64 = 1;
 
-/// One Kubernetes cluster in one file, without secrets. `kindling check` reports the mistakes in it, `kindling render`
-/// makes a seed for every machine.
+/// Describes one Kubernetes cluster, without its secrets. `kindling check` validates the file, and `kindling render`
+/// generates a seed for each node.
 #[derive(Debug, Default, JsonSchema)]
 #[schemars(title = "Kindling's cluster.toml", deny_unknown_fields)]
 pub struct Draft {
-    /// The version of this file's format, not of the cluster.
+    /// The file format version (not the cluster version).
     #[schemars(required, range(min = 1, max = VERSION), example = VERSION)]
     pub version: Option<i64>,
 
-    /// The cluster's name: one DNS label. File names and names of virtual machines contain it; MAC addresses and the
-    /// VRRP identifier are derived from it where the file does not give them.
+    /// The cluster name: a single DNS label. It is used in file names and VM names. The default MAC addresses and the
+    /// default VRRP router ID are derived from it.
     #[schemars(required, example = &"mycluster", extend("x-source" = "RFC 1123, section 2.1"))]
     pub name: Option<ClusterName>,
 
-    /// The version of Kubernetes that the image was baked with: v1.32 to v1.37. The agent refuses an image with
-    /// another minor version of kubeadm, and warns of another patch version, whose images a new cluster would pull.
+    /// The Kubernetes version baked into the image: v1.32 to v1.37. The agent rejects an image whose kubeadm has a
+    /// different minor version. A different patch version causes a warning, because a new cluster would have to pull
+    /// the container images of that version.
     #[schemars(required, example = &"v1.37.2", extend(
         "x-source" = "https://kubernetes.io/releases/version-skew-policy/"
     ))]
@@ -65,11 +66,11 @@ pub struct Draft {
     #[schemars(flatten)]
     pub arguments: Arguments,
 
-    /// Settings of every kubelet of the cluster: fields of KubeletConfiguration by their own names, as in
-    /// `kubeReserved`, `evictionHard`, `maxPods`, `shutdownGracePeriod`, `containerLogMaxSize`. `kubeadm init` writes
-    /// them into the cluster's KubeletConfiguration, which machines that join read; a later change here does not
-    /// reach a running cluster. Fields that Kindling or kubeadm sets, as `cgroupDriver` and `clusterDNS`, are
-    /// refused.
+    /// Kubelet settings for all nodes. The keys are KubeletConfiguration field names, such as `kubeReserved`,
+    /// `evictionHard`, `maxPods`, `shutdownGracePeriod` and `containerLogMaxSize`. `kubeadm init` stores them in the
+    /// cluster's KubeletConfiguration, which nodes read when they join. Later changes to this table are not applied to
+    /// a running cluster. Fields that Kindling or kubeadm manages, such as `cgroupDriver` and `clusterDNS`, are
+    /// rejected.
     #[schemars(with = "Option<KubeletSettings>", example = json!({ "maxPods": 200, "kubeReserved": { "memory": "500Mi" } }), transform = with_meanings, extend(
         "default" = {},
         "x-source" = "https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/"
@@ -93,7 +94,7 @@ pub struct Draft {
     #[schemars(with = "Option<Snapshots>", transform = without("secret_key", "/properties/s3/properties"))]
     pub snapshots: Snapshots,
 
-    /// Registries that have mirrors, a CA of their own or a login. Write one `[[registries]]` for each registry.
+    /// Container registries that need mirrors, a custom CA or credentials. Add one `[[registries]]` table per registry.
     #[schemars(with = "Option<Vec<Registry>>", transform = without("password", "/items/properties"))]
     pub registries: Vec<Registry>,
 
@@ -101,9 +102,9 @@ pub struct Draft {
 
     pub libvirt: Option<Libvirt>,
 
-    /// The machines, by name. A name becomes the host name and the Node's name: a DNS name in lower case, of at most 63
-    /// characters. All machines are in one subnet. At least one must be a control plane; three
-    /// control planes survive the loss of one, five the loss of two.
+    /// The nodes, keyed by name. The name is used as the host name and the Kubernetes Node name, so it must be a
+    /// lower-case DNS name of at most 63 characters. All nodes must be in the same subnet. At least one control plane
+    /// node is required. Three control plane nodes tolerate one failure, and five tolerate two.
     #[schemars(required, with = "BTreeMap<DnsName, NodeDraft>", extend(
         "minProperties" = 1,
         "propertyNames" = { "maxLength": 63 },
@@ -113,14 +114,14 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Reads the whole file, and checks each value by itself.
+    /// Reads the whole file, and validates each value in isolation.
     pub fn read(root: &mut Section<'_, '_>) -> Self {
-        let file_version = root.required_secret("version", "write version = 1 as the first line");
+        let file_version = root.required_secret("version", "add version = 1 as the first line");
         let name: Option<ClusterName> =
-            root.required("name", "name the cluster: it becomes a part of file and machine names");
-        let kubernetes: Option<KubernetesVersion> =
-            root.required("kubernetes", "write the version that is baked into the image, as in v1.37.2");
-        let runtime = root.optional("runtime", "write \"containerd\", \"docker\" or \"crio\"");
+            root.required("name", "specify a cluster name; it is used in file names and VM names");
+        let kubernetes: Option<KubernetesVersion> = root
+            .required("kubernetes", "specify the Kubernetes version baked into the image, such as v1.37.2");
+        let runtime = root.optional("runtime", "specify \"containerd\", \"docker\" or \"crio\"");
         let images = Images::read(root);
         let draft = Self {
             version: file_version,
@@ -131,11 +132,17 @@ impl Draft {
             arguments: Arguments::read(root, kubernetes),
             kubelet: KubeletSettings::read(root, "kubelet", Scope::Cluster, kubernetes),
             endpoint: root
-                .required_section("endpoint", "write [endpoint] with the API's address: by, vip, host")
+                .required_section(
+                    "endpoint",
+                    "add an [endpoint] table with the API server address (keys: by, vip, host)",
+                )
                 .map(EndpointKeys::read),
             vrrp: root.section("vrrp").and_then(|section| read_vrrp(section, name.as_ref())),
             network: root
-                .required_section("network", "write [network] with what the nodes share: gateway, dns, ntp")
+                .required_section(
+                    "network",
+                    "add a [network] table with the shared network settings (keys: gateway, dns, ntp)",
+                )
                 .map(NetworkDraft::read),
             flannel: Flannel::read(root, &images),
             deadlines: Deadlines::read(root),
@@ -146,7 +153,7 @@ impl Draft {
             nodes: root
                 .required_section(
                     "nodes",
-                    "name the machines in [nodes]: NAME = { role = ..., address = ... }",
+                    "list the nodes in a [nodes] table: NAME = { role = ..., address = ... }",
                 )
                 .map(|section| node::read(section, kubernetes)),
             name,
@@ -156,10 +163,10 @@ impl Draft {
             Some(VERSION) | None => {}
             Some(version) if version > VERSION => root.error(
                 "version",
-                format!("this cluster file has version {version}, this kindling reads up to {VERSION}"),
-                "use a newer kindling",
+                format!("cluster file version {version} is not supported: this kindling binary supports up to version {VERSION}"),
+                "upgrade kindling",
             ),
-            Some(_) => root.error("version", "versions start at 1", "write version = 1"),
+            Some(_) => root.error("version", "the version must be at least 1", "set version = 1"),
         }
         draft
     }

@@ -42,13 +42,13 @@ impl Cluster {
     }
 }
 
-/// Replaces the parser's error for a key that stands twice, most often a node's, by one that names the key.
+/// Replaces the parser's error for a duplicate key, usually a node name, with an error that includes the key.
 fn explain(mut report: Report) -> Report {
     for Problem { span, message, remedy, .. } in &mut report.problems {
         if message.contains("duplicate key") {
             let name = report.source.text.get(span.clone()).unwrap_or_default().trim();
-            *message = format!("`{name}` stands here a second time");
-            *remedy = "keep one of the two; every node needs a name of its own".into();
+            *message = format!("duplicate key `{name}`");
+            *remedy = "remove or rename one of the two entries; keys and node names must be unique".into();
         }
     }
     report

@@ -1,4 +1,4 @@
-//! `[network]`: what all machines share. A key that only the workstation needs is a field of [`NetworkSettings`] and
+//! `[network]`: settings shared by all nodes. A key that only the workstation needs is a field of [`NetworkSettings`] and
 //! a line in its reader.
 
 use std::net::Ipv4Addr;
@@ -17,13 +17,13 @@ const MTU: RangeInclusive<u16> = 1280..=9216;
 const MOST_DOMAINS: usize = 29;
 const MOST_LETTERS: usize = 1700;
 
-/// What all machines share.
+/// Network settings shared by all nodes.
 #[derive(Debug, JsonSchema)]
 #[schemars(deny_unknown_fields, extend(
     "x-source" = "https://docs.cloud-init.io/en/latest/reference/network-config-format-v2.html"
 ))]
 pub struct NetworkDraft {
-    /// The router of the machines' subnet. A machine without a default route cannot reach the Services' addresses.
+    /// The default gateway of the node subnet. A node without a default route cannot reach Service IP addresses.
     #[schemars(required, example = &"10.0.0.2")]
     pub gateway: Option<Ipv4Addr>,
 
@@ -31,14 +31,14 @@ pub struct NetworkDraft {
     pub settings: NetworkSettings,
 }
 
-/// The keys of `[network]` that may be left out.
+/// The optional keys of `[network]`.
 #[derive(Debug, Clone, JsonSchema)]
 pub struct NetworkSettings {
-    /// The DNS servers, IPv4 addresses. Where a machine has none, CoreDNS resolves only the cluster's own names.
+    /// The IPv4 addresses of the DNS servers. If a node has no DNS server, CoreDNS resolves only cluster-internal names.
     #[schemars(default, example = ["10.0.0.2"])]
     pub dns: Vec<Ipv4Addr>,
 
-    /// Domains in which the machines look for names without a dot. Pods look in them too.
+    /// DNS search domains for names without a dot. They apply to both nodes and pods.
     #[schemars(default, example = ["example.org"], extend("x-source" = "resolv.conf(5) (search)"))]
     pub search: Vec<DnsName>,
 
@@ -48,17 +48,17 @@ pub struct NetworkSettings {
     #[schemars(flatten)]
     pub proxies: WebProxies,
 
-    /// The greatest size of a packet in bytes, 1280 to 9216, the same on every machine and on the switches between them. A VXLAN takes
-    /// 50 of them from the pods' packets, which flannel heeds.
+    /// The MTU in bytes, 1280 to 9216. It must be the same on all nodes and on the switches between them. VXLAN
+    /// encapsulation uses 50 bytes, which flannel subtracts from the pod MTU.
     #[schemars(range(min = 1280, max = 9216), example = 9000, extend(
-        "x-default" = "the network card's own, 1500",
+        "x-default" = "the interface default, 1500",
         "x-source" = "https://docs.cloud-init.io/en/latest/reference/network-config-format-v2.html"
     ))]
     pub mtu: Option<u16>,
 
-    /// The name of the link that gets the machine's address, the same on every machine.
+    /// The name of the network interface that gets the node address. It must be the same on all nodes.
     #[schemars(regex(pattern = r"^[A-Za-z0-9._-]{1,15}$"), example = &"eth0", extend(
-        "x-default" = "the link with the machine's MAC address",
+        "x-default" = "the interface with the node's MAC address",
         "x-source" = "netdevice(7) (IFNAMSIZ)"
     ))]
     pub interface: Option<String>,
@@ -76,14 +76,14 @@ impl NetworkDraft {
     pub fn read(mut s: Section<'_, '_>) -> Self {
         let gateway = s.required(
             "gateway",
-            "write the subnet's router; a node without a default route cannot reach Service addresses",
+            "specify the default gateway of the node subnet; a node without a default route cannot reach Service IP addresses",
         );
         let settings = NetworkSettings::read(&mut s);
         s.finish();
         Self { gateway: gateway.map(|Ipv4(address)| address), settings }
     }
 
-    /// The table with its gateway. `None` only where a problem is reported already.
+    /// The table with its gateway. `None` only if a problem has already been reported.
     pub fn whole(self) -> Option<Network> {
         Some(Network { gateway: self.gateway?, settings: self.settings })
     }
@@ -92,14 +92,14 @@ impl NetworkDraft {
 impl NetworkSettings {
     fn read(s: &mut Section<'_, '_>) -> Self {
         let settings = Self {
-            dns: s.optional("dns", "write a list of IPv4 addresses").map(Ipv4::list).unwrap_or_default(),
+            dns: s.optional("dns", "specify a list of IPv4 addresses").map(Ipv4::list).unwrap_or_default(),
             search: s
-                .optional("search", "write a list of domains, as in [\"example.org\"]")
+                .optional("search", "specify a list of domains, such as [\"example.org\"]")
                 .unwrap_or_default(),
             time: Time::read(s),
             proxies: WebProxies::read(s),
-            mtu: s.optional("mtu", "write bytes, as in 9000"),
-            interface: s.optional("interface", "write a link's name, as in eth0"),
+            mtu: s.optional("mtu", "specify the MTU in bytes, such as 9000"),
+            interface: s.optional("interface", "specify a network interface name, such as eth0"),
         };
         if let Some(link) = &settings.interface
             && (link.is_empty()
@@ -108,27 +108,23 @@ impl NetworkSettings {
         {
             s.error(
                 "interface",
-                format!("`{link}` is not the name of a link (at most 15 letters, digits, `.`, `_`, `-`)"),
-                "write what `ip link` shows, as in eth0, or leave it out: the MAC address then says which link",
+                format!("`{link}` is not a valid network interface name (at most 15 letters, digits, `.`, `_`, `-`)"),
+                "specify the name as `ip link` shows it, such as eth0, or remove this key to select the interface by MAC address",
             );
         }
         if settings.mtu.is_some_and(|mtu| !MTU.contains(&mtu)) {
             s.error(
                 "mtu",
-                format!(
-                    "is not a size of packets that a cluster's network can have, {} to {} bytes",
-                    MTU.start(),
-                    MTU.end()
-                ),
-                "write what every machine's network card and the switches between them take, as in 9000",
+                format!("the MTU must be between {} and {} bytes", MTU.start(), MTU.end()),
+                "specify an MTU that all NICs and the switches between them support, such as 9000",
             );
         }
         let letters: usize = settings.search.iter().map(|domain| domain.as_str().len() + 1).sum();
         if settings.search.len() > MOST_DOMAINS || letters > MOST_LETTERS {
             s.error(
                 "search",
-                format!("kubelets leave out what is behind the first {MOST_DOMAINS} domains or {MOST_LETTERS} characters"),
-                "write fewer",
+                format!("the search list is too long: the kubelet truncates it after {MOST_DOMAINS} domains or {MOST_LETTERS} characters"),
+                "specify fewer search domains",
             );
         }
         settings

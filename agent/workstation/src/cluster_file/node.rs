@@ -1,4 +1,4 @@
-//! `[nodes]`: the machines, from their tables in the file to the validated [`Node`]. A key that only the workstation
+//! `[nodes]`: the nodes, from their tables in the file to the validated [`Node`]. A key that only the workstation
 //! needs is described, read and given its default in this file.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,31 +11,32 @@ use model::role::shared::kubelet::with_types;
 use model::role::types::*;
 use model::text::input::Section;
 
-/// One machine.
+/// The settings of one node.
 #[derive(Debug, JsonSchema)]
 #[schemars(deny_unknown_fields, transform = with_kubelet_types, example = json!({ "role": "control-plane", "address": "10.0.0.11/24" }))]
 pub struct NodeDraft {
     #[schemars(skip)]
     pub name: DnsName,
 
-    /// What the machine is for.
+    /// The role of the node.
     #[schemars(required, example = &"control-plane", extend(
         "x-source" = "https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/ha-topology/"
     ))]
     pub role: Option<RoleName>,
 
-    /// The machine's IPv4 address with the subnet's prefix.
+    /// The IPv4 address of the node, with the subnet prefix length.
     #[schemars(required, example = &"10.0.0.11/24")]
     pub address: Option<HostAddress>,
 
-    /// The MAC address of the network card that gets the address. Give the virtual machine the same one.
+    /// The MAC address of the primary network interface, which gets the node address. Assign the same MAC address to
+    /// the VM.
     #[schemars(example = &"52:54:00:12:34:56", extend(
-        "x-default" = "52:54:00 (with [vsphere] 00:50:56, VMware's for static ones) and three bytes derived from the cluster's and the machine's name"
+        "x-default" = "the prefix 52:54:00 (with [vsphere], VMware's static prefix 00:50:56) and three bytes derived from the cluster and node names"
     ))]
     pub mac: Option<MacAddress>,
 
-    /// Further network cards, as for storage. The way to everything else stays that of the first. Give the virtual machine these cards
-    /// yourself: `kindling up` and `render --target` make machines with one.
+    /// Additional network interfaces, for example for a storage network. The default route stays on the primary
+    /// interface. Add these interfaces to the VM yourself: `kindling up` and `render --target` create only one per node.
     #[schemars(default, example = json!([{ "mac": "52:54:00:12:34:57", "address": "10.1.0.11/24" }]), extend(
         "x-source" = "https://docs.cloud-init.io/en/latest/reference/network-config-format-v2.html"
     ))]
@@ -45,29 +46,31 @@ pub struct NodeDraft {
     pub settings: NodeSettings,
 }
 
-/// A network card beside the one that has the machine's address.
+/// A network interface in addition to the primary interface, which has the node address.
 #[derive(Debug, Clone, PartialEq, JsonSchema)]
 #[schemars(deny_unknown_fields)]
 pub struct Card {
-    /// The card's MAC address.
+    /// The MAC address of the interface.
     #[schemars(example = &"52:54:00:12:34:57")]
     pub mac: MacAddress,
 
-    /// Its IPv4 address with the subnet's prefix, in a network that no other card of the machine is in.
-    #[schemars(example = &"10.1.0.11/24", extend("x-default" = "what a DHCP server gives it, without routes and DNS servers"))]
+    /// The IPv4 address of the interface, with the subnet prefix length. The subnet must not overlap that of any other
+    /// interface on the node.
+    #[schemars(example = &"10.1.0.11/24", extend("x-default" = "assigned by DHCP, ignoring DHCP routes and DNS servers"))]
     pub address: Option<HostAddress>,
 }
 
 impl Card {
     fn read(mut s: Section<'_, '_>) -> Option<Self> {
-        let mac = s.required("mac", "write the card's MAC address, as in 52:54:00:12:34:57");
-        let address = s.optional("address", "write an address with its prefix, or leave it out for DHCP");
+        let mac = s.required("mac", "specify the MAC address of the interface, such as 52:54:00:12:34:57");
+        let address = s
+            .optional("address", "specify an address with its prefix length, or remove this key to use DHCP");
         s.finish();
         Some(Self { mac: mac?, address })
     }
 }
 
-/// A validated machine of the cluster file.
+/// A validated node of the cluster file.
 #[derive(Debug, Clone)]
 pub struct Node {
     pub name: DnsName,
@@ -95,17 +98,20 @@ impl NodeDraft {
         version: Option<KubernetesVersion>,
         mut s: Section<'_, '_>,
     ) -> Option<Self> {
-        let role = s.required("role", "write \"control-plane\", \"worker\", \"load-balancer\" or \"etcd\"");
-        let address = s.required("address", "write the node's address with its prefix, as in 10.0.0.101/24");
-        let mac =
-            s.optional("mac", "write the MAC address of the VM's network card, as in 52:54:00:12:34:56");
+        let role = s.required("role", "specify \"control-plane\", \"worker\", \"load-balancer\" or \"etcd\"");
+        let address =
+            s.required("address", "specify the node address with its prefix length, such as 10.0.0.101/24");
+        let mac = s.optional(
+            "mac",
+            "specify the MAC address of the VM's network interface, such as 52:54:00:12:34:56",
+        );
         let cards = s.sections("cards").into_iter().filter_map(Card::read).collect();
         let settings = NodeSettings::read(&mut s, name.as_ref(), role, version);
         // Release faf0e18 had this key. It is read only if present, so errors never suggest it.
         if s.has("first") && s.optional::<bool>("first", "remove this key").is_some() {
             s.warning(
                 "first",
-                "has no effect: the control plane nodes bootstrap the cluster together",
+                "this key has no effect: the control plane nodes bootstrap the cluster together",
                 "remove this key",
             );
         }
@@ -120,17 +126,17 @@ pub fn read(mut s: Section<'_, '_>, version: Option<KubernetesVersion>) -> Vec<N
     for key in s.keys() {
         let name = key.parse::<DnsName>();
         if let Err(message) = &name {
-            s.error(&key, message.clone(), "rename the node: Kubernetes takes the name for its Node");
+            s.error(&key, message.clone(), "rename the node; the name must be a valid Kubernetes Node name");
         } else if name.as_ref().is_ok_and(DnsName::is_localhost) {
             s.error(
                 &key,
-                "is each machine's name for itself: the others could not reach this one by it",
+                "this name resolves to the loopback address, so other nodes cannot use it to reach this node",
                 "choose another name",
             );
         } else if key.len() > 63 {
             s.error(
                 &key,
-                "is longer than 63 characters: the kernel's host name and the Node's label cannot hold it",
+                "the node name is longer than 63 characters, the limit for the kernel host name and the Node label",
                 "choose a shorter name",
             );
         }
@@ -173,7 +179,7 @@ fn macs(cluster: &ClusterName, drafts: &[NodeDraft], derive: DeriveMac) -> BTree
     let without: BTreeSet<&DnsName> = drafts.iter().filter(|n| n.mac.is_none()).map(|n| &n.name).collect();
     for name in without {
         let mac = (0..).map(|attempt| derive(cluster, name, attempt)).find(|mac| !taken.contains(mac));
-        let mac = mac.expect("2^24 addresses are more than nodes");
+        let mac = mac.expect("there are fewer nodes than the 2^24 MAC addresses");
         taken.insert(mac);
         macs.insert(name.clone(), mac);
     }

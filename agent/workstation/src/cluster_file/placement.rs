@@ -6,17 +6,17 @@ use serde::Serialize;
 
 use model::text::input::Section;
 
-/// How large each VM is.
+/// The size of each VM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[schemars(default)]
 pub struct Size {
-    /// Virtual CPUs of each VM. kubeadm asks for two.
+    /// The number of vCPUs per VM. kubeadm requires at least two.
     #[schemars(range(min = 2, max = MOST_CPUS), example = 4)]
     pub cpus: u32,
-    /// Memory of each VM, in mebibytes.
+    /// The memory per VM, in MiB.
     #[schemars(range(min = LEAST_MEMORY_MB), example = 8192, extend("multipleOf" = 4))]
     pub memory_mb: u32,
-    /// The size of each VM's disk, in gibibytes: the image's own size or more.
+    /// The disk size per VM, in GiB. It must be at least the size of the image.
     #[schemars(range(min = SMALLEST_DISK_GB, max = LARGEST_DISK_GB), example = 40)]
     pub disk_gb: u32,
 }
@@ -36,8 +36,8 @@ const LEAST_MEMORY_MB: u32 = 2048;
 /// The pattern of a [`name`]: no space at either end. Only [`name`] refuses characters that cannot be printed.
 const NAME: &str = r"^\S(.*\S)?$";
 
-/// Where `kindling render --target vsphere` puts the VMs. Each value is a name or an inventory path, as govc takes
-/// it. The table and each key may be left out.
+/// VM placement and size for `kindling render --target vsphere`. Each placement value is a name or an inventory path
+/// that govc accepts. The table and all its keys are optional.
 #[derive(Debug, Clone, Default, JsonSchema)]
 #[schemars(deny_unknown_fields, extend(
     "x-source" = "https://github.com/vmware/govmomi/blob/main/govc/README.md"
@@ -46,10 +46,10 @@ pub struct Vsphere {
     /// The datacenter.
     #[schemars(regex(pattern = NAME), example = &"dc1", extend("x-default" = "GOVC_DATACENTER"))]
     pub datacenter: Option<String>,
-    /// The datastore of the disks.
+    /// The datastore for the VM disks.
     #[schemars(regex(pattern = NAME), example = &"vsanDatastore", extend("x-default" = "GOVC_DATASTORE"))]
     pub datastore: Option<String>,
-    /// The folder of the VMs, which must exist.
+    /// The vSphere VM folder, which must already exist.
     #[schemars(regex(pattern = NAME), example = &"/dc1/vm/kubernetes", extend("x-default" = "GOVC_FOLDER"))]
     pub folder: Option<String>,
     /// The resource pool.
@@ -57,14 +57,14 @@ pub struct Vsphere {
         "x-default" = "GOVC_RESOURCE_POOL"
     ))]
     pub resource_pool: Option<String>,
-    /// The port group of the network cards.
+    /// The port group that the VM network adapters connect to.
     #[schemars(regex(pattern = NAME), example = &"VM Network", extend("x-default" = "GOVC_NETWORK"))]
     pub network: Option<String>,
     #[schemars(flatten)]
     pub size: Size,
 }
 
-/// Where `kindling render --target libvirt` puts the VMs. The table and each key may be left out.
+/// VM placement and size for `kindling render --target libvirt`. The table and all its keys are optional.
 #[derive(Debug, Clone, JsonSchema)]
 #[schemars(deny_unknown_fields, extend(
     "not" = { "required": ["network", "bridge"] },
@@ -73,7 +73,7 @@ pub struct Vsphere {
 pub struct Libvirt {
     #[schemars(flatten, with = "LinkKeys")]
     pub link: Link,
-    /// The folder on the host for the disks.
+    /// The host directory for the VM disks.
     #[schemars(with = "Option<String>", regex(pattern = "^/"), example = &"/srv/kubernetes", extend(
         "default" = Libvirt::default().folder
     ))]
@@ -82,10 +82,10 @@ pub struct Libvirt {
     pub size: Size,
 }
 
-/// The network or bridge that the VMs' network cards are connected to.
+/// The network or bridge that the VM network interfaces connect to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Link {
-    /// A network that libvirt knows.
+    /// A libvirt network.
     Network(String),
     /// A bridge of the host.
     Bridge(String),
@@ -95,11 +95,11 @@ pub enum Link {
 #[derive(JsonSchema)]
 #[allow(dead_code)] // only its schema is used
 struct LinkKeys {
-    /// The libvirt network that the network cards are connected to.
+    /// The libvirt network that the VM network interfaces connect to.
     #[schemars(regex(pattern = NAME), example = &"nodes", extend("default" = DEFAULT_NETWORK))]
     network: Option<String>,
-    /// A bridge on the host, instead of a libvirt network.
-    #[schemars(regex(pattern = NAME), example = &"br0", extend("x-default" = "none: `network` is used"))]
+    /// A host bridge to use instead of a libvirt network.
+    #[schemars(regex(pattern = NAME), example = &"br0", extend("x-default" = "none (`network` is used)"))]
     bridge: Option<String>,
 }
 
@@ -117,15 +117,19 @@ impl Default for Libvirt {
 
 pub fn read_vsphere(mut s: Section<'_, '_>) -> Vsphere {
     let placement = Vsphere {
-        datacenter: name(&mut s, "datacenter", "write the datacenter's name, as in dc1"),
-        datastore: name(&mut s, "datastore", "write the datastore's name, as in vsanDatastore"),
-        folder: name(&mut s, "folder", "write the VM folder's name or path, as in /dc1/vm/kubernetes"),
+        datacenter: name(&mut s, "datacenter", "specify the datacenter name, such as dc1"),
+        datastore: name(&mut s, "datastore", "specify the datastore name, such as vsanDatastore"),
+        folder: name(
+            &mut s,
+            "folder",
+            "specify the name or path of the vSphere VM folder, such as /dc1/vm/kubernetes",
+        ),
         resource_pool: name(
             &mut s,
             "resource_pool",
-            "write the pool's name or path, as in /dc1/host/cluster1/Resources",
+            "specify the name or path of the resource pool, such as /dc1/host/cluster1/Resources",
         ),
-        network: name(&mut s, "network", "write the port group's name, as in VM Network"),
+        network: name(&mut s, "network", "specify the port group name, such as \"VM Network\""),
         size: read_size(&mut s),
     };
     s.finish();
@@ -134,21 +138,22 @@ pub fn read_vsphere(mut s: Section<'_, '_>) -> Vsphere {
 
 pub fn read_libvirt(mut s: Section<'_, '_>) -> Libvirt {
     let default = Libvirt::default();
-    let network = name(&mut s, "network", "write a name of `virsh net-list --all`, as in default");
-    let bridge = name(&mut s, "bridge", "write a bridge of the host, as in br0");
+    let network =
+        name(&mut s, "network", "specify a network listed by `virsh net-list --all`, such as \"default\"");
+    let bridge = name(&mut s, "bridge", "specify a host bridge, such as br0");
     if network.is_some() && bridge.is_some() {
         s.error(
             "bridge",
-            "a VM has one network card, and `network` says already where it is plugged in",
-            "keep one of the two",
+            "`network` and `bridge` are mutually exclusive, because each VM has only one network interface",
+            "remove either `network` or `bridge`",
         );
     }
-    let folder = name(&mut s, "folder", "write a folder of the host, as in /var/lib/libvirt/images");
+    let folder = name(&mut s, "folder", "specify a host directory, such as /var/lib/libvirt/images");
     if folder.as_ref().is_some_and(|folder| !folder.starts_with('/')) {
         s.error(
             "folder",
-            "is not an absolute path, and libvirt takes no other",
-            "write a folder of the host, as in /var/lib/libvirt/images",
+            "libvirt requires an absolute path",
+            "specify a host directory, such as /var/lib/libvirt/images",
         );
     }
     let size = read_size(&mut s);
@@ -160,11 +165,11 @@ pub fn read_libvirt(mut s: Section<'_, '_>) -> Libvirt {
     }
 }
 
-/// Reads a name, which must not be empty or have a space at an end.
+/// Reads a name, which must not be empty or have leading or trailing whitespace.
 fn name(s: &mut Section<'_, '_>, key: &str, remedy: &str) -> Option<String> {
     let name: String = s.optional(key, remedy)?;
     if name.trim().is_empty() || name.trim() != name {
-        s.error(key, "is empty, or has a space at an end", remedy);
+        s.error(key, "the value is empty or has leading or trailing whitespace", remedy);
         return None;
     }
     Some(name)
@@ -172,28 +177,30 @@ fn name(s: &mut Section<'_, '_>, key: &str, remedy: &str) -> Option<String> {
 
 fn read_size(s: &mut Section<'_, '_>) -> Size {
     let default = Size::default();
-    let cpus = s.optional("cpus", "write a whole number").unwrap_or(default.cpus);
-    let memory_mb = s.optional("memory_mb", "write mebibytes, as in 4096").unwrap_or(default.memory_mb);
-    let disk_gb = s.optional("disk_gb", "write gibibytes, as in 40").unwrap_or(default.disk_gb);
+    let cpus = s.optional("cpus", "specify the number of vCPUs as an integer").unwrap_or(default.cpus);
+    let memory_mb =
+        s.optional("memory_mb", "specify the memory in MiB, such as 4096").unwrap_or(default.memory_mb);
+    let disk_gb =
+        s.optional("disk_gb", "specify the disk size in GiB, such as 40").unwrap_or(default.disk_gb);
     if !(2..=MOST_CPUS).contains(&cpus) {
         s.error(
             "cpus",
-            format!("{cpus} is not from 2 to {MOST_CPUS}: kubeadm asks for 2"),
-            "write 2 or more",
+            format!("{cpus} is out of range: the vCPU count must be between 2 (the kubeadm minimum) and {MOST_CPUS}"),
+            format!("specify 2 to {MOST_CPUS} vCPUs"),
         );
     }
     if memory_mb < LEAST_MEMORY_MB || !memory_mb.is_multiple_of(4) {
         s.error(
             "memory_mb",
-            format!("{memory_mb} is less than {LEAST_MEMORY_MB}, or no multiple of 4: a control plane needs so much"),
-            "write mebibytes, as in 4096",
+            format!("{memory_mb} is invalid: the memory must be a multiple of 4 and at least {LEAST_MEMORY_MB} MiB, the minimum for a control plane node"),
+            "specify the memory in MiB, such as 4096",
         );
     }
     if !(SMALLEST_DISK_GB..=LARGEST_DISK_GB).contains(&disk_gb) {
         s.error(
             "disk_gb",
-            format!("{disk_gb} is not from {SMALLEST_DISK_GB}, the image's own size, to {LARGEST_DISK_GB}"),
-            format!("write gibibytes, {SMALLEST_DISK_GB} or more"),
+            format!("{disk_gb} is out of range: the disk size must be between {SMALLEST_DISK_GB} (the image size) and {LARGEST_DISK_GB} GiB"),
+            format!("specify the disk size in GiB, at least {SMALLEST_DISK_GB}"),
         );
     }
     Size { cpus, memory_mb, disk_gb }

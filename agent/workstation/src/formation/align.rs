@@ -15,7 +15,7 @@ pub enum Align {
 /// host.
 const FIRMWARE: f64 = 180.0;
 
-/// Moves each node's times, and returns notes about what was moved.
+/// Shifts each node's times, and returns notes that describe the shifts.
 pub fn align(nodes: &mut [Node], how: Align, mut shift: impl FnMut(&str, f64)) -> Vec<String> {
     let mut notes = Vec::new();
     match how {
@@ -29,14 +29,14 @@ pub fn align(nodes: &mut [Node], how: Align, mut shift: impl FnMut(&str, f64)) -
                     node.shift(by);
                     shift(&node.name, by);
                     notes.push(format!(
-                        "{}: its clock says that its kernel started {:.0} s {} it was powered on: moved so that both are one",
+                        "{}: by the node's clock, the kernel started {:.0} s {} power-on, so the node's times are shifted to align the two events.",
                         node.name,
                         by.abs(),
                         if by < 0.0 { "after" } else { "before" },
                     ));
                 }
             }
-            notes.insert(0, "Times are by the machines' own clocks.".into());
+            notes.insert(0, "Times are based on each node's own clock.".into());
         }
         Align::Boot => {
             let start = |node: &Node| node.runs.first().map(|r| r.kernel.unwrap_or(r.started));
@@ -48,7 +48,7 @@ pub fn align(nodes: &mut [Node], how: Align, mut shift: impl FnMut(&str, f64)) -
                 }
             }
             notes.push(
-                "Times are from the start of each machine's kernel, as if all had started at one moment."
+                "Times are relative to each node's kernel start, as if all nodes had booted at the same time."
                     .into(),
             );
         }

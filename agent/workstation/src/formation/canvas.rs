@@ -45,7 +45,7 @@ impl Canvas {
         let surplus = labels.len().saturating_sub(MOST_LABELS);
         if surplus > 0 {
             labels.drain(..=surplus);
-            let text = format!("{} earlier ones have no label", surplus + 1);
+            let text = format!("{} earlier labels omitted", surplus + 1);
             labels.insert(0, Label::new(self.scale.left, TEXT, 300.0, &[("dim", text)]));
         }
         let height = place(&mut labels, self.scale.left, self.scale.right, LINE);

@@ -16,11 +16,11 @@ pub enum ReadError {
     #[error("cannot read {path}: {source}")]
     Read { path: PathBuf, source: std::io::Error },
     #[error(
-        "{0} is neither a status file nor a serial log with lines of the agent (`kindling[1/13] ...`)\n  remedy: give what `kindling status --json` prints on a node, a VM's serial log, or what `kindling report --json` printed"
+        "{0} is neither a status file nor a serial log with agent output (`kindling[1/13] ...`)\n  remedy: pass a VM's serial log, the output of `kindling status --json` from a node, or the output of `kindling report --json`"
     )]
     Unknown(PathBuf),
     #[error(
-        "{0}; or, for machines that `kindling up` did not start, give files: what `kindling status --json` printed on each, or their serial logs"
+        "{0}; for nodes that `kindling up` did not start, pass each node's serial log or `kindling status --json` output as a file"
     )]
     State(#[from] crate::up::UpError),
 }
@@ -159,7 +159,7 @@ impl Records {
         } else {
             place_inexact(&mut nodes);
             Some(format!(
-                "{}: the record has no times (an older agent wrote it), so the steps are drawn one after the other from power-on.",
+                "{}: the record has no timestamps (an older agent wrote it), so the steps are drawn consecutively from power-on.",
                 notes.join(", ")
             ))
         };
@@ -180,7 +180,7 @@ impl Records {
             document.vip = vip::holds(&moves, boots, end);
         }
         if document.vip.is_empty() {
-            document.notes.push("Nothing in these records shows who held a VIP.".into());
+            document.notes.push("These records contain no VIP ownership events.".into());
         }
         document
     }

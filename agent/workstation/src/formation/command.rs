@@ -46,10 +46,7 @@ pub fn report(options: &Options) -> u8 {
         }
     };
     if options.json {
-        println!(
-            "{}",
-            serde_json::to_string_pretty(&document).expect("a document has only types that JSON knows")
-        );
+        println!("{}", serde_json::to_string_pretty(&document).expect("the report is serializable as JSON"));
     }
     let mut out = options.out.clone();
     if out.is_empty() && !options.json {

@@ -108,7 +108,7 @@ impl Outcome {
             Self::Done => "done",
             Self::Unchanged => "unchanged",
             Self::Failed => "FAILED",
-            Self::Cut => "cut short",
+            Self::Cut => "interrupted",
             Self::Running => "running",
         }
     }
@@ -159,9 +159,9 @@ impl Document {
         Some((begin, end))
     }
 
-    /// The outcome of the formation in one sentence.
+    /// The outcome of the cluster bootstrap in one sentence.
     pub fn headline(&self) -> String {
-        let Some((begin, _)) = self.extent() else { return "no run of the agent was recorded".into() };
+        let Some((begin, _)) = self.extent() else { return "no agent runs were recorded".into() };
         let last = |outcome: &[Outcome]| {
             let nodes = self.nodes.iter();
             let list = nodes.filter(|n| n.last().is_some_and(|r| outcome.contains(&r.outcome)));

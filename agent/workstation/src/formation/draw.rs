@@ -58,8 +58,8 @@ pub fn svg(document: &Document, shape: Shape) -> String {
 
 pub(super) fn title(document: &Document) -> String {
     match &document.cluster {
-        Some(name) => format!("Formation of {name}"),
-        None => "Formation".into(),
+        Some(name) => format!("Cluster bootstrap of {name}"),
+        None => "Cluster bootstrap".into(),
     }
 }
 
@@ -78,14 +78,14 @@ impl Canvas {
         let spans = || document.nodes.iter().flat_map(|n| &n.runs).flat_map(|r| &r.spans);
         let mut keys = vec![
             (Some("boot"), "power-on and boot"),
-            (Some("work"), "a step works"),
+            (Some("work"), "step running"),
             (Some("idle"), "unchanged"),
         ];
-        keys.extend(spans().any(|s| s.waited() > 0.0).then_some((None, "waits")));
-        keys.extend(spans().any(|s| s.again).then_some((Some("again"), "tried again")));
+        keys.extend(spans().any(|s| s.waited() > 0.0).then_some((None, "waiting")));
+        keys.extend(spans().any(|s| s.again).then_some((Some("again"), "retried")));
         keys.extend(spans().any(|s| s.outcome == Outcome::Failed).then_some((Some("badbar"), "failed")));
-        keys.extend(spans().any(|s| s.outcome == Outcome::Cut).then_some((Some("cut"), "cut short")));
-        keys.extend((!document.vip.is_empty()).then_some((Some("vip"), "holds the VIP")));
+        keys.extend(spans().any(|s| s.outcome == Outcome::Cut).then_some((Some("cut"), "interrupted")));
+        keys.extend((!document.vip.is_empty()).then_some((Some("vip"), "VIP owner")));
         let mut x = left;
         for (class, text) in keys {
             let wide = 18.0 + width(text, TEXT) + 16.0;
@@ -131,7 +131,7 @@ impl Canvas {
             let _ = writeln!(
                 out,
                 "<path class=\"l\" fill=\"none\" d=\"M{:.1} {:.1}V{bottom:.1}M{:.1} {:.1}V{bottom:.1}\" stroke-dasharray=\"2 3\">\
-                 <title>{} in which nothing happened are left out</title></path>",
+                 <title>{} of inactivity omitted</title></path>",
                 x - 4.0,
                 top + 14.0,
                 x + 4.0,
@@ -147,8 +147,8 @@ impl Canvas {
         let (left, y) = (self.scale.left, self.y);
         self.text(left, y, "n", "VIP");
         let last = holds.last().map_or(String::new(), |h| match h.end {
-            HoldEnd::Open => format!("{} holds it", h.node),
-            _ => format!("{} held it last", h.node),
+            HoldEnd::Open => format!("current owner: {}", h.node),
+            _ => format!("last owner: {}", h.node),
         });
         self.text(left + width("VIP", 14.0) + 12.0, y, "dim", &last);
         self.y += 7.0;
@@ -157,12 +157,12 @@ impl Canvas {
         for hold in holds {
             let (x, wide) = (self.scale.x(hold.from), self.scale.x(hold.to) - self.scale.x(hold.from));
             let end = match hold.end {
-                HoldEnd::GivenUp => "then it gave it up",
-                HoldEnd::Taken => "then another took it, or it booted",
-                HoldEnd::Open => "and still held it when this was recorded",
+                HoldEnd::GivenUp => "then released it",
+                HoldEnd::Taken => "then lost it to another node or rebooted",
+                HoldEnd::Open => "and still owned it at the end of the record",
             };
             let about = format!(
-                "{} held the VIP from {} to {}, {end}",
+                "{} owned the VIP from {} to {}, {end}",
                 hold.node,
                 self.since(hold.from),
                 self.since(hold.to)

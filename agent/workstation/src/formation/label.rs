@@ -124,7 +124,7 @@ pub fn width(text: &str, size: f64) -> f64 {
 fn wrap(text: &str, size: f64, widest: f64) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split_whitespace() {
-        let line = lines.last_mut().expect("there is one from the beginning");
+        let line = lines.last_mut().expect("`lines` is never empty");
         let longer = if line.is_empty() { word.to_owned() } else { format!("{line} {word}") };
         if width(&longer, size) <= widest {
             *line = longer;

@@ -24,9 +24,9 @@ pub fn page(document: &Document) -> String {
         let picture = svg(document, shape).replacen(&format!("<style>\n{STYLE}</style>\n"), "", 1);
         let _ = write!(out, "{}", picture.replacen("<svg ", &format!("<svg id=\"{id}\" "), 1));
     }
-    out.push_str("<div id=\"about\" role=\"status\">Point at a bar, or tap it, for what it did and waited for.</div>\n");
+    out.push_str("<div id=\"about\" role=\"status\">Hover over or tap a bar to see what the step did and what it waited for.</div>\n");
     if !document.notes.is_empty() {
-        out.push_str("<h2>About these times</h2>\n<ul>\n");
+        out.push_str("<h2>Notes on timing</h2>\n<ul>\n");
         for note in &document.notes {
             let _ = writeln!(out, "<li>{}</li>", escape(note));
         }
@@ -41,8 +41,8 @@ pub fn page(document: &Document) -> String {
 fn steps(document: &Document, out: &mut String) {
     let zero = document.extent().map_or(0.0, |(begin, _)| begin);
     out.push_str(
-        "<h2>Every step</h2>\n<table>\n<caption>Seconds from the beginning of the picture</caption>\n<thead><tr><th>node</th><th>run</th><th>step</th>\
-         <th>begins</th><th>takes</th><th>waits</th><th>outcome</th><th>what it said</th></tr></thead>\n<tbody>\n",
+        "<h2>All steps</h2>\n<table>\n<caption>Start times are in seconds from the beginning of the timeline</caption>\n<thead><tr><th>node</th><th>run</th><th>step</th>\
+         <th>start</th><th>duration</th><th>wait time</th><th>outcome</th><th>messages</th></tr></thead>\n<tbody>\n",
     );
     for node in &document.nodes {
         for run in &node.runs {
@@ -63,9 +63,9 @@ fn steps(document: &Document, out: &mut String) {
                 let cells = [
                     cell("num", "run", &run.number.to_string()),
                     cell("step", "", &span.step),
-                    cell("num", "at", &format!("{:.1} s", span.started - zero)),
-                    cell("num", "takes", &duration(span.seconds())),
-                    cell("num", "waits", &waited),
+                    cell("num", "start", &format!("{:.1} s", span.started - zero)),
+                    cell("num", "duration", &duration(span.seconds())),
+                    cell("num", "wait time", &waited),
                     cell("", "", span.outcome.word()),
                     cell("what", "", &words.join("; ")),
                 ];
@@ -92,12 +92,12 @@ fn moves(document: &Document, out: &mut String) {
         return;
     }
     let zero = document.extent().map_or(0.0, |(begin, _)| begin);
-    out.push_str("<h2>Who held the VIP</h2>\n<table class=\"few\">\n<thead><tr><th>node</th><th>from</th><th>to</th><th>then</th></tr></thead>\n<tbody>\n");
+    out.push_str("<h2>VIP ownership</h2>\n<table class=\"few\">\n<thead><tr><th>node</th><th>from</th><th>to</th><th>outcome</th></tr></thead>\n<tbody>\n");
     for hold in &document.vip {
         let end = match hold.end {
-            HoldEnd::GivenUp => "gave it up",
-            HoldEnd::Taken => "another took it, or it booted",
-            HoldEnd::Open => "still held it",
+            HoldEnd::GivenUp => "released the VIP",
+            HoldEnd::Taken => "lost the VIP to another node or rebooted",
+            HoldEnd::Open => "still owned the VIP",
         };
         let _ = writeln!(
             out,

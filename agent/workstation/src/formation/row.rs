@@ -33,7 +33,7 @@ impl Canvas {
         let state = match node.last() {
             None => "nothing was recorded".into(),
             Some(run) => {
-                let word = if run.outcome == Outcome::Cut { "cut short" } else { run.outcome.word() };
+                let word = run.outcome.word();
                 let runs =
                     if node.runs.len() > 1 { format!(", {} runs", node.runs.len()) } else { String::new() };
                 format!("{word} at {}{runs}", self.since(run.ended))
@@ -51,10 +51,10 @@ impl Canvas {
             if let Some(from) = begin.take().or(run.kernel).filter(|from| *from < run.started) {
                 let bar = self.rect(from, run.started, top, BAR, "boot");
                 let about = format!(
-                    "{}: {} from {} to the agent's start",
+                    "{}: {} from {} to agent start",
                     node.name,
                     duration(run.started - from),
-                    if n == 0 && node.powered_on == Some(from) { "power-on" } else { "the kernel's start" }
+                    if n == 0 && node.powered_on == Some(from) { "power-on" } else { "kernel start" }
                 );
                 let _ = writeln!(self.out, "<g tabindex=\"0\"><title>{}</title>{bar}</g>", escape(&about));
             }
@@ -98,7 +98,7 @@ impl Canvas {
             if let Some(cause) = &span.cause {
                 lines.push(("bad", shorten(&format!("{name} FAILED: {cause}"), TEXT, widest * 2.8)));
             } else if span.outcome == Outcome::Cut {
-                lines.push(("bad", format!("{name}, cut short")));
+                lines.push(("bad", format!("{name}, interrupted")));
             } else if !inside {
                 lines.push(("", name));
             }

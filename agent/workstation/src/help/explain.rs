@@ -23,8 +23,8 @@ pub fn find<'k>(all: &'k [Key], name: &str) -> Result<Vec<&'k Key>, String> {
         return Ok(vec![key]);
     }
     let known = all.iter().map(|key| key.key.as_str()).chain(all.iter().map(Key::name));
-    let remedy = format!("{}`kindling explain` lists all", suggest::hint(name, known));
-    Err(format!("cluster.toml has no key `{name}`\n  remedy: {remedy}"))
+    let remedy = format!("{}run `kindling explain` to list all keys", suggest::hint(name, known));
+    Err(format!("unknown cluster.toml key `{name}`\n  remedy: {remedy}"))
 }
 
 /// The parts of a path: `registries[0].host` has `registries` and `host`.
@@ -64,7 +64,7 @@ fn one(all: &[Key], key: &Key) -> String {
     };
     field("type", &kind);
     match &key.default {
-        _ if key.required => field("default", "none: the key must be there"),
+        _ if key.required => field("default", "none (required)"),
         Some(default) => field("default", default),
         None => {}
     }

@@ -16,7 +16,7 @@ use model::status::exit;
 pub const SCHEMA_FILE: &str = "cluster.schema.json";
 
 fn pretty(value: &impl serde::Serialize) -> String {
-    serde_json::to_string_pretty(value).expect("help has only types that JSON knows")
+    serde_json::to_string_pretty(value).expect("help data serializes to JSON")
 }
 
 /// `kindling schema`.

@@ -14,7 +14,7 @@ pub fn man(command: clap::Command, folder: &Path) -> u8 {
     match written {
         Ok(()) => {
             println!(
-                "wrote {}; read them with man -l {}",
+                "wrote the man pages to {}; to read them, run `man -l {}`",
                 folder.display(),
                 folder.join("kindling.1").display()
             );
@@ -22,7 +22,7 @@ pub fn man(command: clap::Command, folder: &Path) -> u8 {
         }
         Err(error) => {
             eprintln!(
-                "kindling: {}: {error}\n  remedy: name a folder that you may write to",
+                "kindling: cannot write the man pages to {}: {error}\n  remedy: specify a writable directory",
                 folder.display()
             );
             exit::FAILED

@@ -15,7 +15,7 @@ use model::text::suggest;
 
 #[derive(Debug, thiserror::Error)]
 pub enum NewError {
-    #[error("there is no example `{name}`\n  remedy: {}", suggest::choose(name, names()))]
+    #[error("unknown example `{name}`\n  remedy: {}", suggest::choose(name, names()))]
     NoSuchExample { name: String },
     #[error(transparent)]
     Pki(#[from] PkiError),
@@ -23,10 +23,10 @@ pub enum NewError {
     File(#[from] FileError),
     #[error(transparent)]
     Secrets(#[from] Box<Report>),
-    #[error("{path} is encrypted by hand, or has `age_recipients` and is not encrypted: nothing was changed\n  remedy: an encrypted file has a line age_recipients = [\"age1...\"] below its version, a plain one has none", path = .path.display())]
+    #[error("{path} is encrypted but has no `age_recipients`, or has `age_recipients` but is not encrypted; nothing was changed\n  remedy: in an encrypted file, add age_recipients = [\"age1...\"] below `version`; in a plaintext file, remove that line", path = .path.display())]
     Recipients { path: PathBuf },
     #[error(
-        "{path} holds the seeds of an existing cluster, and new secrets would not work with it\n  remedy: restore \
+        "{path} contains the seeds of an existing cluster, and new secrets would not work with that cluster\n  remedy: restore \
          secrets.toml from a backup, or recreate it with `kindling secrets recover`. For a new cluster, choose another \
          directory",
         path = .path.display()
@@ -68,7 +68,7 @@ pub fn create_for(
         .ok_or_else(|| NewError::NoSuchExample { name: name.to_owned() })?;
     let cluster = folder.join("cluster.toml");
     let [plain, sealed] = ["secrets.toml", "secrets.toml.age"].map(|name| folder.join(name));
-    let remedy = "choose another folder; to replace only what ends, use `kindling new --renew`";
+    let remedy = "choose another directory; to renew only the bootstrap token and the admin certificate, run `kindling new --renew`";
     let seeds = folder.join("seeds");
     let has_secrets = plain.exists() || sealed.exists();
     if !has_secrets && !existing::read_all(&seeds).is_ok_and(|files| files.is_empty()) {

@@ -19,9 +19,9 @@ use model::text::input::{Report, Source};
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
     #[error(
-        "{path} has no usable {key}\n  remedy: pass --from with the seed of a control plane node (its directory, \
+        "{path} contains no valid `{key}`\n  remedy: pass --from with the seed of a control plane node (its directory, \
          role.toml, user-data, seed.img or guestinfo.userdata), or with a complete copy of its PKI directory. The \
-         seeds of other roles lack the keys",
+         seeds of other roles do not contain the keys",
         path = .path.display()
     )]
     MissingKey { path: PathBuf, key: &'static str },
@@ -48,7 +48,7 @@ pub fn recover(
     recipients: Vec<String>,
     now: OffsetDateTime,
 ) -> Result<PathBuf, RecoverError> {
-    let remedy = "move it away first, or pass another path with --secrets; it is never overwritten";
+    let remedy = "move the existing file elsewhere, or pass another path with --secrets; a secrets file is never overwritten";
     let plain =
         if path.extension().is_some_and(|it| it == "age") { path.with_extension("") } else { path.into() };
     let sealed = PathBuf::from(format!("{}.age", plain.display()));

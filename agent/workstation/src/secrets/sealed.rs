@@ -17,8 +17,9 @@ use model::text::input::{Report, Source, Unquoted};
 
 /// The environment variable with the path of an age identity, for commands without `--age-identity`.
 pub const IDENTITY_VARIABLE: &str = "KINDLING_AGE_IDENTITY";
-const NAME_ONE: &str = "name the file of an age identity (AGE-SECRET-KEY-1...) with --age-identity FILE or in KINDLING_AGE_IDENTITY";
-const RESTORE: &str = "restore it from a backup, or pass its path with --secrets. Without a backup, `kindling secrets recover` \
+const NAME_ONE: &str =
+    "specify an age identity file (AGE-SECRET-KEY-1...) with --age-identity FILE or KINDLING_AGE_IDENTITY";
+const RESTORE: &str = "restore the secrets file from a backup, or pass its path with --secrets. Without a backup, `kindling secrets recover` \
                        recreates it from a control plane seed. New secrets do not work with an existing cluster";
 /// The most bytes of an encrypted file, whose armor takes a third more than the text, and of what is in it.
 const LARGEST: u64 = 2 * input_file::WRITTEN;
@@ -70,23 +71,30 @@ impl SecretsFile {
 
     fn open(&self, bytes: &[u8]) -> Result<Secret, Report> {
         let Some(identity) = &self.identity else {
-            return Err(files::problem(&self.path, "is encrypted by age", NAME_ONE));
+            return Err(files::problem(
+                &self.path,
+                "the file is age-encrypted, but no age identity was specified",
+                NAME_ONE,
+            ));
         };
         let identities = identities(identity)?;
         let broken = |what: String| {
-            let remedy = "take the file from a backup, or name another identity with --age-identity";
+            let remedy =
+                "restore the file from a backup, or specify a different identity with --age-identity";
             files::problem(&self.path, what, remedy)
         };
         let decryptor = Decryptor::new(ArmoredReader::new(bytes))
-            .map_err(|error| broken(format!("is no whole age file: {error}")))?;
+            .map_err(|error| broken(format!("the age file is truncated or corrupt: {error}")))?;
         let reader = decryptor
             .decrypt(identities.iter().map(|identity| identity as &dyn age::Identity))
-            .map_err(|error| broken(format!("is not opened by {}: {error}", identity.display())))?;
+            .map_err(|error| {
+                broken(format!("cannot decrypt the file with the identity {}: {error}", identity.display()))
+            })?;
         let mut text = String::new();
         reader
             .take(LARGEST)
             .read_to_string(&mut text)
-            .map_err(|error| broken(format!("is no whole age file: {error}")))?;
+            .map_err(|error| broken(format!("the age file is truncated or corrupt: {error}")))?;
         Ok(Secret::new(text))
     }
 }
@@ -101,13 +109,17 @@ fn identities(path: &Path) -> Result<Vec<Identity>, Report> {
     let lines = source.text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let identities: Option<Vec<Identity>> = lines.map(|line| line.parse().ok()).collect();
     identities.filter(|list| !list.is_empty()).ok_or_else(|| {
-        files::problem(path, "is no age identity: a line of it is not AGE-SECRET-KEY-1...", NAME_ONE)
+        files::problem(
+            path,
+            "invalid age identity file: expected one AGE-SECRET-KEY-1... key per line",
+            NAME_ONE,
+        )
     })
 }
 
 /// Collects recipients (`age1...`) from the command line and from files with one a line and `#` comments.
 pub fn recipients(given: &[String], files: &[PathBuf]) -> Result<Vec<String>, Report> {
-    let remedy = "give age1..., which `age-keygen` prints as the public key";
+    let remedy = "specify an age public key (age1...), as printed by `age-keygen`";
     let mut list = Vec::new();
     let mut add = |at: &Path, text: &str| {
         let good = text.parse::<Recipient>();
@@ -119,18 +131,18 @@ pub fn recipients(given: &[String], files: &[PathBuf]) -> Result<Vec<String>, Re
     };
     given.iter().try_for_each(|text| add(Path::new("--age-recipient"), text))?;
     for path in files {
-        let source = files::read(path, "name a file with a recipient a line")?;
+        let source = files::read(path, "specify a file with one age recipient per line")?;
         let lines = source.text.lines().map(str::trim).filter(|l| !l.is_empty() && !l.starts_with('#'));
         lines.clone().try_for_each(|line| add(path, line))?;
         if lines.count() == 0 {
-            return Err(files::problem(path, "has no recipient", remedy));
+            return Err(files::problem(path, "the file contains no age recipient", remedy));
         }
     }
     Ok(list)
 }
 
-/// What is wrong with another text. It may be an identity, so it is not quoted.
-const NO_RECIPIENT: &str = "has something else than an age recipient";
+/// The error for an invalid recipient. The value may be a private key, so it is not quoted.
+const NO_RECIPIENT: &str = "contains a value that is not a valid age recipient";
 
 /// `age_recipients` of a secrets file.
 pub(super) struct Recipients(pub Vec<String>);
@@ -153,7 +165,7 @@ impl Unquoted for Recipients {
 pub fn seal(text: &Secret, recipients: &[String], path: &Path) -> Result<Vec<u8>, FileError> {
     let failed = |error: &dyn std::fmt::Display| FileError::Io {
         path: path.to_path_buf(),
-        source: std::io::Error::other(format!("cannot be encrypted: {error}")),
+        source: std::io::Error::other(format!("cannot encrypt the file: {error}")),
     };
     let parsed = recipients.iter().map(|text| text.parse::<Recipient>());
     let parsed: Vec<Recipient> = parsed.collect::<Result<_, _>>().map_err(|error| failed(&error))?;

@@ -33,14 +33,14 @@ const MAX_FILE_BYTES: u64 = 16 << 20;
 pub enum ExistingError {
     #[error(
         "{path} belongs to another cluster: its {} is {}, but the secrets file has {}; nothing was written\n  \
-         remedy: to keep that cluster, restore its secrets.toml from a backup, or move the wrong file away and run \
+         remedy: to keep that cluster, restore its secrets.toml from a backup, or move the wrong secrets file elsewhere and run \
          `kindling secrets recover`. To create a new cluster, add --new-cluster: the existing seeds are kept in a backup",
         .mismatch.part, .mismatch.theirs, .mismatch.ours, path = .path.display()
     )]
     OtherCluster { path: PathBuf, mismatch: Mismatch },
     #[error(
         "cannot determine which cluster {path} belongs to: {reason}; nothing was written\n  \
-         remedy: it may hold the last copy of a cluster's keys. Fix its permissions, or move it out of the directory",
+         remedy: fix its permissions, or move it out of the directory; it may contain the last copy of a cluster's keys",
         path = .path.display()
     )]
     Unreadable { path: PathBuf, reason: String },
@@ -97,7 +97,7 @@ pub fn read_node(directory: &Path) -> Vec<Result<Rendered, ExistingError>> {
 pub fn read(path: &Path) -> Result<Rendered, ExistingError> {
     let bytes = input_file::read(path, MAX_FILE_BYTES).map_err(|error| unreadable(path, error))?;
     // Parser errors are dropped, because they may quote a key.
-    let damaged = || unreadable(path, "it is damaged, or `kindling render` did not write it");
+    let damaged = || unreadable(path, "the file is corrupt or was not written by `kindling render`");
     let mut identity = Identity::default();
     let text = match path.file_name().and_then(|name| name.to_str()) {
         Some(KUBECONFIG) => {

@@ -22,11 +22,11 @@ use model::role::types::*;
 pub enum RenderError {
     #[error(transparent)]
     NoSuchNode(#[from] NoSuchNode),
-    #[error("cannot make the seed disk of {node}: {source}")]
+    #[error("cannot create the seed disk for {node}: {source}")]
     Disk { node: DnsName, source: std::io::Error },
     #[error(
-        "guestinfo.{key} of {node} would have {length} bytes, and VMware's tools take 64 KiB\n  remedy: \
-         leave labels, registries or CA certificates out, or boot this node with its seed.img as a second disk"
+        "guestinfo.{key} for {node} is {length} bytes, which exceeds the VMware Tools limit of 64 KiB\n  remedy: \
+         remove some labels, registries or CA certificates, or boot this node with its seed.img as a second disk"
     )]
     TooLong { node: DnsName, key: &'static str, length: usize },
     #[error(transparent)]

@@ -89,7 +89,7 @@ pub fn user_data(node: &Node, role: &Secret) -> Secret {
 fn instance_id(cluster: &Cluster, node: &Node, texts: &[&str]) -> String {
     let mut id = String::new();
     for byte in &digest_of(texts)[..8] {
-        write!(id, "{byte:02x}").expect("a String takes every text");
+        write!(id, "{byte:02x}").expect("writing to a String cannot fail");
     }
     format!("{}-{}-{id}", cluster.name, node.name)
 }

@@ -64,7 +64,7 @@ impl Command {
             let out = out.unwrap_or_else(|| default_name(&cluster));
             let begun = Instant::now();
             let mut bytes = 0;
-            let remedy = "name another file, or remove it";
+            let remedy = "specify a different output file, or remove the existing file";
             files::write_new_by(&out, 0o600, remedy, |file| {
                 bytes = save(&member, file)?;
                 Ok(())
@@ -72,7 +72,7 @@ impl Command {
             .map_err(|error| error.to_string())?;
             let seconds = begun.elapsed().as_secs();
             Ok(format!(
-                "{}: {} MiB of {name} in {seconds} s. It holds all Secrets",
+                "{}: downloaded {} MiB from {name} in {seconds} s; the snapshot contains all of the cluster's Secrets",
                 out.display(),
                 bytes >> 20
             ))
@@ -94,18 +94,20 @@ fn default_name(cluster: &Cluster) -> PathBuf {
     format!("{}-{}.db", cluster.name, Timestamp(OffsetDateTime::now_utc()).in_a_name()).into()
 }
 
-/// The machines with members of etcd, or the one that is named.
+/// The nodes that run an etcd member, or only the specified node.
 fn members<'c>(cluster: &'c Cluster, only: Option<&str>) -> Result<Vec<&'c Node>, String> {
     let role = cluster.etcd_role();
     let Some(name) = only else { return Ok(cluster.with_role(role).collect()) };
     let node = cluster.named(name).map_err(|error| error.to_string())?;
     if node.role != role {
-        return Err(format!("{name} has no member of etcd\n  remedy: name a machine with the role {role}"));
+        return Err(format!(
+            "{name} does not run an etcd member\n  remedy: specify a node with the role {role}"
+        ));
     }
     Ok(vec![node])
 }
 
-/// A client of the first member that takes part in a majority: another one may lack the newest writes.
+/// A client of the first etcd member that has quorum: a member without quorum may lack the newest writes.
 fn find(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<(String, Kube), String> {
     let (host, ca) = (Linux::default(), &secrets.etcd_ca);
     let identity = client_certificate(&host, ca, "kindling", None).map_err(|error| error.to_string())?;
@@ -124,12 +126,12 @@ fn find(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<(Str
         }
     }
     let here = format!(
-        "run it where the machines' port {} is reached; without a majority there are the snapshots of each machine: `kindling snapshot list`",
+        "run this command from a host that can reach port {} on the etcd members; if etcd has lost quorum, use a snapshot stored on one of the nodes (with a shell on the node: `kindling snapshot list`)",
         ports::ETCD_CLIENT
     );
     let Reason { text, remedy } = Reason::all(&silent);
     let remedy = remedy.unwrap_or(here);
-    Err(format!("no member of etcd answers with a majority: {text}\n  remedy: {remedy}"))
+    Err(format!("cannot reach an etcd member that has quorum: {text}\n  remedy: {remedy}"))
 }
 
 /// Writes what a member sends. Returns the size.
@@ -173,7 +175,7 @@ fn copy(answer: impl Read, to: &mut impl Write) -> io::Result<u64> {
     }
     if bytes <= SHA256_OUTPUT_LEN as u64 || hash.finish().as_ref() != held {
         return Err(io::Error::other(
-            "the member's answer was cut short: try again, or ask another one with --node",
+            "the snapshot download is incomplete: try again, or select another etcd member with --node",
         ));
     }
     Ok(bytes)

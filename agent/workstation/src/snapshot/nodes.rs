@@ -60,13 +60,13 @@ impl OfCluster {
     }
 }
 
-/// Refuses a cluster whose members of etcd have no Nodes.
+/// Refuses a cluster with external etcd, whose members have no Node objects.
 fn has_own_etcd(kube: &Kube) -> Result<(), StepError> {
     let kubeadm: Option<ConfigMap> = kube.find(cluster_configuration::PATH).map_err(refused)?;
     if kubeadm.as_ref().and_then(ClusterConfiguration::of).is_some_and(|it| it.has_external_etcd()) {
         return Err(StepError::permanent(
-            "the cluster's etcd is on machines of its own, which have no Nodes",
-            "`kindling snapshot fetch` copies its data here; on one of its machines `kindling snapshot list` and `now` work without --kubeconfig",
+            "this cluster uses external etcd, whose hosts have no Node objects",
+            "run `kindling snapshot fetch` to download a snapshot; or, with a shell on an etcd node, run `kindling snapshot list` or `kindling snapshot now` without --kubeconfig",
         ));
     }
     Ok(())
@@ -97,16 +97,19 @@ fn now(kube: &Kube) -> Result<(), StepError> {
     for node in &waited {
         want(kube, node, true).map_err(refused)?;
     }
-    println!("waiting for {}, which look once a minute", plain(&waited.join(", ")));
+    println!(
+        "waiting for {} to take a snapshot (nodes check for requests once a minute)",
+        plain(&waited.join(", "))
+    );
     let end = Instant::now() + LONGEST;
     while !waited.is_empty() {
         std::thread::sleep(PAUSE);
-        // An API server that is away for a moment is asked again.
+        // If the API server is briefly unavailable, the next poll retries.
         for node in planes(kube).unwrap_or_default() {
             let annotations = &node.metadata.annotations;
             if waited.iter().any(|name| name == node.name()) && !annotations.contains_key(SNAPSHOT_WANTED) {
                 let taken = annotations.get(SNAPSHOT_ANNOTATION).map_or("", String::as_str);
-                println!("{} has one of {}", plain(node.name()), plain(taken));
+                println!("{}: snapshot taken at {}", plain(node.name()), plain(taken));
                 waited.retain(|name| name != node.name());
             }
         }
@@ -115,8 +118,8 @@ fn now(kube: &Kube) -> Result<(), StepError> {
             waited.iter().try_for_each(|node| want(kube, node, false)).map_err(refused)?;
             let minutes = LONGEST.as_secs() / 60;
             return Err(StepError::transient(
-                format!("{late}: no snapshot in {minutes} minutes"),
-                "`journalctl -u kindling-snapshot -u kindling-upgrade` on it says why",
+                format!("{late}: timed out after {minutes} minutes waiting for a snapshot"),
+                "check the cluster with `kindling status --cluster`; with a shell on the node: `journalctl -u kindling-snapshot -u kindling-upgrade`",
             ));
         }
     }
@@ -134,11 +137,10 @@ fn list(kube: &Kube, json: bool) -> Result<(), StepError> {
     };
     let all: Vec<Newest> = planes(kube).map_err(refused)?.iter().map(newest).collect();
     if json {
-        println!("{}", serde_json::to_string_pretty(&all).expect("it has only types that JSON knows"));
+        println!("{}", serde_json::to_string_pretty(&all).expect("the snapshot list serializes to JSON"));
         return Ok(());
     }
-    let mut rows =
-        vec![["CONTROL PLANE", "NEWEST SNAPSHOT", "NEWEST IN THE BUCKET"].map(str::to_owned).to_vec()];
+    let mut rows = vec![["CONTROL PLANE", "LATEST SNAPSHOT", "LATEST IN BUCKET"].map(str::to_owned).to_vec()];
     rows.extend(all.into_iter().map(|one| {
         let shown = |time: Option<String>| time.unwrap_or_else(|| "-".to_owned());
         vec![one.node, shown(one.taken), shown(one.copied)]

@@ -67,16 +67,16 @@ pub fn ask(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Answers, Ku
     })
 }
 
-/// What an administrator is told of an API that gives no answer.
+/// Adds a remedy for the administrator to a failed API request.
 pub fn refused(error: KubeError) -> StepError {
     let remedy = error.remedy().unwrap_or(match error {
         KubeError::Unreachable { .. } => {
-            "check this machine's route to that address, and that the control planes and load balancers are on: their consoles say what they wait for"
+            "check the route from this workstation to that address, and that the control plane nodes and load balancers are powered on; their consoles show what they are waiting for"
         }
         KubeError::Status { status: 401 | 403, .. } => {
-            "name an administrator's kubeconfig of this cluster with --kubeconfig: `kindling render` writes seeds/admin.conf"
+            "pass this cluster's admin kubeconfig with --kubeconfig; `kindling render` writes it to seeds/admin.conf"
         }
-        _ => "try again; `kindling status` on a control plane's console says what is amiss there",
+        _ => "try again; if the error persists, check the console of a control plane node (with a shell on the node: `kindling status`)",
     });
     StepError::transient(error.to_string(), remedy)
 }
@@ -112,7 +112,8 @@ pub fn reach(
             }
         }
     }
-    Err(failure.unwrap_or_else(|| KubeError::Client(format!("{} has no address", config.host))))
+    Err(failure
+        .unwrap_or_else(|| KubeError::Client(format!("{} does not resolve to any address", config.host))))
 }
 
 fn endpoint(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Vec<Server>, String> {
@@ -131,7 +132,7 @@ fn endpoint(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Vec<Server
     }
     let found = (config.host.as_str(), config.port).to_socket_addrs();
     let found =
-        found.map_err(|error| format!("the endpoint's name {} is not known: {error}", config.host))?;
+        found.map_err(|error| format!("cannot resolve the endpoint host name {}: {error}", config.host))?;
     Ok(found.map(|address| Server { ca: ca.clone(), address, name: Some(name.clone()) }).collect())
 }
 

@@ -22,15 +22,12 @@ pub fn run(cluster_file: &Path, kubeconfig: &Path, json: bool) -> u8 {
     let mut survey = judge(&answers);
     if cluster.is_none() {
         survey.notes.push(format!(
-            "{} is not there: missing machines, the VIP and an external etcd were not checked",
+            "{} does not exist: skipped the checks for missing nodes, the VIP and external etcd",
             cluster_file.display()
         ));
     }
     if json {
-        println!(
-            "{}",
-            serde_json::to_string_pretty(&survey).expect("a survey has only types that JSON knows")
-        );
+        println!("{}", serde_json::to_string_pretty(&survey).expect("the cluster status serializes to JSON"));
     } else {
         println!("{survey}");
     }
@@ -41,11 +38,11 @@ fn remedy(error: &host::kube::KubeError) -> &'static str {
     use host::kube::KubeError;
     match error {
         KubeError::Status { status: 401 | 403, .. } => {
-            "the kubeconfig's certificate is of another cluster or has ended: `kindling new --renew`, then `kindling render`"
+            "run `kindling new --renew`, then `kindling render`: the kubeconfig's client certificate has expired or belongs to another cluster"
         }
-        KubeError::Untrusted { .. } => "give the kubeconfig of this cluster with --kubeconfig",
+        KubeError::Untrusted { .. } => "pass this cluster's kubeconfig with --kubeconfig",
         _ => {
-            "neither the endpoint nor a control plane answers from here: read the machines' consoles; on a control plane `kindling status`"
+            "check the node consoles: neither the endpoint nor any control plane node responds to this workstation; with a shell on a control plane node: `kindling status`"
         }
     }
 }

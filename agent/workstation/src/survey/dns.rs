@@ -16,7 +16,7 @@ impl Judge<'_> {
             slices: self.answers.dns_slices.clone(),
             nodes: self.answers.nodes.clone(),
         };
-        // The last report of a machine that is off is not true any more.
+        // The pod status from a node that is down is stale.
         let counts = |pod: &Pod| pod.node().is_some_and(|node| self.ready(node));
         let state = answers.judge(counts);
         if let Dns::Unavailable(why) = &state {
@@ -25,7 +25,7 @@ impl Judge<'_> {
         let nodes: BTreeSet<&str> = answers.pods().filter_map(Pod::node).collect();
         if let Spread::Together { node, .. } = spread(&answers, &self.answers.nodes) {
             self.notes.push(format!(
-                "all CoreDNS pods run on {node}: when it dies the cluster has no names for some minutes; `kubectl -n kube-system rollout restart deployment coredns` places them anew"
+                "all CoreDNS pods run on {node}: if that node fails, cluster DNS is down for several minutes; run `kubectl -n kube-system rollout restart deployment coredns` to reschedule the pods"
             ));
         }
         DnsRow { state, nodes: nodes.into_iter().map(str::to_owned).collect() }

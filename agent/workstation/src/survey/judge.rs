@@ -74,8 +74,8 @@ impl<'a> Judge<'a> {
         if let Some(error) = &self.answers.endpoint_error {
             self.find(
                 "endpoint",
-                format!("the endpoint does not answer, {} does: {error}", self.answers.server),
-                "see who holds the VIP, and on that machine `systemctl status keepalived haproxy kindling-watcher`",
+                format!("the endpoint is not responding, but the API server at {} is: {error}", self.answers.server),
+                "find the node that owns the VIP and check its console; with a shell on the node: `systemctl status keepalived haproxy kindling-watcher`",
             );
         }
         match &self.answers.readyz {
@@ -83,10 +83,14 @@ impl<'a> Judge<'a> {
                 let failed = text.lines().filter_map(|l| l.strip_prefix("[-]"));
                 let failed: Vec<&str> = failed.collect();
                 if !failed.is_empty() {
-                    self.find("API", format!("not ready: {}", failed.join("; ")), "see the API server's log: `crictl logs` on that control plane");
+                    self.find("API", format!("not ready: {}", failed.join("; ")), "check the API server log with `kubectl -n kube-system logs`; or, with a shell on the control plane node: `crictl logs`");
                 }
             }
-            Err(error) => self.find("API", format!("not ready: {error}"), "see the API server's log, and etcd's: without a majority of its members nothing can be written"),
+            Err(error) => self.find(
+                "API",
+                format!("not ready: {error}"),
+                "check the API server and etcd logs: without etcd quorum, all writes fail",
+            ),
         }
     }
 
@@ -109,12 +113,12 @@ impl<'a> Judge<'a> {
                 root_hash: node.metadata.annotations.get(ROOT_ANNOTATION).cloned(),
             };
             if !row.ready {
-                let why = message("Ready").unwrap_or("no reason is given");
+                let why = message("Ready").unwrap_or("no reason reported");
                 self.find(
                     &row.name,
                     format!("the Node is not Ready: {why}"),
                     format!(
-                        "check whether the machine is on; on it `kindling status` and `journalctl -u kubelet` show why. If it is lost for good, boot a new one with a seed of `kindling render --node {}`, or delete the Node",
+                        "check that the node is powered on, and read its console (with a shell on the node: `kindling status` and `journalctl -u kubelet`). If the node is permanently lost, boot a replacement with a seed from `kindling render --node {}`, or delete the Node",
                         row.name
                     ),
                 );
@@ -122,17 +126,17 @@ impl<'a> Judge<'a> {
                 for pressure in &row.pressure {
                     let why = message(pressure).unwrap_or_default();
                     self.find(&row.name, format!("{pressure}: {why}"), match pressure.as_str() {
-                        "DiskPressure" => "free space in /var on that machine, or give it a larger disk",
-                        "NetworkUnavailable" => "see the pods of the network add-on in kube-system",
-                        _ => "give the machine more, or move pods away: `kubectl top pods -A` shows the largest",
+                        "DiskPressure" => "give the node a larger disk, or free up space in /var",
+                        "NetworkUnavailable" => "check the network add-on (CNI) pods in kube-system",
+                        _ => "give the node more resources, or move pods to other nodes; `kubectl top pods -A` shows the largest consumers",
                     });
                 }
             }
             if node.spec.unschedulable {
                 self.find(
                     &row.name,
-                    "cordoned: no new pod is placed on it",
-                    format!("when its maintenance is over: kubectl uncordon {}", row.name),
+                    "cordoned: no new pods are scheduled on this node",
+                    format!("when maintenance is finished, run `kubectl uncordon {}`", row.name),
                 );
             }
             rows.push(row);
@@ -141,8 +145,8 @@ impl<'a> Judge<'a> {
             if !rows.iter().any(|r| r.name == expected.name) {
                 self.find(
                     &expected.name,
-                    "is in the cluster file, but no Node of this name is in the API",
-                    "read its console, or run `kindling status` on it",
+                    "listed in the cluster file, but not registered as a Node",
+                    "check the node's console; with a shell on the node: `kindling status`",
                 );
             }
         }
@@ -174,14 +178,14 @@ impl<'a> Judge<'a> {
         if !external && members > 2 && etcd_well < members && etcd_well * 2 > members {
             let spare = etcd_well - (members / 2 + 1);
             self.notes.push(format!(
-                "etcd: {etcd_well} of {members} members are well, so {} more may fail",
-                if spare == 0 { "none".to_owned() } else { spare.to_string() }
+                "etcd: {etcd_well} of {members} members are healthy, so quorum tolerates {} more member failure(s)",
+                if spare == 0 { "no".to_owned() } else { spare.to_string() }
             ));
         }
         rows
     }
 
-    /// Checks a static pod of a control plane, and returns what is wrong with it.
+    /// Checks a static pod of a control plane node, and returns what is wrong with it.
     fn component(&mut self, component: Component, node: &str) -> Option<String> {
         if !self.ready(node) {
             return Some("node not ready".to_owned());
@@ -192,11 +196,11 @@ impl<'a> Judge<'a> {
         let fault = pod.map_or_else(|| Some("missing".to_owned()), Pod::fault)?;
         let remedy = if pod.is_some_and(Pod::runs) {
             format!(
-                "wait a minute, it was started; if it stays so, on {node} `crictl logs` and `journalctl -u kubelet` show why"
+                "wait a minute for the container to become ready; if it does not, run `kubectl -n kube-system logs {component}-{node}` (with a shell on {node}: `crictl logs` and `journalctl -u kubelet`)"
             )
         } else {
             format!(
-                "on {node}: /etc/kubernetes/manifests/{component}.yaml must be there; `crictl ps -a` and `crictl logs` show what it did"
+                "run `kubectl -n kube-system describe pod {component}-{node}`; with a shell on {node}: check that /etc/kubernetes/manifests/{component}.yaml exists, and run `crictl ps -a` and `crictl logs`"
             )
         };
         self.find(&format!("{component} on {node}"), fault.clone(), remedy);
@@ -209,7 +213,7 @@ impl<'a> Judge<'a> {
         // From another network no member can be reached, which is no fault of theirs.
         let unreachable = members.iter().all(|m| m.error.is_some());
         if unreachable && !members.is_empty() {
-            self.notes.push("the members of the external etcd cannot be reached from here; the API server's own check of etcd is among those above".into());
+            self.notes.push("the external etcd members are unreachable from this workstation; the API server's own etcd health check is included in this report".into());
         }
         for member in members {
             let state = match &member.error {
@@ -218,8 +222,8 @@ impl<'a> Judge<'a> {
                 Some(error) => {
                     self.find(
                         &member.name,
-                        format!("etcd does not listen: {error}"),
-                        "check whether the machine is on; on it `systemctl status etcd` and `kindling status`",
+                        format!("cannot connect to etcd: {error}"),
+                        "check that the host is powered on, and read its console; with a shell on the host: `systemctl status etcd` and `kindling status`",
                     );
                     error.clone()
                 }
@@ -250,7 +254,7 @@ impl<'a> Judge<'a> {
                 self.find(
                     &format!("pod {pod}{at}"),
                     why,
-                    format!("kubectl -n kube-system describe pod {pod}"),
+                    format!("run `kubectl -n kube-system describe pod {pod}`"),
                 );
             }
         }
@@ -259,9 +263,9 @@ impl<'a> Judge<'a> {
     pub(super) fn certificate(&mut self, what: &str, ends: OffsetDateTime, remedy: &str) -> CertificateRow {
         let days = (ends - self.answers.now).whole_days();
         if ends <= self.answers.now {
-            self.find(what, format!("ended on {}", ends.date()), remedy);
+            self.find(what, format!("certificate expired on {}", ends.date()), remedy);
         } else if days < SOON {
-            self.find(what, format!("ends in {days} days"), remedy);
+            self.find(what, format!("certificate expires in {days} days"), remedy);
         }
         CertificateRow { what: what.to_owned(), ends: ends.date().to_string(), days }
     }
@@ -275,17 +279,17 @@ impl<'a> Judge<'a> {
                 Ok(certificate) => rows.push(self.certificate(
                     &what,
                     certificate.ends,
-                    "`kindling certs` on that machine shows who renews it; `kindling certs renew` does it now",
+                    "with a shell on the node: run `kindling certs renew` to renew the certificate now, or `kindling certs` to see what renews it",
                 )),
                 Err(Refusal::Ended(ends)) => rows.push(self.certificate(
                     &what,
                     *ends,
-                    "`systemctl restart kindling` on that machine, or its next boot, renews what has ended",
+                    "reboot that node to renew its expired certificates; or, with a shell on the node: `systemctl restart kindling`",
                 )),
                 Err(Refusal::Bad(error)) => self.find(
                     &what,
-                    format!("its certificate is not good: {error}"),
-                    "`kindling certs` on that machine; one of another CA is another cluster's",
+                    format!("invalid certificate: {error}"),
+                    "check that the node belongs to this cluster: a certificate from a different CA indicates another cluster; with a shell on the node: `kindling certs`",
                 ),
                 // A Node that is not Ready is a finding already.
                 Err(Refusal::Unreachable(_)) => unreachable.push(plane.node.as_str()),
@@ -293,13 +297,13 @@ impl<'a> Judge<'a> {
         }
         if !unreachable.is_empty() {
             self.notes.push(format!(
-                "the API servers of {} cannot be reached from here by themselves: their certificates' ends are not known",
+                "the API servers on {} are not directly reachable from this workstation: their certificate expiry dates are unknown",
                 unreachable.join(", ")
             ));
         }
         if self.answers.forwarded {
             self.notes.push(
-                "asked through a port of this machine: who holds the VIP and when the API servers' certificates end is not known from here".into(),
+                "connected through a forwarded local port: the VIP owner and the expiry dates of the API server certificates are unknown".into(),
             );
         }
         rows.extend(self.kubelets());
@@ -307,14 +311,14 @@ impl<'a> Judge<'a> {
             rows.push(self.certificate(
                 "this kubeconfig",
                 ends,
-                "`kindling new --renew`, then `kindling render`",
+                "run `kindling new --renew`, then `kindling render`",
             ));
         }
         if let Some(ends) = self.answers.ca {
             rows.push(self.certificate(
                 "the cluster's CA",
                 ends,
-                "a CA lives ten years; plan a new cluster, or replace it by hand",
+                "plan a new cluster, or replace the CA manually; a CA is valid for ten years",
             ));
         }
         rows.sort_by_key(|r| r.days);
@@ -328,10 +332,10 @@ impl<'a> Judge<'a> {
             valid.max_by_key(|t| t.ends.unwrap_or(OffsetDateTime::UNIX_EPOCH + time::Duration::days(36_500)));
         self.notes.push(match best {
             Some(token) => match token.ends {
-                Some(ends) => format!("bootstrap token {} is valid for {} h more", token.id, (ends - self.answers.now).whole_hours()),
-                None => format!("bootstrap token {} never ends: kubectl -n kube-system delete secret bootstrap-token-{} when no node joins any more", token.id, token.id),
+                Some(ends) => format!("bootstrap token {} expires in {} h", token.id, (ends - self.answers.now).whole_hours()),
+                None => format!("bootstrap token {} never expires: after all nodes have joined, run `kubectl -n kube-system delete secret bootstrap-token-{}`", token.id, token.id),
             },
-            None => "no bootstrap token is valid: `kindling render --node NAME` has the cluster make one for a node that comes".into(),
+            None => "no valid bootstrap token exists: `kindling render --node NAME` creates a token when you add a node".into(),
         });
     }
 

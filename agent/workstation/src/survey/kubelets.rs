@@ -41,7 +41,7 @@ fn seconds_left(metrics: &str) -> Option<time::Duration> {
 }
 
 impl Judge<'_> {
-    /// The certificate that ends first, and each that ends soon.
+    /// The certificate that expires first, and each that expires soon.
     pub(super) fn kubelets(&mut self) -> Vec<CertificateRow> {
         let kubelets = &self.answers.kubelets;
         let mut known: Vec<_> = kubelets.iter().filter_map(|(node, ends)| Some((node, (*ends)?))).collect();
@@ -49,7 +49,7 @@ impl Judge<'_> {
         if known.len() < kubelets.len() {
             let unknown = kubelets.iter().filter(|(_, ends)| ends.is_none()).map(|(node, _)| node.as_str());
             self.notes.push(format!(
-                "when the certificates of these kubelets end is not known, as they gave no metrics: {}",
+                "the certificate expiry dates of these kubelets are unknown because they returned no metrics: {}",
                 unknown.collect::<Vec<_>>().join(", ")
             ));
         }
@@ -60,7 +60,7 @@ impl Judge<'_> {
             self.certificate(
                 &format!("kubelet of {node}"),
                 *ends,
-                "it renews its own by the controller manager: `kubectl get csr`, and on that machine `journalctl -u kubelet`, show why it does not",
+                "run `kubectl get csr` to see why the kubelet has not rotated its certificate through kube-controller-manager; with a shell on the node: `journalctl -u kubelet`",
             )
         };
         told.map(row).collect()

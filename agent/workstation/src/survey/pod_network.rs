@@ -19,7 +19,7 @@ pub(super) fn reached(kube: &Kube, pods: &[Pod]) -> Vec<Reached> {
         let error = match kube.within(DEADLINE).get(&path) {
             Ok(_) => None,
             Err(KubeError::Unreachable { timed_out: true, .. }) => {
-                Some(format!("no answer within {} s", DEADLINE.as_secs()))
+                Some(format!("no response within {} s", DEADLINE.as_secs()))
             }
             Err(error) => Some(error.to_string()),
         };
@@ -34,8 +34,8 @@ impl Judge<'_> {
             if let Some(error) = error.as_ref().filter(|_| self.ready(name)) {
                 self.find(
                     "pod network",
-                    format!("the API server does not reach the pods on {name}: {error}"),
-                    "let the VXLAN's UDP port (8472, unless [flannel] names another) pass between all nodes. Where only large or no TCP packets arrive, the hypervisor may drop its packets: another `vxlan_port` or `backend` helps",
+                    format!("the API server cannot reach the pods on {name}: {error}"),
+                    "allow the VXLAN UDP port (8472, unless changed in [flannel]) between all nodes. If some or all TCP packets are still lost, the hypervisor may be dropping VXLAN traffic: set a different `vxlan_port` or `backend`",
                 );
             }
         }

@@ -36,21 +36,18 @@ impl fmt::Display for Survey {
             rows.extend(self.external_etcd.iter().map(|m| row(&[&m.name, &m.state])));
             writeln!(f, "{}", table(rows, 9))?;
         }
-        let mut rows = vec![row(&["CERTIFICATE", "ENDS", "DAYS"])];
+        let mut rows = vec![row(&["CERTIFICATE", "EXPIRES", "DAYS"])];
         rows.extend(self.certificates.iter().map(|c| row(&[&c.what, &c.ends, &c.days.to_string()])));
         writeln!(f, "{}", table(rows, 2))?;
         if let Some(vip) = &self.vip {
             let how = shown(&vip.how);
             match &vip.holder {
                 Some(holder) => writeln!(f, "VIP {}: {} ({how})", vip.address, shown(holder))?,
-                None => writeln!(f, "VIP {}: its holder is not known: {how}", vip.address)?,
+                None => writeln!(f, "VIP {}: owner unknown: {how}", vip.address)?,
             }
         }
-        let on = if self.dns.nodes.is_empty() {
-            "no machine".to_owned()
-        } else {
-            shown(&self.dns.nodes.join(", "))
-        };
+        let on =
+            if self.dns.nodes.is_empty() { "no node".to_owned() } else { shown(&self.dns.nodes.join(", ")) };
         writeln!(f, "cluster DNS: {} (on {on})", shown(dns_words(&self.dns.state)))?;
         for note in &self.notes {
             writeln!(f, "note: {}", shown(note))?;
@@ -62,7 +59,7 @@ impl fmt::Display for Survey {
             writeln!(f, "{about}: {what}\n  remedy: {remedy}")?;
         }
         match self.findings.len() {
-            0 => write!(f, "all is well"),
+            0 => write!(f, "the cluster is healthy"),
             1 => write!(f, "1 finding"),
             n => write!(f, "{n} findings"),
         }

@@ -6,10 +6,10 @@ use model::role::shared::{COPIED_ANNOTATION, SNAPSHOT_ANNOTATION};
 
 impl Judge<'_> {
     pub(super) fn snapshots(&mut self) {
-        // Its members have no Nodes.
+        // External etcd members have no Node objects.
         if self.is_external() {
             self.notes.push(
-                "the snapshots of the external etcd are known on its machines: `kindling snapshot list`"
+                "external etcd snapshots were not checked; with a shell on an etcd node: `kindling snapshot list`"
                     .into(),
             );
             return;
@@ -25,31 +25,32 @@ impl Judge<'_> {
         let hours = |since: Time| (self.answers.now - since.0).whole_hours();
         let settings = self.answers.snapshots.clone().unwrap_or_default();
         let late = 2 * i64::from(settings.every_hours) + 1;
-        const REMEDY: &str = "on a control plane `journalctl -u kindling-snapshot` says why; `kindling snapshot now` takes one";
+        const REMEDY: &str = "take a snapshot with `kindling snapshot now --kubeconfig FILE`; to find the cause, with a shell on a control plane node: `journalctl -u kindling-snapshot`";
         let copied = newest(COPIED_ANNOTATION).map(|(taken, _)| hours(taken));
         if let Some(target) = settings.target()
             && newest(SNAPSHOT_ANNOTATION).is_some()
             && copied.is_none_or(|hours| hours > late)
         {
-            let age = copied.map_or_else(String::new, |hours| format!(" of the last {hours} h"));
-            let remedy = "on a control plane `journalctl -u kindling-snapshot` says why; `kindling snapshot now` tries it again";
-            self.find("etcd", format!("no snapshot{age} was copied into {target}"), remedy);
+            let age = copied.map_or_else(String::new, |hours| format!(" from the last {hours} h"));
+            let remedy = "retry with `kindling snapshot now --kubeconfig FILE`; to find the cause, with a shell on a control plane node: `journalctl -u kindling-snapshot`";
+            self.find("etcd", format!("no snapshot{age} has been copied to {target}"), remedy);
         }
         match newest(SNAPSHOT_ANNOTATION) {
             Some((taken, node)) if hours(taken) > late => {
-                let what = format!("its newest snapshot is {} h old, of {node}", hours(taken));
+                let what = format!("the latest snapshot is {} h old (taken on {node})", hours(taken));
                 self.find("etcd", what, REMEDY);
             }
             Some((taken, node)) => {
-                self.notes.push(format!("the newest snapshot of etcd is {} h old, of {node}", hours(taken)));
+                self.notes
+                    .push(format!("the latest etcd snapshot is {} h old (taken on {node})", hours(taken)));
             }
             None => {
                 let oldest = planes().filter_map(|node| node.metadata.creation_timestamp).min();
                 if oldest.is_some_and(|oldest| hours(oldest) > late) {
-                    self.find("etcd", "no control plane has taken a snapshot of it", REMEDY);
+                    self.find("etcd", "no control plane node has taken a snapshot", REMEDY);
                 } else {
                     self.notes.push(
-                        "there is no snapshot of etcd yet: the first one comes within two hours".into(),
+                        "no etcd snapshot exists yet: the first snapshot is taken within two hours".into(),
                     );
                 }
             }

@@ -25,11 +25,11 @@ impl Judge<'_> {
                 let why = if own > api { "newer than" } else { "too old for" };
                 self.find(
                     node.name(),
-                    format!("its kubelet {kubelet} is {why} the API server {server}"),
+                    format!("version skew: kubelet {kubelet} is {why} the API server {server}"),
                     if own > api {
-                        "upgrade the control planes first".to_owned()
+                        "upgrade the control plane nodes first".to_owned()
                     } else {
-                        format!("boot it with an image of 1.{} to 1.{api}", api - OLDER)
+                        format!("boot the node with an image for Kubernetes 1.{} to 1.{api}", api - OLDER)
                     },
                 );
             }
@@ -46,17 +46,17 @@ impl Judge<'_> {
         {
             self.find(
                 "API servers",
-                format!("1.{low} beside 1.{high}: they may differ by one minor version"),
-                "upgrade the older ones",
+                format!("version skew: 1.{low} and 1.{high} are both running, but API servers may differ by at most one minor version"),
+                "upgrade the control plane nodes that run the older version",
             );
         }
         let config = self.answers.kubeadm.as_ref().and_then(ClusterConfiguration::of);
         let noted = config.and_then(|config| minor(&config.kubernetes_version?));
         if let Some(noted) = noted.filter(|noted| *noted != api) {
-            self.find("kubeadm-config", format!("has 1.{noted}, the API server is {server}"), "a control plane that joins would be of the noted version; an upgrade that stopped halfway goes on with `kindling upgrade resume`, one made by hand with `kubeadm upgrade apply`");
+            self.find("kubeadm-config", format!("specifies Kubernetes 1.{noted}, but the API server runs {server}"), "finish the interrupted upgrade with `kindling upgrade resume` (or `kubeadm upgrade apply` for a manual upgrade); until then, a joining control plane node would use the version in kubeadm-config");
         }
         if self.answers.kubeadm.is_none() {
-            self.find("kubeadm-config", "the ConfigMap is missing: no node can join", format!("`kindling plan --cluster cluster.toml --node NAME` for a control plane shows its {KUBEADM_FILE}, which no node keeps: on a control plane, `kubeadm init phase upload-config kubeadm --config FILE` with that"));
+            self.find("kubeadm-config", "the ConfigMap is missing: no node can join", format!("run `kindling plan --cluster cluster.toml --node NAME` for a control plane node and save the {KUBEADM_FILE} that it prints (nodes do not keep this file); then, with a shell on a control plane node: `kubeadm init phase upload-config kubeadm --config FILE`"));
         }
     }
 
@@ -78,8 +78,8 @@ impl Judge<'_> {
                 let roots = roots.iter().map(|(root, names)| format!("{} {root}", names.join(", ")));
                 self.find(
                     &format!("image {version}"),
-                    format!("not one and the same root: {}", roots.collect::<Vec<_>>().join("; ")),
-                    "compare with kindling.roothash, which the bake wrote beside the disk; boot the machine that differs anew from that disk",
+                    format!("root hashes differ between nodes: {}", roots.collect::<Vec<_>>().join("; ")),
+                    "compare the hashes with kindling.roothash in the directory of the baked disk image, and reprovision any node that differs from that disk image",
                 );
             }
         }
@@ -88,7 +88,11 @@ impl Judge<'_> {
                 let names: Vec<&str> = nodes.iter().map(|n| n.name.as_str()).collect();
                 format!("{version} on {}", names.join(", "))
             });
-            self.notes.push(format!("{} images: {}", versions.len(), list.collect::<Vec<_>>().join("; ")));
+            self.notes.push(format!(
+                "{} image versions in use: {}",
+                versions.len(),
+                list.collect::<Vec<_>>().join("; ")
+            ));
         }
     }
 }

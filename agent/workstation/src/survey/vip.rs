@@ -43,18 +43,22 @@ pub fn holder(
     if let Some(hardware) = neighbours.get(&vip) {
         let same = holders.iter().filter(|(_, ip)| neighbours.get(ip) == Some(hardware));
         match same.collect::<Vec<_>>()[..] {
-            [(name, _)] => return Ok((name.clone(), "its hardware address answers for the VIP")),
-            [] => return Err(format!("{hardware} answers for it, which is no machine of the cluster file")),
+            [(name, _)] => return Ok((name.clone(), "the VIP resolves to this node's MAC address")),
+            [] => {
+                return Err(format!(
+                    "the VIP resolves to MAC address {hardware}, which matches no node in the cluster file"
+                ));
+            }
             _ => {}
         }
     }
     if let Some(direct) = direct {
         let same = planes.iter().find(|p| p.certificate.as_ref().is_ok_and(|c| c.serial == direct.serial));
         if let Some(plane) = same {
-            return Ok((plane.node.clone(), "its API server's certificate is presented at the VIP"));
+            return Ok((plane.node.clone(), "the VIP serves this node's API server certificate"));
         }
     }
-    Err("this machine is on another link, and the API does not know it; the holder's console has it, see `kindling report`".into())
+    Err("this workstation is on a different network segment, and the API does not record the VIP owner; the owner logs it on its console, see `kindling report`".into())
 }
 
 #[cfg(test)]
@@ -85,8 +89,8 @@ IP address       HW type     Flags       HW address            Mask     Device
             TABLE.replace("00:00:02     *        br0\n10.0.0.11", "00:00:09     *        br0\n10.0.0.11");
         let vip = Ipv4Addr::new(10, 0, 0, 10);
         let found = holder(vip, &holders(), &parse(&stranger), None, &[]);
-        assert!(found.unwrap_err().starts_with("52:54:00:00:00:09 answers for it"));
+        assert!(found.unwrap_err().starts_with("the VIP resolves to MAC address 52:54:00:00:00:09,"));
         let unknown = holder(vip, &holders(), &BTreeMap::new(), None, &[]).unwrap_err();
-        assert!(unknown.starts_with("this machine is on another link"), "{unknown}");
+        assert!(unknown.starts_with("this workstation is on a different network segment"), "{unknown}");
     }
 }

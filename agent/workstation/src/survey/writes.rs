@@ -34,8 +34,8 @@ impl Judge<'_> {
             let way = if apart > 0 { "ahead of" } else { "behind" };
             self.find(
                 "clock",
-                format!("the API server's is {} s {way} this machine's", apart.abs()),
-                "compare `date -u` on both; servers for the nodes are under [network] ntp",
+                format!("the API server's clock is {} s {way} this workstation's clock", apart.abs()),
+                "set NTP servers for the nodes in [network] ntp; to check for clock skew, with a shell on both hosts: `date -u`",
             );
         }
     }
@@ -47,12 +47,12 @@ impl Judge<'_> {
         };
         let ready = self.answers.nodes.iter().filter(|node| node.is_ready()).map(|node| node.name());
         let ages: Vec<(String, i64)> = ready.filter_map(|name| Some((name.to_owned(), age(name)?))).collect();
-        // Each writes by its own clock.
+        // Each kubelet writes the renewal time from its own clock.
         for (name, age) in ages.iter().filter(|(_, age)| *age < -APART) {
             self.find(
                 name,
-                format!("its clock is {} s ahead of the API server's", -age),
-                "compare `date -u` on both; servers for the nodes are under [network] ntp",
+                format!("the node's clock is {} s ahead of the API server's clock", -age),
+                "set NTP servers for the nodes in [network] ntp; to check for clock skew, with a shell on both hosts: `date -u`",
             );
         }
         let late: Vec<&(String, i64)> = ages.iter().filter(|(_, age)| *age > LATE).collect();
@@ -61,24 +61,23 @@ impl Judge<'_> {
         {
             self.find(
                 "etcd",
-                format!("no Node could renew its Lease for {least} s: nothing is written any more"),
-                "on a control plane, `etcdctl alarm list` in etcd's container: after NOSPACE compact, defragment and disarm it; without an alarm see whether a majority of the members runs",
+                format!("no node has renewed its Lease for {least} s: the cluster is not accepting writes"),
+                "run `etcdctl alarm list` in the etcd container on a control plane node; for a NOSPACE alarm, compact and defragment etcd, then disarm the alarm; if there is no alarm, check that etcd has quorum",
             );
             return;
         }
         for (name, age) in late {
             self.find(
                 name,
-                format!("has not renewed its Lease for {age} s, and is called Ready still"),
-                "on it `journalctl -u kubelet`; `kubectl -n kube-node-lease get leases` shows the others",
+                format!("the kubelet has not renewed its Lease for {age} s, but the Node is still marked Ready"),
+                "compare with the other nodes using `kubectl -n kube-node-lease get leases`; with a shell on the node: `journalctl -u kubelet`",
             );
         }
     }
 
     fn database(&mut self) {
         let Some(size) = self.answers.database else {
-            self.notes
-                .push("the size of etcd's database is not known: the API server gave no metrics".into());
+            self.notes.push("the etcd database size is unknown: the API server returned no metrics".into());
             return;
         };
         let config = self.answers.kubeadm.as_ref().and_then(ClusterConfiguration::of);
@@ -87,11 +86,11 @@ impl Judge<'_> {
         if size > quota / 5 * 4 {
             self.find(
                 "etcd",
-                format!("its database has {} of {}, at which it takes no more writes", mib(size), mib(quota)),
-                "defragment one member after the other (`etcdctl defrag`), and see what fills it: events and Secrets of Helm's releases are usual",
+                format!("the database uses {} of its {} quota; etcd rejects writes when the quota is reached", mib(size), mib(quota)),
+                "defragment the etcd members one at a time (`etcdctl defrag`), and check what fills the database: Events and Helm release Secrets are common causes",
             );
         } else {
-            self.notes.push(format!("etcd's database has {} of {}", mib(size), mib(quota)));
+            self.notes.push(format!("the etcd database uses {} of its {} quota", mib(size), mib(quota)));
         }
     }
 }

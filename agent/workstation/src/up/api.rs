@@ -23,7 +23,7 @@ pub fn kubeconfig(rendered: &str, api: &Api, port: u16) -> Result<Secret, UpErro
 const RENDER: &str = "render the seeds again with `kindling render`";
 
 fn not_ours(what: &str) -> UpError {
-    UpError::new(format!("the seeds' admin.conf {what}"), RENDER)
+    UpError::new(format!("admin.conf in the seeds directory {what}"), RENDER)
 }
 
 /// A client with the kubeconfig's certificate.
@@ -32,8 +32,9 @@ pub fn client(kubeconfig: &Secret, api: &Api, port: u16) -> Result<Kube, UpError
         Kubeconfig::parse(kubeconfig.expose()).map_err(|what| not_ours(&what))?;
     let identity = Secret::new(certificate + key.expose());
     let server = Server { ca, address: ([127, 0, 0, 1], port).into(), name: Some(api.name.clone()) };
-    Kube::new(server, Credentials::Certificate(identity), Duration::from_secs(10))
-        .map_err(|error| UpError::new(format!("admin.conf: {error}"), RENDER))
+    Kube::new(server, Credentials::Certificate(identity), Duration::from_secs(10)).map_err(|error| {
+        UpError::new(format!("cannot create an API client from admin.conf: {error}"), RENDER)
+    })
 }
 
 /// A Node as the API has it.
@@ -111,7 +112,7 @@ mod tests {
         let error = kubeconfig("kind: Config\n", &api, 1).expect_err("no server").to_string();
         assert_eq!(
             error,
-            "the seeds' admin.conf has no `server`\n  remedy: render the seeds again with `kindling render`"
+            "admin.conf in the seeds directory has no `server`\n  remedy: render the seeds again with `kindling render`"
         );
     }
 

@@ -32,10 +32,10 @@ impl NoKvm {
     fn remedy(&self) -> &'static str {
         match self {
             Self::NoDevice => {
-                "turn on virtualization (VT-x, AMD-V) in the firmware, or nested virtualization for this VM, and `modprobe kvm`"
+                "enable virtualization (VT-x, AMD-V) in the firmware, or nested virtualization if this host is a VM, then run `modprobe kvm`"
             }
-            Self::NotOpened(_) => "add this user to the group kvm and log in again",
-            Self::NoFlag => "turn on nested virtualization for this VM",
+            Self::NotOpened(_) => "add this user to the kvm group and log in again",
+            Self::NoFlag => "enable nested virtualization for this host",
         }
     }
 }
@@ -43,9 +43,9 @@ impl NoKvm {
 impl std::fmt::Display for NoKvm {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::NoDevice => f.write_str("there is no /dev/kvm"),
-            Self::NotOpened(error) => write!(f, "/dev/kvm cannot be opened: {error}"),
-            Self::NoFlag => f.write_str("/dev/kvm is there, but /proc/cpuinfo shows neither vmx nor svm"),
+            Self::NoDevice => f.write_str("/dev/kvm does not exist"),
+            Self::NotOpened(error) => write!(f, "cannot open /dev/kvm: {error}"),
+            Self::NoFlag => f.write_str("/dev/kvm exists, but /proc/cpuinfo has no vmx or svm flag"),
         }
     }
 }
@@ -112,21 +112,21 @@ pub fn choose(wish: DriverChoice, there: Option<DriverName>, means: &Means) -> R
     let Err(no_kvm) = &means.kvm else { return Ok(plain(DriverName::Qemu)) };
     if means.root && means.nspawn {
         let why = format!(
-            "no KVM ({no_kvm}): machines in namespaces instead, minutes where emulation takes tens of minutes; --driver qemu emulates"
+            "KVM is not available ({no_kvm}): using nspawn containers, which start in minutes; pass --driver qemu for emulated VMs, which need tens of minutes"
         );
         return Ok(Choice { driver: DriverName::Machines, why: Some(why) });
     }
     let (no_machines, remedy) = if means.root {
         ("systemd-nspawn is not installed", tools::install_here("systemd-container", "systemd-container"))
     } else {
-        ("this user is not root", "run it as root".to_owned())
+        ("this user is not root", "run the command as root".to_owned())
     };
     Err(UpError::new(
         format!(
-            "neither virtual machines nor machines in namespaces can be had here: no KVM ({no_kvm}), and {no_machines}"
+            "cannot run VMs or nspawn containers on this host: KVM is not available ({no_kvm}), and {no_machines}"
         ),
         format!(
-            "for virtual machines: {}; for machines in namespaces: {remedy}; --driver qemu emulates a processor, which takes tens of minutes",
+            "for VMs, {}; for nspawn containers, {remedy}; or pass --driver qemu for emulated VMs, which need tens of minutes to start",
             no_kvm.remedy()
         ),
     ))
@@ -173,8 +173,8 @@ mod tests {
             choose(DriverChoice::Auto, None, &means(Err(NoKvm::NoFlag), true, true)).expect("a driver");
         assert_eq!(
             choice.why.expect("a reason"),
-            "no KVM (/dev/kvm is there, but /proc/cpuinfo shows neither vmx nor svm): machines in namespaces instead, \
-             minutes where emulation takes tens of minutes; --driver qemu emulates"
+            "KVM is not available (/dev/kvm exists, but /proc/cpuinfo has no vmx or svm flag): using nspawn containers, \
+             which start in minutes; pass --driver qemu for emulated VMs, which need tens of minutes"
         );
         let choice = choose(DriverChoice::Auto, None, &means(Ok(()), true, true)).expect("a driver");
         assert_eq!(choice, Choice { driver: DriverName::Qemu, why: None });
@@ -187,10 +187,10 @@ mod tests {
             choose(DriverChoice::Auto, None, &means(Err(denied), false, true))
                 .expect_err("no driver")
                 .to_string(),
-            "neither virtual machines nor machines in namespaces can be had here: no KVM (/dev/kvm cannot be opened: \
+            "cannot run VMs or nspawn containers on this host: KVM is not available (cannot open /dev/kvm: \
              Permission denied (os error 13)), and this user is not root\n  \
-             remedy: for virtual machines: add this user to the group kvm and log in again; for machines in namespaces: \
-             run it as root; --driver qemu emulates a processor, which takes tens of minutes"
+             remedy: for VMs, add this user to the kvm group and log in again; for nspawn containers, \
+             run the command as root; or pass --driver qemu for emulated VMs, which need tens of minutes to start"
         );
         let error = choose(DriverChoice::Auto, None, &means(Err(NoKvm::NoDevice), true, false))
             .expect_err("no driver");

@@ -73,7 +73,11 @@ impl UpFlags {
         }
         let result = super::up(&options);
         if self.prepare {
-            return show(result.map(|_| "prepared: no machine is powered on"), false, |_| exit::DONE);
+            return show(
+                result.map(|_| "prepared the disks and the network; no node was powered on"),
+                false,
+                |_| exit::DONE,
+            );
         }
         show(result, json, |result| result.exit_code())
     }
@@ -151,7 +155,7 @@ fn show<T: serde::Serialize + std::fmt::Display>(
             if json {
                 println!(
                     "{}",
-                    serde_json::to_string_pretty(&value).expect("results have only types that JSON knows")
+                    serde_json::to_string_pretty(&value).expect("a result is serializable as JSON")
                 );
             } else {
                 println!("{value}");

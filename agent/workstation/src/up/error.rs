@@ -10,13 +10,15 @@ use model::status::exit;
 pub enum UpError {
     #[error("{cause}\n  remedy: {remedy}")]
     Problem { cause: String, remedy: String },
-    /// The cluster file is wrong; the text names every mistake.
+    /// The cluster file is invalid; the text lists every error.
     #[error("{0}")]
     Cluster(String),
-    #[error("{0}\n  remedy: read the message above; `kindling down` removes what is half done")]
+    #[error(
+        "{0}\n  remedy: fix the error above and retry, or run `kindling down` to remove the partially created cluster"
+    )]
     Command(#[from] CommandError),
     #[error(
-        "interrupted before the machines were on\n  remedy: `kindling up` goes on, `kindling down` removes what is there"
+        "interrupted before the nodes were powered on\n  remedy: run `kindling up` to resume, or `kindling down` to remove the cluster"
     )]
     Interrupted,
 }
@@ -28,9 +30,11 @@ impl UpError {
 
     pub fn file(what: &str, path: &Path, error: &io::Error) -> Self {
         let remedy = match error.kind() {
-            io::ErrorKind::PermissionDenied => "run it as the user who started it (machines: root)",
+            io::ErrorKind::PermissionDenied => {
+                "run the command as the user who started the cluster (root for nspawn containers)"
+            }
             io::ErrorKind::StorageFull => {
-                "free space on that file system, or name another folder with --state"
+                "free up disk space on that file system, or pass a different directory with --state"
             }
             io::ErrorKind::NotFound => "check the path",
             _ => "check the path and the disk",

@@ -69,20 +69,23 @@ pub fn wait_until_it_listens(
         }
         if process::is_gone(state_folder, Owner::Forwarder) || Instant::now() >= deadline {
             return Err(UpError::new(
-                format!("nothing listens on {listen}: {}", process::tail(log, 3).join(" ")),
-                "read the message above; if the port is taken, choose another one with --port",
+                format!(
+                    "the API port forwarder is not listening on {listen}: {}",
+                    process::tail(log, 3).join(" ")
+                ),
+                "fix the error above; if the port is in use, pass a different port with --port",
             ));
         }
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
-/// Refuses a port on which another program listens, whose answers would be taken for the cluster's.
+/// Fails if another process listens on the port: its responses would be mistaken for the cluster's.
 pub fn port_is_free(listen: SocketAddr) -> Result<(), UpError> {
     TcpListener::bind(listen).map(drop).map_err(|error| {
         UpError::new(
             format!("cannot listen on {listen}: {error}"),
-            "end what listens there, or choose another port with --port",
+            "stop the process that is listening on that port, or pass a different port with --port",
         )
     })
 }

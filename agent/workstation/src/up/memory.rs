@@ -60,16 +60,16 @@ fn fitting(
     let Some(got) = EMULATED.into_iter().find(|levels| needed(*levels) <= host_mb) else {
         return Err(UpError::new(
             format!(
-                "{} emulated machines need at least {} MiB of memory, with their translated code, and this host has {host_mb}",
+                "not enough memory: {} emulated VMs need at least {} MiB, including QEMU's translation cache, but this host has {host_mb} MiB",
                 machines.len(),
                 needed(least)
             ),
-            "take fewer nodes, machines in namespaces (--driver machines, as root), or a size of your own by --memory",
+            "use fewer nodes, use nspawn containers (--driver machines, as root), or set the VM size with --memory",
         ));
     };
     let said = (got != best).then(|| {
         format!(
-            "this host has {host_mb} MiB of memory: emulated control planes get {} MiB instead of {}, workers {} instead of {}, and are slower",
+            "this host has only {host_mb} MiB of memory, so the emulated VMs will be slower: control plane nodes get {} MiB instead of {}, workers {} MiB instead of {}",
             got.0, best.0, got.1, best.1
         )
     });
@@ -112,8 +112,8 @@ mod tests {
             Ok((
                 vec![3072, 2048],
                 Some(
-                    "this host has 11263 MiB of memory: emulated control planes get 3072 MiB instead of 4096, workers 2048 \
-                     instead of 3072, and are slower"
+                    "this host has only 11263 MiB of memory, so the emulated VMs will be slower: control plane nodes get \
+                     3072 MiB instead of 4096, workers 2048 MiB instead of 3072"
                         .into()
                 )
             ))
@@ -121,8 +121,8 @@ mod tests {
         assert_eq!(sizes(&roles, Some(8192), |_| {}).expect("memory").0, [2048, 2048]);
         assert_eq!(
             sizes(&roles, Some(8191), |_| {}),
-            Err("2 emulated machines need at least 8192 MiB of memory, with their translated code, and this host has 8191\n  \
-                 remedy: take fewer nodes, machines in namespaces (--driver machines, as root), or a size of your own by --memory"
+            Err("not enough memory: 2 emulated VMs need at least 8192 MiB, including QEMU's translation cache, but this host has 8191 MiB\n  \
+                 remedy: use fewer nodes, use nspawn containers (--driver machines, as root), or set the VM size with --memory"
                 .into())
         );
     }

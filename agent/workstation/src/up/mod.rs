@@ -124,17 +124,17 @@ fn emulated_on(driver: DriverName) -> Option<u64> {
     emulates.then(|| host::memory::memory_mb().unwrap_or(u64::MAX))
 }
 
-/// Refuses to go on where the machines of the state folder differ from those that are wanted.
+/// Fails if the cluster in the state directory differs from the requested cluster.
 fn agree(state: &State, wanted: &UpPlan, options: &UpOptions) -> Result<(), UpError> {
     let difference = match options.port {
-        Some(port) if port != state.port => Some("the API has another port"),
+        Some(port) if port != state.port => Some("its API port differs from --port"),
         _ => state.plan.difference(wanted),
     };
     match difference {
         None => Ok(()),
         Some(difference) => Err(UpError::new(
-            format!("machines of {} are there already, and {difference}", wanted.cluster),
-            "`kindling up --restart` makes new ones, `kindling down` only removes the old ones",
+            format!("cluster {} already exists, but {difference}", wanted.cluster),
+            "run `kindling up --restart` to delete and recreate the cluster, or `kindling down` to delete it",
         )),
     }
 }
@@ -144,7 +144,9 @@ fn free_port(wanted: Option<u16>) -> Result<u16, UpError> {
     forward::port_is_free(listen)?;
     let port =
         TcpListener::bind(listen).and_then(|listener| listener.local_addr()).map(|address| address.port());
-    port.map_err(|error| UpError::new(format!("no free port on 127.0.0.1: {error}"), "name one with --port"))
+    port.map_err(|error| {
+        UpError::new(format!("cannot find a free port on 127.0.0.1: {error}"), "pass a port with --port")
+    })
 }
 
 /// A change of the power of single machines.
@@ -200,10 +202,10 @@ impl std::fmt::Display for Stopped {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let state = self.state.display();
         match (self.stopped, self.removed) {
-            (true, true) => write!(f, "stopped and removed: {state}"),
-            (false, true) => write!(f, "nothing was running; removed: {state}"),
-            (true, false) => write!(f, "stopped; disks and logs are in {state}"),
-            (false, false) => write!(f, "nothing to stop at {state}"),
+            (true, true) => write!(f, "stopped the cluster and removed {state}"),
+            (false, true) => write!(f, "the cluster was not running; removed {state}"),
+            (true, false) => write!(f, "stopped the cluster; its disks and logs are kept in {state}"),
+            (false, false) => write!(f, "nothing to stop: no running cluster in {state}"),
         }
     }
 }
@@ -238,7 +240,7 @@ fn stop(state_folder: &StateFolder) -> Result<bool, UpError> {
     if state_folder.read().is_some_and(|s| s.plan.driver == DriverName::Machines)
         && !nix::unistd::geteuid().is_root()
     {
-        return Err(UpError::new("machines in namespaces are stopped by root", "run it as root"));
+        return Err(UpError::new("stopping nspawn containers requires root", "run the command as root"));
     }
     let running = !process::find(state_folder, process::Owner::Any).is_empty();
     machines::cut_all(state_folder);

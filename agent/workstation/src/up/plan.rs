@@ -110,23 +110,26 @@ impl UpPlan {
     pub fn machine(&self, name: &str) -> Result<&Machine, UpError> {
         self.machines.iter().find(|m| m.name == name).ok_or_else(|| {
             UpError::new(
-                format!("the cluster has no machine `{name}`"),
+                format!("node `{name}` not found in the cluster file"),
                 suggest::choose(name, self.machines.iter().map(|m| m.name.as_str())),
             )
         })
     }
 
-    /// The first difference between this cluster and the one that is wanted, in words.
+    /// Describes the first difference between this cluster and the requested cluster.
     pub fn difference(&self, wanted: &Self) -> Option<&'static str> {
         let checks = [
-            (self.version == wanted.version, "they were made by another version of kindling"),
-            (self.driver == wanted.driver, "they run with the other driver"),
-            (self.image == wanted.image, "they boot from another image"),
-            (self.image_id == wanted.image_id, "the image was baked anew since they were made"),
-            (self.seeds_id == wanted.seeds_id, "the seeds were rendered anew since they were made"),
-            (self.machines == wanted.machines, "the nodes, their memory or their CPUs are other ones"),
-            (self.disk_gb == wanted.disk_gb, "their disks have another size"),
-            (self == wanted, "the cluster file was changed since they were made"),
+            (self.version == wanted.version, "it was created by a different version of kindling"),
+            (self.driver == wanted.driver, "it uses a different driver"),
+            (self.image == wanted.image, "it boots from a different image"),
+            (
+                self.image_id == wanted.image_id,
+                "the image has been baked again since the cluster was created",
+            ),
+            (self.seeds_id == wanted.seeds_id, "the seeds have changed since the cluster was created"),
+            (self.machines == wanted.machines, "it has different nodes, memory sizes or vCPU counts"),
+            (self.disk_gb == wanted.disk_gb, "it has a different disk size"),
+            (self == wanted, "the cluster file has changed since the cluster was created"),
         ];
         checks.into_iter().find(|(same, _)| !same).map(|(_, what)| what)
     }
@@ -155,18 +158,18 @@ fn api(cluster: &Cluster) -> Api {
     if let Some(vip) = cluster.endpoint.vip {
         return Api { address: vip, port: cluster.endpoint.port, name };
     }
-    let node = cluster.with_role(RoleName::ControlPlane).next().expect("a cluster has a control plane");
+    let node = cluster.with_role(RoleName::ControlPlane).next().expect("a cluster has a control plane node");
     Api { address: node.address.ip(), port: ports::API_SERVER, name }
 }
 
-/// The gateway's network. It exists on this machine only, so every node must be in it.
+/// The gateway's network. It exists only on this host, so every node must be in it.
 fn network(cluster: &Cluster) -> Result<Network, UpError> {
     let gateway = cluster.network.gateway;
     let subnets = cluster.nodes.iter().map(|n| n.address.subnet());
     let subnet = subnets.into_iter().find(|s| s.contains(&gateway)).ok_or_else(|| {
         UpError::new(
-            format!("the gateway {gateway} is in no node's subnet"),
-            "`kindling up` makes one network, that of the gateway: give the nodes addresses in it",
+            format!("the gateway {gateway} is not in the subnet of any node"),
+            "give the nodes addresses in the gateway's subnet; `kindling up` creates only that network",
         )
     })?;
     let outside: Vec<String> = cluster
@@ -179,8 +182,11 @@ fn network(cluster: &Cluster) -> Result<Network, UpError> {
         return Ok(Network { gateway, subnet });
     }
     Err(UpError::new(
-        format!("outside of {subnet}, the one network that `kindling up` makes: {}", outside.join(", ")),
-        "give the nodes addresses in one subnet, or try this cluster on real machines",
+        format!(
+            "these nodes are outside {subnet}, the only network that `kindling up` creates: {}",
+            outside.join(", ")
+        ),
+        "give all nodes addresses in one subnet, or deploy this cluster without `kindling up`",
     ))
 }
 
@@ -191,8 +197,8 @@ fn image(folder: &Path, driver: DriverName) -> Result<PathBuf, UpError> {
     };
     if !folder.join(probe).exists() {
         return Err(UpError::new(
-            format!("there is no baked image at {}: {probe} is missing", folder.display()),
-            "bake one with `make image`, or name the folder with --image",
+            format!("no baked image found in {}: {probe} is missing", folder.display()),
+            "bake the image with `make image`, or pass the image directory with --image",
         ));
     }
     let path = folder.join(name);
@@ -233,8 +239,8 @@ fn seeds_id(seeds: &Path, machines: &[Machine]) -> Result<String, UpError> {
 
 fn no_seeds(seeds: &Path, missing: &str) -> UpError {
     UpError::new(
-        format!("the seeds in {} cannot be read: {missing}", seeds.display()),
-        "make them with `kindling render`, and name the folder with --seeds",
+        format!("cannot read these seed files in {}: {missing}", seeds.display()),
+        "generate the seeds with `kindling render`, and pass their directory with --seeds",
     )
 }
 
@@ -288,7 +294,7 @@ mod tests {
         let plan = two();
         assert_eq!(
             plan.machine("wroker1").unwrap_err().to_string(),
-            "the cluster has no machine `wroker1`\n  remedy: did you mean `worker1`? choose one of cp1, worker1"
+            "node `wroker1` not found in the cluster file\n  remedy: did you mean `worker1`? choose one of cp1, worker1"
         );
     }
 }

@@ -80,10 +80,10 @@ pub fn start(state_folder: &StateFolder, owner: Owner<'_>, daemon: &Daemon) -> R
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(UpError::new(
             format!("`setsid {}` failed ({status})", daemon.args.first().map_or("", String::as_str)),
-            format!("read {}", daemon.stderr.display()),
+            format!("check the log {}", daemon.stderr.display()),
         )),
         Err(error) => {
-            Err(UpError::new(format!("cannot start setsid: {error}"), "install the package util-linux"))
+            Err(UpError::new(format!("cannot start setsid: {error}"), "install the util-linux package"))
         }
     }
 }
@@ -157,8 +157,8 @@ pub fn kill_all(state_folder: &StateFolder, owner: Owner<'_>) -> Result<bool, Up
         if Instant::now() >= deadline {
             let pids: Vec<String> = pids.iter().map(ToString::to_string).collect();
             return Err(UpError::new(
-                format!("these processes do not end: {}", pids.join(", ")),
-                "run it as the user who started them; `ps` shows what they are",
+                format!("timed out waiting for these processes to exit after SIGKILL: {}", pids.join(", ")),
+                "run the command as the user who started the processes; identify them with `ps`",
             ));
         }
         for pid in pids {

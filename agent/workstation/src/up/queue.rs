@@ -34,9 +34,11 @@ impl Queue<'_> {
         let Some(on) = (self.power_on)(&turn)? else { return Ok(()) };
         self.turns.taken(now);
         let why = match because {
-            Because::Rested => "what came before is at rest",
-            Because::Settling => "what came before is Ready, and not at rest for too long",
-            Because::RetryPolicy => "what came before is not Ready for too long, and may wait for it",
+            Because::Rested => "the earlier nodes and their pods are Ready",
+            Because::Settling => "the earlier nodes are Ready; timed out waiting for their pods",
+            Because::RetryPolicy => {
+                "timed out waiting for the earlier nodes to become Ready; they may depend on this group"
+            }
         };
         screen.say(&format!("[{:6.1} s] powered on: {} ({why})", now.as_secs_f64(), turn.names.join(", ")));
         for node in on {

@@ -104,10 +104,12 @@ impl NodeResult {
             return format!("{}: FAILED{times} at {}: {}", self.machine.name, reason.step, reason.cause);
         }
         let what = match progress.phase {
-            Phase::Waiting => "not powered on yet: others come first".to_owned(),
-            _ if !self.is_on => "the machine is off: it ended by itself, or was stopped".to_owned(),
-            Phase::Booting => "nothing was heard from its agent yet".to_owned(),
-            Phase::Done => "its agent is done, but the API does not show it Ready".to_owned(),
+            Phase::Waiting => "not powered on yet: waiting for the earlier nodes".to_owned(),
+            _ if !self.is_on => "powered off: the VM or container exited or was stopped".to_owned(),
+            Phase::Booting => "no console output from the agent yet".to_owned(),
+            Phase::Done => {
+                "the agent has finished, but the API server does not report the Node as Ready".to_owned()
+            }
             Phase::Working | Phase::Failed => {
                 format!("at step {} of {}: {}", progress.step, progress.total, progress.doing)
             }
@@ -176,11 +178,11 @@ impl UpResult {
             let cells = self.nodes.iter().map(|n| value(n).map_or("-".to_owned(), |s| format!("{s:.1}")));
             rows.push(std::iter::once(title.to_owned()).chain(cells).collect());
         };
-        row("power-on to the agent", &|n| n.progress.agent_started);
+        row("power-on to agent start", &|n| n.progress.agent_started);
         for id in ids {
             row(&format!("  {id}"), &|n| n.progress.steps.iter().find(|s| s.id == id).map(|s| s.seconds));
         }
-        row("power-on to the agent's end", &|n| n.progress.agent_done);
+        row("power-on to agent finish", &|n| n.progress.agent_done);
         row("power-on to Ready", &|n| n.ready_after);
         table(rows, 1)
     }
@@ -208,18 +210,21 @@ impl UpResult {
         match self.verdict {
             Verdict::Ready => {
                 writeln!(f, "{cluster} is up after {seconds:.0} s.")?;
-                writeln!(f, "  use it:  kubectl --kubeconfig {} get nodes", self.kubeconfig.display())
+                writeln!(f, "  to connect: kubectl --kubeconfig {} get nodes", self.kubeconfig.display())
             }
             Verdict::Failed => {
-                writeln!(f, "{cluster} is not up: a node failed. The machines go on running.")
+                writeln!(f, "{cluster} is not up: a node failed. The nodes are left running.")
             }
             Verdict::TimedOut => {
-                writeln!(f, "{cluster} is not up after {seconds:.0} s. The machines go on running.")?;
-                writeln!(f, "  wait on: kindling up with a longer --timeout")
+                writeln!(
+                    f,
+                    "{cluster} is not up: timed out after {seconds:.0} s. The nodes are left running."
+                )?;
+                writeln!(f, "  to keep waiting: run `kindling up` again with a longer --timeout")
             }
             Verdict::Interrupted => {
-                writeln!(f, "Interrupted. The machines go on running.")?;
-                writeln!(f, "  wait on: the same `kindling up` again")
+                writeln!(f, "Interrupted. The nodes are left running.")?;
+                writeln!(f, "  to keep waiting: run the same `kindling up` command again")
             }
         }
     }
@@ -235,7 +240,7 @@ impl fmt::Display for UpResult {
             self.write_not_ready(f, node)?;
         }
         if let (Some(error), Verdict::Failed | Verdict::TimedOut) = (&self.api_error, self.verdict) {
-            writeln!(f, "the API did not answer: {error}")?;
+            writeln!(f, "the last request to the API server failed: {error}")?;
         } else if let (Some(error), Verdict::TimedOut, true) =
             (&self.dns_error, self.verdict, self.nodes.iter().all(|n| n.ready))
         {
@@ -252,13 +257,13 @@ impl fmt::Display for UpResult {
         if !off.is_empty() {
             writeln!(
                 f,
-                "  not powered on yet: {}; the same `kindling up` goes on with them",
+                "  not powered on yet: {}; run the same `kindling up` command again to start them",
                 off.join(", ")
             )?;
         }
-        // The program as it was called, which need not be in the PATH.
+        // The binary as it was invoked, because it may not be in the PATH.
         let program = std::env::args().next().unwrap_or_else(|| "kindling".into());
-        write!(f, "  stop it: {program} down --state {}", self.state.display())
+        write!(f, "  to remove: {program} down --state {}", self.state.display())
     }
 }
 

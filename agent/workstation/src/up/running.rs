@@ -48,7 +48,7 @@ impl Running {
         let program = match program {
             Some(program) => program,
             None => std::env::current_exe()
-                .map_err(|error| UpError::file("find", Path::new("this program"), &error))?,
+                .map_err(|error| UpError::file("find", Path::new("the kindling binary"), &error))?,
         };
         let driver: Box<dyn Driver> = match state.plan.driver {
             DriverName::Machines => Box::new(Machines::new(state_folder.clone(), state.clone(), program)),
@@ -60,7 +60,10 @@ impl Running {
     /// The cluster of a state folder that `up` made. `program`: as in [`super::UpOptions`].
     pub fn open(state: &Path, program: Option<PathBuf>) -> Result<Self, UpError> {
         let nothing = || {
-            UpError::new(format!("nothing was started in {}", state.display()), "start it with `kindling up`")
+            UpError::new(
+                format!("no cluster found in the state directory {}", state.display()),
+                "start the cluster with `kindling up`",
+            )
         };
         let state_folder = StateFolder::open(state)?.ok_or_else(nothing)?;
         let state = state_folder.read().ok_or_else(nothing)?;
@@ -125,7 +128,10 @@ impl Running {
         let machine = self.state.plan.machine(name)?;
         let _lock = self.state_folder.lock()?;
         if self.driver.is_on(machine) {
-            return Err(UpError::new(format!("{name} is on"), format!("`kindling power off {name}` first")));
+            return Err(UpError::new(
+                format!("cannot replace the disk of {name}: the node is powered on"),
+                format!("run `kindling power off {name}` first"),
+            ));
         }
         let folder = self.state_folder.node(name);
         match std::fs::remove_dir_all(&folder) {
@@ -173,12 +179,12 @@ impl Running {
         self.state_folder.write(&self.state)?;
         let on: Vec<&Machine> = plan.machines.iter().filter(|m| self.driver.is_on(m)).collect();
         if options.power_cycle {
-            screen.say(&format!("power cut: {}", list(&on)));
+            screen.say(&format!("cutting power to {}", list(&on)));
             self.power_off_all(&on)?;
         }
         let off: Vec<&Machine> = plan.machines.iter().filter(|m| !self.driver.is_on(m)).collect();
         if off.is_empty() {
-            screen.say(&format!("{} is up already: {}", plan.cluster, list(&on)));
+            screen.say(&format!("{} is already running: {}", plan.cluster, list(&on)));
         } else {
             self.check_image()?;
             screen.say(&format!("{}: {} ({})", plan.cluster, list(&off), self.driver.describe()));
@@ -191,7 +197,7 @@ impl Running {
             if self.in_turn() && !options.at_once { self.first_group(&off) } else { (off, Turns::default()) };
         if !turns.is_empty() {
             screen.say(&format!(
-                "{} processors are too few for all at once: powered on in turn, each when those before it are at rest: {}",
+                "this host has too few CPUs ({}) to boot all VMs at once; powering them on in this order, each group after the earlier nodes and their pods are Ready: {}",
                 tools::processors(),
                 now.iter().map(|m| m.name.as_str()).chain(turns.names()).collect::<Vec<_>>().join(", ")
             ));
@@ -208,15 +214,15 @@ impl Running {
         })
     }
 
-    /// Refuses an image that is not the one over which the machines' disks are laid.
+    /// Fails if the image is no longer the backing image of the nodes' disks.
     fn check_image(&self) -> Result<(), UpError> {
         let plan = &self.state.plan;
         if image_id(&plan.image)? == plan.image_id {
             return Ok(());
         }
         Err(UpError::new(
-            format!("{} was baked anew since the machines were made", plan.image.display()),
-            "`kindling up --restart` makes new machines",
+            format!("the image {} has been baked again since the nodes were created", plan.image.display()),
+            "run `kindling up --restart` to delete and recreate the nodes",
         ))
     }
 
@@ -323,5 +329,5 @@ impl Running {
 
 fn list(machines: &[&Machine]) -> String {
     let names: Vec<&str> = machines.iter().map(|m| m.name.as_str()).collect();
-    if names.is_empty() { "no machine".into() } else { names.join(", ") }
+    if names.is_empty() { "no nodes".into() } else { names.join(", ") }
 }

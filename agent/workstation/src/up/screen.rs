@@ -93,14 +93,17 @@ fn describe(node: &Watched, width: usize) -> String {
         _ => format!("{}/{}", progress.step, progress.total),
     };
     let doing = if node.ended {
-        "the machine is off".to_owned()
+        "powered off".to_owned()
+    } else if progress.phase == Phase::Booting {
+        // `doing` is "boots" here, a released JSON value.
+        "booting".to_owned()
     } else if progress.phase != Phase::Done || !node.machine.is_kubernetes_node() {
         progress.doing.clone()
     } else {
         match &node.api {
             Some(api) if api.ready => "done, Ready".to_owned(),
-            Some(_) => "done; the API shows it not Ready yet".to_owned(),
-            None => "done; the API does not show it yet".to_owned(),
+            Some(_) => "done; the Node is not Ready yet".to_owned(),
+            None => "done; waiting for the Node to appear in the API".to_owned(),
         }
     };
     format!("{:width$}  {step:>5}  {doing}", node.machine.name)

@@ -58,16 +58,16 @@ impl StateFolder {
         };
         if !root.join(MARK).exists() {
             return Err(UpError::new(
-                format!("{} is not a state folder of `kindling up`", root.display()),
-                "name a folder that is not there yet, or the one that `kindling up` made",
+                format!("{} is not a `kindling up` state directory", root.display()),
+                "pass --state with a directory that does not exist yet, or with the directory that `kindling up` created",
             ));
         }
         Ok(Some(Self { root }))
     }
 
-    /// Opens a state folder, or makes it: 0700, as the machines' disks and seeds are in it.
+    /// Opens or creates a state directory. Its mode is 0700, because it holds the nodes' disks and seeds.
     pub fn make(path: &Path) -> Result<Self, UpError> {
-        let failed = |error: std::io::Error| UpError::file("make", path, &error);
+        let failed = |error: std::io::Error| UpError::file("create", path, &error);
         let empty = fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none());
         if !path.exists() || empty {
             DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed)?;
@@ -80,9 +80,9 @@ impl StateFolder {
         if let Some(bad) = text.chars().find(|c| matches!(c, ',' | ':' | '\\' | '"' | '\n' | '\u{fffd}')) {
             return Err(UpError::new(
                 format!(
-                    "the state folder's path {text} has {bad:?} in it, which QEMU and mount use for something else"
+                    "the state directory path {text} contains {bad:?}, which is not allowed in QEMU and mount options"
                 ),
-                "name another folder with --state",
+                "pass a different directory with --state",
             ));
         }
         Ok(state_folder)
@@ -123,8 +123,8 @@ impl StateFolder {
     pub fn lock(&self) -> Result<Lock, UpError> {
         self.try_lock()?.ok_or_else(|| {
             UpError::new(
-                format!("another kindling is starting or stopping the machines of {}", self.root.display()),
-                "wait until it has ended",
+                format!("the state directory {} is locked: another kindling process is starting or stopping its nodes", self.root.display()),
+                "wait for that process to finish, then retry",
             )
         })
     }
@@ -135,7 +135,7 @@ impl StateFolder {
     }
 
     pub fn write(&self, state: &State) -> Result<(), UpError> {
-        let text = serde_json::to_string_pretty(state).expect("a state has only types that JSON knows");
+        let text = serde_json::to_string_pretty(state).expect("the state is serializable as JSON");
         self.write_file(&self.root.join(STATE), text.as_bytes())
     }
 
@@ -152,13 +152,13 @@ impl StateFolder {
             .recursive(true)
             .mode(0o700)
             .create(path)
-            .map_err(|error| UpError::file("make", path, &error))
+            .map_err(|error| UpError::file("create", path, &error))
     }
 
     pub fn note_power_on(&self, name: &str) -> Result<(), UpError> {
         let console = fs::metadata(self.console(name)).map_or(0, |m| m.len());
         let note = PowerOn { at: wall_clock().as_secs_f64(), console };
-        let text = serde_json::to_string(&note).expect("a note has only numbers");
+        let text = serde_json::to_string(&note).expect("a power-on record is serializable as JSON");
         self.write_file(&self.node(name).join("power-on.json"), text.as_bytes())
     }
 

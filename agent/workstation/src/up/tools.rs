@@ -41,12 +41,12 @@ fn os_release() -> String {
 fn missing_tools(missing: &[Tool], os_release: &str) -> UpError {
     let names: Vec<&str> = missing.iter().map(|tool| tool.program).collect();
     UpError::new(
-        format!("not installed: {}", names.join(", ")),
+        format!("required tools are not installed: {}", names.join(", ")),
         install(&missing.iter().map(|t| (t.deb, t.rpm)).collect::<Vec<_>>(), os_release),
     )
 }
 
-/// The command that installs packages (named for Debian and for Fedora) on the distribution of `os_release`.
+/// The remedy that installs `packages` (Debian and Fedora names) on the distribution in `os_release`.
 fn install(packages: &[(&str, &str)], os_release: &str) -> String {
     let is_rpm = os_release
         .lines()
@@ -56,7 +56,7 @@ fn install(packages: &[(&str, &str)], os_release: &str) -> String {
     names.sort_unstable();
     names.dedup();
     let command = if is_rpm { "dnf install" } else { "apt-get install" };
-    format!("{command} {}", names.join(" "))
+    format!("run `{command} {}`", names.join(" "))
 }
 
 /// The remedy for a package that is missing or too old on this host.
@@ -94,11 +94,11 @@ mod tests {
     fn all_missing_programs_are_named_with_one_command() {
         assert_eq!(
             missing_tools(&[QEMU, IMG], "ID=debian\n").to_string(),
-            "not installed: qemu-system-x86_64, qemu-img\n  remedy: apt-get install qemu-system-x86 qemu-utils"
+            "required tools are not installed: qemu-system-x86_64, qemu-img\n  remedy: run `apt-get install qemu-system-x86 qemu-utils`"
         );
         assert_eq!(
             missing_tools(&[QEMU, IMG], "ID=\"centos\"\nID_LIKE=\"rhel fedora\"\n").to_string(),
-            "not installed: qemu-system-x86_64, qemu-img\n  remedy: dnf install qemu-img qemu-system-x86-core"
+            "required tools are not installed: qemu-system-x86_64, qemu-img\n  remedy: run `dnf install qemu-img qemu-system-x86-core`"
         );
     }
 }

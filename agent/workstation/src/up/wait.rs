@@ -111,8 +111,8 @@ struct Shown {
 
 impl Shown {
     fn new() -> Self {
-        // Nothing is up before the API has answered.
-        let dns_error = Some("the API has not answered yet".to_owned());
+        // The cluster is not up until the API server has responded.
+        let dns_error = Some("the API server has not responded yet".to_owned());
         Self { api_error: None, dns_error, unsettled: None }
     }
 
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn a_cluster_is_up_when_its_names_are_resolved_and_not_before() {
         let looping = Dns::Unavailable("CrashLoopBackOff".into());
-        assert_eq!(waited(&[]), (Verdict::TimedOut, Some("the API has not answered yet".into())));
+        assert_eq!(waited(&[]), (Verdict::TimedOut, Some("the API server has not responded yet".into())));
         assert_eq!(
             waited(std::slice::from_ref(&looping)),
             (Verdict::TimedOut, Some("CrashLoopBackOff".into()))

@@ -50,11 +50,11 @@ impl Watched {
         }
     }
 
-    /// A machine whose turn comes later.
+    /// A node that is powered on later.
     pub fn waiting(state_folder: &StateFolder, machine: &Machine) -> Self {
         let progress = Progress {
             phase: Phase::Waiting,
-            doing: "is powered on when those before it are at rest".into(),
+            doing: "waiting to power on until the earlier nodes and their pods are Ready".into(),
             ..Progress::default()
         };
         Self { progress, ..Self::new(state_folder, machine) }

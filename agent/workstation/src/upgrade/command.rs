@@ -111,8 +111,8 @@ impl Options {
     fn begin(&self, session: &Session<'_>, cluster: Option<&Cluster>) -> Result<u8, StepError> {
         let Some(source) = &self.source else {
             return Err(StepError::permanent(
-                "no image is named",
-                "kindling upgrade SOURCE, see `kindling upgrade --help`",
+                "no image source specified",
+                "run `kindling upgrade SOURCE`; see `kindling upgrade --help`",
             ));
         };
         let image = inspect(source, self.sums.as_deref())?;
@@ -132,7 +132,7 @@ impl Options {
             return Ok(exit::CONFIG);
         }
         if self.plan || !(self.yes || confirm()) {
-            session.say("nothing was done");
+            session.say("nothing was changed");
             return Ok(if self.plan { exit::DONE } else { exit::USAGE });
         }
         cri_socket::annotate_nodes(kube).map_err(refused)?;

@@ -18,14 +18,13 @@ pub fn describe(before: &Before<'_>, image: &Image, workers: usize) -> String {
         names.collect::<Vec<_>>().join(", ")
     };
     let from = from(before);
-    let mut lines = vec![format!("to image {}", image.version)];
+    let mut lines = vec![format!("upgrade to image {}", image.version)];
     if from != Some(image.kubernetes) {
         let from = from.map_or_else(|| "an unknown version".to_owned(), |from| from.to_string());
         lines.push(format!("Kubernetes {from} to {}", image.kubernetes));
     }
     lines.push(
-        "1. every machine fetches the image, those with etcd one after the other; nothing else changes"
-            .into(),
+        "1. download the image on every node (etcd members one at a time); nothing else changes yet".into(),
     );
     let (planes, others) = (names(RoleName::ControlPlane), names(RoleName::Worker));
     let machines = machines(before);
@@ -33,23 +32,23 @@ pub fn describe(before: &Before<'_>, image: &Image, workers: usize) -> String {
         let names: Vec<&str> =
             machines.iter().filter(|(_, it)| it.role == role).map(|(name, _)| &**name).collect();
         (!names.is_empty())
-            .then(|| format!("   {what} start with it, one after the other: {}", names.join(", ")))
+            .then(|| format!("   reboot {what} into the new image, one at a time: {}", names.join(", ")))
     };
     lines.extend(boot(RoleName::LoadBalancer, "the load balancers"));
     if let Some(tag) = etcd(before, image) {
-        lines.push(format!("   etcd's members go to {tag} or later, one after the other: etcd wants it before its next version"));
+        lines.push(format!("   upgrade the etcd members to {tag} or later, one at a time: etcd requires this before its next minor version"));
     }
-    lines.extend(boot(RoleName::Etcd, "the machines of the external etcd"));
+    lines.extend(boot(RoleName::Etcd, "the external etcd nodes"));
     if !planes.is_empty() {
         if from != Some(image.kubernetes) {
             lines.push(format!(
-                "2. the new kubeadm upgrades the control planes, one after the other: {planes}"
+                "2. upgrade the control plane nodes with the new kubeadm, one at a time: {planes}"
             ));
         }
-        lines.push(format!("3. they start with the new image, one after the other: {planes}"));
+        lines.push(format!("3. reboot the control plane nodes into the new image, one at a time: {planes}"));
     }
     if !others.is_empty() {
-        lines.push(format!("4. then the workers, zone by zone and {workers} at a time: {others}"));
+        lines.push(format!("4. upgrade the workers, zone by zone and {workers} at a time: {others}"));
     }
     let is_plane = |member: &&NodeStatus| member.role == RoleName::ControlPlane;
     let planes = members.iter().filter(is_plane).count();
@@ -58,7 +57,7 @@ pub fn describe(before: &Before<'_>, image: &Image, workers: usize) -> String {
     let patches = usize::from(etcd(before, image).is_some());
     let minutes = planes * (3 + 4 * changes + patches) + machines.len() * 2 + rounds * (2 + changes);
     lines.push(format!(
-        "it takes some {minutes} minutes where machines have two processors, and as long as pods need to leave"
+        "estimated duration: about {minutes} minutes on nodes with two CPUs, plus the time to drain the nodes"
     ));
     lines.join("\n")
 }

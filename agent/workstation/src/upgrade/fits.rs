@@ -29,7 +29,10 @@ pub fn flags(kept: &ClusterConfiguration, from: KubernetesVersion, to: Kubernete
             }
             found.push((
                 format!("{component} has the flag {}: {}", now.flag, now.message),
-                format!("{}; `kubectl -n kube-system edit configmap kubeadm-config` changes it", now.remedy),
+                format!(
+                    "{}; to change the flag, run `kubectl -n kube-system edit configmap kubeadm-config`",
+                    now.remedy
+                ),
             ));
         }
     }
@@ -47,8 +50,8 @@ pub fn kubelet_gates(kept: &ConfigMap, from: KubernetesVersion, to: KubernetesVe
     let text = kept.data.get("kubelet").map_or("", String::as_str);
     let Ok(Kubelet { feature_gates }) = yaml::read(text) else {
         return vec![(
-            "the ConfigMap kubelet-config has no KubeletConfiguration that can be read".to_owned(),
-            "`kubectl -n kube-system edit configmap kubelet-config`: what is under `kubelet` must be YAML"
+            "cannot parse the KubeletConfiguration in the kubelet-config ConfigMap".to_owned(),
+            "run `kubectl -n kube-system edit configmap kubelet-config` and fix the YAML under `kubelet`"
                 .to_owned(),
         )];
     };
@@ -59,9 +62,8 @@ pub fn kubelet_gates(kept: &ConfigMap, from: KubernetesVersion, to: KubernetesVe
             told.into_iter().find(|(.., stops)| *stops)
         };
         if let Some((message, ..)) = stops(to).filter(|_| stops(from).is_none()) {
-            let remedy =
-                "take it out of `featureGates`: `kubectl -n kube-system edit configmap kubelet-config`";
-            found.push((format!("the kubelets: {message}"), remedy.to_owned()));
+            let remedy = "remove the feature gate from `featureGates` with `kubectl -n kube-system edit configmap kubelet-config`";
+            found.push((format!("kubelet configuration: {message}"), remedy.to_owned()));
         }
     }
     found
@@ -83,7 +85,7 @@ pub fn removed_apis(metrics: &str, from: KubernetesVersion, to: KubernetesVersio
             let group = Some(label("group")?).filter(|group| !group.is_empty());
             let (version, resource) = (label("version")?, label("resource")?);
             let name = group.map_or_else(|| version.to_owned(), |group| format!("{group}/{version}"));
-            ((from.minor + 1)..=to.minor).contains(&minor).then(|| format!("{resource} of {name}"))
+            ((from.minor + 1)..=to.minor).contains(&minor).then(|| format!("{resource} in {name}"))
         })
         .collect();
     found.into_iter().collect()
@@ -129,7 +131,7 @@ mod tests {
         assert!(found.len() == 1 && found[0].0.contains(gone), "{found:?}");
         assert_eq!(kubelet_gates(&config, from, from), Refusals::new());
         let torn = config_map("kubelet", "featureGates: {");
-        assert!(kubelet_gates(&torn, from, to)[0].0.contains("can be read"));
+        assert!(kubelet_gates(&torn, from, to)[0].0.contains("cannot parse the KubeletConfiguration"));
     }
 
     #[test]
@@ -141,6 +143,6 @@ apiserver_requested_deprecated_apis{group="flowcontrol.apiserver.k8s.io",removed
 apiserver_requested_deprecated_apis{group="batch",removed_release="1.38",resource="cronjobs",subresource="",version="v1beta1"} 1
 "#;
         let found = removed_apis(METRICS, version("v1.36.3"), version("v1.37.2"));
-        assert_eq!(found, ["flowschemas of flowcontrol.apiserver.k8s.io/v1alpha1"]);
+        assert_eq!(found, ["flowschemas in flowcontrol.apiserver.k8s.io/v1alpha1"]);
     }
 }

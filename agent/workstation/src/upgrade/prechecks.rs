@@ -13,39 +13,40 @@ pub fn refusals(before: &Before<'_>, image: &Image) -> Refusals {
     let mut found = Refusals::new();
     if let Some(last) = before.last.filter(|last| last.phase == Phase::Running) {
         found.push((
-            format!("an upgrade to {} is under way", last.upgrade_spec.plan.image),
-            "`kindling upgrade status` shows it; `kindling upgrade abort` ends it".to_owned(),
+            format!("an upgrade to {} is already in progress", last.upgrade_spec.plan.image),
+            "check its progress with `kindling upgrade status`, or cancel it with `kindling upgrade abort`"
+                .to_owned(),
         ));
     }
     let planes = before.nodes.iter().filter(|node| node.is_control_plane()).count();
     if planes == 2 {
         found.push((
-            "the cluster has two control planes: etcd stops while one of them restarts".into(),
-            "add a third one first".to_owned(),
+            "the cluster has two control plane nodes: etcd loses quorum while either node restarts".into(),
+            "add a third control plane node first".to_owned(),
         ));
     }
     for node in before.nodes.iter().filter(|node| !node.is_ready()) {
         found.push((
             format!("{} is not Ready", node.name()),
-            "`kindling status --cluster` says why; or remove its Node".to_owned(),
+            "run `kindling status --cluster` to find the cause, or delete the Node".to_owned(),
         ));
     }
     match from(before).zip(newest(before)) {
         None => found.push((
-            "the ConfigMap kubeadm-config names no version of Kubernetes".into(),
-            "`kindling status --cluster` says how to make it again".to_owned(),
+            "the kubeadm-config ConfigMap does not specify a Kubernetes version".into(),
+            "run `kindling status --cluster` for instructions to recreate the ConfigMap".to_owned(),
         )),
         Some((_, newest)) if image.kubernetes < newest => found.push((
             format!(
-                "the cluster is of {newest}, the image of {}: Kubernetes has no way back",
+                "the cluster runs {newest}, but the image contains {}: Kubernetes does not support downgrades",
                 image.kubernetes
             ),
-            "bake an image of this version or the next one; `kindling restore` brings an old state back"
+            "bake an image with the cluster's Kubernetes version or the next version; to return to an earlier state, restore a snapshot with `kindling restore`"
                 .to_owned(),
         )),
         Some((from, _)) if image.kubernetes.minor > from.minor + 1 => found.push((
-            format!("from {from} to {} a minor version would be left out", image.kubernetes),
-            "upgrade to each minor version in between".to_owned(),
+            format!("upgrading from {from} to {} would skip a minor version", image.kubernetes),
+            "upgrade one minor version at a time".to_owned(),
         )),
         Some((from, _)) => {
             if let Some(kept) = &before.kubeadm {

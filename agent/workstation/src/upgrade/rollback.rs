@@ -21,8 +21,12 @@ pub fn plan_rollback(
         |member: &&NodeStatus| upgrade_state.phase == Phase::Running && member.assignment(plan).is_some();
     if let Some(busy) = members.iter().find(is_busy) {
         return Err(StepError::permanent(
-            format!("{} is still at it: {}", busy.name, busy.state(&upgrade_state.upgrade_spec)),
-            "`kindling upgrade pause`, and when it is done `kindling upgrade rollback`",
+            format!(
+                "{} still has a task in progress: {}",
+                busy.name,
+                busy.state(&upgrade_state.upgrade_spec)
+            ),
+            "run `kindling upgrade pause`, wait for the task to finish, then run `kindling upgrade rollback`",
         ));
     }
     // A task that failed partway may have left partial changes.
@@ -36,13 +40,13 @@ pub fn plan_rollback(
     if let Some(why) = rollback_blocker(plan, members) {
         return Err(StepError::permanent(
             why,
-            "`kindling upgrade resume` goes on; what the cluster had before is in the snapshots that its members of etcd took: `kindling restore`",
+            "continue the upgrade with `kindling upgrade resume`, or restore a pre-upgrade etcd snapshot with `kindling restore`",
         ));
     }
     let Some(image) = plan.before.clone() else {
         return Err(StepError::permanent(
-            "the nodes had several images before",
-            "`kindling upgrade SOURCE` brings all to one",
+            "cannot roll back: the nodes ran different images before the upgrade",
+            "run `kindling upgrade SOURCE` to move all nodes to the same image",
         ));
     };
     let plan = Plan {
@@ -72,11 +76,11 @@ fn rollback_blocker(plan: &Plan, members: &[NodeStatus]) -> Option<String> {
     };
     if all(RoleName::ControlPlane, &|member| member.has_new_api(plan)) {
         return Some(format!(
-            "all control planes are of {} already, and Kubernetes has no way back then",
+            "cannot roll back: all control plane nodes already run {}, and Kubernetes does not support a downgrade after that",
             plan.kubernetes
         ));
     }
     let changes_etcd = etcd_minor(plan.from) != etcd_minor(plan.kubernetes);
     (changes_etcd && all(RoleName::Etcd, &|member| member.has(plan)))
-        .then(|| format!("all members of etcd are of {} already, and etcd has no way back then", plan.image))
+        .then(|| format!("cannot roll back: all etcd members already run image {}, and etcd cannot be downgraded after that", plan.image))
 }

@@ -21,7 +21,7 @@ pub fn serve(folder: &Path, mut files: Vec<String>, node: IpAddr) -> Result<Stri
     let failed = |error: io::Error| {
         StepError::transient(
             format!("cannot serve {}: {error}", folder.display()),
-            "put the folder on a web server, and give its URL",
+            "publish the directory on a web server, and pass its URL",
         )
     };
     // Connecting a UDP socket sends no packet. It only makes the kernel choose the source address.
@@ -30,8 +30,8 @@ pub fn serve(folder: &Path, mut files: Vec<String>, node: IpAddr) -> Result<Stri
     let address = socket.local_addr().map_err(failed)?.ip();
     if address.is_loopback() {
         return Err(StepError::permanent(
-            "this machine reaches the cluster by a forwarded port, and the nodes do not reach it",
-            "put the folder on a web server that the nodes reach, and give its URL",
+            "the nodes cannot download the image from this workstation, which connects to the cluster through a forwarded port",
+            "publish the directory on a web server that the nodes can reach, and pass its URL",
         ));
     }
     let listener = TcpListener::bind(SocketAddr::new(address, 0)).map_err(failed)?;

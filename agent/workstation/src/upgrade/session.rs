@@ -38,10 +38,12 @@ impl Session<'_> {
         };
         let node = nodes.iter().find_map(Node::address);
         let node = node.ok_or_else(|| {
-            StepError::permanent("no Node has an address", "see `kubectl get nodes -o wide`")
+            StepError::permanent("no Node has an internal IPv4 address", "check `kubectl get nodes -o wide`")
         })?;
         let url = serve::serve(path, files.clone(), node.into())?;
-        self.say(&format!("the nodes fetch it from here ({url}): leave this running until all have it"));
+        self.say(&format!(
+            "serving the image at {url}: keep this command running until all nodes have downloaded it"
+        ));
         Ok(url)
     }
 
@@ -55,7 +57,10 @@ impl Session<'_> {
 
     pub fn upgrade_state(&self) -> Result<UpgradeState, StepError> {
         read(self.kube).map_err(refused)?.ok_or_else(|| {
-            StepError::permanent("there is no upgrade", "`kindling upgrade SOURCE` begins one")
+            StepError::permanent(
+                "no upgrade found in the cluster",
+                "start an upgrade with `kindling upgrade SOURCE`",
+            )
         })
     }
 
@@ -83,10 +88,10 @@ impl Session<'_> {
             inspect(&plan.source.url, sums).map_err(|error| {
                 StepError::permanent(
                     format!(
-                        "{} has to fetch the image, which is no longer where it was: {error}",
+                        "{} must download the image, which is no longer available at its original location: {error}",
                         member.name
                     ),
-                    "name its folder or URL again: `kindling upgrade resume SOURCE`",
+                    "pass the image directory or URL again: `kindling upgrade resume SOURCE`",
                 )
             })?;
         }
@@ -107,15 +112,15 @@ impl Session<'_> {
         let Some(upgrade_spec) = plan_rollback(&upgrade_state, &members, OffsetDateTime::now_utc())? else {
             return self.change(DesiredState::Abort);
         };
-        self.say(&format!("back to image {}", upgrade_spec.plan.image));
+        self.say(&format!("roll back to image {}", upgrade_spec.plan.image));
         if upgrade_spec.plan.downgrades_kubernetes() {
             self.say(&format!(
-                "and from Kubernetes {} to {}",
+                "downgrade Kubernetes from {} to {}",
                 upgrade_spec.plan.from, upgrade_spec.plan.kubernetes
             ));
         }
         if !(yes || confirm()) {
-            self.say("nothing was done");
+            self.say("nothing was changed");
             return Ok(exit::USAGE);
         }
         write(self.kube, &upgrade_spec).map_err(unconfirmed)?;
@@ -128,7 +133,7 @@ impl Session<'_> {
         if self.json {
             println!("{}", watch::status(&upgrade_state, &states));
         } else {
-            println!("to {}: {}", upgrade_state.upgrade_spec.plan.image, summary(&upgrade_state));
+            println!("upgrade to {}: {}", upgrade_state.upgrade_spec.plan.image, summary(&upgrade_state));
             for (name, state) in &states {
                 println!("  {name}: {}", plain(state));
             }
@@ -149,7 +154,7 @@ pub fn unconfirmed(error: KubeError) -> StepError {
     match error {
         KubeError::Unreachable { .. } => StepError::transient(
             error.to_string(),
-            "the cluster may have got it all the same: `kindling upgrade status` says so, when the API answers again",
+            "check `kindling upgrade status` when the API server responds again: the change may have been applied anyway",
         ),
         _ => refused(error),
     }
@@ -158,10 +163,12 @@ pub fn unconfirmed(error: KubeError) -> StepError {
 /// Prompts the operator for confirmation. Returns `false` if standard input is not a terminal.
 pub fn confirm() -> bool {
     if !std::io::stdin().is_terminal() {
-        eprintln!("kindling: nobody can be asked here: add --yes to do it");
+        eprintln!(
+            "kindling: cannot prompt for confirmation because standard input is not a terminal: add --yes to proceed"
+        );
         return false;
     }
-    eprint!("go on? [y/N] ");
+    eprint!("continue? [y/N] ");
     let _ = std::io::stderr().flush();
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer).is_ok() && matches!(answer.trim(), "y" | "yes")
@@ -170,9 +177,9 @@ pub fn confirm() -> bool {
 fn summary(upgrade_state: &UpgradeState) -> String {
     match upgrade_state.phase {
         Phase::Running if upgrade_state.upgrade_spec.desired_state == DesiredState::Pause => "paused".into(),
-        Phase::Running => "under way".into(),
+        Phase::Running => "in progress".into(),
         Phase::Stopped => {
-            format!("it stopped: {}; `kindling upgrade resume` tries again", plain(&upgrade_state.message))
+            format!("stopped: {}; run `kindling upgrade resume` to retry", plain(&upgrade_state.message))
         }
         Phase::Done if upgrade_state.upgrade_spec.desired_state == DesiredState::Abort => "aborted".into(),
         Phase::Done => "done".into(),

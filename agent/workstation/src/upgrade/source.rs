@@ -34,8 +34,8 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     let is_url = source.contains("://");
     if source.starts_with("http://") && sums.is_none() {
         return Err(StepError::permanent(
-            format!("{source} could be anybody's: no certificate says whose it is"),
-            "use https://, or give --sums with what `sha256sum update/SHA256SUMS` says where the image was baked",
+            format!("cannot verify {source}: plain HTTP does not authenticate the server"),
+            "use https://, or pass --sums with the digest that `sha256sum update/SHA256SUMS` prints on the host that baked the image",
         ));
     }
     let list = if is_url {
@@ -45,28 +45,30 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
         host::input_file::read_text(&path).map_err(|error| {
             StepError::permanent(
                 format!("cannot read {}: {error}", path.display()),
-                "name the folder `update` that `make image UPDATE=1` wrote, or its URL",
+                "pass the `update` directory that `make image UPDATE=1` wrote, or its URL",
             )
         })?
     };
     let found = sha256(list.as_bytes());
     if let Some(expected) = sums.filter(|expected| !expected.eq_ignore_ascii_case(&found)) {
         return Err(StepError::permanent(
-            format!("{source}: the SHA-256 of its {SUMS} is {found}, not {expected}"),
-            "compare with the folder that was baked: this is another one",
+            format!("{source}: checksum mismatch: the SHA-256 of {SUMS} is {found}, expected {expected}"),
+            "check that the source is the `update` directory of the image that you baked",
         ));
     }
     let files: Vec<String> =
         list.lines().filter_map(|line| Some(line.split_once("  ")?.1.to_owned())).collect();
     let version = version(&files).ok_or_else(|| {
         StepError::permanent(
-            format!("{source} has no kindling_VERSION.efi"),
-            "name the folder `update` that `make image UPDATE=1` wrote, or its URL",
+            format!("{source} contains no kindling_VERSION.efi file"),
+            "pass the `update` directory that `make image UPDATE=1` wrote, or its URL",
         )
     })?;
     let kubernetes = version.split('-').next().unwrap_or_default().parse().map_err(|error| {
         StepError::permanent(
-            format!("{source}: the image's version {version} does not begin with one of Kubernetes: {error}"),
+            format!(
+                "{source}: the image version {version} does not start with a Kubernetes version: {error}"
+            ),
             "",
         )
     })?;

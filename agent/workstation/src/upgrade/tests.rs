@@ -52,7 +52,7 @@ fn rollback_is_possible_while_a_control_plane_node_runs_the_previous_version() {
     assert!(plan.downgrades_kubernetes() && plan.kubernetes.to_string() == "v1.36.3" && plan.image == "old");
     let (upgrade_state, members) = stopped("v1.37.2", 3);
     let why = way(&upgrade_state, &members).expect_err("there is none");
-    assert!(why.starts_with("all control planes are of v1.37.2 already"), "{why}");
+    assert!(why.starts_with("cannot roll back: all control plane nodes already run v1.37.2"), "{why}");
     // A patch upgrade can always be rolled back, because patch versions read each other's data.
     let (upgrade_state, members) = stopped("v1.36.4", 3);
     assert!(way(&upgrade_state, &members).is_ok_and(|plan| plan.is_some()));
@@ -81,8 +81,8 @@ fn new_upgrade_completes_an_aborted_one() {
     let plan = upgrade_spec(&before, &image("v1.37.2"), String::new(), pace, OffsetDateTime::UNIX_EPOCH).plan;
     assert!(plan.changes_kubernetes() && plan.etcd.is_some(), "{plan:?}");
     assert_eq!(refusals(&before, &image("v1.37.2")), []);
-    assert!(refusals(&before, &image("v1.38.0"))[0].0.contains("a minor version would be left out"));
-    assert!(refusals(&before, &image("v1.36.3"))[0].0.contains("no way back"));
+    assert!(refusals(&before, &image("v1.38.0"))[0].0.contains("would skip a minor version"));
+    assert!(refusals(&before, &image("v1.36.3"))[0].0.contains("does not support downgrades"));
 }
 
 #[test]
@@ -110,5 +110,6 @@ fn rollback_reverts_a_failed_task_but_is_refused_during_a_running_one() {
     assert!(way(&upgrade_state, &members).is_ok_and(|plan| plan.is_some()));
     upgrade_state.phase = Phase::Running;
     let why = way(&upgrade_state, &members).expect_err("it is at work");
-    assert!(why.starts_with("cp1 is still at it: kubeadm changes its control plane"), "{why}");
+    let task = members[0].state(&upgrade_state.upgrade_spec);
+    assert_eq!(why, format!("cp1 still has a task in progress: {task}"));
 }

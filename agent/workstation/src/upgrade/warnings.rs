@@ -15,14 +15,14 @@ pub fn warnings(
     let mut found = Vec::new();
     if let Some(from) = from.filter(|from| *from != to) {
         for api in removed_apis(&kube.get("/metrics")?, from, to) {
-            found.push(format!("{to} no longer serves {api}, and somebody asks for it"));
+            found.push(format!("{to} no longer serves {api}, but a client still requests this API"));
         }
     }
     for budget in kube.read::<List<PodDisruptionBudget>>("/apis/policy/v1/poddisruptionbudgets")?.items {
         if budget.status.expected_pods > 0 && budget.status.disruptions_allowed == 0 {
             let name = budget.metadata.full_name();
             found.push(format!(
-                "the disruption budget {name} lets no pod go now: the upgrade would stop at its node"
+                "PodDisruptionBudget {name} currently allows no disruptions: the upgrade would stop when it drains a node with one of its pods"
             ));
         }
     }
@@ -30,7 +30,7 @@ pub fn warnings(
     match kube.read::<List<Pod>>("/api/v1/pods") {
         Ok(pods) => found.extend(pods.items.iter().filter_map(without_controller)),
         Err(error) => found.push(format!(
-            "pods without a controller are lost, and it is not known whether there are any: {error}"
+            "cannot check for pods without a controller, which are lost when their node is drained: {error}"
         )),
     }
     Ok(found)
@@ -39,7 +39,7 @@ pub fn warnings(
 fn without_controller(pod: &Pod) -> Option<String> {
     (pod.metadata.owner_references.is_empty() && !pod.is_over() && !pod.stays()).then(|| {
         format!(
-            "the pod {} has no controller: nothing makes it again after its node was drained",
+            "pod {} has no controller and will not be recreated after its node is drained",
             pod.metadata.full_name()
         )
     })

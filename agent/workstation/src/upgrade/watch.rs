@@ -52,7 +52,7 @@ pub fn watch(kube: &Kube, json: bool) -> Result<UpgradeState, KubeError> {
     loop {
         let answer = read(kube).and_then(|upgrade_state| match upgrade_state {
             Some(upgrade_state) => Ok((states(kube, &upgrade_state)?, upgrade_state)),
-            None => Err(KubeError::Client("the upgrade is gone from the cluster".into())),
+            None => Err(KubeError::Client("the upgrade state no longer exists in the cluster".into())),
         });
         match answer {
             Ok((states, upgrade_state)) => {

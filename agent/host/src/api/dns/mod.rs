@@ -20,8 +20,8 @@ pub const PODS: &str = "/api/v1/namespaces/kube-system/pods?labelSelector=k8s-ap
 pub const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3Dkube-dns";
 pub const COREFILE: &str = "/api/v1/namespaces/kube-system/configmaps/coredns";
 
-/// The remedy where cluster DNS is not available.
-pub const REMEDY: &str = "`kubectl -n kube-system describe pod -l k8s-app=kube-dns` and `kubectl -n kube-system logs -l k8s-app=kube-dns` say why, `kubectl -n kube-system get pods -l component=kube-controller-manager` where they run and the Service does not lead to them; without it no pod finds a Service by its name";
+/// The remedy if cluster DNS is not available.
+pub const REMEDY: &str = "run `kubectl -n kube-system describe pod -l k8s-app=kube-dns` and `kubectl -n kube-system logs -l k8s-app=kube-dns`; if the pods are running but are not endpoints of the Service, run `kubectl -n kube-system get pods -l component=kube-controller-manager`. Without cluster DNS, pods cannot resolve Service names";
 
 /// Whether names are resolved in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,20 +87,20 @@ impl Answers {
             return if self.kubeadm.as_ref().is_some_and(is_disabled) {
                 Dns::Disabled
             } else {
-                Dns::Unavailable("there is no Deployment coredns in kube-system".into())
+                Dns::Unavailable("the coredns Deployment does not exist in kube-system".into())
             };
         }
         if self.wanted() == 0 {
-            return Dns::Unavailable("the Deployment coredns is scaled to 0".into());
+            return Dns::Unavailable("the coredns Deployment is scaled to 0 replicas".into());
         }
         let mut why: Vec<String> = Vec::new();
         for pod in self.pods() {
             match pod.fault() {
                 None if counts(pod) && self.is_led_to(pod) => return Dns::Available,
                 None if counts(pod) => why.push(
-                    "its pods are ready, but the Service kube-dns does not lead to them, which kube-controller-manager sees to".into(),
+                    "the CoreDNS pods are ready, but kube-controller-manager has not added them to the endpoints of the kube-dns Service".into(),
                 ),
-                None => why.push("its pods have not reported since their machines started".into()),
+                None => why.push("the status of the CoreDNS pods has not been updated since their nodes booted".into()),
                 Some(fault) => why.push(fault),
             }
             if pod.has_no_place() {
@@ -166,7 +166,7 @@ mod tests {
         assert_eq!(
             both.judge(|_| false),
             Dns::Unavailable(
-                "CrashLoopBackOff; its pods have not reported since their machines started".into()
+                "CrashLoopBackOff; the status of the CoreDNS pods has not been updated since their nodes booted".into()
             )
         );
         let bad = answers(two(), &[looping.clone(), looping]);
@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn a_ready_pod_that_the_service_does_not_lead_to_is_not_enough() {
         let good = pod(true, json!({ "running": {} }));
-        let why = "its pods are ready, but the Service kube-dns does not lead to them, which kube-controller-manager sees to";
+        let why = "the CoreDNS pods are ready, but kube-controller-manager has not added them to the endpoints of the kube-dns Service";
         // The address from before the power cut; a pod that is not ready yet; no endpoints; no slices.
         let none = || of(json!([{ "endpoints": null }]));
         for slices in [slices("10.244.0.1", true), slices("10.244.0.2", false), none(), Vec::new()] {
@@ -225,7 +225,10 @@ mod tests {
             )
         );
         let none = answers(Some(json!({ "spec": { "replicas": 0 } })), &[]);
-        assert_eq!(none.judge(|_| true), Dns::Unavailable("the Deployment coredns is scaled to 0".into()));
+        assert_eq!(
+            none.judge(|_| true),
+            Dns::Unavailable("the coredns Deployment is scaled to 0 replicas".into())
+        );
     }
 
     #[test]
@@ -235,7 +238,7 @@ mod tests {
                 "data": { "ClusterConfiguration": text } }))),
             ..answers(None, &[])
         };
-        let missing = Dns::Unavailable("there is no Deployment coredns in kube-system".into());
+        let missing = Dns::Unavailable("the coredns Deployment does not exist in kube-system".into());
         assert_eq!(kubeadm("dns:\n  disabled: true\nproxy: {}\n").judge(|_| true), Dns::Disabled);
         assert_eq!(kubeadm("dns: {}\nproxy:\n  disabled: true\n").judge(|_| true), missing);
         assert_eq!(kubeadm("dns:\n  imageTag: v1\nproxy:\n  disabled: true\n").judge(|_| true), missing);

@@ -25,29 +25,31 @@ pub fn spread(answers: &Answers, nodes: &[Node]) -> Spread {
     let (Some(first), Some(node)) = (placed.first(), at.first()) else {
         return settled("CoreDNS has no pods yet");
     };
-    // The scheduler places the next pod on another machine.
+    // The scheduler places the next pod on another node.
     if at.len() > 1 || placed.len() < 2 {
         return settled(&format!("CoreDNS runs on {}", at.into_iter().collect::<Vec<_>>().join(", ")));
     }
     if is_pinned(first) {
-        return settled("CoreDNS's Deployment says itself where its pods run");
+        return settled("the CoreDNS Deployment has custom scheduling constraints");
     }
     let others = nodes.iter().filter(|other| other.name() != *node && is_open(other));
     let taking: Vec<&Node> = others.filter(|other| hindered(other, first).all(is_passing)).collect();
     if taking.is_empty() {
-        return settled(&format!("CoreDNS runs on {node}: no other machine takes it"));
+        return settled(&format!("CoreDNS runs on {node}: no other node can schedule its pods"));
     }
     // At this moment the scheduler would place the next pod here again.
     if taking.iter().all(|other| hindered(other, first).next().is_some()) {
-        return Spread::Settling(format!("CoreDNS runs on {node} alone, and no other machine takes it yet"));
+        return Spread::Settling(format!(
+            "CoreDNS runs only on {node}, and no other node can schedule its pods yet"
+        ));
     }
     let ready = placed.iter().filter(|pod| pod.fault().is_none()).count();
     if ready < placed.len() || (placed.len() as u64) < answers.wanted() {
-        return Spread::Settling(format!("CoreDNS runs on {node} alone, and not all of its pods are ready"));
+        return Spread::Settling(format!("CoreDNS runs only on {node}, and not all of its pods are ready"));
     }
-    // All control planes choose the same pod.
+    // All control plane nodes choose the same pod.
     let newest = placed.iter().max_by_key(|pod| (pod.metadata.creation_timestamp, pod.name()));
-    let newest = newest.expect("there are two");
+    let newest = newest.expect("at least two pods are scheduled");
     Spread::Together {
         node: (*node).to_owned(),
         pod: newest.name().to_owned(),
@@ -166,7 +168,7 @@ mod tests {
         let own = node("cp1", "True", CONTROL_PLANE);
         for other in [node("cp2", "False", CONTROL_PLANE), node("w1", "True", "dedicated")] {
             let why = stays(judged(&pods, &[own.clone(), other]));
-            assert_eq!(why, "CoreDNS runs on cp1: no other machine takes it");
+            assert_eq!(why, "CoreDNS runs on cp1: no other node can schedule its pods");
         }
         let mut cordoned = node("cp2", "True", CONTROL_PLANE);
         cordoned["spec"]["unschedulable"] = true.into();
@@ -219,6 +221,6 @@ mod tests {
         for pod in &mut pods {
             pod["spec"]["nodeSelector"] = json!({ "kubernetes.io/os": "linux", "zone": "a" });
         }
-        assert_eq!(stays(judged(&pods, &nodes)), "CoreDNS's Deployment says itself where its pods run");
+        assert_eq!(stays(judged(&pods, &nodes)), "the CoreDNS Deployment has custom scheduling constraints");
     }
 }

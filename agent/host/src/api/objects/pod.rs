@@ -227,10 +227,10 @@ impl ContainerStatus {
         if let Some(last) = ended.into_iter().find(|ended| ended.exit_code != 0) {
             // After a power cut the kubelet's report is old for a while: the time shows it.
             let at = last.finished_at.map(|at| format!(" at {at}")).unwrap_or_default();
-            reasons.push(format!("ended with exit code {}{at}", last.exit_code));
+            reasons.push(format!("terminated with exit code {}{at}", last.exit_code));
         }
         if let Some(since) = self.state.running.as_ref().and_then(|running| running.since) {
-            reasons.push(format!("runs since {since}, not ready"));
+            reasons.push(format!("running since {since}, not ready"));
         }
         let message = waiting.and_then(|waiting| waiting.message.as_ref());
         reasons.extend(message.map(|message| message.chars().take(160).collect()));

@@ -22,7 +22,7 @@ pub trait Object: Serialize {
 }
 
 fn value(object: &(impl Serialize + ?Sized)) -> Value {
-    serde_json::to_value(object).expect("an object has only types that JSON knows")
+    serde_json::to_value(object).expect("an API object serializes to JSON")
 }
 
 macro_rules! objects {

@@ -77,23 +77,21 @@ pub fn told(flag: &str, flags: &BTreeMap<String, String>, version: KubernetesVer
 }
 
 fn not_known(flag: &str, minor: u32, version: KubernetesVersion) -> Option<Told> {
-    let ends = format!("etcd 3.{minor}, which kubeadm {version} starts, does not know this flag and ends");
+    let ends = format!(
+        "etcd 3.{minor} (deployed by kubeadm {version}) does not support this flag and will not start"
+    );
     let stops = |remedy: String| Some((ends, remedy, true));
     if minor < 6 && NEW_3_6.contains(&flag) {
         let twin = format!("experimental-{flag}");
         let hint = if known("etcd", &twin).is_some() {
-            format!("; `{twin}` is its name here")
+            format!("; this etcd version calls it `{twin}`")
         } else {
             String::new()
         };
-        return stops(format!("leave it out until the cluster is of v1.34{hint}"));
+        return stops(format!("remove the flag until the cluster runs v1.34{hint}"));
     }
     if GONE_3_6.contains(&flag) {
-        return if minor < 6 {
-            None
-        } else {
-            stops("leave it out: it belongs to an API that etcd does not have any more".into())
-        };
+        return if minor < 6 { None } else { stops("remove the flag: etcd no longer has the v2 API".into()) };
     }
     let table = minor.max(6);
     if known("etcd", flag).is_some_and(|(first, last)| (first..=last).contains(&table)) {
@@ -103,16 +101,16 @@ fn not_known(flag: &str, minor: u32, version: KubernetesVersion) -> Option<Told>
         return stops(format!("write feature-gates = \"{gate}=true\" instead"));
     }
     if let Some(name) = flag.strip_prefix("experimental-").filter(|name| known("etcd", name).is_some()) {
-        return stops(format!("etcd has it as `{name}`"));
+        return stops(format!("rename the flag to `{name}`"));
     }
     if matches!(flag, "discovery" | "discovery-proxy") {
-        return stops("leave it out: the members are named in this file".into());
+        return stops("remove the flag: this file already lists the etcd members".into());
     }
     Some((
         format!(
-            "etcd 3.{minor}, which kubeadm {version} starts, has no such flag, and ends at one that it does not know"
+            "etcd 3.{minor} (deployed by kubeadm {version}) has no such flag; an unknown flag prevents etcd from starting"
         ),
-        format!("{}compare it with `etcd --help`", hint(flag, names("etcd", table))),
+        format!("{}check the name against `etcd --help`", hint(flag, names("etcd", table))),
         // The tables have neither etcd 3.5's flags nor those of future versions.
         minor >= 6 && version.minor <= NEWEST_MINOR,
     ))
@@ -129,14 +127,18 @@ fn beside_its_twin(flag: &str, flags: &BTreeMap<String, String>) -> Option<Told>
     if let Some(value) = own {
         let with = if gate.is_some() { format!("{twin} = \"{value}\"") } else { twin.to_owned() };
         return clashes(&value).then(|| {
-            (format!("etcd 3.6 ends at this flag beside {with}"), "leave this one out".to_owned(), true)
+            (
+                format!("etcd 3.6 will not start if this flag is combined with {with}"),
+                "remove this flag".to_owned(),
+                true,
+            )
         });
     }
     kubeadms.filter(clashes).map(|value| {
         let wanted = flags.get(flag).map_or("", String::as_str);
         let wanted = gate.map_or_else(|| wanted.to_owned(), |gate| format!("{gate}={wanted}"));
         (
-            format!("kubeadm starts etcd with --{twin}={value}, and etcd 3.6 ends at this flag beside it"),
+            format!("kubeadm starts etcd with --{twin}={value}, and etcd 3.6 will not start if this flag is also set"),
             format!("write {twin} = \"{wanted}\" instead"),
             true,
         )

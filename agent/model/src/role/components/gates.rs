@@ -50,8 +50,8 @@ fn each(value: &str, told: &mut Vec<Told>, mut check: impl FnMut(&str, bool) -> 
         let name = name.trim();
         match switched(on.trim()) {
             None => told.push((
-                format!("`{pair}` is no feature gate with a value"),
-                "write NAME=true or NAME=false, with commas between several".to_owned(),
+                format!("`{pair}` is not a valid feature gate setting"),
+                "write NAME=true or NAME=false, and separate multiple gates with commas".to_owned(),
                 true,
             )),
             Some(on) if !matches!(name, "AllAlpha" | "AllBeta") => told.extend(check(name, on)),
@@ -70,11 +70,11 @@ pub fn of_kubernetes(component: &str, value: &str, version: KubernetesVersion) -
         let Some(gate) = gate(name) else {
             return Some((
                 format!(
-                    "`{name}` is no feature gate {}, and a component ends at one that it does not know",
-                    if is_known_whole(version) { format!("of {version}") } else { KNOWN_HERE.to_owned() }
+                    "`{name}` is not a feature gate {}; an unknown gate prevents the component from starting",
+                    if is_known_whole(version) { format!("in {version}") } else { KNOWN_HERE.to_owned() }
                 ),
                 format!(
-                    "{}compare it with https://kubernetes.io/docs/reference/command-line-tools-reference/feature-gates/",
+                    "{}check the name against https://kubernetes.io/docs/reference/command-line-tools-reference/feature-gates/",
                     hint(name, gates_of(minor.max(OLDEST_KNOWN)))
                 ),
                 is_known_whole(version),
@@ -84,40 +84,42 @@ pub fn of_kubernetes(component: &str, value: &str, version: KubernetesVersion) -
             OF_ONE.iter().find(|(of_one, owner)| *of_one == name && owner.to_string() != component)
         {
             return Some((
-                format!("the feature gate {name} is {owner}'s alone, and {component} ends at it"),
-                "leave it out here".to_owned(),
+                format!(
+                    "feature gate {name} is supported only by {owner}; it prevents {component} from starting"
+                ),
+                "remove the gate from this component".to_owned(),
                 true,
             ));
         }
         if minor < gate.first {
             // A patch may have added the gate to the previous minor version.
             let certain = is_read(version) || gate.first > minor + 1;
-            let unless = if certain { "" } else { " unless one of its patches brought it" };
+            let unless = if certain { "" } else { " unless the gate was backported" };
             return Some((
                 format!(
-                    "the feature gate {name} exists from v1.{} on, and a component of {version} ends at it{unless}",
+                    "feature gate {name} was added in v1.{}; it prevents a {version} component from starting{unless}",
                     gate.first
                 ),
-                "leave it out until the cluster is of that version".to_owned(),
+                "remove the gate until the cluster runs that version".to_owned(),
                 certain,
             ));
         }
         if minor > gate.last {
             return Some((
                 format!(
-                    "the feature gate {name} went away with v1.{}, and a component of {version} ends at it",
+                    "feature gate {name} was removed in v1.{}; it prevents a {version} component from starting",
                     gate.last + 1
                 ),
-                "leave it out: what it was for is there in any case, or gone".to_owned(),
+                "remove the gate: its feature is now either always enabled or removed".to_owned(),
                 true,
             ));
         }
         let (at, only) = gate.locked.filter(|(at, only)| minor >= *at && on != *only)?;
         Some((
             format!(
-                "the feature gate {name} is fixed to {only} from v1.{at} on, and a component ends at another value"
+                "feature gate {name} is locked to {only} since v1.{at}; any other value prevents the component from starting"
             ),
-            "leave it out".to_owned(),
+            "remove the gate".to_owned(),
             true,
         ))
     });
@@ -135,7 +137,7 @@ pub fn of_etcd(value: &str, version: KubernetesVersion) -> Vec<Told> {
             let all: Vec<&str> = names(KIND, minor).collect();
             (
                 format!(
-                    "etcd 3.{minor}, which kubeadm {version} starts, has no feature gate `{name}` and ends"
+                    "etcd 3.{minor} (deployed by kubeadm {version}) has no feature gate `{name}` and will not start"
                 ),
                 choose(name, all),
                 version.minor <= NEWEST_MINOR,

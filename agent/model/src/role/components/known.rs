@@ -35,7 +35,7 @@ impl fmt::Display for Component {
 pub const OLDEST_KNOWN: u32 = 34;
 
 /// The end of an error about a version for which the tables are incomplete.
-pub const KNOWN_HERE: &str = "that this kindling knows";
+pub const KNOWN_HERE: &str = "known to this version of Kindling";
 
 /// A message, a remedy, and whether the component would not run.
 pub type Told = (String, String, bool);

@@ -39,10 +39,10 @@ const NEW: &[(&[Component], &str, u32)] = &[
     (API, "coordinated-leadership-retry-period", 34),
 ];
 
-const CLOUDS: &str = "leave it out: clouds have controller managers of their own";
-const TLS_ALONE: &str = "leave it out: there is no port without TLS any more";
+const CLOUDS: &str = "remove the flag: cloud providers now use an external cloud-controller-manager";
+const TLS_ALONE: &str = "remove the flag: the insecure (non-TLS) port no longer exists";
 const EVICTION: &str = "set default-not-ready-toleration-seconds and default-unreachable-toleration-seconds in [api_server_args]";
-const LOGS: &str = "leave it out: the log goes to standard error, where `crictl logs` has it";
+const LOGS: &str = "remove the flag: logs go to standard error; read them with `kubectl logs` (with a shell on the node: `crictl logs`)";
 
 /// Removed flags, the first supported minor version without them, and the remedy.
 const GONE: &[(&[Component], &str, u32, &str)] = &[
@@ -64,11 +64,11 @@ const GONE: &[(&[Component], &str, u32, &str)] = &[
 const PLUGINS_GONE: &[(&str, &str)] = &[
     (
         "PodSecurityPolicy",
-        "leave it out: PodSecurity, which is on by itself, does its work by labels of namespaces",
+        "remove the plugin: PodSecurity replaces it, is enabled by default and is configured with namespace labels",
     ),
     (
         "SecurityContextDeny",
-        "leave it out: PodSecurity, which is on by itself, does its work by labels of namespaces",
+        "remove the plugin: PodSecurity replaces it, is enabled by default and is configured with namespace labels",
     ),
 ];
 
@@ -106,16 +106,18 @@ pub fn objections(
 fn of_no_use(component: Component, flag: &str) -> Option<Told> {
     let (message, remedy) = match (component, flag) {
         (_, "help" | "version") | (Component::Scheduler, "write-config-to") => {
-            (format!("{component} prints something at this flag and exits"), "leave it out")
+            (format!("this flag makes {component} print output and exit"), "remove the flag")
         }
         (Component::ApiServer, "admission-control") => (
-            format!("{component} ends at this flag beside enable-admission-plugins, which kubeadm gives it"),
-            "write the plugins into enable-admission-plugins",
+            format!(
+                "{component} will not start if this flag is combined with enable-admission-plugins, which kubeadm sets"
+            ),
+            "list the plugins in enable-admission-plugins",
         ),
         (Component::Etcd, "config-file") => (
-            "an etcd that reads a file takes no other flag, nor those by which the members find one another"
+            "with a configuration file, etcd ignores all other flags, including those that list its peers"
                 .to_owned(),
-            "write what is in the file as flags",
+            "set the file's options as individual flags",
         ),
         _ => return None,
     };
@@ -137,17 +139,21 @@ fn of_flag(component: Component, flag: &str, version: KubernetesVersion) -> Opti
             Some(not_yet(component, first, version))
         }
         Some((_, last)) if version.minor.min(NEWEST_MINOR) > last => {
-            Some(no_more(component, last + 1, version, "leave it out"))
+            Some(no_more(component, last + 1, version, "remove the flag"))
         }
         Some(_) => None,
         None => {
             let hint = hint(flag, names(&kind, version.minor.clamp(OLDEST_KNOWN, NEWEST_MINOR)));
-            let remedy = format!("{hint}compare it with `{component} --help`");
+            let remedy = format!("{hint}check the name against `{component} --help`");
             let whole = is_known_whole(version);
             let message = if whole {
-                format!("{component} of {version} has no such flag, and ends at one that it does not know")
+                format!(
+                    "{component} {version} has no such flag; an unknown flag prevents the component from starting"
+                )
             } else {
-                format!("{component} has no such flag {KNOWN_HERE}, and ends at one that it does not know")
+                format!(
+                    "{component} has no such flag {KNOWN_HERE}; an unknown flag prevents the component from starting"
+                )
             };
             Some((message, remedy, whole))
         }
@@ -156,30 +162,36 @@ fn of_flag(component: Component, flag: &str, version: KubernetesVersion) -> Opti
 
 fn not_yet(component: Component, since: u32, version: KubernetesVersion) -> Told {
     (
-        format!("{component} has this flag from v1.{since} on, and ends at it in {version}"),
-        "leave it out until the cluster is of that version".to_owned(),
+        format!("this flag was added in v1.{since}; it prevents {component} {version} from starting"),
+        "remove the flag until the cluster runs that version".to_owned(),
         true,
     )
 }
 
 fn no_more(component: Component, since: u32, version: KubernetesVersion, remedy: &str) -> Told {
-    let when = if since > OLDEST_KUBERNETES.minor { format!(" since v1.{since}") } else { String::new() };
-    (format!("{component} has this flag no more{when}, and ends at it in {version}"), remedy.to_owned(), true)
+    let when = if since > OLDEST_KUBERNETES.minor { format!(" in v1.{since}") } else { String::new() };
+    (
+        format!("this flag was removed{when}; it prevents {component} {version} from starting"),
+        remedy.to_owned(),
+        true,
+    )
 }
 
 fn plugins(value: &str, version: KubernetesVersion) -> Vec<Told> {
     const KIND: &str = "admission-plugin";
     let minor = version.minor.clamp(OLDEST_KNOWN, NEWEST_MINOR);
     let ends = |name: &str| {
-        let of = if is_known_whole(version) { format!("of {version}") } else { KNOWN_HERE.to_owned() };
-        format!("`{name}` is no admission plugin {of}, and kube-apiserver ends at one that it does not know")
+        let of = if is_known_whole(version) { format!("in {version}") } else { KNOWN_HERE.to_owned() };
+        format!(
+            "`{name}` is not an admission plugin {of}; an unknown plugin prevents kube-apiserver from starting"
+        )
     };
     let mut found = Vec::new();
     for name in value.split(',').filter(|name| !name.is_empty()) {
         if name != name.trim() {
             found.push((
-                format!("kube-apiserver takes the space of `{name}` for a part of the name, and ends"),
-                "write the plugins with commas alone between them".to_owned(),
+                format!("kube-apiserver treats the space in `{name}` as part of the plugin name and will not start"),
+                "separate the plugins with commas only, without spaces".to_owned(),
                 true,
             ));
             continue;
@@ -190,7 +202,8 @@ fn plugins(value: &str, version: KubernetesVersion) -> Vec<Told> {
         }
         let has = known(KIND, name).is_some_and(|(first, last)| (first..=last).contains(&minor));
         if !has {
-            let remedy = format!("{}compare it with `kube-apiserver --help`", hint(name, names(KIND, minor)));
+            let remedy =
+                format!("{}check the name against `kube-apiserver --help`", hint(name, names(KIND, minor)));
             found.push((ends(name), remedy, is_known_whole(version)));
         }
     }
@@ -286,31 +299,36 @@ mod tests {
         }
         // etcd 3.5 has no gates at all.
         for (version, word) in
-            [("v1.33.0", "does not know this flag"), ("v1.36.3", "`Bogus`"), ("v1.37.2", "`Bogus`")]
+            [("v1.33.0", "does not support this flag"), ("v1.36.3", "`Bogus`"), ("v1.37.2", "`Bogus`")]
         {
             let told = refusal(Etcd, "feature-gates", "Bogus=true", version);
             assert!(told.contains(word), "{version}: {told}");
         }
         let told = refusal(ApiServer, "feature-gates", "AllAlpha=true,SidecarContainers", "v1.36.0");
-        assert!(told.contains("no feature gate with a value"), "{told}");
+        assert!(told.contains("not a valid feature gate setting"), "{told}");
     }
 
     #[test]
     fn what_a_component_takes_and_does_not_work_with_is_refused() {
         use Component::*;
         for (component, flag, value, word) in [
-            (ApiServer, "version", "true", "exits"),
-            (Scheduler, "write-config-to", "/tmp/a", "exits"),
-            (ApiServer, "admission-control", "NodeRestriction", "beside enable-admission-plugins"),
+            (ApiServer, "version", "true", "print output and exit"),
+            (Scheduler, "write-config-to", "/tmp/a", "print output and exit"),
+            (ApiServer, "admission-control", "NodeRestriction", "combined with enable-admission-plugins"),
             (
                 ApiServer,
                 "enable-admission-plugins",
                 "NodeRestriction, AlwaysPullImages",
-                "the space of ` AlwaysPullImages`",
+                "the space in ` AlwaysPullImages`",
             ),
-            (Scheduler, "feature-gates", "ControllerManagerReleaseLeaderElectionLockOnExit=true", "alone"),
-            (Scheduler, "feature-gates", "SchedulerAsyncAPICalls=tRuE", "no feature gate with a value"),
-            (Etcd, "config-file", "/etc/etcd.yaml", "no other flag"),
+            (
+                Scheduler,
+                "feature-gates",
+                "ControllerManagerReleaseLeaderElectionLockOnExit=true",
+                "supported only by",
+            ),
+            (Scheduler, "feature-gates", "SchedulerAsyncAPICalls=tRuE", "not a valid feature gate setting"),
+            (Etcd, "config-file", "/etc/etcd.yaml", "ignores all other flags"),
         ] {
             let told = refusal(component, flag, value, "v1.37.2");
             assert!(told.contains(word), "{component} {flag}: {told}");
@@ -381,20 +399,20 @@ mod tests {
         assert_eq!(
             told(&[("experimental-initial-corrupt-check", "false")]),
             [
-                "kubeadm starts etcd with --feature-gates=InitialCorruptCheck=true, and etcd 3.6 ends at this flag beside it: \
+                "kubeadm starts etcd with --feature-gates=InitialCorruptCheck=true, and etcd 3.6 will not start if this flag is also set: \
               write feature-gates = \"InitialCorruptCheck=false\" instead"
             ]
         );
         assert_eq!(
             told(&[("experimental-watch-progress-notify-interval", "10s")]),
             [
-                "kubeadm starts etcd with --watch-progress-notify-interval=5s, and etcd 3.6 ends at this flag beside it: \
+                "kubeadm starts etcd with --watch-progress-notify-interval=5s, and etcd 3.6 will not start if this flag is also set: \
               write watch-progress-notify-interval = \"10s\" instead"
             ]
         );
         assert_eq!(
             told(&[("experimental-memory-mlock", "true"), ("memory-mlock", "true")]),
-            ["etcd 3.6 ends at this flag beside memory-mlock: leave this one out"]
+            ["etcd 3.6 will not start if this flag is combined with memory-mlock: remove this flag"]
         );
         assert_eq!(
             told(&[
@@ -402,7 +420,7 @@ mod tests {
                 ("feature-gates", "LeaseCheckpoint=true")
             ]),
             [
-                "etcd 3.6 ends at this flag beside feature-gates = \"LeaseCheckpoint=true\": leave this one out"
+                "etcd 3.6 will not start if this flag is combined with feature-gates = \"LeaseCheckpoint=true\": remove this flag"
             ]
         );
         // The operator's own feature-gates take the place of kubeadm's.

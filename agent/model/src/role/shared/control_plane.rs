@@ -7,22 +7,24 @@ use serde::Serialize;
 use crate::role::types::HostOrAddress;
 use crate::text::input::Section;
 
-/// The longest life of a token, ten years in hours: Go's durations end at 292 years.
+/// The maximum token TTL, ten years in hours. Go durations overflow at 292 years.
 const LONGEST_TOKEN: u32 = 10 * 365 * 24;
-const TOKEN_HOURS: &str = "write whole hours up to 87600, ten years; 0 means for ever";
+const TOKEN_HOURS: &str =
+    "use a whole number of hours up to 87600 (ten years), or 0 for a token that never expires";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(default))]
 pub struct ControlPlaneSettings {
-    /// How long the bootstrap token lets machines join, in hours from the cluster's formation on; 0: for ever.
+    /// The TTL of the bootstrap token that nodes use to join, in hours from cluster bootstrap. With 0, the token
+    /// never expires.
     #[cfg_attr(feature = "schema", schemars(range(max = LONGEST_TOKEN), example = 24, extend(
         "x-source" = "https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/"
     )))]
     pub token_ttl_hours: u32,
 
-    /// Further names and addresses for the API server's certificate. The endpoint's host, the VIP and the machines'
-    /// own names and addresses are in it in any case.
+    /// Additional subject alternative names (host names and IP addresses) for the API server certificate. The
+    /// endpoint host, the VIP and the nodes' names and addresses are always included.
     #[cfg_attr(feature = "schema", schemars(example = ["api.example.org", "203.0.113.10"], extend(
         "default" = [],
         "x-source" = "https://kubernetes.io/docs/reference/config-api/kubeadm-config.v1beta4/ (apiServer.certSANs)"
@@ -45,11 +47,11 @@ impl ControlPlaneSettings {
         let settings = Self {
             token_ttl_hours: s.optional(TOKEN, TOKEN_HOURS).unwrap_or(default.token_ttl_hours),
             cert_sans: s
-                .optional("cert_sans", "write a list of host names and addresses")
+                .optional("cert_sans", "use a list of host names and IP addresses")
                 .unwrap_or_default(),
         };
         if settings.token_ttl_hours > LONGEST_TOKEN {
-            s.error(TOKEN, "is more than ten years", TOKEN_HOURS);
+            s.error(TOKEN, "exceeds the maximum of ten years", TOKEN_HOURS);
         }
         settings
     }

@@ -1,4 +1,4 @@
-//! How long a machine waits.
+//! The agent's timeouts.
 
 #[cfg(feature = "schema")]
 use schemars::JsonSchema;
@@ -9,18 +9,19 @@ use crate::text::input::Section;
 /// The longest deadline in seconds: a day.
 pub const LONGEST_DEADLINE: u64 = 86_400;
 
-/// How long a machine waits, in seconds. After a deadline the agent fails, and systemd starts it again.
+/// Timeouts, in seconds. If a timeout expires, the agent fails and systemd restarts it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(default, deny_unknown_fields))]
 pub struct Deadlines {
-    /// The wait for the API before a join.
+    /// How long to wait for the API server before joining the cluster.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = LONGEST_DEADLINE), example = 1800))]
     pub cluster: u64,
-    /// The time for one kubeadm command.
+    /// The timeout for each kubeadm command.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = LONGEST_DEADLINE), example = 900))]
     pub kubeadm: u64,
-    /// The wait until the machine's Node is Ready, and on control planes that form the cluster for its DNS.
+    /// How long to wait for the Node to become Ready. Control plane nodes that bootstrap the cluster also use this
+    /// timeout to wait for cluster DNS.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = LONGEST_DEADLINE), example = 900))]
     pub ready: u64,
 }
@@ -44,12 +45,12 @@ impl Deadlines {
 fn read(mut s: Section<'_, '_>) -> Deadlines {
     let default = Deadlines::default();
     let mut seconds = |key: &str, default: u64| {
-        let value = s.optional(key, "write seconds").unwrap_or(default);
-        let remedy = format!("write seconds; the default is {default}");
+        let value = s.optional(key, "use a number of seconds").unwrap_or(default);
+        let remedy = format!("use a number of seconds; the default is {default}");
         match value {
-            0 => s.error(key, "0 seconds leave no time at all", remedy),
+            0 => s.error(key, "must be at least 1 second", remedy),
             1..=LONGEST_DEADLINE => {}
-            _ => s.error(key, "is more than a day", remedy),
+            _ => s.error(key, "exceeds the maximum of one day", remedy),
         }
         // A lenient reader continues with this value.
         value.clamp(1, LONGEST_DEADLINE)
@@ -62,8 +63,11 @@ fn read(mut s: Section<'_, '_>) -> Deadlines {
     if (1..PATIENT_KUBEADM).contains(&deadlines.kubeadm) {
         s.warning(
             "kubeadm",
-            format!("{} s may end before kubeadm itself gives up on a component that does not come up, and says which", deadlines.kubeadm),
-            format!("write {PATIENT_KUBEADM} or more; the default is {}", default.kubeadm),
+            format!(
+                "a timeout of {} s may expire before kubeadm can report which component failed to start",
+                deadlines.kubeadm
+            ),
+            format!("use {PATIENT_KUBEADM} or more; the default is {}", default.kubeadm),
         );
     }
     s.finish();

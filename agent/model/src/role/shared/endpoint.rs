@@ -1,4 +1,4 @@
-//! `[endpoint]`: the address at which the API answers, and what answers there.
+//! `[endpoint]`: the address of the Kubernetes API, and what serves it.
 
 use std::net::Ipv4Addr;
 
@@ -23,7 +23,7 @@ pub struct Endpoint {
     pub proxy: ProxyKind,
 }
 
-/// The address of the API, which kubelets, administrators and all other clients use.
+/// The address of the Kubernetes API, used by kubelets, administrators and all other clients.
 #[derive(Debug)]
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(deny_unknown_fields, extend(
@@ -33,35 +33,35 @@ pub struct Endpoint {
     "x-source" = "https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/high-availability/"
 )))]
 pub struct EndpointKeys {
-    /// The DNS name or the address by which the API is reached; it is in the API server's certificate. With a VIP no
-    /// DNS server needs to know the name, because it is in every machine's /etc/hosts. Needed with `by = "external"`.
+    /// The DNS name or IP address of the API. It is included in the API server certificate. With a VIP, the name
+    /// needs no DNS record, because it is added to /etc/hosts on every node. Required with `by = "external"`.
     #[cfg_attr(feature = "schema", schemars(example = &"kubeapi.example.org", extend(
         "x-default" = "the VIP",
         "x-source" = "https://kubernetes.io/docs/reference/config-api/kubeadm-config.v1beta4/ (controlPlaneEndpoint)"
     )))]
     pub host: Option<HostOrAddress>,
 
-    /// The TCP port by which the API is reached. With a proxy on the control planes 6443 is refused, because the API
-    /// server has it.
+    /// The TCP port of the API. If the proxy runs on the control plane nodes, 6443 is not allowed, because the API
+    /// server listens on that port.
     #[cfg_attr(feature = "schema", schemars(range(min = 1), example = API_SERVER, extend(
         "x-default" = format!("{API_SERVER}; {STACKED_PROXY} with by = \"stacked\" and a proxy")
     )))]
     pub port: Option<u16>,
 
-    /// What answers at this address.
+    /// What serves the endpoint.
     #[cfg_attr(feature = "schema", schemars(required, example = &"stacked", extend(
         "x-source" = "https://github.com/kubernetes/kubeadm/blob/main/docs/ha-considerations.md"
     )))]
     pub by: Option<EndpointBy>,
 
-    /// The virtual address, which one machine at a time holds: a free IPv4 address of the machines' subnet, without a
-    /// prefix. Needed unless `by = "external"`.
+    /// The virtual IP address (VIP), which one node owns at a time. It must be an unused IPv4 address in the node
+    /// subnet, without a prefix length. Required unless `by = "external"`.
     #[cfg_attr(feature = "schema", schemars(example = &"10.0.0.10", extend("x-source" = "RFC 5798, section 1.1")))]
     pub vip: Option<Ipv4Addr>,
 
     /// The proxy between the VIP and the API servers.
     #[cfg_attr(feature = "schema", schemars(example = &"haproxy", extend(
-        "x-default" = "\"haproxy\" with by = \"load-balancer\", else \"none\"",
+        "x-default" = "\"haproxy\" with by = \"load-balancer\", otherwise \"none\"",
         "x-source" = "https://docs.haproxy.org/ and https://nginx.org/en/docs/stream/ngx_stream_core_module.html"
     )))]
     pub proxy: Option<ProxyKind>,
@@ -89,16 +89,16 @@ impl EndpointKeys {
 
     fn read_keys(s: &mut Section<'_, '_>) -> Self {
         let keys = Self {
-            host: s.optional("host", "write a DNS name or an address"),
-            port: s.optional("port", "write a TCP port, 1 to 65535"),
-            by: s.required("by", "write \"load-balancer\", \"stacked\" or \"external\""),
+            host: s.optional("host", "use a DNS name or an IP address"),
+            port: s.optional("port", "use a TCP port from 1 to 65535"),
+            by: s.required("by", "set `by` to \"load-balancer\", \"stacked\" or \"external\""),
             vip: s
-                .optional("vip", "write a free IPv4 address of the nodes' subnet, without a prefix")
+                .optional("vip", "use an unused IPv4 address in the node subnet, without a prefix length")
                 .map(|Ipv4(address)| address),
-            proxy: s.optional("proxy", "write \"haproxy\", \"nginx\" or \"none\""),
+            proxy: s.optional("proxy", "use \"haproxy\", \"nginx\" or \"none\""),
         };
         if keys.port == Some(0) {
-            s.error("port", "0 is not a port", "write a TCP port, 1 to 65535");
+            s.error("port", "0 is not a valid port", "use a TCP port from 1 to 65535");
         }
         s.finish();
         keys
@@ -141,15 +141,15 @@ impl EndpointKeys {
         if !findings.has(HOST) {
             findings.error(
                 HOST,
-                "missing: with by = \"external\" only you know where the API answers",
-                "write the DNS name or the address; for a single control plane that node's address",
+                "missing: required with by = \"external\"",
+                "set `host` to the DNS name or IP address of the API; with a single control plane node, use that node's address",
             );
         }
         if self.vip.is_some() {
             findings.error(
                 VIP,
-                "with by = \"external\" no node of this cluster holds a VIP",
-                "write the address as `host`, or choose by = \"stacked\" or \"load-balancer\"",
+                "not allowed with by = \"external\": no node in this cluster owns a VIP",
+                "move the address to `host`, or set by = \"stacked\" or \"load-balancer\"",
             );
         }
         if let Some(proxy) = self.proxy
@@ -157,15 +157,15 @@ impl EndpointKeys {
         {
             findings.error(
                 PROXY,
-                format!("with by = \"external\" no node of this cluster runs {proxy}"),
-                "leave it out",
+                format!("not allowed with by = \"external\": no node in this cluster runs {proxy}"),
+                "remove this key",
             );
         }
         if findings.has("vrrp") {
             findings.error(
                 "vrrp",
-                "with by = \"external\" no node of this cluster speaks VRRP",
-                "leave [vrrp] out",
+                "not allowed with by = \"external\": no node in this cluster runs VRRP",
+                "remove the [vrrp] table",
             );
         }
     }
@@ -176,7 +176,7 @@ impl EndpointKeys {
             findings.error(
                 VIP,
                 "missing",
-                "write a free address of the nodes' subnet, or choose by = \"external\"",
+                "set `vip` to an unused address in the node subnet, or set by = \"external\"",
             );
         }
         if let (Some(HostOrAddress::Address(address)), Some(vip)) = (&self.host, self.vip)
@@ -184,15 +184,15 @@ impl EndpointKeys {
         {
             findings.error(
                 HOST,
-                format!("{address} is not the VIP {vip}"),
-                "write a DNS name, or leave `host` out: it is then the VIP",
+                format!("{address} does not match the VIP {vip}"),
+                "use a DNS name, or remove `host` to default to the VIP",
             );
         }
         if by == EndpointBy::LoadBalancer && self.proxy == Some(ProxyKind::None) {
             findings.error(
                 PROXY,
-                "no API server runs on the load balancers, so the VIP would lead nowhere",
-                "write \"haproxy\" or leave it out",
+                "load balancers need a proxy: they run no API server, so nothing would serve the VIP",
+                "use \"haproxy\", or remove this key",
             );
         }
         if let Some((message, remedy)) = self.port.and_then(|port| refused(port, by, self.proxy(by))) {
@@ -204,31 +204,36 @@ impl EndpointKeys {
 /// The reason why a port cannot be the endpoint's on the machines that may hold the VIP, and the remedy.
 fn refused(port: u16, by: EndpointBy, proxy: ProxyKind) -> Option<(String, String)> {
     if port == PROXY_STATS {
-        let remedy = "choose another port, 6443 for instance";
-        return Some((format!("{PROXY_STATS} is the port of the proxy's health check"), remedy.to_owned()));
+        let remedy = "use a different port, such as 6443";
+        return Some((
+            format!("port {PROXY_STATS} is reserved for the proxy's health check"),
+            remedy.to_owned(),
+        ));
     }
     if by != EndpointBy::Stacked {
         return None;
     }
-    let leave_out = format!("write {STACKED_PROXY} or leave it out");
+    let leave_out = format!("use {STACKED_PROXY}, or remove this key");
     match (proxy, port) {
         (ProxyKind::None, API_SERVER) => None,
         (ProxyKind::None, _) => Some((
             format!(
-                "without a proxy the VIP leads to the API server itself, and that listens on {API_SERVER}"
+                "without a proxy, clients of the VIP connect directly to the API server, which listens on port {API_SERVER}"
             ),
-            format!("leave it out, or write proxy = \"haproxy\" to have {port}"),
+            format!("remove this key, or set proxy = \"haproxy\" to use port {port}"),
         )),
         (_, ports::WAITING_ROOM) => Some((
-            format!("{port} is the port on which control planes ask each other whether they are new"),
+            format!("port {port} is reserved: control plane nodes use it to coordinate cluster bootstrap"),
             leave_out,
         )),
         (_, API_SERVER) => Some((
-            format!("{proxy} and the API server cannot both listen on 6443 of one machine"),
-            format!("{leave_out}; or write proxy = \"none\": the VIP then leads to the API server itself"),
+            format!("{proxy} and the API server cannot both listen on port 6443 on the same node"),
+            format!(
+                "{leave_out}; alternatively, set proxy = \"none\" so that clients connect directly to the API server"
+            ),
         )),
         (_, taken) if is_of_kubernetes(taken) => {
-            Some((format!("{taken} is a port that Kubernetes uses on a control plane"), leave_out))
+            Some((format!("port {taken} is used by Kubernetes on control plane nodes"), leave_out))
         }
         _ => None,
     }
@@ -249,15 +254,15 @@ pub fn check_vip(vip: Ipv4Addr, subnet: Option<Ipv4Net>, holder: Option<&DnsName
     {
         findings.error(
             VIP,
-            format!("{vip} is not an address of the nodes' subnet {subnet}"),
-            "choose a free address of that subnet: a VIP is claimed by ARP",
+            format!("{vip} is not a host address in the node subnet {subnet}"),
+            "use an unused address in that subnet, because the VIP is announced with ARP",
         );
     }
     if let Some(node) = holder {
         findings.error(
             VIP,
-            format!("{vip} is also {node}'s address"),
-            "choose an address that no other machine has",
+            format!("{vip} is already the address of {node}"),
+            "use an address that is not assigned to any host",
         );
     }
 }

@@ -12,22 +12,21 @@ use crate::text::input::Section;
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(default))]
 pub struct Images {
-    /// The registry and path of Kubernetes' own images, without `https://`. Images that are baked into the node image
-    /// must have names under this path.
+    /// The registry and path from which the Kubernetes component images are pulled, without `https://`. Container
+    /// images that are baked into the node image must be named under this path.
     #[cfg_attr(feature = "schema", schemars(
         regex(pattern = r"^[a-z0-9._:-]+(/[a-z0-9._:-]+)*$"),
         example = &"registry.aliyuncs.com/google_containers",
         extend(
-            "x-default" = "kubeadm's own, as in registry.k8s.io",
+            "x-default" = "the kubeadm default, such as registry.k8s.io",
             "x-source" = "https://kubernetes.io/docs/reference/config-api/kubeadm-config.v1beta4/ (imageRepository)"
         )
     ))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image_repository: Option<String>,
 
-    /// The add-ons that a new cluster gets, in this order. NAME stands for
-    /// /usr/share/kindling/addons/NAME.yaml in the image; `[]` means none. No Node becomes Ready without an add-on
-    /// for the pod network.
+    /// The add-ons to install in a new cluster, in order. Each NAME refers to /usr/share/kindling/addons/NAME.yaml in
+    /// the image; `[]` installs none. Nodes do not become Ready without a pod network (CNI) add-on.
     #[cfg_attr(feature = "schema", schemars(inner(regex(pattern = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$")), example = ["flannel"], extend(
         "x-source" = "https://kubernetes.io/docs/concepts/cluster-administration/addons/"
     )))]
@@ -45,17 +44,17 @@ impl Images {
     pub fn read(root: &mut Section<'_, '_>) -> Self {
         let images = Self {
             image_repository: root
-                .optional("image_repository", "write a host and a path, as in harbor.example.org/k8s"),
+                .optional("image_repository", "use a host and a path, such as harbor.example.org/k8s"),
             addons: root
-                .optional("addons", "write a list of names, as in [\"flannel\"], or [] for none")
+                .optional("addons", "use a list of names such as [\"flannel\"], or [] for no add-ons")
                 .unwrap_or_else(|| Self::default().addons),
         };
         for name in &images.addons {
             if name.parse::<ClusterName>().is_err() {
                 root.error(
                     "addons",
-                    format!("`{name}` is not the name of an add-on"),
-                    "name an add-on of the image, as in \"flannel\"",
+                    format!("`{name}` is not a valid add-on name"),
+                    "specify an add-on that the image includes, such as \"flannel\"",
                 );
             }
         }
@@ -64,8 +63,8 @@ impl Images {
         {
             root.error(
                 "image_repository",
-                format!("{} not an image repository", quoted_is(repository)),
-                "write a host and a path without `https://`, as in registry.aliyuncs.com/google_containers",
+                format!("{} not a valid image repository", quoted_is(repository)),
+                "use a host and a path without `https://`, such as registry.aliyuncs.com/google_containers",
             );
         }
         images

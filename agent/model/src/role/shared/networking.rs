@@ -14,15 +14,14 @@ use crate::text::input::Section;
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(default))]
 pub struct Networking {
-    /// The pods' network. Each machine with a kubelet gets a /24 of it, so a /16 has room for 256 of them. It must
-    /// overlap neither `services` nor the machines' own subnet.
+    /// The pod CIDR. Each Kubernetes node is allocated a /24 from it, so a /16 supports 256 nodes. It must not
+    /// overlap `services` or the node subnet.
     #[cfg_attr(feature = "schema", schemars(example = &"10.244.0.0/16", extend(
         "x-source" = "https://kubernetes.io/docs/reference/config-api/kubeadm-config.v1beta4/ (networking.podSubnet)"
     )))]
     pub pods: Subnet,
 
-    /// The network of the Services' addresses, /12 to /28. It must overlap neither `pods` nor the machines' own
-    /// subnet.
+    /// The service CIDR, with a prefix length from /12 to /28. It must not overlap `pods` or the node subnet.
     #[cfg_attr(feature = "schema", schemars(example = &"10.96.0.0/12", extend(
         "x-source" = "https://kubernetes.io/docs/reference/config-api/kubeadm-config.v1beta4/ (networking.serviceSubnet)"
     )))]
@@ -38,9 +37,9 @@ pub struct Networking {
 impl Default for Networking {
     fn default() -> Self {
         Self {
-            pods: "10.244.0.0/16".parse().expect("a network"),
-            services: "10.96.0.0/12".parse().expect("a network"),
-            dns_domain: "cluster.local".parse().expect("a domain"),
+            pods: "10.244.0.0/16".parse().expect("the default is a valid CIDR"),
+            services: "10.96.0.0/12".parse().expect("the default is a valid CIDR"),
+            dns_domain: "cluster.local".parse().expect("the default is a valid domain"),
         }
     }
 }
@@ -51,21 +50,21 @@ const fn net(first: u8, second: u8, prefix: u8) -> Ipv4Net {
 
 /// Networks in which no pod and no Service can have an address (RFC 6890).
 const RESERVED: [(Ipv4Net, &str); 5] = [
-    (net(0, 0, 8), "which mean \"this network\""),
-    (net(127, 0, 8), "which is loopback: each machine means itself by them"),
-    (net(169, 254, 16), "which are link-local: no router passes them on"),
-    (net(224, 0, 4), "which are multicast"),
-    (net(240, 0, 4), "which are reserved"),
+    (net(0, 0, 8), "which is reserved for \"this network\""),
+    (net(127, 0, 8), "the loopback range, which is local to each host"),
+    (net(169, 254, 16), "the link-local range, which routers do not forward"),
+    (net(224, 0, 4), "the multicast range"),
+    (net(240, 0, 4), "a reserved range"),
 ];
 
 impl Networking {
     /// Reads the keys of a file's root. A missing or wrong one gets its default.
     pub fn read(root: &mut Section<'_, '_>) -> Self {
         let default = Self::default();
-        let pods = root.optional("pods", "write a network that is used nowhere else, as in 10.244.0.0/16");
+        let pods = root.optional("pods", "use a CIDR that is not in use elsewhere, such as 10.244.0.0/16");
         let services =
-            root.optional("services", "write a network that is used nowhere else, as in 10.96.0.0/12");
-        let dns_domain = root.optional("dns_domain", "write a DNS domain, as in cluster.local");
+            root.optional("services", "use a CIDR that is not in use elsewhere, such as 10.96.0.0/12");
+        let dns_domain = root.optional("dns_domain", "use a DNS domain, such as cluster.local");
         let networking = Self {
             pods: pods.unwrap_or(default.pods),
             services: services.unwrap_or(default.services),
@@ -81,8 +80,8 @@ impl Networking {
             if let Some((range, what)) = RESERVED.into_iter().find(|(range, _)| network.overlaps(*range)) {
                 root.error(
                     key,
-                    format!("{network} has addresses of {range}, {what}"),
-                    "write a private network that is used nowhere else, as in 10.244.0.0/16",
+                    format!("{network} overlaps {range}, {what}"),
+                    "use a private CIDR that is not in use elsewhere, such as 10.244.0.0/16",
                 );
             }
         }
@@ -91,14 +90,16 @@ impl Networking {
             root.error(
                 if root.has("services") { "services" } else { "pods" },
                 format!("pods ({pods}) and services ({services}) overlap"),
-                "give each a network of its own, as in pods = \"10.244.0.0/16\" and services = \"10.96.0.0/12\"",
+                "use separate CIDRs, such as pods = \"10.244.0.0/16\" and services = \"10.96.0.0/12\"",
             );
         }
         if !(12..=28).contains(&services.net().prefix_len()) {
             root.error(
                 "services",
-                format!("{services} is not a size that Kubernetes takes for Services, /12 to /28"),
-                "write a network as in 10.96.0.0/12",
+                format!(
+                    "{services} has an unsupported size: Kubernetes requires a service CIDR from /12 to /28"
+                ),
+                "use a CIDR such as 10.96.0.0/12",
             );
         }
     }

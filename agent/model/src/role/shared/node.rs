@@ -16,8 +16,8 @@ use crate::text::input::Section;
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(default))]
 pub struct NodeSettings {
-    /// Labels of the Node. Names under kubernetes.io and k8s.io belong to Kubernetes, and a kubelet may set only a
-    /// few of them.
+    /// Labels of the Node. The kubernetes.io and k8s.io prefixes are reserved for Kubernetes, and a kubelet may set
+    /// only a few labels with those prefixes.
     #[cfg_attr(feature = "schema", schemars(example = BTreeMap::from([("zone", "a")]), extend(
         "default" = {},
         "propertyNames" = { "pattern": LABEL_KEY },
@@ -27,16 +27,17 @@ pub struct NodeSettings {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
 
-    /// Taints of the Node, as kubectl writes them: key=value:Effect or key:Effect. `[]` for none.
+    /// Taints of the Node, in kubectl syntax: key=value:Effect or key:Effect. Use `[]` for no taints.
     #[cfg_attr(feature = "schema", schemars(example = ["node-role.kubernetes.io/control-plane:NoSchedule"], extend(
-        "x-default" = "kubeadm's: control planes are tainted, workers are not",
+        "x-default" = "the kubeadm default: control plane nodes are tainted, workers are not",
         "x-source" = "https://kubernetes.io/docs/concepts/scheduling-eviction/taint-and-toleration/"
     )))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub taints: Option<Vec<Taint>>,
 
-    /// Settings of this machine's kubelet: fields as in `[kubelet]`, which they change for this machine when it joins
-    /// (kubeadm's patches). Tables are merged key by key; any other value replaces the cluster's.
+    /// Kubelet settings for this node, with the same fields as `[kubelet]`. They override `[kubelet]` and are applied
+    /// as a kubeadm patch when the node joins. Tables are merged key by key; any other value replaces the
+    /// cluster-wide value.
     #[cfg_attr(feature = "schema", schemars(
         example = serde_json::json!({ "systemReserved": { "memory": "1Gi" } }),
         extend(
@@ -63,7 +64,7 @@ impl NodeSettings {
         let settings = Self {
             labels: s.section("labels").map(|section| labels(section, name)).unwrap_or_default(),
             taints: s
-                .optional("taints", "write a list, as in [\"dedicated=gpu:NoSchedule\"], or [] for none"),
+                .optional("taints", "use a list such as [\"dedicated=gpu:NoSchedule\"], or [] for no taints"),
             kubelet: KubeletSettings::read(s, "kubelet", Scope::Node, version),
         };
         refuse_second_values(s, settings.taints.as_deref().unwrap_or_default());
@@ -80,18 +81,22 @@ fn refuse_second_values(s: &Section<'_, '_>, taints: &[Taint]) {
         s.error(
             "taints",
             format!(
-                "{} stands here with {} a second time: a kubelet with both does not start",
+                "duplicate taint {} with effect {}: the kubelet would fail to start",
                 second.key, second.effect
             ),
-            "keep one of the two: a node has one value for a key and an effect",
+            "remove one of the two taints; each combination of key and effect must be unique",
         );
     }
 }
 
 fn refuse_all(s: &Section<'_, '_>, role: RoleName) {
-    let who = if role == RoleName::Etcd { "an etcd machine" } else { "a load balancer" };
+    let who = if role == RoleName::Etcd { "an external etcd node" } else { "a load balancer" };
     for what in ["labels", "taints", "kubelet"].into_iter().filter(|what| s.has(what)) {
-        s.error(what, format!("{who} is no Node of the cluster, so it has no {what}"), "leave it out");
+        s.error(
+            what,
+            format!("{who} is not a Kubernetes Node, so `{what}` does not apply"),
+            "remove this key",
+        );
     }
 }
 
@@ -141,33 +146,33 @@ fn own_label(key: &str, name: Option<&DnsName>) -> Option<String> {
 fn labels(mut s: Section<'_, '_>, name: Option<&DnsName>) -> BTreeMap<String, String> {
     let mut labels = BTreeMap::new();
     for key in s.keys() {
-        let value: Option<String> = s.optional(&key, "write a text between quotes");
+        let value: Option<String> = s.optional(&key, "use a quoted string");
         if !is_label_key(&key) {
             s.error(
                 &key,
-                "is not the name of a label",
-                "write name or example.org/name, at most 63 letters, digits, `-`, `_`, `.`",
+                "is not a valid label key",
+                "use NAME or example.org/NAME, where NAME has at most 63 letters, digits, `-`, `_` or `.`",
             );
         } else if !may_kubelet_set(&key) {
             s.error(
                 &key,
-                "a node may not give itself this label: names of kubernetes.io and k8s.io are Kubernetes' own, \
-                 and the NodeRestriction admission keeps all but a few from kubelets",
-                "use a name of your own (zone, example.org/zone), or set it with kubectl once the cluster is up",
+                "a kubelet may not set this label: the kubernetes.io and k8s.io prefixes are reserved, \
+                 and the NodeRestriction admission plugin allows kubelets to set only a few such labels",
+                "use a custom key (zone, example.org/zone), or set the label with kubectl once the cluster is up",
             );
         }
         let Some(value) = value else { continue };
         if let Some(own) = own_label(&key, name).filter(|own| *own != value) {
             s.error(
                 &key,
-                format!("is {own} on this machine, whatever is written here"),
-                "leave it out: the kubelet sets it",
+                format!("is always {own} on this node and cannot be overridden"),
+                "remove this label; the kubelet sets it automatically",
             );
         } else if !is_label_value(&value) {
             s.error(
                 &key,
-                format!("`{value}` is not the value of a label"),
-                "write at most 63 letters, digits, `-`, `_`, `.`",
+                format!("`{value}` is not a valid label value"),
+                "use at most 63 letters, digits, `-`, `_` or `.`",
             );
         }
         labels.insert(key, value);

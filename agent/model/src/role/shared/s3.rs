@@ -11,29 +11,30 @@ use crate::text::input::Section;
 
 const REGION: &str = "us-east-1";
 
-/// A bucket of S3, or of another server that speaks its protocol. Each member of etcd copies its snapshots there, to CLUSTER/NODE/TIME. Kindling
-/// removes nothing there: the bucket's own lifecycle rules do.
+/// A bucket on Amazon S3 or an S3-compatible server. Each etcd member uploads its snapshots to CLUSTER/NODE/TIME in
+/// the bucket. Kindling never deletes objects; use the bucket's lifecycle rules to expire them.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(deny_unknown_fields))]
 pub struct S3 {
-    /// The server's URL, without the bucket. It must have TLS, as a snapshot has all Secrets.
+    /// The server URL, without the bucket name. It must use HTTPS, because a snapshot contains all Secrets.
     #[cfg_attr(feature = "schema", schemars(regex(pattern = r"^https://[^\s/]+/?$"), example = &"https://s3.eu-central-1.amazonaws.com"))]
     pub endpoint: String,
-    /// The bucket's name.
+    /// The bucket name.
     #[cfg_attr(feature = "schema", schemars(regex(pattern = r"^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$"), example = &"etcd-snapshots"))]
     pub bucket: String,
-    /// The region that requests are signed for; most servers besides Amazon's take any.
+    /// The region used to sign requests. Most servers other than Amazon S3 accept any region.
     #[cfg_attr(feature = "schema", schemars(default, example = &"eu-central-1", extend("default" = REGION)))]
     pub region: String,
-    /// The certificate of the CA that signed the server's certificate, as PEM; or several of them.
+    /// One or more PEM-encoded CA certificates, used to verify the server's certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(extend("x-default" = "the CAs that the image trusts")))]
     pub ca: Option<Certificates>,
-    /// The access key's ID. Its secret is in secrets.toml: `[s3]` with `secret_key`. It needs to write objects, and nothing else.
+    /// The access key ID. Set the secret access key in secrets.toml, as `secret_key` under `[s3]`. The key only needs
+    /// permission to write objects.
     #[cfg_attr(feature = "schema", schemars(example = &"AKIAIOSFODNN7EXAMPLE"))]
     pub access_key: String,
-    /// The access key's secret.
+    /// The secret access key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_key: Option<Secret>,
 }
@@ -41,12 +42,13 @@ pub struct S3 {
 impl S3 {
     pub fn read(mut s: Section<'_, '_>, secrets: Passwords) -> Option<Self> {
         let endpoint: Option<String> =
-            s.required("endpoint", "write the server's URL, as in https://s3.eu-central-1.amazonaws.com");
-        let bucket: Option<String> = s.required("bucket", "write the bucket's name");
-        let region: Option<String> = s.optional("region", "write the bucket's region, as in eu-central-1");
-        let ca = s.optional_secret("ca", "write the CA's certificate as PEM between ''' and '''");
+            s.required("endpoint", "specify the server URL, such as https://s3.eu-central-1.amazonaws.com");
+        let bucket: Option<String> = s.required("bucket", "specify the bucket name");
+        let region: Option<String> =
+            s.optional("region", "specify the bucket's region, such as eu-central-1");
+        let ca = s.optional_secret("ca", "paste the PEM-encoded CA certificate between ''' and '''");
         let access_key: Option<String> =
-            s.required("access_key", "write the ID of an access key that may write into the bucket");
+            s.required("access_key", "specify the ID of an access key with write access to the bucket");
         let secret_key = match secrets {
             Passwords::Here => s.required_secret("secret_key", "render the seed again"),
             Passwords::Elsewhere => {
@@ -60,8 +62,8 @@ impl S3 {
         if bucket.as_ref().is_some_and(|name| !is_bucket(name)) {
             s.error(
                 "bucket",
-                "is no name of a bucket",
-                "write 3 to 63 small letters, digits, dots and hyphens",
+                "is not a valid bucket name",
+                "use 3 to 63 lower-case letters, digits, dots and hyphens",
             );
         }
         let is_word =
@@ -70,8 +72,8 @@ impl S3 {
             if value.as_ref().is_some_and(|text| !is_word(text)) {
                 s.error(
                     key,
-                    "is empty or has characters that no name of S3 has",
-                    "copy it from where the bucket was made",
+                    "is empty or contains characters that S3 does not allow",
+                    "copy the value from your S3 provider",
                 );
             }
         }
@@ -82,14 +84,18 @@ impl S3 {
 }
 
 fn check_endpoint(s: &Section<'_, '_>, url: &str) {
-    let remedy = "write https://HOST, or https://HOST:PORT; the bucket stands under `bucket`";
+    let remedy = "use https://HOST or https://HOST:PORT; set the bucket name in `bucket`";
     if url.starts_with("http://") {
-        s.error("endpoint", "has no TLS, and a snapshot has all Secrets of the cluster", remedy);
+        s.error(
+            "endpoint",
+            "must use HTTPS, because a snapshot contains all of the cluster's Secrets",
+            remedy,
+        );
     } else if !url.starts_with("https://")
         || !is_registry_host(host_of(url))
         || !path_of(url).trim_matches('/').is_empty()
     {
-        s.error("endpoint", format!("{} not the URL of a server", quoted_is(url)), remedy);
+        s.error("endpoint", format!("{} not a valid server URL", quoted_is(url)), remedy);
     }
 }
 

@@ -18,19 +18,20 @@ pub const SNAPSHOT_WANTED: &str = "kindling/snapshot-wanted";
 const LONGEST: u32 = 30 * 24;
 const MOST: u32 = 100;
 
-/// Snapshots of etcd's data, which each of its members keeps. They lie in /var/lib/kindling/snapshots, and hold all Secrets.
+/// Periodic etcd snapshots. Each etcd member stores its snapshots in /var/lib/kindling/snapshots. A snapshot contains
+/// all Secrets.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(default, deny_unknown_fields))]
 pub struct Snapshots {
-    /// The hours between two snapshots.
+    /// The interval between snapshots, in hours.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = LONGEST), example = 6))]
     pub every_hours: u32,
-    /// The number of snapshots that a machine keeps. It keeps fewer where /var has no room for them.
+    /// The number of snapshots that each node retains. A node retains fewer if /var is short of disk space.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = MOST), example = 10))]
     pub keep: u32,
-    /// A folder below /var/mnt that gets a copy of each snapshot. It must be on a file system of its own, which the image mounts: a
-    /// share, or a second disk. Each machine keeps as many copies there as `keep` says.
+    /// A directory under /var/mnt to which each snapshot is copied. It must be on a separate file system that the
+    /// image mounts, such as a network share or a second disk. Each node retains `keep` copies there.
     #[cfg_attr(feature = "schema", schemars(example = format!("{MOUNTS}/backup"), extend("x-default" = "none")))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
@@ -49,12 +50,12 @@ impl Snapshots {
         *self == Self::default()
     }
 
-    /// What gets copies of the snapshots, in words.
+    /// The destinations of snapshot copies, for messages.
     pub fn target(&self) -> Option<&'static str> {
         match (&self.s3, &self.folder) {
-            (Some(_), Some(_)) => Some("the bucket and the folder"),
-            (Some(_), None) => Some("the bucket"),
-            (None, Some(_)) => Some("the folder"),
+            (Some(_), Some(_)) => Some("the S3 bucket and the backup directory"),
+            (Some(_), None) => Some("the S3 bucket"),
+            (None, Some(_)) => Some("the backup directory"),
             (None, None) => None,
         }
     }
@@ -67,10 +68,10 @@ impl Snapshots {
 fn read(mut s: Section<'_, '_>, secrets: Passwords) -> Snapshots {
     let default = Snapshots::default();
     let mut number = |key: &str, default: u32, most: u32| {
-        let remedy = format!("write a whole number from 1 to {most}; the default is {default}");
+        let remedy = format!("use an integer from 1 to {most}; the default is {default}");
         let value = s.optional(key, &remedy).unwrap_or(default);
         if !(1..=most).contains(&value) {
-            s.error(key, format!("{value} is not from 1 to {most}"), remedy);
+            s.error(key, format!("{value} is out of range (1 to {most})"), remedy);
         }
         value
     };
@@ -85,12 +86,16 @@ fn read(mut s: Section<'_, '_>, secrets: Passwords) -> Snapshots {
 }
 
 fn folder(s: &mut Section<'_, '_>) -> Option<String> {
-    let remedy = format!("write a path such as \"{MOUNTS}/backup\"");
+    let remedy = format!("use a path such as \"{MOUNTS}/backup\"");
     let folder: String = s.optional("folder", &remedy)?;
     let is_name = |name: &str| !["", ".", ".."].contains(&name) && !name.contains(char::is_control);
     let below = folder.trim_end_matches('/').strip_prefix(&format!("{MOUNTS}/"));
     if !below.is_some_and(|below| below.split('/').all(is_name)) {
-        s.error("folder", format!("it is no folder below {MOUNTS}, where copies may be written"), remedy);
+        s.error(
+            "folder",
+            format!("must be a directory under {MOUNTS}, the only location allowed for snapshot copies"),
+            remedy,
+        );
     }
     Some(folder)
 }

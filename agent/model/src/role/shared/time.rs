@@ -11,15 +11,15 @@ use crate::text::input::Section;
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(default))]
 pub struct Time {
-    /// The time servers. Machines whose clocks differ do not trust each other's certificates and tokens.
+    /// The NTP servers. Clock skew between nodes causes certificates and tokens to be rejected.
     #[cfg_attr(feature = "schema", schemars(example = ["ntp.example.org"], extend(
-        "x-default" = "the image's own servers",
+        "x-default" = "the NTP servers configured in the image",
         "x-source" = "chrony.conf(5)"
     )))]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ntp: Vec<HostOrAddress>,
 
-    /// The time zone, a name of tzdata.
+    /// The time zone, as an IANA (tzdata) name.
     #[cfg_attr(feature = "schema", schemars(regex(pattern = r"^[A-Za-z0-9_+-][A-Za-z0-9/_+-]*$"), example = &"Asia/Shanghai", extend(
         "x-default" = "UTC",
         "x-source" = "https://www.iana.org/time-zones"
@@ -31,16 +31,16 @@ pub struct Time {
 impl Time {
     /// Reads the keys from `[network]`.
     pub fn read(s: &mut Section<'_, '_>) -> Self {
-        const ZONE: &str = "write a zone of tzdata, as in Asia/Shanghai";
+        const ZONE: &str = "use an IANA time zone name, such as Asia/Shanghai";
         let time = Self {
-            ntp: s.optional("ntp", "write a list of host names or addresses").unwrap_or_default(),
+            ntp: s.optional("ntp", "use a list of host names or IP addresses").unwrap_or_default(),
             timezone: s.optional("timezone", ZONE),
         };
         let letter = |b: u8| b.is_ascii_alphanumeric() || b"/_+-".contains(&b);
         if let Some(zone) = &time.timezone
             && (zone.is_empty() || zone.starts_with('/') || !zone.bytes().all(letter))
         {
-            s.error("timezone", format!("`{zone}` is not a time zone"), ZONE);
+            s.error("timezone", format!("`{zone}` is not a valid time zone"), ZONE);
         }
         time
     }

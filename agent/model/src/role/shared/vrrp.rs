@@ -8,20 +8,20 @@ use serde::Serialize;
 use crate::role::types::{ClusterName, Vrid};
 use crate::text::input::Section;
 
-/// VRRP between the machines that may hold the VIP (version 3, unicast). All keys may be left out.
+/// VRRP settings (version 3, unicast) for the nodes that can own the VIP. All keys are optional.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(deny_unknown_fields, extend("x-source" = "RFC 5798, keepalived.conf(5)")))]
 pub struct VrrpSettings {
-    /// The virtual router's identifier. No other cluster on the same network may have the same one.
+    /// The virtual router ID (VRID). It must be unique among the clusters on the same network.
     #[cfg_attr(feature = "schema", schemars(with = "Option<Vrid>", example = 66, extend(
-        "x-default" = "derived from the cluster's name",
+        "x-default" = "derived from the cluster name",
         "x-source" = "RFC 5798, section 5.2.3"
     )))]
     pub vrid: Vrid,
 
-    /// The time between two advertisements, in milliseconds. The other machines notice a dead holder of the VIP after
-    /// about three of them. VRRP counts in hundredths of a second.
+    /// The advertisement interval, in milliseconds. The other nodes detect a failed VIP owner after about three
+    /// intervals. The value must be a multiple of 10, because VRRP uses centiseconds.
     #[cfg_attr(feature = "schema", schemars(with = "Option<u32>", range(min = 10, max = 40950), example = 200, extend(
         "multipleOf" = 10,
         "default" = ADVERT_MS,
@@ -42,14 +42,14 @@ impl VrrpSettings {
     pub fn read(s: &mut Section<'_, '_>, cluster: Option<&ClusterName>) -> Option<Self> {
         const ADVERT: &str = "advert_ms";
         let vrid =
-            s.optional("vrid", "write a number from 1 to 255 that no other cluster on this network uses");
-        let advert_ms = s.optional(ADVERT, "write milliseconds, as in 200").unwrap_or(ADVERT_MS);
+            s.optional("vrid", "use a number from 1 to 255 that no other cluster on this network uses");
+        let advert_ms = s.optional(ADVERT, "use a number of milliseconds, such as 200").unwrap_or(ADVERT_MS);
         // RFC 5798, section 5.2.7: 12 bits of centiseconds
         if !(10..=40_950).contains(&advert_ms) || !advert_ms.is_multiple_of(10) {
             s.error(
                 ADVERT,
-                "VRRP counts in hundredths of a second, from 10 to 40950 milliseconds",
-                "write a multiple of 10, as in 200",
+                "must be a multiple of 10 from 10 to 40950 milliseconds, because VRRP uses centiseconds",
+                "use a multiple of 10, such as 200",
             );
         }
         Some(Self { vrid: vrid.or_else(|| cluster.map(vrid_of))?, advert_ms })

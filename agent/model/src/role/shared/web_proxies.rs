@@ -11,8 +11,8 @@ use crate::text::input::Section;
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(default))]
 pub struct WebProxies {
-    /// The HTTP proxy through which the container runtime asks registries with TLS, which nearly all are. kubeadm, the kubelet and
-    /// Kindling itself never ask a proxy.
+    /// The proxy that the container runtime uses for HTTPS registries, which is nearly all registries. kubeadm, the
+    /// kubelet and Kindling never use a proxy.
     #[cfg_attr(feature = "schema", schemars(example = &"http://proxy.example.org:3128", extend(
         "x-default" = "no proxy",
         "x-source" = "https://pkg.go.dev/golang.org/x/net/http/httpproxy#Config"
@@ -20,7 +20,7 @@ pub struct WebProxies {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub https_proxy: Option<ProxyUrl>,
 
-    /// The HTTP proxy for registries and mirrors without TLS.
+    /// The proxy for registries and mirrors that use plain HTTP.
     #[cfg_attr(feature = "schema", schemars(example = &"http://proxy.example.org:3128", extend(
         "x-default" = "no proxy",
         "x-source" = "https://pkg.go.dev/golang.org/x/net/http/httpproxy#Config"
@@ -28,8 +28,8 @@ pub struct WebProxies {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub http_proxy: Option<ProxyUrl>,
 
-    /// What is asked without the proxy besides the cluster itself: hosts, domains as in `.example.org`, addresses and networks. The
-    /// machines, their subnet, the endpoint, pods, Services and loopback are never asked through it.
+    /// Additional destinations that bypass the proxy: host names, domains such as `.example.org`, IP addresses and
+    /// CIDRs. The nodes, their subnet, the endpoint, pods, Services and loopback always bypass the proxy.
     #[cfg_attr(feature = "schema", schemars(example = ["harbor.example.org"], extend(
         "default" = [],
         "x-source" = "https://pkg.go.dev/golang.org/x/net/http/httpproxy#Config"
@@ -41,22 +41,22 @@ pub struct WebProxies {
 impl WebProxies {
     /// Reads the keys from `[network]`.
     pub fn read(s: &mut Section<'_, '_>) -> Self {
-        const REMEDY: &str = "write a URL as in http://proxy.example.org:3128";
+        const REMEDY: &str = "use a URL such as http://proxy.example.org:3128";
         let proxies = Self {
             https_proxy: s.optional_secret("https_proxy", REMEDY),
             http_proxy: s.optional_secret("http_proxy", REMEDY),
             no_proxy: s
-                .optional("no_proxy", "write a list of hosts and networks, as in [\".example.org\"]")
+                .optional("no_proxy", "use a list of hosts and CIDRs, such as [\".example.org\"]")
                 .unwrap_or_default(),
         };
         if !proxies.no_proxy.is_empty() && !s.has("https_proxy") && !s.has("http_proxy") {
-            s.warning("no_proxy", "has no effect without a proxy", "write `https_proxy`, or leave it out");
+            s.warning("no_proxy", "has no effect without a proxy", "set `https_proxy`, or remove `no_proxy`");
         }
         if s.has("http_proxy") && !s.has("https_proxy") {
             s.warning(
                 "http_proxy",
-                "only registries without TLS are asked through it, and nearly all have TLS",
-                "write `https_proxy` too; its URL is the same for most proxies",
+                "applies only to plain HTTP registries, but nearly all registries use HTTPS",
+                "also set `https_proxy`; most proxies use the same URL for both",
             );
         }
         proxies

@@ -104,14 +104,14 @@ impl HostAddress {
 impl FromStr for HostAddress {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
-        let net: Ipv4Net = text
-            .parse()
-            .map_err(|_| format!("`{text}` is not an IPv4 address with a prefix, as in 10.0.0.101/24"))?;
+        let net: Ipv4Net = text.parse().map_err(|_| {
+            format!("`{text}` is not an IPv4 address with a prefix length, such as 10.0.0.101/24")
+        })?;
         if net.prefix_len() < 31 && (net.addr() == net.network() || net.addr() == net.broadcast()) {
-            return Err(format!("`{text}` is the address of the subnet itself or its broadcast address"));
+            return Err(format!("`{text}` is the subnet's network or broadcast address"));
         }
         if !is_unicast(net.addr()) {
-            return Err(format!("`{text}` is not an address a machine can have"));
+            return Err(format!("`{text}` is not a usable unicast address"));
         }
         Ok(Self(net))
     }
@@ -122,7 +122,7 @@ impl fmt::Display for HostAddress {
         self.0.fmt(f)
     }
 }
-string_type!(HostAddress, "IPv4 address with a prefix", format!("^{ADDRESS}{PREFIX}$"));
+string_type!(HostAddress, "IPv4 address with a prefix length", format!("^{ADDRESS}{PREFIX}$"));
 
 pub fn is_unicast(ip: Ipv4Addr) -> bool {
     !(ip.is_unspecified() || ip.is_loopback() || ip.is_link_local() || ip.is_multicast() || ip.is_broadcast())
@@ -150,10 +150,11 @@ impl From<Ipv4Net> for Subnet {
 impl FromStr for Subnet {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
-        let net: Ipv4Net =
-            text.parse().map_err(|_| format!("`{text}` is not an IPv4 network, as in 10.244.0.0/16"))?;
+        let net: Ipv4Net = text.parse().map_err(|_| {
+            format!("`{text}` is not an IPv4 network in CIDR notation, such as 10.244.0.0/16")
+        })?;
         if net != net.trunc() {
-            return Err(format!("`{text}` has host bits: the network is {}", net.trunc()));
+            return Err(format!("`{text}` has host bits set: the network is {}", net.trunc()));
         }
         Ok(Self(net))
     }
@@ -173,7 +174,7 @@ pub struct MacAddress(pub [u8; 6]);
 impl FromStr for MacAddress {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
-        let bad = || format!("`{text}` is not a MAC address, as in 52:54:00:12:34:56");
+        let bad = || format!("`{text}` is not a MAC address, such as 52:54:00:12:34:56");
         let parts: Vec<&str> = text.split([':', '-']).collect();
         let mut bytes = [0; 6];
         if parts.len() != 6 {
@@ -186,7 +187,9 @@ impl FromStr for MacAddress {
             *byte = u8::from_str_radix(part, 16).map_err(|_| bad())?;
         }
         if bytes[0] & 1 == 1 || bytes == [0; 6] {
-            return Err(format!("`{text}` is a multicast or empty MAC address: no machine can have it"));
+            return Err(format!(
+                "`{text}` is a multicast or all-zero MAC address, which a network interface cannot use"
+            ));
         }
         Ok(Self(bytes))
     }
@@ -209,7 +212,7 @@ impl<'de> Deserialize<'de> for Vrid {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match i64::deserialize(deserializer)? {
             n @ 1..=255 => Ok(Self(n as u8)),
-            n => Err(serde::de::Error::custom(format!("{n} is not a VRID: 1 to 255"))),
+            n => Err(serde::de::Error::custom(format!("{n} is not a valid VRID: must be between 1 and 255"))),
         }
     }
 }

@@ -10,14 +10,14 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum RoleName {
-    /// Runs an API server, its controllers, and etcd unless that has machines of its own.
+    /// Runs the API server, the controller manager and the scheduler, and etcd unless etcd is external.
     ControlPlane,
     /// Runs the workloads.
     Worker,
-    /// Holds the VIP and leads to the control planes' API servers; no Node of the cluster.
+    /// Owns the VIP and forwards traffic to the API servers. Not a Kubernetes Node.
     LoadBalancer,
-    /// A member of an external etcd, which keeps the cluster's state instead of the control planes; no Node of the
-    /// cluster.
+    /// Runs a member of an external etcd cluster, which replaces etcd on the control plane nodes. Not a Kubernetes
+    /// Node.
     Etcd,
 }
 
@@ -43,25 +43,26 @@ impl fmt::Display for RoleName {
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum RuntimeName {
-    /// containerd, with the images that are baked in.
+    /// containerd, with preloaded container images.
     Containerd,
-    /// Docker Engine, with the same images. It needs cri-dockerd in the image, and has no image volumes. The kubelet may
-    /// delete preloaded images when the disk fills up, so the nodes need a registry to pull them from.
+    /// Docker Engine, with preloaded container images. It needs cri-dockerd in the node image, and does not support
+    /// image volumes. The kubelet may delete preloaded images when the disk fills up, so the nodes need a registry to
+    /// pull them from.
     Docker,
-    /// CRI-O, if the image was baked with it. Kubernetes' images are then pulled.
+    /// CRI-O, if the node image was baked with it. The Kubernetes container images are pulled from a registry.
     Crio,
 }
 
-/// What answers at the endpoint.
+/// What serves the endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum EndpointBy {
-    /// Machines with the role `load-balancer` hold the VIP, and a proxy on them leads to the API servers.
+    /// Hosts with the `load-balancer` role own the VIP and run a proxy that forwards traffic to the API servers.
     LoadBalancer,
-    /// The control planes themselves hold the VIP.
+    /// The control plane nodes own the VIP.
     Stacked,
-    /// An address outside Kindling's care: an existing load balancer, or a single control plane.
+    /// An address that Kindling does not manage: an existing load balancer, or a single control plane node.
     External,
 }
 
@@ -70,12 +71,12 @@ pub enum EndpointBy {
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum ProxyKind {
-    /// haproxy, which checks the health of every API server and has a statistics page.
+    /// HAProxy, which health-checks every API server and has a stats page.
     Haproxy,
-    /// nginx with its stream module. It has no health checks and no statistics, so only failed connections show that
-    /// an API server hangs.
+    /// nginx with its stream module. It has no health checks and no stats page, so it detects an unresponsive API
+    /// server only when connections fail.
     Nginx,
-    /// No proxy: the VIP leads to the API server of the machine that holds it.
+    /// No proxy: traffic to the VIP goes to the API server on the node that owns the VIP.
     None,
 }
 

@@ -46,7 +46,7 @@ impl FromStr for DnsName {
             Ok(Self(text.to_owned()))
         } else {
             Err(format!(
-                "`{text}` is not a host name (RFC 1123: labels of 1-63 lower-case letters, digits and `-`, joined by `.`)"
+                "`{text}` is not a valid host name (RFC 1123: labels of 1-63 lower-case letters, digits and `-`, joined by `.`)"
             ))
         }
     }
@@ -75,7 +75,7 @@ impl FromStr for ClusterName {
         if is_label(text) {
             Ok(Self(text.to_owned()))
         } else {
-            Err(format!("`{text}` is not a cluster name (1-63 lower-case letters, digits and `-`)"))
+            Err(format!("`{text}` is not a valid cluster name (1-63 lower-case letters, digits and `-`)"))
         }
     }
 }
@@ -100,7 +100,7 @@ impl FromStr for Taint {
     fn from_str(text: &str) -> Result<Self, String> {
         let bad = || {
             format!(
-                "`{text}` is not a taint: write key=value:Effect, Effect being NoSchedule, PreferNoSchedule or NoExecute"
+                "`{text}` is not a valid taint: expected key=value:Effect, where Effect is NoSchedule, PreferNoSchedule or NoExecute"
             )
         };
         let (rest, effect) = text.rsplit_once(':').ok_or_else(bad)?;

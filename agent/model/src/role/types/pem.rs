@@ -23,7 +23,7 @@ const PUBLIC_KEY: &str = "PUBLIC KEY";
 const PRIVATE_KEYS: [&str; 2] = ["PRIVATE KEY", "RSA PRIVATE KEY"];
 const NO_CERTIFICATE: &str = "is not a PEM certificate";
 const NO_PUBLIC_KEY: &str = "is not a PEM public key";
-const NO_PRIVATE_KEY: &str = "is not a private key in PEM (PKCS#8, or PKCS#1 for RSA)";
+const NO_PRIVATE_KEY: &str = "is not a PEM private key (PKCS#8, or PKCS#1 for RSA)";
 
 /// The blocks of a text; `otherwise` is the error if there are none, or one that is cut short. Nothing is quoted.
 fn blocks(text: &str, otherwise: &str) -> Result<Vec<Pem>, String> {
@@ -37,7 +37,7 @@ fn blocks(text: &str, otherwise: &str) -> Result<Vec<Pem>, String> {
 fn block(text: &str, labels: &[&str], otherwise: &str) -> Result<Pem, String> {
     let mut blocks = blocks(text, otherwise)?;
     if blocks.len() > 1 {
-        return Err(format!("has {} blocks of PEM, where one belongs", blocks.len()));
+        return Err(format!("contains {} PEM blocks, expected exactly one", blocks.len()));
     }
     blocks.pop().filter(|block| labels.contains(&block.tag())).ok_or_else(|| otherwise.to_owned())
 }
@@ -75,7 +75,7 @@ impl FromStr for Certificates {
     fn from_str(text: &str) -> Result<Self, String> {
         let blocks = blocks(text, NO_CERTIFICATE)?;
         if blocks.iter().any(|block| block.tag() != CERTIFICATE) {
-            return Err("has something else beside certificates".to_owned());
+            return Err("contains a PEM block that is not a certificate".to_owned());
         }
         blocks.into_iter().map(certificate).collect::<Result<_, _>>().map(Self)
     }

@@ -70,7 +70,7 @@ impl FromStr for BootstrapToken {
         match text.split_once('.') {
             Some((id, secret)) if good(id, 6) && good(secret, 16) => Ok(Self(text.to_owned())),
             // The text is a secret, even a mistyped one.
-            _ => Err("not a bootstrap token (6 characters, a dot, 16 characters, of a-z and 0-9)".to_owned()),
+            _ => Err("not a bootstrap token (expected 6 characters, a dot and 16 characters, using only a-z and 0-9)".to_owned()),
         }
     }
 }
@@ -114,8 +114,8 @@ pub fn read_password(
     let length = if least == most { least.to_string() } else { format!("{least} to {most}") };
     s.error(
         key,
-        format!("must have {length} characters, all of them letters or digits"),
-        "choose another one; its users are machines only",
+        format!("must be {length} characters long and contain only letters and digits"),
+        "set a different password; a random string of letters and digits will do",
     );
     None
 }

@@ -17,7 +17,10 @@ impl Timestamp {
     /// The time to the second, UTC, as a part of a file's name.
     pub fn in_a_name(self) -> String {
         let format = format_description!("[year][month][day]T[hour][minute][second]Z");
-        self.0.to_offset(UtcOffset::UTC).format(&format).expect("a time has all of these")
+        self.0
+            .to_offset(UtcOffset::UTC)
+            .format(&format)
+            .expect("a timestamp has every component of the format")
     }
 }
 
@@ -31,7 +34,9 @@ impl<'de> Deserialize<'de> for Timestamp {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = toml::value::Datetime::deserialize(deserializer)?.to_string();
         let time = OffsetDateTime::parse(&text, &Rfc3339);
-        time.map(Self).map_err(|_| serde::de::Error::custom("is not a date with a time and an offset"))
+        time.map(Self).map_err(|_| {
+            serde::de::Error::custom("is not a date and time with a UTC offset, such as 2026-01-31T12:00:00Z")
+        })
     }
 }
 

@@ -21,14 +21,12 @@ pub struct KubernetesVersion {
 impl FromStr for KubernetesVersion {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
-        let bad = || format!("`{text}` is not a version of Kubernetes, as in v1.37.2");
+        let bad = || format!("`{text}` is not a Kubernetes version, such as v1.37.2");
         let mut parts = text.strip_prefix('v').unwrap_or(text).splitn(3, '.');
         let mut next = || parts.next().and_then(|p| p.parse().ok()).ok_or_else(bad);
         let version = Self { major: next()?, minor: next()?, patch: next()? };
         if version.major != 1 {
-            return Err(format!(
-                "`{text}` is not a version of Kubernetes 1, the only one that Kindling knows"
-            ));
+            return Err(format!("`{text}` is not supported: Kindling supports only Kubernetes 1.x"));
         }
         Ok(version)
     }
@@ -69,7 +67,7 @@ mod tests {
         assert!("v1.37.0-rc.1".parse::<KubernetesVersion>().is_err());
         for other in ["v2.0.0", "v0.37.0"] {
             let error = other.parse::<KubernetesVersion>().expect_err("it is refused");
-            assert!(error.contains("is not a version of Kubernetes 1"), "{error}");
+            assert!(error.contains("supports only Kubernetes 1.x"), "{error}");
         }
     }
 }

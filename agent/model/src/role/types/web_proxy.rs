@@ -28,11 +28,14 @@ impl FromStr for ProxyUrl {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
         if text.contains('@') {
-            return Err("has a login, which every process of the machine could read".to_owned());
+            return Err("contains credentials, which every process on the node could read".to_owned());
         }
         let is_of_web = text.starts_with("http://") || text.starts_with("https://");
         if !is_of_web || !is_registry_host(host_of(text)) || !path_of(text).is_empty() {
-            return Err("is not the URL of an HTTP proxy: a host with an optional port".to_owned());
+            return Err(
+                "is not an HTTP proxy URL: expected http:// or https://, a host and an optional port"
+                    .to_owned(),
+            );
         }
         Ok(Self(text.trim_end_matches('/').to_owned()))
     }
@@ -57,7 +60,7 @@ impl FromStr for NoProxy {
         if is_registry_host(host) || text.parse::<Ipv4Net>().is_ok() {
             return Ok(Self(text.to_owned()));
         }
-        Err(format!("`{text}` is neither a host nor a network, as in .example.org or 10.1.0.0/16"))
+        Err(format!("`{text}` is neither a host nor a network, such as .example.org or 10.1.0.0/16"))
     }
 }
 

@@ -29,7 +29,7 @@ pub enum Entry {
 /// happens at most once, and never affects another node's member.
 pub fn enter(cx: &mut Context<'_>) -> Result<Entry, StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    let role = spec.etcd().expect("only etcd machines have this step");
+    let role = spec.etcd().expect("only etcd hosts have this step");
     let identity = |name: &str| identity(host, &format!("{ETCD_PKI}/{name}"));
     let (peer, client) = (identity("peer")?, identity("client")?);
     let voters = Voters::new(host, spec, role.members.values().copied(), &role.ca, client.clone());
@@ -42,7 +42,7 @@ pub fn enter(cx: &mut Context<'_>) -> Result<Entry, StepError> {
         retry_policy,
         cx.waiting,
         || entrance.attempt(),
-        "bring the other etcd machines back: a majority must agree to a change of members",
+        "bring the other etcd hosts back online; a membership change requires quorum",
     )?;
     if let Entry::New(formation) = &entry
         && let Some(remark) = entrance.voters.without(formation)
@@ -145,25 +145,25 @@ impl Entrance<'_> {
         }
         let is_healthy = |ip: Ipv4Addr| matches!(self.as_client.is_healthy(ip), Ok(true));
         let Some((ip, list)) = lists.iter().find(|(ip, _)| is_healthy(*ip)) else {
-            return Attempt::not_yet("the cluster exists, and has no majority to take this machine in");
+            return Attempt::not_yet("cannot add this host to the existing etcd cluster: no quorum");
         };
         match change(list, self.spec.address(), self.removed) {
             Change::Done => Attempt::Ready(Entry::Existing(named(list, self.spec, self.role))),
             Change::Announce => match self.as_client.add(*ip, self.spec.address()) {
-                Ok(()) => Attempt::not_yet("announced this machine as a new member"),
+                Ok(()) => Attempt::not_yet("added this host as a new etcd member"),
                 Err(error) => Attempt::NotYet(not_changed(error)),
             },
             Change::Remove(id) => match self.as_client.forget(*ip, id) {
                 Ok(()) => {
                     self.removed = Some(id);
-                    Attempt::not_yet("removed this machine's old member, whose disk is gone")
+                    Attempt::not_yet("removed this host's previous etcd member, whose data is lost")
                 }
                 Err(error) => Attempt::NotYet(not_changed(error)),
             },
-            Change::Removing => Attempt::not_yet("etcd has not forgotten this machine's old member yet"),
+            Change::Removing => Attempt::not_yet("etcd still lists this host's previous member"),
             Change::Twin => Attempt::Never(StepError::permanent(
-                format!("another machine runs as the etcd member {}", self.spec.name),
-                "two machines have this seed: turn one of them off",
+                format!("another host is already running as etcd member {}", self.spec.name),
+                "power off one of the two hosts that use this seed",
             )),
         }
     }
@@ -187,9 +187,9 @@ fn not_changed(error: KubeError) -> Reason {
     match error {
         // etcd requires all running members to have been connected for five seconds.
         KubeError::Status { status: 503, .. } => {
-            "etcd does not take a new member before the others are back for some seconds".into()
+            "etcd rejects new members until the other members have been connected for a few seconds".into()
         }
-        KubeError::Status { message, .. } => format!("etcd does not change its members: {message}").into(),
+        KubeError::Status { message, .. } => format!("etcd rejected the membership change: {message}").into(),
         error => error.into(),
     }
 }

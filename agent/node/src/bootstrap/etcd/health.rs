@@ -18,18 +18,23 @@ pub const ASK: Duration = Duration::from_secs(5);
 /// Reads an etcd client's certificate and key from `path` with the extensions .crt and .key, as one PEM string.
 pub fn identity(host: &dyn Host, path: &str) -> Result<Credentials, Reason> {
     let read = |kind: &str| {
-        let missing = || Reason::new(format!("{path}.{kind} is not there"), "the step before writes it");
+        let missing = || {
+            Reason::new(
+                format!("{path}.{kind} is missing"),
+                "reboot the node to rerun the earlier step that writes this file",
+            )
+        };
         let text = read_text(host, format!("{path}.{kind}"));
         text.map_err(|error| Reason::new(error.cause, error.remedy))?.ok_or_else(missing)
     };
     Ok(Credentials::Certificate(Secret::new(read("crt")? + &read("key")?)))
 }
 
-/// Describes a failed request as a phrase that follows the member's name, such as "does not answer".
+/// Describes a failed request as a phrase that follows the member's name, such as "is not responding".
 fn request_failure(error: KubeError) -> Reason {
     let text = match &error {
-        KubeError::Unreachable { .. } => "does not answer".to_owned(),
-        KubeError::Untrusted { .. } => "has a certificate of another CA".to_owned(),
+        KubeError::Unreachable { .. } => "is not responding".to_owned(),
+        KubeError::Untrusted { .. } => "has a certificate signed by a different CA".to_owned(),
         error => error.to_string(),
     };
     Reason::from(error).reworded(|_| text)
@@ -39,7 +44,7 @@ fn request_failure(error: KubeError) -> Reason {
 fn fault(etcd: &Etcd<'_>, ip: Ipv4Addr) -> Option<Reason> {
     match etcd.is_healthy(ip) {
         Ok(true) => None,
-        Ok(false) => Some("finds no majority".into()),
+        Ok(false) => Some("has no quorum".into()),
         Err(error) => Some(request_failure(error)),
     }
 }
@@ -76,10 +81,10 @@ impl Healthy {
                     Ok(version) if version < self.oldest => {
                         return Attempt::Never(StepError::permanent(
                             format!(
-                                "{name} ({ip}) runs etcd {version}: kubeadm takes an external etcd from {} on",
+                                "{name} ({ip}) runs etcd {version}, but kubeadm requires external etcd {} or later",
                                 self.oldest
                             ),
-                            "bake the image of the etcd machines with the etcd that kubeadm names, and boot them with it",
+                            "bake an image with the etcd version that kubeadm specifies, and boot the etcd hosts from that image",
                         ));
                     }
                     Ok(_) => continue,
@@ -99,15 +104,15 @@ impl Healthy {
         }
         let consoles = match self.own {
             Some(_) => {
-                "see the consoles of the members that are named; `journalctl -b -u etcd` says what this one waits for"
+                "check the consoles of the listed etcd members; with a shell on this host: `journalctl -b -u etcd`"
             }
             None => {
-                "see the consoles of the etcd machines that are named, and check whether this machine reaches their port 2379"
+                "check the consoles of the listed etcd hosts, and check that this node can reach them on port 2379"
             }
         };
         let needed = all / 2 + 1;
         let healthy = |faults: &str| {
-            format!("etcd: {well} of {all} members are healthy, {needed} are needed: {faults}")
+            format!("etcd: {well} of {all} members are healthy, quorum requires {needed}: {faults}")
         };
         Attempt::NotYet(faults.reworded(healthy).or_remedy(consoles))
     }

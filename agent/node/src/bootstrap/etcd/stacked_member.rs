@@ -28,8 +28,8 @@ use model::role::NodeSpec;
 use model::role::types::KubernetesVersion;
 
 const MAX_REMOVALS: usize = 3;
-const OTHERS_ARE_OFF: &str = "power the other control planes on: their consoles say what they wait for";
-const STARVED: &str = "`journalctl -b -u kubelet` and the containers' logs in /var/log/pods say why; the machine may be starved: raise [deadlines] kubeadm";
+const OTHERS_ARE_OFF: &str = "power on the other control plane nodes and check their consoles";
+const STARVED: &str = "if the node is overloaded, increase [deadlines] kubeadm in cluster.toml; with a shell on the node: check `journalctl -b -u kubelet` and the container logs in /var/log/pods";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct JoinEtcd {
@@ -47,7 +47,7 @@ pub fn join(
     version: KubernetesVersion,
 ) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    let role = spec.control_plane().expect("only control planes have etcd members");
+    let role = spec.control_plane().expect("only control plane nodes have stacked etcd members");
     let etcd = Etcd::of_control_plane(host, role)?;
     if manifest_is_whole(host)? {
         return wait_until_it_runs(cx, &etcd, None);
@@ -57,7 +57,7 @@ pub fn join(
     if let Some(members) = has_data(cx, &etcd)? {
         may_write_etcd(cx, &client, &etcd, version, None)?;
         (cx.working)(
-            "the etcd member's data is here, and its manifest was lost with the power: writing it again",
+            "recreating the etcd manifest, which was lost in a power failure; the member's data is still on disk",
         );
         write_manifest(cx, join, &members)?;
         return wait_until_it_runs(cx, &etcd, None);
@@ -80,20 +80,20 @@ fn manifest_is_whole(host: &dyn Host) -> Result<bool, StepError> {
 
 /// Returns the address of the first peer that responds, and its member list.
 fn members(etcd: &Etcd<'_>, spec: &NodeSpec) -> Result<(Ipv4Addr, Vec<Member>), Reason> {
-    let role = spec.control_plane().expect("only control planes have etcd members");
+    let role = spec.control_plane().expect("only control plane nodes have stacked etcd members");
     let mut reasons: Vec<Reason> = Vec::new();
     for peer in &role.peers {
         match etcd.members(*peer) {
             Ok(members) => return Ok((*peer, members)),
             // Omit the details, which vary between attempts and would be reported each time.
-            Err(KubeError::Unreachable { .. }) => reasons.push(format!("{peer} does not answer").into()),
+            Err(KubeError::Unreachable { .. }) => reasons.push(format!("{peer} is unreachable").into()),
             Err(error) => reasons.push(Reason::from(error).reworded(|error| format!("{peer}: {error}"))),
         }
     }
     if reasons.is_empty() {
-        return Err("this control plane has no peers".into());
+        return Err("this control plane node has no peers".into());
     }
-    Err(Reason::all(&reasons).reworded(|all| format!("no etcd member answers: {all}")))
+    Err(Reason::all(&reasons).reworded(|all| format!("no etcd member is responding: {all}")))
 }
 
 /// Returns the address of the peer that responded, and this node's entry in its member list.
@@ -124,7 +124,7 @@ fn add(cx: &mut Context<'_>, etcd: &Etcd<'_>, part: &Part, lock: &Lock<'_>) -> R
     let (host, spec) = (cx.host, cx.spec);
     let now = etcd.members(teller).unwrap_or_default();
     if let Some(own) = member_at(&now, spec.address()) {
-        (cx.working)("removing the etcd member that this machine had before");
+        (cx.working)("removing this node's previous etcd member");
         etcd.remove(teller, own.id, cx.waiting, &|| lock.check())?;
     }
     files::remove(host, ETCD_DATA)?;
@@ -132,7 +132,7 @@ fn add(cx: &mut Context<'_>, etcd: &Etcd<'_>, part: &Part, lock: &Lock<'_>) -> R
     match added {
         // kubeadm failed or was killed after it wrote the manifest, so the member may still start.
         Err(error) if manifest_is_whole(host)? => {
-            (cx.waiting)(&format!("waiting on for the member: {error}"))
+            (cx.waiting)(&format!("the etcd member may still start despite this kubeadm error: {error}"))
         }
         other => other?,
     }
@@ -164,8 +164,8 @@ fn wait_for_the_others(
                 let answers = other.address().map(|address| etcd.answers(address));
                 if !other.started || !matches!(answers, Some(Ok(()))) {
                     return Attempt::NotYet(Reason::new(
-                        format!("the etcd member {name} does not run"),
-                        "power its machine on; if it is gone for good, run `kindling reset` for it or remove the member with `etcdctl member remove`",
+                        format!("etcd member {name} is not running"),
+                        "power on that member's node; if the node is permanently lost, run `kindling reset` for that node or remove the member with `etcdctl member remove`",
                     ));
                 }
             }
@@ -193,7 +193,7 @@ fn write_manifest(cx: &mut Context<'_>, join: &JoinEtcd, members: &[Member]) -> 
         manifest::of_existing_cluster(&text, &spec.name, spec.address(), members).map_err(|error| {
             StepError::transient(
                 format!("{} {error}", path.display()),
-                "kubeadm writes it again at the next try",
+                "wait for the automatic retry, in which kubeadm rewrites the manifest",
             )
         })?;
     host.write(path, text.as_bytes(), 0o600).map_err(|e| StepError::file("write", path, &e))?;
@@ -220,10 +220,12 @@ fn wait_until_it_runs(
             }
             match etcd.answers(spec.address()).map_err(|error| error.status()) {
                 Ok(()) => Attempt::Ready(()),
-                Err(None) => Attempt::not_yet("this machine's etcd member does not answer yet"),
+                Err(None) => Attempt::not_yet("this node's etcd member is not responding yet"),
                 Err(Some(_)) => match promoted(etcd, spec, lock) {
-                    Ok(true) => Attempt::not_yet("this machine's etcd member has got its vote"),
-                    Ok(false) => Attempt::not_yet("this machine's etcd member has no quorum yet"),
+                    Ok(true) => {
+                        Attempt::not_yet("this node's etcd member was promoted from learner to voting member")
+                    }
+                    Ok(false) => Attempt::not_yet("this node's etcd member has no quorum yet"),
                     Err(lost) => Attempt::Never(lost),
                 },
             }
@@ -266,18 +268,18 @@ fn abort_join(
     let before = read_text(host, ETCD_REMOVED)?.unwrap_or_default();
     if before.lines().count() >= MAX_REMOVALS {
         return Ok(StepError::permanent(
-            format!("{cause}; it was added and taken out again {MAX_REMOVALS} times"),
+            format!("{cause}; giving up after adding and removing the etcd member {MAX_REMOVALS} times"),
             late.remedy,
         ));
     }
     // A run that resumed an earlier run's member does not hold the Lease yet.
-    let role = spec.control_plane().expect("only control planes have etcd members");
+    let role = spec.control_plane().expect("only control plane nodes have stacked etcd members");
     let client = AdminClient::new(host, spec, role)?;
     let taken = match lock {
         Some(_) => None,
         None => Some(acquire(cx, &client)?),
     };
-    let lock = lock.or(taken.as_ref()).expect("one of the two is there");
+    let lock = lock.or(taken.as_ref()).expect("the Lease was either passed in or just acquired");
     lock.check()?;
     let path = Path::new(ETCD_REMOVED);
     host.write(path, format!("{before}{}\n", own.id).as_bytes(), 0o644)
@@ -288,5 +290,8 @@ fn abort_join(
     if let Some(lock) = taken {
         lock.release();
     }
-    Ok(StepError { cause: format!("{cause}; it was taken out again, and is added anew"), ..late })
+    Ok(StepError {
+        cause: format!("{cause}; the etcd member was removed and will be added again on the next attempt"),
+        ..late
+    })
 }

@@ -38,18 +38,18 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
         .without(Leftover::File(REGISTRY_LOGINS))
         .without(Leftover::File(RUNTIME_PROXY))
         .without(Leftover::File(KUBELET_FLAGS));
-    let title = "containerd with systemd cgroups and the given registries";
+    let title = "configure containerd with systemd cgroups and registries";
     vec![step("containerd", title, service)]
 }
 
 pub fn lacking(kubernetes: &Kubernetes, facts: &Facts) -> Option<(&'static str, &'static str)> {
     let Some((major, minor)) = facts.containerd else {
-        return Some(("this image has no containerd that runs", "bake the image again"));
+        return Some(("containerd is missing from the node image or cannot be run", "bake the image again"));
     };
     let takes_logins = ContainerdVersion { major, minor } < REGISTRY_AUTH_REMOVED_IN;
     (!takes_logins && kubernetes.registries.iter().any(|registry| registry.login().is_some())).then_some((
-        "this image's containerd takes no logins to registries from its configuration: 2.6 is the last that does",
-        "bake the image with containerd 2.6 or older; or take `username` out of [[registries]] and give the pods `imagePullSecrets`",
+        "the node image's containerd does not support registry credentials in its configuration file (supported up to 2.6)",
+        "bake the image with containerd 2.6 or older; or remove `username` from [[registries]] and use `imagePullSecrets` in the pods",
     ))
 }
 

@@ -32,13 +32,13 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
         .without(Leftover::File(REGISTRY_LOGINS))
         .without(Leftover::File(RUNTIME_PROXY))
         .without(Leftover::File(KUBELET_FLAGS));
-    vec![step("crio", "CRI-O with systemd cgroups and the given registries", service)]
+    vec![step("crio", "configure CRI-O with systemd cgroups and registries", service)]
 }
 
 pub fn lacking(facts: &Facts) -> Option<(&'static str, &'static str)> {
     (!facts.crio).then_some((
-        "this image has no CRI-O",
-        "write `runtime = \"containerd\"` in cluster.toml, or bake the image with CRI-O's package: by `PACKAGES=` of `make image` (a .deb, or its name where a repository has it), or in debs/ of the Kubernetes folder",
+        "CRI-O is missing from the node image",
+        "set `runtime = \"containerd\"` in cluster.toml, or bake the image with the CRI-O package: pass `PACKAGES=` to `make image` (a .deb file, or a package name from a repository), or put the package in debs/ of the Kubernetes directory",
     ))
 }
 

@@ -42,9 +42,9 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
     let file = FileSpec::public(CRI_DOCKERD_FILE, environment(pause));
     let shim = Service::new(unit::CRI_DOCKERD, vec![file]);
     vec![
-        step("containerd", "containerd, for docker alone", below),
-        step("docker", "docker with systemd cgroups and the given registries", docker),
-        step("cri-dockerd", "cri-dockerd between the kubelet and docker", shim),
+        step("containerd", "configure containerd for Docker only", below),
+        step("docker", "configure Docker with systemd cgroups and registries", docker),
+        step("cri-dockerd", "configure cri-dockerd to connect the kubelet to Docker", shim),
         kubelet(facts.kubeadm.unwrap_or(kubernetes.version)),
     ]
 }
@@ -56,7 +56,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
 fn kubelet(version: KubernetesVersion) -> Step {
     let text = format!("{WRITTEN_BY}KUBELET_EXTRA_ARGS={}\n", kubelet_flags(version));
     let action = Reread { files: vec![FileSpec::public(KUBELET_FLAGS, text)], unit: unit::KUBELET };
-    step("kubelet-flags", "exec and attach by a way that cri-dockerd knows", action)
+    step("kubelet-flags", "set kubelet flags for exec and attach with cri-dockerd", action)
 }
 
 /// Disables `ExtendWebSocketsToKubelet` on kubelet 1.36 and later. cri-dockerd returns exec and attach URLs without a
@@ -69,13 +69,13 @@ fn kubelet_flags(version: KubernetesVersion) -> &'static str {
 pub fn lacking(facts: &Facts) -> Option<(&'static str, &'static str)> {
     if !facts.docker {
         return Some((
-            "this image has no docker",
-            "write `runtime = \"containerd\"` in cluster.toml, or bake docker into the image",
+            "Docker is missing from the node image",
+            "set `runtime = \"containerd\"` in cluster.toml, or bake Docker into the image",
         ));
     }
     (!facts.cri_dockerd).then_some((
-        "this image has no cri-dockerd, which the kubelet needs for docker",
-        "write `runtime = \"containerd\"` in cluster.toml, or bake the image with cri-dockerd: `CRI_DOCKERD=` of `make image` names its binary, .deb or release archive (https://github.com/Mirantis/cri-dockerd)",
+        "cri-dockerd is missing from the node image; the kubelet requires it to use Docker",
+        "set `runtime = \"containerd\"` in cluster.toml, or bake the image with cri-dockerd: run `make image` with `CRI_DOCKERD=` set to its binary, .deb or release archive (https://github.com/Mirantis/cri-dockerd)",
     ))
 }
 
@@ -99,10 +99,10 @@ pub fn lacking_images(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -
     (!lacks.is_empty()).then(|| {
         (
             format!(
-                "with docker, images are pulled without the login to {host} before the kubelet runs, and this image does not have {}",
+                "Docker pulls from {host} without credentials until the kubelet is running, and these required container images are not preloaded: {}",
                 lacks.join(", ")
             ),
-            "bake them into the image under these names, or write `runtime = \"containerd\"` in cluster.toml".into(),
+            "bake the container images into the node image under these names, or set `runtime = \"containerd\"` in cluster.toml".into(),
         )
     })
 }

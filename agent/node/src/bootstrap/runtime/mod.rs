@@ -40,13 +40,13 @@ pub fn steps(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Vec<Ste
         RuntimeName::Crio => crio::steps(kubernetes, facts, pause, proxy),
     };
     let file = FileSpec::public(CRICTL_CONFIG, crictl(socket(kubernetes.runtime)));
-    steps.push(step("crictl", "crictl knows the runtime", Files(vec![file])));
+    steps.push(step("crictl", "configure crictl for the container runtime", Files(vec![file])));
     if uses_containerd_store(kubernetes.runtime) {
         // Docker ignores containerd's image pins, and Docker 29 exposes the preloaded images to the kubelet's garbage
         // collector.
         let title = match kubernetes.runtime {
-            RuntimeName::Docker => "preloaded images present (docker does not pin them)",
-            _ => "preloaded images pinned",
+            RuntimeName::Docker => "check the preloaded images (Docker does not pin them)",
+            _ => "pin the preloaded images",
         };
         steps.push(step("images", title, Images));
     }

@@ -42,19 +42,19 @@ impl Clock {
         let attempt = || {
             let now = date(host);
             let reason = match now {
-                now if now < from => format!("is before the cluster's CA was made, {}", text(from)),
-                now if now > until => format!("is after the end of the cluster's CA, {}", text(until)),
+                now if now < from => format!("is before the cluster CA was issued ({})", text(from)),
+                now if now > until => format!("is after the cluster CA's expiry date ({})", text(until)),
                 _ => return Attempt::Ready(()),
             };
             // Omit the time of day, so that a long wait logs one line instead of one per minute.
-            Attempt::not_yet(format!("this machine's clock is wrong: {} {reason}", now.date()))
+            Attempt::not_yet(format!("this node's clock is wrong: {} {reason}", now.date()))
         };
         wait(
             host,
             RetryPolicy::seconds(CLOCK_SET_TIMEOUT_SECS),
             cx.waiting,
             attempt,
-            "set the clock of the hypervisor or of the VM (UTC), or name servers that this machine reaches under [network] ntp in cluster.toml and render again; it is tried again",
+            "set the hypervisor or VM clock (UTC), or list reachable NTP servers under [network] ntp in cluster.toml and render again; the agent retries automatically",
         )
     }
 
@@ -77,13 +77,12 @@ impl Clock {
             cx.waiting,
             || match synchronised(host) {
                 true => Attempt::Ready(()),
-                false => Attempt::not_yet("no time server has answered yet"),
+                false => Attempt::not_yet("no NTP server has responded yet"),
             },
             "",
         );
         // If no time server is reachable, as in an air-gapped network, fall back to the hypervisor's clock.
-        let alone =
-            || format!("no time server answered within {NTP_TIMEOUT_SECS} s: the machine's own clock counts");
+        let alone = || format!("no NTP server responded within {NTP_TIMEOUT_SECS} s; using the local clock");
         Ok(CheckResult::Matches(answered.err().map(|_| alone())))
     }
 }

@@ -35,7 +35,7 @@ impl Cluster {
         formation: &Formation,
     ) -> Result<Option<String>, StepError> {
         if let Some(made) = patiently(cx, SILENT, || made(client))? {
-            return Ok(Some(format!("{} made it", made.by)));
+            return Ok(Some(format!("already created by {}", made.by)));
         }
         files::write(cx.host, &self.config)?;
         lock.fence(|meanwhile| {
@@ -61,8 +61,8 @@ impl Reconcile for Cluster {
         }
         let client = dns::own_api_first(cx)?;
         Ok(match patiently(cx, SILENT, || made(&client))? {
-            Some(made) => CheckResult::Matches(Some(format!("{} made it", made.by))),
-            None => CheckResult::Differs("the cluster has no configuration of its own yet".into()),
+            Some(made) => CheckResult::Matches(Some(format!("already created by {}", made.by))),
+            None => CheckResult::Differs("the cluster-wide resources have not been created yet".into()),
         })
     }
 

@@ -38,7 +38,7 @@ impl Reconcile for Dns {
                 Ok((_, Spread::Settled(where_))) => CheckResult::Matches(Some(where_)),
                 Ok((_, Spread::Settling(why))) => CheckResult::Differs(why),
                 Ok((_, Spread::Together { node, .. })) => {
-                    CheckResult::Differs(format!("CoreDNS runs on {node} alone"))
+                    CheckResult::Differs(format!("all CoreDNS pods are running on {node}"))
                 }
                 Err(error) => CheckResult::Differs(error.to_string()),
             }),
@@ -68,7 +68,7 @@ impl Reconcile for Dns {
 
 /// Returns an admin client that tries this node's API server first.
 pub fn own_api_first<'a>(cx: &Context<'a>) -> Result<AdminClient<'a>, StepError> {
-    let role = cx.spec.control_plane().expect("only control planes see to cluster DNS");
+    let role = cx.spec.control_plane().expect("only control plane nodes manage cluster DNS");
     AdminClient::own_first(cx.host, cx.spec, role)
 }
 
@@ -118,7 +118,7 @@ pub fn without_servers(cx: &mut Context<'_>, client: &AdminClient<'_>) -> Result
     })?;
     Ok(changed.then(|| {
         format!(
-            "{path} names no DNS server: CoreDNS answers for the cluster alone. To give it one later: kubectl -n kube-system edit configmap coredns (forward)"
+            "{path} lists no DNS server, so CoreDNS resolves only cluster names; to add an upstream server, add a `forward` line with `kubectl -n kube-system edit configmap coredns`"
         )
     }))
 }
@@ -151,7 +151,9 @@ fn available(
     let why = match Answers::ask(client) {
         Ok(answers) => match answers.judge(counts) {
             dns::Dns::Available => return Attempt::Ready(None),
-            dns::Dns::Disabled => return Attempt::Ready(Some("kubeadm was told to make no DNS".into())),
+            dns::Dns::Disabled => {
+                return Attempt::Ready(Some("cluster DNS is disabled in the kubeadm configuration".into()));
+            }
             dns::Dns::Unavailable(why) => {
                 if resync {
                     resync_pods(cx.host, client, &answers);
@@ -165,7 +167,8 @@ fn available(
         match client.find::<Node>(&format!("/api/v1/nodes/{name}")) {
             Ok(Some(node)) if node.is_ready() => {}
             Ok(_) => {
-                let remark = "cluster DNS waits for the pod network that you apply (addons = [])";
+                let remark =
+                    "cluster DNS is unavailable until you install a pod network add-on (addons = [])";
                 return Attempt::Ready(Some(remark.into()));
             }
             Err(error) => return silent(error),

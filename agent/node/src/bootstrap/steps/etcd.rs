@@ -56,10 +56,10 @@ impl Reconcile for EtcdMember {
             return Ok(CheckResult::Differs(ETCD_FILE.into()));
         }
         if cx.interrupted {
-            return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
+            return Ok(CheckResult::Differs("a previous run was interrupted during this step".into()));
         }
         if !data {
-            return Ok(CheckResult::Differs("it has no data yet".into()));
+            return Ok(CheckResult::Differs("the etcd member has no data yet".into()));
         }
         if !systemd::is_enabled(host, UNIT) {
             return Ok(CheckResult::Differs(format!("{UNIT} is not enabled")));
@@ -116,7 +116,7 @@ impl Reconcile for EtcdMember {
                 (members, ClusterState::New { token: &formation.token }, None)
             }
             Entry::Existing(members) => {
-                let remark = "joined the members that were there".to_owned();
+                let remark = "joined the existing etcd cluster".to_owned();
                 (members.clone(), ClusterState::Existing, Some(remark))
             }
         };
@@ -137,7 +137,7 @@ impl Reconcile for EtcdMember {
 }
 
 fn role<'s>(cx: &Context<'s>) -> &'s EtcdRole {
-    cx.spec.etcd().expect("only etcd machines have this step")
+    cx.spec.etcd().expect("only etcd hosts have this step")
 }
 
 fn has_data(host: &dyn Host) -> Result<bool, StepError> {
@@ -148,9 +148,9 @@ fn refuse_foreign(host: &dyn Host, data: bool) -> Result<(), StepError> {
     if data && !exists(host, ETCD_BEGUN)? {
         return Err(StepError::permanent(
             format!(
-                "{ETCD_MEMBER} is there, and Kindling did not write it: this disk belonged to another cluster or was set up by hand"
+                "{ETCD_MEMBER} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
             ),
-            "boot the VM from a fresh disk; if it is this cluster's data, keep it",
+            "boot the host from a new disk; if the current disk holds this cluster's data, keep that disk",
         ));
     }
     Ok(())
@@ -187,10 +187,10 @@ fn start(cx: &mut Context<'_>) -> Result<(), StepError> {
         cx.waiting,
         || match has_data(host) {
             Ok(true) => Attempt::Ready(()),
-            Ok(false) => Attempt::not_yet(format!("{UNIT} has not begun its log")),
+            Ok(false) => Attempt::not_yet(format!("{UNIT} has not written to its write-ahead log yet")),
             Err(error) => Attempt::Never(error),
         },
-        &format!("`journalctl -b -u {UNIT}` has the whole of it"),
+        &format!("check the log excerpt in the error; for the full log, with a shell on the host: `journalctl -b -u {UNIT}`"),
     )
     .map_err(|late| StepError { cause: late.cause + &crash_log::of_unit(host, UNIT), ..late })
 }

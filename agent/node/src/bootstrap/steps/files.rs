@@ -50,7 +50,7 @@ impl Reconcile for Reread {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         // An interrupted run may have written the files without reloading systemd.
         if cx.interrupted {
-            return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
+            return Ok(CheckResult::Differs("a previous run was interrupted during this step".into()));
         }
         Ok(CheckResult::differing(&differing(cx.host, &self.files)?))
     }

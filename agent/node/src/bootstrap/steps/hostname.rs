@@ -19,7 +19,10 @@ impl Reconcile for Hostname {
         Ok(if stored.trim() == name && running == name {
             CheckResult::matches()
         } else {
-            CheckResult::Differs(format!("the host name is `{running}`, in {HOSTNAME} `{}`", stored.trim()))
+            CheckResult::Differs(format!(
+                "the host name is `{running}` and {HOSTNAME} contains `{}`",
+                stored.trim()
+            ))
         })
     }
 
@@ -29,11 +32,11 @@ impl Reconcile for Hostname {
         let joined = exists(cx.host, KUBELET_CONF)?;
         let running = cx.host.hostname();
         if joined && cx.completed && running != name {
-            (cx.working)(&format!("the host name was changed to `{running}`: setting it back"));
+            (cx.working)(&format!("restoring the host name, which was changed to `{running}`"));
         }
         files::write(cx.host, &FileSpec::public(HOSTNAME, format!("{name}\n")))?;
         cx.host.set_hostname(name).map_err(|error| {
-            StepError::transient(format!("cannot set the host name: {error}"), "the agent must run as root")
+            StepError::transient(format!("cannot set the host name: {error}"), "run the agent as root")
         })?;
         Ok(None)
     }

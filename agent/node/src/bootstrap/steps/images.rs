@@ -31,16 +31,16 @@ impl Reconcile for Images {
         if !archives.is_empty() {
             let archives = archives.join(", ");
             return Ok(CheckResult::Matches(Some(if is_importing(cx.host) {
-                format!("{archives} imported in the background")
+                format!("importing {archives} in the background")
             } else {
                 format!(
-                    "warning: {archives} not imported: `journalctl -u {IMPORT}` says why; the next boot tries again"
+                    "warning: failed to import {archives}; reboot to retry; with a shell on the node: `journalctl -u {IMPORT}`"
                 )
             })));
         }
         // A missing image is not an error, because it can still be pulled. kubeadm reports an unreachable registry.
         let remark = (!missing.is_empty())
-            .then(|| format!("baked in, but no longer in the store: {}", missing.join(", ")));
+            .then(|| format!("preloaded images missing from the image store: {}", missing.join(", ")));
         Ok(CheckResult::Matches(remark))
     }
 
@@ -73,6 +73,6 @@ impl Reconcile for Images {
                 ],
             ))?;
         }
-        Ok(Some(format!("{} imported in the background", archives.join(", "))))
+        Ok(Some(format!("importing {} in the background", archives.join(", "))))
     }
 }

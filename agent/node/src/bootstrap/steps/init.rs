@@ -55,8 +55,8 @@ pub fn begun(host: &dyn Host) -> Result<Option<Formation>, StepError> {
     let text = host.read(path).map_err(|error| StepError::file("read", path, &error))?;
     text.map(|text| serde_json::from_slice(&text)).transpose().map_err(|error| {
         StepError::permanent(
-            format!("{FORMATION} cannot be read: {error}"),
-            "give the machine a fresh disk and boot it with its seed: it then joins",
+            format!("cannot parse {FORMATION}: {error}"),
+            "boot the node from a new disk with its seed to join the cluster",
         )
     })
 }
@@ -71,22 +71,22 @@ impl Init {
         if let Some(trace) = kubeadm::trace(cx.host)? {
             return Err(StepError::permanent(
                 format!(
-                    "{trace} is there, and Kindling did not write it: this disk belonged to another cluster or was set up by hand"
+                    "{trace} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
                 ),
-                "boot the VM from a fresh disk; if it is this cluster's data, keep it and do not init",
+                "boot the node from a new disk; if the current disk holds this cluster's data, keep that disk and do not initialize a new cluster",
             ));
         }
         if cx.spec.control_plane().is_some_and(|role| role.joins) {
-            (cx.working)("the cluster was up when this machine's seed was rendered: joining it");
+            (cx.working)("joining the cluster, which was already running when this node's seed was rendered");
             return Ok(None);
         }
         match agree(cx)? {
             Course::Join(who) => {
-                (cx.working)(&format!("the cluster exists already ({who} answers): joining it"));
+                (cx.working)(&format!("joining the existing cluster (found an API server at {who})"));
                 Ok(None)
             }
             Course::Form(formation) => {
-                let text = serde_json::to_vec(&formation).expect("it has only types that JSON knows");
+                let text = serde_json::to_vec(&formation).expect("a formation is serializable as JSON");
                 let path = Path::new(FORMATION);
                 cx.host.write(path, &text, 0o644).map_err(|e| StepError::file("write", path, &e))?;
                 Ok(Some(formation))
@@ -103,9 +103,9 @@ impl Init {
         let what = if mended.is_empty() {
             String::new()
         } else {
-            format!("; removed what was cut short: {}", mended.join(", "))
+            format!("; removed incomplete files: {}", mended.join(", "))
         };
-        (cx.working)(&format!("an earlier kubeadm init was interrupted: going over it again{what}"));
+        (cx.working)(&format!("rerunning an interrupted kubeadm init{what}"));
         Ok(())
     }
 }
@@ -114,14 +114,16 @@ impl Reconcile for Init {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         if !cx.completed {
             return Ok(CheckResult::Differs(
-                kubeadm::trace(cx.host)?.map_or("nothing was begun".into(), |t| format!("{t} is there")),
+                kubeadm::trace(cx.host)?.map_or("kubeadm has not run yet".into(), |t| format!("{t} exists")),
             ));
         }
         for path in [ADMIN_CONF, KUBELET_CONF, API_SERVER_MANIFEST] {
             if !kubeadm_files::is_there(cx.host, path)? {
                 return Err(StepError::permanent(
-                    format!("this node was a control plane, but {path} is gone or was cut short"),
-                    "restore it from a backup, or give the machine a fresh disk and boot it with its seed: it then joins",
+                    format!(
+                        "this control plane node is already initialized, but {path} is missing or truncated"
+                    ),
+                    "boot the node from a new disk with its seed to rejoin the cluster, or restore the file from a backup",
                 ));
             }
         }
@@ -141,7 +143,7 @@ impl Reconcile for Init {
             self.go_on(cx)?;
             if trace.is_some() && has_lost_etcd(cx)? {
                 (cx.working)(
-                    "the other control planes' etcd knows this machine's, whose data is gone: joining",
+                    "rejoining the cluster: this node is listed as an etcd member, but its etcd data is missing",
                 );
                 // Without its vote record, this node appears to the other voters as having a new disk.
                 files::remove(cx.host, VOTES)?;
@@ -153,7 +155,7 @@ impl Reconcile for Init {
                 return self.join.act(cx);
             }
         }
-        let role = cx.spec.control_plane().expect("only control planes init");
+        let role = cx.spec.control_plane().expect("only control plane nodes run kubeadm init");
         let text = render::kubeadm_form(cx.spec, role, &self.environment, &formation);
         files::write(cx.host, &FileSpec::secret(KUBEADM_FILE, text))?;
         kubeadm_phases::run(cx, "init", Some(&kubeadm_phases::init_of_each()), is_begun)
@@ -161,7 +163,7 @@ impl Reconcile for Init {
         // kubeadm does not sync its files, and later runs assume that they are complete.
         cx.host.sync();
         files::write(cx.host, &self.config)?;
-        Ok(is_begun.then(|| "completed what an interrupted run had begun".to_owned()))
+        Ok(is_begun.then(|| "resumed and completed an interrupted run".to_owned()))
     }
 
     fn files(&self) -> Vec<&FileSpec> {
@@ -182,7 +184,7 @@ enum Course {
 }
 
 fn control_planes<'a>(host: &'a dyn Host, spec: &'a NodeSpec) -> Result<Voters<'a>, StepError> {
-    let role = spec.control_plane().expect("only control planes init");
+    let role = spec.control_plane().expect("only control plane nodes run kubeadm init");
     let credentials = client_certificate(host, &role.pki.etcd_authority(), spec.name.as_str(), None)?;
     Ok(Voters::new(host, spec, role.peers.iter().copied(), &spec.ca, credentials))
 }
@@ -217,7 +219,7 @@ fn agree(cx: &mut Context<'_>) -> Result<Course, StepError> {
         retry_policy,
         cx.waiting,
         attempt,
-        "bring the other control planes back: their consoles say what they wait for. If their data is lost for good, give them empty disks",
+        "bring the other control plane nodes back online and check their consoles; if their data is permanently lost, boot them from new disks",
     )?;
     if let Course::Form(formation) = &course
         && let Some(remark) = voters.without(formation)
@@ -230,7 +232,7 @@ fn agree(cx: &mut Context<'_>) -> Result<Course, StepError> {
 /// Returns the address of the first API server that responds with a certificate from the cluster CA. Probes the
 /// control plane endpoint, then the other control plane nodes.
 fn answering(host: &dyn Host, spec: &NodeSpec) -> Result<Option<String>, StepError> {
-    let role = spec.control_plane().expect("only control planes init");
+    let role = spec.control_plane().expect("only control plane nodes run kubeadm init");
     // If the endpoint's name does not resolve yet, treat the endpoint as unreachable.
     let mut servers = endpoint_servers(host, spec).unwrap_or_default();
     servers.extend(role.peers.iter().map(|peer| Server::at(&spec.ca, *peer, API_SERVER)));
@@ -250,7 +252,7 @@ fn answering(host: &dyn Host, spec: &NodeSpec) -> Result<Option<String>, StepErr
 /// Whether the API reports that the one-time cluster setup is complete. Returns `false` if the API is unavailable,
 /// as it is until etcd has quorum.
 fn is_set_up(host: &dyn Host, spec: &NodeSpec) -> bool {
-    let role = spec.control_plane().expect("only control planes init");
+    let role = spec.control_plane().expect("only control plane nodes run kubeadm init");
     AdminClient::new(host, spec, role).is_ok_and(|client| matches!(made(&client), Ok(Some(_))))
 }
 
@@ -263,16 +265,18 @@ fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError>
     let cause = match made(&client) {
         Ok(Some(made)) if made.token == formation.token => return None,
         Ok(Some(made)) => format!(
-            "{} formed the cluster without this machine, whose disk has the beginning of another one",
+            "{} bootstrapped the cluster without this node, and this node's disk holds a different, partially bootstrapped cluster",
             made.by
         ),
         _ => {
             let voters = control_planes(cx.host, cx.spec).ok()?;
             let replaced = voters.replaced(formation, &voters.ask().ok()?)?;
-            format!("the cluster that this machine began can never come up: {replaced} has another disk now")
+            format!(
+                "the cluster bootstrap that this node started cannot complete: the disk was replaced on {replaced}"
+            )
         }
     };
-    Some(StepError::permanent(cause, "give this machine an empty disk, and boot it with its seed"))
+    Some(StepError::permanent(cause, "boot this node from a new disk with its seed"))
 }
 
 /// Whether this node's etcd data is missing although a peer lists its member as started.
@@ -280,7 +284,7 @@ fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError>
 /// Such a member must not restart with the same identity. Its vote could discard writes that it had acknowledged,
 /// and etcd rejects it.
 fn has_lost_etcd(cx: &Context<'_>) -> Result<bool, StepError> {
-    let role = cx.spec.control_plane().expect("only control planes init");
+    let role = cx.spec.control_plane().expect("only control plane nodes run kubeadm init");
     if role.etcd.is_some() || wal::inspect(cx.host)? != Log::Missing {
         return Ok(false);
     }
@@ -308,5 +312,5 @@ fn remove_blank_log(host: &dyn Host) -> Result<Option<String>, StepError> {
         return Ok(None);
     }
     files::remove(host, ETCD_MEMBER)?;
-    Ok(Some(format!("{ETCD_MEMBER} (etcd had recorded nothing yet)")))
+    Ok(Some(format!("{ETCD_MEMBER} (the etcd write-ahead log was empty)")))
 }

@@ -43,7 +43,8 @@ fn stage(host: &dyn Host) -> Result<Option<Stage>, StepError> {
 }
 
 fn set_stage(host: &dyn Host, stage: Stage) -> Result<(), StepError> {
-    let (_, word) = STAGES.iter().find(|(known, _)| *known == stage).expect("every stage has a word");
+    let (_, word) =
+        STAGES.iter().find(|(known, _)| *known == stage).expect("every stage is listed in STAGES");
     let path = Path::new(JOINING);
     host.write(path, word.as_bytes(), 0o644).map_err(|e| StepError::file("write", path, &e))
 }
@@ -159,10 +160,10 @@ impl Join {
             || match host.run(&command) {
                 Ok(_) => Attempt::Ready(()),
                 Err(error) => Attempt::not_yet(format!(
-                    "the kubelet has its certificate, but the Node is not there yet: {error}"
+                    "the kubelet has its certificate, but the Node is not registered yet: {error}"
                 )),
             },
-            "`journalctl -b -u kubelet` says why the kubelet does not register",
+            "check that this node can reach the endpoint; with a shell on the node: `journalctl -b -u kubelet`",
         )
     }
 }
@@ -171,7 +172,7 @@ impl Reconcile for Join {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         if !cx.completed {
             return Ok(CheckResult::Differs(
-                kubeadm::trace(cx.host)?.map_or("nothing was begun".into(), |t| format!("{t} is there")),
+                kubeadm::trace(cx.host)?.map_or("kubeadm has not run yet".into(), |t| format!("{t} exists")),
             ));
         }
         // On a control plane node, the earlier `Repair` step regenerates damaged files.
@@ -179,18 +180,18 @@ impl Reconcile for Join {
             return match kubeadm_files::is_there(cx.host, KUBELET_CONF)? {
                 true => Ok(CheckResult::matches()),
                 false => Err(StepError::permanent(
-                    format!("this node had joined, but {KUBELET_CONF} is gone"),
-                    "give the machine a fresh disk and boot it with its seed: it joins again",
+                    format!("this node has already joined, but {KUBELET_CONF} is missing"),
+                    "boot the node from a new disk with its seed to rejoin the cluster",
                 )),
             };
         }
         if cx.interrupted {
-            return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
+            return Ok(CheckResult::Differs("a previous run was interrupted during this step".into()));
         }
         let Some(why) = needs_another_join(cx.host)? else { return Ok(CheckResult::matches()) };
         if cx.spec.scrubbed {
             return Err(StepError::permanent(
-                format!("{why}, and this machine has no bootstrap token any more to join again"),
+                format!("{why}, and this node cannot rejoin because it no longer has a bootstrap token"),
                 fresh_seed(cx.spec),
             ));
         }
@@ -200,16 +201,16 @@ impl Reconcile for Join {
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         if cx.completed {
             // Resetting the stage makes `prepare` remove unusable files and the files that refer to them.
-            (cx.working)("joining again with this seed's bootstrap token");
+            (cx.working)("rejoining the cluster with this seed's bootstrap token");
             set_stage(cx.host, Stage::Begun)?;
         }
         let before = stage(cx.host)?;
         if let (Some(trace), None) = (kubeadm::trace(cx.host)?, before) {
             return Err(StepError::permanent(
                 format!(
-                    "{trace} is there, and Kindling did not write it: this disk belonged to another cluster or was set up by hand"
+                    "{trace} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
                 ),
-                "boot the VM from a fresh disk",
+                "boot the node from a new disk",
             ));
         }
         if before.is_some() {
@@ -229,7 +230,7 @@ impl Reconcile for Join {
             // The kubelet has written its certificate and kubeconfig by this point, but it does not sync them.
             cx.host.sync();
         }
-        Ok(before.map(|_| "completed what an interrupted run had begun".to_owned()))
+        Ok(before.map(|_| "resumed and completed an interrupted run".to_owned()))
     }
 
     fn files(&self) -> Vec<&FileSpec> {
@@ -245,13 +246,13 @@ impl Reconcile for Join {
 /// kubelet's certificate expires if the node is powered off for a year.
 fn needs_another_join(host: &dyn Host) -> Result<Option<String>, StepError> {
     if let Some(end) = kubeadm_files::end_of_kubelet(host)? {
-        return Ok(Some(format!("the kubelet's certificate ended on {}", end.date())));
+        return Ok(Some(format!("the kubelet's certificate expired on {}", end.date())));
     }
     if !exists(host, KUBELET_CONF)? {
-        return Ok(Some(format!("{KUBELET_CONF} is gone")));
+        return Ok(Some(format!("{KUBELET_CONF} is missing")));
     }
     let torn = kubeadm_files::torn(host)?;
-    Ok(torn.first().map(|path| format!("{path} is gone or was cut short")))
+    Ok(torn.first().map(|path| format!("{path} is missing or truncated")))
 }
 
 fn run_part(cx: &mut Context<'_>, part: &Part) -> Result<(), StepError> {
@@ -273,7 +274,7 @@ fn retry_phase(
         if cx.host.now().saturating_sub(start) >= timeout {
             return Err(error);
         }
-        (cx.working)(&format!("tried again: {error}"));
+        (cx.working)(&format!("retrying after error: {error}"));
         cx.host.sleep(Duration::from_secs(2).mul_f64(0.5 + cx.host.random()));
     }
 }
@@ -285,7 +286,9 @@ fn retry_phase(
 /// would query the API, which may be down if etcd needs this node's member for quorum.
 fn bootstrap(cx: &mut Context<'_>, file: &FileSpec, wait: &Part) -> Result<(), StepError> {
     if !kubeadm_files::kubelet_can_start(cx.host)? {
-        (cx.working)("the kubelet lost its bootstrap token before it had its certificate: giving it again");
+        (cx.working)(
+            "restoring the kubelet's bootstrap kubeconfig, which was lost before the kubelet obtained its certificate",
+        );
         kubeadm_files::mend(cx.host)?;
         files::write(cx.host, file)?;
         cx.host.run(&systemd::command(Action::Restart, unit::KUBELET).timeout(Duration::from_secs(120)))?;

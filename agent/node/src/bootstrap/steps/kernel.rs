@@ -71,21 +71,28 @@ impl Reconcile for Kernel {
             }
             return Err(StepError::permanent(
                 error.to_string(),
-                format!("this kernel lacks the module {module}: use the image's own kernel"),
+                format!(
+                    "boot the kernel that comes with the node image; the running kernel has no {module} module"
+                ),
             ));
         }
         for (key, value) in self.differing_sysctls(cx.host) {
             cx.host.write_kernel(&proc_path(key), value).map_err(|error| {
                 let remedy = if self.container {
-                    "the container's /proc/sys is read-only: start it with it writable, or set the value on the host"
+                    "start the container with a writable /proc/sys, or set the sysctl on the host"
                 } else {
-                    "see `sysctl` on this machine; the kernel may lack it"
+                    "check that the kernel supports this setting; with a shell on the node: `sysctl -a`"
                 };
-                let retry = !matches!(error.kind(), NotFound | ReadOnlyFilesystem | PermissionDenied | InvalidInput);
-                StepError { cause: format!("cannot set {key} to {value}: {error}"), remedy: remedy.into(), retry }
+                let retry =
+                    !matches!(error.kind(), NotFound | ReadOnlyFilesystem | PermissionDenied | InvalidInput);
+                StepError {
+                    cause: format!("cannot set {key} to {value}: {error}"),
+                    remedy: remedy.into(),
+                    retry,
+                }
             })?;
         }
-        Ok(self.container.then(|| "modules are the host's".to_owned()))
+        Ok(self.container.then(|| "using the host's kernel modules".to_owned()))
     }
 
     fn files(&self) -> Vec<&FileSpec> {
@@ -119,9 +126,9 @@ impl Reconcile for SwapOff {
             .run(&Command::query("readlink", [SWAP_TARGET]))
             .is_ok_and(|o| o.stdout.trim() == "/dev/null");
         Ok(if used {
-            CheckResult::Differs("swap is on".into())
+            CheckResult::Differs("swap is enabled".into())
         } else if fstab_swap(&fstab) {
-            CheckResult::Differs(format!("{FSTAB} mounts swap"))
+            CheckResult::Differs(format!("{FSTAB} has a swap entry"))
         } else if !masked {
             CheckResult::Differs("swap.target is not masked".into())
         } else {

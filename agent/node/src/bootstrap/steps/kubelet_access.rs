@@ -19,8 +19,7 @@ use model::role::types::KubernetesVersion;
 const BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
 /// The name that kubeadm uses for the binding, so that a later `kubeadm upgrade` finds it.
 const NAME: &str = "kubeadm:apiserver-kubelet-client";
-const REMEDY: &str =
-    "`kubectl get clusterrolebinding kubeadm:apiserver-kubelet-client` shows who may ask the kubelets";
+const REMEDY: &str = "check the API server's access to the kubelets with `kubectl get clusterrolebinding kubeadm:apiserver-kubelet-client`";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct KubeletAccess;
@@ -41,7 +40,7 @@ impl Reconcile for KubeletAccess {
         let (client, path) = (admin_client(cx)?, format!("{BINDINGS}/{NAME}"));
         Ok(match patiently(cx, REMEDY, || client.find::<IgnoredAny>(&path))? {
             Some(_) => CheckResult::matches(),
-            None => CheckResult::Differs(format!("there is no ClusterRoleBinding {NAME}")),
+            None => CheckResult::Differs(format!("ClusterRoleBinding {NAME} does not exist")),
         })
     }
 

@@ -27,7 +27,7 @@ pub(super) fn own_node(cx: &mut Context<'_>, patch: Option<MetadataPatch>) -> Re
     };
     patiently(
         cx,
-        "the endpoint must answer; `journalctl -b -u kubelet` says whether the kubelet reaches it",
+        "check that this node can reach the endpoint; with a shell on the node: `journalctl -b -u kubelet`",
         attempt,
     )
 }
@@ -43,7 +43,10 @@ impl Reconcile for NodeImage {
         Ok(if same {
             CheckResult::matches()
         } else {
-            CheckResult::Differs(format!("the Node does not say {}", self.0.version))
+            CheckResult::Differs(format!(
+                "the Node's image label or root hash annotation does not match image {}",
+                self.0.version
+            ))
         })
     }
 

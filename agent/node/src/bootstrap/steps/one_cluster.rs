@@ -26,7 +26,7 @@ impl Reconcile for OneCluster {
     /// Compares the `kube-system` UID across all reachable API servers. The last node to start reaches all of them.
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let (host, spec) = (cx.host, cx.spec);
-        let role = spec.control_plane().expect("only control planes have API servers");
+        let role = spec.control_plane().expect("only control plane nodes have API servers");
         let credentials = administrator(host, spec, role)?;
         let uid = |address: Ipv4Addr| -> Result<String, KubeError> {
             let server = Server::at(&spec.ca, address, API_SERVER);
@@ -46,15 +46,18 @@ impl Reconcile for OneCluster {
         if clusters.len() > 1 {
             let list: Vec<String> = clusters
                 .iter()
-                .map(|(uid, at)| format!("{} have kube-system {uid}", at.join(", ")))
+                .map(|(uid, at)| format!("kube-system UID {uid} on {}", at.join(", ")))
                 .collect();
             return Err(StepError::permanent(
-                format!("TWO CLUSTERS under one CA: {}", list.join("; ")),
-                "decide which one stays, and give the control planes of the other fresh disks: booted with their seeds they join",
+                format!(
+                    "split brain: the API servers belong to different clusters that share one CA: {}",
+                    list.join("; ")
+                ),
+                "choose the cluster to keep, then boot the other cluster's control plane nodes from new disks with their seeds, so that they join the remaining cluster",
             ));
         }
         let asked = clusters.values().map(Vec::len).sum::<usize>();
-        Ok(CheckResult::Matches(Some(format!("{asked} of {} API servers asked", role.peers.len() + 1))))
+        Ok(CheckResult::Matches(Some(format!("checked {asked} of {} API servers", role.peers.len() + 1))))
     }
 
     fn act(&self, _: &mut Context<'_>) -> Result<Option<String>, StepError> {

@@ -6,8 +6,7 @@ use crate::bootstrap::requests::{admin_client, patiently};
 use host::api::control_planes;
 use host::error::StepError;
 
-const REMEDY: &str =
-    "`kubectl -n kube-public get configmap kindling-endpoints` shows what the load balancers read";
+const REMEDY: &str = "check the load balancers' list of API servers with `kubectl -n kube-public get configmap kindling-endpoints`";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Publish;

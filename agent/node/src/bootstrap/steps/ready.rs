@@ -42,8 +42,10 @@ impl Ready {
                 for unit in units.iter().filter(|unit| !(waits && **unit == unit::KEEPALIVED)) {
                     if !systemd::is_active(cx.host, unit) {
                         return Attempt::NotYet(Reason::new(
-                            format!("{unit} does not run"),
-                            format!("`systemctl status {unit}` says why"),
+                            format!("{unit} is not running"),
+                            format!(
+                                "check the host's console for errors; with a shell on the host: `systemctl status {unit}`"
+                            ),
                         ));
                     }
                 }
@@ -80,7 +82,7 @@ impl Reconcile for Ready {
                 self.state(&mut Context { host, spec, completed, interrupted, waiting, working })
             },
             // The default remedy. Every reason that is unrelated to the kubelet has its own.
-            "`journalctl -b -u kubelet` says why; `kubectl describe node` shows the Node's conditions",
+            "check the Node's conditions with `kubectl describe node`; with a shell on the node: `journalctl -b -u kubelet`",
         )
     }
 
@@ -107,7 +109,7 @@ fn node_state(
     // After a power loss, the Node's status is stale. Check the Lease, which is the kubelet's heartbeat.
     match api.read(&lease_of(name.as_str())) {
         Ok(lease) if renewed_since_boot(host, &lease) => {}
-        Ok(_) => return Attempt::not_yet("the kubelet has not reported since this machine started"),
+        Ok(_) => return Attempt::not_yet("the kubelet has not sent a heartbeat since this node booted"),
         Err(error) => return unready(error),
     }
     if node.is_ready() {
@@ -122,13 +124,13 @@ fn node_state(
         let nodes = api.read::<List<Node>>("/api/v1/nodes");
         let twins = nodes.map(|nodes| twins(name, &nodes.items)).unwrap_or_default();
         let remark = (!twins.is_empty()).then(|| {
-            format!("warning: the same machine id or product UUID as {}: clones of one disk; give each VM its own", twins.join(", "))
+            format!("warning: this node has the same machine ID or product UUID as {}, which indicates a cloned disk; give each VM a unique machine ID and product UUID", twins.join(", "))
         });
         return Attempt::Ready(remark);
     }
     if !network_addon && lacks_only_a_network(host, &node) {
         return Attempt::Ready(Some(
-            "the Node waits for the pod network that you apply (addons = [])".into(),
+            "the Node stays NotReady until you install a pod network add-on (addons = [])".into(),
         ));
     }
     Attempt::not_yet(format!("the Node is not Ready: {}", not_ready_message(&node)))
@@ -175,11 +177,11 @@ fn check_required_pods(name: &DnsName, boot: Option<i64>, api: &impl Reader) -> 
         match api.read::<Pod>(&format!("/api/v1/namespaces/kube-system/pods/{component}-{name}")) {
             Ok(pod) if runs_since(&pod, boot) => {}
             Ok(pod) => {
-                let why = pod.fault().unwrap_or_else(|| "the kubelet has not started it yet".into());
-                return Err(format!("{component} does not run: {why}"));
+                let why = pod.fault().unwrap_or_else(|| "the kubelet has not started the pod yet".into());
+                return Err(format!("{component} is not running: {why}"));
             }
             Err(KubeError::Status { status: 404, .. }) => {
-                return Err(format!("the kubelet does not show {component} yet"));
+                return Err(format!("the kubelet has not reported the {component} pod yet"));
             }
             Err(error) => return Err(format!("{component}: {error}")),
         }
@@ -191,7 +193,7 @@ fn check_required_pods(name: &DnsName, boot: Option<i64>, api: &impl Reader) -> 
 fn unready(error: KubeError, spec: &NodeSpec) -> Reason {
     match error {
         KubeError::Unreachable { address, .. } => Reason::new(
-            format!("the API at {address} does not answer"),
+            format!("the API server at {address} is unreachable"),
             if spec.control_plane().is_some() { SILENT } else { UNREACHED },
         ),
         KubeError::Status { status: 404, .. } => "the kubelet has not registered its Node yet".into(),
@@ -207,7 +209,7 @@ fn not_ready_message(node: &Node) -> String {
     let pressing = PRESSURES.into_iter().filter(|pressure| node.is(pressure));
     let conditions = std::iter::once("Ready").chain(pressing).filter_map(|kind| node.condition(kind));
     let all: Vec<&str> = conditions.filter_map(|condition| condition.message.as_deref()).collect();
-    if all.is_empty() { "it has no Ready condition yet".into() } else { all.join("; ") }
+    if all.is_empty() { "no Ready condition has been reported yet".into() } else { all.join("; ") }
 }
 
 /// The path of a Node's Lease, which its kubelet renews every ten seconds.
@@ -275,7 +277,7 @@ mod tests {
             condition("Ready", "False", "cni plugin not initialized"),
  ] }));
         assert_eq!(not_ready_message(&full), "cni plugin not initialized; kubelet has disk pressure");
-        assert_eq!(not_ready_message(&node(json!({}))), "it has no Ready condition yet");
+        assert_eq!(not_ready_message(&node(json!({}))), "no Ready condition has been reported yet");
     }
 
     #[test]

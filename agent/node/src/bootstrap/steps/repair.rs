@@ -93,13 +93,13 @@ impl Repair {
     /// Removes the `lost` files, because kubeadm fails on a file that it cannot parse but tolerates a missing one.
     fn remove(&self, cx: &mut Context<'_>, lost: &[String]) -> Result<(), StepError> {
         let host = cx.host;
-        (cx.working)(&format!("writing again what was cut short: {}", lost.join(", ")));
+        (cx.working)(&format!("regenerating missing or truncated files: {}", lost.join(", ")));
         // If etcd has data, it takes its membership from that data. Without data, the manifest that kubeadm
         // generates would create a second cluster.
         if lost.iter().any(|path| path == ETCD_MANIFEST) && !exists(host, ETCD_MEMBER)? {
             return Err(StepError::permanent(
-                format!("{ETCD_MANIFEST} was cut short, and the data of this etcd member is gone"),
-                "give the machine a fresh disk and boot it with its seed: it joins again",
+                format!("{ETCD_MANIFEST} is truncated, and this etcd member's data is missing"),
+                "boot the node from a new disk with its seed to rejoin the cluster",
             ));
         }
         lost.iter().try_for_each(|path| files::remove(host, path))
@@ -131,7 +131,7 @@ impl Repair {
         match expired_certs(host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm) {
             Some(entry) => Err(StepError::permanent(
                 format!("kubeadm did not renew a certificate: {entry}"),
-                format!("{KUBEADM_LOG} has kubeadm's output, with the reason"),
+                format!("check kubeadm's output for the cause; with a shell on the node: read {KUBEADM_LOG}"),
             )),
             None => Ok(()),
         }
@@ -142,7 +142,7 @@ impl Repair {
 /// (<https://kubernetes.io/docs/reference/access-authn-authz/node/>).
 fn issue_kubelet_certificate(cx: &Context<'_>) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    let role = spec.control_plane().expect("only control planes have the CA's key");
+    let role = spec.control_plane().expect("only control plane nodes have the CA key");
     let common_name = format!("system:node:{}", spec.name);
     let leaf = Leaf {
         common_name: &common_name,
@@ -154,7 +154,7 @@ fn issue_kubelet_certificate(cx: &Context<'_>) -> Result<(), StepError> {
     let pair = issue(&spec.authority(role), &leaf, date(host)).map_err(|error| {
         StepError::permanent(
             format!("cannot issue the kubelet's certificate: {error}"),
-            "the CA of this role file cannot be used: render the seed again with the cluster's secrets",
+            "render the seed again with the cluster's secrets; the CA in this role file is unusable",
         )
     })?;
     let path = format!("{KUBELET_PKI}/kubelet-client-kindling.pem");
@@ -173,10 +173,10 @@ impl Reconcile for Repair {
         }
         // An interrupted run may have written the new files without restarting the components that use them.
         if cx.interrupted {
-            return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
+            return Ok(CheckResult::Differs("a previous run was interrupted during this step".into()));
         }
         let torn =
-            kubeadm_files::torn(cx.host)?.into_iter().map(|path| format!("{path} is gone or was cut short"));
+            kubeadm_files::torn(cx.host)?.into_iter().map(|path| format!("{path} is missing or truncated"));
         let ended = expired_certs(cx.host).into_iter().map(|entry| entry.to_string());
         Ok(CheckResult::differing(&torn.chain(ended).collect::<Vec<_>>()))
     }
@@ -190,7 +190,7 @@ impl Reconcile for Repair {
         }
         let ended = expired_certs(host);
         if let Some(first) = ended.first() {
-            (cx.working)(&format!("{first}: renewing what has ended, without the cluster"));
+            (cx.working)(&format!("{first}: renewing expired certificates locally"));
         }
         if ended.iter().any(|entry| entry.renewed_by == Renewer::Kubeadm) {
             self.renew(cx)?;
@@ -206,7 +206,7 @@ impl Reconcile for Repair {
         static_pods::stop_control_plane(host)?;
         host.run(&systemd::command(Action::Restart, unit::KUBELET).timeout(Duration::from_secs(120)))?;
         renewal::forget(host)?;
-        Ok(Some("made again without the cluster".into()))
+        Ok(Some("regenerated the files locally".into()))
     }
 
     fn files(&self) -> Vec<&FileSpec> {

@@ -37,7 +37,7 @@ impl Reconcile for Scrub {
         Ok(if found.is_empty() {
             CheckResult::differing(&files::differing(cx.host, accepted_role_file(cx)?.as_slice())?)
         } else {
-            CheckResult::Differs(format!("secrets are in {}", found.join(", ")))
+            CheckResult::Differs(format!("secrets remain in {}", found.join(", ")))
         })
     }
 

@@ -157,7 +157,9 @@ impl Service {
             cx.waiting,
             || match state() {
                 state if state == "activating" => Attempt::not_yet(format!("{unit} is starting")),
-                state if state == "reloading" => Attempt::not_yet(format!("{unit} reads its new files")),
+                state if state == "reloading" => {
+                    Attempt::not_yet(format!("{unit} is reloading its configuration"))
+                }
                 state => Attempt::Ready(state),
             },
             "",
@@ -202,8 +204,8 @@ impl Service {
         files::remove(host, &candidate)?;
         result.map(|_| ()).map_err(|error| match error {
             CommandError::Failed { .. } => StepError::permanent(
-                format!("{} would refuse its configuration: {error}", self.unit),
-                "nothing was changed; this is a mistake of Kindling's or a version of the daemon that it does not know: report it",
+                format!("the new configuration for {} failed validation: {error}", self.unit),
+                "report this error: it is a Kindling bug or an unsupported version of the service; the new configuration was not applied",
             ),
             // The checker did not run to completion, so the configuration may be valid.
             other => other.into(),
@@ -216,14 +218,14 @@ impl Service {
         let probe = self.probe.as_ref()?;
         let command = Command::query(probe[0], probe[1..].iter().copied()).timeout(Duration::from_secs(10));
         match host.run(&command) {
-            Err(error) => Some(format!("{} does not answer: {error}", self.unit)),
+            Err(error) => Some(format!("{} is not responding: {error}", self.unit)),
             Ok(output) => {
                 let part = self.part?;
                 let is_well = |line: &str| {
                     let words: Vec<&str> = line.split_whitespace().collect();
                     words.get(1) == Some(&part) && words.last() == Some(&"ok")
                 };
-                let what = format!("{} runs, but without its part `{part}`", self.unit);
+                let what = format!("{} is running, but its `{part}` plugin is not loaded", self.unit);
                 (!output.stdout.lines().any(is_well)).then_some(what)
             }
         }
@@ -236,7 +238,9 @@ impl Service {
             RetryPolicy::seconds(60),
             cx.waiting,
             || self.probe_failure(host).map_or(Attempt::Ready(()), Attempt::not_yet),
-            &format!("`journalctl -b -u {unit}` says why"),
+            &format!(
+                "check the node's console for errors; with a shell on the node: `journalctl -b -u {unit}`"
+            ),
         )
     }
 }
@@ -253,11 +257,14 @@ impl Reconcile for Service {
             return Ok(CheckResult::Differs(list.join(", ")));
         }
         if let Some(path) = self.left_over(cx.host)?.last() {
-            return Ok(CheckResult::Differs(format!("{} is not in the role file any more", path.display())));
+            return Ok(CheckResult::Differs(format!(
+                "{} is no longer specified by the role file",
+                path.display()
+            )));
         }
         // An interrupted run may have written the new files without reloading or restarting the daemon.
         if cx.interrupted {
-            return Ok(CheckResult::Differs("an earlier run was interrupted here".into()));
+            return Ok(CheckResult::Differs("a previous run was interrupted during this step".into()));
         }
         let others = self.instead_of.check(cx)?;
         if matches!(others, CheckResult::Differs(_)) {
@@ -305,7 +312,7 @@ impl Reconcile for Service {
                 .unwrap_or_default();
             StepError::transient(
                 format!("{error}\n{log}"),
-                format!("`journalctl -b -u {}` has the whole of it", self.unit),
+                format!("check the log excerpt in the error; for the full log, with a shell on the node: `journalctl -b -u {}`", self.unit),
             )
         })?;
         self.wait_for_answer(cx)?;

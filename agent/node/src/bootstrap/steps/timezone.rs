@@ -16,7 +16,7 @@ impl Reconcile for Timezone {
         Ok(if target.trim().ends_with(&format!("zoneinfo/{}", self.0)) {
             CheckResult::matches()
         } else {
-            CheckResult::Differs(format!("{LOCALTIME} is `{}`", target.trim()))
+            CheckResult::Differs(format!("{LOCALTIME} links to `{}`", target.trim()))
         })
     }
 
@@ -25,8 +25,8 @@ impl Reconcile for Timezone {
         let source = format!("/usr/share/zoneinfo/{zone}");
         if zone.contains("..") || !exists(cx.host, &source)? {
             return Err(StepError::permanent(
-                format!("there is no time zone `{zone}`"),
-                "use a name of `timedatectl list-timezones`, Asia/Shanghai for instance",
+                format!("unknown time zone `{zone}`"),
+                "set a valid time zone in cluster.toml, such as Asia/Shanghai, and render again; `timedatectl list-timezones` on a Linux host lists the names",
             ));
         }
         cx.host.run(&Command::new("ln", ["-sfn", &source, LOCALTIME]))?;

@@ -69,12 +69,12 @@ impl VipFree {
         if !owners.is_empty() {
             return Err(StepError::transient(
                 format!(
-                    "the VIP {} is in use already: {} answers for it on {}, and is no machine of this cluster that may hold it",
+                    "VIP {} is already in use by {} on {}, which is not one of this cluster's VRRP peers",
                     self.vip,
                     owners.join(" and "),
                     self.interface
                 ),
-                "find that machine by its MAC address and give it another address, or write another `vip` in cluster.toml and render again; it is tried again until the VIP is free",
+                "find the host with that MAC address and change its IP address, or set a different `vip` in cluster.toml and render again; the agent retries until the VIP is free",
             ));
         }
         let speakers: Vec<String> = heard
@@ -86,12 +86,12 @@ impl VipFree {
         if !speakers.is_empty() {
             return Err(StepError::transient(
                 format!(
-                    "another group on {} speaks VRRP with this cluster's VRID {}: {}",
+                    "another VRRP group on {} is using this cluster's VRID {}: {}",
                     self.interface,
                     self.vrid,
                     speakers.join(", ")
                 ),
-                "write another `vrid` under [vrrp] in cluster.toml and render again, or change the other group's; it is tried again until that one is silent",
+                "set a different `vrid` under [vrrp] in cluster.toml and render again, or change the other group's VRID; the agent retries until the conflict is resolved",
             ));
         }
         Ok(())
@@ -104,19 +104,23 @@ impl Reconcile for VipFree {
         // starts keepalived before this step.
         let state = systemd::active_state(cx.host, unit::KEEPALIVED);
         if matches!(state.as_str(), "active" | "activating" | "reloading") {
-            return Ok(CheckResult::Matches(Some("keepalived runs already".into())));
+            return Ok(CheckResult::Matches(Some("keepalived is already running".into())));
         }
         let heard = cx.host.ask_link(&self.interface, &self.addresses()).map_err(|error| {
             StepError::transient(
-                format!("cannot ask on {} who holds {}: {error}", self.interface, self.vip),
-                "the agent must run as root, and the link must be up",
+                format!("cannot probe {} for the owner of VIP {}: {error}", self.interface, self.vip),
+                "check that the network link is up and that the agent runs as root",
             )
         })?;
         self.validate(&heard)?;
         let waits = read_text(cx.host, VRRP_WAITS)?;
         Ok(match (self.standing(&heard), waits) {
-            (Standing::Unknown, None) => CheckResult::Differs("the others do not know this machine".into()),
-            (Standing::Known, Some(_)) => CheckResult::Differs("the others know this machine now".into()),
+            (Standing::Unknown, None) => {
+                CheckResult::Differs("the VIP owner does not list this node as a VRRP peer".into())
+            }
+            (Standing::Known, Some(_)) => {
+                CheckResult::Differs("the VIP owner now lists this node as a VRRP peer".into())
+            }
             (_, Some(why)) => CheckResult::Matches(Some(why.trim().to_owned())),
             (_, None) => CheckResult::matches(),
         })
@@ -127,12 +131,12 @@ impl Reconcile for VipFree {
         let path = Path::new(VRRP_WAITS);
         if exists(cx.host, VRRP_WAITS)? {
             files::remove(cx.host, path)?;
-            return Ok(Some("the others know this machine now".into()));
+            return Ok(Some("the VIP owner now lists this node as a VRRP peer".into()));
         }
         let why = format!(
-            "one of {} holds the VIP {} and does not speak to this machine: it was rendered before this one was in \
-             cluster.toml. This machine does not take part in the VIP until the others have new seeds; boot them one \
-             after the other, and then this one\n",
+            "one of {} owns VIP {} but sends no VRRP advertisements to this node, because its seed was rendered \
+             before this node was added to cluster.toml; this node cannot take over the VIP until the peers have new \
+             seeds: reboot the peers with new seeds one at a time, then reboot this node\n",
             self.peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
             self.vip
         );
@@ -185,7 +189,7 @@ mod tests {
     #[test]
     fn foreign_vip_owner_is_reported_by_mac_address() {
         let error = validate(&[(VIP, FOREIGN_MAC), (PEER, PEERS_MAC)], &[]).unwrap_err();
-        assert!(error.cause.contains("10.0.0.10 is in use already: 52:54:00:00:00:66 answers"), "{error}");
+        assert!(error.cause.contains("10.0.0.10 is already in use by 52:54:00:00:00:66 on eth0"), "{error}");
         assert!(error.retry);
     }
 

@@ -24,7 +24,7 @@ pub struct ClusterView<'a> {
 impl ClusterView<'_> {
     /// The status of a node that [`model::upgrade::next()`] selected. Panics if `name` is not in `members`.
     pub fn member(&self, name: &str) -> &NodeStatus {
-        self.members.iter().find(|member| member.name == name).expect("it was decided by this list")
+        self.members.iter().find(|member| member.name == name).expect("the node was selected from this list")
     }
 
     pub fn node(&self, name: &str) -> Option<&Node> {
@@ -40,7 +40,7 @@ impl ClusterView<'_> {
     }
 
     pub fn assignment_of(&self, name: &str) -> &Assignment {
-        self.member(name).assignment.as_ref().expect("only members with a turn come here")
+        self.member(name).assignment.as_ref().expect("called only for nodes with an assigned task")
     }
 
     /// Sets or removes a node's assignment. `unschedulable` is ignored for a host without a Node object.
@@ -60,5 +60,5 @@ impl ClusterView<'_> {
 }
 
 pub fn retryable(error: KubeError) -> StepError {
-    StepError::transient(error.to_string(), "it is tried again")
+    StepError::transient(error.to_string(), "wait for the automatic retry")
 }

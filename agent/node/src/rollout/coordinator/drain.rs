@@ -41,21 +41,21 @@ fn evict_all(client: &AdminClient<'_>, pods: &[&Pod]) -> Result<Vec<String>, Kub
         let namespace = pod.metadata.namespace.as_deref().unwrap_or("default");
         let name = pod.metadata.full_name();
         if pod.metadata.deletion_timestamp.is_some() {
-            left.push(format!("{name} ends"));
+            left.push(format!("pod {name} is terminating"));
             continue;
         }
         if namespace == "kube-system" && is_last_dns_pod(client, pod)? {
-            left.push(format!("{name} stays: no other pod of cluster DNS is ready yet"));
+            left.push(format!("cannot evict {name}: no other cluster DNS pod is ready yet"));
             continue;
         }
         match evict(client, namespace, pod.name(), &pod.metadata.uid) {
-            Ok(()) => left.push(format!("{name} ends")),
+            Ok(()) => left.push(format!("pod {name} is terminating")),
             // 404: the pod is already deleted. 409: a new pod has the same name.
             Err(error) if matches!(error.status(), Some(404 | 409)) => {}
-            Err(KubeError::Status { message, .. }) => left.push(format!("{name} stays: {message}")),
+            Err(KubeError::Status { message, .. }) => left.push(format!("cannot evict {name}: {message}")),
             // This node has lost the Lease.
             Err(error @ KubeError::Client(_)) => return Err(error),
-            Err(error) => left.push(format!("{name} stays: {error}")),
+            Err(error) => left.push(format!("cannot evict {name}: {error}")),
         }
     }
     Ok(left)

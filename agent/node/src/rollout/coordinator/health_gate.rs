@@ -51,7 +51,9 @@ impl HealthGate<'_> {
     pub fn replaces_pods(&self) -> Result<(), String> {
         for name in [Component::ControllerManager, Component::Scheduler].map(Component::name) {
             if lease::is_leaderless(self.client, name).map_err(|error| error.to_string())? {
-                return Err(format!("no {name} renews its Lease, or its machine's clock is behind"));
+                return Err(format!(
+                    "{name} has no leader: its Lease is not being renewed, or the leader's clock is behind"
+                ));
             }
         }
         Ok(())
@@ -60,11 +62,11 @@ impl HealthGate<'_> {
     /// Checks that the API server on this control plane node is ready, and returns the node's address.
     fn api_server(&self, plane: &Node) -> Result<Ipv4Addr, String> {
         let host = self.client.host();
-        let address = plane.address().ok_or_else(|| format!("{} has no address", plane.name()))?;
+        let address = plane.address().ok_or_else(|| format!("node {} has no IP address", plane.name()))?;
         let credentials = administrator(host, self.spec, self.role).map_err(|error| error.to_string())?;
         let server = Server::at(&self.spec.ca, address, API_SERVER);
         let ready = host.get(&server, &credentials, "/readyz", Duration::from_secs(5));
-        ready.map_err(|error| format!("the API server of {} is not ready: {error}", plane.name()))?;
+        ready.map_err(|error| format!("the API server on {} is not ready: {error}", plane.name()))?;
         Ok(address)
     }
 }

@@ -78,7 +78,7 @@ impl Coordinator<'_> {
         }
         let name = self.spec.name.as_str();
         let lock = lease::acquire(&client, lease::UPGRADE, name, LEASE_WAIT_SECS, &mut |_| {})?;
-        log::info!("this control plane conducts the upgrade");
+        log::info!("this node is now the upgrade coordinator");
         let end = loop {
             match self.step(&client, &lock) {
                 Ok(None) => {}
@@ -201,7 +201,7 @@ impl Coordinator<'_> {
         waits.extend(busy.map(|member| format!("{}: {}", member.name, member.state(upgrade_spec))));
         if !plan.is_open(self.host.wall_clock()) {
             let windows: Vec<String> = plan.windows.iter().map(ToString::to_string).collect();
-            waits.push(format!("the next node begins at {} UTC", windows.join(" or ")));
+            waits.push(format!("waiting for the next maintenance window: {} UTC", windows.join(" or ")));
         }
         self.publish_status(client, upgrade_state, Phase::Running, &waits.join("; "))?;
         Ok(None)
@@ -224,9 +224,11 @@ impl Coordinator<'_> {
                 .map_err(retryable)?;
         }
         let is_late = since.is_some_and(|since| now.saturating_sub(since) > MAX_BLOCKED_MINUTES * 60);
-        Ok(why
-            .filter(|_| is_late)
-            .map(|why| format!("no node could begin for {MAX_BLOCKED_MINUTES} minutes: {why}")))
+        Ok(why.filter(|_| is_late).map(|why| {
+            format!(
+                "health checks blocked the upgrade of the next node for {MAX_BLOCKED_MINUTES} minutes: {why}"
+            )
+        }))
     }
 
     fn end(
@@ -252,7 +254,7 @@ impl Coordinator<'_> {
         if (upgrade_state.phase, upgrade_state.message.as_str()) == (phase, message) {
             return Ok(());
         }
-        log::info!("{phase:?}: {message}");
+        log::info!("upgrade status: {phase:?}: {message}");
         client.send(Method::Patch, PATH, Some(&set_status(phase, message).body())).map_err(retryable)
     }
 
@@ -265,7 +267,7 @@ impl Coordinator<'_> {
     fn assign(&self, view: &ClusterView<'_>, name: &str, task: Task) -> Result<(), StepError> {
         let cordoned_before =
             task == Task::Drain && view.node(name).is_some_and(|node| node.spec.unschedulable);
-        log::info!("{name}: {task:?}");
+        log::info!("{name}: assigning task {task:?}");
         // Cordon and assign in one request. A cordoned Node without an assignment would never be uncordoned.
         let cordon = (task == Task::Drain && !cordoned_before).then_some(true);
         self.start_task(view, name, cordon, task, cordoned_before)
@@ -306,7 +308,7 @@ impl Coordinator<'_> {
 
     /// Removes the node's assignment, and uncordons the node if the upgrade cordoned it.
     fn complete(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
-        log::info!("{name} is done at {}", date(self.host));
+        log::info!("{name}: clearing the task assignment at {}", date(self.host));
         view.patch(name, view.assignment_of(name).has_cordoned().then_some(false), None)
     }
 
@@ -317,12 +319,12 @@ impl Coordinator<'_> {
         let node = view.node(name).expect("only Nodes are drained");
         let left = drain::evict_pods(view.client, node).map_err(retryable)?;
         let (late, why) = if !left.is_empty() {
-            ("pods did not leave it", left.join(", "))
+            ("drain timed out", left.join(", "))
         } else if node.is_control_plane()
             // Another node may have failed during the drain. With both down, etcd would lose quorum.
             && let Err(why) = self.check_health(view, Task::Boot)
         {
-            ("it could not be restarted", why)
+            ("reboot is still blocked", why)
         } else {
             self.start_task(view, name, None, Task::Boot, assignment.cordoned_before)?;
             return Ok(DrainProgress::Drained);
@@ -331,7 +333,10 @@ impl Coordinator<'_> {
             return Ok(DrainProgress::Waiting(format!("{name}: {why}")));
         }
         self.complete(view, name)?;
-        Ok(DrainProgress::TimedOut(format!("{name}: {late} in {} minutes: {why}", upgrade_spec.plan.drain)))
+        Ok(DrainProgress::TimedOut(format!(
+            "{name}: {late} after {} minutes: {why}",
+            upgrade_spec.plan.drain
+        )))
     }
 }
 

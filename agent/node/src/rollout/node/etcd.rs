@@ -30,15 +30,15 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole, tag: &st
     let wanted = EtcdVersion::read(tag);
     let Some(((version, text), wanted)) = manifest::with_etcd(&before, tag).zip(wanted) else {
         return Err(StepError::permanent(
-            format!("{ETCD_MANIFEST} does not say which version of etcd it starts"),
-            "its image must have a tag such as 3.6.8-0, then `kindling upgrade resume`",
+            format!("cannot determine the etcd version from {ETCD_MANIFEST}"),
+            "with a shell on the node: give the etcd image in that manifest a version tag such as 3.6.8-0; then run `kindling upgrade resume` on the workstation",
         ));
     };
     let etcd = Etcd::of_control_plane(host, role)?;
     if version >= wanted {
         return runs(host, &etcd, spec, &|_| true).map(|_| ());
     }
-    log::info!("etcd goes from {version} to {wanted}");
+    log::info!("upgrading etcd from {version} to {wanted}");
     files::write(host, &FileSpec::secret(ETCD_MANIFEST, text))?;
     host.sync();
     restart_api_server(host, spec);
@@ -59,17 +59,19 @@ pub fn runs(
 ) -> Result<EtcdVersion, StepError> {
     let address = spec.address();
     let attempt = || {
-        let version = etcd.version(address).map_err(|error| format!("etcd does not answer: {error}"))?;
+        let version = etcd.version(address).map_err(|error| format!("etcd is not responding: {error}"))?;
         if !fits(version) {
-            return Err(format!("etcd {version} still runs"));
+            return Err(format!("etcd is still running version {version}"));
         }
         etcd.answers(address).map(|()| version).map_err(|error| format!("etcd has no quorum: {error}"))
     };
     let retry_policy =
         RetryPolicy { first: Duration::from_secs(1), ..RetryPolicy::seconds(START_TIMEOUT_SECS) };
     let remedy = match spec.etcd() {
-        Some(_) => "`journalctl -u etcd` on that machine says why",
-        None => "`crictl images` must have its image, or the registry; `crictl logs` says why it ended",
+        Some(_) => "check the etcd logs (with a shell on the node: `journalctl -u etcd`)",
+        None => {
+            "check that the etcd container image is in the registry or on the node, and read the etcd logs (with a shell on the node: `crictl images`, `crictl logs`)"
+        }
     };
     wait(host, retry_policy, &mut log_wait, || Attempt::from(attempt()), remedy)
 }

@@ -41,10 +41,10 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     if !exists(host, &program)? {
         return Err(StepError::permanent(
             format!(
-                "etcd {version} must go to {wanted} before its next minor version, and the update has no etcd_{wanted}"
+                "etcd {version} must be upgraded to {wanted} before its next minor version, but the update does not contain etcd_{wanted}"
             ),
             format!(
-                "`kindling upgrade abort`, and bake the update where it gets the container image etcd:{wanted}-0"
+                "run `kindling upgrade abort`, then bake the update again on a host that can pull the container image etcd:{wanted}-0"
             ),
         ));
     }
@@ -62,7 +62,7 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     if !exists(host, &staged)? {
         return has_it();
     }
-    log::info!("etcd goes to {wanted}");
+    log::info!("upgrading etcd to {wanted}");
     install(host, &staged, &in_use)?;
     restart(host).and_then(|()| has_it()).inspect_err(|_| {
         // Reverting is safe because both patch versions use the same data format.
@@ -97,8 +97,11 @@ pub fn ensure_etcd_version(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepE
     }
     if !fits(Command::query("kindling-slot", ["run", "etcd", "--version"]))? {
         return Err(StepError::permanent(
-            format!("the other members have etcd 3.{}, and neither slot of this machine has", agreed.minor),
-            "boot it with a new disk of the cluster's image and its seed: it joins again",
+            format!(
+                "the other etcd members run version 3.{}, but neither slot of this node has an etcd of that version or later",
+                agreed.minor
+            ),
+            "boot this node with its seed and a new disk of the cluster's current image, so that it rejoins",
         ));
     }
     let copy = Path::new(ETCD_PATCHES).join("of-other-slot");
@@ -116,7 +119,7 @@ fn in_use(host: &dyn Host) -> Result<PathBuf, StepError> {
     let image = running(host).ok_or_else(|| {
         StepError::permanent(
             "/usr/lib/os-release has no IMAGE_VERSION",
-            "boot an image that `make image` baked",
+            "boot an image that was baked with `make image`",
         )
     })?;
     Ok(Path::new(ETCD_PATCHES).join(image.version))

@@ -47,8 +47,12 @@ fn image(host: &dyn Host) -> Option<String> {
 /// The saved state, if it belongs to the running image.
 fn kept(host: &dyn Host) -> Result<Option<Kept>, StepError> {
     let kept = read_text(host, SLOT_KEPT)?.map(|text| serde_json::from_str::<Kept>(&text)).transpose();
-    let kept = kept
-        .map_err(|error| StepError::permanent(format!("{SLOT_KEPT} cannot be read: {error}"), "remove it"))?;
+    let kept = kept.map_err(|error| {
+        StepError::permanent(
+            format!("cannot parse {SLOT_KEPT}: {error}"),
+            "with a shell on the node: delete that file",
+        )
+    })?;
     Ok(kept.filter(|kept| kept.image == image(host)))
 }
 
@@ -63,7 +67,7 @@ pub fn keep(host: &dyn Host) -> Result<(), StepError> {
     for path in [KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, KUBEADM_FLAGS] {
         kept.files.extend(read_text(host, path)?.map(|text| (path.to_owned(), text)));
     }
-    let text = serde_json::to_string(&kept).expect("it has only types that JSON knows");
+    let text = serde_json::to_string(&kept).expect("the saved state serializes to JSON");
     files::write(host, &FileSpec::secret(SLOT_KEPT, text)).map(|_| ())
 }
 
@@ -72,7 +76,7 @@ pub fn keep(host: &dyn Host) -> Result<(), StepError> {
 /// The agent calls this at startup, before it reads the role file.
 pub fn restore_slot(host: &dyn Host) -> Result<(), StepError> {
     let Some(kept) = kept(host)? else { return Ok(()) };
-    log::info!("the image before the upgrade runs again: its kubelet gets the files that it had");
+    log::info!("the previous image is running again: restoring its kubelet configuration");
     host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
     let restored = write(host, kept);
     host.run(&systemd::command(Action::Start, unit::KUBELET))?;

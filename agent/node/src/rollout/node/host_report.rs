@@ -42,7 +42,7 @@ pub fn here(host: &dyn Host, spec: &NodeSpec, assignment: Option<Assignment>) ->
 
 pub fn say(host: &dyn Host, report: &Report) -> Result<(), StepError> {
     let (path, text) = (Path::new(UPGRADE_REPORT), serde_json::to_vec(report));
-    let text = text.expect("a report has only types that JSON knows");
+    let text = text.expect("a report serializes to JSON");
     host.write(path, &text, 0o644).map_err(|error| StepError::file("write", path, &error))
 }
 

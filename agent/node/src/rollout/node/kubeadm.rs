@@ -60,7 +60,7 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
         }
         Err(error) => Attempt::Never(error),
     };
-    let remedy = "the cluster must be able to run a pod: `kindling status --cluster` says what is amiss";
+    let remedy = "run `kindling status --cluster` and fix what it reports: kubeadm requires a cluster that can run a pod";
     wait(host, RetryPolicy::seconds(API), &mut log_wait, attempt, remedy)?;
     host.sync();
     remove_etcd_backups(host)?;
@@ -71,7 +71,7 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
 /// Fails if kubeadm's backup of the etcd data would fill /var.
 pub fn check_room(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let bytes = if spec.has_etcd() { size_of(host, ETCD_DATA)? } else { 0 };
-    Space::of_var(host)?.has_room("kubeadm's copies", bytes, LEAST)
+    Space::of_var(host)?.has_room("kubeadm's backups", bytes, LEAST)
 }
 
 /// Removes kubeadm's backups of the etcd data, which kubeadm never deletes.
@@ -85,7 +85,10 @@ fn remove_etcd_backups(host: &dyn Host) -> Result<(), StepError> {
 fn role_file(host: &dyn Host) -> Result<RoleFile, StepError> {
     let text = read_text(host, ROLE_FILE)?.unwrap_or_default();
     let (file, _) = RoleFile::parse(Source::new(ROLE_FILE, text)).map_err(|report| {
-        StepError::permanent(report.to_string(), "render the seed again and boot with it")
+        StepError::permanent(
+            report.to_string(),
+            "render the seed again and reboot the node with the new seed",
+        )
     })?;
     Ok(file)
 }

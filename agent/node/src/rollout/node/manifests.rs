@@ -64,7 +64,10 @@ pub fn restore_manifests(host: &dyn Host) -> Result<(), StepError> {
             continue;
         }
         if let Some(text) = kept(host, component)? {
-            log::info!("{} was gone: the one before the upgrade is back", path.display());
+            log::info!(
+                "{} is missing or incomplete: restoring the manifest from before the upgrade",
+                path.display()
+            );
             files::write(host, &FileSpec::secret(path, text))?;
         }
     }

@@ -81,8 +81,11 @@ impl NodeUpgrader<'_> {
         let task = member.assignment(plan).map(|assignment| assignment.task);
         let result = match task {
             _ if self.was_rolled_back(upgrade_spec)? => Err(StepError::permanent(
-                format!("{} did not make this node Ready in three boots, and was left again", plan.image),
-                "its console says why, or `journalctl -b -1 -u kindling` on it",
+                format!(
+                    "this node did not become Ready in three boots of image {}, and was rolled back automatically",
+                    plan.image
+                ),
+                "check the node's console for the cause (with a shell on the node: `journalctl -b -1 -u kindling`)",
             )),
             _ if has_image && done < Done::Staged => Ok(Some(Done::Staged)),
             _ if plan.is_rollback && done < Done::Staged => {
@@ -172,14 +175,17 @@ impl NodeUpgrader<'_> {
     }
 
     fn stage(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
-        log::info!("fetching {} from {}", upgrade_spec.plan.image, upgrade_spec.plan.source.url);
+        log::info!("downloading image {} from {}", upgrade_spec.plan.image, upgrade_spec.plan.source.url);
         stage::stage(self.host, self.spec, &upgrade_spec.plan)?;
         if self.is_staged(upgrade_spec)? {
             return Ok(());
         }
         Err(StepError::permanent(
-            format!("{} has another image than {}", upgrade_spec.plan.source.url, upgrade_spec.plan.image),
-            "begin the upgrade anew: `kindling upgrade` reads what is there now",
+            format!(
+                "the update at {} does not contain the expected image {}",
+                upgrade_spec.plan.source.url, upgrade_spec.plan.image
+            ),
+            "start the upgrade again with `kindling upgrade SOURCE`, which reads the source's current image",
         ))
     }
 
@@ -192,7 +198,7 @@ impl NodeUpgrader<'_> {
         self.with_node_lock(|| snapshotter.take().map(|_| ()))?;
         // Announce the snapshot here. The snapshot timer will not, because it will find that no snapshot is due.
         if let Err(error) = snapshotter.announce() {
-            log::warn!("the cluster does not know of the snapshot: {error}");
+            log::warn!("cannot record the snapshot in the Node's annotations: {error}");
         }
         Ok(())
     }
@@ -205,10 +211,12 @@ impl NodeUpgrader<'_> {
             retry_policy,
             &mut log_wait,
             || {
-                (self.try_node_lock)()
-                    .map_or_else(|| Attempt::not_yet("another command changes this machine"), Attempt::Ready)
+                (self.try_node_lock)().map_or_else(
+                    || Attempt::not_yet("another kindling command holds the node lock"),
+                    Attempt::Ready,
+                )
             },
-            "see which one: `journalctl -u kindling -u kindling-certs`",
+            "wait for that command to finish, then run `kindling upgrade resume`; to identify the command, with a shell on the node: `journalctl -u kindling -u kindling-certs`",
         )?;
         work()
     }
@@ -261,7 +269,7 @@ impl NodeUpgrader<'_> {
             self.host
                 .write(path, boot_marker(upgrade_spec).as_bytes(), 0o644)
                 .map_err(|error| StepError::file("write", path, &error))?;
-            log::info!("starting with {}", plan.image);
+            log::info!("rebooting into image {}", plan.image);
             // Move traffic away first, while this node's services still respond.
             traffic::leave(self.host, self.spec);
             if self.spec.kubernetes().is_some() {

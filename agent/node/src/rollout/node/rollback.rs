@@ -52,14 +52,16 @@ pub fn rollback_control_plane(
     }
     let client = AdminClient::new(host, spec, role)?;
     if !retry_api(host, || kept::restore(&client, version).map_err(api_error))? {
-        return Err(cannot_roll_back(format!("the cluster has no copy of its configuration of {version}")));
+        return Err(cannot_roll_back(format!(
+            "cannot roll back: the cluster has no backup of its configuration for Kubernetes {version}"
+        )));
     }
     if noted(host)? == version && !exists(host, UPGRADING)? {
         return Ok(());
     }
     if !is_kept {
         return Err(cannot_roll_back(format!(
-            "this control plane has no copy of its manifests of {version}"
+            "cannot roll back: this node has no backup of its static pod manifests for Kubernetes {version}"
         )));
     }
     files::write(host, &FileSpec::public(UPGRADING, "back to the version before\n"))?;
@@ -102,7 +104,7 @@ fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Resu
         return Ok(());
     }
     Err(cannot_roll_back(format!(
-        "all members of etcd have had 3.{}, and {old} does not start with their data",
+        "cannot roll back: all etcd members have already run version 3.{}, and etcd {old} cannot start with their data",
         agreed.minor
     )))
 }
@@ -110,7 +112,7 @@ fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Resu
 fn cannot_roll_back(cause: String) -> StepError {
     StepError::permanent(
         cause,
-        "`kindling upgrade SOURCE` goes on to the new version; what the cluster had before is in the snapshots: `kindling restore`",
+        "run `kindling upgrade SOURCE` to complete the upgrade to the new version, or restore a snapshot from before the upgrade (with a shell on the node: `kindling restore`)",
     )
 }
 
@@ -131,10 +133,11 @@ fn wait_for_api_server(
         let silent = |error: KubeError| format!("the API server is not ready: {error}");
         let Version { git_version } = api.read("/version").map_err(silent)?;
         if KubernetesVersion::of_program(&git_version) != Some(wanted) {
-            return Err(format!("the API server of {git_version} still runs"));
+            return Err(format!("the API server is still running version {git_version}"));
         }
         api.text("/readyz").map(|_| ()).map_err(silent)
     };
-    let remedy = "`crictl ps -a` and `crictl logs` show why it does not start";
+    let remedy =
+        "check why the API server does not start (with a shell on the node: `crictl ps -a`, `crictl logs`)";
     wait(host, RetryPolicy::seconds(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), remedy)
 }

@@ -63,8 +63,8 @@ fn unpack(host: &dyn Host) -> Result<(), StepError> {
     let every = if host::emulated::here() { EMULATED_SYNC_INTERVAL } else { SYNC_INTERVAL };
     let ran = host.run_watched(&command, every, &mut || {
         host.sync();
-        room =
-            Space::of_var(host).and_then(|space| space.has_room("more of the image", MARGIN_BYTES, EVICTION));
+        room = Space::of_var(host)
+            .and_then(|space| space.has_room("the next part of the image", MARGIN_BYTES, EVICTION));
         if room.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
     room?;
@@ -82,8 +82,11 @@ fn fetch_all(host: &dyn Host, source: &Source) -> Result<(), StepError> {
         // Reject names that could point outside the download directory.
         if name.is_empty() || name.contains('/') {
             return Err(StepError::permanent(
-                format!("{}/{SUMS} has a line that names no file beside it: {line}", source.url),
-                "name the folder `update` that `make image UPDATE=1` wrote",
+                format!(
+                    "{}/{SUMS} has a line that does not refer to a file in the same directory: {line}",
+                    source.url
+                ),
+                "use the `update` directory that `make image UPDATE=1` creates as the upgrade source",
             ));
         }
         fetch_file(host, source, name, digest)?;
@@ -103,6 +106,6 @@ fn fetch_file(host: &dyn Host, source: &Source, name: &str, digest: &str) -> Res
             Err(error) if error.retry => Attempt::NotYet(error.cause.into()),
             Err(error) => Attempt::Never(error),
         },
-        "each node must reach the server of the image",
+        "check that every node can reach the server that hosts the image",
     )
 }

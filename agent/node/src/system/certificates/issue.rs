@@ -129,14 +129,14 @@ impl Certificates {
             let left = end_of(&self.ca.certificate).map_or(Duration::ZERO, |end| end - now);
             if left <= Duration::ZERO {
                 return Err(StepError::permanent(
-                    "the CA in this role file has ended, or is not a certificate, so nothing can be issued from it",
-                    "compare this machine's clock; else make a new cluster: a CA lives ten years",
+                    "cannot issue certificates: the CA in the role file has expired or is not a valid certificate",
+                    "check this node's clock; if the clock is correct, create a new cluster (a CA is valid for ten years)",
                 ));
             }
             let pair = issue(&self.ca, &leaf.leaf(VALIDITY.min(left)), now).map_err(|error| {
                 StepError::permanent(
                     format!("cannot issue {}: {error}", leaf.certificate().display()),
-                    "the CA of this role file cannot be used: render the seed again with the cluster's secrets",
+                    "render the seed again with the cluster's secrets to replace the unusable CA in the role file",
                 )
             })?;
             // If power fails between the two writes, the new key does not match the old certificate. The next
@@ -165,7 +165,7 @@ impl Certificates {
         };
         let path = leaf.key();
         if host.mode(&path).map_err(|e| StepError::file("read", &path, &e))? != Some(leaf.mode) {
-            return Ok(Some(format!("has a key that is not {:04o}", leaf.mode)));
+            return Ok(Some(format!("has a key whose file mode is not {:04o}", leaf.mode)));
         }
         let pair = match (certificate.parse(), key.parse()) {
             (Ok(certificate), Ok(key)) => Pair { certificate, key },

@@ -34,12 +34,14 @@ pub enum Renewer {
 impl Renewer {
     pub fn how(self) -> &'static str {
         match self {
-            Self::Kubeadm => "kindling-certs.timer, by kubeadm certs renew",
+            Self::Kubeadm => "kindling-certs.timer, using kubeadm certs renew",
             Self::Kindling => "kindling-certs.timer, from the CA in the role file",
-            Self::Kubelet => "the kubelet, by itself",
+            Self::Kubelet => "the kubelet, automatically",
             Self::Copy => "kindling-certs.timer, as a copy of admin.conf",
-            Self::Nobody => "no client verifies it; remove it and restart the kubelet for a new one",
-            Self::Hand => "by hand: a CA lives ten years",
+            Self::Nobody => {
+                "not renewed (no client verifies it); to replace it, delete it and restart the kubelet"
+            }
+            Self::Hand => "an operator, manually (a CA is valid for ten years)",
         }
     }
 
@@ -70,7 +72,7 @@ pub struct Entry {
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.ends {
-            Some(ends) => write!(f, "{} ended on {}", self.path, ends.date()),
+            Some(ends) => write!(f, "{} expired on {}", self.path, ends.date()),
             None => write!(f, "{} is not a certificate", self.path),
         }
     }

@@ -69,8 +69,10 @@ fn complete(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let bad = list.iter().find(|e| e.renewed_by == Renewer::Kubeadm && e.ends.is_none());
     if let Some(bad) = bad {
         return Err(StepError::transient(
-            format!("kubeadm left {} without a certificate in it", bad.path),
-            format!("the old files are put back from {CERTS_BEFORE}; it is tried again at the next run"),
+            format!("{} contains no valid certificate after `kubeadm certs renew`", bad.path),
+            format!(
+                "wait for the next run to retry the renewal; the previous files are restored automatically from {CERTS_BEFORE}"
+            ),
         ));
     }
     write(host, CERTS_RENEWAL.as_ref(), RESTARTING, 0o600)

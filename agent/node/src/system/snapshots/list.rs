@@ -48,7 +48,11 @@ impl fmt::Display for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Record { cluster, node, taken, etcd, revision, .. } = &self.record;
         let data = self.folder.join(DATA);
-        write!(f, "{}: {cluster} at {taken}, revision {revision}, by etcd {etcd} on {node}", data.display())
+        write!(
+            f,
+            "{}: cluster {cluster}, taken at {taken}, revision {revision}, etcd {etcd} on {node}",
+            data.display()
+        )
     }
 }
 

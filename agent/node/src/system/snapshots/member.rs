@@ -30,8 +30,8 @@ impl Member {
             (format!("{PKI}/etcd/ca.crt"), ETCD_CLIENT_PAIR.to_owned())
         } else {
             return Err(StepError::permanent(
-                format!("{} has no member of etcd", spec.name),
-                "run it on a control plane that has joined, or on a machine of the external etcd",
+                format!("{} does not run an etcd member", spec.name),
+                "run the command on a control plane node that has joined the cluster or, if etcd is external, on an etcd node",
             ));
         };
         Ok(Self {

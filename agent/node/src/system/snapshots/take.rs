@@ -97,7 +97,7 @@ impl Snapshotter<'_> {
             bytes: content.total_size,
         };
         self.copy_encryption_keys(&begun.join(KEYS))?;
-        let text = serde_json::to_vec_pretty(&record).expect("a record has only types that JSON knows");
+        let text = serde_json::to_vec_pretty(&record).expect("a record serializes to JSON");
         self.write(&begun.join(RECORD), &text)?;
         Ok(record)
     }
@@ -119,7 +119,7 @@ impl Snapshotter<'_> {
         let body = Patch { metadata, ..Patch::default() }.body();
         let path = format!("/api/v1/nodes/{}", self.spec.name);
         client.send(Method::Patch, &path, Some(&body)).map_err(|error| {
-            StepError::transient(error.to_string(), "the snapshot itself is good; the next one is told again")
+            StepError::transient(error.to_string(), "no action is needed: the snapshot is valid, and the Node's annotations are updated again with the next snapshot")
         })
     }
 
@@ -148,8 +148,8 @@ impl Snapshotter<'_> {
         let keys = self.host.read(file).map_err(|error| StepError::file("read", file, &error))?;
         let keys = keys.ok_or_else(|| {
             StepError::permanent(
-                format!("{} is not there, and the snapshot is encrypted by what is in it", file.display()),
-                "put it back, or take `encryption-provider-config` out of [api_server_args]",
+                format!("encryption configuration {} does not exist, and the snapshot cannot be decrypted without it", file.display()),
+                "restore the file, or remove `encryption-provider-config` from [api_server_args]",
             )
         })?;
         self.write(to, &keys)
@@ -165,7 +165,7 @@ impl Snapshotter<'_> {
             let has_room = |percent| space.has_room("a snapshot", bytes, percent);
             if has_room(TARGET_FREE_PERCENT).is_ok() || !self.remove_oldest(1)? {
                 return has_room(LEAST).map_err(|error| {
-                    let remedy = format!("{}; defragmenting etcd makes its snapshots smaller", error.remedy);
+                    let remedy = format!("{}; to reduce the snapshot size, defragment etcd", error.remedy);
                     StepError { remedy, ..error }
                 });
             }

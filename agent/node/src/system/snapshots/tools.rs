@@ -25,8 +25,8 @@ pub fn check(host: &dyn Host, path: &str) -> Result<Content, StepError> {
     ask(host, Command::query("etcdutl", ["snapshot", "status", path, "--write-out=json"]).timeout(LONG))
         .map_err(|error| {
             StepError::permanent(
-                format!("{path} is not a whole snapshot of etcd: {error}"),
-                "choose another one: `kindling snapshot list` shows those of this machine",
+                format!("{path} is not a valid etcd snapshot: {error}"),
+                "choose another snapshot; `kindling snapshot list` lists the snapshots on this node",
             )
         })
 }
@@ -36,8 +36,8 @@ pub fn ask<T: DeserializeOwned>(host: &dyn Host, command: Command) -> Result<T, 
     let output = host.run(&command)?;
     serde_json::from_str(&output.stdout).map_err(|error| {
         StepError::permanent(
-            format!("`{command}` printed something else than was asked for: {error}"),
-            "bake the image with the etcd that its kubeadm asks for",
+            format!("cannot parse the output of `{command}`: {error}"),
+            "bake the image with the etcd version that its kubeadm requires",
         )
     })
 }

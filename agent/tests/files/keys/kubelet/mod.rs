@@ -272,13 +272,13 @@ fn role_file(minor: u32, settings: &str) -> String {
 #[test]
 fn a_field_that_came_later_is_refused_for_the_versions_before() {
     for (minor, settings, told) in [
-        (35, "tlsCurvePreferences = [29]", Some("from v1.36 to v1.37, and v1.35.1 would do without it")),
+        (35, "tlsCurvePreferences = [29]", Some("from v1.36 to v1.37; kubelet v1.35.1 would ignore it")),
         (36, "tlsCurvePreferences = [29]", None),
         (32, "mergeDefaultEvictionSettings = true", Some("from v1.33 to v1.37")),
         (
             34,
             "crashLoopBackOff = { maxContainerRestartPeriod = \"7s\" }",
-            Some("KubeletCrashLoopBackOffMax, which is off"),
+            Some("KubeletCrashLoopBackOffMax, which is disabled"),
         ),
         (35, "crashLoopBackOff = { maxContainerRestartPeriod = \"7s\" }", None),
     ] {
@@ -307,7 +307,7 @@ fn docker_rotates_its_logs_itself() {
         let of_role = role_file(37, settings).replace("runtime = \"containerd\"", "runtime = \"docker\"");
         let of_role = NodeSpec::parse(Source::new("role.toml", of_role));
         let expected = format!(
-            "kubelet.{}: docker rotates its logs itself: 5 files of 10 MB; leave it out",
+            "kubelet.{}: has no effect with Docker, which rotates container logs itself (5 files of 10 MB); remove this key",
             name(settings)
         );
         for report in [of_cluster.expect_err("it has no effect"), of_role.expect_err("it has no effect")] {
@@ -348,7 +348,7 @@ fn a_machine_without_a_kubelet_has_no_settings_of_one() {
     ]);
     let report = Cluster::parse(Source::new("cluster.toml", &text)).expect_err("it is refused");
     assert!(
-        report.to_string().contains("nodes.lb1.kubelet: a load balancer is no Node of the cluster"),
+        report.to_string().contains("nodes.lb1.kubelet: a load balancer is not a Kubernetes Node"),
         "{report}"
     );
     let text =

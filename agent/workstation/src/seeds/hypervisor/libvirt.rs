@@ -13,7 +13,8 @@ pub fn outputs(cluster: &Cluster, only: Option<&str>) -> Vec<Output> {
     let mut list = String::new();
     let mut outputs = vec![text("libvirt/define.sh", include_str!("define.sh"))];
     for node in &cluster.nodes {
-        writeln!(list, "{} {}", node.name, machine(cluster, &node.name)).expect("a String takes every text");
+        writeln!(list, "{} {}", node.name, machine(cluster, &node.name))
+            .expect("writing to a String cannot fail");
         if only.is_none_or(|name| node.name.as_str() == name) {
             outputs.push(text(format!("libvirt/{}.xml", node.name), domain(cluster, node)));
         }
@@ -25,7 +26,7 @@ pub fn outputs(cluster: &Cluster, only: Option<&str>) -> Vec<Output> {
         placement.size.disk_gb,
         quoted(list.trim_end())
     )
-    .expect("a String takes every text");
+    .expect("writing to a String cannot fail");
     outputs.push(text("libvirt/settings", settings));
     outputs
 }

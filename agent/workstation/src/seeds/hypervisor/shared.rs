@@ -31,7 +31,7 @@ mod tests {
         let output = std::process::Command::new("sh")
             .args(["-c", &format!("printf %s {}", quoted(word))])
             .output()
-            .expect("there is a shell");
+            .expect("sh is installed");
         assert_eq!(String::from_utf8_lossy(&output.stdout), word);
     }
 }

@@ -25,7 +25,7 @@ pub fn outputs(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Resu
     for node in &cluster.nodes {
         let seed = Seed::new(cluster, node, &seeds::role_file(cluster, secrets, node));
         writeln!(list, "{} {} {} {}", node.name, machine(cluster, &node.name), node.mac, seed.instance_id)
-            .expect("a String takes every text");
+            .expect("writing to a String cannot fail");
         if only.is_some_and(|name| node.name.as_str() != name) {
             continue;
         }
@@ -48,7 +48,7 @@ pub fn outputs(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Resu
 fn metadata(seed: &Seed) -> String {
     let mut text = seed.meta_data.clone() + "network:\n";
     for line in seed.network_config.lines() {
-        writeln!(text, "  {line}").expect("a String takes every text");
+        writeln!(text, "  {line}").expect("writing to a String cannot fail");
     }
     text
 }
@@ -58,7 +58,7 @@ fn settings(cluster: &Cluster, nodes: &str) -> String {
     let mut text = String::from("# Written by `kindling render --target vsphere`, read by deploy.sh.\n");
     let placement = cluster.vsphere.clone().unwrap_or_default();
     let mut line = |key: &str, value: &str| {
-        writeln!(text, "{key}={value}").expect("a String takes every text");
+        writeln!(text, "{key}={value}").expect("writing to a String cannot fail");
     };
     line("cluster", &quoted(cluster.name.as_str()));
     for (variable, value) in [

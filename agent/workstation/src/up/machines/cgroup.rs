@@ -41,7 +41,7 @@ pub fn is_legacy() -> bool {
     host().iter().any(|h| !h.v2)
 }
 
-/// Makes a machine's groups; returns their folders.
+/// Creates a container's cgroups and returns their directories.
 pub fn create(name: &str) -> Result<Vec<String>, UpError> {
     let mut groups = Vec::new();
     let hierarchies = host();
@@ -51,7 +51,7 @@ pub fn create(name: &str) -> Result<Vec<String>, UpError> {
             enable_controllers(&hierarchy.mount)?;
         }
         let group = hierarchy.mount.join(name);
-        let failed = |error: std::io::Error| UpError::file("make the control group", &group, &error);
+        let failed = |error: std::io::Error| UpError::file("create the cgroup", &group, &error);
         fs::create_dir_all(&group).map_err(failed)?;
         // A new group of v1's cpuset has no CPU and no memory node, and takes no process.
         for file in ["cpuset.cpus", "cpuset.mems"] {
@@ -64,14 +64,14 @@ pub fn create(name: &str) -> Result<Vec<String>, UpError> {
     }
     if groups.is_empty() {
         return Err(UpError::new(
-            "no control groups are mounted on this host",
+            "no cgroup file system is mounted on this host",
             "mount cgroup2 at /sys/fs/cgroup",
         ));
     }
     Ok(groups)
 }
 
-/// Has cgroup v2 hand its controllers down to the machines' groups, which it does not do by itself.
+/// Enables the cgroup v2 controllers for the containers' cgroups, which the kernel does not do automatically.
 fn enable_controllers(root: &Path) -> Result<(), UpError> {
     let read = |file: &str| fs::read_to_string(root.join(file)).unwrap_or_default();
     let enabled = read("cgroup.subtree_control");
@@ -95,11 +95,11 @@ fn enable_controllers(root: &Path) -> Result<(), UpError> {
     }
     Err(UpError::new(
         format!(
-            "cannot hand down the control group controllers {} below {}",
+            "cannot enable the cgroup controllers {} in {}/cgroup.subtree_control",
             refused.join(", "),
             root.display()
         ),
-        "in a container: start it with a control group namespace of its own whose root has no processes (move them into a child group)",
+        "if kindling runs in a container, give the container a private cgroup namespace and move all processes from its root cgroup into a child cgroup",
     ))
 }
 
@@ -174,8 +174,8 @@ pub fn clear(name: &str) -> Result<(), UpError> {
         }
         if Instant::now() >= deadline {
             return Err(UpError::new(
-                format!("these control groups cannot be removed: {}", left.join(", ")),
-                "check which processes are in them (cgroup.procs); `kindling down` tries again",
+                format!("cannot remove these cgroups: {}", left.join(", ")),
+                "check their cgroup.procs files for remaining processes, then run `kindling down` to retry",
             ));
         }
         std::thread::sleep(Duration::from_millis(30));

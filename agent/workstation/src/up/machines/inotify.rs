@@ -43,9 +43,11 @@ fn judge(limit: usize, used: usize, wanted: usize) -> Result<(), UpError> {
     let enough = (used + wanted).next_multiple_of(1024);
     Err(UpError::new(
         format!(
-            "this host lets root have {limit} inotify instances: {used} are in use, and these machines need about {wanted} more"
+            "not enough inotify instances: the limit for root is {limit}, {used} are in use, and the containers need about {wanted} more"
         ),
-        format!("sysctl fs.inotify.max_user_instances={enough}, which holds until the host's next boot"),
+        format!(
+            "run `sysctl fs.inotify.max_user_instances={enough}`; the setting lasts until the host reboots"
+        ),
     ))
 }
 
@@ -57,7 +59,7 @@ mod tests {
     fn what_does_not_fit_is_reported_with_a_number_that_does() {
         assert!(judge(128, 4, 122).is_ok());
         let said = judge(128, 4, 140).expect_err("too many").to_string();
-        assert!(said.contains("root have 128 inotify instances: 4 are in use"), "{said}");
+        assert!(said.contains("inotify instances: the limit for root is 128, 4 are in use"), "{said}");
         assert!(said.contains("max_user_instances=1024"), "{said}");
     }
 }

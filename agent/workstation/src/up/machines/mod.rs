@@ -109,8 +109,8 @@ impl Driver for Machines {
     fn check(&self) -> Result<(), UpError> {
         if !nix::unistd::geteuid().is_root() {
             return Err(UpError::new(
-                "machines in namespaces need root",
-                "run it as root, or use virtual machines (the QEMU driver), which need no rights",
+                "running nspawn containers requires root",
+                "run the command as root, or use VMs (--driver qemu), which do not require root",
             ));
         }
         tools::require(&TOOLS)?;
@@ -118,17 +118,17 @@ impl Driver for Machines {
         if statfs(root).is_ok_and(|s| s.filesystem_type() == OVERLAYFS_SUPER_MAGIC) {
             return Err(UpError::new(
                 format!(
-                    "{} lies on an overlay file system, on which no other overlay can lie",
+                    "the state directory {} is on overlayfs, which cannot hold the containers' overlay mounts",
                     root.display()
                 ),
-                "name a folder on a real file system with --state (in a container: a volume)",
+                "pass --state with a directory that is not on overlayfs (in a container, use a volume)",
             ));
         }
         inotify::check(self.state.plan.machines.iter().filter(|machine| !self.is_on(machine)))
     }
 
     fn describe(&self) -> String {
-        "machines in namespaces by systemd-nspawn, no hypervisor".into()
+        "nspawn containers, no hypervisor".into()
     }
 
     fn prepare(&self, machine: &Machine) -> Result<(), UpError> {

@@ -155,7 +155,9 @@ fn unused(plan: &UpPlan) -> Result<(Ipv4Addr, Ipv4Addr), UpError> {
     match (free.next(), free.next()) {
         (Some(dns), Some(dhcp)) => Ok((dns, dhcp)),
         _ => Err(UpError::new(
-            format!("{subnet} has no two free addresses, which QEMU's network needs for itself"),
+            format!(
+                "{subnet} has fewer than two free addresses; QEMU's user-mode network needs two for DNS and DHCP"
+            ),
             "use a larger subnet",
         )),
     }
@@ -280,7 +282,7 @@ mod tests {
         let error = gateway(&plan("10.0.0.0/30"), 40001).expect_err("no room").to_string();
         assert_eq!(
             error,
-            "10.0.0.0/30 has no two free addresses, which QEMU's network needs for itself\n  remedy: use a larger subnet"
+            "10.0.0.0/30 has fewer than two free addresses; QEMU's user-mode network needs two for DNS and DHCP\n  remedy: use a larger subnet"
         );
     }
 }

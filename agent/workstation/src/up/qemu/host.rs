@@ -41,7 +41,7 @@ pub fn accelerator(machines: &[Machine]) -> Accelerator {
     Accelerator::Tcg(Translation::on(memory_mb, tools::processors(), machines))
 }
 
-/// Checks that QEMU can run here; one error names everything that is missing.
+/// Checks that QEMU can run on this host. A single error lists everything that is missing.
 pub fn check() -> Result<(), UpError> {
     let mut wanted = TOOLS.to_vec();
     if firmware().is_none() {
@@ -53,14 +53,14 @@ pub fn check() -> Result<(), UpError> {
     match version(&text) {
         Some(version) if version >= OLDEST => Ok(()),
         Some((major, minor)) => Err(UpError::new(
-            format!("QEMU {major}.{minor} is too old: 7.2 or newer is needed, for `-netdev stream`"),
+            format!("QEMU {major}.{minor} is too old: `-netdev stream` requires 7.2 or newer"),
             format!(
-                "{} (on Debian from backports: `image/qemu-packages` does that)",
+                "{} (on Debian, install from backports with `image/qemu-packages`)",
                 tools::install_here("qemu-system-x86", "qemu-system-x86-core")
             ),
         )),
         None => Err(UpError::new(
-            format!("`qemu-system-x86_64 --version` says `{}`, which is no version", text.trim()),
+            format!("cannot parse the output of `qemu-system-x86_64 --version`: `{}`", text.trim()),
             "install QEMU 7.2 or newer",
         )),
     }

@@ -61,8 +61,8 @@ impl Qemu {
         while !Switch::socket(&folder, None).exists() {
             if process::is_gone(&self.state_folder, Owner::Switch) || Instant::now() >= deadline {
                 return Err(UpError::new(
-                    format!("the switch did not start: {}", process::tail(&log, 5).join(" ")),
-                    "read the message above",
+                    format!("the virtual network switch did not start: {}", process::tail(&log, 5).join(" ")),
+                    "fix the error above, then run `kindling up` again",
                 ));
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -88,7 +88,7 @@ impl Qemu {
 }
 
 fn no_firmware() -> UpError {
-    UpError::new("there is no UEFI firmware on this host", tools::install_here("ovmf", "edk2-ovmf"))
+    UpError::new("no UEFI firmware (OVMF) found on this host", tools::install_here("ovmf", "edk2-ovmf"))
 }
 
 impl Driver for Qemu {
@@ -98,8 +98,8 @@ impl Driver for Qemu {
 
     fn describe(&self) -> String {
         match self.accelerator {
-            Accelerator::Kvm => "virtual machines by QEMU with KVM".into(),
-            Accelerator::Tcg(_) => "virtual machines by QEMU without KVM: emulated, tens of minutes".into(),
+            Accelerator::Kvm => "QEMU VMs with KVM".into(),
+            Accelerator::Tcg(_) => "emulated QEMU VMs without KVM; startup needs tens of minutes".into(),
         }
     }
 

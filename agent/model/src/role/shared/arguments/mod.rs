@@ -26,11 +26,11 @@ use crate::text::input::Section;
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(default))]
 pub struct Arguments {
-    /// Your own flags for the API server, by name without leading dashes: audit log, OIDC, admission. `kubeadm init`
-    /// sets them for every control plane; a later change here does not reach a running cluster. Files that a flag
-    /// names must be under /etc/kubernetes/pki or /etc/ssl/certs, which the API server's pod can read. Do not write
-    /// secrets here: all users of a control plane can see a process's flags. Flags by which kubeadm connects the
-    /// cluster's parts are refused.
+    /// Extra flags for the API server, such as audit logging, OIDC or admission flags. Omit the leading dashes.
+    /// `kubeadm init` sets the flags for all control plane nodes; later changes do not affect a running cluster. Any
+    /// file that a flag refers to must be under /etc/kubernetes/pki or /etc/ssl/certs, which the API server pod can
+    /// read. Do not put secrets here: every user on a control plane node can see process arguments. Flags that
+    /// kubeadm uses to connect the cluster components are rejected.
     #[cfg_attr(feature = "schema", schemars(example = BTreeMap::from([("audit-log-path", "-"), ("event-ttl", "24h")]), transform = flag_names, extend(
         "default" = {},
         "x-source" = "https://kubernetes.io/docs/reference/command-line-tools-reference/kube-apiserver/ (kubeadm's apiServer.extraArgs)"
@@ -38,8 +38,9 @@ pub struct Arguments {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub api_server_args: BTreeMap<String, String>,
 
-    /// Your own flags for the controller manager, as in `api_server_args`. On slow control planes raise the times of
-    /// its lease: a controller manager that cannot renew it within `leader-elect-renew-deadline` restarts.
+    /// Extra flags for the controller manager, with the same rules as `api_server_args`. On slow control plane nodes,
+    /// increase the leader election durations: the controller manager restarts if it cannot renew its lease within
+    /// `leader-elect-renew-deadline`.
     #[cfg_attr(feature = "schema", schemars(
         example = patient_leader(),
         transform = flag_names,
@@ -51,7 +52,7 @@ pub struct Arguments {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub controller_manager_args: BTreeMap<String, String>,
 
-    /// Your own flags for the scheduler, as in `controller_manager_args`.
+    /// Extra flags for the scheduler, with the same rules as `controller_manager_args`.
     #[cfg_attr(feature = "schema", schemars(
         example = patient_leader(),
         transform = flag_names,
@@ -63,10 +64,10 @@ pub struct Arguments {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub scheduler_args: BTreeMap<String, String>,
 
-    /// Your own flags for every member of etcd, by name without leading dashes. On slow machines raise
-    /// `election-timeout`: a member that does not hear from its leader for so many milliseconds calls an election,
-    /// during which the API takes no writes. The flags are set when the cluster is made; a later change here does not
-    /// reach a running cluster. Flags by which the members find and trust one another are refused.
+    /// Extra flags for every etcd member. Omit the leading dashes. On slow nodes, increase `election-timeout`: a
+    /// member that receives no heartbeat from the leader for that many milliseconds starts an election, during which
+    /// the API accepts no writes. The flags are set at cluster bootstrap; later changes do not affect a running
+    /// cluster. Flags that members use to discover and authenticate each other are rejected.
     #[cfg_attr(feature = "schema", schemars(example = BTreeMap::from([("heartbeat-interval", "500"), ("election-timeout", "5000")]), transform = flag_names, extend(
         "default" = {},
         "x-source" = "https://etcd.io/docs/v3.5/tuning/ (kubeadm's etcd.local.extraArgs)"
@@ -159,30 +160,30 @@ fn refuse_lost_trust(s: &Section<'_, '_>, arguments: &BTreeMap<String, String>) 
     if list(MODES).is_some_and(|modes| ["Node", "RBAC"].iter().any(|mode| !modes.contains(mode))) {
         s.error(
             MODES,
-            "leaves out Node, which authorizes kubelets, or RBAC, which authorizes all other clients",
-            "write \"Node,RBAC\" and what shall come after them, or leave it out",
+            "must include both Node, which authorizes kubelets, and RBAC, which authorizes all other clients",
+            "use \"Node,RBAC\" followed by any additional modes, or remove this flag",
         );
     }
     const ENABLED: &str = "enable-admission-plugins";
     if list(ENABLED).is_some_and(|plugins| !plugins.contains(&NODE_RESTRICTION)) {
         s.error(
             ENABLED,
-            "takes the place of kubeadm's NodeRestriction, which keeps a kubelet to its own Node and pods",
-            "write it among them, as in \"NodeRestriction,AlwaysPullImages\"",
+            "overrides kubeadm's default and omits NodeRestriction, which limits each kubelet to its own Node and pods",
+            "add NodeRestriction to the list, for example \"NodeRestriction,AlwaysPullImages\"",
         );
     }
     const DISABLED: &str = "disable-admission-plugins";
     if list(DISABLED).is_some_and(|plugins| plugins.contains(&NODE_RESTRICTION)) {
         s.error(
             DISABLED,
-            "turns off NodeRestriction, which keeps a kubelet to its own Node and pods",
-            "leave NodeRestriction out of it",
+            "disables NodeRestriction, which limits each kubelet to its own Node and pods",
+            "remove NodeRestriction from the list",
         );
     }
 }
 
-/// The folders and files of a machine that kubeadm mounts into the component's pod (its
-/// cmd/kubeadm/app/phases/controlplane/volumes.go); `None` where the component may have others.
+/// The host directories and files that kubeadm mounts into the component's pod (see
+/// cmd/kubeadm/app/phases/controlplane/volumes.go); `None` if the component may have others.
 fn seen_by(component: Component) -> Option<&'static [&'static str]> {
     const TRUST: [&str; 5] = [
         PKI,
@@ -198,7 +199,7 @@ fn seen_by(component: Component) -> Option<&'static [&'static str]> {
     }
 }
 
-/// Refuses files that the component's pod does not have: the component would end at once, or write where nobody reads.
+/// Rejects files that are not mounted in the component's pod: the component would exit, or its output would be lost.
 fn refuse_unseen_files(s: &Section<'_, '_>, component: Component, arguments: &BTreeMap<String, String>) {
     /// Its value is a list of patterns, which may begin with a slash.
     const ORIGINS: &str = "cors-allowed-origins";
@@ -213,15 +214,17 @@ fn refuse_unseen_files(s: &Section<'_, '_>, component: Component, arguments: &BT
             if value != "-" {
                 s.error(
                     flag,
-                    "is a file in the API server's own container, which is lost with it",
-                    "write \"-\": the audit log then goes to the container's log on the machine",
+                    "the audit log file would be written inside the API server container and lost with that container",
+                    "use \"-\" to send the audit log to the container log on the node",
                 );
             }
         } else if let Some(path) = value.split(',').find(|path| path.starts_with('/') && !has(path)) {
             s.error(
                 flag,
-                format!("{path} is not in the pod of {component}, which ends at a file that is not there"),
-                format!("name a file in {}: of its machine the pod has nothing else", seen[0]),
+                format!(
+                    "{path} is not mounted in the {component} pod, and {component} exits if a file is missing"
+                ),
+                format!("use a file in {}, which is mounted from the node into the pod", seen[0]),
             );
         }
     }
@@ -245,23 +248,23 @@ fn port_range(text: &str) -> Option<RangeInclusive<u16>> {
 }
 
 fn refuse_strange_node_ports(s: &Section<'_, '_>, arguments: &BTreeMap<String, String>) {
-    const REMEDY: &str = "write a range in which no program of a machine listens, as in \"30000-32767\"";
+    const REMEDY: &str = "use a port range that no process on the nodes listens on, such as \"30000-32767\"";
     let Some(text) = arguments.get(NODE_PORT_RANGE) else { return };
     let Some(range) = port_range(text) else {
-        return s.error(NODE_PORT_RANGE, "is no range of ports", REMEDY);
+        return s.error(NODE_PORT_RANGE, "is not a valid port range", REMEDY);
     };
     let listeners =
         ports::NODE.into_iter().filter(|(_, ports)| *ports != NODE_PORTS).chain(ports::CONTROL_PLANE);
     let others = [
         ports::ETCD,
         ("the agent", WAITING_ROOM..=WAITING_ROOM),
-        ("the proxy's own page", PROXY_STATS..=PROXY_STATS),
+        ("the proxy's stats page", PROXY_STATS..=PROXY_STATS),
     ];
     let taken = listeners
         .chain(others)
         .find(|(_, ports)| ports.start() <= range.end() && range.start() <= ports.end());
     if let Some((who, ports)) = taken {
-        s.error(NODE_PORT_RANGE, format!("has port {}, on which {who} listens", ports.start()), REMEDY);
+        s.error(NODE_PORT_RANGE, format!("includes port {}, which is used by {who}", ports.start()), REMEDY);
     }
 }
 
@@ -272,15 +275,15 @@ fn refuse_one_address(s: &Section<'_, '_>, arguments: &BTreeMap<String, String>)
     if arguments.get(BIND).is_some_and(|text| !everywhere(text)) {
         s.error(
             BIND,
-            "is not every address of a control plane, and no two of them have one in common",
-            "leave it out; each API server listens on all addresses and advertises its machine's own",
+            "must be the wildcard address, because control plane nodes have no address in common",
+            "remove this flag; each API server listens on all addresses and advertises its node's address",
         );
     }
 }
 
 /// Refuses times of a lease at which client-go would stop the component (its tools/leaderelection.NewLeaderElector).
 fn refuse_lost_leases(s: &Section<'_, '_>, arguments: &BTreeMap<String, String>) {
-    const REMEDY: &str = "set all three, as in leader-elect-lease-duration = \"60s\", leader-elect-renew-deadline = \"40s\" and leader-elect-retry-period = \"5s\"";
+    const REMEDY: &str = "set all three flags, for example leader-elect-lease-duration = \"60s\", leader-elect-renew-deadline = \"40s\" and leader-elect-retry-period = \"5s\"";
     let mut all_read = true;
     let mut seconds = |flag: &str, default: f64| {
         let Some(text) = arguments.get(flag) else { return default };
@@ -288,8 +291,8 @@ fn refuse_lost_leases(s: &Section<'_, '_>, arguments: &BTreeMap<String, String>)
             all_read = false;
             s.error(
                 flag,
-                "is not a time as Go writes it",
-                "write a number and its unit, as in \"15s\" or \"1m30s\"",
+                "is not a valid positive Go duration",
+                "use a number with a unit, such as \"15s\" or \"1m30s\"",
             );
             return default;
         };
@@ -340,11 +343,7 @@ fn prefix(flags: &BTreeMap<String, String>) -> Option<u8> {
 
 fn refuse_strange_parts(s: &Section<'_, '_>, arguments: &BTreeMap<String, String>) {
     if arguments.contains_key(PARTS) && prefix(arguments).is_none() {
-        s.error(
-            PARTS,
-            "is not the length of an IPv4 network's prefix",
-            "write a whole number up to 32, as in \"25\"",
-        );
+        s.error(PARTS, "is not a valid IPv4 prefix length", "use an integer up to 32, such as \"25\"");
     }
 }
 
@@ -353,29 +352,29 @@ fn refuse_strange_parts(s: &Section<'_, '_>, arguments: &BTreeMap<String, String
 fn refuse_short_elections(s: &Section<'_, '_>, arguments: &BTreeMap<String, String>) {
     const HEARTBEAT: &str = "heartbeat-interval";
     const ELECTION: &str = "election-timeout";
-    const REMEDY: &str = "set both, as whole milliseconds up to 50000, the election timeout to ten times the heartbeat interval";
+    const REMEDY: &str = "set heartbeat-interval, and set election-timeout to ten times that value; use whole milliseconds up to 50000";
     let milliseconds = |key: &str| {
         let value = arguments.get(key)?.parse::<u64>().ok().filter(|ms| (1..=50_000).contains(ms));
         if value.is_none() {
-            s.error(key, "is not a number of milliseconds that etcd takes", REMEDY);
+            s.error(key, "must be a number of milliseconds from 1 to 50000", REMEDY);
         }
         value
     };
     match (milliseconds(HEARTBEAT), milliseconds(ELECTION)) {
         (Some(heartbeat), Some(election)) if election < heartbeat * 5 => {
-            s.error(ELECTION, "is less than five times the heartbeat interval, which etcd refuses", REMEDY);
+            s.error(ELECTION, "must be at least five times heartbeat-interval, as etcd requires", REMEDY);
         }
         (Some(_), None) if !s.has(ELECTION) => {
-            s.error(HEARTBEAT, "is set without election-timeout, which goes by it", REMEDY);
+            s.error(HEARTBEAT, "must be set together with election-timeout", REMEDY);
         }
         (None, Some(_)) if !s.has(HEARTBEAT) => {
-            s.error(ELECTION, "is set without heartbeat-interval, by which it goes", REMEDY);
+            s.error(ELECTION, "must be set together with heartbeat-interval", REMEDY);
         }
         _ => {}
     }
 }
 
-const QUOTES: &str = "write a text between quotes, as in \"30\" or \"false\"";
+const QUOTES: &str = "use a quoted string, such as \"30\" or \"false\"";
 
 fn read(s: &mut Section<'_, '_>, refused: fn(&str) -> Option<Refusal>) -> BTreeMap<String, String> {
     let mut arguments = BTreeMap::new();

@@ -78,13 +78,13 @@ const MEMBERS: [&str; 18] = [
 pub fn not_a_flag(name: &str) -> Option<Refusal> {
     if name.starts_with('-') {
         return Some((
-            "is written without the dashes in front",
-            "write the flag's name alone, as in audit-log-maxage = \"30\"",
+            "flag names must not have leading dashes",
+            "remove the dashes, for example audit-log-maxage = \"30\"",
         ));
     }
     (!is_flag(name)).then_some((
-        "is not the name of a flag",
-        "write it as the component's own --help does, without the dashes, as in audit-log-maxage",
+        "is not a valid flag name",
+        "use the name from the component's --help output without the leading dashes, such as audit-log-maxage",
     ))
 }
 
@@ -92,43 +92,44 @@ pub fn refused_by_api_server(name: &str) -> Option<Refusal> {
     match name {
         "service-cluster-ip-range" => Some(SERVICES),
         "anonymous-auth" => Some((
-            "kubelets, proxies and joining nodes ask the API server without a login whether it is ready",
-            "leave it out; RBAC decides what clients without a login may see, which is next to nothing",
+            "cannot be overridden: kubelets, proxies and joining nodes check API server readiness anonymously",
+            "remove this flag; RBAC gives anonymous clients access to almost nothing",
         )),
         _ => KUBEADMS.contains(&name).then_some(FOUND_BY),
     }
 }
 
 const SERVICES: Refusal =
-    ("is the network of the Services' addresses", "set `services` instead, at the top of the file");
+    ("the service CIDR cannot be set with this flag", "set `services` at the top level of the file instead");
 const FOUND_BY: Refusal = (
-    "kubeadm gives this flag the value by which the cluster's parts find and trust one another",
-    "leave it out",
+    "is managed by kubeadm: cluster components rely on this flag to reach and authenticate each other",
+    "remove this flag",
 );
 const LEADER: Refusal = (
-    "of several control planes only one may do this work at a time",
-    "leave it out; leader-elect-lease-duration and the like say how long the others wait",
+    "cannot be overridden: this component must be active on only one control plane node at a time",
+    "remove this flag; tune failover with leader-elect-lease-duration and the related flags",
 );
 
 pub fn refused_by_controller_manager(name: &str) -> Option<Refusal> {
     match name {
         "leader-elect" => Some(LEADER),
         "service-cluster-ip-range" => Some(SERVICES),
-        "cluster-cidr" => {
-            Some(("is the network of the pods' addresses", "set `pods` instead, at the top of the file"))
-        }
+        "cluster-cidr" => Some((
+            "the pod CIDR cannot be set with this flag",
+            "set `pods` at the top level of the file instead",
+        )),
         "node-cidr-mask-size" => Some((
-            "is not looked at by kubeadm, which compares the pods' network with node-cidr-mask-size-ipv4",
+            "is ignored by kubeadm, which validates the pod CIDR against node-cidr-mask-size-ipv4",
             "set node-cidr-mask-size-ipv4 instead",
         )),
         "node-cidr-mask-size-ipv6" => Some((
-            "is for pods with IPv6 addresses, and kube-controller-manager ends at it here",
-            "leave it out",
+            "applies only to IPv6 pod networks: kube-controller-manager would exit in this cluster",
+            "remove this flag",
         )),
         // cluster-signing-duration applies to all signers, these files to one.
         _ if name.starts_with("cluster-signing-") && name.ends_with("-file") => Some((
-            "cannot stand beside kubeadm's own cluster-signing-cert-file and cluster-signing-key-file",
-            "leave it out; the cluster's CA signs for all of them",
+            "conflicts with cluster-signing-cert-file and cluster-signing-key-file, which kubeadm sets",
+            "remove this flag; all signers use the cluster CA",
         )),
         _ => CONTROLLER_MANAGERS.contains(&name).then_some(FOUND_BY),
     }
@@ -138,29 +139,33 @@ pub fn refused_by_scheduler(name: &str) -> Option<Refusal> {
     match name {
         "leader-elect" => Some(LEADER),
         "config" => Some((
-            "names a file that the scheduler's container does not see",
-            "leave it out; what a flag can say stands here by that flag's name",
+            "refers to a file that is not mounted in the scheduler container",
+            "remove this flag; if a setting has an equivalent flag, set that flag here",
         )),
         _ => SCHEDULERS.contains(&name).then_some(FOUND_BY),
     }
 }
 
 pub fn refused_by_etcd(name: &str) -> Option<Refusal> {
-    const REMEDY: &str = "leave it out";
+    const REMEDY: &str = "remove this flag";
     match name {
-        "wal-dir" => {
-            Some(("puts etcd's log outside of /var/lib/etcd, where it is lost with its container", REMEDY))
-        }
+        "wal-dir" => Some((
+            "would move the write-ahead log out of /var/lib/etcd, so the log would be lost with the etcd container",
+            REMEDY,
+        )),
         "force-new-cluster" => {
-            Some(("makes each member a cluster of its own, at each of its starts", REMEDY))
+            Some(("would turn each etcd member into a separate cluster every time it starts", REMEDY))
         }
-        "enable-grpc-gateway" => Some(("is how Kindling asks etcd's members what they know", REMEDY)),
+        "enable-grpc-gateway" => {
+            Some(("cannot be overridden: Kindling queries etcd members through the gRPC gateway", REMEDY))
+        }
         _ if name == "discovery" || name.starts_with("discovery-") => {
-            Some(("has etcd look for its members elsewhere than in the cluster file", REMEDY))
+            Some(("would make etcd use discovery instead of the members listed in the cluster file", REMEDY))
         }
-        _ => MEMBERS
-            .contains(&name)
-            .then_some(("has the value by which etcd's members find and trust one another", REMEDY)),
+        _ => MEMBERS.contains(&name).then_some((
+            "cannot be overridden: etcd members rely on this flag to reach and authenticate each other",
+            REMEDY,
+        )),
     }
 }
 

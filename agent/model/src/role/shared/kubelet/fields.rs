@@ -27,7 +27,9 @@ pub struct Gate {
 
 static FIELDS: LazyLock<Vec<Field>> = LazyLock::new(|| {
     let lines = include_str!("../../kubelet-fields.txt").lines().filter(|line| !line.starts_with('#'));
-    lines.map(|line| parse(line).unwrap_or_else(|| panic!("kubelet-fields.txt: {line}"))).collect()
+    lines
+        .map(|line| parse(line).unwrap_or_else(|| panic!("invalid line in kubelet-fields.txt: {line}")))
+        .collect()
 });
 
 fn parse(line: &'static str) -> Option<Field> {

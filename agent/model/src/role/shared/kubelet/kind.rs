@@ -162,11 +162,11 @@ impl Entry {
     /// The description of one entry, for errors with "must be ...".
     pub fn one(self) -> &'static str {
         match self {
-            Self::Option => "a text between quotes",
-            Self::Threshold => "a quantity or a percentage between quotes, as in \"500Mi\" or \"10%\"",
-            Self::Grace => "a time with its unit between quotes, as in \"1m30s\"",
-            Self::Resource | Self::Quantity => "a quantity between quotes, as in \"500m\" or \"1Gi\"",
-            Self::Percent => "a percentage between quotes, as in \"50%\"",
+            Self::Option => "a quoted string",
+            Self::Threshold => "a quoted quantity or percentage, such as \"500Mi\" or \"10%\"",
+            Self::Grace => "a quoted duration, such as \"1m30s\"",
+            Self::Resource | Self::Quantity => "a quoted quantity, such as \"500m\" or \"1Gi\"",
+            Self::Percent => "a quoted percentage, such as \"50%\"",
             Self::Gate => "true or false",
         }
     }
@@ -189,36 +189,36 @@ fn is_cpu_set(text: &str) -> bool {
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Owned => f.write_str("nothing: it is not yours to set"),
+            Self::Owned => f.write_str("unset, because Kindling or kubeadm manages this field"),
             Self::Bool => f.write_str("true or false"),
             Self::Int(bounds) if *bounds.end() >= *I32.end() && bounds.start() <= I32.start() => {
-                f.write_str("a whole number")
+                f.write_str("an integer")
             }
             Self::Int(bounds) if *bounds.end() >= *I32.end() => {
-                write!(f, "a whole number, {} or more", bounds.start())
+                write!(f, "an integer, {} or more", bounds.start())
             }
-            Self::Int(bounds) => write!(f, "a whole number from {} to {}", bounds.start(), bounds.end()),
-            Self::Factor => f.write_str("a number above 0, at most 1"),
+            Self::Int(bounds) => write!(f, "an integer from {} to {}", bounds.start(), bounds.end()),
+            Self::Factor => f.write_str("a number greater than 0 and at most 1"),
             Self::Duration { least, most } => {
-                f.write_str("a time with its unit between quotes, as in \"1m30s\"")?;
+                f.write_str("a quoted duration, such as \"1m30s\"")?;
                 match (least, most) {
                     (Some(least), Some(most)) => write!(f, ", from {least} to {most}"),
                     (Some(least), None) => write!(f, ", {least} or more"),
                     _ => Ok(()),
                 }
             }
-            Self::Quantity => f.write_str("a quantity between quotes, as in \"50Mi\""),
-            Self::Text => f.write_str("a text between quotes"),
+            Self::Quantity => f.write_str("a quoted quantity, such as \"50Mi\""),
+            Self::Text => f.write_str("a quoted string"),
             Self::Word(words) => write!(f, "one of {}", words.join(", ")),
-            Self::Cpus => f.write_str("a list of processors between quotes, as in \"0-3,8\""),
-            Self::Ints => f.write_str("a list of whole numbers"),
-            Self::Texts => f.write_str("a list of texts"),
-            Self::Words(words) => write!(f, "a list of {}", words.join(", ")),
+            Self::Cpus => f.write_str("a quoted CPU list, such as \"0-3,8\""),
+            Self::Ints => f.write_str("a list of integers"),
+            Self::Texts => f.write_str("a list of strings"),
+            Self::Words(words) => write!(f, "a list containing any of {}", words.join(", ")),
             Self::Map(entry) => {
-                write!(f, "a table, each value {}", entry.one())?;
+                write!(f, "a table in which each value is {}", entry.one())?;
                 match entry.keys() {
                     [] => Ok(()),
-                    keys => write!(f, "; its keys are {}", keys.join(", ")),
+                    keys => write!(f, "; the valid keys are {}", keys.join(", ")),
                 }
             }
         }

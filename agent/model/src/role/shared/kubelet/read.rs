@@ -20,12 +20,16 @@ pub enum Scope {
 
 pub fn settings(section: Section<'_, '_>, scope: Scope, version: Option<KubernetesVersion>) -> Table {
     if scope == Scope::Cluster && section.has(PROVIDER_ID) {
-        section.error(PROVIDER_ID, "is one machine's alone", "write it into the node's own `kubelet`");
+        section.error(
+            PROVIDER_ID,
+            "is specific to one node and cannot be set cluster-wide",
+            "move this field to the node's `kubelet` table",
+        );
     }
     table(section, "", version)
 }
 
-const DEFAULT: &str = "write it so, or leave it out for the kubelet's default";
+const DEFAULT: &str = "correct the value, or remove this key to use the kubelet default";
 const PROVIDER_ID: &str = "providerID";
 
 /// Reads a table of fields; `path` is the table's, with a dot at the end.
@@ -60,20 +64,24 @@ fn unknown(
     path: &str,
     version: Option<KubernetesVersion>,
 ) -> Option<Value> {
-    let value: Option<Value> = s.optional(key, "write a value of TOML");
+    let value: Option<Value> = s.optional(key, "use a valid TOML value");
     let parent = path.strip_suffix(key).unwrap_or_default();
     let names = fields().iter().filter_map(|field| {
         let rest = field.path.strip_prefix(parent)?;
         rest.split(['.', '[']).next()
     });
-    let remedy = format!("{}compare it with {PAGE}", hint(key, names));
+    let remedy = format!("{}check the field name against {PAGE}", hint(key, names));
     match version {
         Some(version) if version.minor > NEWEST_MINOR => {
-            s.warning(key, "KubeletConfiguration has no such field that this kindling knows", remedy);
+            s.warning(
+                key,
+                "this version of kindling does not recognize this KubeletConfiguration field",
+                remedy,
+            );
             value
         }
         _ => {
-            s.error(key, "KubeletConfiguration has no such field", remedy);
+            s.error(key, "unknown KubeletConfiguration field", remedy);
             None
         }
     }
@@ -96,17 +104,17 @@ fn leaf(
         s.error(
             key,
             format!(
-                "kubelets have this field from v1.{} to v1.{}, and {version} would do without it",
+                "this field is supported from v1.{} to v1.{}; kubelet {version} would ignore it",
                 field.first, field.last
             ),
-            "leave it out",
+            "remove this key",
         );
     }
     if let Kind::Map(entry) = field.kind {
         return s.section(key).map(|inner| Value::Table(entries(inner, entry)));
     }
     let kind = &field.kind;
-    let value: Value = s.optional(key, "write a value of TOML")?;
+    let value: Value = s.optional(key, "use a valid TOML value")?;
     if !kind.takes(&value) {
         s.error(key, format!("must be {kind}"), DEFAULT);
         return None;
@@ -118,10 +126,14 @@ fn leaf(
 fn entries(mut s: Section<'_, '_>, entry: Entry) -> Table {
     let mut table = Table::new();
     for key in s.keys() {
-        let Some(value): Option<Value> = s.optional(&key, "write a value of TOML") else { continue };
+        let Some(value): Option<Value> = s.optional(&key, "use a valid TOML value") else { continue };
         let known = entry.keys();
         if !known.is_empty() && !known.contains(&key.as_str()) {
-            s.error(&key, "the kubelet ends at this name", choose(&key, known.iter().copied()));
+            s.error(
+                &key,
+                "unknown key: the kubelet would exit with an error",
+                choose(&key, known.iter().copied()),
+            );
         } else if !entry.takes(&value) {
             s.error(&key, format!("must be {}", entry.one()), DEFAULT);
         }

@@ -118,8 +118,8 @@ fn gates(settings: &KubeletSettings, version: KubernetesVersion) -> Vec<Conflict
         if name == KINDLINGS_GATE {
             found.push(Conflict::new(
                 &field,
-                "goes by the container runtime: docker needs it off",
-                "leave it out",
+                "is determined by the container runtime: Docker requires this feature gate to be disabled",
+                "remove this key",
             ));
             continue;
         }
@@ -143,8 +143,8 @@ fn needed_gates(settings: &KubeletSettings, version: KubernetesVersion) -> Vec<C
         if settings.get(field.path).is_some() && !is_on {
             found.push(Conflict::new(
                 field.path,
-                format!("needs the feature gate {name}, which is off in {version}"),
-                format!("set {name} = true in `featureGates` beside it, or leave it out"),
+                format!("requires the feature gate {name}, which is disabled in {version}"),
+                format!("set {name} = true in `featureGates`, or remove this key"),
             ));
         }
     }
@@ -161,16 +161,16 @@ fn images(settings: &KubeletSettings) -> Vec<Conflict> {
         let field = if settings.get(LOW).is_some() { LOW } else { HIGH };
         found.push(Conflict::new(
             field,
-            format!("{LOW} ({low}) must be less than {HIGH} ({high}): the kubelet does not start"),
-            format!("set both, as in {HIGH} = 85 and {LOW} = 80"),
+            format!("{LOW} ({low}) must be less than {HIGH} ({high}): the kubelet would fail to start"),
+            format!("set both fields, for example {HIGH} = 85 and {LOW} = 80"),
         ));
     }
     let (oldest, youngest) = (settings.seconds(OLDEST, 0.0), settings.seconds("imageMinimumGCAge", 120.0));
     if oldest > 0.0 && oldest <= youngest {
         found.push(Conflict::new(
             OLDEST,
-            format!("must be more than imageMinimumGCAge ({youngest} s): the kubelet does not start"),
-            "write a longer time, or 0s for none",
+            format!("must be greater than imageMinimumGCAge ({youngest} s): the kubelet would fail to start"),
+            "use a longer duration, or 0s to disable the age limit",
         ));
     }
     if settings.get("preloadedImagesVerificationAllowlist").is_some()
@@ -178,8 +178,8 @@ fn images(settings: &KubeletSettings) -> Vec<Conflict> {
     {
         found.push(Conflict::new(
             "preloadedImagesVerificationAllowlist",
-            "needs imagePullCredentialsVerificationPolicy = \"NeverVerifyAllowlistedImages\": the kubelet does not start",
-            "set both, or leave it out",
+            "requires imagePullCredentialsVerificationPolicy = \"NeverVerifyAllowlistedImages\": the kubelet would fail to start",
+            "set both fields, or remove this key",
         ));
     }
     found
@@ -194,24 +194,26 @@ fn shutdown(settings: &KubeletSettings) -> Vec<Conflict> {
     if critical > all {
         found.push(Conflict::new(
             CRITICAL,
-            format!("is more than {ALL} ({all} s), of which it is a part: the kubelet does not start"),
-            format!("set both, as in {ALL} = \"60s\" and {CRITICAL} = \"20s\""),
+            format!(
+                "must not exceed {ALL} ({all} s), which includes this period: the kubelet would fail to start"
+            ),
+            format!("set both fields, for example {ALL} = \"60s\" and {CRITICAL} = \"20s\""),
         ));
     }
     for (field, seconds) in [(ALL, all), (CRITICAL, critical)] {
         if seconds > 0.0 && seconds < 1.0 {
             found.push(Conflict::new(
                 field,
-                "is less than a second: the kubelet does not start",
-                "write a second or more, or 0s for none",
+                "is shorter than one second: the kubelet would fail to start",
+                "use 1s or more, or 0s for no grace period",
             ));
         }
     }
     if settings.get(BY_PRIORITY).is_some() && (all > 0.0 || critical > 0.0) {
         found.push(Conflict::new(
             BY_PRIORITY,
-            format!("cannot stand beside {ALL}: the kubelet does not start"),
-            "keep one of the two",
+            format!("cannot be combined with {ALL}: the kubelet would fail to start"),
+            "remove one of the two fields",
         ));
     }
     found
@@ -224,8 +226,8 @@ fn pulls(settings: &KubeletSettings) -> Vec<Conflict> {
         .then(|| {
             Conflict::new(
                 AT_ONCE,
-                "cannot be more than 1 with serializeImagePulls = true: the kubelet does not start",
-                "leave serializeImagePulls out",
+                "cannot be greater than 1 with serializeImagePulls = true: the kubelet would fail to start",
+                "remove serializeImagePulls",
             )
         })
         .into_iter()
@@ -240,7 +242,10 @@ fn enforcement(settings: &KubeletSettings) -> Vec<Conflict> {
     let mut refuse = |message: String, remedy: &str| found.push(Conflict::new(ENFORCED, message, remedy));
     for (n, name) in list.iter().enumerate() {
         if list[..n].contains(name) {
-            refuse(format!("{name} stands there a second time: the kubelet does not start"), "keep one");
+            refuse(
+                format!("duplicate entry {name}: the kubelet would fail to start"),
+                "remove the duplicate",
+            );
         }
         let Some(of) = name.strip_suffix("-reserved").or(name.strip_suffix("-reserved-compressible")) else {
             continue;
@@ -248,28 +253,28 @@ fn enforcement(settings: &KubeletSettings) -> Vec<Conflict> {
         let group = format!("{of}ReservedCgroup");
         if settings.get(&group).is_none() {
             refuse(
-                format!("{name} needs {group}: the kubelet does not start"),
-                "name the cgroup there, or leave it out",
+                format!("{name} requires {group}: the kubelet would fail to start"),
+                "set that field to a cgroup, or remove the entry from this list",
             );
         }
         if name.ends_with("-compressible") && list.contains(&format!("{of}-reserved").as_str()) {
             refuse(
-                format!("{name} cannot stand beside {of}-reserved: the kubelet does not start"),
-                "keep one of the two",
+                format!("{name} cannot be combined with {of}-reserved: the kubelet would fail to start"),
+                "remove one of the two entries",
             );
         }
     }
     if list.contains(&"none") && list.len() > 1 {
         refuse(
-            "none cannot stand beside others: the kubelet does not start".into(),
-            "write [\"none\"] alone",
+            "\"none\" cannot be combined with other entries: the kubelet would fail to start".into(),
+            "use [\"none\"] with no other entries",
         );
     }
     if !settings.flag(QOS, true) && list.iter().any(|name| *name != "none") {
         found.push(Conflict::new(
             QOS,
-            format!("cannot be false with {ENFORCED} = {list:?}: the kubelet does not start"),
-            format!("write {ENFORCED} = [\"none\"] beside it, or leave it out"),
+            format!("cannot be false with {ENFORCED} = {list:?}: the kubelet would fail to start"),
+            format!("also set {ENFORCED} = [\"none\"], or remove this key"),
         ));
     }
     found
@@ -285,8 +290,8 @@ fn cpus(settings: &KubeletSettings) -> Vec<Conflict> {
     {
         found.push(Conflict::new(
             RESERVED,
-            format!("cannot stand beside {group}: the kubelet does not start"),
-            "keep one of the two",
+            format!("cannot be combined with {group}: the kubelet would fail to start"),
+            "remove one of the two fields",
         ));
     }
     let reserved =
@@ -295,8 +300,8 @@ fn cpus(settings: &KubeletSettings) -> Vec<Conflict> {
     if settings.text(POLICY) == Some("static") && !some && settings.get(RESERVED).is_none() {
         found.push(Conflict::new(
             POLICY,
-            "static needs processors that are reserved: the kubelet does not start",
-            format!("set cpu in kubeReserved or systemReserved, or {RESERVED}"),
+            "the static policy requires reserved CPUs: the kubelet would fail to start",
+            format!("set cpu in kubeReserved or systemReserved, or set {RESERVED}"),
         ));
     }
     found
@@ -328,9 +333,9 @@ fn memory(settings: &KubeletSettings) -> Vec<Conflict> {
     vec![Conflict::new(
         POLICY,
         format!(
-            "Static needs a reservedMemory of {needed} bytes in all, as kubeReserved, systemReserved and evictionHard have it, and it has {placed}: the kubelet does not start"
+            "the Static policy requires reservedMemory to total {needed} bytes (kubeReserved + systemReserved + evictionHard), but the total is {placed}: the kubelet would fail to start"
         ),
-        "set reservedMemory for each NUMA node, so that its memory adds up to that",
+        "set reservedMemory for each NUMA node so that the memory limits add up to the required total",
     )]
 }
 
@@ -340,8 +345,8 @@ fn cgroups(settings: &KubeletSettings) -> Vec<Conflict> {
     }
     vec![Conflict::new(
         "systemCgroups",
-        "needs cgroupRoot: the kubelet does not start",
-        "set both, or leave it out",
+        "requires cgroupRoot: the kubelet would fail to start",
+        "set both fields, or remove this key",
     )]
 }
 
@@ -352,12 +357,12 @@ fn logs_and_lists(settings: &KubeletSettings) -> Vec<Conflict> {
     if settings.flag(QUERY, false) && !settings.flag("enableSystemLogHandler", true) {
         found.push(Conflict::new(
             QUERY,
-            "needs enableSystemLogHandler: the kubelet does not start",
-            "leave enableSystemLogHandler out",
+            "requires enableSystemLogHandler: the kubelet would fail to start",
+            "remove enableSystemLogHandler",
         ));
     }
     if settings.number(IDS, 65_536) % 65_536 != 0 {
-        found.push(Conflict::new(IDS, "must be a multiple of 65536", "write 65536 or 131072"));
+        found.push(Conflict::new(IDS, "must be a multiple of 65536", "use a value such as 65536 or 131072"));
     }
     found
 }
@@ -372,7 +377,11 @@ fn rotation(settings: &KubeletSettings) -> Vec<Conflict> {
     ];
     let given = FIELDS.into_iter().filter(|field| settings.get(field).is_some());
     let told = given.map(|field| {
-        Conflict::new(field, "docker rotates its logs itself: 5 files of 10 MB", "leave it out")
+        Conflict::new(
+            field,
+            "has no effect with Docker, which rotates container logs itself (5 files of 10 MB)",
+            "remove this key",
+        )
     });
     told.collect()
 }
@@ -390,8 +399,8 @@ fn eviction(settings: &KubeletSettings, version: KubernetesVersion) -> Vec<Confl
         if !graces.contains(&signal) {
             found.push(Conflict::new(
                 &format!("evictionSoft.{signal}"),
-                format!("has no grace period in {GRACES}: the kubelet does not start"),
-                format!("write \"{signal}\" = \"2m\" there"),
+                format!("has no grace period in {GRACES}: the kubelet would fail to start"),
+                format!("add a grace period to {GRACES}, such as \"{signal}\" = \"2m\""),
             ));
         }
     }
@@ -399,17 +408,16 @@ fn eviction(settings: &KubeletSettings, version: KubernetesVersion) -> Vec<Confl
     let lacks: Vec<&str> = DEFAULTS.into_iter().filter(|signal| !hard.contains(signal)).collect();
     const MERGE: &str = "mergeDefaultEvictionSettings";
     if settings.get(HARD).is_some() && !lacks.is_empty() && !settings.flag(MERGE, false) {
-        let merge =
-            if version.minor >= 33 { format!(", or {MERGE} = true beside it") } else { String::new() };
+        let merge = if version.minor >= 33 { format!(", or set {MERGE} = true") } else { String::new() };
         found.push(Conflict {
             stops: false,
             ..Conflict::new(
                 HARD,
                 format!(
-                    "leaves out {}: a kubelet that is given one threshold forgets its defaults of the others",
+                    "omits {}: if any threshold is set, the kubelet drops its defaults for the others",
                     lacks.join(", ")
                 ),
-                format!("write all five{merge}"),
+                format!("set all five thresholds{merge}"),
             )
         });
     }

@@ -57,19 +57,19 @@ fn meaning(name: &str) -> String {
             });
             let what =
                 if parts[0].path[name.len()..].starts_with('[') { "a list of tables" } else { "a table" };
-            format!("{what} of: {}", each.collect::<Vec<_>>().join("; "))
+            format!("{what} with these fields: {}", each.collect::<Vec<_>>().join("; "))
         }
     };
     let field = parts[0];
     match (field.first > OLDEST_KUBERNETES.minor, field.last < NEWEST_MINOR) {
-        (true, _) => text.push_str(&format!("; from v1.{} on", field.first)),
-        (_, true) => text.push_str(&format!("; up to v1.{}", field.last)),
+        (true, _) => text.push_str(&format!("; available since v1.{}", field.first)),
+        (_, true) => text.push_str(&format!("; available up to v1.{}", field.last)),
         _ => {}
     }
     if let Some(gate) = &field.gate {
-        text.push_str(&format!("; with the feature gate {}", gate.name));
+        text.push_str(&format!("; requires the feature gate {}", gate.name));
         if gate.on <= NEWEST_MINOR {
-            text.push_str(&format!(", which is on from v1.{} on", gate.on));
+            text.push_str(&format!(", which is enabled by default since v1.{}", gate.on));
         }
     }
     let mut letters = text.chars();

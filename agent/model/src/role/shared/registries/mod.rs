@@ -1,4 +1,4 @@
-//! Registries that have mirrors, a CA of their own or a login.
+//! Registries that have mirrors, a custom CA or credentials.
 
 mod rules;
 
@@ -14,42 +14,44 @@ use crate::text::input::Section;
 #[cfg(feature = "schema")]
 const MIRRORS: [&str; 1] = ["https://mirror.example.org"];
 
-/// One registry.
+/// Settings for one container registry.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(deny_unknown_fields, extend(
     "x-source" = "https://github.com/containerd/containerd/blob/main/docs/hosts.md"
 )))]
 pub struct Registry {
-    /// The registry's host with an optional port, without `https://` and without a path.
+    /// The registry host with an optional port, without `https://` or a path.
     #[cfg_attr(feature = "schema", schemars(regex(pattern = r"^[a-z0-9][a-z0-9.-]*(:\d{1,5})?$"), example = &"harbor.example.org:8443"))]
     pub host: String,
-    /// The URLs of mirrors, which are asked before the registry itself, in this order. A mirror that has a CA or a
-    /// login, or is not verified, needs a `[[registries]]` with its own host. Docker supports mirrors only for
-    /// docker.io, without a path and without a login.
+    /// Mirror URLs, tried in order before the registry itself. A mirror that needs a custom CA, credentials or
+    /// `insecure` must have a separate `[[registries]]` entry for its host. Docker supports mirrors only for
+    /// docker.io, and only without a path or credentials.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(default, inner(regex(pattern = r"^https?://\S+$")), example = MIRRORS, extend(
         "default" = []
     )))]
     pub mirrors: Vec<String>,
-    /// Accepts any certificate from this registry. One that has no certificate at all is `plain_http`.
+    /// Skips TLS certificate verification for this registry. For a registry without TLS, use `plain_http`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(default, example = true, extend("default" = false)))]
     pub insecure: bool,
-    /// This registry speaks HTTP without TLS: whoever is on the way can read and change what is pulled. A mirror with `http://` needs
-    /// no such key.
+    /// Connects to this registry over plain HTTP, without TLS. Anyone on the network path can read and modify the
+    /// pulled images. A mirror with an `http://` URL does not need this key.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(default, example = true, extend("default" = false)))]
     pub plain_http: bool,
-    /// The certificate of the CA that signed this registry's certificate, as PEM; or several of them. Mirrors need their own `ca`.
+    /// One or more PEM-encoded CA certificates, used to verify this registry's certificate. Mirrors need their own
+    /// `ca`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(extend("x-default" = "the CAs that the image trusts")))]
     pub ca: Option<Certificates>,
-    /// The user name for this host alone. The password is in secrets.toml: `[registries."HOST"]` with `password`.
+    /// The user name, used for this host only. Set the password in secrets.toml, as `password` under
+    /// `[registries."HOST"]`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "schema", schemars(example = &"admin", extend("x-default" = "no login")))]
+    #[cfg_attr(feature = "schema", schemars(example = &"admin", extend("x-default" = "no credentials")))]
     pub username: Option<String>,
-    /// The login's password.
+    /// The registry password.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password: Option<Secret>,
 }
@@ -91,12 +93,12 @@ pub fn registries(
 
 fn registry(mut s: Section<'_, '_>, passwords: Passwords) -> Option<Registry> {
     let host: Option<String> =
-        s.required("host", "write the registry's host, with a port if it has one, as in harbor.example.org");
-    let mirrors: Vec<String> = s.optional("mirrors", "write a list of URLs").unwrap_or_default();
-    let insecure = s.optional("insecure", "write true or false").unwrap_or_default();
-    let plain_http = s.optional("plain_http", "write true or false").unwrap_or_default();
-    let ca = s.optional_secret("ca", "write the CA's certificate as PEM between ''' and '''");
-    let username: Option<String> = s.optional("username", "write the login's name");
+        s.required("host", "specify the registry host with an optional port, such as harbor.example.org");
+    let mirrors: Vec<String> = s.optional("mirrors", "use a list of URLs").unwrap_or_default();
+    let insecure = s.optional("insecure", "use true or false").unwrap_or_default();
+    let plain_http = s.optional("plain_http", "use true or false").unwrap_or_default();
+    let ca = s.optional_secret("ca", "paste the PEM-encoded CA certificate between ''' and '''");
+    let username: Option<String> = s.optional("username", "specify the registry user name");
     let password = match passwords {
         Passwords::Here => paired_password(&mut s, username.is_some()),
         Passwords::Elsewhere => {
@@ -109,20 +111,24 @@ fn registry(mut s: Section<'_, '_>, passwords: Passwords) -> Option<Registry> {
         s.malformed(
             "host",
             "must be a host with an optional port, without `https://` or a path",
-            "write harbor.example.org or harbor.example.org:8443",
+            "use a value such as harbor.example.org or harbor.example.org:8443",
         );
     }
     mirrors.iter().for_each(|mirror| check_mirror(&s, mirror));
     let of_a_login =
         |name: &String| !name.is_empty() && name.bytes().all(|b| b.is_ascii_graphic() && b != b':');
     if username.as_ref().is_some_and(|name| !of_a_login(name)) {
-        s.error("username", "is empty or has characters that a login cannot have", "write the login's name");
+        s.error(
+            "username",
+            "is empty or contains characters that are not allowed in a user name",
+            "specify the registry user name",
+        );
     }
     if plain_http && (insecure || ca.is_some()) {
-        let remedy = "leave out `insecure` and `ca`, or `plain_http` where the registry has a certificate";
+        let remedy = "remove `insecure` and `ca`, or remove `plain_http` if the registry uses TLS";
         s.error(
             "plain_http",
-            "a registry without TLS has no certificate that could be verified or not",
+            "conflicts with `insecure` and `ca`: a plain HTTP registry has no certificate to verify",
             remedy,
         );
     }
@@ -131,9 +137,13 @@ fn registry(mut s: Section<'_, '_>, passwords: Passwords) -> Option<Registry> {
 }
 
 fn paired_password(s: &mut Section<'_, '_>, has_username: bool) -> Option<Secret> {
-    let password: Option<Secret> = s.optional_secret("password", "write the login's password");
+    let password: Option<Secret> = s.optional_secret("password", "specify the registry password");
     if has_username != password.is_some() {
-        s.error("username", "`username` and `password` go together", "give both, or neither");
+        s.error(
+            "username",
+            "`username` and `password` must be set together",
+            "set both keys, or remove both",
+        );
     }
     password
 }
@@ -142,7 +152,11 @@ fn paired_password(s: &mut Section<'_, '_>, has_username: bool) -> Option<Secret
 pub fn refuse_secret(s: &mut Section<'_, '_>, key: &str, place: &str) {
     if s.has(key) {
         let _: Option<serde::de::IgnoredAny> = s.optional(key, "");
-        s.error(key, "a cluster file holds no secrets", format!("move it to the secrets file: {place}"));
+        s.error(
+            key,
+            "secrets are not allowed in the cluster file",
+            format!("move the value to the secrets file: {place}"),
+        );
     }
 }
 
@@ -153,14 +167,14 @@ fn check_mirror(s: &Section<'_, '_>, mirror: &str) {
     if !of_web || !graphic {
         s.malformed(
             "mirrors",
-            format!("{} not a URL", quoted_is(mirror)),
-            "write https://mirror.example.org",
+            format!("{} not a valid URL", quoted_is(mirror)),
+            "use a URL such as https://mirror.example.org",
         );
     } else if !is_registry_host(host_of(mirror)) {
         s.malformed(
             "mirrors",
-            "has a URL with something else than a host, an optional port and a path",
-            "write https://mirror.example.org; a login stands in a [[registries]] with the mirror's host",
+            "a mirror URL may contain only a host, an optional port and a path",
+            "use a URL such as https://mirror.example.org; set credentials in a [[registries]] entry for the mirror's host",
         );
     }
 }
@@ -168,7 +182,7 @@ fn check_mirror(s: &Section<'_, '_>, mirror: &str) {
 /// The beginning of an error: the quoted text and a verb. A text with an @ is not quoted, because it may have a
 /// password.
 pub fn quoted_is(text: &str) -> String {
-    if text.contains('@') { "has what is".to_owned() } else { format!("`{text}` is") }
+    if text.contains('@') { "the value is".to_owned() } else { format!("`{text}` is") }
 }
 
 /// Whether a text is a host with an optional port.

@@ -17,15 +17,15 @@ pub fn check(all: &[Registry], runtime: Option<RuntimeName>, repository: Option<
         if HUBS.contains(&host.as_str()) {
             findings.error(
                 &key,
-                format!("{host} is in no image's name: nothing here would have an effect"),
-                "write host = \"docker.io\", as images of Docker Hub are named",
+                format!("{host} is not used in image names, so this entry would have no effect"),
+                "set host = \"docker.io\", the host in Docker Hub image names",
             );
         }
         if !hosts.insert(host) {
             findings.error(
                 &key,
-                format!("{host} stands here a second time"),
-                "write all that concerns a registry into one [[registries]]",
+                format!("duplicate entry for registry {host}"),
+                "merge the settings for this registry into one [[registries]] entry",
             );
         }
         let mut mirrors = BTreeSet::new();
@@ -36,9 +36,9 @@ pub fn check(all: &[Registry], runtime: Option<RuntimeName>, repository: Option<
                 findings.error(
                     &key,
                     format!(
-                        "its mirror {mirror} stands there a second time, and runtimes read no mirror of it then"
+                        "duplicate mirror {mirror}: the container runtime would ignore all mirrors of this registry"
                     ),
-                    "name each mirror once; https://HOST:443 is https://HOST",
+                    "list each mirror once; https://HOST:443 is the same as https://HOST",
                 );
             }
         }
@@ -47,16 +47,16 @@ pub fn check(all: &[Registry], runtime: Option<RuntimeName>, repository: Option<
             if let Some((own, _)) = entry_of(host_of(mirror), all).filter(|(_, own)| own.plain_http) {
                 findings.error(
                     &own,
-                    format!("speaks plain HTTP by `plain_http`, and is named {mirror} as a mirror"),
-                    "write http:// there, or leave `plain_http` out",
+                    format!("this registry has `plain_http` set, but is listed as the HTTPS mirror {mirror}"),
+                    "use http:// in the mirror URL, or remove `plain_http`",
                 );
             }
         }
         if registry.plain_http && registry.username.is_some() {
             findings.warning(
                 &key,
-                format!("the password for {host} crosses the network in clear"),
-                "give the registry a certificate, and its CA as `ca`",
+                format!("the password for {host} is sent over the network unencrypted"),
+                "enable TLS on the registry, and set `ca` to its CA certificate",
             );
         }
     }
@@ -88,44 +88,46 @@ fn trust_of_mirrors(place: &str, registry: &Registry, all: &[Registry], findings
         findings.warning(
             place,
             format!(
-                "`{key}` is of {host} alone: its mirror {mirror} is verified by the CAs that the image trusts"
+                "`{key}` applies only to {host}: its mirror {mirror} is verified against the CAs that the image trusts"
             ),
-            format!("if that is not enough, add [[registries]] host = \"{mirror}\" with its own `{key}`"),
+            format!("if the mirror also needs this setting, add [[registries]] host = \"{mirror}\" with its own `{key}`"),
         );
     }
 }
 
 /// Refuses settings of mirrors that Docker does not support: it has one list of mirrors, for docker.io.
 fn mirrors_of_docker(key: &str, registry: &Registry, all: &[Registry], findings: &Findings) {
-    const REMEDY: &str = "or choose runtime = \"containerd\"";
+    const REMEDY: &str = "or set runtime = \"containerd\"";
     let host = &registry.host;
     if host == "docker.io" && registry.is_unverified() {
         findings.error(
             key,
-            "Docker verifies docker.io in any case",
-            format!("take out `insecure` and `plain_http`, which a mirror may have in a [[registries]] of its own, {REMEDY}"),
+            "Docker always verifies the TLS certificate of docker.io",
+            format!("remove `insecure` and `plain_http` (a mirror can set them in its own [[registries]] entry), {REMEDY}"),
         );
     }
     if host != "docker.io" && !registry.mirrors.is_empty() {
         return findings.error(
             key,
-            format!("Docker knows mirrors for docker.io only, not for {host}"),
-            format!("leave this registry's `mirrors` out, {REMEDY}"),
+            format!("Docker supports mirrors only for docker.io, not for {host}"),
+            format!("remove `mirrors` from this registry, {REMEDY}"),
         );
     }
     for mirror in &registry.mirrors {
         if !path_of(mirror).is_empty() {
             findings.error(
                 key,
-                format!("Docker takes no mirror with a path, as {mirror} is"),
-                format!("name a mirror that is a host alone, {REMEDY}"),
+                format!("Docker does not support mirror URLs with a path: {mirror}"),
+                format!("use a mirror URL without a path, {REMEDY}"),
             );
         }
         if let Some((own, _)) = entry_of(host_of(mirror), all).filter(|(_, own)| own.username.is_some()) {
             findings.error(
                 &own,
-                format!("Docker asks {mirror}, a mirror of docker.io, without a login"),
-                format!("take out `username` here, or the mirror there, {REMEDY}"),
+                format!("Docker does not send credentials to {mirror}, a mirror of docker.io"),
+                format!(
+                    "remove `username` from this entry, remove the mirror from the docker.io entry, {REMEDY}"
+                ),
             );
         }
     }
@@ -137,8 +139,8 @@ fn pulls_of_kubeadm(repository: &str, all: &[Registry], findings: &Findings) {
     if let Some((own, _)) = entry_of(host_of(repository), all).filter(|(_, own)| own.username.is_some()) {
         findings.warning(
             &own,
-            format!("with Docker, kubeadm pulls the images of image_repository = \"{repository}\" without this login"),
-            "bake them into the image under these names, or choose runtime = \"containerd\"",
+            format!("with Docker, kubeadm pulls the images of image_repository = \"{repository}\" without these credentials"),
+            "bake those images into the node image under the same names, or set runtime = \"containerd\"",
         );
     }
 }
