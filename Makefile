@@ -1,43 +1,43 @@
-# The front door. `make` alone lists what there is.
+# Run `make` without a target to list the targets.
 
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
-# Kept between builds and outside git: Kubernetes, tools, base images. Another folder may be named.
+# The cache directory for Kubernetes, tools and base images. It is kept between builds and ignored by git.
 export KINDLING_CACHE ?= $(CURDIR)/.cache
-# Options of `make image` are those of image/bake, see its --help: make hands on what it is given, and an `export` here would
-# make an empty text of what nobody gave.
+# `make image` accepts the options of image/bake (see its --help). make already passes on the variables that are set; an `export`
+# here would turn the unset ones into empty strings.
 export DISTRO ?= ubuntu
 
 KINDLING := target/release/kindling
 DEMO := build/demo
 
 .PHONY: help
-help: ## This list
+help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 	@echo
-	@echo "  Options of 'make image', such as: make image DISTRO=debian SSH_KEY=~/.ssh/id_ed25519.pub"
+	@echo "  Options for 'make image', for example: make image DISTRO=debian SSH_KEY=~/.ssh/id_ed25519.pub"
 	@image/bake --help | grep -E '^  [A-Z_]+=|^ {20}'
 
 
 .PHONY: demo
-demo: demo-build ## A control plane and a worker behind a VIP, from nothing to Ready; DRIVER=qemu|machines (default: QEMU where KVM works)
+demo: demo-build ## Start a cluster of one control plane node and one worker behind a VIP; DRIVER=qemu|machines (default: QEMU if KVM works)
 	tools/demo $(or $(DRIVER),auto)
 
 .PHONY: demo-down
-demo-down: ## Stop the demo's machines and remove them
+demo-down: ## Stop and remove the demo cluster
 	$(KINDLING) down --cluster $(DEMO)/cluster.toml --state $(DEMO)/state
 
 .PHONY: demo-ha
-demo-ha: demo-build ## The lecture's topology in machines: three control planes, two load balancers, a worker (root)
+demo-ha: demo-build ## Start the reference topology in nspawn containers: three control plane nodes, two load balancers, one worker (root)
 	tools/demo-ha
 
 .PHONY: demo-ha-down
-demo-ha-down: ## Stop the HA demo's machines and remove them
+demo-ha-down: ## Stop and remove the HA demo cluster
 	$(KINDLING) down --cluster $(DEMO)-ha/cluster.toml --state $(DEMO)-ha/state
 
 .PHONY: build
-build: ## The kindling binary, target/release/kindling, and the image's, without the operator's commands
+build: ## Build target/release/kindling, and kindling-node for the image (without the workstation commands)
 	image/build
 
 .PHONY: tools
@@ -50,7 +50,7 @@ demo-build:
 	image/build workstation
 demo demo-ha: export AGENT ?= $(CURDIR)/$(KINDLING)
 
-# What tests run: the image's binary as it is shipped, the operator's as cargo builds it for tests, as linking it takes minutes.
+# Tests use the release build of the node binary, and the debug build of the workstation binary, whose release link takes minutes.
 .PHONY: test-build node-build
 test-build: node-build
 	image/cargo build --locked
@@ -59,31 +59,31 @@ node-build:
 e2e e2e-ha e2e-faults e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
 
 .PHONY: image
-image: build ## The node image: build/image/DISTRO/kindling.{qcow2,raw}
+image: build ## Bake the node image: build/image/DISTRO/kindling.{qcow2,raw}
 	image/bake
 
 .PHONY: ova
-ova: image ## The image for vSphere: build/image/DISTRO/kindling.{ova,ovf,vmdk}
+ova: image ## Package the image for vSphere: build/image/DISTRO/kindling.{ova,ovf,vmdk}
 	image/ova
 
 .PHONY: test
-test: ## Unit tests, the sealed disk in QEMU, keepalived, haproxy and etcd in namespaces, real clusters in machines
+test: ## Run the unit tests, and test the dm-verity disk in QEMU, keepalived, HAProxy and etcd in namespaces, and clusters in nspawn containers
 	tests/run
 
 .PHONY: test-quick
-test-quick: ## The part of it that needs no machine and no image, and lint: minutes
+test-quick: ## Run lint and the tests that need no container, VM or image (takes minutes)
 	tests/run quick
 
 .PHONY: e2e
-e2e: test-build test-image ## The real cluster once more, in QEMU, from the baked disk: two machines, one where there is no KVM
+e2e: test-build test-image ## Test a cluster in QEMU, booted from the baked disk: two VMs, or one without KVM
 	tests/cluster/e2e qemu
 
 .PHONY: e2e-ha
-e2e-ha: test-build test-image ## Three control planes in QEMU, from the baked disk, powered on one after the other
+e2e-ha: test-build test-image ## Test three control plane nodes in QEMU, booted from the baked disk one at a time
 	tests/cluster/e2e qemu ha
 
 .PHONY: e2e-faults
-e2e-faults: test-build test-image ## A full disk and a wrong clock in QEMU: the nodes say so, and are Ready once it is mended
+e2e-faults: test-build test-image ## Test in QEMU that nodes report a full disk and a wrong clock, and become Ready after the fix
 	tests/cluster/e2e qemu faults
 
 .PHONY: e2e-upgrade
@@ -91,12 +91,12 @@ e2e-upgrade: test-build ## Upgrade a cluster in QEMU to the next minor version, 
 	tests/cluster/upgrade qemu
 
 .PHONY: e2e-released
-e2e-released: test-build ## Upgrade a cluster of each released commit to today's image, and roll it back (root)
+e2e-released: test-build ## Upgrade a cluster of each released commit to the current image, and roll it back (root)
 	tests/released/upgrade faf0e18
 	tests/released/upgrade 121c2fb
 
 .PHONY: conformance
-conformance: test-build $(if $(filter qemu,$(DRIVER)),test-image,test-tree) ## The Kubernetes conformance suite on two workers; FOCUS=REGEX runs a subset, DRIVER=qemu uses VMs (root)
+conformance: test-build $(if $(filter qemu,$(DRIVER)),test-image,test-tree) ## Run the Kubernetes conformance suite on two workers; FOCUS=REGEX runs a subset, DRIVER=qemu uses VMs (root)
 	tests/conformance/run
 
 .PHONY: check-kvm
@@ -104,7 +104,7 @@ check-kvm: ## Fail unless QEMU can use KVM
 	@. tests/lib/kvm.sh; kvm_works || { echo "KVM is not usable: /dev/kvm must be readable and writable, and the CPU needs vmx or svm" >&2; exit 1; }
 
 .PHONY: e2e-operator
-e2e-operator: test-build test-tree ## What takes long of the operator's day: libvirt, later nodes, certificates that are renewed, a cluster that is restored, one that is upgraded (root)
+e2e-operator: test-build test-tree ## Test the slow day-2 operations: libvirt, adding nodes, certificate renewal, etcd restore and upgrades (root)
 	tests/hypervisor/libvirt
 	tests/cluster/ha later
 	tests/cluster/ha direct form certs restore
@@ -119,7 +119,7 @@ e2e-operator: test-build test-tree ## What takes long of the operator's day: lib
 	WORKERS=2 tests/cluster/upgrade single form long_pause
 
 .PHONY: e2e-image
-e2e-image: test-build test-image ## The disk in QEMU: sealed, updated, rolled back, under Secure Boot, with docker; baked twice to the same bytes, with an operator's options, from packages
+e2e-image: test-build test-image ## Test the disk in QEMU (dm-verity, update, rollback, Secure Boot, Docker) and the bake (reproducibility, options, packages)
 	tests/disk/verity another-card
 	tests/disk/initrd-failure
 	tests/disk/update
@@ -134,35 +134,35 @@ e2e-image: test-build test-image ## The disk in QEMU: sealed, updated, rolled ba
 	tests/cluster/e2e qemu docker
 
 .PHONY: matrix
-matrix: test-build ## Every supported minor of Kubernetes in machines, through a power cut, a lost control plane, renewed certificates: a table (root)
+matrix: test-build ## Test each supported Kubernetes minor version in nspawn containers (power cut, control plane node loss, certificate renewal) and print a table (root)
 	tests/cluster/matrix $(VERSIONS)
 
 .PHONY: chaos
-chaos: test-build test-tree ## N=3 formations with random faults, of the seeds SEED=1, ...; in machines (root)
+chaos: test-build test-tree ## Bootstrap N=3 clusters in nspawn containers under random faults, with random seeds starting at SEED=1 (root)
 	tests/cluster/chaos $(or $(N),3) $(or $(SEED),1)
 
 .PHONY: e2e-formation
-e2e-formation: test-build test-tree ## The network cut at each step of a formation, machines that come late or with other disks; in machines (root)
+e2e-formation: test-build test-tree ## Test cluster bootstrap in nspawn containers with a network partition at each step, late nodes and replaced disks (root)
 	tests/cluster/formation $(PROOFS)
 
 .PHONY: fuzz
-fuzz: ## Damaged and hostile texts for every reader, a minute each: READERS="cluster pem" SECONDS_EACH=60
+fuzz: ## Fuzz every parser for one minute: READERS="cluster pem" SECONDS_EACH=60
 	tests/fuzz/run $(READERS)
 
 .PHONY: bench
-bench: build test-image ## The figures, beside plain kubeadm by script: WHAT="demo image simulation formation vip" RUNS=3
+bench: build test-image ## Run the benchmarks, compared with a plain kubeadm script: WHAT="demo image simulation formation vip" RUNS=3
 	tools/bench
 
 .PHONY: lint
-lint: ## rustfmt, clippy, shellcheck, ruff, mypy, actionlint, the dependencies' licences and advisories; changes nothing
+lint: ## Run rustfmt, clippy, shellcheck, ruff, mypy and actionlint, and check dependency licences and advisories; changes no files
 	tools/lint
 
 .PHONY: clean
-clean: ## Remove what was built, and clusters that run of it; what is kept in KINDLING_CACHE stays
+clean: ## Remove the build outputs and the local clusters that use them; KINDLING_CACHE is kept
 	@for state in build/*/state; do \
 		[ -d "$$state" ] || continue; \
 		for kindling in target/release/kindling target/debug/kindling; do [ ! -x "$$kindling" ] || break; done; \
-		[ -x "$$kindling" ] || { echo "$$state may be of a running cluster, which needs kindling to be removed: make build, or remove that folder" >&2; exit 1; }; \
+		[ -x "$$kindling" ] || { echo "$$state may belong to a running cluster, and there is no kindling binary to stop it: run make build, or remove that directory" >&2; exit 1; }; \
 		"$$kindling" down --cluster "$${state%/state}/cluster.toml" --state "$$state" || exit 1; \
 	done
 	rm -rf build target
@@ -172,7 +172,7 @@ clean: ## Remove what was built, and clusters that run of it; what is kept in KI
 test-image: node-build
 	tools/test-image
 
-# Without its disk, which only QEMU needs.
+# The test image without the disk, which only QEMU needs.
 .PHONY: test-tree
 test-tree: node-build
 	TREE_ONLY=1 tools/test-image

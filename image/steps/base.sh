@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# mkosi's own work: the tree of packages and settings, and the initrd. Read by `image/bake`.
+# The steps that mkosi builds: the base root file system (packages and settings) and the initrd. Sourced by `image/bake`.
 
 clear_folder() {
     rm -rf "$1"
@@ -25,8 +25,8 @@ run_mkosi() { # FOLDER ARGUMENTS...
         --package-cache-dir "$CACHE/packages" --workspace-directory "$CACHE/workspace" "$@" build >"$log" 2>&1 || {
         # Progress bars are one long line.
         tr '\r' '\n' <"$log" | grep -v '%$' | tail -n 40 >&2
-        die "mkosi failed in $folder (whole log: $log). Where packages could not be fetched: $option names another mirror,
-PROXY= the way there, EXTRA_CA= the CA of its certificate, SECURITY_MIRROR= another place of Debian's security updates"
+        die "mkosi failed in $folder (full log: $log). If a package download failed, set $option to another mirror,
+PROXY= to a proxy, EXTRA_CA= to a private CA, or SECURITY_MIRROR= to another mirror of Debian's security updates"
     }
 }
 
@@ -75,7 +75,7 @@ base_tree() {
     BASE=$CACHE/$KIND/base-$KEY_BASE
     [[ ! -d $BASE ]] || { touch "$BASE"; return 0; }
     find_mirrors "$DISTRO"
-    say "baking the base tree: $DISTRO, from $(distribution_mirror)"
+    say "building the base root file system: $DISTRO, from $(distribution_mirror)"
     mirror_warnings
     local work=$CACHE/$KIND/base.work
     sandbox_tree "$DISTRO" "$CACHE/sandbox-$DISTRO"
@@ -92,7 +92,7 @@ base_tree() {
 initrd() {
     INITRD=$CACHE/$KIND/initrd-$KEY_INITRD/initrd.cpio.zst
     [[ ! -e $INITRD ]] || { touch "${INITRD%/*}"; return 0; }
-    say "baking the initrd"
+    say "building the initrd"
     local work=$CACHE/$KIND/initrd.work
     sandbox_tree "$DISTRO" "$CACHE/sandbox-$DISTRO"
     clear_folder "$work"

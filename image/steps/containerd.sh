@@ -147,7 +147,7 @@ containerd_version() { # COMMAND...
     local text
     # Such as: containerd github.com/containerd/containerd/v2 v2.3.4 1c4457e
     text=$("$@" --version 2>&1) || die "cannot run containerd --version: $text"
-    [[ $text =~ \ v?([0-9]+\.[0-9]+\.[0-9]+) ]] || die "containerd --version prints no version: $text"
+    [[ $text =~ \ v?([0-9]+\.[0-9]+\.[0-9]+) ]] || die "cannot parse the output of containerd --version: $text"
     printf '%s\n' "${BASH_REMATCH[1]}"
 }
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The bootable disk, and the exchange of the old outputs for the new ones. Read by `image/bake`.
+# Builds the bootable disk, and replaces the previous outputs with the new ones. Sourced by `image/bake`.
 
 # What the initrd needs, and what a node does (bridged pods, VXLAN, kube-proxy and the CNI plugins by nf_tables, whose rules are those
 # of iptables), as modules or built into the kernel; mkosi passes over names that it does not find.
@@ -15,7 +15,7 @@ DISK_SIZE=20G
 node_disk() {
     ! disk_up_to_date || return 0
     initrd
-    say "baking the disk"
+    say "building the disk image"
     local new=$OUT/new work=$CACHE/$KIND/disk.work
     mkdir -p "$new"
     clear_folder "$work"
@@ -32,7 +32,7 @@ node_disk() {
         --environment "SYSTEMD_REPART_MKFS_OPTIONS_EXT4=-Enodiscard,lazy_itable_init=1,hash_seed=$(uuid "folders of $VERSION")" \
         --environment SYSTEMD_REPART_MKFS_OPTIONS_EROFS=-C16384 \
         --unified-kernel-image-format "kindling_$VERSION" "${SECURE_BOOT[@]}" --incremental no --cache-only always
-    say "writing the qcow2"
+    say "converting the disk image to qcow2"
     run_tool qemu-img convert -O qcow2 -o compression_type=zstd -c -W -m 4 "$work/kindling.raw" "$work/kindling.qcow2"
     run_tool qemu-img resize -q "$work/kindling.qcow2" "$DISK_SIZE"
     root_hash "$work/kindling.raw" >"$new/kindling.roothash"
@@ -61,12 +61,12 @@ check_kernel() {
     local name missing=() kernel needs=("${KERNEL_NEEDS[@]}")
     [[ $ARCHITECTURE != amd64 ]] || needs+=("${KERNEL_NEEDS_amd64[@]}")
     kernel=$(booted_kernel)
-    [[ -n $kernel ]] || die "no kernel is in the tree: no package of PACKAGES= or of the distribution brought usr/lib/modules/*/vmlinuz"
+    [[ -n $kernel ]] || die "the root file system has no kernel: no package from the distribution or PACKAGES= installed usr/lib/modules/*/vmlinuz"
     for name in "${needs[@]}"; do
         grep -qsE "/${name//[-_]/[-_]}\.ko(\.[a-z]+)?(:|$)" "$kernel"/modules.{dep,builtin} || missing+=("$name")
     done
-    ((${#missing[@]} == 0)) || die "the kernel ${kernel##*/} has no ${missing[*]}: the image would not boot, or its nodes would not
-work; a package that has them can be named by PACKAGES= (Ubuntu: linux-image-generic)"
+    ((${#missing[@]} == 0)) || die "kernel ${kernel##*/} lacks required modules: ${missing[*]}. The image would not boot, or its nodes
+would not work. Add a package that provides the modules to PACKAGES= (Ubuntu: linux-image-generic)"
 }
 
 # A UUID that follows from a text.
@@ -89,7 +89,7 @@ run_tool() {
         exec chroot "$tools" "$@"' run_tool "$TOOLS" "$CACHE" "$OUT" "$@"
 }
 
-# Whether machines run of the tree.
+# Succeeds if running nspawn containers use the root file system.
 tree_is_used() { grep -qsF "lowerdir=$OUT/tree" /proc/[0-9]*/mountinfo; }
 
 # The old outputs stay until all new ones are complete, and a tree until nothing runs of it any more.
@@ -101,7 +101,7 @@ publish() {
     rm -rf "$OUT"/{update,update-xz}
     if [[ -d $new/tree ]]; then
         if tree_is_used; then
-            say "machines run of $OUT/tree: it stays until they are gone, as $OUT/old-$$"
+            say "$OUT/tree is in use by nspawn containers: keeping it as $OUT/old-$$ while they run"
         fi
         [[ ! -d $OUT/tree ]] || mv "$OUT/tree" "$OUT/old-$$"
         rm -rf "$OUT"/{kindling.raw,kindling.qcow2,kindling.efi,kindling.roothash,SHA256SUMS,sbom.spdx.json,provenance.json,.tree,.disk}
@@ -126,9 +126,10 @@ checksums() {
 
 # The image's contents (sbom.spdx.json) and its inputs (provenance.json).
 describe() {
-    local folder file inputs=(image agent Cargo.toml Cargo.lock)
+    local folder file inputs=(image docs/image.md agent Cargo.toml Cargo.lock)
     local options=("epoch=$EPOCH" "distro=$DISTRO" "kubernetes=v${KUBERNETES_VERSION#v}" "lock=$ROOT/Cargo.lock" "crates=$AGENT.crates"
         "key=DISTRO=$DISTRO" "key=KUBERNETES=$KUBERNETES" "key=KUBERNETES_VERSION=$KUBERNETES_VERSION"
+        "material=docs/image.md=$ROOT/docs/image.md"
         "material=agent=$AGENT" "material=image=$IMAGE" "material=packages=$OUT/manifest.json" "material=mkosi-tools=$TOOLS/var/lib/dpkg/status"
         "revision=$(git -c safe.directory="$ROOT" -C "$ROOT" log -1 --format=%H -- "${inputs[@]}" 2>/dev/null || true)")
     if [[ $KUBERNETES == dir ]]; then
@@ -188,12 +189,12 @@ slots_for_update() { # FOLDER
     cp "$OUT/kindling.efi" "$1/kindling_$VERSION.efi"
 }
 
-# What machines that run an older version take: the root, its hashes, the kernel and the images, as systemd-sysupdate wants
-# them named. They are packed with gzip: nodes unpack them beside their pods, xz takes five times as long for that and saves 6 %, and
-# the systemd of these distributions does not read zstd.
+# Writes the update: the root file system, its hash tree, the kernel and the container images, named for systemd-sysupdate.
+# They use gzip because nodes decompress them while pods run: xz takes five times as long and saves 6 %, and the systemd of these
+# distributions cannot read zstd.
 update_folder() {
     [[ ! -d $OUT/update ]] || return 0
-    say "writing what machines are updated from"
+    say "writing the update to $OUT/update"
     local new=$OUT/new
     clear_folder "$new"
     if [[ -n ${TREE_ONLY-} ]]; then

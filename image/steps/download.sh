@@ -10,8 +10,8 @@ verify_sha256() { # NAME FILE SOURCE CHECKSUM
     # The next bake downloads a cached file again.
     [[ $2 != "$CACHE"/* ]] || rm -f "$2"
     die "$1 from $3 has the wrong checksum:
-  its sha256 is  ${sum%% *}
-  it should be   $4"
+  actual sha256:   ${sum%% *}
+  expected sha256: $4"
 }
 
 # Downloads FILE unless it is cached. A cached file is verified too.
@@ -21,10 +21,10 @@ download_verified() { # NAME URL CHECKSUM FILE REMEDIES
         verify_sha256 "$1" "$4" "$2" "$3"
         return 0
     fi
-    say "fetching $1: $2"
+    say "downloading $1: $2"
     mkdir -p "${4%/*}"
     rm -f "$4.new"
-    why=$(fetch_url "$2" "$4.new" 2>&1) || die "cannot fetch $1 from $2: $why
+    why=$(fetch_url "$2" "$4.new" 2>&1) || die "cannot download $1 from $2: $why
 $5"
     verify_sha256 "$1" "$4.new" "$2" "$3"
     mv "$4.new" "$4"

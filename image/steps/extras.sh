@@ -1,46 +1,46 @@
 # shellcheck shell=bash
-# What an operator adds to an image: packages, certificate authorities, an SSH key. Read by `image/bake`.
+# Optional additions to the image: packages, CA certificates and SSH keys. Sourced by `image/bake`.
 
 check_extras() {
     local word file
     EXTRA_PACKAGES=() DEBS=()
     for word in ${PACKAGES-}; do
         if [[ $word == *.deb ]]; then
-            dpkg-deb --info "$word" >/dev/null 2>&1 || die "PACKAGES=: \"$word\" is no file of a package (.deb)"
+            dpkg-deb --info "$word" >/dev/null 2>&1 || die "PACKAGES=: \"$word\" is not a readable .deb file"
             DEBS+=("$(realpath "$word")")
         else
-            [[ $word =~ ^[a-z0-9][a-z0-9+.=:~*-]+$ ]] || die "PACKAGES=: \"$word\" is neither a package's name nor a file (.deb)"
+            [[ $word =~ ^[a-z0-9][a-z0-9+.=:~*-]+$ ]] || die "PACKAGES=: \"$word\" is not a package name or a .deb file"
             EXTRA_PACKAGES+=("$word")
         fi
     done
     if [[ $KUBERNETES == dir ]]; then
         for file in "$KUBERNETES_DIR"/debs/*.deb; do [[ ! -e $file ]] || DEBS+=("$file"); done
     fi
-    # reprepro, by which mkosi hands them to apt, passes over a package that lacks one, after minutes.
+    # mkosi passes the files to apt through reprepro, which skips a package that lacks one of these fields, minutes into the bake.
     for file in "${DEBS[@]}"; do
         for word in Package Version Architecture Section Priority; do
-            [[ -n $(dpkg-deb --field "$file" "$word") ]] || die "$file has no $word in its control file, without which it cannot be installed in an image"
+            [[ -n $(dpkg-deb --field "$file" "$word") ]] || die "$file has no $word field in its control file, so it cannot be installed in the image"
         done
     done
     if [[ -n ${EXTRA_CA-} ]]; then
-        grep -q 'BEGIN CERTIFICATE' "$EXTRA_CA" 2>/dev/null || die "EXTRA_CA=$EXTRA_CA: no file with certificates (PEM)"
-        ! grep -q 'PRIVATE KEY' "$EXTRA_CA" || die "EXTRA_CA=$EXTRA_CA holds a private key: it would be in every image"
+        grep -q 'BEGIN CERTIFICATE' "$EXTRA_CA" 2>/dev/null || die "EXTRA_CA=$EXTRA_CA is not a readable file of PEM certificates"
+        ! grep -q 'PRIVATE KEY' "$EXTRA_CA" || die "EXTRA_CA=$EXTRA_CA contains a private key: pass a file with only certificates, so that the key stays out of the image"
         EXTRA_CA=$(realpath "$EXTRA_CA")
     fi
     if [[ -n ${SSH_KEY-} ]]; then
         if grep -q 'PRIVATE KEY' "$SSH_KEY" 2>/dev/null || ! grep -qE '^(ssh|ecdsa|sk)-[^ ]+ AAAA' "$SSH_KEY" 2>/dev/null; then
-            die "SSH_KEY=$SSH_KEY: not a file with public keys, as ssh-keygen writes them into *.pub"
+            die "SSH_KEY=$SSH_KEY is not a file of SSH public keys: pass a .pub file from ssh-keygen"
         fi
         SSH_KEY=$(realpath "$SSH_KEY")
         EXTRA_PACKAGES+=(openssh-server)
     fi
     if [[ -n ${PROXY-} ]]; then
-        [[ $PROXY == http?(s)://* ]] || die "PROXY=$PROXY: not a URL such as http://proxy.example:3128"
+        [[ $PROXY == http?(s)://* ]] || die "PROXY=$PROXY is not an HTTP or HTTPS URL, such as http://proxy.example:3128"
         export http_proxy=$PROXY https_proxy=$PROXY
     fi
 }
 
-# Into the tree: who is trusted, and who may log in.
+# Installs the trusted CA certificates and the authorized SSH keys.
 lay_extras() {
     if [[ -n ${EXTRA_CA-} ]]; then
         # One certificate a file, as update-ca-certificates(8) wants them.
@@ -49,7 +49,7 @@ lay_extras() {
             /BEGIN CERTIFICATE/ { n++; on = 1 }
             on { print >(folder "/operator-" n ".crt") }
             /END CERTIFICATE/ { on = 0 }' "$EXTRA_CA"
-        chroot "$TREE" update-ca-certificates >"$CACHE/ca.log" 2>&1 || die "EXTRA_CA=$EXTRA_CA is not taken (see $CACHE/ca.log)"
+        chroot "$TREE" update-ca-certificates >"$CACHE/ca.log" 2>&1 || die "cannot install EXTRA_CA=$EXTRA_CA: update-ca-certificates failed (see $CACHE/ca.log)"
     fi
     if [[ -n ${SSH_KEY-} ]]; then
         # In /etc, so that keys can be changed on a node; root's home folder is on /var and empty in the image.

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What the baking machine must have: packages, mkosi, tools. Read by `image/bake`.
+# The build host's prerequisites: packages, mkosi and the build tools. Sourced by `image/bake`.
 
 # The only packages that are installed on the host, and only those that are missing. Everything else comes from
 # the tools tree.
@@ -11,9 +11,9 @@ host_packages() {
         dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'install ok installed' || missing+=("$package")
     done
     ((${#missing[@]})) || return 0
-    say "installing on this machine: ${missing[*]}"
+    say "installing packages on this host: ${missing[*]}"
     [[ $EUID == 0 ]] || die "install these packages first: ${missing[*]}"
-    # The first minutes of a new machine are its unattended upgrades'.
+    # On a new host, unattended-upgrades may hold the lock for minutes.
     apt-get -q -o DPkg::Lock::Timeout=600 update >&2
     DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=600 install -y --no-install-recommends "${missing[@]}" >&2
 }
@@ -29,22 +29,22 @@ find_mkosi() {
     fi
     local home=$CACHE/mkosi
     if [[ ! -x $home/usr/bin/mkosi ]]; then
-        say "fetching mkosi from Debian 13"
+        say "downloading mkosi from Debian 13"
         find_mirrors debian
         download_mkosi "$home" "$(debian_sources)" ||
-            die "cannot fetch mkosi from $(debian_mirror), Debian's archive ($(debian_mirror_option) names another, PROXY= the way there,
-EXTRA_CA= the CA of its certificate)"
+            die "cannot download mkosi from the Debian repository $(debian_mirror): set $(debian_mirror_option) to another mirror,
+PROXY= to a proxy, or EXTRA_CA= to a private CA"
     fi
     MKOSI=(env "PYTHONPATH=$home/usr/lib/python3/dist-packages" /usr/bin/python3 -m mkosi)
 }
 
-# The tools tree: what mkosi runs instead of the host's programs, the same on every host.
+# The tools tree has the binaries that mkosi runs instead of the host's, so that every host builds with the same tools.
 tools_tree() {
     local key
     key=$({ cat "$IMAGE/tools/mkosi.conf"; "${MKOSI[@]}" --version; } | sha256sum | cut -c1-16)
     TOOLS=$CACHE/tools-$key
     [[ ! -d $TOOLS ]] || return 0
-    say "baking the tools tree"
+    say "installing the build tools (mkosi's tools tree)"
     sandbox_tree debian "$CACHE/sandbox-tools"
     local work=$CACHE/tools.work
     clear_folder "$work"

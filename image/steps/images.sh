@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The container images that an image is baked with: which, and from where. Read by `image/bake`.
+# Selects and downloads the container images to preload. Sourced by `image/bake`.
 
 check_images() {
     local word name='[^=/:]+(:[0-9]+)?(/[^=/:]+)*'
@@ -8,27 +8,27 @@ check_images() {
     [[ $KUBERNETES == dir ]] || IMAGES=${IMAGES:-kubeadm}
     for word in ${IMAGES-}; do
         if [[ $word == none ]]; then
-            [[ $IMAGES == none ]] || die "IMAGES=: none stands alone, or is left out"
+            [[ $IMAGES == none ]] || die "IMAGES=: none cannot be combined with other values"
         elif [[ $word == kubeadm ]]; then
             IMAGES_OF_KUBEADM=yes
         elif [[ -d $word ]]; then
-            add_archives "$(realpath "$word")" || die "IMAGES=: the folder \"$word\" holds no archive of images (.tar, not compressed)"
+            add_archives "$(realpath "$word")" || die "IMAGES=: the directory \"$word\" contains no image archives (uncompressed .tar)"
         elif [[ -s $word && $word == *.tar ]]; then
             IMAGE_ARCHIVES+=("$(realpath "$word")")
         else
-            die "IMAGES=: \"$word\" is neither an archive of images (.tar), nor a folder of such, nor the word kubeadm or none"
+            die "IMAGES=: \"$word\" is not an image archive (.tar), a directory of archives, \"kubeadm\" or \"none\""
         fi
     done
     if [[ $KUBERNETES == dir && -d $KUBERNETES_DIR/images ]]; then
-        add_archives "$(realpath "$KUBERNETES_DIR/images")" || die "$KUBERNETES_DIR/images holds no archive of images (.tar, not compressed)"
+        add_archives "$(realpath "$KUBERNETES_DIR/images")" || die "$KUBERNETES_DIR/images contains no image archives (uncompressed .tar)"
     fi
     UPDATE_IMAGES=${UPDATE_IMAGES-}
     [[ -z $UPDATE_IMAGES || -n $(compgen -G "$UPDATE_IMAGES/*.tar") ]] ||
-        die "UPDATE_IMAGES=$UPDATE_IMAGES is not a directory with image archives (.tar, not compressed)"
+        die "UPDATE_IMAGES=$UPDATE_IMAGES is not a directory with image archives (uncompressed .tar)"
     [[ -n $UPDATE_IMAGES || $KUBERNETES != dir || ! -d $KUBERNETES_DIR/update-images ]] || UPDATE_IMAGES=$KUBERNETES_DIR/update-images
     for word in ${IMAGE_MIRRORS-}; do
         [[ $word =~ ^$name=$name$ ]] ||
-            die "IMAGE_MIRRORS=: \"$word\" is not of the form ghcr.io=harbor.example.org/ghcr"
+            die "IMAGE_MIRRORS=: \"$word\" is not of the form REGISTRY=MIRROR, such as ghcr.io=harbor.example.org/ghcr"
     done
 }
 
@@ -61,7 +61,7 @@ image_source() { # NAME
     printf '%s\n' "$1"
 }
 
-# The images that this version of kubeadm wants, under the names that it calls them by.
+# Prints the names of the images that this kubeadm version requires.
 wanted_images() {
     local wanted kubeadm=(chroot "$BASE/tree" kubeadm)
     if [[ $KUBERNETES == dir ]]; then
@@ -71,7 +71,7 @@ wanted_images() {
     fi
     if ! wanted=$("${kubeadm[@]}" config images list --kubernetes-version "v${KUBERNETES_VERSION#v}" \
         ${IMAGE_REPOSITORY:+--image-repository "$IMAGE_REPOSITORY"} 2>"$CACHE/kubeadm.log") || [[ -z $wanted ]]; then
-        die "kubeadm does not name its images: $(tail -n 5 "$CACHE/kubeadm.log")"
+        die "cannot list kubeadm's images: $(tail -n 5 "$CACHE/kubeadm.log")"
     fi
     printf '%s\n' "$wanted"
 }
@@ -90,7 +90,7 @@ fetch_images() {
         [[ -n $image ]] || continue
         ! grep -qxF -- "$image" <<<"$held" || continue
         if [[ $image == *@* ]]; then
-            say "$image is named by its digest: nodes pull it, it is not preloaded"
+            say "$image is referenced by digest, so it is not preloaded: nodes will pull it"
             continue
         fi
         fetch_image "$image"
@@ -106,33 +106,33 @@ etcd_before() { # TAG
     esac
 }
 
-# Adds what only machines need that an older version runs on. The image itself is done by then.
+# Adds the images that only an upgrade needs. The node image is already complete at this point.
 images_for_update() {
     local etcd before
     if [[ -n $UPDATE_IMAGES ]]; then
-        add_archives "$(realpath "$UPDATE_IMAGES")" || die "$UPDATE_IMAGES holds no archive of images (.tar, not compressed)"
+        add_archives "$(realpath "$UPDATE_IMAGES")" || die "$UPDATE_IMAGES contains no image archives (uncompressed .tar)"
         return
     fi
     [[ -n $IMAGES_OF_KUBEADM ]] || return 0
     etcd=$(wanted_images | grep '/etcd:')
     before=$(etcd_before "${etcd##*:}")
     [[ -n $before ]] || return 0
-    # By itself first: it ends the bake where it fails.
+    # Try in a subshell first, because a failure exits the shell.
     if (fetch_image "${etcd%:*}:$before"); then
         fetch_image "${etcd%:*}:$before"
     else
-        say "the update goes without ${etcd%:*}:$before: nodes that need it pull it"
+        say "the update does not include ${etcd%:*}:$before: nodes that need this image will pull it"
     fi
 }
 
-# The program in that image of etcd, for machines of an external one: they run no containers.
+# Extracts the etcd binary from that image for external etcd nodes, which run no containers.
 etcd_for_update() { # FOLDER
     local before archive
     before=$(etcd_before "$(wanted_images | sed -n 's|.*/etcd:||p')")
     [[ -n $before ]] || return 0
     for archive in "${IMAGE_ARCHIVES[@]}"; do
         "$IMAGE/steps/image-file" "$archive" "/etcd:$before" usr/local/bin/etcd "$1/etcd_${before%-*}" ||
-            say "the update goes without the program of etcd $before: machines of an external etcd that need it refuse it"
+            say "the update does not include the etcd $before binary: external etcd nodes that need this version will reject the update"
     done
 }
 
@@ -141,16 +141,19 @@ fetch_image() { # NAME
     archive=$CACHE/images/$(combine "$1" "$ARCHITECTURE").tar
     if [[ ! -s $archive ]]; then
         from=$(image_source "$1")
-        if [[ $from == "$1" ]]; then say "fetching $1"; else say "fetching $1 from $from"; fi
+        if [[ $from == "$1" ]]; then say "downloading $1"; else say "downloading $1 from $from"; fi
         rm -f "$archive.new"
         [[ -z ${EXTRA_CA-} ]] || { mkdir -p "$CACHE/images/certs" && cp "$EXTRA_CA" "$CACHE/images/certs/extra.crt"; }
         # An OCI archive keeps the layers compressed, as the registry has them.
         # skopeo comes with the tools tree; the network's resolver is the host's.
         run_tool skopeo --insecure-policy --command-timeout 30m copy --quiet --retry-times 3 "${options[@]}" ${EXTRA_CA:+--src-cert-dir "$CACHE/images/certs"} \
             "docker://$from" "oci-archive:$archive.new:$1" ||
-            die "cannot fetch $from. IMAGE_REPOSITORY= names another registry for kubeadm's images, IMAGE_MIRRORS= one for others
-(such as ghcr.io=harbor.example.org/ghcr), IMAGES= an archive that holds $1, PROXY= the way there, EXTRA_CA= the CA of a registry
-or a proxy that only this site knows; IMAGES=none leaves all of them out, and nodes pull them as they come up"
+            die "cannot download $from
+- set IMAGE_REPOSITORY= to another registry for kubeadm's images
+- set IMAGE_MIRRORS= for other images, such as ghcr.io=harbor.example.org/ghcr
+- add an archive that contains $1 to IMAGES=
+- set PROXY= if a proxy is needed, and EXTRA_CA= if the registry or proxy uses a private CA
+- IMAGES=none skips the downloads, so nodes pull the images at boot"
         mv "$archive.new" "$archive"
     fi
     # Its last use, by which those go that no bake wants any more; its own time is left, by which a digest is known.

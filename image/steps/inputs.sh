@@ -1,64 +1,64 @@
 # shellcheck shell=bash
-# Which inputs a bake has, and the digests that say whether they changed. Read by `image/bake`.
+# Validates the bake's inputs, and computes the digests that detect changes. Sourced by `image/bake`.
 
 check_options() {
     case $DISTRO in
         debian | ubuntu) ;;
-        *) die "DISTRO=$DISTRO: ubuntu or debian" ;;
+        *) die "DISTRO=$DISTRO is not supported: use ubuntu or debian" ;;
     esac
     ARCHITECTURE=${ARCHITECTURE:-$(dpkg --print-architecture 2>/dev/null || uname -m)}
     case $ARCHITECTURE in
         amd64 | x86_64) ARCHITECTURE=amd64 MKOSI_ARCHITECTURE=x86-64 ELF_MACHINE=62 KIND=$DISTRO ;;
         arm64 | aarch64) ARCHITECTURE=arm64 MKOSI_ARCHITECTURE=arm64 ELF_MACHINE=183 KIND=$DISTRO-arm64 ;;
-        *) die "ARCHITECTURE=$ARCHITECTURE: amd64 or arm64" ;;
+        *) die "ARCHITECTURE=$ARCHITECTURE is not supported: use amd64 or arm64" ;;
     esac
     PLATFORM=(--distribution "$DISTRO" --architecture "$MKOSI_ARCHITECTURE")
     case $KUBERNETES in
         dir)
-            [[ -n ${KUBERNETES_DIR-} ]] || die "KUBERNETES=dir needs KUBERNETES_DIR=, a folder with VERSION and bin/"
-            [[ -s $KUBERNETES_DIR/VERSION && -d $KUBERNETES_DIR/bin ]] || die "$KUBERNETES_DIR has no VERSION or no bin/"
+            [[ -n ${KUBERNETES_DIR-} ]] || die "KUBERNETES=dir needs KUBERNETES_DIR=, a directory that contains VERSION and bin/"
+            [[ -s $KUBERNETES_DIR/VERSION && -d $KUBERNETES_DIR/bin ]] || die "$KUBERNETES_DIR must contain a VERSION file and a bin/ directory"
             KUBERNETES_DIR=$(realpath "$KUBERNETES_DIR")
             local asked=${KUBERNETES_VERSION-}
             KUBERNETES_VERSION=$(<"$KUBERNETES_DIR/VERSION")
             [[ -z $asked || v${asked#v} == "$KUBERNETES_VERSION" ]] ||
-                die "KUBERNETES_VERSION=$asked, but $KUBERNETES_DIR is $KUBERNETES_VERSION: leave KUBERNETES_VERSION= out, or name another folder"
+                die "KUBERNETES_VERSION=$asked does not match $KUBERNETES_VERSION in $KUBERNETES_DIR: remove KUBERNETES_VERSION=, or pass another directory"
             [[ $KUBERNETES_VERSION =~ ^v1\.([0-9]+)\.[0-9]+$ ]] ||
-                die "$KUBERNETES_DIR/VERSION says \"$KUBERNETES_VERSION\": not a version such as v1.36.3"
-            ((BASH_REMATCH[1] >= 32)) || die "$KUBERNETES_DIR is Kubernetes $KUBERNETES_VERSION: older than 1.32"
+                die "$KUBERNETES_DIR/VERSION contains \"$KUBERNETES_VERSION\": expected a version such as v1.36.3"
+            ((BASH_REMATCH[1] >= 32)) || die "$KUBERNETES_DIR contains Kubernetes $KUBERNETES_VERSION, which is not supported: use 1.32 or newer"
             ;;
         apt)
-            [[ -z ${KUBERNETES_DIR-} ]] || die "KUBERNETES_DIR=$KUBERNETES_DIR is taken with KUBERNETES=dir alone, and this bake is KUBERNETES=apt"
+            [[ -z ${KUBERNETES_DIR-} ]] || die "KUBERNETES_DIR=$KUBERNETES_DIR conflicts with KUBERNETES=apt: set KUBERNETES=dir, or remove KUBERNETES_DIR="
             [[ ${KUBERNETES_VERSION-} =~ ^v?1\.([0-9]+)\.[0-9]+$ ]] ||
                 die "KUBERNETES=apt needs KUBERNETES_VERSION=, such as 1.36.3"
-            ((BASH_REMATCH[1] >= 32)) || die "KUBERNETES_VERSION=$KUBERNETES_VERSION: older than 1.32"
+            ((BASH_REMATCH[1] >= 32)) || die "KUBERNETES_VERSION=$KUBERNETES_VERSION is not supported: use 1.32 or newer"
             KUBERNETES_VERSION=${KUBERNETES_VERSION#v}
             ;;
-        *) die "KUBERNETES=$KUBERNETES: apt or dir" ;;
+        *) die "KUBERNETES=$KUBERNETES is not supported: use apt or dir" ;;
     esac
     [[ -z ${UPDATE_XZ-} || -z ${TREE_ONLY-} ]] || die "UPDATE_XZ=1 needs the disk's partitions: remove TREE_ONLY=1"
     check_mirrors
     SECURE_BOOT=()
     if [[ -n ${SECURE_BOOT_KEY-}${SECURE_BOOT_CERTIFICATE-} ]]; then
         [[ -r ${SECURE_BOOT_KEY-} && -r ${SECURE_BOOT_CERTIFICATE-} ]] ||
-            die "SECURE_BOOT_KEY= and SECURE_BOOT_CERTIFICATE= go together: the files of a private key and its certificate (PEM)"
+            die "SECURE_BOOT_KEY= and SECURE_BOOT_CERTIFICATE= must both be readable PEM files: a private key and its certificate"
         SECURE_BOOT=(--secure-boot yes --secure-boot-auto-enroll no --secure-boot-key "$(realpath "$SECURE_BOOT_KEY")"
             --secure-boot-certificate "$(realpath "$SECURE_BOOT_CERTIFICATE")")
     fi
 }
 
 check_baking() {
-    [[ -x $AGENT ]] || die "no agent at $AGENT: build it, or name it by AGENT="
+    [[ -x $AGENT ]] || die "no agent binary at $AGENT: run make build, or set AGENT="
     local program
     for program in "$AGENT" ${KUBERNETES_DIR:+"$KUBERNETES_DIR/bin/kubelet"}; do
-        of_architecture "$program" || die "$program is not of ARCHITECTURE=$ARCHITECTURE: AGENT= names kindling for it
-(cargo build --release --package kindling --no-default-features --target, with a linker for it), KUBERNETES_DIR= a folder of it"
+        of_architecture "$program" || die "$program is not built for ARCHITECTURE=$ARCHITECTURE: set AGENT= and KUBERNETES_DIR= to binaries for that architecture.
+To cross-compile the agent, install a linker for the target and run: cargo build --release --package kindling --no-default-features --target TARGET"
     done
 }
 
-# Users of the node's own ids own files in the tree, and containerd's snapshots need real mounts.
+# Files in the root file system belong to the node's user IDs, and containerd's snapshots need real mounts.
 check_root() {
-    [[ $EUID == 0 ]] || die "root is needed: the tree's files belong to several users, and filling containerd's
-store mounts overlays. The same as root:
+    [[ $EUID == 0 ]] || die "must run as root, because the bake creates files for several users and mounts overlays
+to preload container images. Run:
   $(again)"
 }
 
@@ -120,7 +120,7 @@ keys() {
     common=$(digest "$IMAGE/release" "$IMAGE/tools" "$IMAGE/steps/base.sh")
     # Those of a step that is kept must not follow commits that have nothing to do with it.
     local common_inputs=(image/release image/tools image/steps/base.sh)
-    EPOCH=${SOURCE_DATE_EPOCH:-$(epoch image agent Cargo.toml Cargo.lock)}
+    EPOCH=${SOURCE_DATE_EPOCH:-$(epoch image docs/image.md agent Cargo.toml Cargo.lock)}
     # Of the last bake with REFRESH=1: all that follows goes by it, too.
     local refreshed mirror
     refreshed=$(cat "$CACHE/$KIND/refreshed" 2>/dev/null || true)
@@ -136,18 +136,18 @@ keys() {
     KEY_IMAGES=$(combine "$images" "$(digest "$IMAGE"/steps/{store.sh,images.sh,image-names,image-file,fill-store,settle-store})")
     KEY_TREE=$(combine "$EPOCH" "$KEY_BASE" "$KEY_IMAGES" "$kubernetes" "$(digest "$AGENT")" "$(cri_dockerd_key)" \
         "$(digest -L ${EXTRA_CA:+"$EXTRA_CA"} ${SSH_KEY:+"$SSH_KEY"})" \
-        "$(digest "$IMAGE"/steps/{tree.sh,extras.sh,cri-dockerd.sh,settle-times})")
+        "$(digest "$IMAGE"/steps/{tree.sh,extras.sh,cri-dockerd.sh,settle-times} "$ROOT/docs/image.md")")
     KEY_DISK=$(combine "$KEY_TREE" "$KEY_INITRD" "$(digest ${SECURE_BOOT_CERTIFICATE:+"$(realpath "$SECURE_BOOT_CERTIFICATE")"})" "$(digest "$IMAGE/disk" "$IMAGE/steps/disk.sh")")
     # Versions are compared by the boot loader and by systemd-sysupdate: Kubernetes first, then time. With `kindling_` it is a
     # partition's label, which has at most 36 characters.
     VERSION=${KUBERNETES_VERSION#v}-$(date -u -d "@$EPOCH" +%y%m%d.%H%M)-${KEY_TREE:0:7}
-    ((${#VERSION} <= 27)) || die "the version $VERSION has more than 27 characters"
+    ((${#VERSION} <= 27)) || die "the image version $VERSION is too long for a partition label: the limit is 27 characters"
 }
 
-# REFRESH=1: what mkosi keeps of installed packages is of another day, and everything that is made of them is made anew.
+# REFRESH=1: discards mkosi's cache of installed packages, so that every step that depends on them runs again.
 refresh() {
     [[ -n ${REFRESH-} ]] || return 0
-    say "packages of the distribution as they are today"
+    say "refreshing the distribution's packages"
     rm -rf "$CACHE/$KIND"/incremental-*
     date +%s >"$CACHE/$KIND/refreshed"
     keys

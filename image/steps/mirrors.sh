@@ -1,15 +1,15 @@
 # shellcheck shell=bash
-# Where packages come from: the distribution's archives, and Kubernetes'. Read by `image/bake`.
+# Selects the package repositories of the distribution and of Kubernetes. Sourced by `image/bake`.
 # A distribution's repository is chosen in this order: an option such as MIRROR=, the host's apt sources, mkosi's default.
 
-# The options that name mirrors, as everything below wants them: a URL of http or https, without slashes at its end.
+# Validates the mirror options, and normalises each to an HTTP or HTTPS URL without trailing slashes.
 check_mirrors() {
     local option uri scheme
     for option in MIRROR SECURITY_MIRROR DEBIAN_MIRROR KUBERNETES_MIRROR; do
         uri=${!option-}
         [[ -n $uri ]] || continue
         [[ ${uri,,} =~ ^https?://[^/[:space:]]+(/[^[:space:]]*)?$ ]] ||
-            die "$option=$uri: not a URL of http or https, such as http://mirror.example/debian; nothing else can be baked from"
+            die "$option=$uri is not an HTTP or HTTPS URL, such as http://mirror.example/debian; other schemes are not supported"
         while [[ $uri == */ ]]; do uri=${uri%/}; done
         # apt knows schemes in small letters only.
         scheme=${uri%%:*}
@@ -45,7 +45,7 @@ find_archive() { # NAME SUITE ORIGIN OPTION
         code=0
         why=$(ask_archive "$uri" "$2" "$3") || code=$?
         ((code != 0)) || { HOST_ARCHIVES[$1]=$uri && return 0; }
-        say "not used of this machine's apt sources: $uri: $why"
+        say "skipping this host's apt source $uri: $why"
         ((code != 2)) || [[ -n $unreachable || $uri =~ $OTHERS ]] || unreachable=$uri
     done < <(host_sources "$1")
     default=$(default_archive "$1")
@@ -56,7 +56,7 @@ is neither installed nor available from those sources. Pass ${4}URL, or install 
     [[ -n $default && -n $unreachable ]] || return 0
     # If neither is reachable, for example without a network, the host's own source is the better guess.
     why=$(ask_archive "$default" "$2" "$3") || {
-        say "used all the same, as $default is no better ($why): $unreachable"
+        say "using the unreachable apt source $unreachable anyway, because the default $default also failed: $why"
         HOST_ARCHIVES[$1]=$unreachable
     }
 }
@@ -121,25 +121,25 @@ download_mkosi() { # DIRECTORY [SOURCES]
     return "$code"
 }
 
-# Whether an archive is the distribution's and carries the release; prints why not. Fails with 2 where it did not answer, with 1
-# where it did.
+# Checks that a repository belongs to the distribution and provides the release. Otherwise prints the reason, and returns 2 if the
+# repository is unreachable and 1 if it is unsuitable.
 ask_archive() { # URI SUITE ORIGIN
     local file said origin label codename
-    [[ ${1,,} == http?(s)://* ]] || { echo "a bake uses http and https only, not ${1%%:*}" && return 1; }
+    [[ ${1,,} == http?(s)://* ]] || { echo "the bake supports only http and https, not ${1%%:*}" && return 1; }
     file=$(mktemp)
     if ! said=$(fetch_url "$1/dists/$2/InRelease" "$file" --retry 0 --connect-timeout 4 --max-time 10 2>&1); then
         rm -f "$file"
         case $said in
-            *'error: 404'* | *'error: 410'*) echo "it does not carry $2" && return 1 ;;
-            *) echo "it cannot be reached ($said)" && return 2 ;;
+            *'error: 404'* | *'error: 410'*) echo "the repository does not provide $2" && return 1 ;;
+            *) echo "the repository is unreachable ($said)" && return 2 ;;
         esac
     fi
     origin=$(release_field Origin "$file") label=$(release_field Label "$file") codename=$(release_field Codename "$file")
     rm -f "$file"
     if [[ $origin != "$3" || $label != "$3"* ]]; then
-        echo "it is somebody else's, not $3's: its Origin is \"$origin\", its Label \"$label\"" && return 1
+        echo "the repository does not belong to $3: its Origin is \"$origin\" and its Label is \"$label\"" && return 1
     elif [[ $codename != "$2" ]]; then
-        echo "what it has as $2 is \"$codename\"" && return 1
+        echo "the repository's suite $2 has the wrong codename \"$codename\"" && return 1
     fi
 }
 
@@ -209,14 +209,14 @@ distribution_mirror() {
     if [[ $DISTRO == debian ]]; then debian_mirror; else ubuntu_mirror; fi
 }
 
-# What about the mirrors is worth knowing before an image is baked from them.
+# Warns about mirror settings that are probably wrong.
 mirror_warnings() {
     if [[ $DISTRO == debian && -z $(debian_security_mirror) ]]; then
-        say "$(debian_mirror) does not end in /debian, so where its security updates lie is unknown: the image goes without them
-        (SECURITY_MIRROR= names the place)"
+        say "warning: the image will have no security updates: $(debian_mirror) does not end in /debian, so the URL of its
+        security repository is unknown. Set SECURITY_MIRROR= to that URL."
     fi
     if [[ $DISTRO == ubuntu && $ARCHITECTURE != amd64 && -n ${MIRROR-} && $MIRROR != *-ports ]]; then
-        say "MIRROR=$MIRROR: most mirrors keep $ARCHITECTURE in a folder of its own, ubuntu-ports"
+        say "warning: MIRROR=$MIRROR may have no $ARCHITECTURE packages: most mirrors keep them in a separate repository, ubuntu-ports"
     fi
 }
 
@@ -300,30 +300,30 @@ kubernetes_sandbox_tree() { # FOLDER
     for layout in "${KUBERNETES_LAYOUTS[@]}"; do
         uri=$KUBERNETES_MIRROR/${layout/@MINOR@/$minor}
         if why=$(fetch_url "$uri/Release.key" "$key" 2>&1); then
-            # Some mirrors answer with a page of theirs for whatever they have not.
+            # Some mirrors respond with a web page instead of a 404 error.
             ! head -c 64 "$key" | grep -aq '^-----BEGIN PGP PUBLIC KEY BLOCK-----' || break
-            why='what comes is no public key (-----BEGIN PGP PUBLIC KEY BLOCK-----)'
+            why='the response is not a public key (expected -----BEGIN PGP PUBLIC KEY BLOCK-----)'
         fi
         failures+=("  $uri/Release.key: $why")
         uri=
     done
-    [[ -n $uri ]] || die "cannot fetch the key of Kubernetes $minor's packages (KUBERNETES_MIRROR= names another place, PROXY= the way there,
-EXTRA_CA= the CA of its certificate):
+    [[ -n $uri ]] || die "cannot download the signing key of the Kubernetes $minor packages: set KUBERNETES_MIRROR= to another mirror,
+PROXY= to a proxy, or EXTRA_CA= to a private CA. Tried:
 $(printf '%s\n' "${failures[@]}")"
     printf 'Types: deb\nURIs: %s/\nSuites: /\nSigned-By: /etc/apt/keyrings/kubernetes.asc\n' "$uri" \
         >"$1/etc/apt/sources.list.d/kubernetes.sources"
     allow_old_signature "$uri" "$1"
 }
 
-# Repositories of older minors are signed as they were when they were last written to: with signatures of OpenPGP's version 3,
-# which the apt of the tools tree refuses since February 2026. This bake takes them, if they are of the right key.
+# The repositories of older minor versions still have OpenPGP version 3 signatures, which the apt in the tools tree has rejected
+# since February 2026. This bake accepts them if they were made with the right key.
 allow_old_signature() { # URI FOLDER
     local file=$CACHE/kubernetes-signature policy=$2/etc/crypto-policies/back-ends/apt-sequoia.config version
     fetch_url "$1/InRelease" "$file" 2>/dev/null || fetch_url "$1/Release.gpg" "$file" 2>/dev/null ||
-        die "$1 has neither InRelease nor Release.gpg: no repository of packages"
-    version=$("$IMAGE/steps/signature-version" "$file") || die "$1: what signs it cannot be read"
+        die "$1 is not a signed package repository: cannot download InRelease or Release.gpg"
+    version=$("$IMAGE/steps/signature-version" "$file") || die "cannot parse the signature of the repository $1"
     ((version == 3)) || return 0
-    say "$1 is signed by a signature of version 3, which apt refuses by default now: this bake takes it"
+    say "$1 has an OpenPGP version 3 signature, which apt rejects by default: accepting it for this bake"
     mkdir -p "${policy%/*}"
     sed -E 's/^signature\.v3[ =].*/signature.v3 = "always"/' "$TOOLS/usr/share/apt/default-sequoia.config" >"$policy"
     grep -q '^signature.v3 = "always"' "$policy" || printf '\n[packets]\nsignature.v3 = "always"\n' >>"$policy"

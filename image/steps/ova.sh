@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The baked disk as VMDK, OVF and OVA. Read by `image/ova`.
+# The baked disk as VMDK, OVF and OVA. Sourced by `image/ova`.
 
 # What the outputs are made from.
 ova_key() {

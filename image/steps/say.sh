@@ -1,18 +1,17 @@
 # shellcheck shell=bash
-# How `image/bake` and `image/ova` speak, and how they end. PROGRAM is the name that they go by.
+# Logging and error reporting for `image/bake` and `image/ova`. PROGRAM is the script's name.
 
 say() { printf '[%4ds] %s\n' "$SECONDS" "$*" | masked >&2; }
 die() { printf '%s: %s\n' "$PROGRAM" "$*" | masked >&2; exit 1; }
-# Proxies and mirrors may be named with a password.
+# The URL of a proxy or mirror may contain a password.
 masked() { sed -E 's|(://)[^/[:space:]]+@|\1...@|g'; }
 
-# What `set -e` ends without a word of its own is named by its place, in functions and subshells too, which end at their first
-# failure as everything else does. A subshell ends its parent, so the innermost place is the first line; one that `die` ended
-# has said why already.
+# Print the location of a command that fails under `set -e`, also in functions and subshells. A failed subshell fails its parent,
+# so the innermost location is printed first. `die` prints its own reason instead.
 set -o errtrace
 shopt -s inherit_errexit
 ended() { # CODE FILE LINE COMMAND
-    printf '%s: ended with code %s at %s:%s: %s\n' "$PROGRAM" "$1" "${2#"$ROOT/"}" "$3" "$4" >&2
+    printf '%s: command failed with exit code %s at %s:%s: %s\n' "$PROGRAM" "$1" "${2#"$ROOT/"}" "$3" "$4" >&2
 }
 trap 'ended "$?" "${BASH_SOURCE[0]-$0}" "$LINENO" "$BASH_COMMAND"' ERR
 
@@ -24,7 +23,7 @@ OPTIONS=(DISTRO KUBERNETES KUBERNETES_DIR KUBERNETES_VERSION KUBERNETES_MIRROR A
 # By which whatever fetches goes where PROXY= is not given.
 PROXIES=(http_proxy https_proxy no_proxy HTTP_PROXY HTTPS_PROXY NO_PROXY)
 
-# This very call as root: sudo keeps no variable of its caller.
+# Prints the command that repeats this call as root. sudo does not pass on the caller's variables.
 again() {
     local name words=()
     for name in "${OPTIONS[@]}" "${PROXIES[@]}"; do

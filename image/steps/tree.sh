@@ -1,15 +1,16 @@
 # shellcheck shell=bash
-# The node's tree: the base, and on it what changes often. Read by `image/bake`.
+# The node's root file system: the base, plus the files that change often. Sourced by `image/bake`.
 
 node_tree() {
     TREE=$OUT/tree
     [[ ! -d $OUT/tree || $(cat "$OUT/.tree" 2>/dev/null) != "$KEY_TREE" ]] || return 0
-    say "laying the agent and Kubernetes on the base tree"
+    say "adding the agent and Kubernetes to the base root file system"
     TREE=$OUT/new/tree
     clear_folder "$OUT/new"
     cp -a --reflink=auto "$BASE/tree" "$TREE"
     install -D -m 0755 "$AGENT" "$TREE/usr/bin/kindling"
-    install -D -m 0644 "$IMAGE/README.md" "$TREE/usr/share/doc/kindling/README.md"
+    # The units' Documentation= points to this file.
+    install -D -m 0644 "$ROOT/docs/image.md" "$TREE/usr/share/doc/kindling/README.md"
     mkdir -p "$TREE/usr/share/kindling/addons"
     [[ $KUBERNETES != dir ]] || lay_kubernetes
     lay_cri_dockerd
@@ -52,15 +53,15 @@ lay_cni_plugins() {
     "$IMAGE/mkosi.extra/usr/lib/kindling/install-cni-plugins" "$TREE"
 }
 
-# Machines of an external etcd run the one that this kubeadm asks for: the folder's, or that of the preloaded image. What the
-# distributions have may be older than what kubeadm takes.
+# External etcd nodes run the etcd version that kubeadm requires, from the Kubernetes directory or the preloaded image. The
+# distributions' packages may be too old for kubeadm.
 lay_etcd() {
     local program
     for program in etcd etcdctl etcdutl; do
         [[ -e $TREE/usr/bin/$program || -z $STORE || ! -e $STORE/etcd/$program ]] ||
             install -m 0755 "$STORE/etcd/$program" "$TREE/usr/bin/$program"
     done
-    [[ -e $TREE/usr/bin/etcd ]] || say 'no etcd: none is among the preloaded images; machines of an external etcd refuse this image'
+    [[ -e $TREE/usr/bin/etcd ]] || say 'etcd is not among the preloaded images, so external etcd nodes will reject this image'
 }
 
 lay_store() {

@@ -15,20 +15,20 @@ need_packages() {
     apt_install "${missing[@]}" >&2
 }
 
-# What `kindling up --driver $1` starts machines with.
+# Installs the packages that `kindling up --driver $1` needs.
 need_driver() {
     case $1 in
         qemu) image/qemu-packages >&2 ;;
         machines) need_packages systemd-nspawn:systemd-container ip:iproute2 && need_inotify ;;
-        *) echo "need_driver: $1 is none: qemu or machines" >&2 && return 1 ;;
+        *) echo "need_driver: unknown driver $1: use qemu or machines" >&2 && return 1 ;;
     esac
 }
 
-# Machines share the kernel's inotify instances with all that is root's, and the usual 128 are too few for a cluster of six.
+# nspawn containers share root's inotify instances, and the default of 128 is too low for a cluster of six nodes.
 need_inotify() {
     local limit=/proc/sys/fs/inotify/max_user_instances
     (($(<"$limit") >= 1024)) || ! [[ -w $limit ]] || {
-        echo "raising fs.inotify.max_user_instances to 1024, until the next boot: each machine needs some twenty" >&2
+        echo "raising fs.inotify.max_user_instances to 1024 until the next reboot: each nspawn container needs about 20 instances" >&2
         # A host that is itself a container may not write it; `kindling up` reports what is wrong then.
         echo 1024 2>/dev/null >"$limit" || true
     }
@@ -50,7 +50,7 @@ apt_install() {
         enabled=$(units_that_start)
         "${apt[@]}" update && DEBIAN_FRONTEND=noninteractive "${apt[@]}" install -y --no-install-recommends "$@" || exit 1
         LC_ALL=C comm -13 <(printf '%s\n' "$enabled") <(units_that_start) | while read -r unit; do
-            echo "$unit of what was installed stays off: systemctl enable it if it is wanted" >&2
+            echo "disabling the newly installed $unit; to start it at boot, run: systemctl enable $unit" >&2
             systemctl disable --quiet "$unit" 2>/dev/null || true
         done
     ) 9<"${BASH_SOURCE[0]}"

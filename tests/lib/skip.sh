@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Ends a test that cannot run here, with the reason. With CI set that is a failure: a test that never runs proves nothing.
+# Skips a test that cannot run here, and prints the reason. If CI is set, the test fails instead: a test that never runs proves nothing.
 
 skip() {
     printf 'skipped: %s\n' "$*"
