@@ -11,6 +11,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::hidden::short;
+use super::syntax::BYTE_ORDER_MARK;
 
 /// One mistake (or one warning) in a file, with what to do about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +50,9 @@ impl Source {
         while !self.text.is_char_boundary(end) {
             end -= 1;
         }
+        // Editors do not count a leading byte order mark as a column.
         let before = &self.text[..end];
+        let before = before.strip_prefix(BYTE_ORDER_MARK).unwrap_or(before);
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or("").chars().count() + 1;
         (line, column)

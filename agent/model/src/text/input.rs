@@ -13,11 +13,7 @@ use toml::de::{DeTable, DeValue};
 
 pub use crate::text::findings::{Findings, Problem, ProblemRecord, Report, Severity, Source};
 use crate::text::hidden::hidden_in;
-use crate::text::suggest;
-
-/// The size in bytes from which on only the first mistake of the syntax is told: the parser needs hundreds of bytes for each, and a file
-/// that is no TOML has one in each line.
-const LARGE: usize = 32 << 10;
+use crate::text::{suggest, syntax};
 
 /// Parses `source` and calls `read` with its root. If there are syntax errors, only these are reported, because the
 /// rest of the file is unreliable.
@@ -28,28 +24,20 @@ pub fn read<T>(
     read: impl FnOnce(&mut Section<'_, '_>) -> Option<T>,
 ) -> Result<(T, Report), Report> {
     let text = source.text.clone();
-    if text.trim().is_empty() {
+    if text.trim_start_matches(syntax::BYTE_ORDER_MARK).trim().is_empty() {
         let findings = Findings::default();
         findings.error("", "the file is empty", "recreate the file with `kindling new` or `kindling render`");
         return Err(findings.into_report(source));
     }
-    let first = if text.len() > LARGE { DeTable::parse(&text).err() } else { None };
-    let (table, errors) = match first {
-        Some(error) => (Spanned::new(0..0, DeTable::new()), vec![error]),
-        None => DeTable::parse_recoverable(&text),
+    let Ok(table) = DeTable::parse(&text) else {
+        let findings = Findings::default();
+        for error in syntax::errors(&text) {
+            findings.error_at("", error.span, format!("not valid TOML: {}", error.cause), error.remedy);
+        }
+        return Err(findings.into_report(source));
     };
     let findings = Findings::of(table.get_ref());
     check_keys(table.get_ref(), &findings);
-    for error in errors {
-        // Only the message: toml's own Display quotes the line, and a line may hold a secret.
-        let span = error.span().unwrap_or(0..0);
-        findings.error_at(
-            "",
-            span,
-            format!("not valid TOML: {}", error.message()),
-            "see https://toml.io for the syntax",
-        );
-    }
     if findings.has_errors() {
         return Err(findings.into_report(source));
     }

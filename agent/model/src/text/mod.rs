@@ -7,6 +7,7 @@ pub mod input;
 #[macro_use]
 pub mod output;
 pub mod suggest;
+pub mod syntax;
 mod table;
 pub mod yaml;
 
