@@ -185,7 +185,7 @@ fn run() -> u8 {
 fn main() {
     host::memory::without_dumps();
     completion::complete(Cli::command);
-    let code = run();
+    let code = if node::commands::slot::is_invoked() { node::commands::slot::main() } else { run() };
     match model::text::output::finish() {
         Some(error) if code == exit::DONE => {
             eprintln!("kindling: standard output was not written: {error}");

@@ -7,6 +7,7 @@ pub mod may_start;
 pub mod plan;
 pub mod reset;
 pub mod restore;
+pub mod slot;
 pub mod snapshot;
 pub mod status;
 pub mod support;

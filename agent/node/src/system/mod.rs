@@ -20,6 +20,7 @@ pub mod lock;
 pub mod manifest;
 pub mod runtime;
 pub mod seed_copies;
+pub mod slots;
 pub mod snapshots;
 pub mod split_brain;
 pub mod static_pods;

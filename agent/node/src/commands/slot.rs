@@ -1,0 +1,143 @@
+//! Implements `kindling-slot`, which manages the inactive root slot. In the image it is a symbolic link to `kindling`.
+
+use std::env;
+use std::ffi::OsString;
+use std::path::Path;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::error::ErrorKind;
+use clap::{CommandFactory, Parser};
+
+use crate::system::slots::{self, Error, Outcome, Platform, Source, Status};
+use host::Host;
+use host::linux::Linux;
+use model::status::exit;
+
+const NAME: &str = "kindling-slot";
+
+const NOTES: &str = "\
+`update` and `stage` refuse a version that is older than the running one, and do nothing if it is the running one.
+
+An update from a URL must be signed: its SHA256SUMS.gpg must be valid for a key in /etc/systemd/import-pubring.gpg.
+Set SIGNED=no to skip the signature and trust the server's certificate alone. This requires https://.
+
+Exit codes:
+  0      success
+  1      failure
+  2      invalid command line
+  128+N  signal N killed a command that writes the slot
+`run` exits with the code of its program.";
+
+/// Update, inspect and run programs from the inactive root slot
+#[derive(Parser)]
+#[command(name = NAME, bin_name = NAME, after_help = NOTES, disable_help_subcommand = true)]
+enum Command {
+    /// Show both slots and the boot loader's entries
+    Status {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Stage and arm the newest version in FROM; it has three boots to make the node Ready
+    Update(SourceArg),
+    /// Write the newest version in FROM to the inactive slot, without making it bootable
+    Stage(SourceArg),
+    /// Select the staged version for the next boot
+    Arm,
+    /// Check that a slot contains VERSION and that the boot loader has an entry for it
+    Has(VersionArg),
+    /// Roll back: select VERSION for the next boot instead of the running version
+    Back(VersionArg),
+    /// Mount the inactive slot read-only with dm-verity, and print the mount point
+    Mount,
+    /// Run a program from the inactive slot on the running system
+    #[command(after_help = "Example:\n  kindling-slot run kubeadm upgrade apply v1.37.2")]
+    Run {
+        /// A program in the slot's /usr/bin, and its arguments
+        // One list, so that clap interprets nothing after the program's name, not even `--help` or `--`.
+        #[arg(value_name = "PROGRAM", required = true, trailing_var_arg = true)]
+        command_line: Vec<OsString>,
+    },
+    /// Unmount the inactive slot
+    Unmount,
+}
+
+#[derive(clap::Args)]
+struct SourceArg {
+    /// The directory `update` that `make image UPDATE=1` wrote, or its URL
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    from: String,
+}
+
+#[derive(clap::Args)]
+struct VersionArg {
+    /// An image version, without the prefix `kindling_`
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    version: String,
+}
+
+/// Whether this process was started as `kindling-slot`.
+pub fn is_invoked() -> bool {
+    env::args_os().next().is_some_and(|program| Path::new(&program).file_name() == Some(NAME.as_ref()))
+}
+
+pub fn main() -> u8 {
+    let command = match parse(env::args_os()) {
+        Ok(command) => command,
+        Err(error) => {
+            // clap also returns the text of --help as an error.
+            let _ = error.print();
+            return if error.use_stderr() { exit::USAGE } else { exit::DONE };
+        }
+    };
+    let Err(error) = run(&Linux::default(), command) else { return exit::DONE };
+    eprintln!("{NAME}: {error}\n  remedy: {}", error.remedy());
+    // As in a shell, a command that a signal killed results in 128 plus the signal's number.
+    error.signal().and_then(|signal| u8::try_from(128 + signal).ok()).unwrap_or(exit::FAILED)
+}
+
+fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Command, clap::Error> {
+    match Command::try_parse_from(args)? {
+        // A value parser would also refuse empty arguments of the program.
+        Command::Run { command_line } if command_line[0].is_empty() => {
+            Err(Command::command().error(ErrorKind::InvalidValue, "PROGRAM must not be empty"))
+        }
+        command => Ok(command),
+    }
+}
+
+fn run(host: &dyn Host, command: Command) -> Result<(), Error> {
+    let platform = || Platform::detect(host);
+    match command {
+        Command::Status { json: false } => slots::list(host, platform()?, &|line| println!("{line}"))?,
+        Command::Status { json: true } => {
+            let status = Status::read(host, platform()?)?;
+            println!("{}", serde_json::to_string_pretty(&status).expect("the paths of slots are UTF-8"));
+        }
+        Command::Update(SourceArg { from }) => {
+            if stage(host, &from)? == Outcome::Staged {
+                slots::arm(host, platform()?)?;
+            }
+        }
+        Command::Stage(SourceArg { from }) => _ = stage(host, &from)?,
+        Command::Arm => slots::arm(host, platform()?)?,
+        Command::Has(VersionArg { version }) => slots::check_available(host, platform()?, &version)?,
+        Command::Back(VersionArg { version }) => slots::roll_back(host, platform()?, &version)?,
+        Command::Mount => println!("{}", slots::mount(host, platform()?)?),
+        Command::Run { command_line } => {
+            match slots::exec(host, platform()?, &command_line[0], &command_line[1..])? {}
+        }
+        Command::Unmount => slots::unmount(host)?,
+    }
+    Ok(())
+}
+
+fn stage(host: &dyn Host, from: &str) -> Result<Outcome, Error> {
+    let source = Source::new(host, from, &env::var_os("SIGNED").unwrap_or_default().to_string_lossy())?;
+    let report = |message: &str| println!("{NAME}: {message}");
+    let outcome = slots::stage(host, Platform::detect(host)?, &source, &report)?;
+    if let Outcome::AlreadyRunning(version) = &outcome {
+        report(&format!("version {version} is already running; both slots are unchanged"));
+    }
+    Ok(outcome)
+}

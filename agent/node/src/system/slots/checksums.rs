@@ -1,0 +1,93 @@
+//! Verifies the files of a local update against its SHA256SUMS. systemd-sysupdate does that only for a URL.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use aws_lc_rs::digest::{Context, SHA256};
+
+use super::error::{Error, Result};
+use super::files;
+use host::Host;
+use host::download::hex;
+
+pub const FILE_NAME: &str = "SHA256SUMS";
+const CHUNK_BYTES: usize = 1 << 20;
+
+pub fn verify(host: &dyn Host, directory: &Path) -> Result<()> {
+    let list = directory.join(FILE_NAME);
+    let text = files::read(host, &list)?;
+    let checksums = parse(&list, &text)?;
+    if checksums.is_empty() {
+        return Err(Error::NoChecksums(directory.to_owned()));
+    }
+    for (expected, name) in checksums {
+        let path = directory.join(name);
+        let actual = sha256(&path).map_err(|cause| files::error("read", &path, &cause))?;
+        if !actual.eq_ignore_ascii_case(expected) {
+            return Err(Error::ChecksumMismatch(path));
+        }
+    }
+    Ok(())
+}
+
+/// The checksum and file name on each line that sha256sum(1) wrote, in text or binary mode.
+fn parse<'a>(path: &Path, text: &'a str) -> Result<Vec<(&'a str, &'a str)>> {
+    let parse_line = |line: &'a str| {
+        let (checksum, rest) = line.split_once(' ')?;
+        let name = rest.strip_prefix([' ', '*']).filter(|name| !name.is_empty())?;
+        (checksum.len() == 64 && checksum.bytes().all(|byte| byte.is_ascii_hexdigit()))
+            .then_some((checksum, name))
+    };
+    let lines = text.lines().zip(1..).filter(|(text, _)| !text.is_empty() && !text.starts_with('#'));
+    lines
+        .map(|(text, line)| {
+            parse_line(text).ok_or_else(|| Error::InvalidChecksums { path: path.to_owned(), line })
+        })
+        .collect()
+}
+
+/// Reads in chunks, because a root image may not fit into memory.
+fn sha256(path: &Path) -> io::Result<String> {
+    let (mut file, mut context, mut chunk) = (File::open(path)?, Context::new(&SHA256), vec![0; CHUNK_BYTES]);
+    loop {
+        match file.read(&mut chunk) {
+            Ok(0) => return Ok(hex(context.finish().as_ref())),
+            Ok(length) => context.update(&chunk[..length]),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_and_binary_mode_lines_are_parsed() {
+        let sum = "a".repeat(64);
+        let text = format!("# comment\n{sum}  a b.efi\n\n{sum} *c.gz\r\n");
+        assert_eq!(parse(Path::new(FILE_NAME), &text).unwrap(), [(&*sum, "a b.efi"), (&*sum, "c.gz")]);
+    }
+
+    #[test]
+    fn malformed_line_is_reported_with_its_number() {
+        let sum = "a".repeat(64);
+        for line in [sum.clone(), format!("{sum}  "), format!("{sum}0  a"), format!("{}  a", "g".repeat(64))]
+        {
+            let error = parse(Path::new(FILE_NAME), &format!("{sum}  good\n{line}\n")).unwrap_err();
+            assert!(matches!(error, Error::InvalidChecksums { line: 2, .. }), "{line}");
+        }
+    }
+
+    #[test]
+    fn file_larger_than_a_chunk_is_hashed_completely() {
+        let path = std::env::temp_dir().join(format!("kindling-checksums-{}", std::process::id()));
+        let content = vec![7; 2 * CHUNK_BYTES + 1];
+        std::fs::write(&path, &content).unwrap();
+        let actual = sha256(&path);
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(actual.unwrap(), host::download::sha256(&content));
+    }
+}

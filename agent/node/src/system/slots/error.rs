@@ -1,0 +1,143 @@
+//! The ways in which a slot operation fails, each with its remedy.
+
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::path::PathBuf;
+use std::process::ExitStatus;
+
+use host::CommandError;
+use host::error::StepError;
+
+/// The keyring with which systemd-sysupdate verifies the signature of a URL.
+pub const KEYRING: &str = "/etc/systemd/import-pubring.gpg";
+
+pub type Result<T> = std::result::Result<T, Error>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("SIGNED must be yes or no")]
+    InvalidSigned,
+    #[error(
+        "the directory's path contains a control character or invalid UTF-8, or ends with a space or backslash"
+    )]
+    InvalidDirectory,
+    #[error("{0} has no SHA256SUMS")]
+    NoChecksums(PathBuf),
+    #[error("line {line} of {path} is not a SHA-256 checksum followed by a file name")]
+    InvalidChecksums { path: PathBuf, line: usize },
+    #[error("{0} does not match its checksum in SHA256SUMS")]
+    ChecksumMismatch(PathBuf),
+    #[error("the URL contains credentials, which every process on this node could read")]
+    CredentialsInUrl,
+    #[error("the URL does not have the form https://HOST/PATH")]
+    InvalidUrl,
+    #[error("an unsigned update over plain HTTP cannot be authenticated")]
+    UnsignedOverHttp,
+    #[error("{KEYRING} has no key by which the update could be verified")]
+    NoKeyring,
+    #[error("{KEYRING} is ASCII-armored, which gpg cannot use as a keyring")]
+    ArmoredKeyring,
+    #[error(
+        "{0} has no complete update, or it cannot be downloaded or verified (see above); both slots are unchanged"
+    )]
+    NoUpdate(String),
+    #[error("version {offered} is older than the running version {running}; both slots are unchanged")]
+    OlderVersion { offered: String, running: String },
+    #[error(
+        "the running version is not marked as good yet, and an update would overwrite the rollback image"
+    )]
+    BootNotConfirmed,
+    #[error("cannot import the container images of the new version; both slots are unchanged: {0}")]
+    ImageImport(StepError),
+
+    #[error("/usr/lib/os-release has no IMAGE_VERSION")]
+    NoRunningVersion,
+    #[error("the boot loader has no entry for the running version {0}; both slots are unchanged")]
+    NoRunningEntry(String),
+    #[error("no version is staged")]
+    NotStaged,
+    #[error("the boot loader entry for version {0} was not created (see above)")]
+    EntryNotCreated(String),
+    #[error("the boot loader has no entry for version {0}")]
+    NoEntry(String),
+    #[error("the inactive slot does not contain version {0}")]
+    NotInSlot(String),
+    #[error("the inactive slot is empty")]
+    EmptySlot,
+    #[error("the inactive slot has no dm-verity partition with the label {0}")]
+    NoVerityPartition(String),
+    #[error("cannot find the root partitions of the boot disk")]
+    NoRootPartitions,
+    #[error("cannot parse the output of lsblk: {0}")]
+    InvalidLsblkOutput(#[source] serde_json::Error),
+    #[error("{0} contains no transfer definitions")]
+    NoDefinitions(PathBuf),
+    #[error("the inactive slot of an nspawn container cannot stay mounted")]
+    MountInContainer,
+    #[error("cannot {action}: {source}")]
+    Mount { action: &'static str, source: nix::Error },
+    #[error("cannot run {path} from the inactive slot: {source}")]
+    Exec { path: PathBuf, source: io::Error },
+
+    /// A command failed, and has already printed its own error.
+    #[error("`{command}` failed ({status})")]
+    Tool { command: String, status: ExitStatus },
+    #[error(transparent)]
+    Command(#[from] CommandError),
+    #[error(transparent)]
+    File(#[from] StepError),
+}
+
+impl Error {
+    /// What the operator can do about the error.
+    pub fn remedy(&self) -> &str {
+        match self {
+            Self::InvalidSigned => "unset SIGNED, or set SIGNED=no to trust the server's certificate alone",
+            Self::InvalidDirectory => "rename the directory",
+            Self::NoChecksums(_) | Self::InvalidChecksums { .. } | Self::NoUpdate(_) | Self::InvalidUrl => {
+                "pass the directory `update` that `make image UPDATE=1` wrote, or its URL"
+            }
+            Self::ChecksumMismatch(_) => "copy the update to this node again",
+            Self::CredentialsInUrl => "download the update to this node, and pass its directory",
+            Self::UnsignedOverHttp => "use https://, or sign the update and unset SIGNED",
+            Self::NoKeyring => "write your public key to that file with `gpg --export`, or set SIGNED=no",
+            Self::ArmoredKeyring => "write the keyring with `gpg --export`, without --armor",
+            Self::OlderVersion { .. } => {
+                "to return to the previous image, run `kindling upgrade rollback`. To bake an image with a \
+                 newer version, pass REFRESH=1 to `make image`"
+            }
+            Self::BootNotConfirmed => "wait until the node is Ready, then try again",
+            Self::NoRunningEntry(_) => "reboot the node, then try again",
+            Self::NotStaged | Self::EmptySlot => {
+                "stage a version first, with `kindling upgrade` or `kindling-slot stage`"
+            }
+            Self::EntryNotCreated(_) | Self::NoVerityPartition(_) => "stage the version again",
+            Self::NoEntry(_) | Self::NotInSlot(_) => {
+                "to run that version, boot the node from a new disk with that image"
+            }
+            Self::NoRunningVersion
+            | Self::NoRootPartitions
+            | Self::InvalidLsblkOutput(_)
+            | Self::NoDefinitions(_)
+            | Self::Command(CommandError::Start { .. }) => {
+                "run this command on a node that booted an image from `make image`"
+            }
+            Self::MountInContainer => "use `kindling-slot run`, which mounts the slot for one program",
+            Self::Mount { .. } => "run this command as root, in a container that `kindling up` started",
+            Self::Exec { .. } => "pass the name of a program in the inactive slot's /usr/bin",
+            Self::Command(CommandError::Timeout { .. }) => {
+                "check the node's disk, CPU load and network, then try again"
+            }
+            Self::Tool { .. } | Self::Command(_) => "fix the cause that the command reported, then try again",
+            Self::ImageImport(error) | Self::File(error) => &error.remedy,
+        }
+    }
+
+    /// The signal that killed the command, if that is the cause of this error.
+    pub fn signal(&self) -> Option<i32> {
+        match self {
+            Self::Tool { status, .. } => status.signal(),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The differences between a node with a disk and a node in an nspawn container.
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use super::error::Result;
+use super::partitions::Partitions;
+use super::sysupdate::{Definitions, Templates};
+use super::{files, process, version};
+use crate::system::files::remove;
+use host::{Command, Host, exists};
+use model::paths::{COUNTED_IN_CONTAINER, ENTRIES_IN_CONTAINER, ROOTS_IN_CONTAINER};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Platform {
+    /// Each slot is a root partition and a dm-verity partition. systemd-boot selects the slot.
+    Disk,
+    /// There is no disk and no boot loader. Updated roots are files, and the host (`kindling up`) selects the root.
+    Container,
+}
+
+/// A root partition or a root file.
+#[derive(Debug, Serialize)]
+pub struct Root {
+    /// `None` for an unused partition.
+    pub version: Option<String>,
+    pub path: PathBuf,
+}
+
+impl Platform {
+    pub fn detect(host: &dyn Host) -> Result<Self> {
+        let container =
+            process::query(host, &Command::query("systemd-detect-virt", ["--quiet", "--container"]))?;
+        Ok(if container.is_some() { Self::Container } else { Self::Disk })
+    }
+
+    /// The directory of the boot loader's entries.
+    pub(super) fn entries_directory(self, host: &dyn Host) -> Result<PathBuf> {
+        match self {
+            Self::Disk => {
+                let boot = host.run(&Command::query("bootctl", ["--print-boot-path"]))?.stdout;
+                Ok(format!("{}/EFI/Linux", boot.trim_end()).into())
+            }
+            Self::Container => Ok(ENTRIES_IN_CONTAINER.into()),
+        }
+    }
+
+    /// Whether the boot loader still counts the tries of the running version, which is not yet marked as good.
+    pub(super) fn is_counting_boots(self, host: &dyn Host) -> Result<bool> {
+        match self {
+            Self::Disk => {
+                let status = Command::query("/usr/lib/systemd/systemd-bless-boot", ["status"]);
+                Ok(process::query(host, &status)?
+                    .is_some_and(|output| output.stdout.trim() == "indeterminate"))
+            }
+            Self::Container => Ok(exists(host, COUNTED_IN_CONTAINER)?),
+        }
+    }
+
+    /// The templates of the transfers that write a slot.
+    pub(super) fn templates(self) -> &'static [Templates] {
+        match self {
+            Self::Disk => &[("system", ".conf")],
+            Self::Container => &[("container", ".conf"), ("system", "-kernel.conf")],
+        }
+    }
+
+    /// The root partitions or root files. The baked root of a container is neither, and is not listed.
+    pub(super) fn roots(self, host: &dyn Host) -> Result<Vec<Root>> {
+        let root = |version: Option<&str>, path: &Path| Root {
+            version: version.map(str::to_owned),
+            path: path.into(),
+        };
+        Ok(match self {
+            Self::Disk => {
+                let partitions = Partitions::of_boot_disk(host)?.roots;
+                partitions
+                    .iter()
+                    .map(|partition| root(partition.version(), partition.device.as_ref()))
+                    .collect()
+            }
+            Self::Container => files::list(Path::new(ROOTS_IN_CONTAINER))?
+                .iter()
+                .map(|path| root(version::in_name(files::name(path), ".root.raw"), path))
+                .filter(|root| root.version.is_some())
+                .collect(),
+        })
+    }
+
+    /// The roots that hold a version other than the `running` one.
+    pub(super) fn inactive_roots(self, host: &dyn Host, running: &str) -> Result<Vec<Root>> {
+        let mut roots = self.roots(host)?;
+        roots.retain(|root| root.version.as_ref().is_some_and(|version| version != running));
+        Ok(roots)
+    }
+
+    /// Whether the root of `version`, which has a boot loader entry, still exists.
+    pub(super) fn has_root(self, host: &dyn Host, version: &str) -> Result<bool> {
+        match self {
+            Self::Disk => Ok(self.roots(host)?.iter().any(|root| root.version.as_deref() == Some(version))),
+            // An entry without a root file is the baked root, which always exists.
+            Self::Container => Ok(true),
+        }
+    }
+
+    /// Frees every root except that of the `running` version.
+    pub(super) fn free_inactive_roots(
+        self,
+        host: &dyn Host,
+        system: &Definitions,
+        running: &str,
+    ) -> Result<()> {
+        match self {
+            Self::Disk => system.run(&["--instances-max=1", "vacuum"]),
+            Self::Container => {
+                self.inactive_roots(host, running)?.iter().try_for_each(|root| Ok(remove(host, &root.path)?))
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Runs the commands that take long or write data, in the foreground.
+//!
+//! [`Host::run`] does not fit them. It captures their progress, and it starts a new process group. The agent kills the
+//! process group of `kindling-slot` when /var runs low on space, and so does Ctrl-C. A command outside that group would
+//! keep writing.
+
+use std::process::{self, Stdio};
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::error::{Error, Result};
+use host::{Command, CommandError, Host, Output};
+
+/// The timeout of a command that downloads, unpacks or flushes gigabytes. The agent applies a shorter one.
+pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
+/// The timeout of the other foreground commands, which allows for an emulated CPU.
+pub const TOOL_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Runs a command with the standard output and standard error of this process.
+pub fn run(command: &Command) -> Result<()> {
+    run_with(command, Stdio::inherit()).map(drop)
+}
+
+/// Like [`run`], but returns the standard output.
+pub fn output(command: &Command) -> Result<String> {
+    run_with(command, Stdio::piped())
+}
+
+fn run_with(command: &Command, stdout: Stdio) -> Result<String> {
+    let not_started = |source| CommandError::Start { command: command.to_string(), source };
+    let child = process::Command::new(&command.program)
+        .args(&command.args)
+        .stdin(Stdio::null())
+        .stdout(stdout)
+        .spawn()
+        .map_err(not_started)?;
+    let pid = Pid::from_raw(child.id() as i32);
+    let (sender, receiver) = mpsc::channel();
+    thread::spawn(move || sender.send(child.wait_with_output()));
+    let Ok(result) = receiver.recv_timeout(command.timeout) else {
+        let _ = kill(pid, Signal::SIGKILL);
+        let (command, seconds) = (command.to_string(), command.timeout.as_secs());
+        return Err(CommandError::Timeout { command, seconds, output: Output::default() }.into());
+    };
+    let output = result.map_err(not_started)?;
+    if !output.status.success() {
+        return Err(Error::Tool { command: command.to_string(), status: output.status });
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Flushes all pending writes to disk. Unlike [`Host::sync`], the command has a timeout.
+pub fn sync() -> Result<()> {
+    run(&Command::new::<&str>("sync", []).timeout(TRANSFER_TIMEOUT))
+}
+
+/// Runs a query that answers "no" with its exit code, and returns its output otherwise. A query that cannot be started
+/// or times out is an error, not a "no".
+pub fn query(host: &dyn Host, command: &Command) -> Result<Option<Output>> {
+    match host.run(command) {
+        Ok(output) => Ok(Some(output)),
+        Err(CommandError::Failed { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn command_stays_in_the_process_group_of_its_caller() {
+        let stat = output(&Command::query("cat", ["/proc/self/stat"])).unwrap();
+        // The fifth field is the process group (proc_pid_stat(5)).
+        assert_eq!(stat.split(' ').nth(4), Some(nix::unistd::getpgrp().to_string().as_str()));
+    }
+
+    #[test]
+    fn failure_and_timeout_are_errors() {
+        let failed = run(&Command::new::<&str>("false", [])).unwrap_err();
+        assert!(matches!(failed, Error::Tool { .. }) && failed.signal().is_none(), "{failed}");
+        let slow = run(&Command::new("sleep", ["60"]).timeout(Duration::from_millis(50))).unwrap_err();
+        assert!(matches!(slow, Error::Command(CommandError::Timeout { .. })), "{slow}");
+    }
+}

@@ -1,0 +1,168 @@
+//! The source of an update: a local directory or a URL.
+
+use std::fs;
+use std::path::Path;
+
+use super::error::{Error, KEYRING, Result};
+use super::{checksums, files};
+use host::Host;
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Source {
+    /// An absolute path without symbolic links.
+    Directory(String),
+    /// If `signed` is false, only the server's certificate authenticates the update.
+    Url { url: String, signed: bool },
+}
+
+impl Source {
+    /// Refuses a source that is malformed or cannot be authenticated. Changes nothing.
+    ///
+    /// `signed` is the value of the environment variable SIGNED; empty if it is not set.
+    pub fn new(host: &dyn Host, from: &str, signed: &str) -> Result<Self> {
+        let signed = match signed {
+            "" | "yes" => true,
+            "no" => false,
+            _ => return Err(Error::InvalidSigned),
+        };
+        if !from.contains("://") {
+            return Self::directory(host, from);
+        }
+        check_url(from)?;
+        if signed {
+            check_keyring(host)?;
+        } else if !from.starts_with("https://") {
+            return Err(Error::UnsignedOverHttp);
+        }
+        Ok(Self::Url { url: from.to_owned(), signed })
+    }
+
+    fn directory(host: &dyn Host, from: &str) -> Result<Self> {
+        let list = Path::new(from).join(checksums::FILE_NAME);
+        let start = host.read_start(&list, 1).map_err(|cause| files::error("read", &list, &cause))?;
+        if start.unwrap_or_default().is_empty() {
+            return Err(Error::NoChecksums(from.into()));
+        }
+        let path =
+            fs::canonicalize(from).map_err(|cause| files::error("resolve", Path::new(from), &cause))?;
+        let path = path.to_str().filter(|path| fits_on_a_line(path)).ok_or(Error::InvalidDirectory)?;
+        Ok(Self::Directory(path.to_owned()))
+    }
+
+    /// The path or URL.
+    pub fn location(&self) -> &str {
+        match self {
+            Self::Directory(location) | Self::Url { url: location, .. } => location,
+        }
+    }
+
+    /// Verifies the checksums of a directory. systemd-sysupdate verifies those of a URL while it downloads.
+    pub(super) fn verify(&self, host: &dyn Host) -> Result<()> {
+        match self {
+            Self::Directory(path) => checksums::verify(host, Path::new(path)),
+            Self::Url { .. } => Ok(()),
+        }
+    }
+}
+
+/// systemd-sysupdate reads the path from a line of a definition. It drops trailing spaces, and a trailing backslash
+/// continues the line (systemd.syntax(7)).
+fn fits_on_a_line(path: &str) -> bool {
+    !path.contains(char::is_control) && !path.ends_with([' ', '\\'])
+}
+
+/// Accepts `http[s]://HOST[:PORT][/PATH]`, without a query or a fragment.
+fn check_url(url: &str) -> Result<()> {
+    if url.contains('@') {
+        return Err(Error::CredentialsInUrl);
+    }
+    let rest =
+        url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).ok_or(Error::InvalidUrl)?;
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let (name, port) = authority.split_once(':').unwrap_or((authority, "0"));
+    let has_only =
+        |text: &str, extra: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || extra.contains(c));
+    let name_is_valid = !name.is_empty() && has_only(name, ".-");
+    let port_is_valid = !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
+    if name_is_valid && port_is_valid && has_only(path, "._~/%+-") { Ok(()) } else { Err(Error::InvalidUrl) }
+}
+
+fn check_keyring(host: &dyn Host) -> Result<()> {
+    let path = Path::new(KEYRING);
+    let keyring = host.read(path).map_err(|cause| files::error("read", path, &cause))?.unwrap_or_default();
+    if keyring.is_empty() {
+        return Err(Error::NoKeyring);
+    }
+    if keyring.split(|byte| *byte == b'\n').any(|line| line.starts_with(b"-----BEGIN PGP")) {
+        return Err(Error::ArmoredKeyring);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use host::fake::Fake;
+
+    const HTTP: &str = "http://images.example/k";
+    const HTTPS: &str = "https://images.example/k";
+
+    #[test]
+    fn only_plain_directory_urls_are_accepted() {
+        for url in [HTTP, HTTPS, "https://a", "https://10.0.0.1:8443/", "https://a-b.example/x_y/~z/1.2+3%20"]
+        {
+            assert!(check_url(url).is_ok(), "{url}");
+        }
+        for url in [
+            "ftp://a/k",
+            "file:///k",
+            "https://",
+            "https://:1/k",
+            "https://a:/k",
+            "https://a:b/k",
+            "https://a/k?x=1",
+            "https://a/k#x",
+            "https://a/k l",
+            "https://a/k\n",
+            "https://a/k\n[Target]",
+            "https://ä/k",
+        ] {
+            assert!(matches!(check_url(url), Err(Error::InvalidUrl)), "{url}");
+        }
+        assert!(matches!(check_url("https://user:word@a/k"), Err(Error::CredentialsInUrl)));
+    }
+
+    #[test]
+    fn url_needs_a_binary_keyring_by_default() {
+        let host = Fake::new();
+        assert!(matches!(Source::new(&host, HTTPS, ""), Err(Error::NoKeyring)));
+        host.put(KEYRING, "");
+        assert!(matches!(Source::new(&host, HTTPS, "yes"), Err(Error::NoKeyring)));
+        host.put(KEYRING, "comment\n-----BEGIN PGP PUBLIC KEY BLOCK-----\n");
+        assert!(matches!(Source::new(&host, HTTPS, ""), Err(Error::ArmoredKeyring)));
+        host.put(KEYRING, "a key");
+        assert_eq!(Source::new(&host, HTTP, "").unwrap(), Source::Url { url: HTTP.into(), signed: true });
+    }
+
+    #[test]
+    fn unsigned_update_needs_https() {
+        let host = Fake::new();
+        assert_eq!(
+            Source::new(&host, HTTPS, "no").unwrap(),
+            Source::Url { url: HTTPS.into(), signed: false }
+        );
+        assert!(matches!(Source::new(&host, HTTP, "no"), Err(Error::UnsignedOverHttp)));
+        for from in [HTTPS, "/update"] {
+            assert!(matches!(Source::new(&host, from, "false"), Err(Error::InvalidSigned)), "{from}");
+        }
+    }
+
+    #[test]
+    fn directory_needs_checksums_and_a_path_that_systemd_reads_unchanged() {
+        assert!(matches!(Source::new(&Fake::new(), "/update", ""), Err(Error::NoChecksums(_))));
+        assert!(fits_on_a_line("/var/tmp/100% new"));
+        for path in ["/a\n[Target]", "/a\tb", "/a ", "/a\\"] {
+            assert!(!fits_on_a_line(path), "{path:?}");
+        }
+    }
+}

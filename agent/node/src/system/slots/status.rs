@@ -1,0 +1,62 @@
+//! Reports the contents of both slots and the boot loader's entries.
+
+use std::path::Path;
+
+use serde::Serialize;
+
+use super::entries::{self, Entry};
+use super::error::Result;
+use super::partitions::Partitions;
+use super::platform::{Platform, Root};
+use super::process::{self, TOOL_TIMEOUT};
+use super::{files, staging, version};
+use host::{Command, Host};
+use model::paths::{ENTRIES_IN_CONTAINER, ROOTS_IN_CONTAINER};
+
+/// The output of `kindling-slot status --json`.
+#[derive(Debug, Serialize)]
+pub struct Status {
+    /// Increases if a field is removed or changes its meaning.
+    schema_version: u32,
+    platform: Platform,
+    running: String,
+    /// Whether the running version has yet to be marked as good. No update can be staged until then.
+    counting_boots: bool,
+    /// The version that is in the inactive slot and waits for `arm`.
+    staged: Option<String>,
+    roots: Vec<Root>,
+    entries: Vec<Entry>,
+}
+
+impl Status {
+    pub fn read(host: &dyn Host, platform: Platform) -> Result<Self> {
+        Ok(Self {
+            schema_version: 1,
+            platform,
+            running: version::running(host)?,
+            counting_boots: platform.is_counting_boots(host)?,
+            staged: staging::staged_version(host)?,
+            roots: platform.roots(host)?,
+            entries: entries::list(&platform.entries_directory(host)?)?,
+        })
+    }
+}
+
+/// Passes each line of `kindling-slot status` to `line`. On a disk, bootctl then prints the entries itself.
+pub fn list(host: &dyn Host, platform: Platform, line: &dyn Fn(&str)) -> Result<()> {
+    line(&format!("running: {}{}", version::PREFIX, version::running(host)?));
+    match platform {
+        Platform::Disk => {
+            for root in Partitions::of_boot_disk(host)?.roots {
+                line(&format!("{} {} {}", root.label, root.uuid, root.device));
+            }
+            process::run(&Command::query("bootctl", ["list", "--no-pager"]).timeout(TOOL_TIMEOUT))
+        }
+        Platform::Container => {
+            for directory in [ENTRIES_IN_CONTAINER, ROOTS_IN_CONTAINER] {
+                files::list(Path::new(directory))?.iter().for_each(|path| line(&path.to_string_lossy()));
+            }
+            Ok(())
+        }
+    }
+}
