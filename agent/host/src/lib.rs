@@ -19,6 +19,7 @@ mod pause;
 pub mod retry;
 pub mod role_file;
 mod s3;
+pub mod server;
 
 use std::io;
 use std::net::SocketAddr;

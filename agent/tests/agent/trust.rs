@@ -5,8 +5,8 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
 use host::kube::{Credentials, Kube, KubeError, Server};
+use host::server::tls::server_config;
 use model::pki::{Leaf, Pair, authority};
-use node::system::http::server_config;
 use rustls::ServerConnection;
 use time::{Duration, OffsetDateTime};
 

@@ -9,18 +9,18 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::io::Write;
-use std::net::{IpAddr, Ipv4Addr, Shutdown, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
-use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use rustls::ServerConfig;
 use time::OffsetDateTime;
 
-use crate::system::http::{Until, read_body, reply, server_config};
 use host::api::formation;
 use host::linux::Linux;
+use host::server::tls::{TlsError, server_config};
+use host::server::{self, Options, Request, Response, StatusCode};
 use model::formation::{Answer, Question};
 use model::paths::{ETCD_WAL, KUBEADM_TRACES, VOTES};
 use model::pki::{Leaf, Pair};
@@ -32,8 +32,7 @@ use model::role::{NodeSpec, Role};
 const TIMEOUT: Duration = formation::TIMEOUT;
 /// The limit on concurrent connections. At the limit, a new connection closes the oldest one, preferably a non-peer's.
 const MAX_CONNECTIONS: usize = 64;
-/// The delay after a failed `accept`. If file descriptors are exhausted, an immediate retry would fail too.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+const MAX_BODY_BYTES: usize = 56 << 10;
 /// The server certificate is reissued if the clock is this far from its issue time, because the clock may have been
 /// corrected since.
 const MAX_CLOCK_CHANGE: time::Duration = time::Duration::minutes(10);
@@ -52,7 +51,7 @@ pub fn open(spec: &NodeSpec, root: &Path) -> io::Result<()> {
     };
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))?;
     let below = |path: &str| root.join(path.trim_start_matches('/'));
-    let room = PeerServer {
+    let server = PeerServer {
         authority,
         clients: clients.clone(),
         name: spec.name.clone(),
@@ -62,12 +61,8 @@ pub fn open(spec: &NodeSpec, root: &Path) -> io::Result<()> {
         votes: Mutex::new(below(VOTES)),
         may_form: peers.into_iter().chain([spec.address()]).collect(),
         tls: Mutex::default(),
-        guests: Mutex::default(),
     };
-    room.tls(OffsetDateTime::now_utc()).map_err(io::Error::other)?;
-    let room = Arc::new(room);
-    std::thread::Builder::new().name("waiting-room".into()).spawn(move || room.serve(listener.incoming()))?;
-    Ok(())
+    Arc::new(server).start(listener)
 }
 
 /// The state that all connections share.
@@ -88,65 +83,27 @@ struct PeerServer {
     may_form: BTreeSet<Ipv4Addr>,
     /// The issue time of the server certificate, and the cached TLS configuration that contains it.
     tls: Mutex<Option<(OffsetDateTime, Arc<ServerConfig>)>>,
-    /// The open connections, oldest first.
-    guests: Mutex<Vec<Connection>>,
-}
-
-struct Connection {
-    stream: Arc<TcpStream>,
-    is_peer: bool,
 }
 
 impl PeerServer {
-    fn serve(self: &Arc<Self>, connections: impl Iterator<Item = io::Result<TcpStream>>) {
-        for connection in connections {
-            match connection {
-                Ok(stream) => self.admit(stream),
-                Err(_) => std::thread::sleep(ACCEPT_RETRY_DELAY),
-            }
-        }
-    }
-
-    /// Handles one connection in a dedicated thread.
-    fn admit(self: &Arc<Self>, stream: TcpStream) {
-        let end = Instant::now() + TIMEOUT;
-        let is_peer = stream.peer_addr().is_ok_and(|address| match address.ip() {
-            IpAddr::V4(ip) => self.may_form.contains(&ip),
-            IpAddr::V6(_) => false,
-        });
-        let stream = Arc::new(stream);
-        {
-            let mut guests = self.guests();
-            if guests.len() >= MAX_CONNECTIONS {
-                // Close non-peer connections first, so that a flood of them cannot abort a peer's request.
-                let oldest = guests.iter().position(|guest| !guest.is_peer).unwrap_or(0);
-                let _ = guests.remove(oldest).stream.shutdown(Shutdown::Both);
-            }
-            guests.push(Connection { stream: Arc::clone(&stream), is_peer });
-        }
-        let (room, guest) = (Arc::clone(self), Arc::clone(&stream));
-        let thread = std::thread::Builder::new().name("waiting-room".into()).spawn(move || {
-            // A bad request gets no response, and the connection is closed.
-            let _ = room.answer(&guest, end);
-            room.dismiss(&guest);
-        });
-        if thread.is_err() {
-            self.dismiss(&stream);
-        }
-    }
-
-    fn dismiss(&self, stream: &Arc<TcpStream>) {
-        let _ = stream.shutdown(Shutdown::Both);
-        self.guests().retain(|guest| !Arc::ptr_eq(&guest.stream, stream));
-    }
-
-    fn guests(&self) -> MutexGuard<'_, Vec<Connection>> {
-        self.guests.lock().unwrap_or_else(PoisonError::into_inner)
+    fn start(self: Arc<Self>, listener: TcpListener) -> io::Result<()> {
+        // Issue the first certificate now, so that the caller can report a failure.
+        self.tls(OffsetDateTime::now_utc()).map_err(io::Error::other)?;
+        let issuer = Arc::clone(&self);
+        let options = Options {
+            name: "peer-server",
+            timeout: TIMEOUT,
+            max_body_bytes: MAX_BODY_BYTES,
+            max_connections: MAX_CONNECTIONS,
+            peers: self.may_form.iter().copied().map(IpAddr::V4).collect(),
+            tls: Some(Box::new(move || issuer.tls(OffsetDateTime::now_utc()))),
+        };
+        server::start(listener, options, move |request| self.handle(&request))
     }
 
     /// Returns a TLS configuration whose certificate is valid at `now`. The server starts before the node's clock is
     /// set, so the certificate may need to be reissued.
-    fn tls(&self, now: OffsetDateTime) -> Result<Arc<ServerConfig>, String> {
+    fn tls(&self, now: OffsetDateTime) -> Result<Arc<ServerConfig>, TlsError> {
         let mut tls = self.tls.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((issued, config)) = &*tls
             && (now - *issued).abs() < MAX_CLOCK_CHANGE
@@ -162,14 +119,12 @@ impl PeerServer {
         Ok(config)
     }
 
-    fn answer(&self, stream: &TcpStream, end: Instant) -> io::Result<()> {
-        let config = self.tls(OffsetDateTime::now_utc()).map_err(io::Error::other)?;
-        let connection = ServerConnection::new(config).map_err(io::Error::other)?;
-        let mut stream = StreamOwned::new(connection, Until { stream, end });
-        let question = read_body(&mut stream)?;
-        reply(&mut stream, &self.vote(&serde_json::from_slice(&question)?)?)?;
-        stream.conn.send_close_notify();
-        stream.flush()
+    /// Peers treat any error status as [`formation::Heard::Mute`], which counts neither as a vote nor as a fresh disk.
+    fn handle(&self, request: &Request) -> io::Result<Response> {
+        match serde_json::from_slice(&request.body) {
+            Ok(question) => self.vote(&question).map(Response::ok),
+            Err(_) => Ok(Response::empty(StatusCode::BAD_REQUEST)),
+        }
     }
 
     /// Whether the seed or the disk shows that a cluster exists. If the disk cannot be read, the request fails, so that
@@ -200,10 +155,11 @@ impl PeerServer {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read;
-    use std::net::SocketAddr;
+    use std::io::{Read, Write};
+    use std::net::{SocketAddr, TcpStream};
     use std::sync::LazyLock;
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+    use std::time::Instant;
 
     use super::*;
     use host::Host;
@@ -219,29 +175,27 @@ mod tests {
         client_certificate(&Linux::default(), &AUTHORITY, "cp1", None).expect("a certificate")
     });
 
-    fn room(traces: Vec<PathBuf>) -> (Arc<PeerServer>, SocketAddr) {
-        static ROOMS: AtomicUsize = AtomicUsize::new(0);
-        let folder = format!("kindling-room-{}-{}", std::process::id(), ROOMS.fetch_add(1, Relaxed));
-        let room = Arc::new(PeerServer {
+    fn start_server(traces: Vec<PathBuf>) -> (Arc<PeerServer>, SocketAddr) {
+        static SERVERS: AtomicUsize = AtomicUsize::new(0);
+        let directory =
+            format!("kindling-peer-server-{}-{}", std::process::id(), SERVERS.fetch_add(1, Relaxed));
+        let server = Arc::new(PeerServer {
             authority: AUTHORITY.clone(),
             clients: AUTHORITY.certificate.clone(),
             name: "cp2".parse().expect("a name"),
             address: Ipv4Addr::LOCALHOST,
             traces,
             joins: false,
-            votes: Mutex::new(std::env::temp_dir().join(folder).join("votes.json")),
+            votes: Mutex::new(std::env::temp_dir().join(directory).join("votes.json")),
             may_form: BTreeSet::new(),
             tls: Mutex::default(),
-            guests: Mutex::default(),
         });
-        // Like the agent, create both certificates before serving.
-        room.tls(OffsetDateTime::now_utc()).expect("settings");
+        // Like the agent, create the client certificate before serving.
         LazyLock::force(&PEER);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let address = listener.local_addr().expect("an address");
-        let server = Arc::clone(&room);
-        std::thread::spawn(move || server.serve(listener.incoming()));
-        (room, address)
+        Arc::clone(&server).start(listener).expect("the server starts");
+        (server, address)
     }
 
     /// Queries the server as a peer does, with retries if no response arrives in time.
@@ -249,7 +203,7 @@ mod tests {
         (0..3).find_map(|_| match ask(&Linux::default(), &AUTHORITY.certificate, &PEER, address, question) {
             Ok(Heard::Answer(answer)) => Some(*answer),
             Ok(Heard::Mute) => None,
-            other => panic!("the room is open: {other:?}"),
+            other => panic!("expected a response or an open port: {other:?}"),
         })
     }
 
@@ -267,8 +221,8 @@ mod tests {
     }
 
     #[test]
-    fn idle_and_dripping_clients_keep_nobody_from_an_answer() {
-        let (_, address) = room(Vec::new());
+    fn idle_and_slow_clients_do_not_block_peers() {
+        let (_, address) = start_server(Vec::new());
         let start = Instant::now();
         let silent: Vec<TcpStream> = (0..60).map(|_| idle(address)).collect();
         let mut dripping = idle(address);
@@ -293,24 +247,28 @@ mod tests {
 
     #[test]
     fn connection_over_the_limit_closes_the_oldest() {
-        let (room, address) = room(Vec::new());
+        let (_, address) = start_server(Vec::new());
         let silent: Vec<TcpStream> = (0..3 * MAX_CONNECTIONS).map(|_| idle(address)).collect();
         assert!(answer(address, &Question::State).is_some());
         assert!(ended(&silent[0]) < TIMEOUT / 2, "the oldest was not ended at once");
-        assert!(room.guests().len() <= MAX_CONNECTIONS);
+        let open = silent.iter().filter(|stream| {
+            stream.set_nonblocking(true).expect("a non-blocking socket");
+            stream.peek(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        });
+        assert!(open.count() <= MAX_CONNECTIONS);
     }
 
     #[test]
     fn non_tls_connection_is_closed_immediately() {
-        let (_, address) = room(Vec::new());
-        let mut stranger = idle(address);
-        stranger.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("it is sent");
-        assert!(ended(&stranger) < TIMEOUT, "it was kept until the deadline");
+        let (_, address) = start_server(Vec::new());
+        let mut client = idle(address);
+        client.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("it is sent");
+        assert!(ended(&client) < TIMEOUT, "it was kept until the deadline");
     }
 
     #[test]
-    fn who_has_no_certificate_of_a_peer_gets_no_answer() {
-        let (room, address) = room(Vec::new());
+    fn client_without_a_peer_certificate_is_rejected() {
+        let (server, address) = start_server(Vec::new());
         let other = pki::authority("kubernetes", OffsetDateTime::now_utc()).expect("a CA");
         let foreign = client_certificate(&Linux::default(), &other, "cp1", None).expect("a certificate");
         for credentials in [Credentials::Anonymous, foreign] {
@@ -318,52 +276,44 @@ mod tests {
                 ask(&Linux::default(), &AUTHORITY.certificate, &credentials, address, &Question::State);
             assert_eq!(heard.expect("its server is the right one"), Heard::Mute);
         }
-        assert!(!room.votes.lock().expect("nobody panics with it").exists());
+        assert!(!server.votes.lock().expect("nobody panics with it").exists());
     }
 
     #[test]
     fn promise_is_persisted_to_disk() {
-        let (room, address) = room(Vec::new());
+        let (server, address) = start_server(Vec::new());
         let ballot = Ballot { round: 1, by: Ipv4Addr::LOCALHOST };
         let promised = answer(address, &Question::Promise(ballot)).expect("an answer");
         assert!(!promised.has_cluster && promised.voter.promised == Some(ballot), "{promised:?}");
-        let file = room.votes.lock().expect("nobody panics with it").clone();
+        let file = server.votes.lock().expect("nobody panics with it").clone();
         let kept: Voter = serde_json::from_slice(&std::fs::read(&file).expect("the votes")).expect("JSON");
         assert_eq!(kept, promised.voter);
         // A corrupt vote file must not be treated as "no votes".
         std::fs::write(&file, "{").expect("it is written");
         assert_eq!(answer(address, &Question::State), None);
-        std::fs::remove_dir_all(file.parent().expect("a folder")).expect("it is removed");
+        std::fs::remove_dir_all(file.parent().expect("a directory")).expect("it is removed");
     }
 
     #[test]
     fn disk_with_cluster_files_reports_a_cluster() {
-        let (_, address) = room(vec!["/nowhere".into(), "/".into()]);
+        let (_, address) = start_server(vec!["/nowhere".into(), "/".into()]);
         assert!(answer(address, &Question::State).expect("an answer").has_cluster);
     }
 
     #[test]
     fn unreadable_disk_is_not_reported_as_fresh() {
         // An overlong file name causes an error for every user, including root.
-        let (_, address) = room(vec![Path::new("/").join("x".repeat(300))]);
+        let (_, address) = start_server(vec![Path::new("/").join("x".repeat(300))]);
         assert_eq!(answer(address, &Question::State), None);
-        assert!(Linux::default().accepts(address, TIMEOUT), "the room is open still");
-    }
-
-    #[test]
-    fn persistent_accept_error_does_not_busy_loop() {
-        let (room, _) = room(Vec::new());
-        let start = Instant::now();
-        room.serve((0..3).map(|_| Err(io::Error::from_raw_os_error(nix::libc::EMFILE))));
-        assert!(start.elapsed() >= ACCEPT_RETRY_DELAY * 3);
+        assert!(Linux::default().accepts(address, TIMEOUT), "the server stopped listening");
     }
 
     #[test]
     fn certificate_is_reissued_after_a_clock_change() {
-        let (room, _) = room(Vec::new());
+        let (server, _) = start_server(Vec::new());
         let now = OffsetDateTime::now_utc();
-        let first = room.tls(now).expect("settings");
-        assert!(Arc::ptr_eq(&first, &room.tls(now + time::Duration::minutes(1)).expect("settings")));
-        assert!(!Arc::ptr_eq(&first, &room.tls(now - time::Duration::hours(2)).expect("settings")));
+        let first = server.tls(now).expect("settings");
+        assert!(Arc::ptr_eq(&first, &server.tls(now + time::Duration::minutes(1)).expect("settings")));
+        assert!(!Arc::ptr_eq(&first, &server.tls(now - time::Duration::hours(2)).expect("settings")));
     }
 }

@@ -7,7 +7,6 @@ pub mod console;
 pub mod disk_space;
 pub mod facts;
 pub mod files;
-pub mod http;
 pub mod identity;
 pub mod image;
 pub mod images;

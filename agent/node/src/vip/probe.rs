@@ -153,7 +153,7 @@ mod tests {
     use time::OffsetDateTime;
 
     use super::*;
-    use crate::system::http::server_config;
+    use host::server::tls::server_config;
     use model::pki::{Leaf, authority};
 
     /// Runs the checks back to back, because the end of one check determines when the next one starts.

@@ -2,102 +2,173 @@
 //!
 //! TLS is not needed, because the nodes verify each file's digest and the image contains no secrets.
 
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::io;
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+use std::path::Path;
 use std::time::Duration;
 
 use host::error::StepError;
+use host::server::{self, Method, Options, Request, Response, StatusCode};
 
-const MAX_REQUEST_BYTES: u64 = 8 << 10;
+/// The time limit for receiving a request, and the idle timeout of a download.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// A download uses two file descriptors, and a process is commonly limited to 1024. A node that is refused retries.
+const MAX_CONNECTIONS: usize = 256;
 
-/// Serves `files` from `folder` until this process exits, and returns the base URL.
+/// Serves `files` from `directory` until this process exits, and returns the base URL.
 ///
-/// The server listens on the local address that routes to `node`.
-pub fn serve(folder: &Path, mut files: Vec<String>, node: IpAddr) -> Result<String, StepError> {
+/// | `listen` | the server listens on | the URL contains |
+/// |---|---|---|
+/// | `None` | the local address that routes to `node`, and a random port | that address |
+/// | an unspecified IP address, such as `0.0.0.0` | all addresses | the local address that routes to `node` |
+/// | any other IP address | that address | that address |
+pub fn serve(
+    directory: &Path,
+    mut files: Vec<String>,
+    node: IpAddr,
+    listen: Option<SocketAddr>,
+) -> Result<String, StepError> {
     let failed = |error: io::Error| {
         StepError::transient(
-            format!("cannot serve {}: {error}", folder.display()),
+            format!("cannot serve {}: {error}", directory.display()),
             "publish the directory on a web server, and pass its URL",
         )
     };
-    // Connecting a UDP socket sends no packet. It only makes the kernel choose the source address.
-    let socket = UdpSocket::bind("0.0.0.0:0").map_err(failed)?;
-    socket.connect((node, 9)).map_err(failed)?;
-    let address = socket.local_addr().map_err(failed)?.ip();
-    if address.is_loopback() {
+    let (address, url_ip) = select_addresses(listen, || source_address(node).map_err(failed))?;
+    let listener = TcpListener::bind(address).map_err(|error| match listen {
+        Some(_) => listen_error(address, &error),
+        None => failed(error),
+    })?;
+    let url = format!("http://{}", SocketAddr::new(url_ip, listener.local_addr().map_err(failed)?.port()));
+    let options = Options {
+        name: "image-server",
+        timeout: TIMEOUT,
+        max_body_bytes: 0,
+        max_connections: MAX_CONNECTIONS,
+        peers: BTreeSet::new(),
+        tls: None,
+    };
+    files.push("SHA256SUMS".to_owned());
+    let root = directory.to_owned();
+    server::start(listener, options, move |request| handle(&request, &root, &files)).map_err(failed)?;
+    Ok(url)
+}
+
+/// Returns the address to listen on, and the IP address for the URL.
+fn select_addresses(
+    listen: Option<SocketAddr>,
+    source_address: impl FnOnce() -> Result<IpAddr, StepError>,
+) -> Result<(SocketAddr, IpAddr), StepError> {
+    if let Some(address) = listen.filter(|address| !address.ip().is_unspecified()) {
+        return Ok((address, address.ip()));
+    }
+    let ip = source_address()?;
+    if ip.is_loopback() {
         return Err(StepError::permanent(
             "the nodes cannot download the image from this workstation, which connects to the cluster through a forwarded port",
             "publish the directory on a web server that the nodes can reach, and pass its URL",
         ));
     }
-    let listener = TcpListener::bind(SocketAddr::new(address, 0)).map_err(failed)?;
-    let url = format!("http://{}", listener.local_addr().map_err(failed)?);
-    files.push("SHA256SUMS".to_owned());
-    let shared: Arc<(PathBuf, Vec<String>)> = Arc::new((folder.to_owned(), files));
-    std::thread::spawn(move || {
-        for connection in listener.incoming().flatten() {
-            let shared = Arc::clone(&shared);
-            std::thread::spawn(move || {
-                // Ignore errors: a node retries an interrupted download.
-                let _ = answer(&connection, &shared.0, &shared.1);
-            });
-        }
-    });
-    Ok(url)
+    Ok((listen.unwrap_or(SocketAddr::new(ip, 0)), ip))
 }
 
-/// Handles one `GET /NAME HTTP/1.1` request. The connection is not reused.
-fn answer(mut connection: &TcpStream, folder: &Path, files: &[String]) -> io::Result<()> {
-    connection.set_read_timeout(Some(TIMEOUT))?;
-    connection.set_write_timeout(Some(TIMEOUT))?;
-    let mut lines = BufReader::new(connection.take(MAX_REQUEST_BYTES)).lines();
-    let first = lines.next().transpose()?.unwrap_or_default();
-    while lines.next().transpose()?.is_some_and(|line| !line.is_empty()) {}
-    let name = first.strip_prefix("GET /").and_then(|rest| rest.split(' ').next()).unwrap_or_default();
-    // Serve only listed names, to prevent path traversal.
-    let Some(name) = files.iter().find(|file| *file == name) else {
-        return connection
-            .write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+/// Returns the local address that routes to `node`.
+fn source_address(node: IpAddr) -> io::Result<IpAddr> {
+    // Connecting a UDP socket sends no packet. It only makes the kernel choose the source address.
+    let socket = UdpSocket::bind("0.0.0.0:0")?;
+    socket.connect((node, 9))?;
+    Ok(socket.local_addr()?.ip())
+}
+
+fn listen_error(address: SocketAddr, error: &io::Error) -> StepError {
+    let remedy = match error.kind() {
+        io::ErrorKind::AddrInUse => {
+            format!("stop the process that uses port {}, or pass another port to --listen", address.port())
+        }
+        io::ErrorKind::PermissionDenied => "pass a port above 1023 to --listen".to_owned(),
+        _ => "pass an IP address of this workstation, or 0.0.0.0, to --listen".to_owned(),
     };
-    let mut file = File::open(folder.join(name))?;
-    let length = file.metadata()?.len();
-    write!(connection, "HTTP/1.1 200 OK\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n")?;
-    io::copy(&mut file, &mut connection).map(|_| ())
+    StepError::permanent(format!("cannot listen on {address} to serve the image: {error}"), remedy)
+}
+
+/// Handles `GET /NAME`. Nodes do not resume downloads, so range requests are not supported.
+fn handle(request: &Request, directory: &Path, files: &[String]) -> io::Result<Response> {
+    // Serve only listed names, to prevent path traversal.
+    match files.iter().find(|name| request.path.strip_prefix('/') == Some(name)) {
+        Some(name) if request.method == Method::GET => File::open(directory.join(name)).map(Response::file),
+        _ => Ok(Response::empty(StatusCode::NOT_FOUND)),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use super::*;
     use host::download::{download, sha256};
 
+    const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
     #[test]
     fn only_listed_files_are_served() {
-        let folder = std::env::temp_dir().join(format!("kindling-serve-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).expect("a folder");
+        let directory = std::env::temp_dir().join(format!("kindling-serve-{}", std::process::id()));
+        std::fs::create_dir_all(&directory).expect("a directory");
         let content = "x".repeat(3 << 20);
-        std::fs::write(folder.join("a.raw"), &content).expect("write");
-        std::fs::write(folder.join("other"), "secret").expect("write");
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let url = format!("http://{}", listener.local_addr().expect("an address"));
-        let of = folder.clone();
-        std::thread::spawn(move || {
-            for connection in listener.incoming().flatten() {
-                let _ = answer(&connection, &of, &["a.raw".to_owned()]);
-            }
-        });
-        let to = folder.join("fetched/a.raw");
+        std::fs::write(directory.join("a.raw"), &content).expect("write");
+        std::fs::write(directory.join("other"), "secret").expect("write");
+        let files = vec!["a.raw".to_owned(), "missing".to_owned()];
+        let url =
+            serve(&directory, files, LOCALHOST, Some((LOCALHOST, 0).into())).expect("the server starts");
+        let to = directory.join("fetched/a.raw");
         download(&format!("{url}/a.raw"), &sha256(content.as_bytes()), &to, u64::MAX).expect("it is served");
         assert_eq!(std::fs::read_to_string(&to).expect("the file"), content);
+        let to = directory.join("b");
+        for path in ["other", "a.raw%2f..%2fother", "/a.raw", ""] {
+            let error = download(&format!("{url}/{path}"), "", &to, u64::MAX).expect_err("it is not listed");
+            assert!(error.cause.contains("404"), "{error}");
+        }
+        let error = download(&format!("{url}/a.raw"), "0", &to, u64::MAX).expect_err("another digest");
+        assert!(!error.retry && !to.exists(), "{error}");
         let error =
-            download(&format!("{url}/other"), "", &folder.join("b"), u64::MAX).expect_err("it is in no list");
-        assert!(error.cause.contains("404"), "{error}");
+            download(&format!("{url}/missing"), &sha256(b""), &to, u64::MAX).expect_err("no such file");
+        assert!(error.retry && error.cause.contains("500") && !to.exists(), "{error}");
+        std::fs::remove_dir_all(directory).expect("remove");
+    }
+
+    #[test]
+    fn listen_selects_the_address_and_the_url() {
+        let routed = IpAddr::from([192, 0, 2, 1]);
+        for (listen, address, url_ip) in [
+            (None, "192.0.2.1:0", "192.0.2.1"),
+            (Some("0.0.0.0:8080"), "0.0.0.0:8080", "192.0.2.1"),
+            (Some("192.0.2.7:8080"), "192.0.2.7:8080", "192.0.2.7"),
+        ] {
+            let listen = listen.map(|text| text.parse().expect("an address"));
+            let selected = select_addresses(listen, || Ok(routed)).expect("addresses");
+            assert_eq!(
+                selected,
+                (address.parse().expect("an address"), url_ip.parse().expect("an IP address"))
+            );
+        }
+    }
+
+    #[test]
+    fn loopback_route_is_refused_without_an_explicit_ip_address() {
+        for listen in [None, Some((Ipv4Addr::UNSPECIFIED, 0).into())] {
+            let error = select_addresses(listen, || Ok(LOCALHOST)).expect_err("nodes cannot reach loopback");
+            assert!(error.cause.contains("forwarded port"), "{error}");
+        }
+    }
+
+    #[test]
+    fn port_in_use_is_reported() {
+        let listener = TcpListener::bind((LOCALHOST, 0)).expect("a port");
+        let address = listener.local_addr().expect("an address");
         let error =
-            download(&format!("{url}/a.raw"), "0", &folder.join("b"), u64::MAX).expect_err("another digest");
-        assert!(!error.retry && !folder.join("b").exists(), "{error}");
-        std::fs::remove_dir_all(folder).expect("remove");
+            serve(Path::new("."), Vec::new(), LOCALHOST, Some(address)).expect_err("the port is in use");
+        assert!(error.cause.contains(&address.to_string()) && error.cause.contains("in use"), "{error}");
+        assert!(!error.retry && error.remedy.contains("another port"), "{}", error.remedy);
     }
 }

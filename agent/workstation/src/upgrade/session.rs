@@ -40,7 +40,7 @@ impl Session<'_> {
         let node = node.ok_or_else(|| {
             StepError::permanent("no Node has an internal IPv4 address", "check `kubectl get nodes -o wide`")
         })?;
-        let url = serve::serve(path, files.clone(), node.into())?;
+        let url = serve::serve(path, files.clone(), node.into(), None)?;
         self.say(&format!(
             "serving the image at {url}: keep this command running until all nodes have downloaded it"
         ));

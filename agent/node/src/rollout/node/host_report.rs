@@ -2,17 +2,18 @@
 //!
 //! These hosts have no Node object and no API credentials, so the coordinator polls them on a dedicated port.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::system::http::{Until, read_body, reply};
 use crate::system::image::running;
 use crate::system::status_record::earlier;
 use crate::system::vip_state;
 use host::error::StepError;
 use host::linux::Linux;
+use host::server::{self, Options, Response};
 use host::{Host, readable_text};
 use model::paths::UPGRADE_REPORT;
 use model::ports::UPGRADE;
@@ -22,6 +23,7 @@ use model::upgrade::{Assignment, NodeStatus, Report};
 
 /// The time limit for handling one connection.
 const TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_CONNECTIONS: usize = 64;
 
 /// Builds this host's status from local state and the given assignment.
 pub fn here(host: &dyn Host, spec: &NodeSpec, assignment: Option<Assignment>) -> NodeStatus {
@@ -49,21 +51,17 @@ pub fn say(host: &dyn Host, report: &Report) -> Result<(), StepError> {
 /// Serves this host's status, without authentication, from a background thread until the process exits.
 pub fn serve(spec: &NodeSpec) -> io::Result<()> {
     let listener = TcpListener::bind((spec.address(), UPGRADE))?;
+    let options = Options {
+        name: "upgrade-status",
+        timeout: TIMEOUT,
+        max_body_bytes: 0,
+        max_connections: MAX_CONNECTIONS,
+        // Any control plane node may be the coordinator, and an external etcd node does not have their addresses.
+        peers: BTreeSet::new(),
+        tls: None,
+    };
     let spec = spec.clone();
-    std::thread::Builder::new().name("upgrade".into()).spawn(move || {
-        for stream in listener.incoming() {
-            match stream {
-                // A malformed request gets no response.
-                Ok(stream) => drop(answer(&stream, &spec)),
-                Err(_) => std::thread::sleep(Duration::from_millis(100)),
-            }
-        }
-    })?;
-    Ok(())
-}
-
-fn answer(stream: &TcpStream, spec: &NodeSpec) -> io::Result<()> {
-    let mut stream = Until { stream, end: Instant::now() + TIMEOUT };
-    read_body(&mut stream)?;
-    reply(&mut stream, &serde_json::to_string(&here(&Linux::default(), spec, None))?)
+    server::start(listener, options, move |_| {
+        Ok(Response::ok(serde_json::to_vec(&here(&Linux::default(), &spec, None))?))
+    })
 }
