@@ -11,6 +11,7 @@ use serde_json::Value;
 use time::format_description::well_known::Rfc2822;
 use time::{Date, OffsetDateTime};
 
+use crate::api::paths::VERSION;
 use model::pki::end_of;
 use model::text::hidden::shown;
 
@@ -98,6 +99,20 @@ impl KubeError {
         }
     }
 
+    pub fn is_not_found(&self) -> bool {
+        self.status() == Some(404)
+    }
+
+    /// Whether the object already exists, or a precondition such as its `resourceVersion` or UID does not match.
+    pub fn is_conflict(&self) -> bool {
+        self.status() == Some(409)
+    }
+
+    /// Whether the server rejected the credentials (HTTP 401) or denied access (HTTP 403).
+    pub fn is_denied(&self) -> bool {
+        matches!(self.status(), Some(401 | 403))
+    }
+
     /// The remedy for a certificate or clock error; `None` if the remedy depends on the request.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -177,11 +192,10 @@ impl Kube {
 
     /// The server's clock, to the second, as each of its answers has it (RFC 9110, section 6.6.1).
     pub fn clock(&self) -> Result<OffsetDateTime, KubeError> {
-        const PATH: &str = "/version";
-        let answer = self.client.get(self.url(PATH)).send().map_err(|error| self.classify(&error))?;
+        let answer = self.client.get(self.url(VERSION)).send().map_err(|error| self.classify(&error))?;
         let date = answer.headers().get(DATE).and_then(|date| date.to_str().ok());
         date.and_then(|text| OffsetDateTime::parse(text, &Rfc2822).ok()).ok_or_else(|| KubeError::Answer {
-            path: PATH.to_owned(),
+            path: VERSION.to_owned(),
             reason: "no valid Date header".to_owned(),
         })
     }

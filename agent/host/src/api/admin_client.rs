@@ -5,10 +5,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use serde_json::Value;
-
 use crate::api::endpoint::endpoint_servers;
-use crate::api::objects::Object;
 use crate::error::StepError;
 use crate::kube::{Credentials, KubeError, Method, Request, Server};
 use crate::{Host, date};
@@ -17,7 +14,7 @@ use model::ports::API_SERVER;
 use model::role::{ControlPlaneRole, NodeSpec};
 
 /// The life of an issued certificate: longer than the longest deadline, a day.
-const LIFE: time::Duration = time::Duration::days(2);
+const CERTIFICATE_VALIDITY: time::Duration = time::Duration::days(2);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client certificate and its key as [`Credentials`], signed by `ca`.
@@ -27,7 +24,7 @@ pub fn client_certificate(
     common_name: &str,
     organization: Option<&str>,
 ) -> Result<Credentials, StepError> {
-    let leaf = Leaf { common_name, organization, names: &[], server: false, life: LIFE };
+    let leaf = Leaf { common_name, organization, names: &[], server: false, life: CERTIFICATE_VALIDITY };
     let pair = pki::issue(ca, &leaf, date(host)).map_err(|error| {
         StepError::permanent(
             error.to_string(),
@@ -96,41 +93,29 @@ impl<'a> AdminClient<'a> {
         self.host
     }
 
-    /// The body of the answer to a GET.
+    /// Sends a GET request and returns the response body.
     pub fn get(&self, path: &str) -> Result<String, KubeError> {
-        self.ask(&Request::get(path))
+        self.send(&Request::get(path))
     }
 
-    /// Creates an object, unless it exists.
-    pub fn create(&self, path: &str, object: &impl Object) -> Result<(), KubeError> {
-        match self.send(Method::Post, path, Some(&object.body())) {
-            Err(error) if error.status() != Some(409) => Err(error),
-            _ => Ok(()),
-        }
-    }
-
-    pub fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<(), KubeError> {
-        self.ask(&Request { method, path, body }).map(|_| ())
-    }
-
-    /// The answer of the first server that gives one; a refusal is an answer.
-    fn ask(&self, request: &Request<'_>) -> Result<String, KubeError> {
-        let mut silence = KubeError::Client("the cluster endpoint does not resolve to any address".into());
+    /// Returns the response of the first server that responds. A client error (HTTP 4xx) counts as a response.
+    pub(super) fn send(&self, request: &Request<'_>) -> Result<String, KubeError> {
+        let mut last_error = KubeError::Client("the cluster endpoint does not resolve to any address".into());
         let (before, from_last) = self.servers.split_at(self.last.get());
-        for (place, server) in (self.last.get()..).zip(from_last).chain((0..).zip(before)) {
+        for (index, server) in (self.last.get()..).zip(from_last).chain((0..).zip(before)) {
             // For each server anew: one that is silent takes a third of the lease's life.
             if let Some(fence) = self.fence.filter(|_| request.method != Method::Get) {
                 fence().map_err(|lost| KubeError::Client(lost.cause))?;
             }
             match self.host.request(server, &self.credentials, request, TIMEOUT) {
                 // This server is not ready, or lacks its etcd: another one may answer.
-                Err(error) if error.status().is_none_or(|s| s >= 500) => silence = error,
+                Err(error) if error.status().is_none_or(|s| s >= 500) => last_error = error,
                 answer => {
-                    self.last.set(place);
+                    self.last.set(index);
                     return answer;
                 }
             }
         }
-        Err(silence)
+        Err(last_error)
     }
 }

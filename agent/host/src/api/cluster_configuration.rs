@@ -6,13 +6,25 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::objects::ConfigMap;
+use super::read::Reader;
+use crate::kube::KubeError;
 use model::render::ETCD_QUOTA;
 use model::role::components::Component;
 use model::role::types::KubernetesVersion;
 use model::text::yaml;
 
 /// The path of the ConfigMap with the ClusterConfiguration.
-pub const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
+pub const PATH: &str = super::paths::KUBEADM_CONFIG;
+
+/// Reads the `kubeadm-config` ConfigMap.
+pub fn read(api: &impl Reader) -> Result<ConfigMap, KubeError> {
+    api.read(PATH)
+}
+
+/// Like [`read`], but returns `None` if the ConfigMap does not exist.
+pub fn find(api: &impl Reader) -> Result<Option<ConfigMap>, KubeError> {
+    api.find(PATH)
+}
 
 /// The fields of the ClusterConfiguration that Kindling reads
 /// (kubernetes/cmd/kubeadm/app/apis/kubeadm/v1beta4/types.go).

@@ -11,15 +11,20 @@ use std::net::Ipv4Addr;
 
 use crate::api::admin_client::AdminClient;
 use crate::api::objects::ConfigMap;
+use crate::api::paths::KUBE_PUBLIC;
 use crate::api::public;
 use crate::api::read::Reader;
 use crate::kube::KubeError;
 use model::role::types::DnsName;
 
 const NAME: &str = "kindling-endpoints";
-pub const PATH: &str = "/api/v1/namespaces/kube-public/configmaps/kindling-endpoints";
 /// The entry with the name of the one that leaves: no machine is called that, as names have no underscore.
 const LEAVING: &str = "_leaving";
+
+/// Reads the ConfigMap; `None` if no control plane node has created it yet.
+pub fn find(api: &impl Reader) -> Result<Option<ConfigMap>, KubeError> {
+    api.find_config_map(KUBE_PUBLIC, NAME)
+}
 
 /// Reads the list in the ConfigMap, and leaves out each entry that is not a name with an address.
 pub fn read(config_map: &ConfigMap) -> BTreeMap<DnsName, Ipv4Addr> {
@@ -32,13 +37,13 @@ pub fn leaving(config_map: &ConfigMap) -> Option<DnsName> {
     config_map.data.get(LEAVING)?.parse().ok()
 }
 
-pub fn list(api: &AdminClient<'_>) -> Result<BTreeMap<DnsName, Ipv4Addr>, KubeError> {
-    Ok(api.find(PATH)?.as_ref().map(read).unwrap_or_default())
+pub fn list(api: &impl Reader) -> Result<BTreeMap<DnsName, Ipv4Addr>, KubeError> {
+    Ok(find(api)?.as_ref().map(read).unwrap_or_default())
 }
 
 /// Marks the one that leaves, and no other; returns whether the mark is new.
 pub fn set_leaving(api: &AdminClient<'_>, name: Option<&str>) -> Result<bool, KubeError> {
-    let there = api.find::<ConfigMap>(PATH)?.and_then(|mut map| map.data.remove(LEAVING));
+    let there = find(api)?.and_then(|mut map| map.data.remove(LEAVING));
     if there.as_deref() == name {
         return Ok(false);
     }

@@ -240,7 +240,7 @@ impl<'a> Etcd<'a> {
     pub fn forget(&self, at: Ipv4Addr, id: u64) -> Result<(), KubeError> {
         match self.post(at, "/v3/cluster/member/remove", &json!({ "ID": id.to_string() }), CHANGE) {
             // Another machine removed the member, or a request whose answer was lost.
-            Err(error) if error.status() != Some(404) => Err(error),
+            Err(error) if !error.is_not_found() => Err(error),
             _ => Ok(()),
         }
     }

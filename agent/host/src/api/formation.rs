@@ -10,7 +10,9 @@ use serde_json::Value;
 
 use super::admin_client::AdminClient;
 use super::objects::{ConfigMap, Metadata};
+use super::paths::KUBE_SYSTEM;
 use super::read::{Reader, parse};
+use super::write::Writer;
 use crate::Host;
 use crate::kube::{Credentials, KubeError, Method, Request, Server};
 use model::formation::{Answer, Formation, PATH, Question, Voter};
@@ -23,7 +25,6 @@ const STATE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A new random number at each reading (random(4)).
 const RANDOM: &str = "/proc/sys/kernel/random/uuid";
 
-const FOLDER: &str = "/api/v1/namespaces/kube-system/configmaps";
 const NAME: &str = "kindling-formation";
 const MADE_BY: &str = "madeBy";
 const TOKEN: &str = "token";
@@ -39,7 +40,7 @@ pub struct Made {
 
 /// The note, where it is written already.
 pub fn made(api: &AdminClient<'_>) -> Result<Option<Made>, KubeError> {
-    let note: Option<ConfigMap> = api.find(&format!("{FOLDER}/{NAME}"))?;
+    let note = api.find_config_map(KUBE_SYSTEM, NAME)?;
     Ok(note.map(|mut note| {
         let mut take = |key| note.data.remove(key).unwrap_or_default();
         Made { by: take(MADE_BY), token: take(TOKEN) }
@@ -49,7 +50,7 @@ pub fn made(api: &AdminClient<'_>) -> Result<Option<Made>, KubeError> {
 pub fn note_made(api: &AdminClient<'_>, by: &DnsName, formation: &Formation) -> Result<(), KubeError> {
     let data = [(MADE_BY, by.to_string()), (TOKEN, formation.token.clone())];
     let data = data.map(|(key, value)| (key.to_owned(), value)).into();
-    api.create(FOLDER, &ConfigMap { metadata: Metadata::new(Some("kube-system"), NAME), data })
+    api.create_if_absent(&ConfigMap { metadata: Metadata::new(Some(KUBE_SYSTEM), NAME), data })
 }
 
 /// What is known of a machine by asking it.

@@ -5,31 +5,28 @@ use std::collections::BTreeMap;
 use super::admin_client::AdminClient;
 use super::cluster_configuration::{self, ClusterConfiguration};
 use super::objects::{ConfigMap, Metadata, Patch};
+use super::paths::KUBE_SYSTEM;
 use super::read::Reader;
-use super::upgrade::FOLDER;
-use crate::kube::{KubeError, Method};
+use super::write::Writer;
+use crate::kube::KubeError;
 use model::role::types::KubernetesVersion;
 
 const NAME: &str = "kindling-before-upgrade";
 /// In restore order. `kubeadm-config` is last because its Kubernetes version marks the restore as complete.
 const KUBEADM_CONFIG_MAPS: [&str; 2] = ["kubelet-config", "kubeadm-config"];
 
-fn path(name: &str) -> String {
-    format!("{FOLDER}/{name}")
-}
-
 /// Backs up kubeadm's ConfigMaps, replacing any earlier backup.
 pub fn keep(api: &AdminClient<'_>) -> Result<(), KubeError> {
     let mut data = BTreeMap::new();
     for name in KUBEADM_CONFIG_MAPS {
-        let map: ConfigMap = api.read(&path(name))?;
+        let map = api.config_map(KUBE_SYSTEM, name)?;
         let text = serde_json::to_string(&map.data).expect("a string map serializes to JSON");
         data.insert(name.to_owned(), Some(text));
     }
-    api.create(
-        FOLDER,
-        &ConfigMap { metadata: Metadata::new(Some("kube-system"), NAME), data: BTreeMap::new() },
-    )?;
+    api.create_if_absent(&ConfigMap {
+        metadata: Metadata::new(Some(KUBE_SYSTEM), NAME),
+        data: BTreeMap::new(),
+    })?;
     write(api, NAME, data)
 }
 
@@ -38,10 +35,10 @@ pub fn keep(api: &AdminClient<'_>) -> Result<(), KubeError> {
 /// Returns `false` if a restore is needed but there is no backup for `version`.
 pub fn restore(api: &AdminClient<'_>, version: KubernetesVersion) -> Result<bool, KubeError> {
     let is_of = |map: &ConfigMap| ClusterConfiguration::of(map).and_then(|it| it.version()) == Some(version);
-    if is_of(&api.read(cluster_configuration::PATH)?) {
+    if is_of(&cluster_configuration::read(api)?) {
         return Ok(true);
     }
-    let Some(kept) = api.find::<ConfigMap>(&path(NAME))? else { return Ok(false) };
+    let Some(kept) = api.find_config_map(KUBE_SYSTEM, NAME)? else { return Ok(false) };
     let mut copies = Vec::new();
     for name in KUBEADM_CONFIG_MAPS {
         let Some(data) = kept.data.get(name).and_then(|text| serde_json::from_str(text).ok()) else {
@@ -59,5 +56,5 @@ pub fn restore(api: &AdminClient<'_>, version: KubernetesVersion) -> Result<bool
 }
 
 fn write(api: &AdminClient<'_>, name: &str, data: BTreeMap<String, Option<String>>) -> Result<(), KubeError> {
-    api.send(Method::Patch, &path(name), Some(&Patch { data, ..Patch::default() }.body()))
+    api.patch_config_map(KUBE_SYSTEM, name, &Patch { data, ..Patch::default() })
 }

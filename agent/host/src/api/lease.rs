@@ -6,14 +6,15 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use crate::api::admin_client::AdminClient;
-use crate::api::objects::{Lease, LeaseSpec, Metadata, Object, Time};
+use crate::api::objects::{Lease, LeaseSpec, Metadata, Time};
+use crate::api::paths::KUBE_SYSTEM;
 use crate::api::read::Reader;
+use crate::api::write::Writer;
 use crate::error::StepError;
-use crate::kube::{KubeError, Method};
+use crate::kube::KubeError;
 use crate::retry::{Attempt, Reason, RetryPolicy, wait};
 use crate::{Command, CommandError, Output, date};
 
-const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 /// The lock of a control plane whose components are restarted, so that never two of them are away at once.
 pub const CONTROL_PLANE: &str = "kindling-control-plane";
 /// The lock of a machine that adds or removes an etcd member.
@@ -67,7 +68,6 @@ pub fn acquire<'a>(
     waiting: &mut dyn FnMut(&str),
 ) -> Result<Lock<'a>, StepError> {
     let host = api.host();
-    let path = path(name);
     let mut seen = Seen::default();
     let retry_policy = RetryPolicy { longest: Duration::from_secs(2), ..RetryPolicy::seconds(deadline) };
     wait(
@@ -76,7 +76,7 @@ pub fn acquire<'a>(
         waiting,
         || {
             let asked = host.clock().up;
-            match attempt(api, &path, name, holder, &mut seen) {
+            match attempt(api, name, holder, &mut seen) {
                 Ok(None) => Attempt::Ready(Lock {
                     api,
                     name: name.to_owned(),
@@ -117,14 +117,14 @@ fn work(name: &str, holder: &str) -> String {
 /// What a machine does under the lease `name` now, for one that cannot wait to [`acquire`] it. A single look has to
 /// believe the holder's clock, which may be behind by a lease's life.
 pub fn work_under(api: &AdminClient<'_>, name: &str) -> Result<Option<String>, KubeError> {
-    let lease = api.find::<Lease>(&path(name))?;
+    let lease = find(api, name)?;
     Ok(lease.and_then(|lease| Some(work(name, holder_within(api, &lease, 2 * LIFE)?))))
 }
 
 /// Whether none of the instances of this component of Kubernetes leads, by one look at its Lease and the holder's clock. Without a
 /// Lease it elects nobody, and works.
 pub fn is_leaderless(api: &AdminClient<'_>, component: &str) -> Result<bool, KubeError> {
-    Ok(api.find::<Lease>(&path(component))?.is_some_and(|lease| holder_within(api, &lease, LIFE).is_none()))
+    Ok(find(api, component)?.is_some_and(|lease| holder_within(api, &lease, LIFE).is_none()))
 }
 
 /// The holder, if it renewed the lease no longer ago than `time`.
@@ -133,8 +133,8 @@ fn holder_within<'l>(api: &AdminClient<'_>, lease: &'l Lease, time: Duration) ->
     lease.holder().filter(|_| lease.spec.renew_time.is_some_and(|renewed| renewed.is_since(oldest)))
 }
 
-fn path(name: &str) -> String {
-    format!("{LEASES}/{name}")
+fn find(api: &AdminClient<'_>, name: &str) -> Result<Option<Lease>, KubeError> {
+    api.find_object(Some(KUBE_SYSTEM), name)
 }
 
 /// The last change of the lease, by this machine's own clock: no two machines' clocks are compared.
@@ -147,16 +147,15 @@ struct Seen {
 /// Takes the Lease; returns its holder where another machine has it.
 fn attempt(
     api: &AdminClient<'_>,
-    path: &str,
     name: &str,
     holder: &str,
     seen: &mut Seen,
 ) -> Result<Option<String>, KubeError> {
     let now = api.host().now();
-    let Some(mut lease) = api.find::<Lease>(path)? else {
-        let metadata = Metadata::new(Some("kube-system"), name);
+    let Some(mut lease) = find(api, name)? else {
+        let metadata = Metadata::new(Some(KUBE_SYSTEM), name);
         let lease = Lease { metadata, spec: held(api, holder, None) };
-        return contended(api.send(Method::Post, LEASES, Some(&lease.body())));
+        return contended(api.create(&lease));
     };
     // A machine whose power was cut comes back for its own lease.
     if let Some(other) = lease.holder().filter(|other| *other != holder) {
@@ -169,14 +168,14 @@ fn attempt(
         }
     }
     lease.spec = held(api, holder, Some(&lease.spec));
-    contended(api.send(Method::Put, path, Some(&lease.body())))
+    contended(api.replace(&lease))
 }
 
 fn contended(result: Result<(), KubeError>) -> Result<Option<String>, KubeError> {
     match result {
         Ok(()) => Ok(None),
         // Another node was faster.
-        Err(error) if error.status() == Some(409) => Ok(Some("another control plane node".into())),
+        Err(error) if error.is_conflict() => Ok(Some("another control plane node".into())),
         Err(error) => Err(error),
     }
 }
@@ -294,21 +293,20 @@ impl Lock<'_> {
         loop {
             match self.change(|spec| spec.renew_time = Some(now(self.api))) {
                 // The lease was written in between: the next answer names its holder.
-                Err(Gap::Silent(error)) if error.status() == Some(409) => {}
+                Err(Gap::Silent(error)) if error.is_conflict() => {}
                 other => return other,
             }
         }
     }
 
     fn change(&self, change: impl FnOnce(&mut LeaseSpec)) -> Result<(), Gap> {
-        let path = path(&self.name);
-        let lease = self.api.find::<Lease>(&path)?;
+        let lease = find(self.api, &self.name)?;
         let holder = lease.as_ref().and_then(|lease| lease.holder()).unwrap_or_default().to_owned();
         let Some(mut lease) = lease.filter(|_| holder == self.holder) else { return Err(Gap::Lost(holder)) };
         change(&mut lease.spec);
         // Others count from when they see the change, which is later.
         let asked = self.api.host().clock().up;
-        self.api.send(Method::Put, &path, Some(&lease.body()))?;
+        self.api.replace(&lease)?;
         self.renewed.set(asked);
         Ok(())
     }

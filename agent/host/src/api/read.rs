@@ -1,33 +1,109 @@
-//! Reading objects of the API through any client.
+//! Reads API objects through any client.
 
 use std::time::Duration;
 
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::admin_client::AdminClient;
+use super::objects::{ConfigMap, Lease, List, Node, Pod, Version};
+use super::paths::{self, Resource};
 use crate::Host;
 use crate::kube::{Credentials, Kube, KubeError, Server};
 
-/// A client of the API that reads objects.
+/// An API client that reads objects. The `find` methods return `None` if the object does not exist.
 pub trait Reader {
-    /// The body of the answer to a GET.
+    /// Sends a GET request and returns the response body.
     fn text(&self, path: &str) -> Result<String, KubeError>;
 
     fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, KubeError> {
         parse(path, &self.text(path)?)
     }
 
-    /// Reads an object; `None` where there is none.
     fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, KubeError> {
         match self.read(path) {
             Ok(object) => Ok(Some(object)),
-            Err(error) if error.status() == Some(404) => Ok(None),
+            Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }
     }
+
+    /// Reads the items of the list at `path`.
+    fn items<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, KubeError> {
+        Ok(self.read::<List<T>>(path)?.items)
+    }
+
+    /// Lists the objects in `namespace`. `None` selects all namespaces, or a cluster-scoped resource.
+    fn list<K: Resource + DeserializeOwned>(&self, namespace: Option<&str>) -> Result<Vec<K>, KubeError> {
+        self.items(&paths::collection::<K>(namespace))
+    }
+
+    /// Reads one object. `namespace` is `None` for a cluster-scoped resource.
+    fn object<K: Resource + DeserializeOwned>(
+        &self,
+        namespace: Option<&str>,
+        name: &str,
+    ) -> Result<K, KubeError> {
+        self.read(&paths::object::<K>(namespace, name))
+    }
+
+    fn find_object<K: Resource + DeserializeOwned>(
+        &self,
+        namespace: Option<&str>,
+        name: &str,
+    ) -> Result<Option<K>, KubeError> {
+        self.find(&paths::object::<K>(namespace, name))
+    }
+
+    fn exists<K: Resource>(&self, namespace: Option<&str>, name: &str) -> Result<bool, KubeError> {
+        Ok(self.find::<IgnoredAny>(&paths::object::<K>(namespace, name))?.is_some())
+    }
+
+    fn nodes(&self) -> Result<Vec<Node>, KubeError> {
+        self.list(None)
+    }
+
+    fn node(&self, name: &str) -> Result<Node, KubeError> {
+        self.object(None, name)
+    }
+
+    fn find_node(&self, name: &str) -> Result<Option<Node>, KubeError> {
+        self.find_object(None, name)
+    }
+
+    fn pod(&self, namespace: &str, name: &str) -> Result<Pod, KubeError> {
+        self.object(Some(namespace), name)
+    }
+
+    /// Lists the pods on `node`, in all namespaces.
+    fn pods_on(&self, node: &str) -> Result<Vec<Pod>, KubeError> {
+        self.items(&paths::pods_on(node))
+    }
+
+    fn config_map(&self, namespace: &str, name: &str) -> Result<ConfigMap, KubeError> {
+        self.object(Some(namespace), name)
+    }
+
+    fn find_config_map(&self, namespace: &str, name: &str) -> Result<Option<ConfigMap>, KubeError> {
+        self.find_object(Some(namespace), name)
+    }
+
+    /// Reads a Node's Lease, which its kubelet renews every ten seconds.
+    fn node_lease(&self, node: &str) -> Result<Lease, KubeError> {
+        self.object(Some(paths::KUBE_NODE_LEASE), node)
+    }
+
+    /// Returns the API server's version, such as `v1.37.2`.
+    fn version(&self) -> Result<String, KubeError> {
+        Ok(self.read::<Version>(paths::VERSION)?.git_version)
+    }
+
+    /// Fails unless the API server is ready.
+    fn check_ready(&self) -> Result<(), KubeError> {
+        self.text(paths::READYZ).map(drop)
+    }
 }
 
-/// Reads the answer of the API, or of etcd, to a request for `path`.
+/// Parses the response of the API, or of etcd, to a request for `path`.
 pub fn parse<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, KubeError> {
     serde_json::from_str(text)
         .map_err(|error| KubeError::Answer { path: path.to_owned(), reason: error.to_string() })

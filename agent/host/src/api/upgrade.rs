@@ -16,17 +16,18 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::admin_client::AdminClient;
-use super::objects::{ConfigMap, Metadata, MetadataPatch, Node, Patch};
+use super::objects::{ConfigMap, Metadata, Node, Patch};
+use super::paths::{KUBE_PUBLIC, KUBE_SYSTEM};
 use super::public;
 use super::read::Reader;
-use crate::kube::{KubeError, Method};
+use super::write::Writer;
+use crate::kube::KubeError;
 use model::image::VERSION_LABEL;
 use model::role::types::{KubernetesVersion, RoleName};
 use model::upgrade::{ASSIGNMENT, Assignment, DesiredState, NodeStatus, Phase, Plan, REPORT, UpgradeSpec};
 
 pub const NAME: &str = "kindling-upgrade";
-pub const FOLDER: &str = "/api/v1/namespaces/kube-system/configmaps";
-pub const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/kindling-upgrade";
+pub const PATH: &str = super::paths::UPGRADE_STATE;
 const PLAN: &str = "plan";
 const DESIRED_STATE: &str = "wish";
 const ATTEMPT: &str = "attempt";
@@ -60,11 +61,11 @@ pub struct UpgradeState {
 ///
 /// A value that cannot be parsed is an error, because another version of Kindling may have written it.
 pub fn read(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
-    read_at(api, PATH)
+    read_in(api, KUBE_SYSTEM)
 }
 
-fn read_at(api: &impl Reader, path: &str) -> Result<Option<UpgradeState>, KubeError> {
-    let Some(ConfigMap { data, .. }) = api.find(path)? else { return Ok(None) };
+fn read_in(api: &impl Reader, namespace: &str) -> Result<Option<UpgradeState>, KubeError> {
+    let Some(ConfigMap { data, .. }) = api.find_config_map(namespace, NAME)? else { return Ok(None) };
     let plan: Plan = parse(&data, PLAN)?;
     let before = plan.from.min(plan.kubernetes);
     let kubelets = if data.contains_key(KUBELETS) { parse(&data, KUBELETS)? } else { before };
@@ -98,24 +99,29 @@ pub fn read_as_node(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError
 
 /// Reads the public copy of the upgrade state, for hosts without API credentials. `None` if access is denied.
 pub fn read_as_anybody(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
-    none_if_denied(read_at(api, &public::path(NAME)))
+    none_if_denied(read_in(api, KUBE_PUBLIC))
 }
 
 fn none_if_denied(
     upgrade_state: Result<Option<UpgradeState>, KubeError>,
 ) -> Result<Option<UpgradeState>, KubeError> {
     match upgrade_state {
-        Err(error) if matches!(error.status(), Some(401 | 403)) => Ok(None),
+        Err(error) if error.is_denied() => Ok(None),
         upgrade_state => upgrade_state,
     }
 }
 
+/// Applies a patch from this module to the upgrade state.
+pub fn update(api: &impl Writer, patch: &Patch) -> Result<(), KubeError> {
+    api.patch_config_map(KUBE_SYSTEM, NAME, patch)
+}
+
 /// Updates the public copy for hosts without API credentials. It omits the status message, which may list pods.
 pub fn publish(api: &AdminClient<'_>) -> Result<(), KubeError> {
-    let data = |path: &str| -> Result<BTreeMap<String, String>, KubeError> {
-        Ok(api.find::<ConfigMap>(path)?.map(|map| map.data).unwrap_or_default())
+    let data = |namespace: &str| -> Result<BTreeMap<String, String>, KubeError> {
+        Ok(api.find_config_map(namespace, NAME)?.map(|map| map.data).unwrap_or_default())
     };
-    let (mut wanted, there) = (data(PATH)?, data(&public::path(NAME))?);
+    let (mut wanted, there) = (data(KUBE_SYSTEM)?, data(KUBE_PUBLIC)?);
     wanted.remove(MESSAGE);
     if wanted == there {
         return Ok(());
@@ -153,7 +159,7 @@ pub fn config_map(upgrade_spec: &UpgradeSpec) -> ConfigMap {
         (PHASE, text(&Phase::Running)),
     ];
     let data = data.map(|(key, value)| (key.to_owned(), value)).into();
-    ConfigMap { metadata: Metadata::new(Some("kube-system"), NAME), data }
+    ConfigMap { metadata: Metadata::new(Some(KUBE_SYSTEM), NAME), data }
 }
 
 /// Builds the patch that pauses, resumes or aborts the upgrade. It also resets the phase to `Running`.
@@ -206,9 +212,7 @@ fn change<const N: usize>(data: [(&str, String); N]) -> Patch {
 
 /// Builds the patch that sets a Node's assignment or report annotation. `None` removes the annotation.
 pub fn annotate(key: &str, value: Option<&impl Serialize>) -> Patch {
-    let metadata =
-        MetadataPatch { annotations: [(key.to_owned(), value.map(text))].into(), ..MetadataPatch::default() };
-    Patch { metadata, ..Patch::default() }
+    Patch::annotations([(key.to_owned(), value.map(text))])
 }
 
 /// Sets or removes a Node's assignment. If `unschedulable` is set, the same request cordons or uncordons the Node.
@@ -218,11 +222,7 @@ pub fn set_assignment(
     unschedulable: Option<bool>,
     assignment: Option<&Assignment>,
 ) -> Result<(), KubeError> {
-    let mut body = annotate(ASSIGNMENT, assignment).body();
-    if let Some(unschedulable) = unschedulable {
-        body["spec"] = serde_json::json!({ "unschedulable": unschedulable });
-    }
-    api.send(Method::Patch, &format!("/api/v1/nodes/{node}"), Some(&body))
+    api.patch_node(node, &annotate(ASSIGNMENT, assignment).with_unschedulable(unschedulable))
 }
 
 /// Converts a Node to the status that [`model::upgrade::next()`] uses.

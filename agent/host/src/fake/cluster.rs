@@ -102,7 +102,7 @@ impl ClusterState {
         self.version += 1;
         let version = self.version.to_string();
         let lease = json!({
-            "metadata": { "name": name, "uid": name, "resourceVersion": version },
+            "metadata": { "name": name, "namespace": "kube-system", "uid": name, "resourceVersion": version },
             "spec": { "holderIdentity": holder },
         });
         self.leases.insert(name.to_owned(), lease);

@@ -7,9 +7,12 @@ use serde_json::{Value, json};
 use super::Fake;
 use super::cluster::{FakeDns, metadata};
 use crate::Host;
-use crate::api::dns::{COREFILE, DEPLOYMENT, PODS, SLICES, has_upstream};
+use crate::api::dns::{PODS, has_upstream};
+use crate::api::paths::DNS_ENDPOINT_SLICES;
 use crate::kube::{Method, Request};
 
+const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
+const COREFILE: &str = "/api/v1/namespaces/kube-system/configmaps/coredns";
 /// The address of every pod.
 const ADDRESS: &str = "10.244.0.2";
 
@@ -39,7 +42,7 @@ impl Fake {
         let answer = match (request.method, request.path, evicted) {
             (_, DEPLOYMENT, _) if !dns.has_deployment => Err(404),
             (_, DEPLOYMENT, _) => Ok(json!({ "spec": { "replicas": 2 } }).to_string()),
-            (_, SLICES, _) => {
+            (_, DNS_ENDPOINT_SLICES, _) => {
                 let ready = dns.unled == 0;
                 dns.unled = dns.unled.saturating_sub(1);
                 let endpoint = json!({ "addresses": [ADDRESS], "conditions": { "ready": ready } });

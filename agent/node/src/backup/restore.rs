@@ -21,10 +21,11 @@ use crate::system::{files, static_pods};
 use host::api::admin_client::{AdminClient, administrator};
 use host::api::control_planes;
 use host::api::etcd::Etcd;
-use host::api::objects::{List, Node};
+use host::api::paths::{KUBE_SYSTEM, READYZ};
 use host::api::read::Reader;
+use host::api::write::Writer;
 use host::error::StepError;
-use host::kube::{KubeError, Method, Server};
+use host::kube::{KubeError, Server};
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, exists};
 use model::file_spec::FileSpec;
@@ -306,7 +307,7 @@ fn wait_for_api_server(
         host,
         RetryPolicy::seconds(spec.deadlines.ready),
         waiting,
-        || Attempt::from(host.get(&server, &credentials, "/readyz", Duration::from_secs(5)).map(|_| ())),
+        || Attempt::from(host.get(&server, &credentials, READYZ, Duration::from_secs(5)).map(|_| ())),
         "run `crictl ps -a` and `crictl logs` to see why the API server or etcd does not start, then `systemctl restart kindling` to resume the restore",
     )
 }
@@ -318,19 +319,13 @@ fn remove_other_control_planes(
     waiting: &mut dyn FnMut(&str),
 ) -> Result<(), StepError> {
     let forget = || -> Result<(), KubeError> {
-        let nodes: List<Node> = client.read("/api/v1/nodes")?;
-        let others =
-            nodes.items.iter().filter(|node| node.is_control_plane() && node.name() != spec.name.as_str());
+        let nodes = client.nodes()?;
+        let others = nodes.iter().filter(|node| node.is_control_plane() && node.name() != spec.name.as_str());
         for node in others {
             // Kubernetes would keep the node's pods for another minute. They include CoreDNS and the API server pods,
             // from which kubeadm determines the cluster version.
-            let pods =
-                "/api/v1/namespaces/kube-system/pods?gracePeriodSeconds=0&fieldSelector=spec.nodeName%3D";
-            client.send(Method::Delete, &format!("{pods}{}", node.name()), None)?;
-            match client.send(Method::Delete, &format!("/api/v1/nodes/{}", node.name()), None) {
-                Err(error) if error.status() != Some(404) => return Err(error),
-                _ => {}
-            }
+            client.force_delete_pods(KUBE_SYSTEM, node.name())?;
+            client.delete_node(node.name())?;
         }
         for name in control_planes::list(client)?.keys().filter(|name| **name != spec.name) {
             control_planes::set(client, name, None)?;

@@ -7,11 +7,10 @@ use crate::system::api::retry_api;
 use crate::system::facts::Facts;
 use crate::system::kubeadm_upgrade::{cluster_version, run};
 use host::api::admin_client::AdminClient;
-use host::api::objects::{List, Node};
 use host::api::read::Reader;
-use host::api::upgrade::{PATH, abort, member, publish, read, set_assignment};
+use host::api::upgrade::{abort, member, publish, read, set_assignment, update};
 use host::error::StepError;
-use host::kube::{KubeError, Method};
+use host::kube::KubeError;
 use model::role::NodeSpec;
 use model::upgrade::Phase;
 
@@ -25,9 +24,9 @@ pub fn abort_upgrade(client: &AdminClient<'_>) -> Result<(), KubeError> {
             "aborting the unfinished upgrade to {} that is recorded in the snapshot",
             upgrade_state.upgrade_spec.plan.image
         );
-        client.send(Method::Patch, PATH, Some(&abort().body()))?;
+        update(client, &abort())?;
     }
-    for node in client.read::<List<Node>>("/api/v1/nodes")?.items {
+    for node in client.nodes()? {
         let Some(assignment) = member(&node).assignment else { continue };
         set_assignment(client, node.name(), assignment.has_cordoned().then_some(false), None)?;
     }

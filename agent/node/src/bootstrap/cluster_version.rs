@@ -4,11 +4,10 @@
 
 use super::reconcile::Context;
 use host::api::admin_client::AdminClient;
-use host::api::cluster_configuration::{ClusterConfiguration, PATH};
+use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::etcd::Etcd;
 use host::api::lease::Lock;
 use host::api::objects::ConfigMap;
-use host::api::read::Reader;
 use host::error::StepError;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use model::role::components::etcd_minor;
@@ -69,7 +68,7 @@ pub fn may_write_etcd(
             if let Some(Err(lost)) = lock.map(Lock::keep) {
                 return Attempt::Never(lost);
             }
-            let error = match client.read::<ConfigMap>(PATH) {
+            let error = match cluster_configuration::read(client) {
                 Ok(config) => return verdict(&config, kubeadm, true),
                 Err(error) => error,
             };

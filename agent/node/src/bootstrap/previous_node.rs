@@ -11,8 +11,9 @@ use host::api::admin_client::AdminClient;
 use host::api::endpoint::endpoint_servers;
 use host::api::objects::Node;
 use host::api::read::{OneServer, Reader};
+use host::api::write::Writer;
 use host::error::StepError;
-use host::kube::{Credentials, Method};
+use host::kube::Credentials;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use model::role::types::Secret;
 
@@ -26,19 +27,20 @@ const NOT_READY_TIMEOUT_SECS: u64 = 120;
 /// `began` means that this node has already started to join, so the Node is its own and is kept.
 pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    let path = format!("/api/v1/nodes/{}", spec.name);
+    let name = spec.name.as_str();
     let client = spec.control_plane().map(|role| AdminClient::new(host, spec, role)).transpose()?;
     // The bootstrap token can only read Nodes (kubeadm's ClusterRole kubeadm:get-nodes).
     let kubernetes = spec.kubernetes().expect("only Kubernetes nodes join");
     let bearer = Credentials::Bearer(Secret::new(kubernetes.token.expose()));
     let find = || -> Result<Option<Node>, Reason> {
         let found = if let Some(client) = &client {
-            client.find(&path)
+            client.find_node(name)
         } else {
             let servers = endpoint_servers(host, spec)?;
             let server = servers.first().ok_or("the endpoint has no address")?;
             let (server, credentials) = (server.clone(), bearer.clone());
-            match (OneServer { host, server, credentials, timeout: Duration::from_secs(10) }).find(&path) {
+            match (OneServer { host, server, credentials, timeout: Duration::from_secs(10) }).find_node(name)
+            {
                 // If the token may not read Nodes, continue: kubeadm repeats this check.
                 Err(error) if error.status() == Some(403) => Ok(None),
                 found => found,
@@ -68,16 +70,12 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
     )?;
     if let (Some(_), Some(client), false) = (node, client, began) {
         (cx.working)(&format!("deleting the stale Node object {}, which this node replaces", spec.name));
-        match client.send(Method::Delete, &path, None) {
-            Ok(()) => {}
-            Err(error) if error.status() == Some(404) => {}
-            Err(error) => {
-                return Err(StepError::transient(
-                    format!("cannot delete the stale Node object {}: {error}", spec.name),
-                    "wait for the automatic retry, or delete the Node with `kubectl delete node`",
-                ));
-            }
-        }
+        client.delete_node(name).map_err(|error| {
+            StepError::transient(
+                format!("cannot delete the stale Node object {name}: {error}"),
+                "wait for the automatic retry, or delete the Node with `kubectl delete node`",
+            )
+        })?;
     }
     Ok(())
 }

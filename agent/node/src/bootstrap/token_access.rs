@@ -6,6 +6,7 @@ use super::cluster_version;
 use super::reconcile::Context;
 use host::api::endpoint::endpoint_servers;
 use host::api::objects::ConfigMap;
+use host::api::paths::KUBE_PUBLIC;
 use host::api::read::{OneServer, Reader};
 use host::api::{cluster_configuration, upgrade};
 use host::error::StepError;
@@ -110,7 +111,7 @@ fn by_token<'a>(host: &'a dyn Host, server: &Server, token: &BootstrapToken) -> 
 
 /// Reads the cluster configuration with the bootstrap token, as kubeadm does during the join.
 fn read_config(host: &dyn Host, server: &Server, token: &BootstrapToken) -> Result<ConfigMap, KubeError> {
-    by_token(host, server, token).read(cluster_configuration::PATH)
+    cluster_configuration::read(&by_token(host, server, token))
 }
 
 /// Returns a reason to delay a worker's join if its kubelet version, `own`, is too new for an upgrade in progress.
@@ -141,10 +142,11 @@ fn skew_blocker(
 ///
 /// A 403 counts as "not created": the API denies the request until kubeadm adds the RBAC rule for anonymous access.
 fn has_tokens(host: &dyn Host, server: &Server) -> Option<bool> {
-    let path = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
-    match host.get(server, &Credentials::Anonymous, path, Duration::from_secs(10)) {
-        Ok(_) => Some(true),
-        Err(error) if matches!(error.status(), Some(403 | 404)) => Some(false),
+    let (server, credentials) = (server.clone(), Credentials::Anonymous);
+    let api = OneServer { host, server, credentials, timeout: Duration::from_secs(10) };
+    match api.exists::<ConfigMap>(Some(KUBE_PUBLIC), "cluster-info") {
+        Ok(exists) => Some(exists),
+        Err(error) if error.status() == Some(403) => Some(false),
         Err(_) => None,
     }
 }

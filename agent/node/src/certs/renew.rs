@@ -22,7 +22,8 @@ use crate::system::certificates::renewal::restore_certs;
 use crate::system::kubeadm;
 use host::api::admin_client::{AdminClient, administrator};
 use host::api::lease::Lock;
-use host::api::objects::{List, Node};
+use host::api::objects::Node;
+use host::api::paths::READYZ;
 use host::api::read::Reader;
 use host::api::{control_planes, lease, upgrade};
 use host::error::StepError;
@@ -153,8 +154,8 @@ impl Renewal<'_> {
         role: &ControlPlaneRole,
         client: &AdminClient<'_>,
     ) -> Result<BTreeSet<Ipv4Addr>, KubeError> {
-        let nodes: List<Node> = client.read("/api/v1/nodes")?;
-        let addresses = nodes.items.iter().filter_map(Node::address);
+        let nodes = client.nodes()?;
+        let addresses = nodes.iter().filter_map(Node::address);
         let mut others: BTreeSet<Ipv4Addr> = addresses.filter(|ip| role.peers.contains(ip)).collect();
         others.extend(control_planes::list(client)?.into_values());
         others.remove(&self.spec.address());
@@ -180,7 +181,7 @@ impl Renewal<'_> {
             let others = self.others(role, client).map_err(|error| Reason::from(error).or_remedy(SILENT))?;
             for peer in others {
                 let server = Server::at(&self.spec.ca, peer, API_SERVER);
-                let asked = self.host.get(&server, &credentials, "/readyz", Duration::from_secs(5));
+                let asked = self.host.get(&server, &credentials, READYZ, Duration::from_secs(5));
                 asked.map_err(|error| {
                     Reason::from(error)
                         .reworded(|error| format!("the API server at {peer} is not ready: {error}"))

@@ -10,7 +10,7 @@ use crate::system::static_pods;
 use host::api::admin_client::{AdminClient, administrator};
 use host::api::etcd::Etcd;
 use host::api::lease::Lock;
-use host::api::objects::Pod;
+use host::api::paths::{KUBE_SYSTEM, READYZ};
 use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::Server;
@@ -63,7 +63,7 @@ impl Restart<'_> {
         let server = Server::at(&self.spec.ca, own, API_SERVER);
         self.stop(&[API], &old, waiting)?;
         self.wait(waiting, || {
-            let answer = self.host.get(&server, &credentials, "/readyz", Duration::from_secs(5));
+            let answer = self.host.get(&server, &credentials, READYZ, Duration::from_secs(5));
             answer.map(|_| ()).map_err(|error| format!("this node's API server is not ready: {error}"))
         })?;
         self.stop(&CLIENTS, &old, waiting)?;
@@ -115,9 +115,8 @@ impl Restart<'_> {
 
     /// Checks that the component's pod is Ready and that its container is not listed in `old`.
     fn is_ready(&self, component: &str, old: &[String]) -> Result<(), String> {
-        let path = format!("/api/v1/namespaces/kube-system/pods/{component}-{}", self.spec.name);
-        let pod: Pod =
-            self.client.read(&path).map_err(|error| format!("{component} is starting: {error}"))?;
+        let pod = self.client.pod(KUBE_SYSTEM, &format!("{component}-{}", self.spec.name));
+        let pod = pod.map_err(|error| format!("{component} is starting: {error}"))?;
         // The API shows the stopped container until the kubelet has reported the new one.
         let statuses = &pod.status.container_statuses;
         let container = statuses.first().and_then(|status| status.container_id.as_deref());

@@ -12,9 +12,9 @@ use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
 use host::api::lease::Lock;
-use host::api::upgrade::{PATH, UpgradeState, schedule_pause};
+use host::api::upgrade::{UpgradeState, schedule_pause, update};
 use host::error::StepError;
-use host::kube::{KubeError, Method};
+use host::kube::KubeError;
 use model::role::components::Component;
 use model::role::{ControlPlaneRole, NodeSpec};
 
@@ -55,7 +55,7 @@ impl<'a> Change<'a> {
             let others = members.iter().filter(|it| !it.is_at(leader) && it.started && !it.learner);
             let Some(next) = others.min_by_key(|it| !it.is_at(next)) else { return Ok(None) };
             let at = host.clock().at + notice.as_secs_f64();
-            client.send(Method::Patch, PATH, Some(&schedule_pause(at).body()))?;
+            update(client, &schedule_pause(at))?;
             Ok(Some((next.id, at)))
         };
         let announced = announced()

@@ -6,9 +6,9 @@ use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::dns;
 use host::api::dns::{Answers, Spread, spread};
-use host::api::eviction::evict;
-use host::api::objects::{List, Node};
+use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
+use host::api::write::Writer;
 use host::kube::KubeError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use model::role::NodeSpec;
@@ -23,8 +23,7 @@ pub const MAX_POLL_INTERVAL: Duration = Duration::from_millis(700);
 
 pub fn evaluate_spread(client: &AdminClient<'_>) -> Result<(Answers, Spread), KubeError> {
     let answers = Answers::ask(client)?;
-    let nodes: List<Node> = client.read("/api/v1/nodes")?;
-    let spread = spread(&answers, &nodes.items);
+    let spread = spread(&answers, &client.nodes()?);
     Ok((answers, spread))
 }
 
@@ -65,11 +64,11 @@ pub fn spread_pods(
             Spread::Together { node, .. } if moved.is_some() => Attempt::Ready(format!(
                 "CoreDNS runs only on {node}: the scheduler placed the replacement pod on the same node"
             )),
-            Spread::Together { node, pod, uid } => match evict(client, "kube-system", &pod, &uid) {
+            Spread::Together { node, pod, uid } => match client.evict(KUBE_SYSTEM, &pod, &uid) {
                 Ok(()) => {
-                    let said = format!("moving a CoreDNS pod from {node} to another node");
+                    let message = format!("moving a CoreDNS pod from {node} to another node");
                     moved = Some(node);
-                    Attempt::not_yet(said)
+                    Attempt::not_yet(message)
                 }
                 Err(error) if error.status() == Some(429) => Attempt::Ready(format!(
                     "CoreDNS runs only on {node}: a PodDisruptionBudget blocks the eviction"

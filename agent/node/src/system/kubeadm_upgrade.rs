@@ -8,9 +8,7 @@ use super::facts::Facts;
 use super::kubeadm::environment;
 use super::{files, kubeadm, kubeconfig, static_pods};
 use host::api::admin_client::AdminClient;
-use host::api::cluster_configuration::{ClusterConfiguration, PATH};
-use host::api::objects::ConfigMap;
-use host::api::read::Reader;
+use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::error::StepError;
 use host::{Command, Host, readable_text};
 use model::file_spec::FileSpec;
@@ -51,7 +49,7 @@ pub fn run(
 }
 
 pub fn cluster_version(client: &AdminClient<'_>) -> Result<KubernetesVersion, StepError> {
-    let config: ConfigMap = client.read(PATH).map_err(api_error)?;
+    let config = cluster_configuration::read(client).map_err(api_error)?;
     ClusterConfiguration::of(&config).and_then(|config| config.version()).ok_or_else(|| {
         StepError::permanent(
             "ConfigMap kubeadm-config does not specify a Kubernetes version",

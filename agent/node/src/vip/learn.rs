@@ -17,7 +17,6 @@ use std::{fs, io, thread};
 use super::config::{List, Servers};
 use super::{haproxy, nginx};
 use host::api::control_planes;
-use host::api::read::Reader;
 use host::kube::{Credentials, Kube, KubeError, Server};
 use host::linux::Linux;
 use host::{Host, atomic};
@@ -134,9 +133,9 @@ fn fetch_control_planes(
             place.insert(Kube::new(server, Credentials::Anonymous, REQUEST_TIMEOUT)?)
         }
     };
-    match kube.read(control_planes::PATH) {
-        Ok(map) => Ok(Some((control_planes::read(&map), control_planes::leaving(&map)))),
-        Err(KubeError::Status { status: 401 | 403 | 404, .. }) => Ok(None),
+    match control_planes::find(&*kube) {
+        Ok(map) => Ok(map.map(|map| (control_planes::read(&map), control_planes::leaving(&map)))),
+        Err(error) if error.is_denied() => Ok(None),
         Err(error) => Err(error),
     }
 }

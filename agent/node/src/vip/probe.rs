@@ -10,6 +10,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::config::Check;
 use super::health::{Outcome, Rules};
+use host::api::read::Reader;
 use host::kube::{Credentials, Kube, KubeError, Server};
 use model::render::HEALTH_PATH;
 
@@ -134,8 +135,8 @@ fn evaluate(answer: io::Result<[u8; 12]>) -> Outcome {
 }
 
 fn api_server(kube: &Kube, deadline: Duration) -> Outcome {
-    match kube.within(deadline).get("/readyz") {
-        Ok(_) => Outcome::Healthy,
+    match kube.within(deadline).check_ready() {
+        Ok(()) => Outcome::Healthy,
         // A server that rejects anonymous requests has still responded with a certificate from the cluster CA.
         Err(KubeError::Status { status: 401 | 403, .. }) => Outcome::Healthy,
         Err(KubeError::Unreachable { timed_out: true, .. }) => Outcome::Silent,

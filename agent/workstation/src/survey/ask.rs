@@ -10,10 +10,11 @@ use super::{
     Answers, Expected, PlaneAnswer, Reached, Token, VipAnswer, kubelets, pod_network, tls, vip, writes,
 };
 use crate::cluster_file::Cluster;
-use host::api::cluster_configuration;
 use host::api::kubeconfig::Kubeconfig;
-use host::api::objects::{EndpointSlice, Lease, List, Node, Pod, TokenSecret, Version};
+use host::api::objects::{Node, Pod, TokenSecret};
+use host::api::paths::{self, KUBE_NODE_LEASE, KUBE_SYSTEM};
 use host::api::read::Reader;
+use host::api::{cluster_configuration, dns};
 use host::error::StepError;
 use host::kube::{Credentials, Kube, KubeError, Server};
 use model::pki::end_of;
@@ -23,37 +24,33 @@ use model::role::types::{EndpointBy, ProxyKind, RoleName, Secret};
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The deadline of a check that the others do not need.
 const SHORT: Duration = Duration::from_secs(3);
-const PODS: &str = "/api/v1/namespaces/kube-system/pods";
-const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
-const TOKENS: &str =
-    "/api/v1/namespaces/kube-system/secrets?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken";
 
 /// Collects all answers. Only a question that the API itself does not answer is an error.
 pub fn ask(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Answers, KubeError> {
     let (kube, server, endpoint_error) = reach(config, cluster)?;
-    let nodes = kube.read::<List<Node>>("/api/v1/nodes")?.items;
-    let pods = kube.read::<List<Pod>>(PODS)?.items;
+    let nodes = kube.nodes()?;
+    let pods = kube.list::<Pod>(Some(KUBE_SYSTEM))?;
     // Through a port of loopback, as `kindling up` gives one, the machines' own addresses are of a network that this
     // machine is not on: whatever answers there belongs to another network.
     let forwarded = config.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
     let here = cluster.filter(|_| !forwarded);
     let planes = if forwarded { Vec::new() } else { planes(config, cluster, &nodes) };
-    let readyz = kube.get("/readyz?verbose").map_err(|error| error.to_string());
+    let readyz = kube.get(paths::READYZ_VERBOSE).map_err(|error| error.to_string());
     Ok(Answers {
         now: OffsetDateTime::now_utc(),
         server,
         endpoint_error,
-        version: kube.read::<Version>("/version")?.git_version,
-        kubeadm: kube.find(cluster_configuration::PATH)?,
-        coredns: kube.find(host::api::dns::DEPLOYMENT)?,
-        dns_slices: kube.read::<List<EndpointSlice>>(host::api::dns::SLICES)?.items,
-        tokens: kube.read::<List<TokenSecret>>(TOKENS)?.items.iter().filter_map(token).collect(),
+        version: kube.version()?,
+        kubeadm: cluster_configuration::find(&kube)?,
+        coredns: dns::deployment(&kube)?,
+        dns_slices: dns::endpoint_slices(&kube)?,
+        tokens: kube.items::<TokenSecret>(paths::BOOTSTRAP_TOKENS)?.iter().filter_map(token).collect(),
         readyz,
         server_time: kube.clock().ok(),
-        leases: kube.read::<List<Lease>>(LEASES)?.items,
+        leases: kube.list(Some(KUBE_NODE_LEASE))?,
         kubelets: kubelets::ends(&kube, &nodes),
         reached: pod_network::reached(&kube, &pods),
-        database: kube.get("/metrics").ok().and_then(|metrics| writes::database_size(&metrics)),
+        database: kube.get(paths::METRICS).ok().and_then(|metrics| writes::database_size(&metrics)),
         ca: end_of(&config.ca),
         admin: end_of(&config.certificate),
         vip: here.and_then(|cluster| who_holds(config, cluster, &planes)),
@@ -100,13 +97,13 @@ pub fn reach(
     for (n, server) in servers.into_iter().enumerate() {
         let address = server.address.to_string();
         let kube = Kube::new(server, credentials(), TIMEOUT)?;
-        match kube.get("/version") {
+        match kube.get(paths::VERSION) {
             Ok(_) => {
                 let error = failure.filter(|_| n >= of_endpoint).map(|error| error.to_string());
                 return Ok((kube, address, error));
             }
             // A refusal is an answer: every other server would refuse, too.
-            Err(error @ KubeError::Status { status: 401 | 403, .. }) => return Err(error),
+            Err(error) if error.is_denied() => return Err(error),
             Err(error) => {
                 failure.get_or_insert(error);
             }

@@ -9,19 +9,20 @@ use time::OffsetDateTime;
 use super::judge::{Judge, SOON};
 use super::{CertificateRow, KubeletEnd};
 use host::api::objects::Node;
+use host::api::paths;
 use host::kube::Kube;
 
-const DEADLINE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The kubelets that are asked at once.
-const AT_ONCE: usize = 16;
+const MAX_PARALLEL_REQUESTS: usize = 16;
 /// The seconds that a kubelet's client certificate lives on, among its metrics (kubernetes/pkg/kubelet/certificate/kubelet.go).
-const LEFT: &str = "kubelet_certificate_manager_client_ttl_seconds ";
+const TTL_METRIC: &str = "kubelet_certificate_manager_client_ttl_seconds ";
 
 /// Has the API server ask the kubelet of each Node that is Ready.
 pub(super) fn ends(kube: &Kube, nodes: &[Node]) -> Vec<KubeletEnd> {
     let ask = |node: &Node| {
-        let path = format!("/api/v1/nodes/{}/proxy/metrics", node.name());
-        let left = kube.within(DEADLINE).get(&path).ok().and_then(|metrics| seconds_left(&metrics));
+        let path = paths::kubelet_metrics(node.name());
+        let left = kube.within(TIMEOUT).get(&path).ok().and_then(|metrics| seconds_left(&metrics));
         (node.name().to_owned(), left.and_then(|left| OffsetDateTime::now_utc().checked_add(left)))
     };
     let ready: Vec<&Node> = nodes.iter().filter(|node| node.is_ready()).collect();
@@ -31,12 +32,12 @@ pub(super) fn ends(kube: &Kube, nodes: &[Node]) -> Vec<KubeletEnd> {
             threads.into_iter().filter_map(|thread| thread.join().ok()).collect()
         })
     };
-    ready.chunks(AT_ONCE).flat_map(all_at_once).collect()
+    ready.chunks(MAX_PARALLEL_REQUESTS).flat_map(all_at_once).collect()
 }
 
 /// A kubelet without a certificate gives an endless time.
 fn seconds_left(metrics: &str) -> Option<time::Duration> {
-    let left = metrics.lines().find_map(|line| line.strip_prefix(LEFT))?.trim().parse::<f64>().ok()?;
+    let left = metrics.lines().find_map(|line| line.strip_prefix(TTL_METRIC))?.trim().parse::<f64>().ok()?;
     time::Duration::checked_seconds_f64(left)
 }
 
@@ -54,7 +55,7 @@ impl Judge<'_> {
             ));
         }
         let now = self.answers.now;
-        let told =
+        let reported =
             known.iter().enumerate().filter(|(n, (_, ends))| *n == 0 || (*ends - now).whole_days() < SOON);
         let row = |(_, (node, ends)): (usize, &(&String, OffsetDateTime))| {
             self.certificate(
@@ -63,6 +64,6 @@ impl Judge<'_> {
                 "run `kubectl get csr` to see why the kubelet has not rotated its certificate through kube-controller-manager; with a shell on the node: `journalctl -u kubelet`",
             )
         };
-        told.map(row).collect()
+        reported.map(row).collect()
     }
 }

@@ -6,20 +6,21 @@ use std::time::Duration;
 use super::Reached;
 use super::judge::{Judge, is_dns};
 use host::api::objects::Pod;
+use host::api::paths::{self, KUBE_SYSTEM};
 use host::kube::{Kube, KubeError};
 
 /// The port at which CoreDNS says that it is ready (its plugin `ready`, as kubeadm sets it up).
-const READY: u16 = 8181;
-const DEADLINE: Duration = Duration::from_secs(5);
+const READY_PORT: u16 = 8181;
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Has the API server ask each pod of cluster DNS. They run on two nodes where there are two, so one of them is not its own.
 pub(super) fn reached(kube: &Kube, pods: &[Pod]) -> Vec<Reached> {
     let ask = |pod: &Pod| {
-        let path = format!("/api/v1/namespaces/kube-system/pods/{}:{READY}/proxy/ready", pod.name());
-        let error = match kube.within(DEADLINE).get(&path) {
+        let path = paths::pod_proxy(KUBE_SYSTEM, pod.name(), READY_PORT, "/ready");
+        let error = match kube.within(TIMEOUT).get(&path) {
             Ok(_) => None,
             Err(KubeError::Unreachable { timed_out: true, .. }) => {
-                Some(format!("no response within {} s", DEADLINE.as_secs()))
+                Some(format!("no response within {} s", TIMEOUT.as_secs()))
             }
             Err(error) => Some(error.to_string()),
         };

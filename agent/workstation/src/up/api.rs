@@ -9,7 +9,7 @@ use super::UpError;
 use super::plan::Api;
 use host::api::dns::{Answers, Dns};
 use host::api::kubeconfig::{self, Kubeconfig};
-use host::api::objects::{List, Node, Pod};
+use host::api::objects::{Node, Pod};
 use host::api::read::Reader;
 use host::kube::{Credentials, Kube, KubeError, Server};
 use model::role::types::Secret;
@@ -51,12 +51,12 @@ pub struct ApiNode {
 }
 
 pub fn nodes(kube: &Kube) -> Result<Vec<ApiNode>, KubeError> {
-    Ok(kube.read::<List<Node>>("/api/v1/nodes")?.items.iter().map(node).collect())
+    Ok(kube.nodes()?.iter().map(node).collect())
 }
 
 /// The names of the nodes that have a pod which is neither Ready nor finished.
 pub fn unsettled(kube: &Kube) -> Result<BTreeSet<String>, KubeError> {
-    Ok(unsettled_of(&kube.read::<List<Pod>>("/api/v1/pods")?.items))
+    Ok(unsettled_of(&kube.list::<Pod>(None)?))
 }
 
 fn unsettled_of(pods: &[Pod]) -> BTreeSet<String> {

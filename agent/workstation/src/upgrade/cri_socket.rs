@@ -2,24 +2,20 @@
 //!
 //! The workstation does this because the previous release's agent runs `kubeadm upgrade`, which fails without it.
 
-use host::api::objects::{List, MetadataPatch, Node, Patch};
+use host::api::objects::{Node, Patch};
 use host::api::read::Reader;
-use host::kube::{Kube, KubeError, Method, Request};
+use host::api::write::Writer;
+use host::kube::{Kube, KubeError};
 use model::cri_socket::{ANNOTATION, needs_annotation, of_reported_runtime};
 use model::role::types::KubernetesVersion;
 
 pub fn annotate_nodes(kube: &Kube) -> Result<(), KubeError> {
-    for node in kube.read::<List<Node>>("/api/v1/nodes")?.items {
+    for node in kube.nodes()? {
         let Some(socket) = missing_socket(&node) else { continue };
-        let annotations = [(ANNOTATION.to_owned(), Some(socket.to_owned()))].into();
-        let body =
-            Patch { metadata: MetadataPatch { annotations, ..MetadataPatch::default() }, ..Patch::default() }
-                .body();
-        kube.send(&Request {
-            method: Method::Patch,
-            path: &format!("/api/v1/nodes/{}", node.name()),
-            body: Some(&body),
-        })?;
+        kube.patch_node(
+            node.name(),
+            &Patch::annotations([(ANNOTATION.to_owned(), Some(socket.to_owned()))]),
+        )?;
     }
     Ok(())
 }

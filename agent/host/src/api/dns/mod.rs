@@ -5,7 +5,8 @@ mod resync;
 mod spread;
 
 use crate::api::cluster_configuration::{self, ClusterConfiguration};
-use crate::api::objects::{ConfigMap, Deployment, EndpointSlice, List, Node, Pod};
+use crate::api::objects::{ConfigMap, Deployment, EndpointSlice, Node, Pod};
+use crate::api::paths::{self, KUBE_SYSTEM};
 use crate::api::read::Reader;
 use crate::kube::KubeError;
 
@@ -14,11 +15,9 @@ pub use resync::resync_unready_pods;
 use spread::taints;
 pub use spread::{Spread, spread};
 
-pub const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
-pub const PODS: &str = "/api/v1/namespaces/kube-system/pods?labelSelector=k8s-app%3Dkube-dns";
-/// The EndpointSlices of the Service that every pod asks.
-pub const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3Dkube-dns";
-pub const COREFILE: &str = "/api/v1/namespaces/kube-system/configmaps/coredns";
+/// The name of CoreDNS's Deployment and of its ConfigMap.
+pub const NAME: &str = "coredns";
+pub const PODS: &str = paths::DNS_PODS;
 
 /// The remedy if cluster DNS is not available.
 pub const REMEDY: &str = "run `kubectl -n kube-system describe pod -l k8s-app=kube-dns` and `kubectl -n kube-system logs -l k8s-app=kube-dns`; if the pods are running but are not endpoints of the Service, run `kubectl -n kube-system get pods -l component=kube-controller-manager`. Without cluster DNS, pods cannot resolve Service names";
@@ -45,16 +44,28 @@ pub struct Answers {
     pub nodes: Vec<Node>,
 }
 
-const NODES: &str = "/api/v1/nodes";
+/// Reads the CoreDNS Deployment; `None` if it does not exist.
+pub fn deployment(api: &impl Reader) -> Result<Option<Deployment>, KubeError> {
+    api.find_object(Some(KUBE_SYSTEM), NAME)
+}
+
+pub fn pods(api: &impl Reader) -> Result<Vec<Pod>, KubeError> {
+    api.items(PODS)
+}
+
+/// Lists the EndpointSlices of the `kube-dns` Service.
+pub fn endpoint_slices(api: &impl Reader) -> Result<Vec<EndpointSlice>, KubeError> {
+    api.items(paths::DNS_ENDPOINT_SLICES)
+}
 
 impl Answers {
     pub fn ask(api: &impl Reader) -> Result<Self, KubeError> {
-        let deployment = api.find(DEPLOYMENT)?;
-        let kubeadm = if deployment.is_none() { api.find(cluster_configuration::PATH)? } else { None };
-        let pods = api.read::<List<Pod>>(PODS)?.items;
-        let slices = api.read::<List<EndpointSlice>>(SLICES)?.items;
-        let has_homeless = pods.iter().any(Pod::has_no_place);
-        let nodes = if has_homeless { api.read::<List<Node>>(NODES)?.items } else { Vec::new() };
+        let deployment = deployment(api)?;
+        let kubeadm = if deployment.is_none() { cluster_configuration::find(api)? } else { None };
+        let pods = pods(api)?;
+        let slices = endpoint_slices(api)?;
+        let has_unschedulable_pod = pods.iter().any(Pod::has_no_place);
+        let nodes = if has_unschedulable_pod { api.nodes()? } else { Vec::new() };
         Ok(Self { deployment, kubeadm, pods, slices, nodes })
     }
 
@@ -73,7 +84,7 @@ impl Answers {
     }
 
     /// Whether the Service leads to this pod, under the address that it has now: a power cut gives it another one.
-    fn is_led_to(&self, pod: &Pod) -> bool {
+    fn is_endpoint(&self, pod: &Pod) -> bool {
         let Some(address) = &pod.status.pod_ip else { return false };
         let mut endpoints = self.slices.iter().flat_map(|slice| &slice.endpoints);
         endpoints.any(|endpoint| endpoint.is_ready() && endpoint.addresses.contains(address))
@@ -96,7 +107,7 @@ impl Answers {
         let mut why: Vec<String> = Vec::new();
         for pod in self.pods() {
             match pod.fault() {
-                None if counts(pod) && self.is_led_to(pod) => return Dns::Available,
+                None if counts(pod) && self.is_endpoint(pod) => return Dns::Available,
                 None if counts(pod) => why.push(
                     "the CoreDNS pods are ready, but kube-controller-manager has not added them to the endpoints of the kube-dns Service".into(),
                 ),
@@ -209,10 +220,10 @@ mod tests {
                 let full = json!({ "metadata": { "name": "cp1", "uid": "2" }, "spec": { "taints": [
                     { "key": "node.kubernetes.io/disk-pressure", "effect": "NoSchedule" }] } });
                 Ok(match path {
-                    DEPLOYMENT => two().expect("it has one"),
+                    "/apis/apps/v1/namespaces/kube-system/deployments/coredns" => two().expect("it has one"),
                     PODS => json!({ "items": [self.0] }),
-                    SLICES => json!({ "items": [] }),
-                    NODES => json!({ "items": [full] }),
+                    paths::DNS_ENDPOINT_SLICES => json!({ "items": [] }),
+                    "/api/v1/nodes" => json!({ "items": [full] }),
                     other => panic!("{other} is not needed"),
                 }
                 .to_string())

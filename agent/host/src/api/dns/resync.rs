@@ -7,8 +7,10 @@
 
 use super::Answers;
 use crate::api::admin_client::AdminClient;
-use crate::api::objects::{MetadataPatch, Patch};
-use crate::kube::{KubeError, Method};
+use crate::api::objects::{Patch, Pod};
+use crate::api::paths::KUBE_SYSTEM;
+use crate::api::write::Writer;
+use crate::kube::KubeError;
 
 const RESYNC_ANNOTATION: &str = "kindling/resync";
 
@@ -18,12 +20,9 @@ pub fn resync_unready_pods(
     answers: &Answers,
     nonce: &str,
 ) -> Result<(), KubeError> {
-    let annotations = [(RESYNC_ANNOTATION.to_owned(), Some(nonce.to_owned()))].into();
-    let patch =
-        Patch { metadata: MetadataPatch { annotations, ..MetadataPatch::default() }, ..Patch::default() };
+    let patch = Patch::annotations([(RESYNC_ANNOTATION.to_owned(), Some(nonce.to_owned()))]);
     for pod in answers.pods().filter(|pod| pod.node().is_some() && pod.fault().is_some()) {
-        let path = format!("/api/v1/namespaces/kube-system/pods/{}", pod.metadata.name);
-        client.send(Method::Patch, &path, Some(&patch.body()))?;
+        client.patch::<Pod>(Some(KUBE_SYSTEM), pod.name(), &patch)?;
     }
     Ok(())
 }

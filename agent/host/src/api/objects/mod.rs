@@ -14,8 +14,8 @@ pub use self::time::Time;
 pub use node::{Address, Node, NodeInfo, PRESSURES, Taint};
 pub use pod::{ContainerStatus, Phase, Pod};
 pub use written::{
-    Changes, ClusterRoleBinding, DeleteOptions, Eviction, MetadataPatch, NewToken, Object, Patch,
-    Preconditions, Reference, Role, RoleBinding, Rule, Secret, readers,
+    Changes, ClusterRoleBinding, DeleteOptions, Eviction, MetadataPatch, NewToken, NodeSpecPatch, Object,
+    Patch, Preconditions, Reference, Role, RoleBinding, Rule, Secret, readers,
 };
 
 /// The metadata that every object has; one that is about to be made has no `uid` yet.

@@ -12,6 +12,8 @@ pub trait Object: Serialize {
     const API_VERSION: &'static str;
     const KIND: &'static str;
 
+    fn metadata(&self) -> &Metadata;
+
     /// The body of the request that writes it.
     fn body(&self) -> Value {
         let mut body = value(self);
@@ -30,6 +32,10 @@ macro_rules! objects {
         $(impl Object for $object {
             const API_VERSION: &'static str = $version;
             const KIND: &'static str = stringify!($object);
+
+            fn metadata(&self) -> &Metadata {
+                &self.metadata
+            }
         })*
     };
 }
@@ -167,6 +173,14 @@ pub struct Patch {
     /// The changed entries of a ConfigMap.
     #[serde(skip_serializing_if = "is_default")]
     pub data: Changes,
+    #[serde(skip_serializing_if = "is_default")]
+    pub spec: NodeSpecPatch,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+pub struct NodeSpecPatch {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unschedulable: Option<bool>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -185,7 +199,23 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
+impl From<MetadataPatch> for Patch {
+    fn from(metadata: MetadataPatch) -> Self {
+        Self { metadata, ..Self::default() }
+    }
+}
+
 impl Patch {
+    /// A patch that changes only annotations.
+    pub fn annotations(annotations: impl Into<Changes>) -> Self {
+        MetadataPatch { annotations: annotations.into(), ..MetadataPatch::default() }.into()
+    }
+
+    /// Also cordons or uncordons the Node, unless `unschedulable` is `None`.
+    pub fn with_unschedulable(self, unschedulable: Option<bool>) -> Self {
+        Self { spec: NodeSpecPatch { unschedulable }, ..self }
+    }
+
     /// The body of the request.
     pub fn body(&self) -> Value {
         value(self)
@@ -246,5 +276,7 @@ mod tests {
         let metadata = MetadataPatch { resource_version: Some("7".into()), ..MetadataPatch::default() };
         let patch = Patch { metadata, ..Patch::default() };
         assert_eq!(patch.body(), json!({ "metadata": { "resourceVersion": "7" } }));
+        let uncordon = Patch::default().with_unschedulable(Some(false));
+        assert_eq!(uncordon.body(), json!({ "spec": { "unschedulable": false } }));
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! `kubeadm init` does this in its upload-config phase, which only one of the bootstrapping nodes runs.
 
-use super::node_image::own_node;
+use super::node_image::{own_node, patch_own_node};
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use host::api::objects::MetadataPatch;
+use host::api::objects::Patch;
 use host::error::StepError;
 use model::cri_socket::ANNOTATION;
 
@@ -13,7 +13,7 @@ pub struct CriSocket(pub &'static str);
 
 impl Reconcile for CriSocket {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        Ok(if own_node(cx, None)?.metadata.annotations.contains_key(ANNOTATION) {
+        Ok(if own_node(cx)?.metadata.annotations.contains_key(ANNOTATION) {
             CheckResult::matches()
         } else {
             CheckResult::Differs(format!("the Node has no annotation {ANNOTATION}"))
@@ -21,7 +21,7 @@ impl Reconcile for CriSocket {
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
-        let annotations = [(ANNOTATION.to_owned(), Some(self.0.to_owned()))].into();
-        own_node(cx, Some(MetadataPatch { annotations, ..MetadataPatch::default() })).map(|_| None)
+        let patch = Patch::annotations([(ANNOTATION.to_owned(), Some(self.0.to_owned()))]);
+        patch_own_node(cx, &patch).map(|()| None)
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::init;
-use super::ready::{boot_time, lease_of, renewed_since_boot, runs_since};
+use super::ready::{boot_time, renewed_since_boot, runs_since};
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::patiently;
 use crate::system::api::SILENT;
@@ -12,11 +12,13 @@ use crate::system::cluster_dns::{
 };
 use host::api::admin_client::AdminClient;
 use host::api::dns;
-use host::api::dns::{Answers, COREFILE, Spread, has_upstream, without_upstream};
-use host::api::objects::{ConfigMap, Lease, MetadataPatch, Node, Patch, Pod};
+use host::api::dns::{Answers, Spread, has_upstream, without_upstream};
+use host::api::objects::{ConfigMap, MetadataPatch, Patch, Pod};
+use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
+use host::api::write::Writer;
 use host::error::StepError;
-use host::kube::{KubeError, Method};
+use host::kube::KubeError;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Host, read_text};
 use model::paths::KUBELET_CONFIG;
@@ -105,15 +107,16 @@ pub fn without_servers(cx: &mut Context<'_>, client: &AdminClient<'_>) -> Result
         return Ok(None);
     }
     let changed = patiently(cx, SILENT, || {
-        let Some(config_map) = client.find::<ConfigMap>(COREFILE)? else { return Ok(false) };
+        let Some(config_map) = client.find_config_map(KUBE_SYSTEM, dns::NAME)? else { return Ok(false) };
         let Some(text) = corefile(&config_map).and_then(without_upstream) else { return Ok(false) };
         // Send the resourceVersion, so that a concurrent change causes a 409 instead of being overwritten.
         let resource_version = config_map.metadata.resource_version.clone();
         let patch = Patch {
             metadata: MetadataPatch { resource_version, ..MetadataPatch::default() },
             data: [("Corefile".to_owned(), Some(text))].into(),
+            ..Patch::default()
         };
-        client.send(Method::Patch, COREFILE, Some(&patch.body()))?;
+        client.patch_config_map(KUBE_SYSTEM, dns::NAME, &patch)?;
         Ok::<_, KubeError>(true)
     })?;
     Ok(changed.then(|| {
@@ -137,14 +140,11 @@ fn available(
     let name = cx.spec.name.as_str();
     // After a power loss, which may have hit every node, the API still shows stale pod status. Count a pod on
     // another node only if that node has renewed its Lease since this node booted.
-    let is_there = |node: &str| {
-        client
-            .find::<Lease>(&lease_of(node))
-            .is_ok_and(|lease| lease.is_some_and(|lease| renewed_since_boot(cx.host, &lease)))
-    };
+    let has_heartbeat =
+        |node: &str| client.node_lease(node).is_ok_and(|lease| renewed_since_boot(cx.host, &lease));
     let counts = |pod: &Pod| match pod.node() {
         Some(node) if node == name => runs_since(pod, boot),
-        Some(node) => is_there(node),
+        Some(node) => has_heartbeat(node),
         None => false,
     };
     let silent = |error: KubeError| Attempt::NotYet(Reason::from(error).or_remedy(SILENT));
@@ -164,7 +164,7 @@ fn available(
         Err(error) => return silent(error),
     };
     if !network_addon {
-        match client.find::<Node>(&format!("/api/v1/nodes/{name}")) {
+        match client.find_node(name) {
             Ok(Some(node)) if node.is_ready() => {}
             Ok(_) => {
                 let remark =

@@ -20,6 +20,7 @@ use host::api::admin_client::{AdminClient, client_certificate};
 use host::api::endpoint::endpoint_servers;
 use host::api::etcd::{Etcd, Member, member_at};
 use host::api::formation::made;
+use host::api::paths::READYZ;
 use host::error::StepError;
 use host::kube::{Credentials, KubeError, Server};
 use host::retry::{Attempt, wait};
@@ -237,7 +238,7 @@ fn answering(host: &dyn Host, spec: &NodeSpec) -> Result<Option<String>, StepErr
     let mut servers = endpoint_servers(host, spec).unwrap_or_default();
     servers.extend(role.peers.iter().map(|peer| Server::at(&spec.ca, *peer, API_SERVER)));
     for server in servers {
-        match host.get(&server, &Credentials::Anonymous, "/readyz", Duration::from_secs(2)) {
+        match host.get(&server, &Credentials::Anonymous, READYZ, Duration::from_secs(2)) {
             // A server that is not ready also counts, because it presented a certificate from the cluster CA.
             Ok(_) | Err(KubeError::Status { .. } | KubeError::Answer { .. }) => {
                 return Ok(Some(server.address.to_string()));

@@ -5,18 +5,16 @@
 //! binding, but `kubeadm join` does not. Without this step, a control plane node that joins a cluster running an
 //! earlier patch release could not access any kubelet (<https://github.com/kubernetes/kubeadm/issues/3310>).
 
-use serde::de::IgnoredAny;
-
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::{admin_client, patiently};
 use host::api::admin_client::AdminClient;
 use host::api::objects::{ClusterRoleBinding, Metadata, Reference};
 use host::api::read::Reader;
+use host::api::write::Writer;
 use host::error::StepError;
 use host::kube::KubeError;
 use model::role::types::KubernetesVersion;
 
-const BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
 /// The name that kubeadm uses for the binding, so that a later `kubeadm upgrade` finds it.
 const NAME: &str = "kubeadm:apiserver-kubelet-client";
 const REMEDY: &str = "check the API server's access to the kubelets with `kubectl get clusterrolebinding kubeadm:apiserver-kubelet-client`";
@@ -37,26 +35,27 @@ impl KubeletAccess {
 
 impl Reconcile for KubeletAccess {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        let (client, path) = (admin_client(cx)?, format!("{BINDINGS}/{NAME}"));
-        Ok(match patiently(cx, REMEDY, || client.find::<IgnoredAny>(&path))? {
-            Some(_) => CheckResult::matches(),
-            None => CheckResult::Differs(format!("ClusterRoleBinding {NAME} does not exist")),
+        let client = admin_client(cx)?;
+        Ok(if patiently(cx, REMEDY, || client.exists::<ClusterRoleBinding>(None, NAME))? {
+            CheckResult::matches()
+        } else {
+            CheckResult::Differs(format!("ClusterRoleBinding {NAME} does not exist"))
         })
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let client = admin_client(cx)?;
-        patiently(cx, REMEDY, || make(&client))?;
+        patiently(cx, REMEDY, || create_binding(&client))?;
         Ok(None)
     }
 }
 
-fn make(client: &AdminClient<'_>) -> Result<(), KubeError> {
+fn create_binding(client: &AdminClient<'_>) -> Result<(), KubeError> {
     let binding = ClusterRoleBinding {
         metadata: Metadata::new(None, NAME),
         role_ref: Reference::to("ClusterRole", "system:kubelet-api-admin"),
         subjects: vec![Reference::to("User", "kube-apiserver-kubelet-client")],
     };
-    // Another control plane node may create the binding concurrently. `create` treats that as success.
-    client.create(BINDINGS, &binding)
+    // Another control plane node may create the binding concurrently.
+    client.create_if_absent(&binding)
 }

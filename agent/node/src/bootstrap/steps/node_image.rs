@@ -1,35 +1,29 @@
 //! Labels the Node with the version of its node image, and annotates it with the image's dm-verity root hash.
 
-use std::time::Duration;
-
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::patiently;
-use crate::system::api::kubelet;
+use crate::system::api::as_kubelet;
 use host::api::objects::{MetadataPatch, Node, Patch};
-use host::api::read::parse;
+use host::api::read::Reader;
+use host::api::write::Writer;
 use host::error::StepError;
-use host::kube::{Method, Request};
 use host::retry::Reason;
 use model::image::{Image, ROOT_ANNOTATION, VERSION_LABEL};
 
-/// Reads this node's Node object, or patches it. It uses the kubelet's credentials, which may change no other Node
-/// (<https://kubernetes.io/docs/reference/access-authn-authz/admission-controllers/#noderestriction>).
-pub(super) fn own_node(cx: &mut Context<'_>, patch: Option<MetadataPatch>) -> Result<Node, StepError> {
+const REMEDY: &str =
+    "check that this node can reach the endpoint; with a shell on the node: `journalctl -b -u kubelet`";
+
+/// Reads this node's Node object with the kubelet's credentials.
+pub(super) fn own_node(cx: &mut Context<'_>) -> Result<Node, StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    let path = format!("/api/v1/nodes/{}", spec.name);
-    let body = patch.map(|metadata| Patch { metadata, ..Patch::default() }.body());
-    let method = if body.is_some() { Method::Patch } else { Method::Get };
-    let attempt = || -> Result<Node, Reason> {
-        let (server, credentials) = kubelet(host, spec)?;
-        let request = Request { method, path: &path, body: body.as_ref() };
-        let answer = host.request(&server, &credentials, &request, Duration::from_secs(10));
-        Ok(answer.and_then(|text| parse(&path, &text))?)
-    };
-    patiently(
-        cx,
-        "check that this node can reach the endpoint; with a shell on the node: `journalctl -b -u kubelet`",
-        attempt,
-    )
+    patiently(cx, REMEDY, || Ok::<_, Reason>(as_kubelet(host, spec)?.node(spec.name.as_str())?))
+}
+
+/// Patches this node's Node object with the kubelet's credentials, which may change no other Node
+/// (<https://kubernetes.io/docs/reference/access-authn-authz/admission-controllers/#noderestriction>).
+pub(super) fn patch_own_node(cx: &mut Context<'_>, patch: &Patch) -> Result<(), StepError> {
+    let (host, spec) = (cx.host, cx.spec);
+    patiently(cx, REMEDY, || Ok::<_, Reason>(as_kubelet(host, spec)?.patch_node(spec.name.as_str(), patch)?))
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -37,7 +31,7 @@ pub struct NodeImage(pub Image);
 
 impl Reconcile for NodeImage {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        let node = own_node(cx, None)?.metadata;
+        let node = own_node(cx)?.metadata;
         let same = node.labels.get(VERSION_LABEL) == Some(&self.0.version)
             && node.annotations.get(ROOT_ANNOTATION) == self.0.root_hash.as_ref();
         Ok(if same {
@@ -57,7 +51,7 @@ impl Reconcile for NodeImage {
             annotations: [(ROOT_ANNOTATION.to_owned(), self.0.root_hash.clone())].into(),
             ..MetadataPatch::default()
         };
-        own_node(cx, Some(metadata))?;
+        patch_own_node(cx, &metadata.into())?;
         Ok(Some(self.0.version.clone()))
     }
 }

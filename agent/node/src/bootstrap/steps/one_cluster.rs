@@ -12,12 +12,11 @@ use crate::bootstrap::requests::patiently;
 use crate::system::api::SILENT;
 use host::api::admin_client::administrator;
 use host::api::objects::Namespace;
+use host::api::paths::KUBE_SYSTEM;
 use host::api::read::{OneServer, Reader};
 use host::error::StepError;
 use host::kube::{KubeError, Server};
 use model::ports::API_SERVER;
-
-const PATH: &str = "/api/v1/namespaces/kube-system";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct OneCluster;
@@ -32,7 +31,7 @@ impl Reconcile for OneCluster {
             let server = Server::at(&spec.ca, address, API_SERVER);
             let credentials = credentials.clone();
             let api = OneServer { host, server, credentials, timeout: Duration::from_secs(5) };
-            Ok(api.read::<Namespace>(PATH)?.metadata.uid)
+            Ok(api.object::<Namespace>(None, KUBE_SYSTEM)?.metadata.uid)
         };
         let own = patiently(cx, SILENT, || uid(spec.address()))?;
         let mut clusters: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -56,8 +55,8 @@ impl Reconcile for OneCluster {
                 "choose the cluster to keep, then boot the other cluster's control plane nodes from new disks with their seeds, so that they join the remaining cluster",
             ));
         }
-        let asked = clusters.values().map(Vec::len).sum::<usize>();
-        Ok(CheckResult::Matches(Some(format!("checked {asked} of {} API servers", role.peers.len() + 1))))
+        let checked = clusters.values().map(Vec::len).sum::<usize>();
+        Ok(CheckResult::Matches(Some(format!("checked {checked} of {} API servers", role.peers.len() + 1))))
     }
 
     fn act(&self, _: &mut Context<'_>) -> Result<Option<String>, StepError> {

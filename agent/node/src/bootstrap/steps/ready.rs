@@ -5,7 +5,8 @@ use crate::bootstrap::etcd::health::Healthy;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::api::{SILENT, UNREACHED, as_kubelet};
 use crate::system::systemd;
-use host::api::objects::{Lease, List, Node, PRESSURES, Pod};
+use host::api::objects::{Lease, Node, PRESSURES, Pod};
+use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::KubeError;
@@ -102,12 +103,12 @@ fn node_state(
         Err(reason) => return Attempt::NotYet(reason),
     };
     let unready = |error| Attempt::NotYet(unready(error, spec));
-    let node: Node = match api.read(&format!("/api/v1/nodes/{name}")) {
+    let node = match api.node(name.as_str()) {
         Ok(node) => node,
         Err(error) => return unready(error),
     };
     // After a power loss, the Node's status is stale. Check the Lease, which is the kubelet's heartbeat.
-    match api.read(&lease_of(name.as_str())) {
+    match api.node_lease(name.as_str()) {
         Ok(lease) if renewed_since_boot(host, &lease) => {}
         Ok(_) => return Attempt::not_yet("the kubelet has not sent a heartbeat since this node booted"),
         Err(error) => return unready(error),
@@ -121,8 +122,7 @@ fn node_state(
         {
             return Attempt::not_yet(reason);
         }
-        let nodes = api.read::<List<Node>>("/api/v1/nodes");
-        let twins = nodes.map(|nodes| twins(name, &nodes.items)).unwrap_or_default();
+        let twins = api.nodes().map(|nodes| twins(name, &nodes)).unwrap_or_default();
         let remark = (!twins.is_empty()).then(|| {
             format!("warning: this node has the same machine ID or product UUID as {}, which indicates a cloned disk; give each VM a unique machine ID and product UUID", twins.join(", "))
         });
@@ -174,13 +174,13 @@ fn has_network(host: &dyn Host) -> Option<bool> {
 /// check, because they have already served a request.
 fn check_required_pods(name: &DnsName, boot: Option<i64>, api: &impl Reader) -> Result<(), String> {
     for component in REQUIRED_PODS {
-        match api.read::<Pod>(&format!("/api/v1/namespaces/kube-system/pods/{component}-{name}")) {
+        match api.pod(KUBE_SYSTEM, &format!("{component}-{name}")) {
             Ok(pod) if runs_since(&pod, boot) => {}
             Ok(pod) => {
                 let why = pod.fault().unwrap_or_else(|| "the kubelet has not started the pod yet".into());
                 return Err(format!("{component} is not running: {why}"));
             }
-            Err(KubeError::Status { status: 404, .. }) => {
+            Err(error) if error.is_not_found() => {
                 return Err(format!("the kubelet has not reported the {component} pod yet"));
             }
             Err(error) => return Err(format!("{component}: {error}")),
@@ -210,11 +210,6 @@ fn not_ready_message(node: &Node) -> String {
     let conditions = std::iter::once("Ready").chain(pressing).filter_map(|kind| node.condition(kind));
     let all: Vec<&str> = conditions.filter_map(|condition| condition.message.as_deref()).collect();
     if all.is_empty() { "no Ready condition has been reported yet".into() } else { all.join("; ") }
-}
-
-/// The path of a Node's Lease, which its kubelet renews every ten seconds.
-pub(super) fn lease_of(node: &str) -> String {
-    format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{node}")
 }
 
 /// Whether the Lease was renewed since this node booted. The result is approximate for another node's Lease,

@@ -5,9 +5,9 @@ use std::net::Ipv4Addr;
 use host::api::admin_client::AdminClient;
 use host::api::lease::Lock;
 use host::api::objects::Node;
-use host::api::upgrade::{PATH, UpgradeState, note, set_assignment};
+use host::api::upgrade::{UpgradeState, note, set_assignment, update};
 use host::error::StepError;
-use host::kube::{KubeError, Method};
+use host::kube::KubeError;
 use model::role::ControlPlaneRole;
 use model::upgrade::{Assignment, NodeStatus};
 
@@ -53,7 +53,7 @@ impl ClusterView<'_> {
         let member = self.member(name);
         if !member.role.runs_kubelet() {
             let given = NodeStatus { assignment: assignment.cloned(), ..member.clone() };
-            return self.client.send(Method::Patch, PATH, Some(&note(&given).body())).map_err(retryable);
+            return update(self.client, &note(&given)).map_err(retryable);
         }
         set_assignment(self.client, name, unschedulable, assignment).map_err(retryable)
     }

@@ -2,9 +2,10 @@
 
 use host::api::admin_client::AdminClient;
 use host::api::dns;
-use host::api::eviction::evict;
-use host::api::objects::{List, Node, Pod};
+use host::api::objects::{Node, Pod};
+use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
+use host::api::write::Writer;
 use host::kube::KubeError;
 
 /// Evicts the node's pods in order of increasing priority.
@@ -12,10 +13,9 @@ use host::kube::KubeError;
 /// Pods that others depend on, such as storage, have a higher priority and so are evicted last. Returns a message for
 /// each pod or for the volumes that the drain still waits for. The list is empty when the drain is complete.
 pub fn evict_pods(client: &AdminClient<'_>, node: &Node) -> Result<Vec<String>, KubeError> {
-    let pods: List<Pod> =
-        client.read(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", node.name()))?;
+    let pods = client.pods_on(node.name())?;
     let (staying, mut leaving): (Vec<&Pod>, Vec<&Pod>) =
-        pods.items.iter().filter(|pod| !pod.is_over()).partition(|pod| pod.stays());
+        pods.iter().filter(|pod| !pod.is_over()).partition(|pod| pod.stays());
     leaving.sort_by_key(|pod| pod.spec.priority);
     for equals in leaving.chunk_by(|one, next| one.spec.priority == next.spec.priority) {
         let left = evict_all(client, equals)?;
@@ -44,14 +44,14 @@ fn evict_all(client: &AdminClient<'_>, pods: &[&Pod]) -> Result<Vec<String>, Kub
             left.push(format!("pod {name} is terminating"));
             continue;
         }
-        if namespace == "kube-system" && is_last_dns_pod(client, pod)? {
+        if namespace == KUBE_SYSTEM && is_last_dns_pod(client, pod)? {
             left.push(format!("cannot evict {name}: no other cluster DNS pod is ready yet"));
             continue;
         }
-        match evict(client, namespace, pod.name(), &pod.metadata.uid) {
+        match client.evict(namespace, pod.name(), &pod.metadata.uid) {
             Ok(()) => left.push(format!("pod {name} is terminating")),
             // 404: the pod is already deleted. 409: a new pod has the same name.
-            Err(error) if matches!(error.status(), Some(404 | 409)) => {}
+            Err(error) if error.is_not_found() || error.is_conflict() => {}
             Err(KubeError::Status { message, .. }) => left.push(format!("cannot evict {name}: {message}")),
             // This node has lost the Lease.
             Err(error @ KubeError::Client(_)) => return Err(error),
@@ -66,7 +66,7 @@ fn evict_all(client: &AdminClient<'_>, pods: &[&Pod]) -> Result<Vec<String>, Kub
 /// kubeadm creates no PodDisruptionBudget for CoreDNS. Kindling adds none either, because a budget would block the
 /// drain of a single-node cluster.
 fn is_last_dns_pod(client: &AdminClient<'_>, pod: &Pod) -> Result<bool, KubeError> {
-    let all = client.read::<List<Pod>>(dns::PODS)?.items;
+    let all = dns::pods(client)?;
     let works = |it: &&Pod| it.metadata.deletion_timestamp.is_none() && it.is_ready();
     let placed = all.iter().filter(|it| !it.is_over() && !it.has_no_place());
     let (working, others): (Vec<&Pod>, Vec<&Pod>) = placed.partition(works);

@@ -8,6 +8,7 @@ use host::api::admin_client::{AdminClient, administrator};
 use host::api::etcd::Etcd;
 use host::api::lease;
 use host::api::objects::Node;
+use host::api::paths::READYZ;
 use host::kube::Server;
 use model::ports::API_SERVER;
 use model::role::components::Component;
@@ -65,7 +66,7 @@ impl HealthGate<'_> {
         let address = plane.address().ok_or_else(|| format!("node {} has no IP address", plane.name()))?;
         let credentials = administrator(host, self.spec, self.role).map_err(|error| error.to_string())?;
         let server = Server::at(&self.spec.ca, address, API_SERVER);
-        let ready = host.get(&server, &credentials, "/readyz", Duration::from_secs(5));
+        let ready = host.get(&server, &credentials, READYZ, Duration::from_secs(5));
         ready.map_err(|error| format!("the API server on {} is not ready: {error}", plane.name()))?;
         Ok(address)
     }

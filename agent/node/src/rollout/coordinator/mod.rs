@@ -20,13 +20,12 @@ use host::api::admin_client::AdminClient;
 use host::api::control_planes::set_leaving;
 use host::api::lease;
 use host::api::lease::Lock;
-use host::api::objects::{List, Node};
 use host::api::read::Reader;
 use host::api::upgrade::{
-    PATH, UpgradeState, member, note, publish, read, set_blocked_since, set_status, take_kubelets,
+    UpgradeState, member, note, publish, read, set_blocked_since, set_status, take_kubelets, update,
 };
 use host::error::StepError;
-use host::kube::{KubeError, Method};
+use host::kube::KubeError;
 use host::{Host, date};
 use model::ports::UPGRADE;
 use model::role::types::RoleName;
@@ -104,7 +103,7 @@ impl Coordinator<'_> {
         let holds_it = || lock.check();
         let client = &client.fenced(&holds_it);
         let Some(upgrade_state) = read(client).map_err(retryable)? else { return Ok(Some(End::Over)) };
-        let nodes = client.read::<List<Node>>("/api/v1/nodes").map_err(retryable)?.items;
+        let nodes = client.nodes().map_err(retryable)?;
         let machines = upgrade_state
             .machines
             .iter()
@@ -141,7 +140,7 @@ impl Coordinator<'_> {
             None => NodeStatus { ready: false, ..seen.clone() },
         };
         if now != *seen {
-            client.send(Method::Patch, PATH, Some(&note(&now).body()))?;
+            update(client, &note(&now))?;
         }
         Ok(now)
     }
@@ -152,9 +151,7 @@ impl Coordinator<'_> {
         let plan = &upgrade_spec.plan;
         if upgrade_state.kubelets != plan.kubernetes && members.iter().all(|member| member.has_new_api(plan))
         {
-            client
-                .send(Method::Patch, PATH, Some(&take_kubelets(plan.kubernetes).body()))
-                .map_err(retryable)?;
+            update(*client, &take_kubelets(plan.kubernetes)).map_err(retryable)?;
         }
         if !members.iter().any(|member| member.leaves(plan)) {
             set_leaving(client, None).map_err(retryable)?;
@@ -219,9 +216,7 @@ impl Coordinator<'_> {
         let since =
             why.map(|_| upgrade_state.blocked_since.unwrap_or(now).max(upgrade_state.upgrade_spec.since));
         if since != upgrade_state.blocked_since {
-            view.client
-                .send(Method::Patch, PATH, Some(&set_blocked_since(since).body()))
-                .map_err(retryable)?;
+            update(view.client, &set_blocked_since(since)).map_err(retryable)?;
         }
         let is_late = since.is_some_and(|since| now.saturating_sub(since) > MAX_BLOCKED_MINUTES * 60);
         Ok(why.filter(|_| is_late).map(|why| {
@@ -255,7 +250,7 @@ impl Coordinator<'_> {
             return Ok(());
         }
         log::info!("upgrade status: {phase:?}: {message}");
-        client.send(Method::Patch, PATH, Some(&set_status(phase, message).body())).map_err(retryable)
+        update(client, &set_status(phase, message)).map_err(retryable)
     }
 
     fn check_health(&self, view: &ClusterView<'_>, task: Task) -> Result<(), String> {

@@ -18,17 +18,17 @@ use std::time::Duration;
 
 use super::etcd_leader;
 use super::state::{PAUSE, upgrade_state};
-use crate::system::api::{API, UNANSWERED, kubelet, log_wait};
+use crate::system::api::{API, UNANSWERED, as_kubelet, log_wait};
 use crate::system::facts::Facts;
 use crate::system::image::running;
 use crate::system::snapshots::take::Snapshotter;
 use crate::system::static_pods::stop_control_plane;
 use crate::system::systemd::{self, Action};
-use host::api::objects::Node;
-use host::api::read::parse;
+use host::api::read::{OneServer, Reader};
 use host::api::upgrade::{annotate, member};
+use host::api::write::Writer;
 use host::error::StepError;
-use host::kube::{Method, Request};
+use host::kube::KubeError;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Command, Host, exists, read_text};
 use model::paths::{STAGED, UPGRADE_BOOTED, unit};
@@ -52,7 +52,7 @@ impl NodeUpgrader<'_> {
                 Some(upgrade_state) => {
                     etcd_leader::pause_apiserver(self.host, self.spec, &upgrade_state);
                     match self.poll(&upgrade_state.upgrade_spec) {
-                        Ok(starts_again) if starts_again => return,
+                        Ok(is_rebooting) if is_rebooting => return,
                         Ok(_) => {}
                         Err(error) => log::warn!("{error}"),
                     }
@@ -108,7 +108,7 @@ impl NodeUpgrader<'_> {
             _ => Ok(None),
         };
         match result {
-            Ok(Some(done)) => self.say(upgrade_spec, done, None).map(|()| false),
+            Ok(Some(done)) => self.report(upgrade_spec, done, None).map(|()| false),
             Ok(None) => Ok(false),
             Err(error) => self.fail(upgrade_spec, done, &error),
         }
@@ -117,23 +117,29 @@ impl NodeUpgrader<'_> {
     /// Reports the error to the cluster, which has no other way to learn why this node stopped.
     fn fail(&self, upgrade_spec: &UpgradeSpec, done: Done, error: &StepError) -> Result<bool, StepError> {
         log::error!("{error}");
-        self.say(upgrade_spec, done, Some(format!("{error}; {}", error.remedy)))?;
+        self.report(upgrade_spec, done, Some(format!("{error}; {}", error.remedy)))?;
         Ok(false)
     }
 
-    fn say(&self, upgrade_spec: &UpgradeSpec, done: Done, failed: Option<String>) -> Result<(), StepError> {
+    fn report(
+        &self,
+        upgrade_spec: &UpgradeSpec,
+        done: Done,
+        failed: Option<String>,
+    ) -> Result<(), StepError> {
         let report =
             Report { plan: upgrade_spec.plan.id.clone(), attempt: upgrade_spec.attempt, done, failed };
         if self.spec.kubernetes().is_none() {
             return host_report::say(self.host, &report);
         }
-        self.get_or_patch_node(Some(&report)).map(|_| ())
+        let patch = annotate(REPORT, Some(&report));
+        self.retry_as_kubelet(|api| api.patch_node(self.spec.name.as_str(), &patch))
     }
 
     /// This node's status, including its assignment.
     fn member(&self) -> Result<NodeStatus, StepError> {
         if self.spec.kubernetes().is_some() {
-            return Ok(member(&self.get_or_patch_node(None)?));
+            return Ok(member(&self.retry_as_kubelet(|api| api.node(self.spec.name.as_str()))?));
         }
         let upgrade_state =
             upgrade_state(self.host, self.spec).into_iter().flat_map(|upgrade_state| upgrade_state.machines);
@@ -141,19 +147,12 @@ impl NodeUpgrader<'_> {
         Ok(host_report::here(self.host, self.spec, seen.and_then(|seen| seen.assignment)))
     }
 
-    /// Returns this node's Node object, after writing `report` to it if one is given.
-    ///
-    /// The request uses the kubelet's credentials, which can modify only this Node.
-    fn get_or_patch_node(&self, report: Option<&Report>) -> Result<Node, StepError> {
-        let path = format!("/api/v1/nodes/{}", self.spec.name);
-        let body = report.map(|report| annotate(REPORT, Some(report)).body());
-        let method = if body.is_some() { Method::Patch } else { Method::Get };
-        let attempt = || -> Result<Node, Reason> {
-            let (server, credentials) = kubelet(self.host, self.spec)?;
-            let request = Request { method, path: &path, body: body.as_ref() };
-            let answer = self.host.request(&server, &credentials, &request, Duration::from_secs(10));
-            Ok(answer.and_then(|text| parse(&path, &text))?)
-        };
+    /// Retries `request` with the kubelet's credentials, which can modify only this node's Node object.
+    fn retry_as_kubelet<T>(
+        &self,
+        request: impl Fn(&OneServer<'_>) -> Result<T, KubeError>,
+    ) -> Result<T, StepError> {
+        let attempt = || Ok::<_, Reason>(request(&as_kubelet(self.host, self.spec)?)?);
         wait(self.host, RetryPolicy::seconds(API), &mut log_wait, || Attempt::from(attempt()), UNANSWERED)
     }
 

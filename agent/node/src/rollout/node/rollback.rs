@@ -17,7 +17,6 @@ use crate::system::{files, manifest, static_pods};
 use host::api::admin_client::{AdminClient, administrator};
 use host::api::etcd::Etcd;
 use host::api::kept;
-use host::api::objects::Version;
 use host::api::read::{OneServer, Reader};
 use host::error::StepError;
 use host::kube::{KubeError, Server};
@@ -130,12 +129,12 @@ fn wait_for_api_server(
         timeout: Duration::from_secs(5),
     };
     let attempt = || {
-        let silent = |error: KubeError| format!("the API server is not ready: {error}");
-        let Version { git_version } = api.read("/version").map_err(silent)?;
+        let not_ready = |error: KubeError| format!("the API server is not ready: {error}");
+        let git_version = api.version().map_err(not_ready)?;
         if KubernetesVersion::of_program(&git_version) != Some(wanted) {
             return Err(format!("the API server is still running version {git_version}"));
         }
-        api.text("/readyz").map(|_| ()).map_err(silent)
+        api.check_ready().map_err(not_ready)
     };
     let remedy =
         "check why the API server does not start (with a shell on the node: `crictl ps -a`, `crictl logs`)";

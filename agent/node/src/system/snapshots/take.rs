@@ -11,10 +11,10 @@ use crate::system::disk_space::{LEAST, Space};
 use crate::system::files;
 use crate::system::image::running;
 use host::api::admin_client::AdminClient;
-use host::api::objects::{MetadataPatch, Node, Patch, Time};
+use host::api::objects::{Patch, Time};
 use host::api::read::Reader;
+use host::api::write::Writer;
 use host::error::StepError;
-use host::kube::Method;
 use host::{Command, Host, date, exists};
 use model::paths::{SNAPSHOT_BEGUN, SNAPSHOTS};
 use model::role::NodeSpec;
@@ -44,8 +44,7 @@ impl Snapshotter<'_> {
     pub fn is_wanted(&self) -> bool {
         self.spec.control_plane().is_some_and(|role| role.etcd.is_none()) && {
             let api = as_kubelet(self.host, self.spec);
-            let node =
-                api.ok().and_then(|api| api.read::<Node>(&format!("/api/v1/nodes/{}", self.spec.name)).ok());
+            let node = api.ok().and_then(|api| api.node(self.spec.name.as_str()).ok());
             node.is_some_and(|node| node.metadata.annotations.contains_key(SNAPSHOT_WANTED))
         }
     }
@@ -115,10 +114,7 @@ impl Snapshotter<'_> {
             annotations.insert(SNAPSHOT_ANNOTATION.to_owned(), taken);
         }
         let client = AdminClient::own_first(self.host, self.spec, role)?;
-        let metadata = MetadataPatch { annotations, ..MetadataPatch::default() };
-        let body = Patch { metadata, ..Patch::default() }.body();
-        let path = format!("/api/v1/nodes/{}", self.spec.name);
-        client.send(Method::Patch, &path, Some(&body)).map_err(|error| {
+        client.patch_node(self.spec.name.as_str(), &Patch::annotations(annotations)).map_err(|error| {
             StepError::transient(error.to_string(), "no action is needed: the snapshot is valid, and the Node's annotations are updated again with the next snapshot")
         })
     }

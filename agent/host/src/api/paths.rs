@@ -1,0 +1,137 @@
+//! Builds the URL paths of the Kubernetes API (<https://kubernetes.io/docs/reference/using-api/api-concepts/>).
+//!
+//! No other module spells out an API path. Most callers use the methods of [`super::read::Reader`] and
+//! [`super::write::Writer`] instead of this module.
+
+use super::objects::{
+    ClusterRoleBinding, ConfigMap, Deployment, EndpointSlice, Lease, Namespace, Node, Pod,
+    PodDisruptionBudget, Role, RoleBinding, Secret, TokenSecret,
+};
+
+pub const KUBE_SYSTEM: &str = "kube-system";
+pub const KUBE_PUBLIC: &str = "kube-public";
+/// The namespace of the Leases that the kubelets renew as their heartbeat.
+pub const KUBE_NODE_LEASE: &str = "kube-node-lease";
+
+pub const VERSION: &str = "/version";
+pub const READYZ: &str = "/readyz";
+pub const READYZ_VERBOSE: &str = "/readyz?verbose";
+pub const METRICS: &str = "/metrics";
+
+pub const KUBEADM_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
+pub const UPGRADE_STATE: &str = "/api/v1/namespaces/kube-system/configmaps/kindling-upgrade";
+pub const DNS_PODS: &str = "/api/v1/namespaces/kube-system/pods?labelSelector=k8s-app%3Dkube-dns";
+pub const DNS_ENDPOINT_SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3Dkube-dns";
+pub const BOOTSTRAP_TOKENS: &str =
+    "/api/v1/namespaces/kube-system/secrets?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken";
+
+/// A type of object that the API serves.
+pub trait Resource {
+    /// The path of the resource's API group and version.
+    const GROUP_PATH: &'static str;
+    /// The resource's name in a path.
+    const PLURAL: &'static str;
+}
+
+macro_rules! resources {
+    ($($group_path:literal => { $($resource:ident: $plural:literal),* $(,)? })*) => {
+        $($(impl Resource for $resource {
+            const GROUP_PATH: &'static str = $group_path;
+            const PLURAL: &'static str = $plural;
+        })*)*
+    };
+}
+
+resources! {
+    "/api/v1" => {
+        ConfigMap: "configmaps",
+        Namespace: "namespaces",
+        Node: "nodes",
+        Pod: "pods",
+        Secret: "secrets",
+        TokenSecret: "secrets",
+    }
+    "/apis/apps/v1" => { Deployment: "deployments" }
+    "/apis/coordination.k8s.io/v1" => { Lease: "leases" }
+    "/apis/discovery.k8s.io/v1" => { EndpointSlice: "endpointslices" }
+    "/apis/policy/v1" => { PodDisruptionBudget: "poddisruptionbudgets" }
+    "/apis/rbac.authorization.k8s.io/v1" => {
+        ClusterRoleBinding: "clusterrolebindings",
+        Role: "roles",
+        RoleBinding: "rolebindings",
+    }
+}
+
+/// The path of the objects in `namespace`. `None` selects all namespaces, or a cluster-scoped resource.
+pub fn collection<K: Resource>(namespace: Option<&str>) -> String {
+    match namespace {
+        Some(namespace) => format!("{}/namespaces/{namespace}/{}", K::GROUP_PATH, K::PLURAL),
+        None => format!("{}/{}", K::GROUP_PATH, K::PLURAL),
+    }
+}
+
+/// The path of one object. `namespace` is `None` for a cluster-scoped resource.
+pub fn object<K: Resource>(namespace: Option<&str>, name: &str) -> String {
+    format!("{}/{name}", collection::<K>(namespace))
+}
+
+/// The path of the pods on `node`, in all namespaces.
+pub fn pods_on(node: &str) -> String {
+    format!("{}?{}", collection::<Pod>(None), on_node(node))
+}
+
+/// The path that deletes the pods of `namespace` on `node` without a grace period.
+pub fn pods_to_force_delete(namespace: &str, node: &str) -> String {
+    format!("{}?gracePeriodSeconds=0&{}", collection::<Pod>(Some(namespace)), on_node(node))
+}
+
+fn on_node(node: &str) -> String {
+    format!("fieldSelector=spec.nodeName%3D{node}")
+}
+
+pub fn eviction(namespace: &str, pod: &str) -> String {
+    format!("{}/eviction", object::<Pod>(Some(namespace), pod))
+}
+
+/// The path at which the API server proxies the metrics of a node's kubelet.
+pub fn kubelet_metrics(node: &str) -> String {
+    format!("{}/proxy{METRICS}", object::<Node>(None, node))
+}
+
+/// The path at which the API server proxies `path` on a pod's `port`.
+pub fn pod_proxy(namespace: &str, pod: &str, port: u16, path: &str) -> String {
+    format!("{}:{port}/proxy{path}", object::<Pod>(Some(namespace), pod))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_match_the_api_reference() {
+        for (path, expected) in [
+            (collection::<Node>(None), "/api/v1/nodes"),
+            (collection::<PodDisruptionBudget>(None), "/apis/policy/v1/poddisruptionbudgets"),
+            (
+                collection::<RoleBinding>(Some(KUBE_PUBLIC)),
+                "/apis/rbac.authorization.k8s.io/v1/namespaces/kube-public/rolebindings",
+            ),
+            (object::<Namespace>(None, KUBE_SYSTEM), "/api/v1/namespaces/kube-system"),
+            (object::<ConfigMap>(Some(KUBE_SYSTEM), "kubeadm-config"), KUBEADM_CONFIG),
+            (
+                object::<Lease>(Some(KUBE_NODE_LEASE), "w1"),
+                "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/w1",
+            ),
+            (pods_on("w1"), "/api/v1/pods?fieldSelector=spec.nodeName%3Dw1"),
+            (
+                pods_to_force_delete("shop", "w1"),
+                "/api/v1/namespaces/shop/pods?gracePeriodSeconds=0&fieldSelector=spec.nodeName%3Dw1",
+            ),
+            (eviction("shop", "db"), "/api/v1/namespaces/shop/pods/db/eviction"),
+            (kubelet_metrics("w1"), "/api/v1/nodes/w1/proxy/metrics"),
+            (pod_proxy("shop", "db", 8181, "/ready"), "/api/v1/namespaces/shop/pods/db:8181/proxy/ready"),
+        ] {
+            assert_eq!(path, expected);
+        }
+    }
+}
