@@ -68,8 +68,12 @@ impl<'a> AdminClient<'a> {
         let mut servers = endpoint_servers(host, spec).unwrap_or_default();
         let others = role.peers.iter().copied().chain([spec.address()]);
         servers.extend(others.map(|address| Server::at(&spec.ca, address, API_SERVER)));
-        let credentials = administrator(host, spec, role)?;
-        Ok(Self { host, servers, last: Rc::default(), credentials, fence: None })
+        Ok(Self::with(host, servers, administrator(host, spec, role)?))
+    }
+
+    /// A client that tries `servers` in order, with existing credentials.
+    pub fn with(host: &'a dyn Host, servers: Vec<Server>, credentials: Credentials) -> Self {
+        Self { host, servers, last: Rc::default(), credentials, fence: None }
     }
 
     /// A client that asks this machine's own API server first, as the endpoint and the other control planes may be off.

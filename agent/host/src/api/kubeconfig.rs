@@ -5,6 +5,7 @@ use std::path::Path;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use model::render::document_of;
@@ -80,7 +81,7 @@ pub fn host_and_port(url: &str) -> Result<(String, u16), &'static str> {
 /// A kubeconfig (<https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/>), as far as it is read.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "kebab-case", default)]
-struct File {
+pub(super) struct File {
     current_context: String,
     clusters: Vec<NamedCluster>,
     users: Vec<NamedUser>,
@@ -96,10 +97,14 @@ struct NamedCluster {
 
 #[derive(Deserialize, Default, Clone)]
 #[serde(rename_all = "kebab-case", default)]
-struct Cluster {
-    server: Option<String>,
-    tls_server_name: Option<String>,
-    certificate_authority_data: Option<String>,
+pub(super) struct Cluster {
+    pub server: Option<String>,
+    pub tls_server_name: Option<String>,
+    /// The path of a file.
+    pub certificate_authority: Option<String>,
+    pub certificate_authority_data: Option<String>,
+    pub insecure_skip_tls_verify: bool,
+    pub proxy_url: Option<IgnoredAny>,
 }
 
 #[derive(Deserialize)]
@@ -116,9 +121,14 @@ pub struct User {
     /// The path of a file.
     pub client_certificate: Option<String>,
     pub client_certificate_data: Option<String>,
-    client_key: Option<String>,
-    client_key_data: Option<String>,
-    token: Option<String>,
+    pub(super) client_key: Option<String>,
+    pub(super) client_key_data: Option<String>,
+    pub(super) token: Option<String>,
+    #[serde(rename = "tokenFile")]
+    pub(super) token_file: Option<String>,
+    /// The user to impersonate.
+    #[serde(rename = "as")]
+    pub(super) impersonate: Option<IgnoredAny>,
 }
 
 impl User {
@@ -146,13 +156,13 @@ impl File {
     }
 
     /// The cluster of the current context, or the first one where there is no such context.
-    fn cluster(&self) -> Option<&Cluster> {
+    pub(super) fn cluster(&self) -> Option<&Cluster> {
         let current = self.context().map(|context| &context.cluster);
         let named = self.clusters.iter().find(|named| Some(&named.name) == current);
         named.or(self.clusters.first()).map(|named| &named.cluster)
     }
 
-    fn user(&self) -> Option<&User> {
+    pub(super) fn user(&self) -> Option<&User> {
         let current = self.context().map(|context| &context.user);
         let named = self.users.iter().find(|named| Some(&named.name) == current);
         named.or(self.users.first()).map(|named| &named.user)

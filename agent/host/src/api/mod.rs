@@ -2,6 +2,7 @@
 
 pub mod admin_client;
 pub mod cluster_configuration;
+pub mod connection;
 pub mod control_planes;
 pub mod dns;
 pub mod endpoint;

@@ -4,7 +4,7 @@
 //! [`super::write::Writer`] instead of this module.
 
 use super::objects::{
-    ClusterRoleBinding, ConfigMap, Deployment, EndpointSlice, Lease, Namespace, Node, Pod,
+    ClusterRoleBinding, ConfigMap, DaemonSet, Deployment, EndpointSlice, Lease, Namespace, Node, Pod,
     PodDisruptionBudget, Role, RoleBinding, Secret, TokenSecret,
 };
 
@@ -51,7 +51,7 @@ resources! {
         Secret: "secrets",
         TokenSecret: "secrets",
     }
-    "/apis/apps/v1" => { Deployment: "deployments" }
+    "/apis/apps/v1" => { DaemonSet: "daemonsets", Deployment: "deployments" }
     "/apis/coordination.k8s.io/v1" => { Lease: "leases" }
     "/apis/discovery.k8s.io/v1" => { EndpointSlice: "endpointslices" }
     "/apis/policy/v1" => { PodDisruptionBudget: "poddisruptionbudgets" }

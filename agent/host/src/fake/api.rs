@@ -21,6 +21,9 @@ impl Fake {
         {
             return Ok(answer.to_string());
         }
+        if let Some(answer) = self.answer_pods(request) {
+            return answer;
+        }
         if let Some(answer) = self.answer_dns(request) {
             return answer.map_err(Refusal::Status);
         }
@@ -39,6 +42,7 @@ impl Fake {
             path if path.ends_with("/cluster-info") => self.cluster_info(),
             path if path.starts_with("/api/v1/nodes/") => self.node(request),
             path if path.starts_with("/api/v1/namespaces/kube-system/pods/") => self.mirror_pod(path),
+            path if path.contains("/daemonsets/") => Err(MISSING),
             path if path.contains("/clusterrolebindings") => self.binding(request),
             path if path.contains("/kube-node-lease/") => Ok(self.node_lease(path)),
             path if path.contains("kindling-endpoints") || path.ends_with("/kube-public/configmaps") => {
@@ -135,6 +139,10 @@ impl Fake {
         if let Some(other) = &cluster.other_fault {
             message = format!("[{message}, {other}]");
         }
+        if let Some(unschedulable) = request.body.and_then(|body| body["spec"]["unschedulable"].as_bool()) {
+            cluster.is_cordoned = unschedulable;
+        }
+        let spec = json!({ "unschedulable": cluster.is_cordoned });
         let said = &mut cluster.node_says;
         for kind in ["labels", "annotations"] {
             let changes = request.body.and_then(|body| body["metadata"][kind].as_object());
@@ -153,6 +161,7 @@ impl Fake {
         };
         Ok(json!({
             "metadata": { "name": name, "uid": name, "labels": of("labels "), "annotations": of("annotations ") },
+            "spec": spec,
             "status": { "conditions": [{ "type": "Ready", "status": ready, "message": message }] },
         })
         .to_string())

@@ -60,6 +60,10 @@ pub struct ClusterState {
     pub control_planes: Option<BTreeMap<String, String>>,
     /// Labels and annotations that were written on this machine's Node.
     pub node_says: BTreeMap<String, Value>,
+    /// Whether this node's Node is unschedulable.
+    pub is_cordoned: bool,
+    /// The workload pods, on any node.
+    pub pods: Vec<FakePod>,
     /// The ClusterRoleBindings that were made.
     pub bindings: BTreeSet<String>,
     /// No Node is Ready, as there is no pod network.
@@ -118,6 +122,17 @@ impl ClusterState {
     pub fn lease_holder(&self, name: &str) -> Option<&str> {
         self.leases.get(name)?["spec"]["holderIdentity"].as_str()
     }
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct FakePod {
+    /// The Pod as the API returns it.
+    pub object: Value,
+    /// A PodDisruptionBudget forbids the eviction until this time.
+    pub protected_until: Duration,
+    /// Whether a controller replaces the deleted pod on the same node, under the same name.
+    pub is_replaced: bool,
+    pub evicted_at: Option<Duration>,
 }
 
 #[derive(Debug, Clone)]

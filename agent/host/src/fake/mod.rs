@@ -20,6 +20,7 @@ mod formation;
 mod kubeadm;
 mod kubelet;
 mod outcome;
+mod pods;
 mod programs;
 mod snapshots;
 mod upgrade;
@@ -28,7 +29,7 @@ use super::{Command, CommandError, Host, Output};
 
 use crate::error::StepError;
 use crate::kube::{Credentials, KubeError, Method, Request, Server};
-pub use cluster::{ClusterState, FakeDns, Peer};
+pub use cluster::{ClusterState, FakeDns, FakePod, Peer};
 use disk::Before;
 pub use disk::{Disk, Unsynced};
 pub use formation::control_plane;

@@ -13,17 +13,17 @@ use crate::system::files::remove;
 use crate::system::leftovers::Leftover;
 use crate::system::snapshots::take::Snapshotter;
 use crate::system::systemd::{self, Action};
-use crate::system::{kubeadm, runtime, seed_copies};
+use crate::system::{drain, kubeadm, runtime, seed_copies};
 use host::api::admin_client::AdminClient;
+use host::api::connection::Connection;
 use host::api::etcd::{Etcd, Member, member_at};
+use host::api::write::Writer;
 use host::api::{control_planes, lease};
 use host::error::StepError;
-use host::retry::{Attempt, RetryPolicy, wait};
-use host::{Command, Host, Output, exists, read_text};
+use host::retry::{RetryPolicy, wait};
+use host::{Command, Host, exists, read_text};
 use model::cri_socket::socket;
-use model::paths::{
-    ADMIN_CONF, ETCD_MANIFEST, ETCD_MEMBER, FACTORY, KUBELET_CONF, Removal, SECRETS, SNAPSHOTS, unit,
-};
+use model::paths::{ETCD_MANIFEST, ETCD_MEMBER, FACTORY, KUBELET_CONF, Removal, SECRETS, SNAPSHOTS, unit};
 use model::pki::Pair;
 use model::render::is_written_by_us;
 use model::role::{NodeSpec, Role};
@@ -183,21 +183,21 @@ fn files(spec: &NodeSpec, host: &dyn Host) -> Result<Files, StepError> {
         }
     }
     files.restore_defaults.sort_by_key(|path| !SECRETS.contains(path));
-    for folder in Removal::ResetOfRegistries.paths() {
-        files.others.extend(registries(host, folder)?);
+    for directory in Removal::ResetOfRegistries.paths() {
+        files.others.extend(registries(host, directory)?);
     }
     Ok(files)
 }
 
-/// Returns the registry files that Kindling wrote under `folder`, followed by the directories that hold nothing else.
-fn registries(host: &dyn Host, folder: &'static str) -> Result<Vec<String>, StepError> {
-    let ours = Leftover::Registries(folder).found(host, &[])?;
-    let folders: BTreeSet<&Path> = ours.iter().filter_map(|path| path.parent()).collect();
-    let has_nothing_else = |folder: &&Path| {
-        host.list(folder).is_ok_and(|names| names.iter().all(|name| ours.contains(&folder.join(name))))
+/// Returns the registry files that Kindling wrote under `directory`, followed by the directories that hold nothing else.
+fn registries(host: &dyn Host, directory: &'static str) -> Result<Vec<String>, StepError> {
+    let ours = Leftover::Registries(directory).found(host, &[])?;
+    let directories: BTreeSet<&Path> = ours.iter().filter_map(|path| path.parent()).collect();
+    let has_nothing_else = |directory: &&Path| {
+        host.list(directory).is_ok_and(|names| names.iter().all(|name| ours.contains(&directory.join(name))))
     };
-    let folders = folders.into_iter().filter(has_nothing_else);
-    Ok(ours.iter().map(PathBuf::as_path).chain(folders).map(|path| path.display().to_string()).collect())
+    let directories = directories.into_iter().filter(has_nothing_else);
+    Ok(ours.iter().map(PathBuf::as_path).chain(directories).map(|path| path.display().to_string()).collect())
 }
 
 /// Returns the location of the image's default version of `path`.
@@ -219,15 +219,20 @@ pub fn describe(spec: &NodeSpec, host: &dyn Host, force: bool) -> Result<String,
 }
 
 impl Reset {
-    /// Runs all steps of the reset. Calls `tell` with a progress message for each step.
-    pub fn run(&self, spec: &NodeSpec, host: &dyn Host, tell: &mut dyn FnMut(&str)) -> Result<(), StepError> {
+    /// Runs all steps of the reset. Calls `report` with a progress message for each step.
+    pub fn run(
+        &self,
+        spec: &NodeSpec,
+        host: &dyn Host,
+        report: &mut dyn FnMut(&str),
+    ) -> Result<(), StepError> {
         if !self.force {
             self.check(spec, host)?;
         }
         let parts = parts(spec, host, self.force)?;
         for (n, part) in parts.iter().enumerate() {
-            tell(&format!("[{}/{}] {}", n + 1, parts.len(), part.title(spec)));
-            self.part(part, spec, host, tell)?;
+            report(&format!("[{}/{}] {}", n + 1, parts.len(), part.title(spec)));
+            self.part(part, spec, host, report)?;
         }
         Ok(())
     }
@@ -235,10 +240,7 @@ impl Reset {
     /// Runs the pre-checks for a reset without `--force`. Changes nothing.
     fn check(&self, spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
         if matches!(spec.role, Role::Worker(_)) && self.kubeconfig.is_none() && exists(host, KUBELET_CONF)? {
-            return Err(StepError::permanent(
-                "a worker's credentials do not allow it to drain and delete its own Node",
-                "pass an admin kubeconfig with --kubeconfig FILE; or run `kubectl drain` and `kubectl delete node` for this node from the workstation, then reset with --force",
-            ));
+            return Err(kubeconfig_required());
         }
         match parts(spec, host, false)?.contains(&Part::EtcdMember) {
             true => check_quorum_without_self(spec, host).map(|_| ()),
@@ -246,31 +248,30 @@ impl Reset {
         }
     }
 
-    fn kubectl(&self, host: &dyn Host, args: &[&str]) -> Result<Output, StepError> {
-        let kubeconfig = self.kubeconfig.as_deref().unwrap_or(Path::new(ADMIN_CONF)).display().to_string();
-        let all = ["--kubeconfig", kubeconfig.as_str()].into_iter().chain(args.iter().copied());
-        host.run(&Command::new("kubectl", all).timeout(DRAIN_TIMEOUT + Duration::from_secs(30)))
-            .map_err(|error| StepError::transient(error.to_string(), CLUSTER_REMEDY))
-    }
-
-    fn drain(&self, host: &dyn Host, name: &str) -> Result<(), StepError> {
-        let timeout = format!("--timeout={}s", DRAIN_TIMEOUT.as_secs());
-        let drain = ["drain", name, "--ignore-daemonsets", "--delete-emptydir-data", "--force", &timeout];
-        let Err(error) = self.kubectl(host, &drain) else { return Ok(()) };
-        // An earlier reset may have deleted the Node already. kubectl's exit code does not distinguish that case.
-        match self.kubectl(host, &["get", "node", name, "--ignore-not-found", "--output=name"]) {
-            Ok(found) if found.stdout.trim().is_empty() => Ok(()),
-            _ => Err(error),
-        }
+    /// Returns a client with the credentials from `--kubeconfig`, or else with this control plane node's own.
+    fn client<'a>(&self, spec: &NodeSpec, host: &'a dyn Host) -> Result<AdminClient<'a>, StepError> {
+        let Some(path) = &self.kubeconfig else {
+            return AdminClient::new(host, spec, spec.control_plane().ok_or_else(kubeconfig_required)?);
+        };
+        let Connection { servers, credentials } = Connection::read(host, path, &spec.ca).map_err(|error| {
+            StepError::transient(
+                format!("cannot use the kubeconfig {}: {error}", path.display()),
+                "pass an admin kubeconfig with a client certificate or a token; `kindling render` writes one to seeds/admin.conf",
+            )
+        })?;
+        Ok(AdminClient::with(host, servers, credentials))
     }
 
     /// Retries, because the endpoint may still route to this node's API server, which has just lost its etcd member.
-    fn delete_node(&self, host: &dyn Host, name: &str, tell: &mut dyn FnMut(&str)) -> Result<(), StepError> {
-        let attempt = || match self.kubectl(host, &["delete", "node", name, "--ignore-not-found"]) {
-            Ok(_) => Attempt::Ready(()),
-            Err(error) => Attempt::not_yet(error.cause),
-        };
-        wait(host, RetryPolicy::seconds(60), tell, attempt, CLUSTER_REMEDY)
+    fn delete_node(
+        &self,
+        spec: &NodeSpec,
+        host: &dyn Host,
+        report: &mut dyn FnMut(&str),
+    ) -> Result<(), StepError> {
+        let client = self.client(spec, host)?;
+        let attempt = || client.delete_node(spec.name.as_str()).into();
+        wait(host, RetryPolicy::seconds(60), report, attempt, CLUSTER_REMEDY)
     }
 
     fn reset_kubeadm(&self, spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
@@ -290,21 +291,23 @@ impl Reset {
         part: &Part,
         spec: &NodeSpec,
         host: &dyn Host,
-        tell: &mut dyn FnMut(&str),
+        report: &mut dyn FnMut(&str),
     ) -> Result<(), StepError> {
         let name = spec.name.as_str();
         match part {
-            Part::Drain => self.drain(host, name),
+            Part::Drain => {
+                drain::before_removal(&self.client(spec, host)?, name, DRAIN_TIMEOUT, report, CLUSTER_REMEDY)
+            }
             Part::Withdraw => withdraw(spec, host),
-            Part::EtcdMember => remove_member(spec, host, tell),
+            Part::EtcdMember => remove_member(spec, host, report),
             Part::Snapshot => {
                 match (Snapshotter { host, spec }).take() {
-                    Ok(snapshot) => tell(&snapshot.to_string()),
-                    Err(error) => tell(&format!("cannot take a final etcd snapshot: {error}")),
+                    Ok(snapshot) => report(&snapshot.to_string()),
+                    Err(error) => report(&format!("cannot take a final etcd snapshot: {error}")),
                 }
                 Ok(())
             }
-            Part::Node => self.delete_node(host, name, tell),
+            Part::Node => self.delete_node(spec, host, report),
             Part::Kubeadm => self.reset_kubeadm(spec, host),
             Part::Services(units) => {
                 for unit in units {
@@ -317,7 +320,7 @@ impl Reset {
             Part::Files(paths) => paths.iter().try_for_each(|path| remove(host, path)),
             Part::Seed => {
                 if let Some(remark) = seed_copies::seed(host)? {
-                    tell(&remark);
+                    report(&remark);
                 }
                 Ok(())
             }
@@ -326,6 +329,13 @@ impl Reset {
             Part::RoleFile => remove(host, &self.role_file),
         }
     }
+}
+
+fn kubeconfig_required() -> StepError {
+    StepError::permanent(
+        "a worker's credentials do not allow it to drain and delete its own Node",
+        "pass an admin kubeconfig with --kubeconfig FILE; or run `kubectl drain` and `kubectl delete node` for this node from the workstation, then reset with --force",
+    )
 }
 
 fn restore_defaults(host: &dyn Host, path: &str) -> Result<(), StepError> {
@@ -381,8 +391,8 @@ fn check_quorum_without_self<'a>(
     let known = etcd.members(spec.address()).unwrap_or_default();
     let later = known.iter().filter_map(Member::address).filter(|ip| *ip != spec.address());
     let peers: BTreeSet<Ipv4Addr> = peers.into_iter().chain(later).collect();
-    let told = peers.iter().find_map(|peer| Some((*peer, etcd.members(*peer).ok()?)));
-    let Some((teller, members)) = told else {
+    let response = peers.iter().find_map(|peer| Some((*peer, etcd.members(*peer).ok()?)));
+    let Some((endpoint, members)) = response else {
         return Err(StepError::permanent(
             "no other etcd member is reachable: resetting this node would destroy the cluster",
             "power on the other etcd members; to reset this node anyway, even if that destroys the cluster, use --force",
@@ -400,20 +410,20 @@ fn check_quorum_without_self<'a>(
             "recover the unhealthy etcd members first; to reset this node anyway, even if that destroys the cluster, use --force",
         ));
     }
-    Ok((etcd, teller, members))
+    Ok((etcd, endpoint, members))
 }
 
-fn remove_member(spec: &NodeSpec, host: &dyn Host, tell: &mut dyn FnMut(&str)) -> Result<(), StepError> {
-    let leave = |tell: &mut dyn FnMut(&str), check: &dyn Fn() -> Result<(), StepError>| {
-        let (etcd, teller, members) = check_quorum_without_self(spec, host)?;
+fn remove_member(spec: &NodeSpec, host: &dyn Host, report: &mut dyn FnMut(&str)) -> Result<(), StepError> {
+    let leave = |report: &mut dyn FnMut(&str), check: &dyn Fn() -> Result<(), StepError>| {
+        let (etcd, endpoint, members) = check_quorum_without_self(spec, host)?;
         let Some(own) = member_at(&members, spec.address()) else { return Ok(()) };
-        etcd.remove(teller, own.id, tell, check)
+        etcd.remove(endpoint, own.id, report, check)
     };
-    let Role::ControlPlane(role) = &spec.role else { return leave(tell, &|| Ok(())) };
+    let Role::ControlPlane(role) = &spec.role else { return leave(report, &|| Ok(())) };
     // Hold the Lease so that no other node joins etcd during the removal.
     let client = AdminClient::new(host, spec, role)?;
-    let lock = lease::acquire(&client, lease::ETCD_JOIN, spec.name.as_str(), spec.deadlines.cluster, tell)?;
-    let removed = leave(tell, &|| lock.check());
+    let lock = lease::acquire(&client, lease::ETCD_JOIN, spec.name.as_str(), spec.deadlines.cluster, report)?;
+    let removed = leave(report, &|| lock.check());
     lock.release_after(removed)?;
     // A removed member exits, and the kubelet would restart it indefinitely.
     remove(host, ETCD_MANIFEST)

@@ -5,6 +5,7 @@ pub mod certificates;
 pub mod cluster_dns;
 pub mod console;
 pub mod disk_space;
+pub mod drain;
 pub mod facts;
 pub mod files;
 pub mod identity;

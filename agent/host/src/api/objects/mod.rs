@@ -41,10 +41,18 @@ pub struct Metadata {
     pub deletion_timestamp: Option<Time>,
 }
 
-/// What an object was made for.
+/// A reference to the object that owns another object.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Owner {
     pub kind: String,
+    #[serde(default)]
+    pub api_version: String,
+    #[serde(default)]
+    pub name: String,
+    /// Whether the owner manages the object. At most one owner does.
+    #[serde(default)]
+    pub controller: bool,
 }
 
 impl Metadata {
@@ -148,6 +156,11 @@ impl Lease {
     pub fn holder(&self) -> Option<&str> {
         self.spec.holder_identity.as_deref().filter(|holder| !holder.is_empty())
     }
+}
+
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+pub struct DaemonSet {
+    pub metadata: Metadata,
 }
 
 #[derive(Debug, Clone, PartialEq, Deserialize)]

@@ -146,6 +146,10 @@ impl Pod {
         &self.metadata.name
     }
 
+    pub fn namespace(&self) -> &str {
+        self.metadata.namespace.as_deref().unwrap_or("default")
+    }
+
     pub fn node(&self) -> Option<&str> {
         self.spec.node_name.as_deref()
     }
@@ -165,8 +169,18 @@ impl Pod {
 
     /// Whether the pod belongs to its Node, as a static pod or one of a DaemonSet does: it would come back at once.
     pub fn stays(&self) -> bool {
+        self.is_mirror() || self.metadata.owner_references.iter().any(|owner| owner.kind == "DaemonSet")
+    }
+
+    /// Whether the pod is the API's mirror of a static pod.
+    pub fn is_mirror(&self) -> bool {
         self.metadata.annotations.contains_key("kubernetes.io/config.mirror")
-            || self.metadata.owner_references.iter().any(|owner| owner.kind == "DaemonSet")
+    }
+
+    /// The name of the DaemonSet that manages the pod. A custom resource of the same kind does not count.
+    pub fn daemon_set(&self) -> Option<&str> {
+        let owner = self.metadata.owner_references.iter().find(|owner| owner.controller)?;
+        (owner.kind == "DaemonSet" && owner.api_version == "apps/v1").then_some(&owner.name)
     }
 
     /// The number of PersistentVolumes that the pod claims.

@@ -4,7 +4,6 @@
 //! another control plane node can take over at any point.
 
 pub mod cluster_view;
-pub mod drain;
 pub mod health_gate;
 
 use std::net::SocketAddr;
@@ -16,6 +15,7 @@ use super::etcd_leader::Change;
 use super::state::PAUSE;
 use crate::system::api::log_wait;
 use crate::system::cluster_dns::rebalance;
+use crate::system::drain;
 use host::api::admin_client::AdminClient;
 use host::api::control_planes::set_leaving;
 use host::api::lease;
@@ -312,7 +312,7 @@ impl Coordinator<'_> {
         let upgrade_spec = &view.upgrade_state.upgrade_spec;
         let assignment = view.assignment_of(name);
         let node = view.node(name).expect("only Nodes are drained");
-        let left = drain::evict_pods(view.client, node).map_err(retryable)?;
+        let left = drain::before_reboot(view.client, node).map_err(retryable)?;
         let (late, why) = if !left.is_empty() {
             ("drain timed out", left.join(", "))
         } else if node.is_control_plane()
