@@ -48,6 +48,8 @@ pub const ACCEPTED_ROLE_FILE: &str = "/var/lib/kindling/accepted-role.toml";
 pub const LEARNED_SERVERS: &str = "/var/lib/kindling/servers.json";
 /// [`LEARNED_SERVERS`] in the form that nginx's configuration includes.
 pub const NGINX_SERVERS: &str = "/var/lib/kindling/nginx-servers.conf";
+/// The addresses of the other control plane nodes, as the API last listed them.
+pub const CONTROL_PLANES: &str = "/var/lib/kindling/control-planes.json";
 /// A mark that keepalived must not start: this machine joined later, and the VIP's other holders do not know it yet.
 /// Only a peer's advert removes the mark, because an unanswered question does not show that the VIP is free.
 pub const VRRP_WAITS: &str = "/var/lib/kindling/vrrp-waits";
@@ -309,6 +311,7 @@ impl Removal {
                 PATCHES,
                 LEARNED_SERVERS,
                 NGINX_SERVERS,
+                CONTROL_PLANES,
                 VRRP_WAITS,
                 JOINING,
                 FORMATION,

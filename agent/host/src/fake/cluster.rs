@@ -52,6 +52,8 @@ pub struct ClusterState {
     pub lease_written: Vec<Duration>,
     /// The address of an API server that does not answer, whatever the others do.
     pub away: Option<Ipv4Addr>,
+    /// Other nodes that accept connections even if the cluster is down.
+    pub powered_on: BTreeSet<IpAddr>,
     /// The cluster does not know the seed's bootstrap token.
     pub token_is_unknown: bool,
     /// How often the API server answers before `kubeadm init` has made the tokens, and `cluster-info` after them.
@@ -256,6 +258,7 @@ impl Fake {
     pub(super) fn takes_connections(&self, address: SocketAddr) -> bool {
         match address.port() {
             WAITING_ROOM => self.peer_says(address.ip()) != Peer::Silent,
+            _ if self.cluster.borrow().powered_on.contains(&address.ip()) => true,
             _ => self.cluster_is_up.get() && !self.is_own(address.ip()),
         }
     }

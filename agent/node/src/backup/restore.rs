@@ -17,9 +17,9 @@ use crate::system::api::{api_error, retry_api};
 use crate::system::snapshots::list::{DATA, Record, record};
 use crate::system::snapshots::tools::{LONG, check};
 use crate::system::systemd::{self, Action};
-use crate::system::{files, static_pods};
+use crate::system::{control_planes, files, static_pods};
 use host::api::admin_client::{AdminClient, administrator};
-use host::api::control_planes;
+use host::api::control_planes as endpoints;
 use host::api::etcd::Etcd;
 use host::api::paths::{KUBE_SYSTEM, READYZ};
 use host::api::read::Reader;
@@ -71,7 +71,7 @@ impl Restore<'_> {
     /// Both are returned together because either requires reading the whole database.
     fn examine(&self) -> Result<(String, u64), StepError> {
         let (host, spec) = (self.host, self.spec);
-        let place = EtcdTopology::of(spec)?;
+        let topology = EtcdTopology::of(spec)?;
         if !exists(host, ETCD_MANIFEST)? && !exists(host, ETCD_BEGUN)? {
             return Err(StepError::permanent(
                 format!("cannot restore: {} has never run an etcd member", spec.name),
@@ -82,7 +82,7 @@ impl Restore<'_> {
         let record = record(host, self.snapshot)?;
         record.iter().try_for_each(|record| self.check_compatible(&data, record))?;
         let content = check(host, &data)?;
-        check_others_are_off(host, spec, &place)?;
+        check_others_are_off(host, spec, &topology)?;
         let from = record.map_or(String::new(), |record| format!(" taken at {}", record.taken));
         let plan = format!(
             "cluster {} would be restored from the snapshot{from}: revision {}, {} keys in {data}\n\
@@ -179,14 +179,11 @@ impl<'a> EtcdTopology<'a> {
         }
     }
 
-    /// Returns the other nodes that may run an etcd member, and the ports to probe to see whether they are up.
-    fn others(&self, spec: &NodeSpec) -> (Vec<Ipv4Addr>, &'static [u16]) {
+    /// Returns the ports to probe to see whether another etcd node is up.
+    fn ports(&self) -> &'static [u16] {
         match self {
-            Self::Stacked(role) => (role.peers.clone(), &[ETCD_PEER, API_SERVER]),
-            Self::External(role) => {
-                let others = role.members.values().copied().filter(|ip| *ip != spec.address());
-                (others.collect(), &[ETCD_PEER])
-            }
+            Self::Stacked(_) => &[ETCD_PEER, API_SERVER],
+            Self::External(_) => &[ETCD_PEER],
         }
     }
 
@@ -232,8 +229,12 @@ impl<'a> EtcdTopology<'a> {
 }
 
 /// Fails if another etcd node is still up. Its member would keep the old cluster running alongside the new one.
-fn check_others_are_off(host: &dyn Host, spec: &NodeSpec, place: &EtcdTopology<'_>) -> Result<(), StepError> {
-    let (others, ports) = place.others(spec);
+fn check_others_are_off(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    topology: &EtcdTopology<'_>,
+) -> Result<(), StepError> {
+    let (others, ports) = (control_planes::etcd_peers(host, spec)?, topology.ports());
     let is_on = |ip: &&Ipv4Addr| {
         ports.iter().any(|port| host.accepts(SocketAddr::from((**ip, *port)), Duration::from_secs(2)))
     };
@@ -261,11 +262,11 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
     if !exists(host, RESTORING)? {
         return Ok(false);
     }
-    let place = EtcdTopology::of(spec)?;
+    let topology = EtcdTopology::of(spec)?;
     let restored = format!("{RESTORED}/member");
     if exists(host, &restored)? {
         waiting("stopping etcd and the components that depend on it");
-        place.stop(host)?;
+        topology.stop(host)?;
         if !exists(host, ETCD_BEFORE)? {
             if exists(host, ETCD_MEMBER)? {
                 rename(host, ETCD_MEMBER, ETCD_BEFORE)?;
@@ -276,8 +277,8 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
         }
         rename(host, &restored, ETCD_MEMBER)?;
     }
-    place.start(host, spec, waiting)?;
-    if let EtcdTopology::Stacked(role) = place {
+    topology.start(host, spec, waiting)?;
+    if let EtcdTopology::Stacked(role) = topology {
         let client = AdminClient::own_first(host, spec, role)?;
         remove_other_control_planes(&client, spec, waiting)?;
         let etcd = Etcd::of_control_plane(host, role)?;
@@ -327,8 +328,8 @@ fn remove_other_control_planes(
             client.force_delete_pods(KUBE_SYSTEM, node.name())?;
             client.delete_node(node.name())?;
         }
-        for name in control_planes::list(client)?.keys().filter(|name| **name != spec.name) {
-            control_planes::set(client, name, None)?;
+        for name in endpoints::list(client)?.keys().filter(|name| **name != spec.name) {
+            endpoints::set(client, name, None)?;
         }
         Ok(())
     };

@@ -3,6 +3,7 @@
 //! kubeadm starts its own default etcd version and does not compare it with that of the other members.
 
 use super::reconcile::Context;
+use crate::system::control_planes;
 use host::api::admin_client::AdminClient;
 use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::etcd::Etcd;
@@ -59,7 +60,7 @@ pub fn may_write_etcd(
     lock: Option<&Lock<'_>>,
 ) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    let peers = &spec.control_plane().expect("only control plane nodes have stacked etcd members").peers;
+    let peers = control_planes::known(host, spec);
     wait(
         host,
         RetryPolicy::seconds(spec.deadlines.cluster),

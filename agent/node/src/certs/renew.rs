@@ -7,8 +7,6 @@
 //!
 //! The agent renews expired certificates without contacting the cluster: [`crate::bootstrap::steps::repair::Repair`].
 
-use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use time::OffsetDateTime;
@@ -19,15 +17,13 @@ use crate::system::certificates::issue::Certificates;
 use crate::system::certificates::list::{Entry, Renewer, ended, entries};
 use crate::system::certificates::renewal;
 use crate::system::certificates::renewal::restore_certs;
-use crate::system::kubeadm;
+use crate::system::{control_planes, kubeadm};
 use host::api::admin_client::{AdminClient, administrator};
 use host::api::lease::Lock;
-use host::api::objects::Node;
 use host::api::paths::READYZ;
-use host::api::read::Reader;
-use host::api::{control_planes, lease, upgrade};
+use host::api::{lease, upgrade};
 use host::error::StepError;
-use host::kube::{KubeError, Server};
+use host::kube::Server;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Host, date, exists};
 use model::paths::CERTS_RENEWAL;
@@ -116,7 +112,7 @@ impl Renewal<'_> {
             None => error,
         })?;
         // An upgrade also restarts API servers, and two of them must not be down at the same time.
-        if ended.is_none() && self.is_upgraded(&client, waiting)? {
+        if ended.is_none() && self.is_upgrade_in_progress(&client, waiting)? {
             lock.release();
             return Ok(
                 "renewal skipped: an upgrade is in progress, and kubeadm renews certificates during an upgrade"
@@ -134,7 +130,7 @@ impl Renewal<'_> {
     }
 
     /// Returns whether an upgrade is in progress. Fails if the upgrade state cannot be read.
-    fn is_upgraded(
+    fn is_upgrade_in_progress(
         &self,
         client: &AdminClient<'_>,
         waiting: &mut dyn FnMut(&str),
@@ -143,23 +139,6 @@ impl Renewal<'_> {
         let remedy = "run `kindling upgrade status` on the workstation to check whether an upgrade is in progress; certificates are not renewed during an upgrade";
         let upgrade_state = wait(self.host, RetryPolicy::seconds(20), waiting, ask, remedy)?;
         Ok(upgrade_state.is_some_and(|upgrade_state| upgrade_state.phase == Phase::Running))
-    }
-
-    /// Returns the addresses of the other control plane nodes in the cluster.
-    ///
-    /// The result combines the nodes that have ever been Ready with the role file's peers that have a Node. The role
-    /// file alone is not enough: a peer may never have joined, and nodes added later are not listed in it.
-    fn others(
-        &self,
-        role: &ControlPlaneRole,
-        client: &AdminClient<'_>,
-    ) -> Result<BTreeSet<Ipv4Addr>, KubeError> {
-        let nodes = client.nodes()?;
-        let addresses = nodes.iter().filter_map(Node::address);
-        let mut others: BTreeSet<Ipv4Addr> = addresses.filter(|ip| role.peers.contains(ip)).collect();
-        others.extend(control_planes::list(client)?.into_values());
-        others.remove(&self.spec.address());
-        Ok(others)
     }
 
     /// Waits until the API servers of all other control plane nodes are ready.
@@ -178,11 +157,12 @@ impl Renewal<'_> {
         let first = list.iter().filter(|e| e.renewed_by.is_ours()).find_map(|e| e.ends);
         let urgent = first.is_none_or(|ends| ends - date(self.host) < URGENT_VALIDITY);
         let ready = || -> Result<(), Reason> {
-            let others = self.others(role, client).map_err(|error| Reason::from(error).or_remedy(SILENT))?;
+            let others = control_planes::current(client, self.spec)
+                .map_err(|error| Reason::from(error).or_remedy(SILENT))?;
             for peer in others {
                 let server = Server::at(&self.spec.ca, peer, API_SERVER);
-                let asked = self.host.get(&server, &credentials, READYZ, Duration::from_secs(5));
-                asked.map_err(|error| {
+                let response = self.host.get(&server, &credentials, READYZ, Duration::from_secs(5));
+                response.map_err(|error| {
                     Reason::from(error)
                         .reworded(|error| format!("the API server at {peer} is not ready: {error}"))
                 })?;

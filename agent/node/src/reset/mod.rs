@@ -13,12 +13,12 @@ use crate::system::files::remove;
 use crate::system::leftovers::Leftover;
 use crate::system::snapshots::take::Snapshotter;
 use crate::system::systemd::{self, Action};
-use crate::system::{drain, kubeadm, runtime, seed_copies};
+use crate::system::{control_planes, drain, kubeadm, runtime, seed_copies};
 use host::api::admin_client::AdminClient;
 use host::api::connection::Connection;
 use host::api::etcd::{Etcd, Member, member_at};
 use host::api::write::Writer;
-use host::api::{control_planes, lease};
+use host::api::{control_planes as endpoints, lease};
 use host::error::StepError;
 use host::retry::{RetryPolicy, wait};
 use host::{Command, Host, exists, read_text};
@@ -362,18 +362,14 @@ fn restart_image_services(host: &dyn Host) -> Result<(), StepError> {
 fn withdraw(spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
     let Some(role) = spec.control_plane() else { return Ok(()) };
     let client = AdminClient::new(host, spec, role)?;
-    control_planes::set(&client, &spec.name, None)
+    endpoints::set(&client, &spec.name, None)
         .map_err(|error| StepError::transient(error.to_string(), CLUSTER_REMEDY))
 }
 
-/// Returns the etcd CA and the addresses of the other etcd members in the role file.
-fn etcd_of(spec: &NodeSpec) -> Option<(Pair, Vec<Ipv4Addr>)> {
+fn etcd_ca(spec: &NodeSpec) -> Option<Pair> {
     match &spec.role {
-        Role::ControlPlane(role) => Some((role.pki.etcd_authority(), role.peers.clone())),
-        Role::Etcd(role) => {
-            let others = role.members.values().copied().filter(|ip| *ip != spec.address()).collect();
-            Some((role.authority(), others))
-        }
+        Role::ControlPlane(role) => Some(role.pki.etcd_authority()),
+        Role::Etcd(role) => Some(role.authority()),
         Role::Worker(_) | Role::LoadBalancer(_) => None,
     }
 }
@@ -385,12 +381,9 @@ fn check_quorum_without_self<'a>(
     spec: &NodeSpec,
     host: &'a dyn Host,
 ) -> Result<(Etcd<'a>, Ipv4Addr, Vec<Member>), StepError> {
-    let (ca, peers) = etcd_of(spec).expect("called only on nodes that run an etcd member");
+    let ca = etcd_ca(spec).expect("called only on nodes that run an etcd member");
     let etcd = Etcd::new(host, &ca)?;
-    // The local member also lists the members that joined after the role file was written.
-    let known = etcd.members(spec.address()).unwrap_or_default();
-    let later = known.iter().filter_map(Member::address).filter(|ip| *ip != spec.address());
-    let peers: BTreeSet<Ipv4Addr> = peers.into_iter().chain(later).collect();
+    let peers = control_planes::etcd_peers(host, spec)?;
     let response = peers.iter().find_map(|peer| Some((*peer, etcd.members(*peer).ok()?)));
     let Some((endpoint, members)) = response else {
         return Err(StepError::permanent(

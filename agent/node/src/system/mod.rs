@@ -4,6 +4,7 @@ pub mod api;
 pub mod certificates;
 pub mod cluster_dns;
 pub mod console;
+pub mod control_planes;
 pub mod disk_space;
 pub mod drain;
 pub mod facts;

@@ -6,6 +6,7 @@
 //!
 //! The kubelet and etcd units therefore run this check before each start, and the agent reports the remedy.
 
+use super::control_planes;
 use host::api::etcd::{Etcd, member_at};
 use host::error::StepError;
 use host::{Host, exists};
@@ -16,7 +17,9 @@ use model::role::{NodeSpec, Role};
 /// Unreachable peers are ignored, because the whole cluster may have been powered off.
 pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let (ca, others) = match &spec.role {
-        Role::ControlPlane(role) if role.etcd.is_none() => (role.pki.etcd_authority(), role.peers.clone()),
+        Role::ControlPlane(role) if role.etcd.is_none() => {
+            (role.pki.etcd_authority(), control_planes::known(host, spec))
+        }
         Role::Etcd(role) => (role.authority(), role.members.values().copied().collect()),
         _ => return Ok(()),
     };

@@ -13,7 +13,7 @@ use crate::bootstrap::kubeadm_phases::Part;
 use crate::bootstrap::reconcile::Context;
 use crate::bootstrap::{crash_log, kubeadm_phases};
 use crate::system::systemd::{self, Action};
-use crate::system::{files, kubeadm, manifest};
+use crate::system::{control_planes, files, kubeadm, manifest};
 use host::api::admin_client::AdminClient;
 use host::api::etcd::{Etcd, Member, member_at};
 use host::api::lease;
@@ -79,10 +79,9 @@ fn manifest_is_whole(host: &dyn Host) -> Result<bool, StepError> {
 }
 
 /// Returns the address of the first peer that responds, and its member list.
-fn members(etcd: &Etcd<'_>, spec: &NodeSpec) -> Result<(Ipv4Addr, Vec<Member>), Reason> {
-    let role = spec.control_plane().expect("only control plane nodes have stacked etcd members");
+fn members(host: &dyn Host, etcd: &Etcd<'_>, spec: &NodeSpec) -> Result<(Ipv4Addr, Vec<Member>), Reason> {
     let mut reasons: Vec<Reason> = Vec::new();
-    for peer in &role.peers {
+    for peer in &control_planes::known(host, spec) {
         match etcd.members(*peer) {
             Ok(members) => return Ok((*peer, members)),
             // Omit the details, which vary between attempts and would be reported each time.
@@ -97,9 +96,9 @@ fn members(etcd: &Etcd<'_>, spec: &NodeSpec) -> Result<(Ipv4Addr, Vec<Member>), 
 }
 
 /// Returns the address of the peer that responded, and this node's entry in its member list.
-fn own_member(etcd: &Etcd<'_>, spec: &NodeSpec) -> Option<(Ipv4Addr, Member)> {
-    let (teller, members) = members(etcd, spec).ok()?;
-    Some((teller, member_at(&members, spec.address())?.clone()))
+fn own_member(host: &dyn Host, etcd: &Etcd<'_>, spec: &NodeSpec) -> Option<(Ipv4Addr, Member)> {
+    let (peer, members) = members(host, etcd, spec).ok()?;
+    Some((peer, member_at(&members, spec.address())?.clone()))
 }
 
 /// Returns the member list if this node is in it and has etcd data on disk. Such a member must be started, not removed.
@@ -112,7 +111,7 @@ fn has_data(cx: &mut Context<'_>, etcd: &Etcd<'_>) -> Result<Option<Vec<Member>>
         host,
         RetryPolicy::seconds(spec.deadlines.cluster),
         cx.waiting,
-        || members(etcd, spec).into(),
+        || members(host, etcd, spec).into(),
         OTHERS_ARE_OFF,
     )?;
     Ok(member_at(&members, spec.address()).is_some().then_some(members))
@@ -120,12 +119,12 @@ fn has_data(cx: &mut Context<'_>, etcd: &Etcd<'_>) -> Result<Option<Vec<Member>>
 
 /// Adds this node's member with kubeadm, after removing any previous member and data. The caller must hold the Lease.
 fn add(cx: &mut Context<'_>, etcd: &Etcd<'_>, part: &Part, lock: &Lock<'_>) -> Result<(), StepError> {
-    let teller = wait_for_the_others(cx, etcd, lock)?;
+    let peer = wait_for_the_others(cx, etcd, lock)?;
     let (host, spec) = (cx.host, cx.spec);
-    let now = etcd.members(teller).unwrap_or_default();
+    let now = etcd.members(peer).unwrap_or_default();
     if let Some(own) = member_at(&now, spec.address()) {
         (cx.working)("removing this node's previous etcd member");
-        etcd.remove(teller, own.id, cx.waiting, &|| lock.check())?;
+        etcd.remove(peer, own.id, cx.waiting, &|| lock.check())?;
     }
     files::remove(host, ETCD_DATA)?;
     let added = lock.fence(|meanwhile| kubeadm_phases::run_part(cx, "join", part, meanwhile))?;
@@ -155,7 +154,7 @@ fn wait_for_the_others(
             if let Err(lost) = lock.keep() {
                 return Attempt::Never(lost);
             }
-            let (teller, members) = match members(etcd, spec) {
+            let (peer, members) = match members(host, etcd, spec) {
                 Ok(told) => told,
                 Err(reason) => return Attempt::NotYet(reason),
             };
@@ -169,7 +168,7 @@ fn wait_for_the_others(
                     ));
                 }
             }
-            Attempt::Ready(teller)
+            Attempt::Ready(peer)
         },
         OTHERS_ARE_OFF,
     )
@@ -221,7 +220,7 @@ fn wait_until_it_runs(
             match etcd.answers(spec.address()).map_err(|error| error.status()) {
                 Ok(()) => Attempt::Ready(()),
                 Err(None) => Attempt::not_yet("this node's etcd member is not responding yet"),
-                Err(Some(_)) => match promoted(etcd, spec, lock) {
+                Err(Some(_)) => match promoted(host, etcd, spec, lock) {
                     Ok(true) => {
                         Attempt::not_yet("this node's etcd member was promoted from learner to voting member")
                     }
@@ -244,12 +243,19 @@ fn wait_until_it_runs(
 
 /// Promotes this node's member if it is still a learner, which happens if kubeadm was interrupted. Returns whether the
 /// member was promoted.
-fn promoted(etcd: &Etcd<'_>, spec: &NodeSpec, lock: Option<&Lock<'_>>) -> Result<bool, StepError> {
-    let Some((teller, own)) = own_member(etcd, spec).filter(|(_, own)| own.learner) else { return Ok(false) };
+fn promoted(
+    host: &dyn Host,
+    etcd: &Etcd<'_>,
+    spec: &NodeSpec,
+    lock: Option<&Lock<'_>>,
+) -> Result<bool, StepError> {
+    let Some((peer, own)) = own_member(host, etcd, spec).filter(|(_, own)| own.learner) else {
+        return Ok(false);
+    };
     // Promotion is safe without the Lease, because etcd refuses to promote a learner that has not caught up. A resumed
     // run must not wait for the Lease, because the Lease holder is waiting for this promotion.
     lock.map_or(Ok(()), Lock::check)?;
-    Ok(etcd.promote(teller, own.id).is_ok())
+    Ok(etcd.promote(peer, own.id).is_ok())
 }
 
 /// Builds the error for a member that did not start in time. Also removes the member if it has never started and the
@@ -263,8 +269,8 @@ fn abort_join(
     let (host, spec) = (cx.host, cx.spec);
     let cause = format!("{}{}", late.cause, crash_log::of_control_plane(host));
     let never_started =
-        own_member(etcd, spec).filter(|(teller, own)| !own.started && etcd.answers(*teller).is_ok());
-    let Some((teller, own)) = never_started else { return Ok(StepError { cause, ..late }) };
+        own_member(host, etcd, spec).filter(|(peer, own)| !own.started && etcd.answers(*peer).is_ok());
+    let Some((peer, own)) = never_started else { return Ok(StepError { cause, ..late }) };
     let before = read_text(host, ETCD_REMOVED)?.unwrap_or_default();
     if before.lines().count() >= MAX_REMOVALS {
         return Ok(StepError::permanent(
@@ -285,7 +291,7 @@ fn abort_join(
     host.write(path, format!("{before}{}\n", own.id).as_bytes(), 0o644)
         .map_err(|e| StepError::file("write", path, &e))?;
     files::remove(host, ETCD_MANIFEST)?;
-    etcd.remove(teller, own.id, cx.waiting, &|| lock.check())?;
+    etcd.remove(peer, own.id, cx.waiting, &|| lock.check())?;
     files::remove(host, ETCD_DATA)?;
     if let Some(lock) = taken {
         lock.release();

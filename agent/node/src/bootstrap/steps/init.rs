@@ -15,7 +15,7 @@ use crate::bootstrap::kubeadm_phases;
 use crate::bootstrap::quorum::{Voters, refused};
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::systemd::{self, Action};
-use crate::system::{files, kubeadm, kubeadm_files, static_pods};
+use crate::system::{control_planes, files, kubeadm, kubeadm_files, static_pods};
 use host::api::admin_client::{AdminClient, client_certificate};
 use host::api::endpoint::endpoint_servers;
 use host::api::etcd::{Etcd, Member, member_at};
@@ -291,7 +291,7 @@ fn has_lost_etcd(cx: &Context<'_>) -> Result<bool, StepError> {
     }
     let etcd = Etcd::of_control_plane(cx.host, role)?;
     let ran = |list: Vec<Member>| member_at(&list, cx.spec.address()).is_some_and(|own| own.started);
-    Ok(role.peers.iter().any(|peer| etcd.members(*peer).is_ok_and(ran)))
+    Ok(control_planes::known(cx.host, cx.spec).iter().any(|peer| etcd.members(*peer).is_ok_and(ran)))
 }
 
 /// Removes the etcd member directory if its write-ahead log (WAL) has no entries, because etcd would hang on such a

@@ -30,6 +30,7 @@ impl HealthGate<'_> {
         if let Some(member) = members.iter().find(is_missed) {
             return Err(format!("{} is not ready", member.name));
         }
+        // Check the Nodes that the upgrade covers. The etcd check detects a member that has no Node.
         let planes = nodes.iter().filter(|node| node.is_control_plane());
         let planes = planes.map(|plane| self.api_server(plane)).collect::<Result<BTreeSet<_>, _>>()?;
         let machines =

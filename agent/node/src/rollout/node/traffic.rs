@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::system::files;
 use crate::system::static_pods::stop_component;
 use crate::system::systemd::{self, Action};
 use crate::system::vip_state::has_vip;
+use crate::system::{control_planes, files};
 use host::Host;
 use host::error::StepError;
 use model::file_spec::FileSpec;
@@ -37,20 +37,20 @@ pub fn without(
     spec: &NodeSpec,
     work: impl FnOnce() -> Result<(), StepError>,
 ) -> Result<(), StepError> {
+    let is_alone = control_planes::current_or_known(host, spec).is_empty();
     // If this node runs a proxy, the VIP can stay, because the proxy routes to the other API servers.
-    let leads_here = spec.proxy().is_none();
-    if leads_here {
+    let vip_routes_here = spec.proxy().is_none();
+    if vip_routes_here {
         release_vip(host, spec);
     }
     // A graceful stop closes each connection between two requests. The kubelet restarts the API server, but no
     // clients are routed to it then. Do not stop a cluster's only API server: clients have no alternative, and `work`
     // needs it.
-    let is_alone = spec.control_plane().is_none_or(|role| role.peers.is_empty());
     if !is_alone && let Err(error) = stop_component(host, Component::ApiServer.name(), API_GRACE) {
         log::warn!("{error}");
     }
     let done = work();
-    if leads_here && has_peers(spec) {
+    if vip_routes_here && has_vrrp_peers(spec) {
         if let Err(error) = files::remove(host, VIP_LEAVES) {
             log::warn!("{error}");
         }
@@ -59,12 +59,12 @@ pub fn without(
     done
 }
 
-fn has_peers(spec: &NodeSpec) -> bool {
+fn has_vrrp_peers(spec: &NodeSpec) -> bool {
     spec.vrrp().is_some_and(|vrrp| !vrrp.peers.is_empty())
 }
 
 fn release_vip(host: &dyn Host, spec: &NodeSpec) {
-    if !has_peers(spec) {
+    if !has_vrrp_peers(spec) {
         return;
     }
     if let Err(error) = files::write(host, &FileSpec::public(VIP_LEAVES, "this machine is upgraded\n")) {
