@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::role::types::InvalidValue;
+
 const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 /// Minutes.
 const DAY: u64 = 24 * 60;
@@ -50,19 +52,19 @@ impl From<Window> for String {
 }
 
 impl TryFrom<String> for Window {
-    type Error = String;
+    type Error = InvalidValue;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, InvalidValue> {
         text.parse()
     }
 }
 
 impl FromStr for Window {
-    type Err = String;
+    type Err = InvalidValue;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         read(text).ok_or_else(|| {
-            "expected a time range in UTC, such as `22:00-04:00` or `Sat,Sun 22:00-04:00`".to_owned()
+            InvalidValue::new("expected a time range in UTC, such as `22:00-04:00` or `Sat,Sun 22:00-04:00`")
         })
     }
 }

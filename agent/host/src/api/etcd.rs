@@ -23,7 +23,7 @@ use model::role::etcd_version::EtcdVersion;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for a change of the members, to which a majority must agree; etcd itself waits some seconds for that.
-const CHANGE: Duration = Duration::from_secs(10);
+const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A member in the list that another one keeps.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -84,6 +84,33 @@ struct Header {
     member_id: String,
 }
 
+/// The first failed check of [`Etcd::check_health`].
+#[derive(Debug, thiserror::Error)]
+pub enum HealthError {
+    #[error("no node runs an etcd member")]
+    NoMembers,
+    #[error("etcd at {address} is not responding: {source}")]
+    Unreachable { address: Ipv4Addr, source: KubeError },
+    #[error("the etcd member lists at {0} and {1} differ")]
+    ListsDiffer(Ipv4Addr, Ipv4Addr),
+    #[error("etcd member {member} {source}")]
+    Member { member: String, source: MemberError },
+}
+
+/// Why a member is unhealthy. The message follows the member's name.
+#[derive(Debug, thiserror::Error)]
+pub enum MemberError {
+    #[error("is still a learner (non-voting)")]
+    Learner,
+    #[error("has no IPv4 address")]
+    NoAddress,
+    #[error("is not responding: {0}")]
+    Unreachable(#[from] KubeError),
+    /// The member reports an alarm, or that it has no leader.
+    #[error("reports {0}")]
+    Reported(String),
+}
+
 pub struct Etcd<'a> {
     host: &'a dyn Host,
     ca: String,
@@ -114,10 +141,16 @@ impl<'a> Etcd<'a> {
     }
 
     fn post(&self, at: Ipv4Addr, path: &str, body: &Value, timeout: Duration) -> Result<(), KubeError> {
-        self.ask(at, path, body, timeout).map(|_| ())
+        self.post_text(at, path, body, timeout).map(|_| ())
     }
 
-    fn ask(&self, at: Ipv4Addr, path: &str, body: &Value, timeout: Duration) -> Result<String, KubeError> {
+    fn post_text(
+        &self,
+        at: Ipv4Addr,
+        path: &str,
+        body: &Value,
+        timeout: Duration,
+    ) -> Result<String, KubeError> {
         let server = Server::at(&self.ca, at, ports::ETCD_CLIENT);
         let request = Request { method: Method::Post, path, body: Some(body) };
         self.host.request(&server, &self.credentials, &request, timeout)
@@ -148,36 +181,41 @@ impl<'a> Etcd<'a> {
 
     fn status(&self, at: Ipv4Addr) -> Result<Status, KubeError> {
         let path = "/v3/maintenance/status";
-        parse(path, &self.ask(at, path, &json!({}), self.timeout)?)
+        parse(path, &self.post_text(at, path, &json!({}), self.timeout)?)
     }
 
     /// Checks that these hosts list the same members, and that each member votes, responds, and has no alarm. A member
-    /// on an unknown host still counts towards the quorum. The error describes the first failed check.
-    pub fn check_whole(&self, machines: &BTreeSet<Ipv4Addr>) -> Result<(), String> {
+    /// on an unknown host still counts towards the quorum.
+    pub fn check_health(&self, hosts: &BTreeSet<Ipv4Addr>) -> Result<(), HealthError> {
         let mut lists = Vec::new();
-        for at in machines {
+        for &address in hosts {
             let mut list =
-                self.members(*at).map_err(|error| format!("etcd at {at} is not responding: {error}"))?;
+                self.members(address).map_err(|source| HealthError::Unreachable { address, source })?;
             list.sort_by_key(|member| member.id);
-            lists.push((at, list));
+            lists.push((address, list));
         }
-        let (first, members) = lists.first().ok_or("no node runs an etcd member")?;
+        let (first, members) = lists.first().ok_or(HealthError::NoMembers)?;
         if let Some((other, _)) = lists.iter().find(|(_, list)| list != members) {
-            return Err(format!("the etcd member lists at {first} and {other} differ"));
+            return Err(HealthError::ListsDiffer(*first, *other));
         }
         members.iter().try_for_each(|member| {
-            self.check_member(member).map_err(|why| format!("etcd member {} {why}", member.label()))
+            self.check_member(member).map_err(|source| HealthError::Member { member: member.label(), source })
         })
     }
 
-    fn check_member(&self, member: &Member) -> Result<(), String> {
+    /// Like [`Etcd::check_health`], but returns only the error's message.
+    pub fn check_whole(&self, hosts: &BTreeSet<Ipv4Addr>) -> Result<(), String> {
+        self.check_health(hosts).map_err(|error| error.to_string())
+    }
+
+    fn check_member(&self, member: &Member) -> Result<(), MemberError> {
         if member.learner {
-            return Err("is still a learner (non-voting)".into());
+            return Err(MemberError::Learner);
         }
-        let at = member.address().ok_or("has no IPv4 address")?;
-        let status = self.answers(at).and_then(|()| self.status(at));
-        match status.map_err(|error| format!("is not responding: {error}"))?.errors.first() {
-            Some(error) => Err(format!("reports {}", error.trim())),
+        let at = member.address().ok_or(MemberError::NoAddress)?;
+        self.answers(at)?;
+        match self.status(at)?.errors.first() {
+            Some(error) => Err(MemberError::Reported(error.trim().to_owned())),
             None => Ok(()),
         }
     }
@@ -185,7 +223,7 @@ impl<'a> Etcd<'a> {
     /// Has the member with this id lead from now on; `at` is the address of the one that leads. What is written in that instant is lost.
     pub fn follow(&self, at: Ipv4Addr, id: u64) -> Result<(), KubeError> {
         let body = json!({ "targetID": id.to_string() });
-        self.post(at, "/v3/maintenance/transfer-leadership", &body, CHANGE)
+        self.post(at, "/v3/maintenance/transfer-leadership", &body, MEMBERSHIP_TIMEOUT)
     }
 
     /// Whether the member at this address takes part in a majority: like a read, the answer needs a quorum
@@ -233,12 +271,13 @@ impl<'a> Etcd<'a> {
 
     /// Announces a new member with a vote through the one at `at`.
     pub fn add(&self, at: Ipv4Addr, peer: Ipv4Addr) -> Result<(), KubeError> {
-        self.post(at, "/v3/cluster/member/add", &json!({ "peerURLs": [peer_url(peer)] }), CHANGE)
+        self.post(at, "/v3/cluster/member/add", &json!({ "peerURLs": [peer_url(peer)] }), MEMBERSHIP_TIMEOUT)
     }
 
     /// Removes a member through the one at `at`, in one attempt; one that is gone already is no error.
     pub fn forget(&self, at: Ipv4Addr, id: u64) -> Result<(), KubeError> {
-        match self.post(at, "/v3/cluster/member/remove", &json!({ "ID": id.to_string() }), CHANGE) {
+        match self.post(at, "/v3/cluster/member/remove", &json!({ "ID": id.to_string() }), MEMBERSHIP_TIMEOUT)
+        {
             // Another machine removed the member, or a request whose answer was lost.
             Err(error) if !error.is_not_found() => Err(error),
             _ => Ok(()),
@@ -247,7 +286,7 @@ impl<'a> Etcd<'a> {
 
     /// Gives a learner its vote, through the member at `at`; etcd refuses until it has caught up.
     pub fn promote(&self, at: Ipv4Addr, id: u64) -> Result<(), KubeError> {
-        self.post(at, "/v3/cluster/member/promote", &json!({ "ID": id.to_string() }), CHANGE)
+        self.post(at, "/v3/cluster/member/promote", &json!({ "ID": id.to_string() }), MEMBERSHIP_TIMEOUT)
     }
 
     /// Removes a member through the one at `at`, and waits until etcd allows it: the members that stay must have seen

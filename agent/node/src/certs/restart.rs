@@ -14,7 +14,7 @@ use host::api::paths::{KUBE_SYSTEM, READYZ};
 use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::Server;
-use host::retry::{Attempt, RetryPolicy, wait};
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Host, exists};
 use model::paths::{CERTS_BEFORE, ETCD_MANIFEST};
 use model::ports::API_SERVER;
@@ -57,14 +57,18 @@ impl Restart<'_> {
         if has_etcd {
             let etcd = Etcd::of_control_plane(self.host, self.role)?;
             self.stop(&[ETCD], &old, waiting)?;
-            self.wait(waiting, || etcd.answers(own).map_err(|error| format!("etcd is starting: {error}")))?;
+            self.wait(waiting, || {
+                etcd.answers(own).map_err(|error| format!("etcd is starting: {error}").into())
+            })?;
         }
         let credentials = administrator(self.host, self.spec, self.role)?;
         let server = Server::at(&self.spec.ca, own, API_SERVER);
         self.stop(&[API], &old, waiting)?;
         self.wait(waiting, || {
-            let answer = self.host.get(&server, &credentials, READYZ, Duration::from_secs(5));
-            answer.map(|_| ()).map_err(|error| format!("this node's API server is not ready: {error}"))
+            let response = self.host.get(&server, &credentials, READYZ, Duration::from_secs(5));
+            response
+                .map(|_| ())
+                .map_err(|error| format!("this node's API server is not ready: {error}").into())
         })?;
         self.stop(&CLIENTS, &old, waiting)?;
         self.wait(waiting, || components.iter().try_for_each(|component| self.is_ready(component, &old)))
@@ -99,7 +103,7 @@ impl Restart<'_> {
     fn wait(
         &self,
         waiting: &mut dyn FnMut(&str),
-        attempt: impl Fn() -> Result<(), String>,
+        attempt: impl Fn() -> Result<(), Reason>,
     ) -> Result<(), StepError> {
         let deadline = RetryPolicy::seconds(self.spec.deadlines.kubeadm);
         wait(
@@ -114,7 +118,7 @@ impl Restart<'_> {
     }
 
     /// Checks that the component's pod is Ready and that its container is not listed in `old`.
-    fn is_ready(&self, component: &str, old: &[String]) -> Result<(), String> {
+    fn is_ready(&self, component: &str, old: &[String]) -> Result<(), Reason> {
         let pod = self.client.pod(KUBE_SYSTEM, &format!("{component}-{}", self.spec.name));
         let pod = pod.map_err(|error| format!("{component} is starting: {error}"))?;
         // The API shows the stopped container until the kubelet has reported the new one.
@@ -122,8 +126,8 @@ impl Restart<'_> {
         let container = statuses.first().and_then(|status| status.container_id.as_deref());
         match container.and_then(|id| id.split_once("://")) {
             Some((_, id)) if !old.iter().any(|stopped| stopped == id) => {}
-            _ => return Err(format!("the kubelet has not restarted {component} yet")),
+            _ => return Err(format!("the kubelet has not restarted {component} yet").into()),
         }
-        pod.fault().map_or(Ok(()), |why| Err(format!("{component} is not Ready: {why}")))
+        pod.fault().map_or(Ok(()), |why| Err(format!("{component} is not Ready: {why}").into()))
     }
 }

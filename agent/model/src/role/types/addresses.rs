@@ -14,7 +14,7 @@ use super::names::DnsName;
 use super::names::LABEL;
 #[cfg(feature = "schema")]
 use super::schema_type;
-use super::string_type;
+use super::{InvalidValue, string_type};
 
 #[cfg(feature = "schema")]
 const ADDRESS: &str = r"((25[0-5]|2[0-4]\d|1?\d?\d)\.){3}(25[0-5]|2[0-4]\d|1?\d?\d)";
@@ -64,14 +64,14 @@ pub enum HostOrAddress {
 }
 
 impl FromStr for HostOrAddress {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         if let Ok(address) = text.parse() {
             return Ok(Self::Address(address));
         }
         text.parse()
             .map(Self::Name)
-            .map_err(|_| format!("`{text}` is neither a host name nor an IPv4 address"))
+            .map_err(|_| InvalidValue::new(format!("`{text}` is neither a host name nor an IPv4 address")))
     }
 }
 
@@ -102,16 +102,18 @@ impl HostAddress {
 }
 
 impl FromStr for HostAddress {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let net: Ipv4Net = text.parse().map_err(|_| {
-            format!("`{text}` is not an IPv4 address with a prefix length, such as 10.0.0.101/24")
+            InvalidValue::new(format!(
+                "`{text}` is not an IPv4 address with a prefix length, such as 10.0.0.101/24"
+            ))
         })?;
         if net.prefix_len() < 31 && (net.addr() == net.network() || net.addr() == net.broadcast()) {
-            return Err(format!("`{text}` is the subnet's network or broadcast address"));
+            return Err(InvalidValue::new(format!("`{text}` is the subnet's network or broadcast address")));
         }
         if !is_unicast(net.addr()) {
-            return Err(format!("`{text}` is not a usable unicast address"));
+            return Err(InvalidValue::new(format!("`{text}` is not a usable unicast address")));
         }
         Ok(Self(net))
     }
@@ -148,13 +150,18 @@ impl From<Ipv4Net> for Subnet {
 }
 
 impl FromStr for Subnet {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let net: Ipv4Net = text.parse().map_err(|_| {
-            format!("`{text}` is not an IPv4 network in CIDR notation, such as 10.244.0.0/16")
+            InvalidValue::new(format!(
+                "`{text}` is not an IPv4 network in CIDR notation, such as 10.244.0.0/16"
+            ))
         })?;
         if net != net.trunc() {
-            return Err(format!("`{text}` has host bits set: the network is {}", net.trunc()));
+            return Err(InvalidValue::new(format!(
+                "`{text}` has host bits set: the network is {}",
+                net.trunc()
+            )));
         }
         Ok(Self(net))
     }
@@ -172,9 +179,9 @@ string_type!(Subnet, "IPv4 network", format!("^{ADDRESS}{PREFIX}$"));
 pub struct MacAddress(pub [u8; 6]);
 
 impl FromStr for MacAddress {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
-        let bad = || format!("`{text}` is not a MAC address, such as 52:54:00:12:34:56");
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
+        let bad = || InvalidValue::new(format!("`{text}` is not a MAC address, such as 52:54:00:12:34:56"));
         let parts: Vec<&str> = text.split([':', '-']).collect();
         let mut bytes = [0; 6];
         if parts.len() != 6 {
@@ -187,9 +194,9 @@ impl FromStr for MacAddress {
             *byte = u8::from_str_radix(part, 16).map_err(|_| bad())?;
         }
         if bytes[0] & 1 == 1 || bytes == [0; 6] {
-            return Err(format!(
+            return Err(InvalidValue::new(format!(
                 "`{text}` is a multicast or all-zero MAC address, which a network interface cannot use"
-            ));
+            )));
         }
         Ok(Self(bytes))
     }

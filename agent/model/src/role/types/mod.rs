@@ -19,6 +19,23 @@ pub use timestamp::Timestamp;
 pub use versions::{KubernetesVersion, NEWEST_MINOR, OLDEST_KUBERNETES};
 pub use web_proxy::{NoProxy, ProxyUrl};
 
+/// Why a text is not a valid value of one of these types. The message never quotes a secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidValue(String);
+
+impl InvalidValue {
+    pub(crate) fn new(message: impl Into<String>) -> Self {
+        Self(message.into())
+    }
+}
+
+impl From<InvalidValue> for String {
+    fn from(error: InvalidValue) -> Self {
+        error.0
+    }
+}
+
 /// Implements `Deserialize` by `FromStr`, `Serialize` by `Display`, and the JSON Schema: a title, a greatest length
 /// if there is one, and the pattern of the texts that `FromStr` accepts.
 macro_rules! string_type {

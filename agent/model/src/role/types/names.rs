@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::str::FromStr;
 
-use super::string_type;
+use super::{InvalidValue, string_type};
 
 /// The pattern of a DNS label.
 #[cfg(feature = "schema")]
@@ -40,14 +40,14 @@ impl DnsName {
 }
 
 impl FromStr for DnsName {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         if text.len() <= 253 && text.split('.').all(is_label) && text.parse::<Ipv4Addr>().is_err() {
             Ok(Self(text.to_owned()))
         } else {
-            Err(format!(
+            Err(InvalidValue::new(format!(
                 "`{text}` is not a valid host name (RFC 1123: labels of 1-63 lower-case letters, digits and `-`, joined by `.`)"
-            ))
+            )))
         }
     }
 }
@@ -70,12 +70,14 @@ impl ClusterName {
 }
 
 impl FromStr for ClusterName {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         if is_label(text) {
             Ok(Self(text.to_owned()))
         } else {
-            Err(format!("`{text}` is not a valid cluster name (1-63 lower-case letters, digits and `-`)"))
+            Err(InvalidValue::new(format!(
+                "`{text}` is not a valid cluster name (1-63 lower-case letters, digits and `-`)"
+            )))
         }
     }
 }
@@ -96,12 +98,12 @@ pub struct Taint {
 }
 
 impl FromStr for Taint {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let bad = || {
-            format!(
+            InvalidValue::new(format!(
                 "`{text}` is not a valid taint: expected key=value:Effect, where Effect is NoSchedule, PreferNoSchedule or NoExecute"
-            )
+            ))
         };
         let (rest, effect) = text.rsplit_once(':').ok_or_else(bad)?;
         if !matches!(effect, "NoSchedule" | "PreferNoSchedule" | "NoExecute") {

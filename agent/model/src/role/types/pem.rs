@@ -15,7 +15,7 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 
 #[cfg(feature = "schema")]
 use super::text;
-use super::{Secret, string_type};
+use super::{InvalidValue, Secret, string_type};
 use crate::text::input::Unquoted;
 
 const CERTIFICATE: &str = "CERTIFICATE";
@@ -26,32 +26,32 @@ const NO_PUBLIC_KEY: &str = "is not a PEM public key";
 const NO_PRIVATE_KEY: &str = "is not a PEM private key (PKCS#8, or PKCS#1 for RSA)";
 
 /// The blocks of a text; `otherwise` is the error if there are none, or one that is cut short. Nothing is quoted.
-fn blocks(text: &str, otherwise: &str) -> Result<Vec<Pem>, String> {
+fn blocks(text: &str, otherwise: &str) -> Result<Vec<Pem>, InvalidValue> {
     let blocks = pem::parse_many(text).unwrap_or_default();
     // The parser passes over a block without an end.
     let is_whole = text.matches("-----BEGIN ").count() == blocks.len();
-    if blocks.is_empty() || !is_whole { Err(otherwise.to_owned()) } else { Ok(blocks) }
+    if blocks.is_empty() || !is_whole { Err(InvalidValue::new(otherwise)) } else { Ok(blocks) }
 }
 
 /// The only block, of one of these labels.
-fn block(text: &str, labels: &[&str], otherwise: &str) -> Result<Pem, String> {
+fn block(text: &str, labels: &[&str], otherwise: &str) -> Result<Pem, InvalidValue> {
     let mut blocks = blocks(text, otherwise)?;
     if blocks.len() > 1 {
-        return Err(format!("contains {} PEM blocks, expected exactly one", blocks.len()));
+        return Err(InvalidValue::new(format!("contains {} PEM blocks, expected exactly one", blocks.len())));
     }
-    blocks.pop().filter(|block| labels.contains(&block.tag())).ok_or_else(|| otherwise.to_owned())
+    blocks.pop().filter(|block| labels.contains(&block.tag())).ok_or_else(|| InvalidValue::new(otherwise))
 }
 
 /// The block without its headers, which nothing reads.
 fn written(block: Pem) -> String {
-    let anew = Pem::new(block.tag().to_owned(), block.into_contents());
-    pem::encode_config(&anew, EncodeConfig::new().set_line_ending(LineEnding::LF))
+    let bare = Pem::new(block.tag().to_owned(), block.into_contents());
+    pem::encode_config(&bare, EncodeConfig::new().set_line_ending(LineEnding::LF))
 }
 
-fn certificate(block: Pem) -> Result<String, String> {
+fn certificate(block: Pem) -> Result<String, InvalidValue> {
     match X509Certificate::from_der(block.contents()) {
         Ok(([], _)) if block.tag() == CERTIFICATE => Ok(written(block)),
-        _ => Err(NO_CERTIFICATE.to_owned()),
+        _ => Err(InvalidValue::new(NO_CERTIFICATE)),
     }
 }
 
@@ -60,8 +60,8 @@ fn certificate(block: Pem) -> Result<String, String> {
 pub struct Certificate(String);
 
 impl FromStr for Certificate {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         certificate(block(text, &[CERTIFICATE], NO_CERTIFICATE)?).map(Self)
     }
 }
@@ -71,11 +71,11 @@ impl FromStr for Certificate {
 pub struct Certificates(String);
 
 impl FromStr for Certificates {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let blocks = blocks(text, NO_CERTIFICATE)?;
         if blocks.iter().any(|block| block.tag() != CERTIFICATE) {
-            return Err("contains a PEM block that is not a certificate".to_owned());
+            return Err(InvalidValue::new("contains a PEM block that is not a certificate"));
         }
         blocks.into_iter().map(certificate).collect::<Result<_, _>>().map(Self)
     }
@@ -86,12 +86,12 @@ impl FromStr for Certificates {
 pub struct PublicKey(String);
 
 impl FromStr for PublicKey {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let block = block(text, &[PUBLIC_KEY], NO_PUBLIC_KEY)?;
         match SubjectPublicKeyInfo::from_der(block.contents()) {
             Ok(([], _)) => Ok(Self(written(block))),
-            _ => Err(NO_PUBLIC_KEY.to_owned()),
+            _ => Err(InvalidValue::new(NO_PUBLIC_KEY)),
         }
     }
 }
@@ -131,12 +131,12 @@ impl PrivateKey {
 }
 
 impl FromStr for PrivateKey {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let block = block(text, &PRIVATE_KEYS, NO_PRIVATE_KEY)?;
         match parse_der(block.contents()) {
             Ok(([], _)) => Ok(Self(Secret::new(written(block)))),
-            _ => Err(NO_PRIVATE_KEY.to_owned()),
+            _ => Err(InvalidValue::new(NO_PRIVATE_KEY)),
         }
     }
 }
@@ -208,12 +208,12 @@ mod tests {
             &longer(certificate),
         ] {
             for error in [text.parse::<Certificate>().map(drop), text.parse::<Certificates>().map(drop)] {
-                let error = error.expect_err(text);
+                let error = error.expect_err(text).to_string();
                 assert!(!error.contains("s3cret") && !error.contains("MII"), "{error}");
             }
         }
         for text in ["", "s3cret", certificate, &both, torn, &[key; 2].concat(), &longer(key)] {
-            let error = text.parse::<PrivateKey>().expect_err(text);
+            let error = text.parse::<PrivateKey>().expect_err(text).to_string();
             assert!(!error.contains("s3cret") && !error.contains("MII"), "{error}");
         }
         assert!([certificate; 2].concat().parse::<Certificate>().is_err());

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::InvalidValue;
 #[cfg(feature = "schema")]
 use super::{schema_type, text};
 use crate::text::input::{Section, Unquoted};
@@ -62,15 +63,17 @@ impl BootstrapToken {
 }
 
 impl FromStr for BootstrapToken {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let good = |part: &str, n| {
             part.len() == n && part.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit())
         };
         match text.split_once('.') {
             Some((id, secret)) if good(id, 6) && good(secret, 16) => Ok(Self(text.to_owned())),
             // The text is a secret, even a mistyped one.
-            _ => Err("not a bootstrap token (expected 6 characters, a dot and 16 characters, using only a-z and 0-9)".to_owned()),
+            _ => Err(InvalidValue::new(
+                "not a bootstrap token (expected 6 characters, a dot and 16 characters, using only a-z and 0-9)",
+            )),
         }
     }
 }

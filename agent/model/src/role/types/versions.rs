@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::string_type;
+use super::{InvalidValue, string_type};
 
 /// The oldest kubeadm whose behaviour is known.
 pub const OLDEST_KUBERNETES: KubernetesVersion = KubernetesVersion { major: 1, minor: 32, patch: 0 };
@@ -19,14 +19,16 @@ pub struct KubernetesVersion {
 }
 
 impl FromStr for KubernetesVersion {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
-        let bad = || format!("`{text}` is not a Kubernetes version, such as v1.37.2");
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
+        let bad = || InvalidValue::new(format!("`{text}` is not a Kubernetes version, such as v1.37.2"));
         let mut parts = text.strip_prefix('v').unwrap_or(text).splitn(3, '.');
         let mut next = || parts.next().and_then(|p| p.parse().ok()).ok_or_else(bad);
         let version = Self { major: next()?, minor: next()?, patch: next()? };
         if version.major != 1 {
-            return Err(format!("`{text}` is not supported: Kindling supports only Kubernetes 1.x"));
+            return Err(InvalidValue::new(format!(
+                "`{text}` is not supported: Kindling supports only Kubernetes 1.x"
+            )));
         }
         Ok(version)
     }
@@ -59,14 +61,14 @@ mod tests {
     #[test]
     fn a_version_is_of_kubernetes_1_and_a_program_may_say_more_of_itself() {
         let read = |text: &str| KubernetesVersion::of_program(text).map(|version| version.to_string());
-        for said in ["v1.37.0\n", "v1.37.0-rc.1\n", "v1.37.0-alpha.2.14+0123456789abcd", "v1.37.0+vendor"] {
-            assert_eq!(read(said).as_deref(), Some("v1.37.0"), "{said}");
+        for output in ["v1.37.0\n", "v1.37.0-rc.1\n", "v1.37.0-alpha.2.14+0123456789abcd", "v1.37.0+vendor"] {
+            assert_eq!(read(output).as_deref(), Some("v1.37.0"), "{output}");
         }
         assert_eq!(read("kubeadm version"), None);
         // A cluster file names a release.
         assert!("v1.37.0-rc.1".parse::<KubernetesVersion>().is_err());
         for other in ["v2.0.0", "v0.37.0"] {
-            let error = other.parse::<KubernetesVersion>().expect_err("it is refused");
+            let error = other.parse::<KubernetesVersion>().expect_err("it is refused").to_string();
             assert!(error.contains("supports only Kubernetes 1.x"), "{error}");
         }
     }

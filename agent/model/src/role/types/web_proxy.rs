@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use ipnet::Ipv4Net;
 
-use super::string_type;
+use super::{InvalidValue, string_type};
 use crate::role::shared::{host_of, is_registry_host, path_of};
 use crate::text::input::Unquoted;
 
@@ -25,17 +25,18 @@ impl ProxyUrl {
 impl Unquoted for ProxyUrl {}
 
 impl FromStr for ProxyUrl {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         if text.contains('@') {
-            return Err("contains credentials, which every process on the node could read".to_owned());
+            return Err(InvalidValue::new(
+                "contains credentials, which every process on the node could read",
+            ));
         }
         let is_of_web = text.starts_with("http://") || text.starts_with("https://");
         if !is_of_web || !is_registry_host(host_of(text)) || !path_of(text).is_empty() {
-            return Err(
-                "is not an HTTP proxy URL: expected http:// or https://, a host and an optional port"
-                    .to_owned(),
-            );
+            return Err(InvalidValue::new(
+                "is not an HTTP proxy URL: expected http:// or https://, a host and an optional port",
+            ));
         }
         Ok(Self(text.trim_end_matches('/').to_owned()))
     }
@@ -54,13 +55,15 @@ string_type!(ProxyUrl, "URL of an HTTP proxy", r"^https?://[a-z0-9.-]+(:\d{1,5})
 pub struct NoProxy(String);
 
 impl FromStr for NoProxy {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidValue;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let host = text.strip_prefix("*.").or_else(|| text.strip_prefix('.')).unwrap_or(text);
         if is_registry_host(host) || text.parse::<Ipv4Net>().is_ok() {
             return Ok(Self(text.to_owned()));
         }
-        Err(format!("`{text}` is neither a host nor a network, such as .example.org or 10.1.0.0/16"))
+        Err(InvalidValue::new(format!(
+            "`{text}` is neither a host nor a network, such as .example.org or 10.1.0.0/16"
+        )))
     }
 }
 

@@ -172,18 +172,18 @@ fn has_network(host: &dyn Host) -> Option<bool> {
 
 /// Checks that the controller manager and scheduler pods have started since `boot`. The API server and etcd need no
 /// check, because they have already served a request.
-fn check_required_pods(name: &DnsName, boot: Option<i64>, api: &impl Reader) -> Result<(), String> {
+fn check_required_pods(name: &DnsName, boot: Option<i64>, api: &impl Reader) -> Result<(), Reason> {
     for component in REQUIRED_PODS {
         match api.pod(KUBE_SYSTEM, &format!("{component}-{name}")) {
             Ok(pod) if runs_since(&pod, boot) => {}
             Ok(pod) => {
                 let why = pod.fault().unwrap_or_else(|| "the kubelet has not started the pod yet".into());
-                return Err(format!("{component} is not running: {why}"));
+                return Err(format!("{component} is not running: {why}").into());
             }
             Err(error) if error.is_not_found() => {
-                return Err(format!("the kubelet has not reported the {component} pod yet"));
+                return Err(format!("the kubelet has not reported the {component} pod yet").into());
             }
-            Err(error) => return Err(format!("{component}: {error}")),
+            Err(error) => return Err(format!("{component}: {error}").into()),
         }
     }
     Ok(())

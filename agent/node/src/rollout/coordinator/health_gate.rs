@@ -10,6 +10,7 @@ use host::api::lease;
 use host::api::objects::Node;
 use host::api::paths::READYZ;
 use host::kube::Server;
+use host::retry::Reason;
 use model::ports::API_SERVER;
 use model::role::components::Component;
 use model::role::types::RoleName;
@@ -25,23 +26,24 @@ pub struct HealthGate<'a> {
 impl HealthGate<'_> {
     /// Checks that all nodes except workers are ready, that the API servers and etcd are healthy, and that no other
     /// maintenance holds a Lease. The error describes the first failed check.
-    pub fn check(&self, nodes: &[Node], members: &[NodeStatus]) -> Result<(), String> {
-        let is_missed = |member: &&NodeStatus| member.role != RoleName::Worker && !member.ready;
-        if let Some(member) = members.iter().find(is_missed) {
-            return Err(format!("{} is not ready", member.name));
+    pub fn check(&self, nodes: &[Node], members: &[NodeStatus]) -> Result<(), Reason> {
+        let is_unready = |member: &&NodeStatus| member.role != RoleName::Worker && !member.ready;
+        if let Some(member) = members.iter().find(is_unready) {
+            return Err(format!("{} is not ready", member.name).into());
         }
         // Check the Nodes that the upgrade covers. The etcd check detects a member that has no Node.
-        let planes = nodes.iter().filter(|node| node.is_control_plane());
-        let planes = planes.map(|plane| self.api_server(plane)).collect::<Result<BTreeSet<_>, _>>()?;
-        let machines =
-            self.role.etcd.as_ref().map_or(planes, |external| external.values().copied().collect());
+        let control_planes = nodes.iter().filter(|node| node.is_control_plane());
+        let addresses =
+            control_planes.map(|node| self.api_server(node)).collect::<Result<BTreeSet<_>, _>>()?;
+        let etcd_hosts =
+            self.role.etcd.as_ref().map_or(addresses, |external| external.values().copied().collect());
         let etcd =
             Etcd::of_control_plane(self.client.host(), self.role).map_err(|error| error.to_string())?;
-        etcd.check_whole(&machines)?;
+        etcd.check_health(&etcd_hosts).map_err(|error| error.to_string())?;
         // A control plane restart or an etcd membership change may have started before the upgrade.
         for name in [lease::CONTROL_PLANE, lease::ETCD_JOIN] {
-            if let Some(work) = lease::work_under(self.client, name).map_err(|error| error.to_string())? {
-                return Err(work);
+            if let Some(work) = lease::work_under(self.client, name)? {
+                return Err(work.into());
             }
         }
         Ok(())
@@ -50,25 +52,26 @@ impl HealthGate<'_> {
     /// Checks that the controller manager and the scheduler each have a leader, so that evicted pods are replaced.
     ///
     /// After a restart, both are inactive until they acquire their Leases.
-    pub fn replaces_pods(&self) -> Result<(), String> {
+    pub fn replaces_pods(&self) -> Result<(), Reason> {
         for name in [Component::ControllerManager, Component::Scheduler].map(Component::name) {
-            if lease::is_leaderless(self.client, name).map_err(|error| error.to_string())? {
+            if lease::is_leaderless(self.client, name)? {
                 return Err(format!(
                     "{name} has no leader: its Lease is not being renewed, or the leader's clock is behind"
-                ));
+                )
+                .into());
             }
         }
         Ok(())
     }
 
     /// Checks that the API server on this control plane node is ready, and returns the node's address.
-    fn api_server(&self, plane: &Node) -> Result<Ipv4Addr, String> {
+    fn api_server(&self, node: &Node) -> Result<Ipv4Addr, Reason> {
         let host = self.client.host();
-        let address = plane.address().ok_or_else(|| format!("node {} has no IP address", plane.name()))?;
+        let address = node.address().ok_or_else(|| format!("node {} has no IP address", node.name()))?;
         let credentials = administrator(host, self.spec, self.role).map_err(|error| error.to_string())?;
         let server = Server::at(&self.spec.ca, address, API_SERVER);
         let ready = host.get(&server, &credentials, READYZ, Duration::from_secs(5));
-        ready.map_err(|error| format!("the API server on {} is not ready: {error}", plane.name()))?;
+        ready.map_err(|error| format!("the API server on {} is not ready: {error}", node.name()))?;
         Ok(address)
     }
 }

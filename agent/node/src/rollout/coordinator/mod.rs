@@ -26,6 +26,7 @@ use host::api::upgrade::{
 };
 use host::error::StepError;
 use host::kube::KubeError;
+use host::retry::Reason;
 use host::{Host, date};
 use model::ports::UPGRADE;
 use model::role::types::RoleName;
@@ -100,8 +101,8 @@ impl Coordinator<'_> {
 
     /// Polls the cluster once and performs the next actions. Each write first checks that this node holds the Lease.
     pub fn step(&self, client: &AdminClient<'_>, lock: &Lock<'_>) -> Result<Option<End>, StepError> {
-        let holds_it = || lock.check();
-        let client = &client.fenced(&holds_it);
+        let check_lease = || lock.check();
+        let client = &client.fenced(&check_lease);
         let Some(upgrade_state) = read(client).map_err(retryable)? else { return Ok(Some(End::Over)) };
         let nodes = client.nodes().map_err(retryable)?;
         let machines = upgrade_state
@@ -127,14 +128,14 @@ impl Coordinator<'_> {
         seen: &NodeStatus,
     ) -> Result<NodeStatus, KubeError> {
         let address = SocketAddr::from((plan.machines[&seen.name].address, UPGRADE));
-        let answer = if self.host.accepts(address, Duration::from_secs(1)) {
+        let response = if self.host.accepts(address, Duration::from_secs(1)) {
             self.host.read_url(&format!("http://{address}/"), Duration::from_secs(3)).ok()
         } else {
             None
         };
         // Limit the size, because the response is unauthenticated and is stored in the cluster.
-        let answer = answer.filter(|text| text.len() <= MAX_STATUS_BYTES);
-        let reported = answer.and_then(|text| serde_json::from_str::<NodeStatus>(&text).ok());
+        let response = response.filter(|text| text.len() <= MAX_STATUS_BYTES);
+        let reported = response.and_then(|text| serde_json::from_str::<NodeStatus>(&text).ok());
         let now = match reported.filter(|reported| reported.name == seen.name) {
             Some(reported) => NodeStatus { role: seen.role, assignment: seen.assignment.clone(), ..reported },
             None => NodeStatus { ready: false, ..seen.clone() },
@@ -165,13 +166,13 @@ impl Coordinator<'_> {
             Next::Actions(actions) => actions,
         };
         let (mut waits, mut blocker) = (Vec::new(), None);
-        for act in actions {
-            match act {
+        for action in actions {
+            match action {
                 // Staging does not disrupt the cluster, so it needs no health check.
                 Action::Assign(node, Task::Stage) => self.assign(view, &node, Task::Stage)?,
                 Action::Assign(node, task) => match self.check_health(view, task) {
                     Ok(()) => self.assign(view, &node, task)?,
-                    Err(why) => blocker = Some(why),
+                    Err(reason) => blocker = Some(reason.text),
                 },
                 Action::Renew(node) => {
                     let assignment = view.assignment_of(&node);
@@ -253,7 +254,7 @@ impl Coordinator<'_> {
         update(client, &set_status(phase, message)).map_err(retryable)
     }
 
-    fn check_health(&self, view: &ClusterView<'_>, task: Task) -> Result<(), String> {
+    fn check_health(&self, view: &ClusterView<'_>, task: Task) -> Result<(), Reason> {
         let gate = HealthGate { client: view.client, spec: self.spec, role: self.role };
         gate.check(&view.nodes, &view.members)?;
         if task == Task::Drain { gate.replaces_pods() } else { Ok(()) }
@@ -287,8 +288,8 @@ impl Coordinator<'_> {
 
     /// Tells the proxies to route new connections to other API servers, and transfers etcd leadership off the node.
     fn shift_traffic_from(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
-        let is_plane = view.member(name).role == RoleName::ControlPlane;
-        let leaves = is_plane && set_leaving(view.client, Some(name)).map_err(retryable)?;
+        let is_control_plane = view.member(name).role == RoleName::ControlPlane;
+        let leaves = is_control_plane && set_leaving(view.client, Some(name)).map_err(retryable)?;
         let change = match view.etcd_of(name, self.role) {
             Some(leader) => Change::announce(view.client, self.role, leader, self.spec.address(), NOTICE)?,
             None => None,
@@ -317,9 +318,9 @@ impl Coordinator<'_> {
             ("drain timed out", left.join(", "))
         } else if node.is_control_plane()
             // Another node may have failed during the drain. With both down, etcd would lose quorum.
-            && let Err(why) = self.check_health(view, Task::Boot)
+            && let Err(reason) = self.check_health(view, Task::Boot)
         {
-            ("reboot is still blocked", why)
+            ("reboot is still blocked", reason.text)
         } else {
             self.start_task(view, name, None, Task::Boot, assignment.cordoned_before)?;
             return Ok(DrainProgress::Drained);

@@ -169,7 +169,7 @@ impl Certificates {
         }
         let pair = match (certificate.parse(), key.parse()) {
             (Ok(certificate), Ok(key)) => Pair { certificate, key },
-            (Err(flaw), _) | (_, Err(flaw)) => return Ok(Some(flaw)),
+            (Err(flaw), _) | (_, Err(flaw)) => return Ok(Some(flaw.to_string())),
         };
         Ok(outdated(&pair, &self.ca.certificate, &leaf.leaf(VALIDITY), date(host)))
     }
