@@ -1,8 +1,8 @@
 //! Completion of the command line.
 
 use clap_complete::env::{Bash, CompleteEnv, EnvCompleter, Fish, Zsh};
-use model::status::exit;
-use model::{eprintln, print};
+use model::error::{CliError, CliResult, Exit};
+use model::print;
 
 /// The variable by which a shell asks this binary for completions. Other programs may have set clap's own, `COMPLETE`.
 const VARIABLE: &str = "KINDLING_COMPLETE";
@@ -20,21 +20,16 @@ pub fn complete(command: impl Fn() -> clap::Command) {
 }
 
 /// `kindling completions`: the script that makes a shell ask [`complete`]. It calls the `kindling` on the PATH.
-pub fn completions(shell: Shell) -> u8 {
+pub fn completions(shell: Shell) -> CliResult {
     let completer: &dyn EnvCompleter = match shell {
         Shell::Bash => &Bash,
         Shell::Zsh => &Zsh,
         Shell::Fish => &Fish,
     };
     let mut script = Vec::new();
-    match completer.write_registration(VARIABLE, "kindling", "kindling", "kindling", &mut script) {
-        Ok(()) => {
-            print!("{}", String::from_utf8_lossy(&script));
-            exit::DONE
-        }
-        Err(error) => {
-            eprintln!("kindling: {error}");
-            exit::FAILED
-        }
-    }
+    completer.write_registration(VARIABLE, "kindling", "kindling", "kindling", &mut script).map_err(
+        |error| CliError::new(Exit::Failed, format!("cannot generate the completion script: {error}"), ""),
+    )?;
+    print!("{}", String::from_utf8_lossy(&script));
+    Ok(Exit::Done)
 }

@@ -1,37 +1,32 @@
-//! The command line: the only file that sees both sides.
+//! Parses the command line, and runs a workstation command or a node command. Only this file imports both sides.
 
 mod completion;
 mod end;
+pub mod help;
 
-use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use clap::{CommandFactory, Parser};
-use model::eprintln;
-use model::paths::ROLE_FILE;
-use model::status::exit;
-
-const EXIT_CODES: &str = "\
-Exit codes:
-  0   done
-  1   failed; trying again can help (the unit does so by itself)
-  2   the command line is wrong
-  3   status: not finished yet
-  4   status: the agent has never run on this machine
-  78  a file is wrong, or the machine cannot be what it should be: change it first";
-
-/// Only the workstation's binary has `up`.
-fn exit_codes() -> String {
-    let up = if cfg!(feature = "workstation") { "\n  130 up: interrupted; the machines go on" } else { "" };
-    format!("{EXIT_CODES}{up}")
-}
+use clap::{CommandFactory, FromArgMatches, Parser};
+use model::error::{CliError, CliResult, Exit};
+use model::text::duration;
+use node::commands::support::RoleFileFlag;
+#[cfg(feature = "workstation")]
+use workstation::access::{ClusterAccess, in_cluster_directory};
 
 #[derive(Parser)]
-#[command(name = "kindling", version, about = "One cluster file, one immutable image, all VMs on at once: an HA Kubernetes cluster.", after_help = exit_codes())]
+#[command(
+    name = "kindling",
+    version,
+    about = "Create and operate highly available Kubernetes clusters from one cluster file and an immutable node image"
+)]
 pub struct Cli {
-    /// A file with the age identity that opens encrypted secrets; else KINDLING_AGE_IDENTITY names one
+    /// Released versions accept this flag with every command. The commands that use it show it in their help.
     #[cfg(feature = "workstation")]
-    #[arg(long, global = true, value_name = "FILE")]
-    age_identity: Option<PathBuf>,
+    #[arg(long, global = true, hide = true, value_name = "FILE")]
+    age_identity: Option<std::path::PathBuf>,
+    /// Log each command and API request to standard error
+    #[arg(long, short, global = true, display_order = 900)]
+    verbose: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -41,27 +36,32 @@ pub enum Command {
     #[cfg(feature = "workstation")]
     #[command(flatten)]
     Workstation(workstation::cli::Command),
-    /// Print each step and each file that a node would get; changes nothing
-    Plan(Plan),
+    /// Print the bootstrap steps and files of a node; change nothing
     #[cfg_attr(
         feature = "workstation",
-        doc = "Show what the agent did on this machine (node); with --cluster, how the cluster fares (workstation)"
+        command(after_help = "Examples:\n  kindling plan --node cp1 --short")
     )]
-    #[cfg_attr(not(feature = "workstation"), doc = "Show what the agent did on this machine")]
+    Plan(Plan),
+    /// Show the health of the cluster or, on a node, the result of its agent
+    #[cfg_attr(
+        feature = "workstation",
+        command(
+            after_help = "Examples:\n  kindling status\n  kindling status --cluster prod/cluster.toml --json"
+        )
+    )]
     Status(Status),
-    /// Snapshots of etcd: the whole state of a cluster
+    /// Take, list or download etcd snapshots
+    #[command(after_help = "Examples:\n  kindling snapshot now\n  kindling snapshot list --json")]
     Snapshot {
         #[command(subcommand)]
         what: Snapshot,
     },
     #[command(flatten)]
     Node(node::commands::Command),
-    #[cfg_attr(
-        feature = "workstation",
-        doc = "Print a script that completes commands, options and the names of nodes"
-    )]
-    #[cfg_attr(not(feature = "workstation"), doc = "Print a script that completes commands and options")]
+    /// Print a shell completion script
+    #[command(after_help = "Examples:\n  kindling completions bash")]
     Completions {
+        /// The shell that will load the script
         #[arg(value_enum)]
         shell: completion::Shell,
     },
@@ -72,27 +72,23 @@ pub enum Snapshot {
     #[cfg(feature = "workstation")]
     #[command(flatten)]
     Workstation(workstation::snapshot::Command),
-    #[cfg_attr(
-        feature = "workstation",
-        doc = "Take one of this machine's member of etcd (node); with --kubeconfig, one of each control plane (workstation)"
-    )]
-    #[cfg_attr(not(feature = "workstation"), doc = "Take one of this machine's member of etcd")]
+    /// Take a snapshot on each control plane node or, on a node, of its own etcd member
     Now {
         #[cfg(feature = "workstation")]
         #[command(flatten)]
-        of: workstation::snapshot::OfCluster,
+        access: ClusterAccess,
         #[command(flatten)]
         here: node::commands::snapshot::Now,
+        /// Check that a snapshot can be taken; change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
-    #[cfg_attr(
-        feature = "workstation",
-        doc = "List those on this machine, the newest last (node); with --kubeconfig, the newest of each control plane (workstation)"
-    )]
-    #[cfg_attr(not(feature = "workstation"), doc = "List those on this machine, the newest last")]
+    /// List the latest snapshot of each control plane node or, on a node, all of its snapshots
     List {
         #[cfg(feature = "workstation")]
         #[command(flatten)]
-        of: workstation::snapshot::OfCluster,
+        access: ClusterAccess,
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
@@ -100,16 +96,12 @@ pub enum Snapshot {
 
 #[derive(clap::Args)]
 pub struct Plan {
-    #[cfg_attr(
-        feature = "workstation",
-        doc = "A role file; without it and without --cluster this machine's own"
-    )]
-    #[cfg_attr(not(feature = "workstation"), doc = "A role file; without it this machine's own")]
-    role_file: Option<PathBuf>,
     #[cfg(feature = "workstation")]
     #[command(flatten)]
-    of: workstation::cli::PlanOf,
-    /// Leave the files' contents out
+    target: workstation::cli::PlanTarget,
+    #[command(flatten)]
+    role_file: RoleFileFlag,
+    /// Omit the content of the files
     #[arg(long)]
     short: bool,
 }
@@ -118,79 +110,120 @@ pub struct Plan {
 pub struct Status {
     #[cfg(feature = "workstation")]
     #[command(flatten)]
-    of: workstation::cli::StatusOf,
+    access: ClusterAccess,
+    /// Print JSON
     #[arg(long)]
     json: bool,
-    /// Wait until it is done or waiting cannot help, at most this many seconds
-    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "1800")]
-    wait: Option<u64>,
+    /// On a node: wait until the agent has finished or failed permanently [default: 30m]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "30m", value_parser = duration::parse_or_seconds)]
+    wait: Option<Duration>,
 }
 
-impl Plan {
-    #[cfg(feature = "workstation")]
-    fn of_cluster(&self, cx: &workstation::cli::Context) -> Option<u8> {
-        let spec = self.of.node_spec(cx)?;
-        Some(spec.map_or_else(
-            |code| code,
-            |spec| {
-                node::commands::plan::print_plan(
-                    &spec,
-                    &node::bootstrap::assumed_facts::assumed(&spec),
-                    self.short,
-                );
-                exit::DONE
-            },
-        ))
-    }
-
-    fn here(&self) -> u8 {
-        node::commands::plan::plan_here(self.role_file.as_deref().unwrap_or(Path::new(ROLE_FILE)), self.short)
-    }
+/// The whole command line.
+pub fn command() -> clap::Command {
+    help::grouped(Cli::command())
 }
 
+/// Decides whether a command that exists on both sides is about the cluster, rather than about this host.
+///
+/// `node_flag` is a flag on the command line that applies only to a node.
 #[cfg(feature = "workstation")]
-fn run() -> u8 {
-    let Cli { age_identity, command } = Cli::parse();
-    let cx = workstation::cli::Context { age_identity, command_line: Cli::command };
-    match command {
+fn is_about_cluster(access: &ClusterAccess, node_flag: Option<&str>) -> Result<bool, CliError> {
+    let is_about_cluster = access.is_given() || in_cluster_directory();
+    match node_flag {
+        Some(flag) if is_about_cluster => Err(CliError::new(
+            Exit::Usage,
+            format!("{flag} applies only on a node, not to a whole cluster"),
+            format!("remove {flag}, or run the command on a node without --cluster and --kubeconfig"),
+        )),
+        _ => Ok(is_about_cluster),
+    }
+}
+
+/// Runs the commands of the workstation, and passes the others on to [`run_on_node`].
+#[cfg(feature = "workstation")]
+fn run(cli: Cli) -> CliResult {
+    let reads_secrets = match &cli.command {
+        Command::Workstation(command) => command.reads_secrets(),
+        Command::Plan(plan) => plan.target.reads_secrets(),
+        Command::Snapshot { what } => matches!(what, Snapshot::Workstation(_)),
+        _ => false,
+    };
+    if cli.age_identity.is_some() && !reads_secrets {
+        model::eprintln!(
+            "kindling: warning: --age-identity has no effect: this command reads no secrets file"
+        );
+    }
+    let cx = workstation::flags::Context { age_identity: cli.age_identity, command_line: command };
+    match cli.command {
         Command::Workstation(command) => command.run(&cx),
-        Command::Plan(plan) => plan.of_cluster(&cx).unwrap_or_else(|| plan.here()),
-        Command::Status(Status { of, json, wait }) => {
-            of.run(json).unwrap_or_else(|| node::commands::status::status(json, wait))
-        }
-        Command::Snapshot { what } => match what {
-            Snapshot::Workstation(command) => command.run(&cx),
-            Snapshot::Now { of, here } => of.now().unwrap_or_else(|| here.run()),
-            Snapshot::List { of, json } => {
-                of.list(json).unwrap_or_else(|| node::commands::snapshot::show(json))
+        Command::Snapshot { what: Snapshot::Workstation(command) } => command.run(&cx),
+        Command::Plan(plan) => match plan.target.node_spec(&cx, plan.role_file.named().is_some())? {
+            Some(spec) => {
+                let facts = node::bootstrap::assumed_facts::assumed(&spec);
+                node::commands::plan::print_plan(&spec, &facts, plan.short);
+                Ok(Exit::Done)
             }
+            None => run_on_node(Command::Plan(plan)),
         },
-        Command::Node(command) => command.run(),
-        Command::Completions { shell } => completion::completions(shell),
+        Command::Status(Status { access, json, wait })
+            if is_about_cluster(&access, wait.map(|_| "--wait"))? =>
+        {
+            workstation::survey::run(&access, json)
+        }
+        Command::Snapshot { what: Snapshot::Now { access, here, dry_run } }
+            if is_about_cluster(&access, here.node_flag())? =>
+        {
+            workstation::snapshot::now(&access, dry_run)
+        }
+        Command::Snapshot { what: Snapshot::List { access, json } } if is_about_cluster(&access, None)? => {
+            workstation::snapshot::list(&access, json)
+        }
+        command => run_on_node(command),
     }
 }
 
 #[cfg(not(feature = "workstation"))]
-fn run() -> u8 {
-    match Cli::parse().command {
-        Command::Plan(plan) => plan.here(),
-        Command::Status(Status { json, wait }) => node::commands::status::status(json, wait),
-        Command::Snapshot { what: Snapshot::Now { here } } => here.run(),
-        Command::Snapshot { what: Snapshot::List { json } } => node::commands::snapshot::show(json),
+fn run(cli: Cli) -> CliResult {
+    run_on_node(cli.command)
+}
+
+fn run_on_node(command: Command) -> CliResult {
+    match command {
+        Command::Plan(plan) => node::commands::plan::plan_here(plan.role_file.path(), plan.short),
+        Command::Status(status) => node::commands::status::status(status.json, status.wait),
+        Command::Snapshot { what: Snapshot::Now { here, dry_run, .. } } => here.run(dry_run),
+        Command::Snapshot { what: Snapshot::List { json, .. } } => node::commands::snapshot::show(json),
         Command::Node(command) => command.run(),
         Command::Completions { shell } => completion::completions(shell),
+        #[cfg(feature = "workstation")]
+        Command::Workstation(_) | Command::Snapshot { what: Snapshot::Workstation(_) } => {
+            unreachable!("`run` handles the workstation's commands")
+        }
     }
+}
+
+fn parse_and_run() -> CliResult {
+    let cli = Cli::from_arg_matches(&command().get_matches()).unwrap_or_else(|error| error.exit());
+    if cli.verbose {
+        node::system::console::enable_debug_log();
+    }
+    run(cli)
 }
 
 fn main() {
     host::memory::without_dumps();
-    completion::complete(Cli::command);
-    let code = if node::commands::slot::is_invoked() { node::commands::slot::main() } else { run() };
-    match model::text::output::finish() {
-        Some(error) if code == exit::DONE => {
-            eprintln!("kindling: standard output was not written: {error}");
-            end::end(exit::FAILED)
-        }
-        _ => end::end(code),
+    completion::complete(command);
+    let (program, result) = if node::commands::slot::is_invoked() {
+        (node::commands::slot::NAME, node::commands::slot::main())
+    } else {
+        ("kindling", parse_and_run())
+    };
+    let mut exit = result.unwrap_or_else(|error| error.report(program));
+    if let Some(error) = model::text::output::finish().filter(|_| exit == Exit::Done) {
+        let cause = format!("cannot write to standard output: {error}");
+        let remedy = "check the file or device that the output goes to";
+        exit = CliError::new(Exit::Failed, cause, remedy).report(program);
     }
+    end::end(exit.code())
 }

@@ -157,6 +157,6 @@ cluster_status() {
     for machine in $spare; do
         [[ " ${nodes[*]} " == *" $machine "* ]] || sed -i "/^$machine = /d" "$work/present.toml"
     done
-    on_the_bridge "$kindling" status --cluster "$work/present.toml" --kubeconfig "$work/seeds/admin.conf"
+    on_the_bridge "$kindling" status --cluster "$work/present.toml" --kubeconfig "$work/seeds/admin.conf" --json
 }
-status_is_well() { [[ $(cluster_status | tee /dev/stderr | tail -n 1) == "the cluster is healthy" ]]; }
+status_is_well() { [[ $(cluster_status | tee /dev/stderr | jq -r .state) == healthy ]]; }

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use crate::command::CommandError;
+use model::error::{Diagnostic, Exit};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{cause}")]
@@ -35,6 +36,16 @@ impl StepError {
             _ => "check the kernel log for disk errors",
         };
         Self::transient(format!("cannot {what} {}: {error}", path.display()), remedy)
+    }
+}
+
+impl Diagnostic for StepError {
+    fn remedy(&self) -> Option<String> {
+        Some(self.remedy.clone())
+    }
+
+    fn exit(&self) -> Exit {
+        if self.retry { Exit::Failed } else { Exit::Config }
     }
 }
 

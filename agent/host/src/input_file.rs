@@ -18,8 +18,17 @@ pub fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// As [`read`], for a text of at most [`WRITTEN`] bytes. The error's kind is [`ErrorKind::InvalidData`] where it is none.
+/// Like [`read`], for a text of at most [`WRITTEN`] bytes. If it is not UTF-8, the error's kind is [`ErrorKind::InvalidData`].
 pub fn read_text(path: &Path) -> io::Result<String> {
-    String::from_utf8(read(path, WRITTEN)?)
-        .map_err(|_| io::Error::new(ErrorKind::InvalidData, "the file is not UTF-8 text"))
+    String::from_utf8(read(path, WRITTEN)?).map_err(|error| {
+        let message = match model::text::syntax::utf16_error(error.as_bytes()) {
+            Some(utf16) => utf16.cause,
+            None => {
+                let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+                let line = valid.split(|byte| *byte == b'\n').count();
+                format!("the file is not UTF-8 text: line {line} has an invalid byte")
+            }
+        };
+        io::Error::new(ErrorKind::InvalidData, message)
+    })
 }

@@ -213,6 +213,7 @@ impl Kube {
     /// An answer that is no refusal.
     fn answer(&self, what: &Request<'_>, timeout: Duration) -> Result<Response, KubeError> {
         let url = self.url(what.path);
+        log::debug!("{:?} {url}", what.method);
         let mut request = match what.method {
             Method::Get => self.client.get(url),
             Method::Post => self.client.post(url),

@@ -130,6 +130,7 @@ impl Host for Linux {
         meanwhile: &mut dyn FnMut() -> ControlFlow<()>,
     ) -> Result<Output, CommandError> {
         let text = command.to_string();
+        log::debug!("running {text}");
         let mut child = process::Command::new(&command.program)
             .args(&command.args)
             .stdin(Stdio::null())

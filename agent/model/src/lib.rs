@@ -10,6 +10,7 @@
 pub mod text;
 
 pub mod cri_socket;
+pub mod error;
 pub mod file_spec;
 pub mod formation;
 pub mod identity;

@@ -16,7 +16,7 @@ use crate::role::types::{Certificate, PrivateKey, PublicKey, Secret};
 
 /// The lifetime of a CA, as kubeadm's own have it (`CACertificateValidity` in its constants).
 const CA_LIFE: Duration = Duration::days(3650);
-/// The lifetime of the administrator's certificate, as kubeadm's own have it; `kindling new --renew` makes a new one.
+/// The lifetime of the administrator's certificate, as kubeadm's own have it; `kindling secrets renew` makes a new one.
 const ADMIN_LIFE: Duration = Duration::days(365);
 /// How much earlier than now certificates begin, for nodes whose clock is slow at first boot.
 const BACKDATE: Duration = Duration::hours(1);

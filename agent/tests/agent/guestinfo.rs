@@ -30,7 +30,7 @@ fn status_told(host: &Fake) -> String {
     told(host, "guestinfo.kindling.status").unwrap_or_default()
 }
 
-/// As [`node::commands::apply::run`] does.
+/// As `node::commands::apply::run` does.
 fn run_and_tell(node: &str, host: &Fake) -> Status {
     guestinfo::running(host);
     assert_eq!(status_told(host), "running");

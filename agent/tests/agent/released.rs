@@ -141,7 +141,8 @@ fn released_upgrade_state_is_read_whole_and_written_unchanged() {
 #[test]
 fn upgrade_status_keeps_its_released_json_keys() {
     let state = upgrade::read(&RecordedUpgrade).unwrap().unwrap();
-    let today = workstation::upgrade::status(&state, &[("master1".to_owned(), "upgraded".to_owned())].into());
+    let members: Vec<_> = RecordedUpgrade.nodes().unwrap().iter().map(upgrade::member).collect();
+    let today = json!(workstation::upgrade::Status::new(&state, &members));
     let released = parsed(&fixture("121c2fb/upgrade/status.json"));
     for key in ["version", "image", "wish", "phase"] {
         assert_eq!(today[key], released[key], "{key}");

@@ -4,6 +4,7 @@
 #[path = "../../src/main.rs"]
 #[allow(dead_code)]
 mod command_line;
+mod help;
 #[path = "../files/json.rs"]
 mod json;
 mod markdown;

@@ -1,8 +1,8 @@
 //! Generates docs/reference/cli.md from the command line's help texts.
 
-use clap::{Command, CommandFactory};
+use clap::Command;
 
-use crate::command_line::Cli;
+use crate::command_line;
 use crate::json::root;
 use crate::support::assert_golden;
 
@@ -26,7 +26,7 @@ fn append_help(command: &mut Command, path: &str, page: &mut String) {
 
 #[test]
 fn cli_reference_matches_the_help_texts() {
-    let mut command = Cli::command();
+    let mut command = command_line::command();
     command.build();
     let mut page = INTRODUCTION.to_owned();
     append_help(&mut command, "kindling", &mut page);

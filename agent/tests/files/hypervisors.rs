@@ -7,6 +7,7 @@ use std::process::Command;
 use crate::support::*;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use model::error::Diagnostic;
 use workstation::cluster_file::Cluster;
 use workstation::secrets::Secrets;
 use workstation::seeds;
@@ -134,7 +135,7 @@ fn one_node_alone_is_rendered_with_the_settings_of_all() {
 fn a_seed_that_guestinfo_cannot_hold_is_refused_with_a_way_out() {
     let mut cluster = lecture("");
     cluster.registries[0].ca = Some(REAL.ca.certificate.repeat(50).parse().unwrap());
-    let error = hypervisor::outputs(&cluster, &dummies(), None, Target::Vsphere).err().unwrap().to_string();
+    let error = hypervisor::outputs(&cluster, &dummies(), None, Target::Vsphere).err().unwrap().with_remedy();
     assert!(error.contains("guestinfo.userdata for ") && error.contains("remedy: "), "{error}");
 }
 

@@ -3,6 +3,7 @@
 
 mod administrator;
 mod canary;
+mod cli;
 mod cloud_init;
 mod components;
 mod formation;
@@ -26,3 +27,4 @@ mod support;
 mod survey;
 mod template;
 mod token;
+mod upgrade;

@@ -47,7 +47,7 @@ fn what_could_not_be_written_is_told() {
     let full = OpenOptions::new().write(true).open("/dev/full").unwrap();
     let ended = kindling(LONG).stdout(full).output().unwrap();
     let told = String::from_utf8_lossy(&ended.stderr).into_owned();
-    assert!(told.starts_with("kindling: standard output was not written: No space left on device"), "{told}");
+    assert!(told.starts_with("kindling: cannot write to standard output: No space left on device"), "{told}");
     assert_eq!(ended.status.code(), Some(1));
 }
 

@@ -146,7 +146,7 @@ fn a_binary_file_is_read_as_well() {
         workstation::secrets::Secrets::load_with(&from, None, NOW, workstation::secrets::Expired::Refused);
     assert_eq!(read.unwrap_or_else(|r| panic!("{r}")).0.token, REAL.token);
     // The file's recipients are unknown, so it is not written anew.
-    let error = workstation::secrets::new::rotate(&from, NOW).unwrap_err().to_string();
+    let error = workstation::secrets::new::rotate(&from, NOW, false).unwrap_err().to_string();
     assert!(error.contains("nothing was changed"), "{error}");
     assert_eq!(fs::read(&path).unwrap(), bytes);
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use crate::support::*;
+use model::error::Diagnostic;
 use model::text::input::{Report, Source};
 use time::Duration;
 use workstation::cluster_file::Cluster;
@@ -221,16 +222,16 @@ fn new_writes_its_files_and_overwrites_none() {
     for there in ["cluster.toml", "secrets.toml"] {
         let scratch = Scratch::new();
         let path = scratch.write(there, "precious");
-        let error = new::create(&scratch.0, None, NOW).unwrap_err().to_string();
+        let error = new::create(&scratch.0, None, NOW).unwrap_err().with_remedy();
         let expected = format!(
-            "{} already exists\n  remedy: choose another directory; to renew only the bootstrap token and the admin certificate, run `kindling new --renew`",
+            "{} already exists\n  remedy: choose another directory; to renew only the bootstrap token and the admin certificate, run `kindling secrets renew`",
             path.display()
         );
         assert_eq!(error, expected);
         assert_eq!(fs::read_to_string(path).unwrap(), "precious");
         assert_eq!(fs::read_dir(&scratch.0).unwrap().count(), 1, "nothing was written");
     }
-    let error = new::create(&Scratch::new().0, Some("huge"), NOW).unwrap_err().to_string();
+    let error = new::create(&Scratch::new().0, Some("huge"), NOW).unwrap_err().with_remedy();
     assert_eq!(
         error,
         "unknown example `huge`\n  remedy: choose one of template, lecture, stacked, single, demo, external-etcd"
@@ -247,7 +248,7 @@ fn renewing_replaces_what_ends_and_nothing_else() {
     let later = NOW + Duration::days(400);
     let report = Secrets::load(&path, Some(&cluster), later).unwrap_err().to_string();
     assert!(report.contains("the bootstrap token expired"), "{report}");
-    new::renew(&SecretsFile::new(&path, None), later).unwrap();
+    new::renew(&SecretsFile::new(&path, None), later, false).unwrap();
     let (renewed, report) = Secrets::load(&path, Some(&cluster), later).unwrap_or_else(|r| panic!("{r}"));
     assert!(report.problems.is_empty(), "{report}");
     assert_ne!(renewed.token, old.token);
@@ -263,7 +264,7 @@ fn rotating_replaces_the_passwords_too_and_keeps_the_cluster() {
     new::create(&scratch.path("c"), None, NOW).unwrap();
     let path = scratch.path("c/secrets.toml");
     let (old, _) = Secrets::load(&path, None, NOW).unwrap();
-    new::rotate(&SecretsFile::new(&path, None), NOW).unwrap();
+    new::rotate(&SecretsFile::new(&path, None), NOW, false).unwrap();
     let (new, _) = Secrets::load(&path, None, NOW).unwrap();
     assert_ne!(new.token, old.token);
     assert_ne!(new.vrrp_password, old.vrrp_password);
@@ -289,10 +290,15 @@ fn a_file_that_others_may_read_is_refused() {
 #[test]
 fn a_file_that_is_not_there_or_empty_or_not_text_is_told() {
     let scratch = Scratch::new();
-    let cases: [(&str, Option<&[u8]>, &str); 3] = [
+    let cases: [(&str, Option<&[u8]>, &str); 4] = [
         ("missing.toml", None, "file not found"),
         ("empty.toml", Some(b""), "the file is empty"),
-        ("binary.toml", Some(&[0xff, 0xfe, 0]), "the file is not valid UTF-8 text"),
+        ("utf16.toml", Some(&[0xff, 0xfe, 0]), "the file is encoded as UTF-16"),
+        (
+            "latin1.toml",
+            Some(b"version = 1\n# caf\xe9\n"),
+            "the file is not UTF-8 text: line 2 has an invalid byte",
+        ),
     ];
     for (name, bytes, message) in cases {
         let path = scratch.path(name);

@@ -9,6 +9,7 @@ use std::path::Path;
 use crate::support::*;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use model::error::Diagnostic;
 use model::role::NodeSpec;
 use model::role::types::*;
 use model::text::input::Source;
@@ -249,7 +250,10 @@ fn one_node_alone_can_be_rendered_and_a_wrong_name_writes_nothing() {
     let scratch = Scratch::new();
     let cluster = example("demo");
     let error = seeds::all(&cluster, &REAL, &scratch.path("none"), Some("w9")).unwrap_err();
-    assert_eq!(error.to_string(), "node `w9` not found in the cluster file\n  remedy: choose one of cp1, w1");
+    assert_eq!(
+        error.with_remedy(),
+        "node `w9` not found in the cluster file\n  remedy: choose one of cp1, w1"
+    );
     assert!(!scratch.path("none").exists());
     seeds::all(&cluster, &REAL, &scratch.path("one"), Some("w1")).unwrap();
     let names: Vec<_> = fs::read_dir(scratch.path("one")).unwrap().map(|e| e.unwrap().file_name()).collect();

@@ -184,6 +184,6 @@ fn without_an_answer_of_the_cluster_a_good_token_of_the_secrets_is_taken_and_an_
     let (output, said) = render(&scratch, &[]);
     assert_eq!(output.status.code(), Some(78), "{said}");
     assert!(said.contains("the bootstrap token in the secrets file expired at"), "{said}");
-    assert!(said.contains("--server") && said.contains("`kindling new --renew`"), "{said}");
+    assert!(said.contains("--server") && said.contains("`kindling secrets renew`"), "{said}");
     assert!(!scratch.path("seeds").exists());
 }

@@ -7,18 +7,33 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use host::{atomic, input_file};
+use model::error::{Diagnostic, Exit};
 use model::text::input::{Findings, Report, Source};
 
 /// A file that could not be written, with the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    #[error("{path} already exists\n  remedy: {remedy}", path = .path.display())]
+    #[error("{path} already exists", path = .path.display())]
     Exists { path: PathBuf, remedy: String },
     /// Others could read or replace what is written there.
-    #[error("refusing to write secrets under {path}: the directory {reason}\n  remedy: use a directory that you own and that no other user can write to", path = .path.display())]
+    #[error("refusing to write secrets under {path}: the directory {reason}", path = .path.display())]
     Open { path: PathBuf, reason: &'static str },
     #[error("{path}: {source}", path = .path.display())]
     Io { path: PathBuf, source: io::Error },
+}
+
+impl Diagnostic for FileError {
+    fn remedy(&self) -> Option<String> {
+        Some(match self {
+            Self::Exists { remedy, .. } => remedy.clone(),
+            Self::Open { .. } => "use a directory that you own and that no other user can write to".into(),
+            Self::Io { .. } => return None,
+        })
+    }
+
+    fn exit(&self) -> Exit {
+        Exit::Config
+    }
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> FileError {
@@ -35,11 +50,12 @@ pub fn problem(path: &Path, message: impl Into<String>, remedy: &str) -> Report 
 
 /// The text of `path`; `missing` is the remedy if the file does not exist.
 pub fn read(path: &Path, missing: &str) -> Result<Source, Report> {
+    log::debug!("reading {}", path.display());
     match input_file::read_text(path) {
         Ok(text) => Ok(Source::new(path, text)),
         Err(error) if error.kind() == ErrorKind::NotFound => Err(problem(path, "file not found", missing)),
         Err(error) if error.kind() == ErrorKind::InvalidData => {
-            Err(problem(path, "the file is not valid UTF-8 text", "specify a TOML file"))
+            Err(problem(path, error.to_string(), "check that this is the right file, and save it as UTF-8"))
         }
         Err(error) => {
             Err(problem(path, format!("cannot read the file: {error}"), "check the path and its permissions"))
@@ -94,6 +110,12 @@ fn check_folder(path: &Path) -> Result<(), FileError> {
     Ok(())
 }
 
+/// Whether `path` already has this content and mode.
+pub fn holds(path: &Path, bytes: &[u8], mode: u32) -> bool {
+    fs::read(path).is_ok_and(|old| old == bytes)
+        && fs::metadata(path).is_ok_and(|metadata| metadata.permissions().mode() & 0o7777 == mode)
+}
+
 /// Writes `bytes` to `path`, unless it holds them already. Returns whether anything had to be changed. A link stays one: the file
 /// that it leads to is written.
 pub fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<bool, FileError> {
@@ -102,10 +124,7 @@ pub fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<bool, FileError> {
     if mode & 0o077 == 0 {
         check_folder(path)?;
     }
-    if let (Ok(old), Ok(metadata)) = (fs::read(path), fs::metadata(path))
-        && old == bytes
-        && metadata.permissions().mode() & 0o7777 == mode
-    {
+    if holds(path, bytes, mode) {
         return Ok(false);
     }
     atomic::write(path, bytes, mode).map_err(failed(path))?;

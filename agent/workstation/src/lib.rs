@@ -4,11 +4,12 @@
 #[macro_use]
 extern crate model;
 
+pub mod access;
 pub mod cli;
 pub mod cluster_file;
-pub mod commands;
 pub mod endpoint;
 pub mod files;
+pub mod flags;
 pub mod formation;
 pub mod help;
 pub mod secrets;

@@ -11,12 +11,13 @@ use time::format_description::well_known::Rfc3339;
 use crate::cluster_file::Cluster;
 use crate::secrets::{Secrets, new_token};
 use host::api::kubeconfig::{self, host_and_port};
-use host::api::objects::{self, Metadata, NewToken, Object};
-use host::kube::{Credentials, Kube, KubeError, Method, Request, Server};
+use host::api::objects::{self, Metadata, NewToken};
+use host::api::write::Writer;
+use host::kube::{Credentials, Kube, KubeError, Server};
+use model::error::{Diagnostic, Exit};
 use model::pki::PkiError;
 use model::role::types::BootstrapToken;
 
-const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
 /// The name that kubeadm puts into every API server's certificate, by which all of them can be verified.
 const TLS_NAME: &str = "kubernetes";
 const TIMEOUT: Duration = Duration::from_secs(6);
@@ -44,11 +45,9 @@ pub struct Created {
 
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
-    #[error("the server URL {0}\n  remedy: specify the server as https://HOST:PORT")]
+    #[error("the server URL {0}")]
     NoAddress(&'static str),
-    #[error(
-        "cannot read a `server: https://...` entry from {0}\n  remedy: specify the kubeconfig that `kindling up` or `kindling render` wrote"
-    )]
+    #[error("cannot read a `server: https://...` entry from {0}")]
     NoServer(String),
     #[error("cannot reach the API server at {at}: {source}")]
     Silent { at: String, source: KubeError },
@@ -58,6 +57,25 @@ pub enum TokenError {
     Refused { at: String, source: KubeError },
     #[error(transparent)]
     Pki(#[from] PkiError),
+}
+
+/// The remedy if the API server is unreachable from this workstation.
+pub const REACH_THE_API: &str = "run `kindling render` on a host that can reach the API server, or pass a reachable address with --server or --kubeconfig";
+
+impl Diagnostic for TokenError {
+    fn remedy(&self) -> Option<String> {
+        let remedy = match self {
+            Self::NoAddress(_) => "specify the server as https://HOST:PORT",
+            Self::NoServer(_) => "specify the kubeconfig that `kindling up` or `kindling render` wrote",
+            Self::Silent { .. } | Self::Untrusted { .. } | Self::Refused { .. } => REACH_THE_API,
+            Self::Pki(_) => return None,
+        };
+        Some(remedy.into())
+    }
+
+    fn exit(&self) -> Exit {
+        Exit::Config
+    }
 }
 
 /// Makes a token; at most a few seconds for each address of the endpoint.
@@ -76,16 +94,15 @@ pub fn create(
         now.to_offset(time::UtcOffset::UTC).replace_nanosecond(0).expect("0 is a valid nanosecond value");
     let made = Created { token: new_token()?, expires: now + time::Duration::hours(i64::from(hours)) };
     let at = address(cluster, access)?;
-    let body = secret(&made).body();
+    let secret = secret(&made);
     let identity = secrets.admin.in_one();
     let mut last = None;
     for address in resolve(&at)? {
         let server =
             Server { ca: secrets.ca.certificate.to_string(), address, name: Some(TLS_NAME.to_owned()) };
-        let request = Request { method: Method::Post, path: SECRETS, body: Some(&body) };
         let kube = Kube::new(server, Credentials::Certificate(identity.clone()), TIMEOUT);
-        match kube.and_then(|kube| kube.send(&request)) {
-            Ok(_) => return Ok(made),
+        match kube.and_then(|kube| kube.create(&secret)) {
+            Ok(()) => return Ok(made),
             Err(source @ KubeError::Status { .. }) => return Err(TokenError::Refused { at, source }),
             Err(source @ KubeError::Untrusted { .. }) => return Err(TokenError::Untrusted { at, source }),
             Err(source) => last = Some(source),

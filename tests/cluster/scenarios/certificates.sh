@@ -17,6 +17,7 @@ certs() {
         if inside "$node" kindling certs >"$work/$node.certs" 2>&1; then
             fail "kindling certs on $node finds nothing that ends soon"
         fi
+        eventually "$node: a dry run lists the certificate" 1 inside "$node" sh -c 'kindling certs renew --dry-run | grep "would renew .*/apiserver.crt"'
         grep -q 'apiserver.crt' "$work/$node.certs" || fail "kindling certs on $node does not name it: $(<"$work/$node.certs")"
     done
     for node in "${control_planes[@]}"; do

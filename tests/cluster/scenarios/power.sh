@@ -46,6 +46,9 @@ rebuild_etcd() {
     bring_up
     all_asserted "after an etcd machine was rebuilt"
     say "etcd3 is reset"
+    eventually "a dry run of the reset succeeds" 1 inside etcd3 kindling reset --dry-run --yes
+    eventually "a dry run of a snapshot succeeds" 1 inside etcd3 kindling snapshot now --dry-run
+    eventually "the dry runs left all etcd members in place" 15 members_are_right
     inside etcd3 kindling reset --yes
     members=(etcd1 etcd2)
     eventually "etcd's members are those that are left" 15 members_are_right

@@ -130,8 +130,7 @@ live_key_paths() { # KINDLING
     mkdir -p "$source"
     touch "$source/$kernel"
     (cd "$source" && sha256sum "$kernel" >SHA256SUMS)
-    # A plan with blockers, such as two control plane nodes, exits with 78.
-    { on_the_bridge "$1" upgrade "$source" --plan "${access[@]}" --json || (($? == 78)); } | key_paths upgrade-plan
+    on_the_bridge "$1" upgrade "$source" --plan "${access[@]}" --json | key_paths upgrade-plan
 }
 
 # Scenario: The JSON output has every key that an earlier release printed.

@@ -99,7 +99,7 @@ restore_before() {
     inside "$first" kindling restore --yes "$(snapshots_of "$first" "$(<"$folder/VERSION")" | tail -n 1)"
     eventually "the data is the snapshot's" 15 has_only written-before written-afterwards
     eventually "the version is the machines'" 5 has_own_version
-    eventually "the upgrade does not begin again" 1 grep ': aborted$' <(upgrade_command status)
+    eventually "the upgrade does not begin again" 1 upgrade_status '.state == "aborted"'
     within "the worker starts anew" 200 has_started_anew node1
     machines=("$first" node1)
     within "the Nodes name the image that they run" 120 images_are "$(<"$UPDATE_FROM/../version")"
@@ -124,7 +124,7 @@ back_by_snapshot() {
     within "the worker starts anew" 200 has_started_anew node1
     all_asserted "after the way back by a snapshot"
     eventually "the data is the snapshot's" 1 has_only written-before written-by-the-new-version
-    eventually "the upgrade does not begin again" 1 grep ': aborted$' <(upgrade_command status)
+    eventually "the upgrade does not begin again" 1 upgrade_status '.state == "aborted"'
 }
 snapshots_of() { inside "$1" kindling snapshot list | grep "^/.*${2-}" | cut -d ' ' -f 1; } # MACHINE [VERSION]
 has_only() { [[ $(kubectl get configmap "$@" --ignore-not-found -o name) == "configmap/$1" ]]; } # KEPT LOST

@@ -38,9 +38,9 @@ refused_versions() {
     minor=${minor%.*}
     mkdir "$folder"
     echo "0  kindling_1.$((minor + 2)).0-1.efi" >"$folder/SHA256SUMS"
-    ends_with 78 'would skip a minor version' "$folder" --yes
+    ends_with 78 '"reason":"skips-minor-version"' "$folder" --yes --json
     echo "0  kindling_1.$((minor - 1)).0-1.efi" >"$folder/SHA256SUMS"
-    ends_with 78 'Kubernetes does not support downgrades' "$folder" --yes
+    ends_with 78 '"reason":"downgrade"' "$folder" --yes --json
     ends_with 78 'the SHA-256 of SHA256SUMS is' "$UPDATE_FROM" --sums 00 --yes
     ends_with 78 'no upgrade found' status
 }
@@ -53,7 +53,7 @@ damaged_file() {
     echo another >"$kernel"
     ends_with 1 'stopped: master1: .*efi has changed since the upgrade started' "$work/damaged" --yes
     eventually "nothing of it is on the machine" 1 nothing_staged master1
-    upgrade_command abort || true
+    upgrade_command abort
     ends_with 0 aborted watch
 }
 nothing_staged() { [[ -z $(inside "$1" find /var/lib/kindling/{fetched,update,slot} /boot/roots -type f 2>/dev/null) ]]; }
@@ -119,18 +119,19 @@ conductors_fail() {
 
 nobody_has_a_turn() { local all && all=$(turns) && [[ -z $all ]]; }
 
-# A node that is only staged is "waiting to be upgraded", which must not match.
-upgraded_nodes() { upgrade_command status | grep -E ': (control plane )?upgraded'; }
+upgraded_nodes() {
+    upgrade_command status --json | jq -r '.node_states | to_entries[] | .key + " " + .value.state' | grep -E ' (upgraded|waiting-to-drain)$'
+}
 
 # The cluster stays half upgraded for a while.
 paused() {
     local before
-    within "kubeadm changes the first control plane" 1800 grep -q 'upgrading the control plane with kubeadm' "$work/upgrade"
-    within "it is paused" 60 wish pause
+    within "kubeadm changes the first control plane" 1800 some_node_is upgrading-control-plane
+    within "it is paused" 60 upgrade_command pause
     within "that control plane comes to an end" 900 nobody_has_a_turn
     before=$(upgraded_nodes) || true
-    eventually "it alone is upgraded" 1 test "$(grep -c ': control plane upgraded' <<<"$before")" = 1
-    eventually "no certificate is renewed meanwhile" 1 inside "${control_planes[-1]}" sh -c 'kindling certs renew --now | grep "skipped: an upgrade is in progress"'
+    eventually "it alone is upgraded" 1 test "$(grep -c ' waiting-to-drain$' <<<"$before")" = 1
+    eventually "no certificate is renewed meanwhile" 1 inside "${control_planes[-1]}" sh -c 'kindling certs renew --force | grep "skipped: an upgrade is in progress"'
     within "with both versions a Service's name leads to a pod of another node" 120 names_lead_elsewhere "${control_planes[@]}" node1
     sleep "${MIXED:-30}"
     eventually "no other one began" 1 nobody_has_a_turn
@@ -155,14 +156,14 @@ new_worker_waits() {
 no_room_for_copies() {
     local node
     for node in "${control_planes[@]}"; do small_var "$node" 64K; done
-    ends_with 3 ': in progress$' resume
+    resumes
     ends_with 1 "stopped: master.: not enough disk space: /var has .* for kubeadm's backups" watch
     inside master1 systemd-run --pipe -p TemporaryFileSystem=/var:size=64K -p BindPaths=/var/lib kindling snapshot now 2>&1 | tee "$work/said" || true
     eventually "a snapshot is refused, too" 1 grep -q 'MiB free but needs .* for a snapshot' "$work/said"
     eventually "the one before stays" 1 snapshots_of master1
     eventually "the API answers" 5 vip_answers
     for node in "${control_planes[@]}"; do small_var "$node"; done
-    ends_with 3 ': in progress$' resume
+    resumes
 }
 
 # While kubeadm runs. It has moved a manifest away, and not yet the new one into its place.
@@ -191,7 +192,7 @@ never_back() {
         kubectl annotate --overwrite node "$node" "kindling/turn=$(jq -c '.since -= 7200' <<<"$turn")"
     ends_with 1 "stopped: $node: timed out after 120 minutes" watch
     power on "$node"
-    ends_with 3 ': in progress$' resume
+    resumes
 }
 
 worker_falls_back() {

@@ -169,16 +169,20 @@ blocked_drain() {
     kubectl create poddisruptionbudget keeps-it --selector run=lonely --min-available 1
     eventually "the budget counts its pod" 10 kubectl wait pdb/keeps-it '--for=jsonpath={.status.currentHealthy}=1' --timeout=8s
     kubectl cordon master1
-    upgrade_command "$update" --yes --drain 1 >"$work/upgrade" 2>&1 || code=$?
+    upgrade_command "$update" --dry-run --json >"$work/plan"
+    eventually "the plan has the reason of each warning" 1 \
+        jq -e '[.warning_details[].reason] == ["blocking-disruption-budget", "pod-without-controller"]' "$work/plan"
+    upgrade_command "$update" --yes --drain-timeout 1m >"$work/upgrade" 2>&1 || code=$?
     cat "$work/upgrade"
     eventually "the plan warned of the budget" 1 grep -q 'warning: PodDisruptionBudget default/keeps-it' "$work/upgrade"
     eventually "and of the pod that nothing makes again" 1 grep -q 'warning: .*pod default/lonely' "$work/upgrade"
     eventually "the upgrade stopped" 1 test "$code" = 1
+    eventually "it stopped because of a timeout" 1 upgrade_status '.state == "stopped" and .reason == "timed-out"'
     eventually "it names the pod and its budget" 1 grep -q 'stopped: node1: .*cannot evict default/lonely: .*budget keeps-it' "$work/upgrade"
     eventually "its own cordon is undone, the operator's is kept" 1 test "$(cordoned)" = master1
     kubectl uncordon master1
     kubectl delete pdb keeps-it
-    upgrade_command resume || true
+    upgrade_command resume
     upgrade_command watch || fail "the upgrade did not go on"
     eventually "each machine runs the new image" 1 images_are "$(<"$update/../version")"
     eventually "every node takes pods" 1 all_take_pods
@@ -190,16 +194,24 @@ begun_anew() {
     every=500ms start_clients
     beside=yes upgrade_command "$UPDATE_FROM" --yes --json >"$work/upgrade" &
     watching=$!
-    within "kubeadm changes the first control plane" 1200 grep -q 'upgrading the control plane with kubeadm' "$work/upgrade"
-    within "it is aborted" 60 wish abort
+    within "kubeadm changes the first control plane" 1200 some_node_is upgrading-control-plane
+    within "it is aborted" 60 upgrade_command abort
     wait "$watching" || fail "who watched the upgrade did not see its end"
-    eventually "the last line says so" 1 jq -se '.[-1] | .wish == "abort" and .phase == "done"' "$work/upgrade"
-    upgrade_command "$UPDATE_FROM" --plan --json >"$work/plan"
+    eventually "the last line says so" 1 jq -se '.[-1] | .state == "aborted" and .wish == "abort" and .phase == "done"' "$work/upgrade"
+    upgrade_command "$UPDATE_FROM" --dry-run --json >"$work/plan"
     eventually "the next plan goes from the old version" 1 jq -e ".from == \"$version\" and .refusals == []" "$work/plan"
     ends_with 0 '^done' "$UPDATE_FROM" --yes
     is_upgraded
 }
-wish() { upgrade_command "$1" || (($? == 3)); } # pause|resume|abort
+resumes() { ends_with 0 '"state":"running"' resume --json; }
+some_node_is() { upgrade_status "any(.node_states[]; .state == \"$1\")"; } # STATE
+# Succeeds if a jq filter holds for the JSON status.
+upgrade_status() { # FILTER
+    local status
+    status=$(upgrade_command status --json) || true
+    echo "$status"
+    [[ -n $status ]] && jq -e "$1" <<<"$status"
+}
 
 # Only the agent's clock can be set. It is set back by almost two days, and corrected once the agent has issued the certificate.
 # Scenario: The upgrade is paused for two days of the agent's clock, which outlasts the coordinator's certificate. Needs `WORKERS=2`.
@@ -209,8 +221,8 @@ long_pause() {
     every=500ms start_clients
     beside=yes upgrade_command "$UPDATE_FROM" --workers 2 --yes >"$work/upgrade" &
     watching=$!
-    within "kubeadm changes the control plane" 1800 grep -q 'upgrading the control plane with kubeadm' "$work/upgrade"
-    within "it is paused" 300 wish pause
+    within "kubeadm changes the control plane" 1800 some_node_is upgrading-control-plane
+    within "it is paused" 300 upgrade_command pause
     within "the control plane comes to an end" 900 nobody_has_a_turn
     mkdir "$clock"
     cp /usr/lib/*/faketime/libfaketimeMT.so.1 "$clock/libfaketime.so"
@@ -230,7 +242,7 @@ long_pause() {
     eventually "the timers of a day end well" 1 inside master1 sh -ec 'systemctl start kindling-snapshot; systemctl start kindling-certs'
     within "with both versions a Service's name leads to a pod of another node" 120 names_lead_elsewhere "${nodes[@]}"
     eventually "no node began meanwhile" 1 nobody_has_a_turn
-    within "it is resumed" 60 wish resume
+    within "it is resumed" 60 upgrade_command resume
     within "the conductor goes on" 300 grep -q 'master1: draining' "$work/upgrade"
     within "the control plane has the new image" 900 grep -q 'node.: draining' "$work/upgrade"
     count_dns >"$work/dns" &
@@ -282,8 +294,8 @@ turn_back() {
     kubectl create configmap written-before
     beside=yes upgrade_command "$update" --yes >"$work/upgrade" &
     watching=$!
-    within "the first control plane is upgraded" 1200 grep -q ': control plane upgraded' "$work/upgrade"
-    wish pause
+    within "the first control plane is upgraded" 1200 some_node_is waiting-to-drain
+    upgrade_command pause
     kubectl create configmap written-meanwhile
     within "the cluster goes back" 900 upgrade_command rollback --yes
     wait "$watching" || fail "who watched the upgrade did not see its end"

@@ -203,11 +203,6 @@ impl<'a> Etcd<'a> {
         })
     }
 
-    /// Like [`Etcd::check_health`], but returns only the error's message.
-    pub fn check_whole(&self, hosts: &BTreeSet<Ipv4Addr>) -> Result<(), String> {
-        self.check_health(hosts).map_err(|error| error.to_string())
-    }
-
     fn check_member(&self, member: &Member) -> Result<(), MemberError> {
         if member.learner {
             return Err(MemberError::Learner);

@@ -1,6 +1,6 @@
 //! The administrator's kubeconfig: what `kindling render` wrote, or kubeadm.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+use model::error::{Diagnostic, Exit};
 use model::render::document_of;
 use model::role::types::Secret;
 use model::text::yaml;
@@ -24,35 +25,65 @@ pub struct Kubeconfig {
     pub key: Secret,
 }
 
-impl Kubeconfig {
-    pub fn read(path: &Path) -> Result<Self, String> {
-        let text = std::fs::read_to_string(path).map_err(|error| {
-            format!(
-                "cannot read {}: {error}\n  remedy: pass the admin kubeconfig with --kubeconfig; `kindling render` writes it to seeds/admin.conf",
-                path.display()
-            )
-        })?;
-        Self::parse(&text).map_err(|what| {
-            format!(
-                "{} {what}\n  remedy: use a kubeconfig with embedded certificates, as written by `kindling render` or kubeadm",
-                path.display()
-            )
-        })
+#[derive(Debug, thiserror::Error)]
+pub enum KubeconfigError {
+    #[error("cannot read {}: {source}", path.display())]
+    Unreadable { path: PathBuf, source: std::io::Error },
+    #[error("{} {source}", path.display())]
+    Invalid { path: PathBuf, source: InvalidKubeconfig },
+}
+
+impl Diagnostic for KubeconfigError {
+    fn remedy(&self) -> Option<String> {
+        let remedy = match self {
+            Self::Unreadable { .. } => {
+                "pass the admin kubeconfig with --kubeconfig; `kindling render` writes it to seeds/admin.conf"
+            }
+            Self::Invalid { .. } => {
+                "use a kubeconfig with embedded certificates, as written by `kindling render` or kubeadm"
+            }
+        };
+        Some(remedy.into())
     }
 
-    /// Reads a kubeconfig. The error names what is missing, and quotes nothing that may be secret.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let file: File = yaml::read(text).map_err(|error| error.to_string())?;
+    fn exit(&self) -> Exit {
+        Exit::Config
+    }
+}
+
+/// What is wrong with a kubeconfig. The text continues a sentence that starts with the file's name, and quotes nothing
+/// that may be secret.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidKubeconfig {
+    #[error(transparent)]
+    Yaml(#[from] yaml::YamlError),
+    #[error("has no `{0}`")]
+    Missing(&'static str),
+    #[error("has a `{0}` that is not base64-encoded PEM")]
+    NotPem(&'static str),
+    #[error("has a `server` that {0}")]
+    Server(&'static str),
+}
+
+impl Kubeconfig {
+    pub fn read(path: &Path) -> Result<Self, KubeconfigError> {
+        let text = std::fs::read_to_string(path)
+            .map_err(|source| KubeconfigError::Unreadable { path: path.into(), source })?;
+        Self::parse(&text).map_err(|source| KubeconfigError::Invalid { path: path.into(), source })
+    }
+
+    pub fn parse(text: &str) -> Result<Self, InvalidKubeconfig> {
+        let file: File = yaml::read(text)?;
         let cluster = file.cluster().cloned().unwrap_or_default();
         let user = file.user().cloned().unwrap_or_default();
-        let need = |key: &str, value: Option<String>| value.ok_or_else(|| format!("has no `{key}`"));
+        let need = |key, value: Option<String>| value.ok_or(InvalidKubeconfig::Missing(key));
         // The error of base64 would quote what is secret.
-        let pem = |key: &str, value: Option<String>| {
+        let pem = |key, value: Option<String>| {
             let bytes = STANDARD.decode(need(key, value)?).ok().and_then(|b| String::from_utf8(b).ok());
-            bytes.ok_or_else(|| format!("has a `{key}` that is not base64-encoded PEM"))
+            bytes.ok_or(InvalidKubeconfig::NotPem(key))
         };
         let server = need("server", cluster.server)?;
-        let (host, port) = host_and_port(&server).map_err(|what| format!("has a `server` that {what}"))?;
+        let (host, port) = host_and_port(&server).map_err(InvalidKubeconfig::Server)?;
         Ok(Self {
             host,
             port,
@@ -180,8 +211,8 @@ pub fn user(text: &str) -> Option<User> {
 }
 
 /// The kubeconfig with another server, whose certificate must hold `name`.
-pub fn towards(text: &str, server: &str, name: &str) -> Result<Secret, String> {
-    let mut file: Value = yaml::read(text).map_err(|error| error.to_string())?;
+pub fn towards(text: &str, server: &str, name: &str) -> Result<Secret, InvalidKubeconfig> {
+    let mut file: Value = yaml::read(text)?;
     let clusters = file.get_mut("clusters").and_then(Value::as_array_mut);
     let clusters = clusters.into_iter().flatten().filter_map(|named| named.get_mut("cluster"));
     let mut changed = false;
@@ -190,7 +221,7 @@ pub fn towards(text: &str, server: &str, name: &str) -> Result<Secret, String> {
         cluster["tls-server-name"] = name.into();
         changed = true;
     }
-    if changed { Ok(Secret::new(document_of(file))) } else { Err("has no `server`".into()) }
+    if changed { Ok(Secret::new(document_of(file))) } else { Err(InvalidKubeconfig::Missing("server")) }
 }
 
 #[cfg(test)]
@@ -208,16 +239,16 @@ mod tests {
     #[test]
     fn what_is_missing_is_named_and_no_secret_is() {
         assert_eq!(
-            Kubeconfig::parse("clusters:\n- cluster:\n    server: https://a:6443\n").unwrap_err(),
+            Kubeconfig::parse("clusters:\n- cluster:\n    server: https://a:6443\n").unwrap_err().to_string(),
             "has no `certificate-authority-data`"
         );
         let text =
             "clusters:\n- cluster:\n    server: https://a:6443\n    certificate-authority-data: c2VjcmV0*\n";
         assert_eq!(
-            Kubeconfig::parse(text).unwrap_err(),
+            Kubeconfig::parse(text).unwrap_err().to_string(),
             "has a `certificate-authority-data` that is not base64-encoded PEM"
         );
-        assert!(!Kubeconfig::parse("clusters: c2VjcmV0\n").unwrap_err().contains("c2Vj"));
+        assert!(!Kubeconfig::parse("clusters: c2VjcmV0\n").unwrap_err().to_string().contains("c2Vj"));
     }
 
     #[test]

@@ -4,12 +4,12 @@
 //! disk before and after each change that a step makes.
 
 mod console;
-pub mod exit;
 mod timestamps;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::error::Exit;
 use serde::{Deserialize, Serialize};
 
 use crate::image::Image;
@@ -267,12 +267,12 @@ impl Status {
         self.history.drain(..surplus);
     }
 
-    pub fn exit_code(&self) -> u8 {
+    pub fn exit_code(&self) -> Exit {
         match (self.state, &self.failure) {
-            (State::Done, _) => exit::DONE,
-            (State::Running, _) => exit::RUNNING,
-            (State::Failed, Some(failure)) if !failure.retry => exit::CONFIG,
-            (State::Failed, _) => exit::FAILED,
+            (State::Done, _) => Exit::Done,
+            (State::Running, _) => Exit::Running,
+            (State::Failed, Some(failure)) if !failure.retry => Exit::Config,
+            (State::Failed, _) => Exit::Failed,
         }
     }
 }

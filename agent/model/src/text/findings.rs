@@ -23,6 +23,20 @@ pub struct Problem {
     pub message: String,
     pub remedy: String,
     pub severity: Severity,
+    pub reason: Reason,
+}
+
+/// The kind of a problem. Scripts match on these values, so they must not be renamed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reason {
+    /// The file as a whole is missing, unreadable, empty or unsafe.
+    InvalidFile,
+    SyntaxError,
+    UnknownKey,
+    MissingKey,
+    /// A value is wrong, or conflicts with another value.
+    InvalidValue,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -81,6 +95,7 @@ pub struct ProblemRecord<'a> {
     pub column: usize,
     pub key: &'a str,
     pub severity: Severity,
+    pub reason: Reason,
     pub message: &'a str,
     pub remedy: &'a str,
 }
@@ -101,6 +116,7 @@ impl Report {
                     column,
                     key: &p.key,
                     severity: p.severity,
+                    reason: p.reason,
                     message: &p.message,
                     remedy: &p.remedy,
                 }
@@ -229,14 +245,31 @@ impl Findings {
         self.push(key, span, message.into(), remedy.into(), Severity::Warning);
     }
 
+    /// Like [`Findings::malformed_at`], for an error in the file's structure rather than in a value.
+    pub(super) fn structural(
+        &self,
+        reason: Reason,
+        key: &str,
+        span: Range<usize>,
+        message: &str,
+        remedy: &str,
+    ) {
+        let (key, message, remedy) = (key.to_owned(), message.to_owned(), remedy.to_owned());
+        self.record(Problem { key, span, message, remedy, severity: Severity::Error, reason });
+    }
+
     fn push(&self, key: &str, span: Range<usize>, message: String, remedy: String, severity: Severity) {
+        let reason = if key.is_empty() { Reason::InvalidFile } else { Reason::InvalidValue };
+        self.record(Problem { key: key.to_owned(), span, message, remedy, severity, reason });
+    }
+
+    fn record(&self, problem: Problem) {
         let mut problems = self.problems.borrow_mut();
         if problems.len() >= KEPT {
             self.surplus.set(self.surplus.get() + 1);
             return;
         }
-        let key = key.to_owned();
-        problems.push(Problem { key, span, message: short(message), remedy: short(remedy), severity });
+        problems.push(Problem { message: short(problem.message), remedy: short(problem.remedy), ..problem });
     }
 
     pub fn has_errors(&self) -> bool {
@@ -265,6 +298,7 @@ impl Findings {
                 message: format!("{surplus} more problems are not shown"),
                 remedy: "fix the problems above first".to_owned(),
                 severity,
+                reason: Reason::InvalidFile,
             });
         }
         Report { source, problems }

@@ -11,7 +11,7 @@ use serde::de::IntoDeserializer;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-pub use crate::text::findings::{Findings, Problem, ProblemRecord, Report, Severity, Source};
+pub use crate::text::findings::{Findings, Problem, ProblemRecord, Reason, Report, Severity, Source};
 use crate::text::hidden::hidden_in;
 use crate::text::{suggest, syntax};
 
@@ -32,7 +32,8 @@ pub fn read<T>(
     let Ok(table) = DeTable::parse(&text) else {
         let findings = Findings::default();
         for error in syntax::errors(&text) {
-            findings.error_at("", error.span, format!("not valid TOML: {}", error.cause), error.remedy);
+            let message = format!("not valid TOML: {}", error.cause);
+            findings.structural(Reason::SyntaxError, "", error.span, &message, &error.remedy);
         }
         return Err(findings.into_report(source));
     };
@@ -54,10 +55,11 @@ pub fn read<T>(
 fn check_keys(table: &DeTable<'_>, findings: &Findings) {
     for (key, value) in table {
         if let Some(found) = hidden_in(key.get_ref()) {
-            findings.error_at(
+            findings.structural(
+                Reason::SyntaxError,
                 "",
                 key.span(),
-                format!("key contains {found}"),
+                &format!("key contains {found}"),
                 "retype the key without that character",
             );
         }
@@ -199,9 +201,13 @@ impl<'a, 'i> Section<'a, 'i> {
         self.take(key, remedy, rules::<T>())
     }
 
+    fn missing(&self, key: &str, remedy: &str) {
+        self.findings.structural(Reason::MissingKey, &self.path_of(key), self.span(), "missing", remedy);
+    }
+
     fn needed(&mut self, key: &str, remedy: &str) -> Option<()> {
         if self.value(key).is_none() {
-            self.malformed(key, "missing", remedy);
+            self.missing(key, remedy);
             return None;
         }
         Some(())
@@ -238,7 +244,7 @@ impl<'a, 'i> Section<'a, 'i> {
     /// A table that must be there.
     pub fn required_section(&mut self, key: &str, remedy: &str) -> Option<Section<'a, 'i>> {
         if self.value(key).is_none() {
-            self.malformed(key, "missing", remedy);
+            self.missing(key, remedy);
             return None;
         }
         self.section(key)
@@ -295,7 +301,13 @@ impl<'a, 'i> Section<'a, 'i> {
                     format!("valid keys here: {}", self.asked.iter().cloned().collect::<Vec<_>>().join(", "))
                 }
             };
-            self.findings.malformed_at(&self.path_of(key.get_ref()), key.span(), "unknown key", remedy);
+            self.findings.structural(
+                Reason::UnknownKey,
+                &self.path_of(key.get_ref()),
+                key.span(),
+                "unknown key",
+                &remedy,
+            );
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Reading and printing of texts. This module imports no other one of Kindling.
 
+pub mod duration;
 mod findings;
 pub mod go;
 pub mod hidden;

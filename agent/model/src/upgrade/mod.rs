@@ -8,6 +8,7 @@
 //! The stored names `kindling/turn`, `turn` and `goesBack` keep their spelling because released agents read them.
 
 mod next;
+mod node_state;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -18,6 +19,7 @@ use crate::role::types::{KubernetesVersion, RoleName};
 use crate::window::Window;
 
 pub use next::{Action, Next, next};
+pub use node_state::NodeState;
 
 /// The Node annotation that holds the node's [`Assignment`]. The coordinator writes it.
 pub const ASSIGNMENT: &str = "kindling/turn";
@@ -258,43 +260,6 @@ impl NodeStatus {
     /// The node's last report, if it belongs to any attempt of this plan.
     fn report(&self, plan: &Plan) -> Option<&Report> {
         self.report.as_ref().filter(|report| report.plan == plan.id)
-    }
-
-    /// Describes the node's current upgrade state for the operator.
-    pub fn state(&self, upgrade_spec: &UpgradeSpec) -> String {
-        if let Some(why) = self.failed(upgrade_spec) {
-            return format!("failed: {why}");
-        }
-        let task = self.assignment(&upgrade_spec.plan).map(|assignment| assignment.task);
-        match (task, self.done(&upgrade_spec.plan)) {
-            (Some(Task::Stage), _) => "downloading the image".into(),
-            (Some(Task::Etcd), _) => "upgrading etcd to a newer patch version".into(),
-            (Some(Task::Kubeadm), _) if upgrade_spec.plan.downgrades_kubernetes() => {
-                "rolling back the control plane to the previous version".into()
-            }
-            (Some(Task::Kubeadm), _) => "upgrading the control plane with kubeadm".into(),
-            (Some(Task::Drain), _) => "draining".into(),
-            (Some(Task::Boot), _) if self.has(&upgrade_spec.plan) => {
-                "running the new image, not Ready yet".into()
-            }
-            // After an automatic rollback the slot is rewritten, which takes longer than the reboot.
-            (Some(Task::Boot), _)
-                if self.report(&upgrade_spec.plan).is_some_and(|it| it.failed.is_some()) =>
-            {
-                "retrying the reboot into the new image, which may have to be downloaded again".into()
-            }
-            (Some(Task::Boot), _) => "rebooting into the new image".into(),
-            (None, _) if self.is_through(&upgrade_spec.plan) => "upgraded".into(),
-            (None, Done::Nothing) if !self.role.runs_kubelet() && self.image.is_none() => {
-                "waiting for the agent to report".into()
-            }
-            (None, Done::Nothing) if upgrade_spec.plan.is_rollback => {
-                "checking that the previous image is still on disk".into()
-            }
-            (None, Done::Nothing) => "waiting to download the image".into(),
-            (None, Done::Staged | Done::Etcd) => "image staged, waiting to be upgraded".into(),
-            (None, Done::Kubeadm) => "control plane upgraded, waiting to drain and reboot".into(),
-        }
     }
 }
 

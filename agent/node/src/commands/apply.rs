@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::support::{failed, lock};
+use super::plan::plan_here;
+use super::support::{RoleFileFlag, lock, no_facts};
 use crate::backup::restore;
 use crate::bootstrap::plan::plan;
 use crate::bootstrap::steps::Action;
@@ -18,16 +19,33 @@ use host::linux::Linux;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::role_file::load_here;
 use host::{Host, exists};
+use model::error::{CliResult, Exit};
 use model::paths::{SEED, SEED_IS_READ, STATUS_FILE};
 use model::role::{NodeSpec, emulated};
-use model::status::{ConsoleLine, Event, Failure, Moment, State, Status, exit};
+use model::status::{ConsoleLine, Event, Failure, Moment, State, Status};
 use model::text::input::Report;
 
-/// Bootstraps this node as its role file specifies. Returns the exit code.
-pub fn run(role_file: &Path) -> u8 {
+#[derive(Debug, clap::Args)]
+#[group(id = "apply-options")]
+pub struct Options {
+    #[command(flatten)]
+    role_file: RoleFileFlag,
+    /// Print the steps and files, like `kindling plan --short`; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Options {
+    pub fn run(&self) -> CliResult {
+        if self.dry_run { plan_here(self.role_file.path(), true) } else { run(self.role_file.path()) }
+    }
+}
+
+/// Bootstraps this node as its role file specifies.
+pub fn run(role_file: &Path) -> CliResult {
     let host = Linux::default();
     let mut lines = Lines::new();
-    let Some(_lock) = lock("apply") else { return exit::FAILED };
+    let _lock = lock("apply")?;
     if let Err(error) = fallback::restore_slot(&host) {
         log::warn!("{error}");
     }
@@ -42,7 +60,7 @@ pub fn run(role_file: &Path) -> u8 {
             }
             spec
         }
-        Err(report) => return bad_role_file(&host, &mut lines, &report),
+        Err(report) => return Ok(bad_role_file(&host, &mut lines, &report)),
     };
     if let Err(error) = sync_seed(&host) {
         log::warn!("{error}");
@@ -74,15 +92,9 @@ pub fn run(role_file: &Path) -> u8 {
         && let Err(error) = restore::finish(&host, spec, &mut |what| log::info!("waiting: {what}"))
     {
         let cause = format!("cannot finish the pending snapshot restore: {error}");
-        return failed(&StepError { cause, ..error });
+        return Err(StepError { cause, ..error }.into());
     }
-    let facts = match facts(&spec, &host) {
-        Ok(facts) => facts,
-        Err(error) => {
-            eprintln!("kindling: cannot gather facts about this node: {error}");
-            return exit::FAILED;
-        }
-    };
+    let facts = facts(&spec, &host).map_err(no_facts)?;
     if let Some(container) = &facts.container {
         log::info!(
             "this node runs in a system container ({container}): kernel modules, swap and global sysctls are managed by the host"
@@ -104,7 +116,7 @@ pub fn run(role_file: &Path) -> u8 {
     let status = crate::bootstrap::apply::apply(&spec, &facts, &steps, &host, &mut lines);
     guestinfo::ended(&host, &status);
     banner::ended(&host, &status);
-    status.exit_code()
+    Ok(status.exit_code())
 }
 
 /// Syncs the files that cloud-init wrote from the seed, so that they survive a power failure. cloud-init
@@ -148,7 +160,7 @@ fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
 }
 
 /// Reports an invalid role file like any other failure: on the console, in the journal and in the status file.
-fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> u8 {
+fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> Exit {
     let cause = report.to_string();
     let remedy =
         "render the seed again and boot the node with it; nothing was changed on this node".to_owned();
@@ -162,7 +174,7 @@ fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> u8 {
     lines.on_line(&line);
     // A manual run must not change this node's recorded status.
     if !systemd_journal_logger::connected_to_journal() {
-        return exit::CONFIG;
+        return Exit::Config;
     }
     // Preserve the record of previous runs. If that record is unreadable, do not overwrite it.
     let before = status_record::earlier(host);
@@ -177,5 +189,5 @@ fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> u8 {
     }
     guestinfo::ended(host, &status);
     banner::ended(host, &status);
-    exit::CONFIG
+    Exit::Config
 }

@@ -1,17 +1,19 @@
 //! Implements `kindling certs` and `kindling certs renew`.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::time::Duration;
 
+use serde::Serialize;
 use time::OffsetDateTime;
 
-use super::support::{failed, spec_here, wait_for_lock};
-use crate::certs::renew::{RENEW_ENDED, Renewal};
+use super::support::{RoleFileFlag, require_node, spec_here, wait_for_lock};
+use crate::certs::renew::{RENEW_ENDED, Renewal, due};
 use crate::system::certificates::list::{Entry, Renewer, entries};
 use host::date;
 use host::linux::Linux;
+use model::error::{CliError, CliResult, Exit};
 use model::paths::ROLE_FILE;
-use model::status::exit;
-use model::text::table;
+use model::text::{duration, table};
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -19,41 +21,105 @@ use model::text::table;
 pub struct Options {
     #[command(subcommand)]
     what: Option<What>,
-    /// Exit with 1 where a certificate has fewer days left
-    #[arg(long, default_value_t = 30)]
-    days: i64,
+    /// Exit with 1 if a certificate expires within this time
+    #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = duration::parse)]
+    expires_within: Duration,
+    /// The released spelling of `--expires-within`.
+    #[arg(long, hide = true, conflicts_with = "expires_within")]
+    days: Option<i64>,
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum What {
-    /// Renew those that are near their end, and restart what uses them (run by kindling-certs.timer)
-    Renew {
-        /// Renew when less than this part of a life is left, in percent
-        #[arg(long, default_value_t = 33, value_parser = clap::value_parser!(u8).range(1..=99))]
-        left: u8,
-        /// Renew in any case
-        #[arg(long)]
-        now: bool,
-        #[arg(default_value = ROLE_FILE)]
-        role_file: PathBuf,
-    },
+    /// Renew the certificates that expire soon, and restart the components that use them
+    Renew(RenewOptions),
 }
 
-pub fn run(options: &Options) -> u8 {
-    match &options.what {
-        Some(What::Renew { left, now, role_file }) => renew(role_file, *left, *now),
-        None => show(options.days, options.json),
+#[derive(Debug, clap::Args)]
+struct RenewOptions {
+    /// Renew a certificate if less than this percentage of its validity period remains
+    #[arg(long, alias = "left", value_name = "PERCENT", default_value_t = 33, value_parser = clap::value_parser!(u8).range(1..=99))]
+    remaining_percent: u8,
+    /// Renew the control plane's certificates even if none expires soon
+    #[arg(long, alias = "now")]
+    force: bool,
+    /// List the certificates that are due; change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    role_file: RoleFileFlag,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum State {
+    Valid,
+    ExpiresSoon,
+    Expired,
+    /// The file is not a certificate.
+    Invalid,
+}
+
+/// One element of `kindling certs --json`.
+#[derive(Serialize)]
+struct Record<'a> {
+    #[serde(flatten)]
+    entry: &'a Entry,
+    state: State,
+    /// `renewed_by` as an enum value.
+    renewer: &'static str,
+}
+
+impl<'a> Record<'a> {
+    fn new(entry: &'a Entry, now: OffsetDateTime, soon: time::Duration) -> Self {
+        let state = match entry.ends {
+            None => State::Invalid,
+            Some(ends) if ends <= now => State::Expired,
+            Some(ends) if ends - now < soon => State::ExpiresSoon,
+            Some(_) => State::Valid,
+        };
+        let renewer = match entry.renewed_by {
+            Renewer::Kubeadm => "kubeadm",
+            Renewer::Kindling => "kindling",
+            Renewer::Kubelet => "kubelet",
+            Renewer::Copy => "copy",
+            Renewer::Nobody => "none",
+            Renewer::Hand => "operator",
+        };
+        Self { entry, state, renewer }
     }
 }
 
-fn show(threshold: i64, json: bool) -> u8 {
+const ON_WORKSTATION: &str =
+    "run the command on a node; on a workstation, `kindling status --cluster` shows the expiry dates";
+
+pub fn run(options: &Options) -> CliResult {
+    if let Some(What::Renew(options)) = &options.what {
+        return renew(options);
+    }
+    let seconds = match options.days {
+        Some(days) => days.saturating_mul(24 * 3600),
+        None => options.expires_within.as_secs().try_into().unwrap_or(i64::MAX),
+    };
+    show(time::Duration::seconds(seconds), options.json)
+}
+
+fn show(soon: time::Duration, json: bool) -> CliResult {
     let host = Linux::default();
     let now = date(&host);
     let list = entries(&host);
+    if list.is_empty() {
+        require_node(&host, Path::new(ROLE_FILE), ON_WORKSTATION)?;
+    }
+    let mut records: Vec<Record<'_>> = list.iter().map(|entry| Record::new(entry, now, soon)).collect();
     if json {
-        println!("{}", serde_json::to_string_pretty(&list).expect("the certificate list serializes to JSON"));
+        println!(
+            "{}",
+            serde_json::to_string_pretty(&records).expect("the certificate list serializes to JSON")
+        );
     } else if list.is_empty() {
         println!("no certificates on this node yet");
     } else {
@@ -66,49 +132,50 @@ fn show(threshold: i64, json: bool) -> u8 {
         }));
         print!("{}", table(rows, 9));
     }
-    let soon = |e: &&Entry| days(e, now).is_none_or(|d| d < threshold);
-    let list: Vec<&Entry> = list.iter().filter(|e| e.renewed_by != Renewer::Nobody).filter(soon).collect();
-    for entry in &list {
-        match entry.ends {
-            Some(ends) if ends > now => {
-                eprintln!("kindling: {} expires in {} days", entry.path, (ends - now).whole_days());
-            }
-            _ => eprintln!("kindling: {entry}"),
-        }
+    records.retain(|record| record.state != State::Valid && record.entry.renewed_by != Renewer::Nobody);
+    if records.is_empty() {
+        return Ok(Exit::Done);
     }
-    if list.is_empty() {
-        return exit::DONE;
-    }
-    let remedy = if list.iter().any(|entry| entry.ends.is_some_and(|ends| ends <= now)) {
+    let describe = |Record { entry, state, .. }: &Record<'_>| match days(entry, now) {
+        Some(days) if *state == State::ExpiresSoon => format!("{} expires in {days} days", entry.path),
+        _ => entry.to_string(),
+    };
+    let remedy = if records.iter().any(|record| record.state == State::Expired) {
         RENEW_ENDED
     } else {
         "run `kindling certs renew` to renew now; check `journalctl -u kindling-certs` to see why automatic renewal did not happen"
     };
-    eprintln!("  remedy: {remedy}");
-    exit::FAILED
+    Err(CliError::new(Exit::Failed, records.iter().map(describe).collect::<Vec<_>>().join("\n  "), remedy))
 }
 
 fn days(entry: &Entry, now: OffsetDateTime) -> Option<i64> {
     Some((entry.ends? - now).whole_days())
 }
 
-fn renew(role_file: &Path, left: u8, now: bool) -> u8 {
+fn renew(options: &RenewOptions) -> CliResult {
     let host = Linux::default();
+    let role_file = options.role_file.path();
+    require_node(&host, role_file, ON_WORKSTATION)?;
     // Take the lock first, because a reset may be removing the files that are read next.
-    let _lock = match wait_for_lock(&host, "certs renew") {
-        Ok(lock) => lock,
-        Err(error) => return failed(&error),
-    };
-    let spec = match spec_here(role_file, &host) {
-        Ok(spec) => spec,
-        Err(code) => return code,
-    };
-    let renewal = Renewal { host: &host, spec: &spec, left, now };
-    match renewal.run(&mut |line| println!("waiting: {line}")) {
-        Ok(done) => {
-            println!("{done}");
-            exit::DONE
+    let _lock = (!options.dry_run).then(|| wait_for_lock(&host, "certs renew")).transpose()?;
+    let spec = spec_here(role_file, &host)?;
+    if options.dry_run {
+        let list = entries(&host);
+        let mut due = due(&list, date(&host), options.remaining_percent);
+        // kubeadm renews all of a control plane node's certificates together.
+        if spec.control_plane().is_some() && (options.force || !due.is_empty()) {
+            due = list
+                .iter()
+                .filter(|entry| {
+                    matches!(entry.renewed_by, Renewer::Kubeadm | Renewer::Copy) || due.contains(entry)
+                })
+                .collect();
         }
-        Err(error) => failed(&error),
+        due.iter().for_each(|entry| println!("would renew {}", entry.path));
+        println!("dry run: {} certificate(s) would be renewed; nothing was changed", due.len());
+        return Ok(Exit::Done);
     }
+    let renewal = Renewal { host: &host, spec: &spec, left: options.remaining_percent, now: options.force };
+    println!("{}", renewal.run(&mut |line| println!("waiting: {line}"))?);
+    Ok(Exit::Done)
 }

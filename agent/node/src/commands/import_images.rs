@@ -1,17 +1,13 @@
 //! Implements `kindling import-images`, which imports new container image archives.
 
 use crate::system::images;
-use model::status::exit;
+use host::error::StepError;
+use host::linux::Linux;
+use model::error::{CliResult, Exit};
 
-pub fn import_images() -> u8 {
-    match images::import(&host::linux::Linux::default()) {
-        Ok(names) => {
-            println!("imported: {}", names.join(", "));
-            exit::DONE
-        }
-        Err(error) => {
-            eprintln!("kindling: {error}\n  remedy: {}", error.remedy);
-            exit::FAILED
-        }
-    }
+pub fn import_images() -> CliResult {
+    // This command exits with 1 after any error.
+    let names = images::import(&Linux::default()).map_err(|error| StepError { retry: true, ..error })?;
+    println!("imported: {}", names.join(", "));
+    Ok(Exit::Done)
 }

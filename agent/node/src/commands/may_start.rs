@@ -2,31 +2,30 @@
 
 use std::path::Path;
 
-use super::support::failed;
 use crate::rollout::node::etcd_service;
 use crate::system::{identity, split_brain, status_record};
 use host::linux::Linux;
 use host::role_file::load_here;
+use model::error::{CliResult, Exit};
 use model::paths::ROLE_FILE;
-use model::status::exit;
 
 /// Returns the exit code that allows or prevents the start of the kubelet or etcd unit. An inconclusive check
 /// allows the start.
-pub fn may_start() -> u8 {
+pub fn may_start() -> CliResult {
     let host = Linux::default();
     // Skip the check until the node has joined, because a join in progress can look like a removed etcd member.
     if !status_record::earlier(&host).is_ok_and(|status| status.is_some_and(|status| status.has_joined())) {
-        return exit::DONE;
+        return Ok(Exit::Done);
     }
-    let Ok((spec, _)) = load_here(Path::new(ROLE_FILE), &host) else { return exit::DONE };
+    let Ok((spec, _)) = load_here(Path::new(ROLE_FILE), &host) else { return Ok(Exit::Done) };
     // A refused seed must not keep the cluster's own components from starting.
-    let Ok(spec) = identity::accepted(&host, spec) else { return exit::DONE };
+    let Ok(spec) = identity::accepted(&host, spec) else { return Ok(Exit::Done) };
     match split_brain::check(&host, &spec).and_then(|()| etcd_service::ensure_etcd_version(&host, &spec)) {
-        Err(error) if !error.retry => failed(&error),
+        Err(error) if !error.retry => Err(error.into()),
         Err(error) => {
             eprintln!("kindling: {error}; starting the unit anyway");
-            exit::DONE
+            Ok(Exit::Done)
         }
-        Ok(()) => exit::DONE,
+        Ok(()) => Ok(Exit::Done),
     }
 }

@@ -13,75 +13,65 @@ pub mod status;
 pub mod support;
 pub mod upgrade_agent;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use crate::reset::Reset;
-use model::paths::{CA_FILE, ROLE_FILE};
-use model::status::exit;
+use crate::system::console::Lines;
+use model::error::{CliError, CliResult, Exit};
+use model::paths::CA_FILE;
 
 #[derive(clap::Subcommand)]
 pub enum Command {
-    /// Bring this machine up as its role file says (node)
-    Apply {
-        #[arg(default_value = ROLE_FILE)]
-        role_file: PathBuf,
-    },
-    /// Show when each certificate of this machine ends and who renews it; or renew them (node)
+    /// Configure this node from its role file; kindling.service runs this at every boot
+    #[command(after_help = "Examples:\n  kindling apply --dry-run")]
+    Apply(apply::Options),
+    /// Show the expiry dates of this node's certificates, or renew them
+    #[command(
+        after_help = "Examples:\n  kindling certs --expires-within 60d\n  kindling certs renew --force"
+    )]
     Certs(certs::Options),
-    /// Take this machine out of its cluster, and remove what Kindling wrote on it (node)
-    Reset {
-        /// Do it; without this only print what would be done
-        #[arg(long)]
-        yes: bool,
-        /// Reset only this machine, and ask no other machine of the cluster
-        #[arg(long)]
-        force: bool,
-        /// An administrator's kubeconfig, to drain and remove a worker's Node
-        #[arg(long)]
-        kubeconfig: Option<PathBuf>,
-        #[arg(default_value = ROLE_FILE)]
-        role_file: PathBuf,
-    },
-    /// Begin the cluster anew with a snapshot of etcd, when its majority or its data is lost (node)
+    /// Remove this node from its cluster, and delete the files that Kindling wrote
+    #[command(
+        after_help = "Examples:\n  kindling reset --dry-run\n  kindling reset --yes --kubeconfig admin.conf"
+    )]
+    Reset(reset::Options),
+    /// Restore etcd from a snapshot after quorum or data loss
+    #[command(
+        after_help = "Examples:\n  kindling restore /var/tmp/backup.db --dry-run\n  kindling restore /var/tmp/backup.db --yes"
+    )]
     Restore(restore::RestoreOptions),
-    /// Import image archives in the background (run by the agent)
+    /// Import container image archives (run by the agent)
     #[command(hide = true)]
     ImportImages,
-    /// Fail if this machine's cluster went on without it (run by kubelet.service and etcd.service)
+    /// Fail if this node must not start its kubelet or etcd member (run by kubelet.service and etcd.service)
     #[command(hide = true)]
     MayStart,
-    /// Take part in an upgrade of the cluster (run by kindling-upgrade.service)
-    #[command(hide = true)]
-    TakeTurns,
-    /// Tell keepalived whether this machine should hold the VIP (run by kindling-watcher.service)
+    /// Perform this node's part of a cluster upgrade (run by kindling-upgrade.service)
+    #[command(hide = true, name = "take-turns")]
+    UpgradeAgent,
+    /// Report to keepalived whether this host should own the VIP (run by kindling-watcher.service)
     #[command(hide = true, alias = "watch-endpoint")]
     Watch,
 }
 
 impl Command {
-    pub fn run(self) -> u8 {
+    pub fn run(self) -> CliResult {
         match self {
-            Self::Apply { role_file } => apply::run(&role_file),
+            Self::Apply(options) => options.run(),
             Self::Certs(options) => certs::run(&options),
-            Self::Reset { yes, force, kubeconfig, role_file } => {
-                reset::reset(&Reset { force, kubeconfig, role_file }, yes)
-            }
+            Self::Reset(options) => options.run(),
             Self::Restore(options) => restore::restore(&options),
             Self::ImportImages => import_images::import_images(),
             Self::MayStart => may_start::may_start(),
-            Self::TakeTurns => {
-                let _lines = crate::system::console::Lines::new();
+            Self::UpgradeAgent => {
+                let _lines = Lines::new();
                 upgrade_agent::run_upgrade_agent()
             }
             Self::Watch => {
-                let _lines = crate::system::console::Lines::new();
-                match crate::vip::watch::run(Path::new(CA_FILE)) {
-                    Ok(()) => exit::DONE,
-                    Err(error) => {
-                        eprintln!("kindling: {error}");
-                        exit::FAILED
-                    }
-                }
+                let _lines = Lines::new();
+                crate::vip::watch::run(Path::new(CA_FILE)).map_err(|error| {
+                    CliError::new(Exit::Failed, error.to_string(), "wait for systemd to restart the watcher")
+                })?;
+                Ok(Exit::Done)
             }
         }
     }

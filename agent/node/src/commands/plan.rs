@@ -2,14 +2,15 @@
 
 use std::path::Path;
 
+use super::support::{no_facts, require_node};
 use crate::bootstrap::plan::plan;
 use crate::bootstrap::steps::Action;
 use crate::system::facts::Facts;
 use crate::system::identity;
 use host::linux::Linux;
 use host::role_file::load_here;
+use model::error::{CliResult, Exit};
 use model::role::{NodeSpec, emulated};
-use model::status::exit;
 
 /// Prints every step with its commands and files. For a file with secrets, prints the line count instead of
 /// the content.
@@ -39,27 +40,15 @@ pub fn print_plan(spec: &NodeSpec, facts: &Facts, short: bool) {
     }
 }
 
-/// Prints the plan for this node, from its role file and its facts. Returns the exit code.
-pub fn plan_here(role_file: &Path, short: bool) -> u8 {
-    let spec = match load_here(role_file, &Linux::default()) {
-        Ok((spec, _)) => spec,
-        Err(report) => {
-            eprintln!("{report}");
-            return exit::CONFIG;
-        }
-    };
-    if let Err(error) = identity::check(&Linux::default(), &spec) {
+/// Prints the plan for this node, from its role file and its facts.
+pub fn plan_here(role_file: &Path, short: bool) -> CliResult {
+    let host = Linux::default();
+    require_node(&host, role_file, "on a workstation, run `kindling plan --node NAME`")?;
+    let (spec, _) = load_here(role_file, &host)?;
+    if let Err(error) = identity::check(&host, &spec) {
         eprintln!("kindling: warning: preflight would fail: {error}");
     }
-    match Facts::gather(&spec, &Linux::default()) {
-        Ok(facts) => {
-            let spec = emulated::suit(spec, facts.emulated);
-            print_plan(&spec, &facts, short);
-            exit::DONE
-        }
-        Err(error) => {
-            eprintln!("kindling: cannot gather facts about this node: {error}");
-            exit::FAILED
-        }
-    }
+    let facts = Facts::gather(&spec, &host).map_err(no_facts)?;
+    print_plan(&emulated::suit(spec, facts.emulated), &facts, short);
+    Ok(Exit::Done)
 }

@@ -1,56 +1,72 @@
 //! Implements `kindling reset`.
 
-use super::support::{failed, lock};
+use std::path::PathBuf;
+
+use super::support::{RoleFileFlag, lock, preview, require_node};
 use crate::reset::Reset;
 use crate::system::identity;
 use crate::system::systemd::{self, Action};
 use host::Host;
+use host::error::StepError;
 use host::linux::Linux;
 use host::role_file::{load, restore_keys};
+use model::error::{CliError, CliResult, Exit};
 use model::paths::unit;
 use model::role::emulated;
-use model::status::exit;
 
-/// Resets this node and returns the exit code. Without `yes`, only prints what would be done.
-pub fn reset(reset: &Reset, yes: bool) -> u8 {
-    let host = Linux::default();
-    let spec = match load(&reset.role_file) {
-        Ok((spec, _)) => {
-            let spec = match identity::accepted(&host, spec.clone()) {
-                Ok(accepted) => accepted,
-                // A forced reset contacts no cluster, so it needs no matching keys.
-                Err(_) if reset.force => spec,
-                Err(error) => return failed(&error),
-            };
-            let mut spec = emulated::suit(spec, host::emulated::here());
-            // Ignore missing keys: an interrupted reset removed them, and the remaining reset steps do not need them.
-            restore_keys(&mut spec, &host);
-            spec
-        }
-        Err(report) => {
-            eprintln!("{report}");
-            return exit::CONFIG;
-        }
-    };
-    if !yes {
-        return match crate::reset::describe(&spec, &host, reset.force) {
-            Ok(parts) => {
-                println!("{parts}nothing was changed: add --yes to proceed");
-                exit::USAGE
+#[derive(Debug, clap::Args)]
+#[group(id = "reset-options")]
+pub struct Options {
+    /// Confirm the reset; without this flag, the steps are only printed
+    #[arg(long)]
+    yes: bool,
+    /// Print the steps; change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Reset only this node, without contacting the cluster
+    #[arg(long)]
+    force: bool,
+    /// An admin kubeconfig, which a worker needs to drain and delete its Node
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    #[command(flatten)]
+    role_file: RoleFileFlag,
+}
+
+impl Options {
+    pub fn run(self) -> CliResult {
+        let host = Linux::default();
+        let reset =
+            Reset { force: self.force, kubeconfig: self.kubeconfig, role_file: self.role_file.path().into() };
+        require_node(&host, &reset.role_file, "run the command on the node that you want to reset")?;
+        if let Some(path) = &reset.kubeconfig {
+            if !host::exists(&host, path)? {
+                let cause = format!("the kubeconfig {} does not exist", path.display());
+                return Err(CliError::new(Exit::Config, cause, "check the path"));
             }
-            Err(error) => failed(&error),
-        };
-    }
-    // Stop the agent first. A bootstrap in progress would undo the reset, and holds the node lock until it stops.
-    if let Err(error) = host.run(&systemd::command(Action::Stop, unit::AGENT)) {
-        return failed(&error.into());
-    }
-    let Some(_lock) = lock("reset") else { return exit::FAILED };
-    match reset.run(&spec, &host, &mut |line| println!("{line}")) {
-        Ok(()) => {
-            println!("{} has been reset; reboot to clear the firewall rules left by kube-proxy", spec.name);
-            exit::DONE
+            if reset.force {
+                eprintln!(
+                    "kindling: warning: --kubeconfig has no effect with --force: the Node is not drained or deleted"
+                );
+            }
         }
-        Err(error) => failed(&error),
+        let (spec, _) = load(&reset.role_file)?;
+        let spec = match identity::accepted(&host, spec.clone()) {
+            // A forced reset contacts no cluster, so it needs no matching keys.
+            Err(_) if reset.force => spec,
+            accepted => accepted?,
+        };
+        let mut spec = emulated::suit(spec, host::emulated::here());
+        // Ignore missing keys: an interrupted reset removed them, and the remaining reset steps do not need them.
+        restore_keys(&mut spec, &host);
+        if self.dry_run || !self.yes {
+            return Ok(preview(&crate::reset::describe(&spec, &host, reset.force)?, self.dry_run));
+        }
+        // Stop the agent first. A bootstrap in progress would undo the reset, and holds the node lock until it stops.
+        host.run(&systemd::command(Action::Stop, unit::AGENT)).map_err(StepError::from)?;
+        let _lock = lock("reset")?;
+        reset.run(&spec, &host, &mut |line| println!("{line}"))?;
+        println!("{} has been reset; reboot to clear the firewall rules left by kube-proxy", spec.name);
+        Ok(Exit::Done)
     }
 }

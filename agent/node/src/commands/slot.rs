@@ -11,9 +11,9 @@ use clap::{CommandFactory, Parser};
 use crate::system::slots::{self, Error, Outcome, Platform, Source, Status};
 use host::Host;
 use host::linux::Linux;
-use model::status::exit;
+use model::error::{CliError, CliResult, Exit};
 
-const NAME: &str = "kindling-slot";
+pub const NAME: &str = "kindling-slot";
 
 const NOTES: &str = "\
 `update` and `stage` refuse a version that is older than the running one, and do nothing if it is the running one.
@@ -81,19 +81,18 @@ pub fn is_invoked() -> bool {
     env::args_os().next().is_some_and(|program| Path::new(&program).file_name() == Some(NAME.as_ref()))
 }
 
-pub fn main() -> u8 {
+pub fn main() -> CliResult {
     let command = match parse(env::args_os()) {
         Ok(command) => command,
         Err(error) => {
             // clap also returns the text of --help as an error.
             let _ = error.print();
-            return if error.use_stderr() { exit::USAGE } else { exit::DONE };
+            return Ok(if error.use_stderr() { Exit::Usage } else { Exit::Done });
         }
     };
-    let Err(error) = run(&Linux::default(), command) else { return exit::DONE };
-    eprintln!("{NAME}: {error}\n  remedy: {}", error.remedy());
-    // As in a shell, a command that a signal killed results in 128 plus the signal's number.
-    error.signal().and_then(|signal| u8::try_from(128 + signal).ok()).unwrap_or(exit::FAILED)
+    let Err(error) = run(&Linux::default(), command) else { return Ok(Exit::Done) };
+    let exit = error.signal().and_then(|signal| u8::try_from(signal).ok()).map_or(Exit::Failed, Exit::Killed);
+    Err(CliError::new(exit, error.to_string(), error.remedy()))
 }
 
 fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Command, clap::Error> {

@@ -1,73 +1,79 @@
 //! Implements `kindling snapshot now` and `kindling snapshot list` on a node.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use super::support::{failed, spec_here, wait_for_lock};
+use super::support::{RoleFileFlag, require_node, spec_here, wait_for_lock};
 use crate::backup::copy::copy;
 use crate::system::snapshots::list::all;
+use crate::system::snapshots::member::Member;
 use crate::system::snapshots::take::Snapshotter;
 use host::linux::Linux;
+use model::error::{CliResult, Exit};
 use model::paths::ROLE_FILE;
-use model::status::exit;
 use model::text::table;
+
+const ON_WORKSTATION: &str =
+    "run the command in the directory that contains cluster.toml, or pass --kubeconfig";
 
 #[derive(Debug, clap::Args)]
 #[group(id = "snapshot-now")]
 pub struct Now {
-    /// Only if the newest one is as old as `[snapshots] every_hours` says (run by kindling-snapshot.timer)
+    /// On a node: take a snapshot only if `snapshots.every_hours` have passed since the last one
     #[arg(long)]
     if_due: bool,
-    #[arg(default_value = ROLE_FILE)]
-    role_file: PathBuf,
+    #[command(flatten)]
+    role_file: RoleFileFlag,
 }
 
 impl Now {
-    /// Takes a snapshot of the local etcd member. Returns the exit code.
-    pub fn run(&self) -> u8 {
-        now(&self.role_file, self.if_due)
+    /// The flag on the command line that applies only to a node, if any.
+    pub fn node_flag(&self) -> Option<&'static str> {
+        self.role_file.named().map(|_| "--role-file").or(self.if_due.then_some("--if-due"))
     }
-}
 
-fn now(role_file: &Path, if_due: bool) -> u8 {
-    let host = Linux::default();
-    let _lock = match wait_for_lock(&host, "snapshot now") {
-        Ok(lock) => lock,
-        Err(error) => return failed(&error),
-    };
-    let spec = match spec_here(role_file, &host) {
-        Ok(spec) => spec,
-        Err(code) => return code,
-    };
-    let snapshotter = Snapshotter { host: &host, spec: &spec };
-    let taken = match if_due.then(|| Ok(snapshotter.is_due()? || snapshotter.is_wanted())).transpose() {
-        Ok(Some(false)) => Ok(None),
-        Ok(_) => snapshotter.take().map(Some),
-        Err(error) => Err(error),
-    };
-    match &taken {
-        Ok(Some(snapshot)) => println!("{snapshot}"),
-        Ok(None) => println!("no snapshot is due"),
-        Err(error) => return failed(error),
+    /// Takes a snapshot of the local etcd member, and copies it to the configured targets.
+    pub fn run(&self, dry_run: bool) -> CliResult {
+        let host = Linux::default();
+        require_node(&host, self.role_file.path(), ON_WORKSTATION)?;
+        let _lock = (!dry_run).then(|| wait_for_lock(&host, "snapshot now")).transpose()?;
+        let spec = spec_here(self.role_file.path(), &host)?;
+        let snapshotter = Snapshotter { host: &host, spec: &spec };
+        let takes = !self.if_due || snapshotter.is_due()? || snapshotter.is_wanted();
+        if !takes {
+            println!("no snapshot is due");
+        } else if dry_run {
+            let status = Member::here(&host, &spec)?.status(&host)?;
+            println!("would take a snapshot of up to {} MiB", status.bytes.div_ceil(1 << 20));
+        } else {
+            println!("{}", snapshotter.take()?);
+        }
+        if dry_run {
+            println!("dry run: nothing was changed");
+            return Ok(Exit::Done);
+        }
+        // If a copy fails, the timer retries it in an hour.
+        let copied = copy(&host, &spec);
+        if let (Ok(count @ 1..), Some(target)) = (&copied, spec.snapshots.target()) {
+            println!("copied {count} snapshot(s) to {target}");
+        }
+        if (takes || matches!(copied, Ok(1..)))
+            && let Err(error) = snapshotter.announce()
+        {
+            eprintln!("kindling: cannot record the snapshot in the cluster: {error}");
+        }
+        copied?;
+        Ok(Exit::Done)
     }
-    // If a copy fails, the timer retries it in an hour.
-    let copied = copy(&host, &spec);
-    if let (Ok(count @ 1..), Some(target)) = (&copied, spec.snapshots.target()) {
-        println!("copied {count} snapshot(s) to {target}");
-    }
-    if (matches!(taken, Ok(Some(_))) || matches!(copied, Ok(1..)))
-        && let Err(error) = snapshotter.announce()
-    {
-        eprintln!("kindling: cannot record the snapshot in the cluster: {error}");
-    }
-    copied.map_or_else(|error| failed(&error), |_| exit::DONE)
 }
 
 /// Lists the snapshots on this node.
-pub fn show(json: bool) -> u8 {
-    let list = match all(&Linux::default()) {
-        Ok(list) => list,
-        Err(error) => return failed(&error),
-    };
+pub fn show(json: bool) -> CliResult {
+    let host = Linux::default();
+    let list = all(&host)?;
+    // A node that was reset has no role file, but may still have snapshots.
+    if list.is_empty() {
+        require_node(&host, Path::new(ROLE_FILE), ON_WORKSTATION)?;
+    }
     if json {
         println!("{}", serde_json::to_string_pretty(&list).expect("the snapshot list serializes to JSON"));
     } else if list.is_empty() {
@@ -82,5 +88,5 @@ pub fn show(json: bool) -> u8 {
         }));
         print!("{}", table(rows, 9));
     }
-    exit::DONE
+    Ok(Exit::Done)
 }

@@ -2,24 +2,20 @@
 
 use std::time::Duration;
 
-use super::support::failed;
 use crate::system::status_record;
 use crate::system::vip_state;
 use host::Host;
 use host::linux::Linux;
+use model::error::{CliError, CliResult, Exit};
 use model::paths::STATUS_FILE;
-use model::status::{State, exit};
+use model::status::State;
 
-/// Prints the status record and returns the exit code. With `wait_seconds`, first waits up to that long for
-/// the agent to finish or fail permanently.
-pub fn status(json: bool, wait_seconds: Option<u64>) -> u8 {
+/// Prints the status record. First waits up to `wait` for the agent to finish or fail permanently.
+pub fn status(json: bool, wait: Option<Duration>) -> CliResult {
     let host = Linux::default();
-    let deadline = Duration::from_secs(wait_seconds.unwrap_or(0));
+    let deadline = wait.unwrap_or_default();
     loop {
-        let status = match status_record::earlier(&host) {
-            Ok(status) => status,
-            Err(error) => return failed(&error),
-        };
+        let status = status_record::earlier(&host)?;
         let over = host.now() >= deadline;
         match status {
             Some(mut status)
@@ -36,13 +32,14 @@ pub fn status(json: bool, wait_seconds: Option<u64>) -> u8 {
                 } else {
                     print!("{status}");
                 }
-                return status.exit_code();
+                return Ok(status.exit_code());
             }
             None if over => {
-                eprintln!(
-                    "kindling: {STATUS_FILE} does not exist: the agent has not run on this host\n  remedy: run `systemctl status kindling cloud-init` to find the cause"
-                );
-                return exit::NEVER_RAN;
+                return Err(CliError::new(
+                    Exit::NeverRan,
+                    format!("{STATUS_FILE} does not exist: the agent has not run on this host"),
+                    "on a node, run `systemctl status kindling cloud-init` to find the cause; on a workstation, run `kindling status --cluster`",
+                ));
             }
             _ => host.sleep(Duration::from_millis(500)),
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::restore::recover_after_restore;
-use super::support::{failed, lock, spec_here};
+use super::support::{lock, no_facts, spec_here};
 use crate::rollout::coordinator::Coordinator;
 use crate::rollout::node::{NodeUpgrader, host_report};
 use crate::rollout::state::{PAUSE, upgrade_state};
@@ -16,31 +16,28 @@ use host::api::upgrade::UpgradeState;
 use host::error::StepError;
 use host::linux::Linux;
 use host::{Host, exists};
+use model::error::{CliResult, Diagnostic, Exit};
 use model::paths::{KUBELET_CONF, ROLE_FILE, STAGED, unit};
 use model::ports::UPGRADE;
 use model::role::NodeSpec;
-use model::status::exit;
 use model::upgrade::{DesiredState, Phase};
 
 /// The delay before the process exits. It lets the coordinator release its Lease, and notify the hosts
 /// without a Node object that the upgrade has finished.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(10);
 
-/// Takes part in an upgrade until no work is left, then returns the exit code. The unit's timer checks again later.
-pub fn run_upgrade_agent() -> u8 {
+/// Takes part in an upgrade until no work is left. The unit's timer checks again later.
+pub fn run_upgrade_agent() -> CliResult {
     let host = Linux::default();
-    let spec = match spec_here(ROLE_FILE.as_ref(), &host) {
-        Ok(spec) => spec,
-        Err(code) => return code,
-    };
+    let spec = spec_here(ROLE_FILE.as_ref(), &host)?;
     let is_node = spec.kubernetes().is_some();
     // Without kubelet.conf, this node has not joined the cluster yet.
     if is_node && !exists(&host, KUBELET_CONF).unwrap_or(false) {
-        return exit::DONE;
+        return Ok(Exit::Done);
     }
     // Check for a restore and for a snapshot request here, because this command already polls the cluster every minute.
-    if is_node && let Some(code) = recover_after_restore(&host, &spec) {
-        return code;
+    if is_node && recover_after_restore(&host, &spec)? {
+        return Ok(Exit::Done);
     }
     if (Snapshotter { host: &host, spec: &spec }).is_wanted()
         && let Err(error) = host.run(&systemd::command(Action::QueueStart, unit::SNAPSHOT))
@@ -50,45 +47,41 @@ pub fn run_upgrade_agent() -> u8 {
     match upgrade_state(&host, &spec) {
         Some(UpgradeState { phase: Phase::Running, upgrade_spec, .. }) => {
             if !is_node && !upgrade_spec.plan.machines.contains_key(spec.name.as_str()) {
-                return exit::DONE;
+                return Ok(Exit::Done);
             }
         }
         // After an abort, removing the staged kernel is enough: the boot loader has no entry for the staged image.
         Some(UpgradeState { phase: Phase::Done, upgrade_spec, .. })
             if upgrade_spec.desired_state == DesiredState::Abort =>
         {
-            return files::remove(&host, STAGED).map_or_else(|error| failed(&error), |()| exit::DONE);
+            files::remove(&host, STAGED)?;
+            return Ok(Exit::Done);
         }
-        _ => return exit::DONE,
+        _ => return Ok(Exit::Done),
     }
     // Do not upgrade with another cluster's seed: after the reboot, the agent would refuse it and the node
     // would roll back.
-    if let Ok((seed, _)) = host::role_file::load(ROLE_FILE.as_ref())
-        && let Err(error) = identity::check(&host, &seed)
-    {
-        return failed(&error);
+    if let Ok((seed, _)) = host::role_file::load(ROLE_FILE.as_ref()) {
+        identity::check(&host, &seed)?;
     }
-    let facts = match Facts::gather(&spec, &host) {
-        Ok(facts) => facts,
-        Err(error) => {
-            eprintln!("kindling: cannot gather facts about this node: {error}");
-            return exit::FAILED;
-        }
-    };
+    let facts = Facts::gather(&spec, &host).map_err(no_facts)?;
     if !is_node && let Err(error) = host_report::serve(&spec) {
-        return failed(&StepError::transient(
+        return Err(StepError::transient(
             format!("cannot serve this host's upgrade status on port {UPGRADE}: {error}"),
             format!(
                 "wait for the automatic retry; to find the process that uses the port, with a shell on the host: `ss -tlnp sport = :{UPGRADE}`"
             ),
-        ));
+        ).into());
     }
     let copy = spec.clone();
     std::thread::spawn(move || coordinate(&copy));
-    let try_node_lock = || lock("upgrade").map(|lock| -> Box<dyn std::any::Any> { Box::new(lock) });
+    let try_node_lock = || {
+        let lock = lock("upgrade").inspect_err(|error| eprintln!("kindling: {}", error.with_remedy()));
+        lock.ok().map(|lock| -> Box<dyn std::any::Any> { Box::new(lock) })
+    };
     NodeUpgrader { host: &host, spec: &spec, facts: &facts, try_node_lock: &try_node_lock }.run();
     host.sleep(SHUTDOWN_DELAY);
-    exit::DONE
+    Ok(Exit::Done)
 }
 
 /// Runs the coordinator on a control plane node until the process exits.

@@ -5,6 +5,7 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::sync::OnceLock;
 
 use log::Level;
 
@@ -29,13 +30,46 @@ pub struct Lines {
 
 impl Lines {
     pub fn new() -> Self {
-        let journal = systemd_journal_logger::connected_to_journal()
+        log::set_max_level(log::max_level().max(log::LevelFilter::Info));
+        Self { journal: logs_to_journal() }
+    }
+}
+
+/// Installs the journal logger if this process runs in a systemd service, and returns whether it is installed.
+fn logs_to_journal() -> bool {
+    static INSTALLED: OnceLock<bool> = OnceLock::new();
+    *INSTALLED.get_or_init(|| {
+        systemd_journal_logger::connected_to_journal()
             && systemd_journal_logger::JournalLog::new()
                 .and_then(|log| log.install().map_err(std::io::Error::other))
-                .is_ok();
-        log::set_max_level(log::LevelFilter::Info);
-        Self { journal }
+                .is_ok()
+    })
+}
+
+/// Enables the debug log (`--verbose`): in the journal in a systemd service, otherwise on standard error.
+pub fn enable_debug_log() {
+    log::set_max_level(log::LevelFilter::Debug);
+    if !logs_to_journal() {
+        // This fails only if a logger is already installed.
+        let _ = log::set_logger(&StandardError);
     }
+}
+
+struct StandardError;
+
+impl log::Log for StandardError {
+    /// Skips the records of libraries, which nobody has checked for secrets.
+    fn enabled(&self, metadata: &log::Metadata<'_>) -> bool {
+        matches!(metadata.target().split("::").next(), Some("host" | "node" | "workstation"))
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        if self.enabled(record.metadata()) {
+            eprintln!("kindling: {}: {}", record.level().as_str().to_lowercase(), record.args());
+        }
+    }
+
+    fn flush(&self) {}
 }
 
 impl Default for Lines {

@@ -41,7 +41,12 @@ pub fn kubeadm_takes_it(world: &World, spec: &NodeSpec, disk: &Disk) {
 pub fn an_upgrade_sees_what_is_amiss(world: &World, disk: &Disk, client: &str) {
     let machines = ETCDS.map(|name| world.spec(name).address());
     let sees = |what: &str| {
-        let look = || Etcd::new(disk, &world.secrets.etcd_ca).unwrap().check_whole(&machines.into());
+        let look = || {
+            Etcd::new(disk, &world.secrets.etcd_ca)
+                .unwrap()
+                .check_health(&machines.into())
+                .map_err(|error| error.to_string())
+        };
         world.wait_for(what, || world.inside("cp1", look).err().as_deref().unwrap_or("whole").contains(what));
     };
     // etcd changes its members only when all have seen each other for some seconds.

@@ -5,6 +5,7 @@ use crate::cluster_file::draft::Draft;
 use crate::cluster_file::network::Network;
 use crate::cluster_file::node::{self, DeriveMac, Node};
 use crate::cluster_file::placement::{Libvirt, Vsphere};
+use model::error::{Diagnostic, Exit};
 use model::role::shared::{
     Arguments, ControlPlaneSettings, Deadlines, Endpoint, Flannel, Images, KubeletSettings, Networking,
     Registry, Snapshots, VrrpSettings,
@@ -45,10 +46,20 @@ struct Validated;
 
 /// The error for an unknown node name.
 #[derive(Debug, thiserror::Error)]
-#[error("node `{name}` not found in the cluster file\n  remedy: {remedy}")]
+#[error("node `{name}` not found in the cluster file")]
 pub struct NoSuchNode {
     name: String,
     remedy: String,
+}
+
+impl Diagnostic for NoSuchNode {
+    fn remedy(&self) -> Option<String> {
+        Some(self.remedy.clone())
+    }
+
+    fn exit(&self) -> Exit {
+        Exit::Config
+    }
 }
 
 impl Cluster {

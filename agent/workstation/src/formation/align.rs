@@ -5,9 +5,9 @@ use super::Node;
 /// What the nodes' times have in common, so that they can be set on one axis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Align {
-    /// Clocks that NTP or one host has set.
+    /// Use the nodes' clocks, which NTP or a shared host has set
     Clock,
-    /// The start of the kernels, as all machines were powered on at the same moment.
+    /// Assume that all kernels started at the same moment
     Boot,
 }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use super::{Align, Document, Node, align, fold, serial, vip};
 use crate::up::Running;
 use host::input_file;
+use model::error::{Diagnostic, Exit};
 use model::status::{Moment, MomentKind, Status, StepState, VipMove};
 
 /// The most bytes of a record: a serial log of months.
@@ -15,14 +16,29 @@ const LARGEST: u64 = 16 << 20;
 pub enum ReadError {
     #[error("cannot read {path}: {source}")]
     Read { path: PathBuf, source: std::io::Error },
-    #[error(
-        "{0} is neither a status file nor a serial log with agent output (`kindling[1/13] ...`)\n  remedy: pass a VM's serial log, the output of `kindling status --json` from a node, or the output of `kindling report --json`"
-    )]
+    #[error("{0} is neither a status file nor a serial log with agent output (`kindling[1/13] ...`)")]
     Unknown(PathBuf),
-    #[error(
-        "{0}; for nodes that `kindling up` did not start, pass each node's serial log or `kindling status --json` output as a file"
-    )]
+    #[error(transparent)]
     State(#[from] crate::up::UpError),
+}
+
+impl Diagnostic for ReadError {
+    fn remedy(&self) -> Option<String> {
+        Some(match self {
+            Self::Read { .. } => "check the path and its permissions".into(),
+            Self::Unknown(_) => {
+                "pass a VM's serial log, the output of `kindling status --json` from a node, or the output of `kindling report --json`".into()
+            }
+            Self::State(error) => format!(
+                "{}; for nodes that `kindling up` did not start, pass each node's serial log or `kindling status --json` output as a file",
+                error.remedy()?
+            ),
+        })
+    }
+
+    fn exit(&self) -> Exit {
+        Exit::Config
+    }
 }
 
 /// What is known of one machine.

@@ -3,48 +3,42 @@
 use std::path::{Path, PathBuf};
 
 use super::{Align, Document, Shape, page, read, svg};
+use crate::flags::LocalCluster;
 use host::atomic;
-use model::status::exit;
+use model::error::{CliError, CliResult, Exit};
 
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// Status files (`kindling status --json`), serial logs, or one earlier `kindling report --json`
+    /// Status files (`kindling status --json`), serial logs, or one `kindling report --json` [default: the cluster of `kindling up`]
     files: Vec<PathBuf>,
-    /// The state folder that `up` was given; without files default .kindling/CLUSTER
-    #[arg(long)]
-    state: Option<PathBuf>,
-    #[arg(long, default_value = "cluster.toml")]
-    cluster: PathBuf,
-    /// What to write: NAME.html, or NAME.svg; may be given twice
-    #[arg(long)]
+    #[command(flatten)]
+    local: LocalCluster,
+    /// The file to write, NAME.html or NAME.svg; may be repeated [default: report.html]
+    #[arg(long, value_name = "FILE")]
     out: Vec<PathBuf>,
-    /// Print the collected records; draws only what --out names
+    /// Print the collected records as JSON, and write only the files that --out specifies
     #[arg(long)]
     json: bool,
-    /// What the nodes have in common: their clocks, or the moment of their boot
+    /// Align the nodes' timelines by their clocks, or by the moment of their boot
     #[arg(long, value_enum, default_value_t = Align::Clock)]
     align: Align,
+    /// Read the records, but write no file
+    #[arg(long)]
+    dry_run: bool,
 }
 
-pub fn report(options: &Options) -> u8 {
-    let state = match (&options.state, options.files.is_empty()) {
-        (Some(state), _) => Some(state.clone()),
-        (None, false) => None,
-        (None, true) => match crate::up::state_folder(None, &options.cluster) {
-            Ok(state) => Some(state),
-            Err(error) => {
-                eprintln!("kindling: {error}");
-                return error.exit_code();
-            }
-        },
-    };
-    let document = match read(&options.files, state.as_deref(), options.align) {
-        Ok(document) => document,
-        Err(error) => {
-            eprintln!("kindling: {error}");
-            return exit::CONFIG;
-        }
-    };
+pub fn report(options: &Options) -> CliResult {
+    let LocalCluster { file, state } = &options.local;
+    options.local.warn_if_unused_file_is_missing();
+    if file.is_given() && state.is_none() && !options.files.is_empty() {
+        file.load_optional()?;
+        eprintln!(
+            "kindling: warning: --cluster has no effect if files are specified; add --state to include a local cluster"
+        );
+    }
+    let has_state = state.is_some() || options.files.is_empty();
+    let state = has_state.then(|| crate::up::state_folder(state.clone(), file.path())).transpose()?;
+    let document = read(&options.files, state.as_deref(), options.align)?;
     if options.json {
         println!("{}", serde_json::to_string_pretty(&document).expect("the report is serializable as JSON"));
     }
@@ -53,18 +47,20 @@ pub fn report(options: &Options) -> u8 {
         out.push("report.html".into());
     }
     for path in &out {
-        if let Err(error) = write(&document, path) {
-            eprintln!("kindling: cannot write {}: {error}", path.display());
-            return exit::FAILED;
+        if !options.dry_run {
+            write(&document, path).map_err(|error| {
+                let cause = format!("cannot write {}: {error}", path.display());
+                CliError::new(Exit::Failed, cause, "specify a writable path with --out")
+            })?;
         }
         if !options.json {
-            println!("wrote {}", path.display());
+            println!("{} {}", if options.dry_run { "would write" } else { "wrote" }, path.display());
         }
     }
     if !options.json {
         println!("{}", document.headline());
     }
-    exit::DONE
+    Ok(Exit::Done)
 }
 
 fn write(document: &Document, path: &Path) -> std::io::Result<()> {

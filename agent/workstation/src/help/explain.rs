@@ -3,11 +3,29 @@
 use std::fmt::Write;
 
 use super::keys::{Key, Kind};
+use model::error::{Diagnostic, Exit};
 use model::text::suggest;
+
+#[derive(Debug, thiserror::Error)]
+#[error("unknown cluster.toml key `{name}`")]
+pub struct UnknownKey {
+    name: String,
+    remedy: String,
+}
+
+impl Diagnostic for UnknownKey {
+    fn remedy(&self) -> Option<String> {
+        Some(self.remedy.clone())
+    }
+
+    fn exit(&self) -> Exit {
+        Exit::Config
+    }
+}
 
 /// Finds the key with this path, or every key whose last part is `name`. Error messages have paths with a node's name
 /// or an element's number, which match `*` and `[]`.
-pub fn find<'k>(all: &'k [Key], name: &str) -> Result<Vec<&'k Key>, String> {
+pub fn find<'k>(all: &'k [Key], name: &str) -> Result<Vec<&'k Key>, UnknownKey> {
     let wanted = parts(name);
     if let Some(key) = all.iter().find(|key| same(&parts(&key.key), &wanted)) {
         return Ok(vec![key]);
@@ -24,7 +42,7 @@ pub fn find<'k>(all: &'k [Key], name: &str) -> Result<Vec<&'k Key>, String> {
     }
     let known = all.iter().map(|key| key.key.as_str()).chain(all.iter().map(Key::name));
     let remedy = format!("{}run `kindling explain` to list all keys", suggest::hint(name, known));
-    Err(format!("unknown cluster.toml key `{name}`\n  remedy: {remedy}"))
+    Err(UnknownKey { name: name.to_owned(), remedy })
 }
 
 /// The parts of a path: `registries[0].host` has `registries` and `host`.

@@ -1,5 +1,5 @@
 //! Documentation of the files and of the command line, made from the types that read the files and from the
-//! parser itself, so that it cannot differ from them. The commands print, and return the exit code.
+//! parser itself, so that it cannot differ from them.
 
 mod explain;
 mod keys;
@@ -10,7 +10,7 @@ pub mod shell;
 use serde_json::Value;
 
 pub use keys::{Key, Kind, Meaning, keys};
-use model::status::exit;
+use model::error::{CliResult, Exit};
 
 /// The name of the schema that `kindling new` writes beside cluster.toml.
 pub const SCHEMA_FILE: &str = "cluster.schema.json";
@@ -20,9 +20,9 @@ fn pretty(value: &impl serde::Serialize) -> String {
 }
 
 /// `kindling schema`.
-pub fn print_schema(schema: &Value) -> u8 {
+pub fn print_schema(schema: &Value) -> CliResult {
     println!("{}", pretty(schema));
-    exit::DONE
+    Ok(Exit::Done)
 }
 
 /// The text of [`SCHEMA_FILE`].
@@ -37,26 +37,20 @@ pub fn reference() -> String {
 }
 
 /// `kindling explain`.
-pub fn explain(name: Option<&str>, json: bool, markdown: bool) -> u8 {
+pub fn explain(name: Option<&str>, json: bool, markdown: bool) -> CliResult {
     if markdown {
         print!("{}", reference());
-        return exit::DONE;
+        return Ok(Exit::Done);
     }
     let all = keys();
     let chosen: Vec<&Key> = match name {
         None => all.iter().collect(),
-        Some(name) => match explain::find(&all, name) {
-            Ok(keys) => keys,
-            Err(error) => {
-                eprintln!("kindling: {error}");
-                return exit::CONFIG;
-            }
-        },
+        Some(name) => explain::find(&all, name)?,
     };
     match (json, name) {
         (true, _) => println!("{}", pretty(&chosen)),
         (false, None) => print!("{}", explain::list(&chosen)),
         (false, Some(_)) => print!("{}", explain::text(&all, &chosen)),
     }
-    exit::DONE
+    Ok(Exit::Done)
 }

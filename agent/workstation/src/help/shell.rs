@@ -6,28 +6,24 @@ use std::path::{Path, PathBuf};
 use clap_complete::CompletionCandidate;
 
 use crate::cluster_file;
-use model::status::exit;
+use model::error::{CliError, CliResult, Exit};
 
 /// `kindling man`: a manual page for the program, and one for each of its commands.
-pub fn man(command: clap::Command, folder: &Path) -> u8 {
-    let written = std::fs::create_dir_all(folder).and_then(|()| pages(command, folder));
-    match written {
-        Ok(()) => {
-            println!(
-                "wrote the man pages to {}; to read them, run `man -l {}`",
-                folder.display(),
-                folder.join("kindling.1").display()
-            );
-            exit::DONE
-        }
-        Err(error) => {
-            eprintln!(
-                "kindling: cannot write the man pages to {}: {error}\n  remedy: specify a writable directory",
-                folder.display()
-            );
-            exit::FAILED
-        }
+pub fn man(command: clap::Command, folder: &Path, dry_run: bool) -> CliResult {
+    if dry_run {
+        println!("would write the man pages to {}\ndry run: nothing was changed", folder.display());
+        return Ok(Exit::Done);
     }
+    std::fs::create_dir_all(folder).and_then(|()| pages(command, folder)).map_err(|error| {
+        let cause = format!("cannot write the man pages to {}: {error}", folder.display());
+        CliError::new(Exit::Failed, cause, "specify a writable directory")
+    })?;
+    println!(
+        "wrote the man pages to {}; to read them, run `man -l {}`",
+        folder.display(),
+        folder.join("kindling.1").display()
+    );
+    Ok(Exit::Done)
 }
 
 fn pages(command: clap::Command, folder: &Path) -> std::io::Result<()> {

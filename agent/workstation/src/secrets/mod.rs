@@ -25,7 +25,7 @@ use model::text::input::{Report, Section, Source};
 /// The newest secrets file version this binary reads.
 const VERSION: i64 = 1;
 
-const RENEW: &str = "before cluster bootstrap, run `kindling new --renew` to generate a new token; to add a node to a running \
+const RENEW: &str = "before cluster bootstrap, run `kindling secrets renew` to generate a new token; to add a node to a running \
                      cluster, run `kindling render --node NAME`, which creates a token in the cluster";
 const ANEW: &str = "restore the file from a backup, or move it elsewhere and run `kindling secrets recover`: \
                     a running cluster accepts only its own keys";
@@ -184,7 +184,7 @@ impl Secrets {
             ));
         }
         line(format_args!(
-            "\n# The bootstrap token that nodes use to join. `kindling new --renew` replaces it."
+            "\n# The bootstrap token that nodes use to join. `kindling secrets renew` replaces it."
         ));
         line(format_args!("[token]\nvalue = \"{}\"\nmade = {made}", self.token.expose()));
         line(format_args!("\n[vrrp]\npassword = \"{}\"", self.vrrp_password.expose()));
@@ -428,7 +428,7 @@ fn read_pki(mut s: Section<'_, '_>, now: OffsetDateTime, expired: Expired) -> Op
     }
     if let (Some(ca), Some(admin), true) = (&ca, &admin, expired != Expired::All) {
         for flaw in pki::check_client(admin, &ca.certificate, now) {
-            report(&s, "admin", flaw, "run `kindling new --renew` to issue a new admin certificate");
+            report(&s, "admin", flaw, "run `kindling secrets renew` to issue a new admin certificate");
         }
     }
     let service_account = public.zip(key).map(|(public, key)| KeyPairPem { public, key });

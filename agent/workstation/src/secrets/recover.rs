@@ -11,6 +11,7 @@ use crate::files::{self, FileError};
 use crate::secrets::{Secrets, new_token, whole_seconds};
 use crate::seeds::existing::{self, ExistingError, Rendered};
 use host::input_file;
+use model::error::{Diagnostic, Exit};
 use model::identity::{Identity, Part};
 use model::pki::{self, KeyPairPem, Pair, PkiError};
 use model::role::types::Secret;
@@ -19,14 +20,12 @@ use model::text::input::{Report, Source};
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
     #[error(
-        "{path} contains no valid `{key}`\n  remedy: pass --from with the seed of a control plane node (its directory, \
-         role.toml, user-data, seed.img or guestinfo.userdata), or with a complete copy of its PKI directory. The \
-         seeds of other roles do not contain the keys",
+        "{path} contains no valid `{key}`",
         path = .path.display()
     )]
     MissingKey { path: PathBuf, key: &'static str },
     #[error(
-        "{} and {} belong to different clusters\n  remedy: pass --from with one control plane seed of the cluster to recover",
+        "{} and {} belong to different clusters",
         .0.display(), .1.display()
     )]
     Mixed(PathBuf, PathBuf),
@@ -40,6 +39,25 @@ pub enum RecoverError {
     File(#[from] FileError),
 }
 
+impl Diagnostic for RecoverError {
+    fn remedy(&self) -> Option<String> {
+        match self {
+            Self::MissingKey { .. } => Some(
+                "pass --from with the seed of a control plane node (its directory, role.toml, user-data, seed.img or guestinfo.userdata), \
+                 or with a complete copy of its PKI directory. The seeds of other roles do not contain the keys".into(),
+            ),
+            Self::Mixed(..) => Some("pass --from with one control plane seed of the cluster to recover".into()),
+            Self::Existing(error) => error.remedy(),
+            Self::File(error) => error.remedy(),
+            Self::Invalid(_) | Self::Pki(_) => None,
+        }
+    }
+
+    fn exit(&self) -> Exit {
+        Exit::Config
+    }
+}
+
 /// Writes the secrets that `from` holds to `path`, or to `path.age` if there are recipients, and returns the path that
 /// was written. The bootstrap token, the administrator's certificate and passwords that no seed holds are new.
 pub fn recover(
@@ -47,6 +65,7 @@ pub fn recover(
     path: &Path,
     recipients: Vec<String>,
     now: OffsetDateTime,
+    dry_run: bool,
 ) -> Result<PathBuf, RecoverError> {
     let remedy = "move the existing file elsewhere, or pass another path with --secrets; a secrets file is never overwritten";
     let plain =
@@ -59,7 +78,10 @@ pub fn recover(
     let secrets = Secrets { recipients, ..secrets_in(from, &role_files(from)?, whole_seconds(now))? };
     Secrets::parse(Source::new(&path, secrets.to_toml().expose()), None, now)
         .map_err(|report| RecoverError::Invalid(Box::new(report)))?;
-    files::write_new(&path, &secrets.to_file(&path)?, 0o600, remedy)?;
+    let bytes = secrets.to_file(&path)?;
+    if !dry_run {
+        files::write_new(&path, &bytes, 0o600, remedy)?;
+    }
     Ok(path)
 }
 

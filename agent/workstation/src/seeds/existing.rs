@@ -15,6 +15,7 @@ use time::macros::format_description;
 use crate::files::{self, FileError};
 use host::api::kubeconfig::Kubeconfig;
 use host::input_file;
+use model::error::{Diagnostic, Exit};
 use model::identity::{Identity, Mismatch, Part};
 use model::paths::ROLE_FILE;
 use model::role::types::DnsName;
@@ -32,18 +33,34 @@ const MAX_FILE_BYTES: u64 = 16 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum ExistingError {
     #[error(
-        "{path} belongs to another cluster: its {} is {}, but the secrets file has {}; nothing was written\n  \
-         remedy: to keep that cluster, restore its secrets.toml from a backup, or move the wrong secrets file elsewhere and run \
-         `kindling secrets recover`. To create a new cluster, add --new-cluster: the existing seeds are kept in a backup",
+        "{path} belongs to another cluster: its {} is {}, but the secrets file has {}; nothing was written",
         .mismatch.part, .mismatch.theirs, .mismatch.ours, path = .path.display()
     )]
     OtherCluster { path: PathBuf, mismatch: Mismatch },
     #[error(
-        "cannot determine which cluster {path} belongs to: {reason}; nothing was written\n  \
-         remedy: fix its permissions, or move it out of the directory; it may contain the last copy of a cluster's keys",
+        "cannot determine which cluster {path} belongs to: {reason}; nothing was written",
         path = .path.display()
     )]
     Unreadable { path: PathBuf, reason: String },
+}
+
+impl Diagnostic for ExistingError {
+    fn remedy(&self) -> Option<String> {
+        let remedy = match self {
+            Self::OtherCluster { .. } => {
+                "to keep that cluster, restore its secrets.toml from a backup, or move the wrong secrets file elsewhere and run \
+                 `kindling secrets recover`. To create a new cluster, add --new-cluster: the existing seeds are kept in a backup"
+            }
+            Self::Unreadable { .. } => {
+                "fix its permissions, or move it out of the directory; it may contain the last copy of a cluster's keys"
+            }
+        };
+        Some(remedy.into())
+    }
+
+    fn exit(&self) -> Exit {
+        Exit::Config
+    }
 }
 
 fn unreadable(path: &Path, reason: impl ToString) -> ExistingError {

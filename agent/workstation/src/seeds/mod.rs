@@ -13,6 +13,7 @@ use crate::files::{self, FileError};
 use crate::secrets::Secrets;
 use crate::secrets::kubeconfig::kubeconfig;
 use crate::seeds::seed::Seed;
+use model::error::{Diagnostic, Exit};
 use model::ports;
 use model::role::file;
 use model::role::shared::{Arguments, Flannel, KubeletSettings, Registry, Snapshots, WebProxies};
@@ -24,13 +25,27 @@ pub enum RenderError {
     NoSuchNode(#[from] NoSuchNode),
     #[error("cannot create the seed disk for {node}: {source}")]
     Disk { node: DnsName, source: std::io::Error },
-    #[error(
-        "guestinfo.{key} for {node} is {length} bytes, which exceeds the VMware Tools limit of 64 KiB\n  remedy: \
-         remove some labels, registries or CA certificates, or boot this node with its seed.img as a second disk"
-    )]
+    #[error("guestinfo.{key} for {node} is {length} bytes, which exceeds the VMware Tools limit of 64 KiB")]
     TooLong { node: DnsName, key: &'static str, length: usize },
     #[error(transparent)]
     File(#[from] FileError),
+}
+
+impl Diagnostic for RenderError {
+    fn remedy(&self) -> Option<String> {
+        match self {
+            Self::NoSuchNode(error) => error.remedy(),
+            Self::TooLong { .. } => Some(
+                "remove some labels, registries or CA certificates, or boot this node with its seed.img as a second disk".into(),
+            ),
+            Self::File(error) => error.remedy(),
+            Self::Disk { .. } => None,
+        }
+    }
+
+    fn exit(&self) -> Exit {
+        Exit::Config
+    }
 }
 
 /// A rendered file, and whether its text differs from that of the last render.
@@ -44,6 +59,13 @@ pub struct Written {
 pub struct Output {
     pub path: PathBuf,
     pub bytes: Vec<u8>,
+}
+
+impl Output {
+    /// Only the owner has access, because most files hold secrets.
+    pub fn mode(&self) -> u32 {
+        if self.path.extension().is_some_and(|extension| extension == "sh") { 0o700 } else { 0o600 }
+    }
 }
 
 /// Renders in memory: the files of the one node, or those of all nodes and `admin.conf`.
@@ -81,15 +103,19 @@ pub fn all(
     folder: &Path,
     only: Option<&str>,
 ) -> Result<Vec<Written>, RenderError> {
-    let outputs = outputs(cluster, secrets, only)?;
+    write(folder, &outputs(cluster, secrets, only)?)
+}
+
+/// Writes `outputs` below `folder`.
+pub fn write(folder: &Path, outputs: &[Output]) -> Result<Vec<Written>, RenderError> {
     let mut written = Vec::new();
     files::make_private_folder(folder)?;
-    for Output { path, bytes } in outputs {
-        let path = folder.join(path);
+    for output in outputs {
+        let path = folder.join(&output.path);
         if let Some(parent) = path.parent() {
             files::make_private_folder(parent)?;
         }
-        let changed = files::write(&path, &bytes, 0o600)?;
+        let changed = files::write(&path, &output.bytes, output.mode())?;
         written.push(Written { path, changed });
     }
     Ok(written)

@@ -16,10 +16,9 @@ use serde::Deserialize;
 use serde_json::json;
 use time::OffsetDateTime;
 
-use crate::cli::{Context, Inputs};
 use crate::cluster_file::{Cluster, Node};
-use crate::commands::load_with;
-use crate::files;
+use crate::files::{self, FileError};
+use crate::flags::{Context, Inputs};
 use crate::help::shell;
 use crate::secrets::{Expired, Secrets};
 use host::api::admin_client::client_certificate;
@@ -27,9 +26,9 @@ use host::api::etcd::Etcd;
 use host::kube::{Kube, KubeError, Method, Request, Server};
 use host::linux::Linux;
 use host::retry::Reason;
+use model::error::{CliError, CliResult, Diagnostic, Exit};
 use model::ports;
 use model::role::types::Timestamp;
-use model::status::exit;
 
 /// The time for the whole of it: a database has 8 GiB at most.
 const LONG: Duration = Duration::from_secs(3600);
@@ -37,7 +36,10 @@ const ASK: Duration = Duration::from_secs(10);
 
 #[derive(clap::Subcommand)]
 pub enum Command {
-    /// Copy the cluster's data to this machine: a file for `kindling restore` (workstation)
+    /// Download a snapshot from etcd to this workstation, for `kindling restore`
+    #[command(
+        after_help = "Examples:\n  kindling snapshot fetch\n  kindling snapshot fetch --node cp2 backup.db"
+    )]
     Fetch(Fetch),
 }
 
@@ -45,49 +47,53 @@ pub enum Command {
 pub struct Fetch {
     #[command(flatten)]
     inputs: Inputs,
-    /// The machine whose member is asked; default: the first one that takes part in a majority
-    #[arg(long, add = ArgValueCompleter::new(shell::nodes))]
+    /// The node to download from [default: the first etcd member that has quorum]
+    #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(shell::nodes))]
     node: Option<String>,
-    /// The new file; default: CLUSTER-TIME.db here
+    /// Find an etcd member, but download nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// The file to create [default: CLUSTER-TIME.db]
     out: Option<PathBuf>,
 }
 
 impl Command {
-    pub fn run(self, cx: &Context) -> u8 {
-        let Self::Fetch(Fetch { inputs, node, out }) = self;
-        let (cluster, secrets) =
-            match load_with(&inputs.cluster, &cx.secrets(&inputs.secrets), Expired::Token) {
-                Ok(both) => both,
-                Err(code) => return code,
-            };
-        let fetched = find(&cluster, &secrets, node.as_deref()).and_then(|(name, member)| {
-            let out = out.unwrap_or_else(|| default_name(&cluster));
-            let begun = Instant::now();
-            let mut bytes = 0;
-            let remedy = "specify a different output file, or remove the existing file";
-            files::write_new_by(&out, 0o600, remedy, |file| {
-                bytes = save(&member, file)?;
-                Ok(())
-            })
-            .map_err(|error| error.to_string())?;
-            let seconds = begun.elapsed().as_secs();
-            Ok(format!(
-                "{}: downloaded {} MiB from {name} in {seconds} s; the snapshot contains all of the cluster's Secrets",
-                out.display(),
-                bytes >> 20
-            ))
-        });
-        match fetched {
-            Ok(said) => {
-                println!("{said}");
-                exit::DONE
+    pub fn run(self, cx: &Context) -> CliResult {
+        let Self::Fetch(Fetch { inputs, node, dry_run, out }) = self;
+        let (cluster, secrets) = inputs.load(cx, Expired::Token)?;
+        let (name, member) = find(&cluster, &secrets, node.as_deref())?;
+        let out = out.unwrap_or_else(|| default_name(&cluster));
+        let remedy = "specify a different output file, or remove the existing file";
+        if dry_run {
+            if out.symlink_metadata().is_ok() {
+                return Err(failed(FileError::Exists { path: out, remedy: remedy.into() }));
             }
-            Err(error) => {
-                eprintln!("kindling: {error}");
-                exit::FAILED
-            }
+            println!(
+                "would download a snapshot from {name} to {}\ndry run: nothing was changed",
+                out.display()
+            );
+            return Ok(Exit::Done);
         }
+        let begun = Instant::now();
+        let mut bytes = 0;
+        files::write_new_by(&out, 0o600, remedy, |file| {
+            bytes = save(&member, file)?;
+            Ok(())
+        })
+        .map_err(failed)?;
+        println!(
+            "{}: downloaded {} MiB from {name} in {} s; the snapshot contains all of the cluster's Secrets",
+            out.display(),
+            bytes >> 20,
+            begun.elapsed().as_secs()
+        );
+        Ok(Exit::Done)
     }
+}
+
+/// Once its input files are loaded, this command exits with 1 after any error.
+fn failed(error: impl Diagnostic) -> CliError {
+    CliError::new(Exit::Failed, error.to_string(), error.remedy().unwrap_or_default())
 }
 
 fn default_name(cluster: &Cluster) -> PathBuf {
@@ -95,22 +101,21 @@ fn default_name(cluster: &Cluster) -> PathBuf {
 }
 
 /// The nodes that run an etcd member, or only the specified node.
-fn members<'c>(cluster: &'c Cluster, only: Option<&str>) -> Result<Vec<&'c Node>, String> {
+fn members<'c>(cluster: &'c Cluster, only: Option<&str>) -> Result<Vec<&'c Node>, CliError> {
     let role = cluster.etcd_role();
     let Some(name) = only else { return Ok(cluster.with_role(role).collect()) };
-    let node = cluster.named(name).map_err(|error| error.to_string())?;
+    let node = cluster.named(name).map_err(failed)?;
     if node.role != role {
-        return Err(format!(
-            "{name} does not run an etcd member\n  remedy: specify a node with the role {role}"
-        ));
+        let remedy = format!("specify a node with the role {role}");
+        return Err(CliError::new(Exit::Failed, format!("{name} does not run an etcd member"), remedy));
     }
     Ok(vec![node])
 }
 
 /// A client of the first etcd member that has quorum: a member without quorum may lack the newest writes.
-fn find(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<(String, Kube), String> {
+fn find(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<(String, Kube), CliError> {
     let (host, ca) = (Linux::default(), &secrets.etcd_ca);
-    let identity = client_certificate(&host, ca, "kindling", None).map_err(|error| error.to_string())?;
+    let identity = client_certificate(&host, ca, "kindling", None).map_err(failed)?;
     let etcd = Etcd::with(&host, &ca.certificate, identity.clone(), ASK);
     let mut silent: Vec<Reason> = Vec::new();
     for node in members(cluster, only)? {
@@ -131,7 +136,7 @@ fn find(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<(Str
     );
     let Reason { text, remedy } = Reason::all(&silent);
     let remedy = remedy.unwrap_or(here);
-    Err(format!("cannot reach an etcd member that has quorum: {text}\n  remedy: {remedy}"))
+    Err(CliError::new(Exit::Failed, format!("cannot reach an etcd member that has quorum: {text}"), remedy))
 }
 
 /// Writes what a member sends. Returns the size.

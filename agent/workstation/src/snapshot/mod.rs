@@ -1,7 +1,7 @@
-//! `kindling snapshot` on the workstation: a copy of the cluster's whole state, or having the control planes take one.
+//! Implements `kindling snapshot` on the workstation: downloads a snapshot, or requests and lists those on the nodes.
 
 mod fetch;
 mod nodes;
 
 pub use fetch::Command;
-pub use nodes::OfCluster;
+pub use nodes::{list, now};

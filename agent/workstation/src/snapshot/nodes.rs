@@ -1,109 +1,93 @@
-//! `kindling snapshot now` and `list` with an administrator's kubeconfig. Each control plane takes its snapshots by itself, looks once a minute
-//! whether one more is wanted, and says at its Node when it took the last.
+//! Implements `kindling snapshot now` and `list` through the Kubernetes API.
+//!
+//! Each control plane node checks its Node for a request once a minute, and records its latest snapshot there.
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use crate::survey::{as_administrator, refused};
+use crate::access::ClusterAccess;
+use crate::survey::{connect, refused};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
-use host::api::objects::{ConfigMap, List, MetadataPatch, Node, Patch};
+use host::api::objects::{MetadataPatch, Node, Patch};
 use host::api::read::Reader;
+use host::api::write::Writer;
 use host::error::StepError;
-use host::kube::{Kube, KubeError, Method, Request};
+use host::kube::{Kube, KubeError};
+use model::error::{CliError, CliResult, Exit};
 use model::role::shared::{COPIED_ANNOTATION, SNAPSHOT_ANNOTATION, SNAPSHOT_WANTED};
-use model::status::exit;
 use model::text::output::plain;
 use model::text::table;
 
-const PAUSE: Duration = Duration::from_secs(2);
-/// A control plane looks once a minute, and a large database takes minutes.
-const LONGEST: Duration = Duration::from_secs(1800);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// A node checks for a request once a minute, and a snapshot of a large database takes minutes.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1800);
 
-#[derive(clap::Args)]
-#[group(id = "of-cluster")]
-pub struct OfCluster {
-    /// An administrator's kubeconfig: ask all control planes
-    #[arg(long, value_name = "FILE")]
-    kubeconfig: Option<PathBuf>,
-    /// The cluster file, where there is one: the API is found by its addresses, too
-    #[arg(long, default_value = "cluster.toml", requires = "kubeconfig")]
-    cluster: PathBuf,
-}
-
-/// The newest snapshot of a control plane.
+/// The latest snapshot of a control plane node.
 #[derive(Serialize)]
 struct Newest {
     node: String,
     taken: Option<String>,
-    /// The newest one that a bucket has.
+    /// The latest snapshot in the S3 bucket.
     copied: Option<String>,
-}
-
-impl OfCluster {
-    /// Has each control plane take one; `None` where this machine is meant.
-    pub fn now(&self) -> Option<u8> {
-        self.ask(now)
-    }
-
-    /// Shows the newest of each control plane; `None` where this machine is meant.
-    pub fn list(&self, json: bool) -> Option<u8> {
-        self.ask(|kube| list(kube, json))
-    }
-
-    fn ask(&self, act: impl FnOnce(&Kube) -> Result<(), StepError>) -> Option<u8> {
-        Some(as_administrator(self.kubeconfig.as_deref()?, &self.cluster, |kube, _| {
-            has_own_etcd(kube)?;
-            act(kube).map(|()| exit::DONE)
-        }))
-    }
 }
 
 /// Refuses a cluster with external etcd, whose members have no Node objects.
 fn has_own_etcd(kube: &Kube) -> Result<(), StepError> {
-    let kubeadm: Option<ConfigMap> = kube.find(cluster_configuration::PATH).map_err(refused)?;
+    let kubeadm = cluster_configuration::find(kube).map_err(refused)?;
     if kubeadm.as_ref().and_then(ClusterConfiguration::of).is_some_and(|it| it.has_external_etcd()) {
         return Err(StepError::permanent(
             "this cluster uses external etcd, whose hosts have no Node objects",
-            "run `kindling snapshot fetch` to download a snapshot; or, with a shell on an etcd node, run `kindling snapshot list` or `kindling snapshot now` without --kubeconfig",
+            "run `kindling snapshot fetch` to download a snapshot; or, with a shell on an etcd node, run `kindling snapshot list` or `kindling snapshot now`",
         ));
     }
     Ok(())
 }
 
 fn planes(kube: &Kube) -> Result<Vec<Node>, KubeError> {
-    let mut nodes = kube.read::<List<Node>>("/api/v1/nodes")?.items;
+    let mut nodes = kube.nodes()?;
     nodes.retain(Node::is_control_plane);
     Ok(nodes)
 }
 
-/// Wants one more snapshot of a control plane, or none any more.
-fn want(kube: &Kube, node: &str, wanted: bool) -> Result<(), KubeError> {
+/// Requests a snapshot from a control plane node, or withdraws the request.
+fn set_requested(kube: &Kube, node: &str, wanted: bool) -> Result<(), KubeError> {
     let value = wanted.then(|| "yes".to_owned());
     let metadata = MetadataPatch {
         annotations: [(SNAPSHOT_WANTED.to_owned(), value)].into(),
         ..MetadataPatch::default()
     };
-    let body = Patch { metadata, ..Patch::default() }.body();
-    let path = format!("/api/v1/nodes/{node}");
-    kube.send(&Request { method: Method::Patch, path: &path, body: Some(&body) }).map(|_| ())
+    kube.patch_node(node, &Patch { metadata, ..Patch::default() })
 }
 
-fn now(kube: &Kube) -> Result<(), StepError> {
+/// Requests a snapshot from each Ready control plane node, and waits for all of them.
+pub fn now(access: &ClusterAccess, dry_run: bool) -> CliResult {
+    let kube = &connect(access)?.0;
+    has_own_etcd(kube)?;
     let ready = planes(kube).map_err(refused)?;
     let mut waited: Vec<String> =
         ready.iter().filter(|node| node.is_ready()).map(|node| node.name().to_owned()).collect();
+    if waited.is_empty() {
+        return Err(CliError::new(
+            Exit::Failed,
+            "cannot take a snapshot: no control plane node is Ready",
+            "run `kindling snapshot fetch`, which needs only etcd",
+        ));
+    }
+    if dry_run {
+        println!("would request a snapshot from {}\ndry run: nothing was changed", waited.join(", "));
+        return Ok(Exit::Done);
+    }
     for node in &waited {
-        want(kube, node, true).map_err(refused)?;
+        set_requested(kube, node, true).map_err(refused)?;
     }
     println!(
         "waiting for {} to take a snapshot (nodes check for requests once a minute)",
         plain(&waited.join(", "))
     );
-    let end = Instant::now() + LONGEST;
+    let end = Instant::now() + SNAPSHOT_TIMEOUT;
     while !waited.is_empty() {
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
         // If the API server is briefly unavailable, the next poll retries.
         for node in planes(kube).unwrap_or_default() {
             let annotations = &node.metadata.annotations;
@@ -115,18 +99,22 @@ fn now(kube: &Kube) -> Result<(), StepError> {
         }
         if Instant::now() >= end {
             let late = waited.join(", ");
-            waited.iter().try_for_each(|node| want(kube, node, false)).map_err(refused)?;
-            let minutes = LONGEST.as_secs() / 60;
-            return Err(StepError::transient(
+            waited.iter().try_for_each(|node| set_requested(kube, node, false)).map_err(refused)?;
+            let minutes = SNAPSHOT_TIMEOUT.as_secs() / 60;
+            return Err(CliError::new(
+                Exit::Failed,
                 format!("{late}: timed out after {minutes} minutes waiting for a snapshot"),
                 "check the cluster with `kindling status --cluster`; with a shell on the node: `journalctl -u kindling-snapshot -u kindling-upgrade`",
             ));
         }
     }
-    Ok(())
+    Ok(Exit::Done)
 }
 
-fn list(kube: &Kube, json: bool) -> Result<(), StepError> {
+/// Prints the latest snapshot of each control plane node.
+pub fn list(access: &ClusterAccess, json: bool) -> CliResult {
+    let kube = &connect(access)?.0;
+    has_own_etcd(kube)?;
     let newest = |node: &Node| {
         let said = |annotation: &str| node.metadata.annotations.get(annotation).cloned();
         Newest {
@@ -138,7 +126,7 @@ fn list(kube: &Kube, json: bool) -> Result<(), StepError> {
     let all: Vec<Newest> = planes(kube).map_err(refused)?.iter().map(newest).collect();
     if json {
         println!("{}", serde_json::to_string_pretty(&all).expect("the snapshot list serializes to JSON"));
-        return Ok(());
+        return Ok(Exit::Done);
     }
     let mut rows = vec![["CONTROL PLANE", "LATEST SNAPSHOT", "LATEST IN BUCKET"].map(str::to_owned).to_vec()];
     rows.extend(all.into_iter().map(|one| {
@@ -146,5 +134,5 @@ fn list(kube: &Kube, json: bool) -> Result<(), StepError> {
         vec![one.node, shown(one.taken), shown(one.copied)]
     }));
     print!("{}", table(rows, 9));
-    Ok(())
+    Ok(Exit::Done)
 }

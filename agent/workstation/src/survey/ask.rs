@@ -89,7 +89,7 @@ pub fn reach(
     let mut failure = None;
     match endpoint(config, cluster) {
         Ok(list) => servers.extend(list),
-        Err(error) => failure = Some(KubeError::Client(error)),
+        Err(error) => failure = Some(error),
     }
     let of_endpoint = servers.len();
     let planes = cluster.into_iter().flat_map(|c| c.with_role(RoleName::ControlPlane));
@@ -113,7 +113,7 @@ pub fn reach(
         .unwrap_or_else(|| KubeError::Client(format!("{} does not resolve to any address", config.host))))
 }
 
-fn endpoint(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Vec<Server>, String> {
+fn endpoint(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Vec<Server>, KubeError> {
     let ca = config.ca.clone();
     if let Ok(ip) = config.host.parse::<IpAddr>() {
         let address = SocketAddr::new(ip, config.port);
@@ -128,8 +128,9 @@ fn endpoint(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Vec<Server
         return Ok(vec![Server { ca, address, name: Some(name) }]);
     }
     let found = (config.host.as_str(), config.port).to_socket_addrs();
-    let found =
-        found.map_err(|error| format!("cannot resolve the endpoint host name {}: {error}", config.host))?;
+    let found = found.map_err(|error| {
+        KubeError::Client(format!("cannot resolve the endpoint host name {}: {error}", config.host))
+    })?;
     Ok(found.map(|address| Server { ca: ca.clone(), address, name: Some(name.clone()) }).collect())
 }
 

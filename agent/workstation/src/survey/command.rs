@@ -1,29 +1,34 @@
-//! `kindling status --cluster`.
+//! Implements `kindling status --cluster`, and connects the other commands to the same API server.
 
-use std::path::Path;
+use std::time::Duration;
 
-use super::admin::files;
 use super::{ask, judge};
-use model::status::exit;
+use crate::access::ClusterAccess;
+use crate::cluster_file::Cluster;
+use host::kube::{Kube, KubeError};
+use model::error::{CliError, CliResult, Exit};
 
-/// Checks a cluster and prints the survey. Without a cluster file only what the API knows is checked.
-pub fn run(cluster_file: &Path, kubeconfig: &Path, json: bool) -> u8 {
-    let (config, cluster) = match files(kubeconfig, cluster_file) {
-        Ok(both) => both,
-        Err(code) => return code,
-    };
-    let answers = match ask::ask(&config, cluster.as_ref()) {
-        Ok(answers) => answers,
-        Err(error) => {
-            eprintln!("kindling: {error}\n  remedy: {}", remedy(&error));
-            return exit::FAILED;
-        }
-    };
+/// The timeout for requests that a command depends on. It equals the API server's `--request-timeout`, so that a busy
+/// server is not mistaken for an unreachable one.
+const API_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Connects to the endpoint, or to any control plane node, as an administrator.
+pub fn connect(access: &ClusterAccess) -> Result<(Kube, Option<Cluster>), CliError> {
+    let (config, cluster) = access.load()?;
+    let (kube, ..) = ask::reach(&config, cluster.as_ref()).map_err(ask::refused)?;
+    Ok((kube.within(API_TIMEOUT), cluster))
+}
+
+/// Checks a cluster and prints the result. Without a cluster file, only what the API reports is checked.
+pub fn run(access: &ClusterAccess, json: bool) -> CliResult {
+    let (config, cluster) = access.load()?;
+    let answers = ask::ask(&config, cluster.as_ref())
+        .map_err(|error| CliError::new(Exit::Failed, error.to_string(), remedy(&error)))?;
     let mut survey = judge(&answers);
     if cluster.is_none() {
         survey.notes.push(format!(
             "{} does not exist: skipped the checks for missing nodes, the VIP and external etcd",
-            cluster_file.display()
+            access.file.path().display()
         ));
     }
     if json {
@@ -31,18 +36,15 @@ pub fn run(cluster_file: &Path, kubeconfig: &Path, json: bool) -> u8 {
     } else {
         println!("{survey}");
     }
-    if survey.well { exit::DONE } else { exit::FAILED }
+    Ok(if survey.well { Exit::Done } else { Exit::Failed })
 }
 
-fn remedy(error: &host::kube::KubeError) -> &'static str {
-    use host::kube::KubeError;
+fn remedy(error: &KubeError) -> &'static str {
     match error {
         KubeError::Status { status: 401 | 403, .. } => {
-            "run `kindling new --renew`, then `kindling render`: the kubeconfig's client certificate has expired or belongs to another cluster"
+            "run `kindling secrets renew`, then `kindling render`: the kubeconfig's client certificate has expired or belongs to another cluster"
         }
         KubeError::Untrusted { .. } => "pass this cluster's kubeconfig with --kubeconfig",
-        _ => {
-            "check the node consoles: neither the endpoint nor any control plane node responds to this workstation; with a shell on a control plane node: `kindling status`"
-        }
+        _ => error.remedy().unwrap_or(            "check the node consoles: neither the endpoint nor any control plane node responds to this workstation; with a shell on a control plane node: `kindling status`"),
     }
 }

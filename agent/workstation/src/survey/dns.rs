@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::DnsRow;
+use super::finding::Reason;
 use super::judge::{Judge, is_dns};
 use host::api::dns::{self, Dns, Spread, spread};
 use host::api::objects::Pod;
@@ -20,7 +21,7 @@ impl Judge<'_> {
         let counts = |pod: &Pod| pod.node().is_some_and(|node| self.ready(node));
         let state = answers.judge(counts);
         if let Dns::Unavailable(why) = &state {
-            self.find("cluster DNS", format!("not available: {why}"), dns::REMEDY);
+            self.find(Reason::DnsUnavailable, "cluster DNS", format!("not available: {why}"), dns::REMEDY);
         }
         let nodes: BTreeSet<&str> = answers.pods().filter_map(Pod::node).collect();
         if let Spread::Together { node, .. } = spread(&answers, &self.answers.nodes) {

@@ -2,7 +2,10 @@
 
 use time::OffsetDateTime;
 
-use super::{Answers, CertificateRow, DnsRow, EtcdRow, Finding, NodeRow, PlaneRow, Refusal, Survey, VipRow};
+use super::finding::Reason;
+use super::{
+    Answers, CertificateRow, DnsRow, EtcdRow, Finding, Health, NodeRow, PlaneRow, Refusal, Survey, VipRow,
+};
 use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::dns::Dns;
 use host::api::objects::{Node, PRESSURES, Pod, Taint};
@@ -44,6 +47,7 @@ pub fn judge(answers: &Answers) -> Survey {
     Survey {
         version: 1,
         server: answers.server.clone(),
+        state: if judge.findings.is_empty() { Health::Healthy } else { Health::Unhealthy },
         well: judge.findings.is_empty(),
         kubernetes: answers.version.clone(),
         nodes,
@@ -62,8 +66,19 @@ pub(super) fn is_dns(pod: &Pod) -> bool {
 }
 
 impl<'a> Judge<'a> {
-    pub(super) fn find(&mut self, about: &str, what: impl Into<String>, remedy: impl Into<String>) {
-        self.findings.push(Finding { about: about.to_owned(), what: what.into(), remedy: remedy.into() });
+    pub(super) fn find(
+        &mut self,
+        reason: Reason,
+        about: &str,
+        what: impl Into<String>,
+        remedy: impl Into<String>,
+    ) {
+        self.findings.push(Finding {
+            reason,
+            about: about.to_owned(),
+            what: what.into(),
+            remedy: remedy.into(),
+        });
     }
 
     pub(super) fn ready(&self, node: &str) -> bool {
@@ -73,6 +88,7 @@ impl<'a> Judge<'a> {
     fn endpoint(&mut self) {
         if let Some(error) = &self.answers.endpoint_error {
             self.find(
+                Reason::EndpointUnreachable,
                 "endpoint",
                 format!("the endpoint is not responding, but the API server at {} is: {error}", self.answers.server),
                 "find the node that owns the VIP and check its console; with a shell on the node: `systemctl status keepalived haproxy kindling-watcher`",
@@ -83,10 +99,11 @@ impl<'a> Judge<'a> {
                 let failed = text.lines().filter_map(|l| l.strip_prefix("[-]"));
                 let failed: Vec<&str> = failed.collect();
                 if !failed.is_empty() {
-                    self.find("API", format!("not ready: {}", failed.join("; ")), "check the API server log with `kubectl -n kube-system logs`; or, with a shell on the control plane node: `crictl logs`");
+                    self.find(Reason::ApiNotReady, "API", format!("not ready: {}", failed.join("; ")), "check the API server log with `kubectl -n kube-system logs`; or, with a shell on the control plane node: `crictl logs`");
                 }
             }
             Err(error) => self.find(
+                Reason::ApiNotReady,
                 "API",
                 format!("not ready: {error}"),
                 "check the API server and etcd logs: without etcd quorum, all writes fail",
@@ -115,6 +132,7 @@ impl<'a> Judge<'a> {
             if !row.ready {
                 let why = message("Ready").unwrap_or("no reason reported");
                 self.find(
+                    Reason::NodeNotReady,
                     &row.name,
                     format!("the Node is not Ready: {why}"),
                     format!(
@@ -125,7 +143,7 @@ impl<'a> Judge<'a> {
             } else {
                 for pressure in &row.pressure {
                     let why = message(pressure).unwrap_or_default();
-                    self.find(&row.name, format!("{pressure}: {why}"), match pressure.as_str() {
+                    self.find(Reason::NodePressure, &row.name, format!("{pressure}: {why}"), match pressure.as_str() {
                         "DiskPressure" => "give the node a larger disk, or free up space in /var",
                         "NetworkUnavailable" => "check the network add-on (CNI) pods in kube-system",
                         _ => "give the node more resources, or move pods to other nodes; `kubectl top pods -A` shows the largest consumers",
@@ -134,6 +152,7 @@ impl<'a> Judge<'a> {
             }
             if node.spec.unschedulable {
                 self.find(
+                    Reason::NodeCordoned,
                     &row.name,
                     "cordoned: no new pods are scheduled on this node",
                     format!("when maintenance is finished, run `kubectl uncordon {}`", row.name),
@@ -144,6 +163,7 @@ impl<'a> Judge<'a> {
         for expected in &self.answers.expected {
             if !rows.iter().any(|r| r.name == expected.name) {
                 self.find(
+                    Reason::NodeNotRegistered,
                     &expected.name,
                     "listed in the cluster file, but not registered as a Node",
                     "check the node's console; with a shell on the node: `kindling status`",
@@ -203,7 +223,7 @@ impl<'a> Judge<'a> {
                 "run `kubectl -n kube-system describe pod {component}-{node}`; with a shell on {node}: check that /etc/kubernetes/manifests/{component}.yaml exists, and run `crictl ps -a` and `crictl logs`"
             )
         };
-        self.find(&format!("{component} on {node}"), fault.clone(), remedy);
+        self.find(Reason::ComponentUnhealthy, &format!("{component} on {node}"), fault.clone(), remedy);
         Some(fault)
     }
 
@@ -221,6 +241,7 @@ impl<'a> Judge<'a> {
                 Some(_) if unreachable => "not known".to_owned(),
                 Some(error) => {
                     self.find(
+                        Reason::EtcdUnreachable,
                         &member.name,
                         format!("cannot connect to etcd: {error}"),
                         "check that the host is powered on, and read its console; with a shell on the host: `systemctl status etcd` and `kindling status`",
@@ -252,6 +273,7 @@ impl<'a> Judge<'a> {
                 let at = if node.is_empty() { String::new() } else { format!(" on {node}") };
                 let pod = pod.name();
                 self.find(
+                    Reason::PodUnhealthy,
                     &format!("pod {pod}{at}"),
                     why,
                     format!("run `kubectl -n kube-system describe pod {pod}`"),
@@ -263,9 +285,19 @@ impl<'a> Judge<'a> {
     pub(super) fn certificate(&mut self, what: &str, ends: OffsetDateTime, remedy: &str) -> CertificateRow {
         let days = (ends - self.answers.now).whole_days();
         if ends <= self.answers.now {
-            self.find(what, format!("certificate expired on {}", ends.date()), remedy);
+            self.find(
+                Reason::CertificateExpired,
+                what,
+                format!("certificate expired on {}", ends.date()),
+                remedy,
+            );
         } else if days < SOON {
-            self.find(what, format!("certificate expires in {days} days"), remedy);
+            self.find(
+                Reason::CertificateExpiresSoon,
+                what,
+                format!("certificate expires in {days} days"),
+                remedy,
+            );
         }
         CertificateRow { what: what.to_owned(), ends: ends.date().to_string(), days }
     }
@@ -287,6 +319,7 @@ impl<'a> Judge<'a> {
                     "reboot that node to renew its expired certificates; or, with a shell on the node: `systemctl restart kindling`",
                 )),
                 Err(Refusal::Bad(error)) => self.find(
+                    Reason::CertificateInvalid,
                     &what,
                     format!("invalid certificate: {error}"),
                     "check that the node belongs to this cluster: a certificate from a different CA indicates another cluster; with a shell on the node: `kindling certs`",
@@ -311,7 +344,7 @@ impl<'a> Judge<'a> {
             rows.push(self.certificate(
                 "this kubeconfig",
                 ends,
-                "run `kindling new --renew`, then `kindling render`",
+                "run `kindling secrets renew`, then `kindling render`",
             ));
         }
         if let Some(ends) = self.answers.ca {

@@ -3,10 +3,10 @@
 //! [`ask`] collects the *answers* of the API, of each control plane's TLS and of the neighbour table. [`mod@judge`]
 //! makes the *survey* of them, without any input or output, and [`show`] prints it.
 
-mod admin;
 mod ask;
 mod command;
 mod dns;
+mod finding;
 mod judge;
 mod kubelets;
 mod pod_network;
@@ -20,9 +20,9 @@ mod writes;
 use serde::{Serialize, Serializer};
 use time::OffsetDateTime;
 
-pub use admin::as_administrator;
 pub use ask::refused;
-pub use command::run;
+pub use command::{connect, run};
+pub use finding::{Finding, Reason};
 use host::api::dns::Dns;
 use host::api::objects::{ConfigMap, Deployment, EndpointSlice, Lease, Node, Pod};
 pub use judge::judge;
@@ -118,7 +118,8 @@ pub struct VipAnswer {
 pub struct Survey {
     pub version: u32,
     pub server: String,
-    /// Whether there are no findings.
+    pub state: Health,
+    /// The released spelling of `state`: whether there are no findings.
     pub well: bool,
     pub kubernetes: String,
     pub nodes: Vec<NodeRow>,
@@ -132,6 +133,13 @@ pub struct Survey {
     pub findings: Vec<Finding>,
     /// Remarks that are no faults, and what could not be checked from here.
     pub notes: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Health {
+    Healthy,
+    Unhealthy,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -205,11 +213,4 @@ pub struct CertificateRow {
     /// A date such as `2027-11-24`.
     pub ends: String,
     pub days: i64,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Finding {
-    pub about: String,
-    pub what: String,
-    pub remedy: String,
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::Reached;
+use super::finding::Reason;
 use super::judge::{Judge, is_dns};
 use host::api::objects::Pod;
 use host::api::paths::{self, KUBE_SYSTEM};
@@ -34,6 +35,7 @@ impl Judge<'_> {
         for Reached { name, error } in &self.answers.reached {
             if let Some(error) = error.as_ref().filter(|_| self.ready(name)) {
                 self.find(
+                    Reason::PodNetworkUnreachable,
                     "pod network",
                     format!("the API server cannot reach the pods on {name}: {error}"),
                     "allow the VXLAN UDP port (8472, unless changed in [flannel]) between all nodes. If some or all TCP packets are still lost, the hypervisor may be dropping VXLAN traffic: set a different `vxlan_port` or `backend`",

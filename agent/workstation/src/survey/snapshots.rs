@@ -1,5 +1,6 @@
 //! The age of the newest snapshot of etcd, which the control planes note at their Nodes.
 
+use super::finding::Reason;
 use super::judge::Judge;
 use host::api::objects::Time;
 use model::role::shared::{COPIED_ANNOTATION, SNAPSHOT_ANNOTATION};
@@ -33,12 +34,17 @@ impl Judge<'_> {
         {
             let age = copied.map_or_else(String::new, |hours| format!(" from the last {hours} h"));
             let remedy = "retry with `kindling snapshot now --kubeconfig FILE`; to find the cause, with a shell on a control plane node: `journalctl -u kindling-snapshot`";
-            self.find("etcd", format!("no snapshot{age} has been copied to {target}"), remedy);
+            self.find(
+                Reason::SnapshotNotCopied,
+                "etcd",
+                format!("no snapshot{age} has been copied to {target}"),
+                remedy,
+            );
         }
         match newest(SNAPSHOT_ANNOTATION) {
             Some((taken, node)) if hours(taken) > late => {
                 let what = format!("the latest snapshot is {} h old (taken on {node})", hours(taken));
-                self.find("etcd", what, REMEDY);
+                self.find(Reason::SnapshotOverdue, "etcd", what, REMEDY);
             }
             Some((taken, node)) => {
                 self.notes
@@ -47,7 +53,12 @@ impl Judge<'_> {
             None => {
                 let oldest = planes().filter_map(|node| node.metadata.creation_timestamp).min();
                 if oldest.is_some_and(|oldest| hours(oldest) > late) {
-                    self.find("etcd", "no control plane node has taken a snapshot", REMEDY);
+                    self.find(
+                        Reason::NoSnapshot,
+                        "etcd",
+                        "no control plane node has taken a snapshot",
+                        REMEDY,
+                    );
                 } else {
                     self.notes.push(
                         "no etcd snapshot exists yet: the first snapshot is taken within two hours".into(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::NodeRow;
+use super::finding::Reason;
 use super::judge::Judge;
 use host::api::cluster_configuration::ClusterConfiguration;
 use model::paths::KUBEADM_FILE;
@@ -24,6 +25,7 @@ impl Judge<'_> {
             if own > api || own < api - OLDER {
                 let why = if own > api { "newer than" } else { "too old for" };
                 self.find(
+                    Reason::KubeletVersionSkew,
                     node.name(),
                     format!("version skew: kubelet {kubelet} is {why} the API server {server}"),
                     if own > api {
@@ -45,6 +47,7 @@ impl Judge<'_> {
             && high - low > 1
         {
             self.find(
+                Reason::ApiServerVersionSkew,
                 "API servers",
                 format!("version skew: 1.{low} and 1.{high} are both running, but API servers may differ by at most one minor version"),
                 "upgrade the control plane nodes that run the older version",
@@ -53,10 +56,10 @@ impl Judge<'_> {
         let config = self.answers.kubeadm.as_ref().and_then(ClusterConfiguration::of);
         let noted = config.and_then(|config| minor(&config.kubernetes_version?));
         if let Some(noted) = noted.filter(|noted| *noted != api) {
-            self.find("kubeadm-config", format!("specifies Kubernetes 1.{noted}, but the API server runs {server}"), "finish the interrupted upgrade with `kindling upgrade resume` (or `kubeadm upgrade apply` for a manual upgrade); until then, a joining control plane node would use the version in kubeadm-config");
+            self.find(Reason::KubeadmConfigVersionMismatch, "kubeadm-config", format!("specifies Kubernetes 1.{noted}, but the API server runs {server}"), "finish the interrupted upgrade with `kindling upgrade resume` (or `kubeadm upgrade apply` for a manual upgrade); until then, a joining control plane node would use the version in kubeadm-config");
         }
         if self.answers.kubeadm.is_none() {
-            self.find("kubeadm-config", "the ConfigMap is missing: no node can join", format!("run `kindling plan --cluster cluster.toml --node NAME` for a control plane node and save the {KUBEADM_FILE} that it prints (nodes do not keep this file); then, with a shell on a control plane node: `kubeadm init phase upload-config kubeadm --config FILE`"));
+            self.find(Reason::KubeadmConfigMissing, "kubeadm-config", "the ConfigMap is missing: no node can join", format!("run `kindling plan --cluster cluster.toml --node NAME` for a control plane node and save the {KUBEADM_FILE} that it prints (nodes do not keep this file); then, with a shell on a control plane node: `kubeadm init phase upload-config kubeadm --config FILE`"));
         }
     }
 
@@ -77,6 +80,7 @@ impl Judge<'_> {
             if roots.len() > 1 {
                 let roots = roots.iter().map(|(root, names)| format!("{} {root}", names.join(", ")));
                 self.find(
+                    Reason::ImageHashMismatch,
                     &format!("image {version}"),
                     format!("root hashes differ between nodes: {}", roots.collect::<Vec<_>>().join("; ")),
                     "compare the hashes with kindling.roothash in the directory of the baked disk image, and reprovision any node that differs from that disk image",

@@ -3,6 +3,7 @@
 
 use time::OffsetDateTime;
 
+use super::finding::Reason;
 use super::judge::Judge;
 use host::api::cluster_configuration::ClusterConfiguration;
 
@@ -33,6 +34,7 @@ impl Judge<'_> {
         if apart.abs() > APART {
             let way = if apart > 0 { "ahead of" } else { "behind" };
             self.find(
+                Reason::ClockSkew,
                 "clock",
                 format!("the API server's clock is {} s {way} this workstation's clock", apart.abs()),
                 "set NTP servers for the nodes in [network] ntp; to check for clock skew, with a shell on both hosts: `date -u`",
@@ -50,6 +52,7 @@ impl Judge<'_> {
         // Each kubelet writes the renewal time from its own clock.
         for (name, age) in ages.iter().filter(|(_, age)| *age < -APART) {
             self.find(
+                Reason::ClockSkew,
                 name,
                 format!("the node's clock is {} s ahead of the API server's clock", -age),
                 "set NTP servers for the nodes in [network] ntp; to check for clock skew, with a shell on both hosts: `date -u`",
@@ -60,6 +63,7 @@ impl Judge<'_> {
             && let Some(least) = late.iter().map(|(_, age)| age).min()
         {
             self.find(
+                Reason::WritesFailing,
                 "etcd",
                 format!("no node has renewed its Lease for {least} s: the cluster is not accepting writes"),
                 "run `etcdctl alarm list` in the etcd container on a control plane node; for a NOSPACE alarm, compact and defragment etcd, then disarm the alarm; if there is no alarm, check that etcd has quorum",
@@ -68,6 +72,7 @@ impl Judge<'_> {
         }
         for (name, age) in late {
             self.find(
+                Reason::NodeLeaseStale,
                 name,
                 format!("the kubelet has not renewed its Lease for {age} s, but the Node is still marked Ready"),
                 "compare with the other nodes using `kubectl -n kube-node-lease get leases`; with a shell on the node: `journalctl -u kubelet`",
@@ -85,6 +90,7 @@ impl Judge<'_> {
         let mib = |bytes: u64| format!("{} MiB", bytes >> 20);
         if size > quota / 5 * 4 {
             self.find(
+                Reason::EtcdNearQuota,
                 "etcd",
                 format!("the database uses {} of its {} quota; etcd rejects writes when the quota is reached", mib(size), mib(quota)),
                 "defragment the etcd members one at a time (`etcdctl defrag`), and check what fills the database: Events and Helm release Secrets are common causes",

@@ -22,7 +22,7 @@ pub fn kubeconfig(rendered: &str, api: &Api, port: u16) -> Result<Secret, UpErro
 
 const RENDER: &str = "render the seeds again with `kindling render`";
 
-fn not_ours(what: &str) -> UpError {
+fn not_ours(what: &kubeconfig::InvalidKubeconfig) -> UpError {
     UpError::new(format!("admin.conf in the seeds directory {what}"), RENDER)
 }
 
@@ -93,6 +93,8 @@ fn runs_since(pod: &Pod, on: f64) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use model::error::Diagnostic;
+
     use super::*;
     use serde::de::DeserializeOwned;
     use serde_json::{Value, json};
@@ -109,7 +111,7 @@ mod tests {
             kubeconfig(rendered, &api, 40001).expect("a kubeconfig").expose(),
             "clusters:\n- cluster:\n    certificate-authority-data: \"QQ==\"\n    server: \"https://127.0.0.1:40001\"\n    tls-server-name: \"kubeapi.kindling.test\"\n  name: \"demo\"\n"
         );
-        let error = kubeconfig("kind: Config\n", &api, 1).expect_err("no server").to_string();
+        let error = kubeconfig("kind: Config\n", &api, 1).expect_err("no server").with_remedy();
         assert_eq!(
             error,
             "admin.conf in the seeds directory has no `server`\n  remedy: render the seeds again with `kindling render`"

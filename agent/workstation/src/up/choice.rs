@@ -134,6 +134,8 @@ pub fn choose(wish: DriverChoice, there: Option<DriverName>, means: &Means) -> R
 
 #[cfg(test)]
 mod tests {
+    use model::error::Diagnostic;
+
     use super::*;
 
     fn means(kvm: Result<(), NoKvm>, root: bool, nspawn: bool) -> Means {
@@ -186,7 +188,7 @@ mod tests {
         assert_eq!(
             choose(DriverChoice::Auto, None, &means(Err(denied), false, true))
                 .expect_err("no driver")
-                .to_string(),
+                .with_remedy(),
             "cannot run VMs or nspawn containers on this host: KVM is not available (cannot open /dev/kvm: \
              Permission denied (os error 13)), and this user is not root\n  \
              remedy: for VMs, add this user to the kvm group and log in again; for nspawn containers, \
@@ -194,7 +196,7 @@ mod tests {
         );
         let error = choose(DriverChoice::Auto, None, &means(Err(NoKvm::NoDevice), true, false))
             .expect_err("no driver");
-        let text = error.to_string();
+        let text = error.with_remedy();
         assert!(text.contains("and systemd-nspawn is not installed"), "{text}");
         assert!(
             text.contains("nested virtualization") && text.contains("install systemd-container"),

@@ -1,181 +1,170 @@
-//! `kindling up`, `power` and `down` on the command line, and the programs that `up` runs.
+//! Defines the command lines of `kindling up`, `power` and `down`.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap_complete::ArgValueCompleter;
-use model::status::exit;
+use model::error::{CliResult, Exit};
+use model::text::duration;
 
-use super::{DownOptions, DriverChoice, Power, UpError, UpOptions};
+use super::options::{DEFAULT_CPUS, DEFAULT_DISK_GB};
+use super::{DownOptions, DriverChoice, Power, UpOptions};
+use crate::flags::LocalCluster;
 use crate::help::shell;
 
-// Not `Up`: clap names a group of arguments by each of the two, and they must differ.
+// Not `Up`: clap names an argument group after both the struct and the variant, and the names must differ.
 #[derive(clap::Args)]
 pub struct UpFlags {
-    #[arg(long, default_value = "cluster.toml")]
-    cluster: PathBuf,
-    /// The folder that `kindling render` wrote
-    #[arg(long, default_value = "seeds")]
+    #[command(flatten)]
+    local: LocalCluster,
+    /// The directory that `kindling render` wrote
+    #[arg(long, value_name = "DIRECTORY", default_value = "seeds")]
     seeds: PathBuf,
-    /// The folder that the image was baked into
-    #[arg(long, default_value = "build/image/ubuntu")]
+    /// The directory that `make image` wrote
+    #[arg(long, value_name = "DIRECTORY", default_value = "build/image/ubuntu")]
     image: PathBuf,
-    /// qemu; machines: systemd-nspawn in namespaces, as root; auto: what is there already, else qemu where KVM can be
-    /// used and machines where not
+    /// qemu (VMs), machines (systemd-nspawn containers; needs root), or auto: the existing cluster's driver, otherwise qemu if KVM works
     #[arg(long, value_enum, default_value = "auto", hide_possible_values = true)]
     driver: DriverChoice,
-    /// Only print which driver it would be
+    /// Print the driver that would be used, and exit
     #[arg(long)]
     which_driver: bool,
-    /// Where disks, logs and the kubeconfig lie; default .kindling/CLUSTER
-    #[arg(long)]
-    state: Option<PathBuf>,
-    /// Virtual CPUs of each machine (qemu)
-    #[arg(long, default_value_t = 2)]
-    cpus: u32,
-    /// Memory of each machine in MiB (qemu); default 2048, and emulated 4096 for a control plane, 3072 for a worker,
-    /// less where the host has less
-    #[arg(long)]
-    memory: Option<u32>,
-    /// Memory of machines that are no control plane, in MiB (qemu)
-    #[arg(long)]
-    worker_memory: Option<u32>,
-    /// Size of each disk in GiB (qemu)
-    #[arg(long, default_value_t = 20)]
-    disk: u32,
-    /// Port on 127.0.0.1 that leads to the API; default: a free one
+    /// The port on 127.0.0.1 that forwards to the API server [default: a free port]
     #[arg(long)]
     port: Option<u16>,
-    /// Seconds to wait for the cluster; default 900 for machines, 1800 for qemu, as often as machines come in turn
-    #[arg(long)]
-    timeout: Option<u64>,
-    /// Remove what is there and begin anew
-    #[arg(long, conflicts_with = "power_cycle")]
-    restart: bool,
-    /// Cut the power of all machines and start them again on the same disks
+    /// How long to wait for the cluster [default: 15m for containers, 30m for each group of VMs]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_or_seconds)]
+    timeout: Option<Duration>,
+    /// Delete the existing nodes with their disks, and create new ones
+    #[arg(long, alias = "restart", conflicts_with = "power_cycle")]
+    recreate: bool,
+    /// Cut the power of all nodes, then boot them from the same disks
     #[arg(long)]
     power_cycle: bool,
-    /// Make machines and network, and power on none: `kindling power on` does
+    /// Create the nodes and the network, but leave the nodes powered off
     #[arg(long, conflicts_with = "power_cycle")]
     prepare: bool,
-    /// Power on emulated machines all at the same moment too, also where they outnumber the processors
+    /// Check the inputs and print what would be done; change nothing
     #[arg(long)]
-    at_once: bool,
+    dry_run: bool,
+    /// Print JSON
     #[arg(long)]
     json: bool,
+    /// The vCPUs of each VM
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_CPUS, help_heading = "QEMU options")]
+    cpus: u32,
+    /// The memory of each VM [default: 2048; without KVM, up to 4096 for control plane nodes and 3072 for workers]
+    #[arg(long, value_name = "MIB", help_heading = "QEMU options")]
+    memory: Option<u32>,
+    /// The memory of each VM that is not a control plane node
+    #[arg(long, value_name = "MIB", help_heading = "QEMU options")]
+    worker_memory: Option<u32>,
+    /// The size of each disk
+    #[arg(long, value_name = "GIB", default_value_t = DEFAULT_DISK_GB, help_heading = "QEMU options")]
+    disk: u32,
+    /// Without KVM, power on all VMs at once even if they outnumber this host's CPUs
+    #[arg(long, help_heading = "QEMU options")]
+    at_once: bool,
 }
 
 impl UpFlags {
-    pub fn run(self) -> u8 {
-        let (options, json) = (self.options(), self.json);
+    pub fn run(self) -> CliResult {
+        let options = self.options();
         if self.which_driver {
-            return show(super::which_driver(&options), json, |_| exit::DONE);
+            print(&super::which_driver(&options)?, self.json);
+            return Ok(Exit::Done);
         }
-        let result = super::up(&options);
-        if self.prepare {
-            return show(
-                result.map(|_| "prepared the disks and the network; no node was powered on"),
-                false,
-                |_| exit::DONE,
-            );
+        if self.dry_run {
+            print(&super::preview(&options)?, self.json);
+            return Ok(Exit::Done);
         }
-        show(result, json, |result| result.exit_code())
+        let result = super::up(&options)?;
+        if !self.prepare {
+            print(&result, self.json);
+            return Ok(result.exit_code());
+        }
+        if self.json {
+            let nodes: Vec<_> = result.nodes.iter().map(|node| &node.machine.name).collect();
+            print(&serde_json::json!({ "verdict": "prepared", "nodes": nodes }), true);
+        } else {
+            println!("prepared the disks and the network; no node was powered on");
+        }
+        Ok(Exit::Done)
     }
 
     fn options(&self) -> UpOptions {
         UpOptions {
             driver: self.driver,
-            state: self.state.clone(),
+            state: self.local.state.clone(),
             cpus: self.cpus,
             memory_mb: self.memory,
             worker_memory_mb: self.worker_memory,
             disk_gb: self.disk,
             port: self.port,
-            timeout: self.timeout.map(Duration::from_secs),
-            restart: self.restart,
+            timeout: self.timeout,
+            restart: self.recreate,
             power_cycle: self.power_cycle,
             only_prepare: self.prepare,
             at_once: self.at_once,
-            ..UpOptions::new(self.cluster.clone(), self.seeds.clone(), self.image.clone())
+            ..UpOptions::new(self.local.file.path().into(), self.seeds.clone(), self.image.clone())
         }
     }
 }
 
 #[derive(clap::Args)]
 pub struct PowerOptions {
-    /// on, off, or new-disk: on, with an empty disk instead of the old one
-    #[arg(value_enum)]
+    #[arg(value_enum, value_name = "ACTION")]
     what: Power,
+    /// The names of the nodes
     #[arg(required = true, add = ArgValueCompleter::new(shell::nodes))]
     nodes: Vec<String>,
-    /// The state folder that `up` was given; default .kindling/CLUSTER
+    #[command(flatten)]
+    local: LocalCluster,
+    /// Check that the nodes exist; change nothing
     #[arg(long)]
-    state: Option<PathBuf>,
-    #[arg(long, default_value = "cluster.toml")]
-    cluster: PathBuf,
+    dry_run: bool,
+}
+
+impl PowerOptions {
+    pub fn run(self) -> CliResult {
+        let Self { what, nodes, local, dry_run } = self;
+        local.warn_if_unused_file_is_missing();
+        super::power(&super::state_folder(local.state, local.file.path())?, &nodes, what, dry_run)?;
+        let prefix = if dry_run { "dry run: would power " } else { "" };
+        println!("{prefix}{what}: {}", nodes.join(", "));
+        Ok(Exit::Done)
+    }
 }
 
 #[derive(clap::Args)]
 pub struct DownFlags {
-    #[arg(long, default_value = "cluster.toml")]
-    cluster: PathBuf,
-    /// The state folder that `up` was given
-    #[arg(long)]
-    state: Option<PathBuf>,
-    /// Keep disks and logs, so that `up` can start the machines again
+    #[command(flatten)]
+    local: LocalCluster,
+    /// Keep the disks and logs, so that `kindling up` can start the nodes again
     #[arg(long)]
     keep: bool,
+    /// Print what would be stopped and deleted; change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Print JSON
     #[arg(long)]
     json: bool,
-}
-
-impl PowerOptions {
-    pub fn run(self) -> u8 {
-        let Self { what, nodes, state, cluster } = self;
-        let done = super::state_folder(state, &cluster).and_then(|state| super::power(&state, &nodes, what));
-        show(done.map(|()| format!("{what}: {}", nodes.join(", "))), false, |_| exit::DONE)
-    }
 }
 
 impl DownFlags {
-    pub fn run(self) -> u8 {
-        let Self { cluster, state, keep, json } = self;
-        show(super::down(&DownOptions { cluster, state, keep }), json, |_| exit::DONE)
+    pub fn run(self) -> CliResult {
+        let Self { local, keep, dry_run, json } = self;
+        local.warn_if_unused_file_is_missing();
+        let options = DownOptions { cluster: local.file.path().into(), state: local.state, keep, dry_run };
+        print(&super::down(&options)?, json);
+        Ok(Exit::Done)
     }
 }
 
-/// Prints a result as text or as JSON, and returns the exit code.
-fn show<T: serde::Serialize + std::fmt::Display>(
-    result: Result<T, UpError>,
-    json: bool,
-    code: impl Fn(&T) -> u8,
-) -> u8 {
-    match result {
-        Ok(value) => {
-            if json {
-                println!(
-                    "{}",
-                    serde_json::to_string_pretty(&value).expect("a result is serializable as JSON")
-                );
-            } else {
-                println!("{value}");
-            }
-            code(&value)
-        }
-        Err(error) => {
-            eprintln!("kindling: {error}");
-            error.exit_code()
-        }
-    }
-}
-
-/// The exit code of a program that serves until it is killed.
-pub fn serve(result: std::io::Result<()>) -> u8 {
-    match result {
-        Ok(()) => exit::DONE,
-        Err(error) => {
-            eprintln!("kindling: {error}");
-            exit::FAILED
-        }
+fn print(value: &(impl serde::Serialize + std::fmt::Display), json: bool) {
+    if json {
+        println!("{}", serde_json::to_string_pretty(value).expect("a result is serializable as JSON"));
+    } else {
+        println!("{value}");
     }
 }

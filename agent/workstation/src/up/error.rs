@@ -4,22 +4,19 @@ use std::io;
 use std::path::Path;
 
 use host::CommandError;
-use model::status::exit;
+use model::error::{Diagnostic, Exit};
+use model::text::input::Report;
 
 #[derive(Debug, thiserror::Error)]
 pub enum UpError {
-    #[error("{cause}\n  remedy: {remedy}")]
+    #[error("{cause}")]
     Problem { cause: String, remedy: String },
-    /// The cluster file is invalid; the text lists every error.
-    #[error("{0}")]
-    Cluster(String),
-    #[error(
-        "{0}\n  remedy: fix the error above and retry, or run `kindling down` to remove the partially created cluster"
-    )]
+    /// The cluster file is invalid.
+    #[error(transparent)]
+    Cluster(#[from] Box<Report>),
+    #[error(transparent)]
     Command(#[from] CommandError),
-    #[error(
-        "interrupted before the nodes were powered on\n  remedy: run `kindling up` to resume, or `kindling down` to remove the cluster"
-    )]
+    #[error("interrupted before the nodes were powered on")]
     Interrupted,
 }
 
@@ -41,12 +38,25 @@ impl UpError {
         };
         Self::new(format!("cannot {what} {}: {error}", path.display()), remedy)
     }
+}
 
-    pub fn exit_code(&self) -> u8 {
+impl Diagnostic for UpError {
+    fn remedy(&self) -> Option<String> {
+        Some(match self {
+            Self::Problem { remedy, .. } => remedy.clone(),
+            Self::Cluster(_) => return None,
+            Self::Command(_) => {
+                "fix the error above and retry, or run `kindling down` to remove the partially created cluster".into()
+            }
+            Self::Interrupted => "run `kindling up` to resume, or `kindling down` to remove the cluster".into(),
+        })
+    }
+
+    fn exit(&self) -> Exit {
         match self {
-            Self::Cluster(_) => exit::CONFIG,
-            Self::Interrupted => exit::INTERRUPTED,
-            Self::Problem { .. } | Self::Command(_) => exit::FAILED,
+            Self::Cluster(_) => Exit::Config,
+            Self::Interrupted => Exit::Interrupted,
+            Self::Problem { .. } | Self::Command(_) => Exit::Failed,
         }
     }
 }

@@ -78,6 +78,8 @@ fn fitting(
 
 #[cfg(test)]
 mod tests {
+    use model::error::Diagnostic;
+
     use super::*;
     use crate::up::machine::tests::machine;
     use RoleName::{ControlPlane, Etcd, LoadBalancer, Worker};
@@ -91,7 +93,7 @@ mod tests {
         change(&mut options);
         let mut machines: Vec<Machine> =
             roles.iter().enumerate().map(|(n, role)| machine(n, &format!("m{n}"), *role)).collect();
-        let said = assign(&mut machines, &options, host_mb).map_err(|error| error.to_string())?;
+        let said = assign(&mut machines, &options, host_mb).map_err(|error| error.with_remedy())?;
         Ok((machines.iter().map(|m| m.memory_mb).collect(), said))
     }
 

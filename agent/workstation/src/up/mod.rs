@@ -17,6 +17,7 @@ mod machines;
 mod memory;
 mod options;
 mod plan;
+mod preview;
 mod process;
 mod qemu;
 mod queue;
@@ -37,7 +38,7 @@ use std::time::Duration;
 
 use crate::cluster_file;
 pub use choice::{Choice, DriverChoice};
-pub use command::{DownFlags, PowerOptions, UpFlags, serve};
+pub use command::{DownFlags, PowerOptions, UpFlags};
 pub use driver::DriverName;
 pub use error::UpError;
 pub use options::{DownOptions, UpOptions};
@@ -49,6 +50,7 @@ pub use watch::plain;
 use choice::Means;
 use interrupt::Interrupts;
 use plan::UpPlan;
+use preview::{Action, Preview};
 use screen::Screen;
 use state::{State, StateFolder};
 use turns::Turns;
@@ -74,13 +76,9 @@ pub fn which_driver(options: &UpOptions) -> Result<Choice, UpError> {
     Ok(choice)
 }
 
-/// Brings the cluster up and waits for it, with its progress on standard error. The result has the state of the
-/// machines, also when a node failed; an error means that they could not be started.
-pub fn up(options: &UpOptions) -> Result<UpResult, UpError> {
-    let interrupts = Interrupts::catch();
-    let mut screen = Screen::new();
-    let (cluster, _) =
-        cluster_file::load(&options.cluster).map_err(|report| UpError::Cluster(report.to_string()))?;
+/// Loads the cluster file and chooses the driver. Returns the state directory and the plan, and changes nothing.
+fn prepare(options: &UpOptions, screen: &mut Screen) -> Result<(PathBuf, UpPlan), UpError> {
+    let (cluster, _) = cluster_file::load(&options.cluster).map_err(Box::new)?;
     let path = options.state.clone().unwrap_or_else(|| StateFolder::default_path(cluster.name.as_str()));
     let there = made_before(&path, options)?.map(|state| state.plan);
     let choice = choice::choose(options.driver, there.as_ref().map(|plan| plan.driver), &Means::here())?;
@@ -93,6 +91,43 @@ pub fn up(options: &UpOptions) -> Result<UpResult, UpError> {
             said.iter().for_each(|line| screen.say(line));
         }
     }
+    if choice.driver == DriverName::Machines {
+        for flag in options.qemu_flags() {
+            screen.say(&format!(
+                "warning: {flag} has no effect on nspawn containers, which share this host's resources"
+            ));
+        }
+    }
+    Ok((path, plan))
+}
+
+/// Checks the inputs like [`up`], and returns what it would do.
+pub fn preview(options: &UpOptions) -> Result<Preview, UpError> {
+    let (path, plan) = prepare(options, &mut Screen::new())?;
+    let action = match StateFolder::open(&path)?.and_then(|state_folder| state_folder.read()) {
+        None => Action::Create,
+        Some(_) if options.restart => Action::Recreate,
+        Some(state) => {
+            agree(&state, &plan, options)?;
+            if options.power_cycle { Action::PowerCycle } else { Action::Start }
+        }
+    };
+    Ok(Preview {
+        action,
+        driver: plan.driver,
+        state: path,
+        nodes: plan.machines.iter().map(|machine| machine.name.to_string()).collect(),
+        powers_on: !options.only_prepare,
+    })
+}
+
+/// Starts the cluster and waits for it, with its progress on standard error. The result has the state of each node,
+/// even if a node failed. An error means that the nodes could not be started.
+pub fn up(options: &UpOptions) -> Result<UpResult, UpError> {
+    let interrupts = Interrupts::catch();
+    let mut screen = Screen::new();
+    let (path, plan) = prepare(options, &mut screen)?;
+    let driver = plan.driver;
     let state_folder = StateFolder::make(&path)?;
     let lock = state_folder.lock()?;
 
@@ -114,7 +149,7 @@ pub fn up(options: &UpOptions) -> Result<UpResult, UpError> {
         return running.wait(Turns::default(), Duration::ZERO, &interrupts, &mut Screen::silent());
     }
     let groups = u32::try_from(turns.len()).unwrap_or(u32::MAX).saturating_add(1);
-    running.wait(turns, options.timeout(choice.driver, groups), &interrupts, &mut screen)
+    running.wait(turns, options.timeout(driver, groups), &interrupts, &mut screen)
 }
 
 /// The host's memory in MiB where QEMU emulates.
@@ -134,7 +169,7 @@ fn agree(state: &State, wanted: &UpPlan, options: &UpOptions) -> Result<(), UpEr
         None => Ok(()),
         Some(difference) => Err(UpError::new(
             format!("cluster {} already exists, but {difference}", wanted.cluster),
-            "run `kindling up --restart` to delete and recreate the cluster, or `kindling down` to delete it",
+            "run `kindling up --recreate` to delete and recreate the cluster, or `kindling down` to delete it",
         )),
     }
 }
@@ -152,10 +187,11 @@ fn free_port(wanted: Option<u16>) -> Result<u16, UpError> {
 /// A change of the power of single machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Power {
+    /// Power the nodes on
     On,
-    // A power cut.
+    /// Cut the power, without a shutdown
     Off,
-    // On, with an empty disk instead of the old one.
+    /// Replace the disks with empty ones, and power the nodes on
     #[value(name = "new-disk")]
     OnWithNewDisk,
 }
@@ -171,10 +207,13 @@ impl std::fmt::Display for Power {
 }
 
 /// Cuts or restores the power of machines, without waiting until they are Ready.
-pub fn power(state: &Path, names: &[String], power: Power) -> Result<(), UpError> {
+pub fn power(state: &Path, names: &[String], power: Power, dry_run: bool) -> Result<(), UpError> {
     let running = Running::open(state, None)?;
     for name in names {
         running.is_on(name)?;
+    }
+    if dry_run {
+        return Ok(());
     }
     for name in names {
         match power {
@@ -196,12 +235,19 @@ pub struct Stopped {
     /// Whether anything ran.
     pub stopped: bool,
     pub removed: bool,
+    /// If true, the other fields describe what would happen.
+    pub dry_run: bool,
 }
 
 impl std::fmt::Display for Stopped {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let state = self.state.display();
         match (self.stopped, self.removed) {
+            (true, true) if self.dry_run => write!(f, "dry run: would stop the cluster and remove {state}"),
+            (false, true) if self.dry_run => {
+                write!(f, "dry run: the cluster is not running; would remove {state}")
+            }
+            (true, false) if self.dry_run => write!(f, "dry run: would stop the cluster and keep {state}"),
             (true, true) => write!(f, "stopped the cluster and removed {state}"),
             (false, true) => write!(f, "the cluster was not running; removed {state}"),
             (true, false) => write!(f, "stopped the cluster; its disks and logs are kept in {state}"),
@@ -215,7 +261,7 @@ pub fn state_folder(named: Option<PathBuf>, cluster: &Path) -> Result<PathBuf, U
     if let Some(path) = named {
         return Ok(path);
     }
-    let (cluster, _) = cluster_file::load(cluster).map_err(|report| UpError::Cluster(report.to_string()))?;
+    let (cluster, _) = cluster_file::load(cluster).map_err(Box::new)?;
     Ok(StateFolder::default_path(cluster.name.as_str()))
 }
 
@@ -223,15 +269,21 @@ pub fn state_folder(named: Option<PathBuf>, cluster: &Path) -> Result<PathBuf, U
 /// the second time.
 pub fn down(options: &DownOptions) -> Result<Stopped, UpError> {
     let path = state_folder(options.state.clone(), &options.cluster)?;
+    let dry_run = options.dry_run;
     let Some(state_folder) = StateFolder::open(&path)? else {
-        return Ok(Stopped { state: path, stopped: false, removed: false });
+        return Ok(Stopped { state: path, stopped: false, removed: false, dry_run });
     };
+    let (state, removed) = (state_folder.root().to_path_buf(), !options.keep);
+    if dry_run {
+        let stopped = !process::find(&state_folder, process::Owner::Any).is_empty();
+        return Ok(Stopped { state, stopped, removed, dry_run });
+    }
     let _lock = state_folder.lock()?;
     let stopped = stop(&state_folder)?;
-    if !options.keep {
+    if removed {
         state_folder.remove()?;
     }
-    Ok(Stopped { state: state_folder.root().to_path_buf(), stopped, removed: !options.keep })
+    Ok(Stopped { state, stopped, removed, dry_run })
 }
 
 /// Stops all machines of a state folder, and returns whether any ran. Processes, control groups and namespaces carry

@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use super::{DriverChoice, DriverName};
 
+pub const DEFAULT_CPUS: u32 = 2;
+pub const DEFAULT_DISK_GB: u32 = 20;
+
 #[derive(Debug, Clone)]
 pub struct UpOptions {
     /// The cluster file.
@@ -49,10 +52,10 @@ impl UpOptions {
             image,
             driver: DriverChoice::Auto,
             state: None,
-            cpus: 2,
+            cpus: DEFAULT_CPUS,
             memory_mb: None,
             worker_memory_mb: None,
-            disk_gb: 20,
+            disk_gb: DEFAULT_DISK_GB,
             port: None,
             timeout: None,
             restart: false,
@@ -61,6 +64,17 @@ impl UpOptions {
             at_once: false,
             program: None,
         }
+    }
+
+    /// The flags that only QEMU uses and that differ from their defaults.
+    pub(super) fn qemu_flags(&self) -> impl Iterator<Item = &'static str> {
+        let flags = [
+            ("--cpus", self.cpus != DEFAULT_CPUS),
+            ("--memory", self.memory_mb.is_some()),
+            ("--worker-memory", self.worker_memory_mb.is_some()),
+            ("--disk", self.disk_gb != DEFAULT_DISK_GB),
+        ];
+        flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag))
     }
 
     /// How long to wait for a cluster whose machines are powered on in so many `groups`, one after the other.
@@ -79,4 +93,5 @@ pub struct DownOptions {
     pub state: Option<PathBuf>,
     /// Leaves the state folder with disks and logs; `up` starts the machines from it again.
     pub keep: bool,
+    pub dry_run: bool,
 }

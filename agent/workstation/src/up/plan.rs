@@ -246,6 +246,8 @@ fn no_seeds(seeds: &Path, missing: &str) -> UpError {
 
 #[cfg(test)]
 mod tests {
+    use model::error::Diagnostic;
+
     use super::*;
     use crate::up::machine::tests::machine;
 
@@ -293,7 +295,7 @@ mod tests {
     fn an_unknown_machine_is_reported_with_the_one_that_was_meant() {
         let plan = two();
         assert_eq!(
-            plan.machine("wroker1").unwrap_err().to_string(),
+            plan.machine("wroker1").unwrap_err().with_remedy(),
             "node `wroker1` not found in the cluster file\n  remedy: did you mean `worker1`? choose one of cp1, worker1"
         );
     }

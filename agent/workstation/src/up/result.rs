@@ -12,7 +12,7 @@ use super::process;
 use super::state::StateFolder;
 use super::watch::{Phase, Progress};
 use super::watched::Watched;
-use model::status::exit;
+use model::error::Exit;
 use model::text::table;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -119,11 +119,11 @@ impl NodeResult {
 }
 
 impl UpResult {
-    pub fn exit_code(&self) -> u8 {
+    pub fn exit_code(&self) -> Exit {
         match self.verdict {
-            Verdict::Ready => exit::DONE,
-            Verdict::Failed | Verdict::TimedOut => exit::FAILED,
-            Verdict::Interrupted => exit::INTERRUPTED,
+            Verdict::Ready => Exit::Done,
+            Verdict::Failed | Verdict::TimedOut => Exit::Failed,
+            Verdict::Interrupted => Exit::Interrupted,
         }
     }
 

@@ -222,7 +222,7 @@ impl Running {
         }
         Err(UpError::new(
             format!("the image {} has been baked again since the nodes were created", plan.image.display()),
-            "run `kindling up --restart` to delete and recreate the nodes",
+            "run `kindling up --recreate` to delete and recreate the nodes",
         ))
     }
 

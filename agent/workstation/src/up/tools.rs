@@ -84,6 +84,8 @@ pub fn text(path: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
+    use model::error::Diagnostic;
+
     use super::*;
 
     const QEMU: Tool =
@@ -93,11 +95,11 @@ mod tests {
     #[test]
     fn all_missing_programs_are_named_with_one_command() {
         assert_eq!(
-            missing_tools(&[QEMU, IMG], "ID=debian\n").to_string(),
+            missing_tools(&[QEMU, IMG], "ID=debian\n").with_remedy(),
             "required tools are not installed: qemu-system-x86_64, qemu-img\n  remedy: run `apt-get install qemu-system-x86 qemu-utils`"
         );
         assert_eq!(
-            missing_tools(&[QEMU, IMG], "ID=\"centos\"\nID_LIKE=\"rhel fedora\"\n").to_string(),
+            missing_tools(&[QEMU, IMG], "ID=\"centos\"\nID_LIKE=\"rhel fedora\"\n").with_remedy(),
             "required tools are not installed: qemu-system-x86_64, qemu-img\n  remedy: run `dnf install qemu-img qemu-system-x86-core`"
         );
     }

@@ -1,6 +1,7 @@
 //! Defines the `kindling upgrade` command line, and starts a new upgrade.
 
-use std::path::PathBuf;
+use std::net::SocketAddr;
+use std::time::Duration;
 
 use serde_json::json;
 use time::OffsetDateTime;
@@ -13,16 +14,17 @@ use super::prechecks::refusals;
 use super::session::{Session, confirm, unconfirmed};
 use super::source::{Image, inspect};
 use super::store::write;
-use super::warnings::warnings;
+use super::warnings::{Reason, warnings};
+use crate::access::ClusterAccess;
 use crate::cluster_file::Cluster;
-use crate::survey::{as_administrator, refused};
+use crate::survey::{connect, refused};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
-use host::api::objects::{ConfigMap, List, Node};
+use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
 use host::api::upgrade::read;
 use host::error::StepError;
-use host::kube::Kube;
-use model::status::exit;
+use model::error::{CliError, CliResult, Diagnostic, Exit};
+use model::text::duration::{self, DurationError};
 use model::text::output::plain;
 use model::upgrade::DesiredState;
 use model::window::Window;
@@ -33,94 +35,128 @@ use model::window::Window;
 pub struct Options {
     #[command(subcommand)]
     what: Option<What>,
-    /// The folder `update` that `make image UPDATE=1` wrote, or its URL
+    /// The `update` directory that `make image UPDATE=1` wrote, or its URL
     source: Option<String>,
-    /// The SHA-256 of the source's SHA256SUMS; needed for http://
+    /// The SHA-256 of the source's SHA256SUMS file; required for an http:// URL
     #[arg(long, value_name = "SHA256")]
     sums: Option<String>,
-    /// Only show what would be done
-    #[arg(long)]
-    plan: bool,
-    /// Do not ask
+    /// Run the pre-checks and print the plan; change nothing
+    #[arg(long, alias = "plan")]
+    dry_run: bool,
+    /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
-    /// The number of workers that change at the same time, all in one zone
+    /// The number of workers to upgrade at the same time, all in one zone
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     workers: u16,
-    /// Minutes that the pods of a node have to leave it
-    #[arg(long, value_name = "MINUTES", default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..1440))]
-    drain: u64,
-    /// When nodes may begin, in UTC; may be given several times. Default: always
+    /// How long a node's drain may take before the upgrade stops; rounded up to whole minutes
+    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = drain_timeout)]
+    drain_timeout: Duration,
+    /// The released spelling of `--drain-timeout`, in minutes.
+    #[arg(long, hide = true, conflicts_with = "drain_timeout", value_parser = clap::value_parser!(u64).range(1..1440))]
+    drain: Option<u64>,
+    /// A maintenance window, in UTC, in which a node may start its upgrade; may be repeated [default: any time]
     #[arg(long = "window", value_name = "[DAYS ]HH:MM-HH:MM")]
     windows: Vec<Window>,
-    /// Leave load balancers and machines of an external etcd as they are
+    /// Do not upgrade the load balancers and external etcd nodes
     #[arg(long)]
     nodes_only: bool,
-    /// Print the plan, and each status, as one line of JSON; all other text goes to standard error
+    #[command(flatten)]
+    serve: Serve,
+    /// Print the plan and each status as one line of JSON; all other text goes to standard error
     #[arg(long, global = true)]
     json: bool,
-    /// The cluster file, where there is one: the API is found by its addresses, too
-    #[arg(long, default_value = "cluster.toml", global = true)]
-    cluster: PathBuf,
-    /// An administrator's kubeconfig
-    #[arg(long, default_value = "seeds/admin.conf", global = true)]
-    kubeconfig: PathBuf,
+    #[command(flatten)]
+    access: ClusterAccess,
+}
+
+#[derive(Debug, clap::Args)]
+struct Serve {
+    /// Serve a source directory to the nodes on this address and port [default: a random port]
+    #[arg(long, value_name = "ADDRESS:PORT", requires = "source")]
+    listen: Option<SocketAddr>,
+}
+
+#[derive(Debug, clap::Args)]
+struct DryRun {
+    /// Print what would be done; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+fn drain_timeout(text: &str) -> Result<Duration, DurationError> {
+    duration::parse_within(text, Duration::from_secs(1)..Duration::from_secs(24 * 3600))
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum What {
-    /// Show how the upgrade stands
+    /// Show the upgrade status of each node
     Status,
-    /// Watch it until it is over or has stopped
+    /// Print each change until the upgrade finishes or stops
     Watch,
-    /// Have no other node begin
-    Pause,
-    /// Go on after a pause or a failure
+    /// Pause the upgrade; nodes finish their current tasks
+    Pause(DryRun),
+    /// Resume a paused or stopped upgrade
     Resume {
-        /// The same folder or URL again, where the nodes no longer find the image at its first place
+        /// The same image's directory or URL, if it is no longer available at its original location
         source: Option<String>,
+        #[command(flatten)]
+        serve: Serve,
+        #[command(flatten)]
+        mode: DryRun,
     },
-    /// Have no other node begin, for good
-    Abort,
-    /// Bring all nodes back to the image before, where there is a way back
+    /// Cancel the upgrade; upgraded nodes are not rolled back
+    Abort(DryRun),
+    /// Roll all nodes back to the previous image, if that is still possible
     Rollback {
-        /// Do not ask
+        /// Do not prompt for confirmation
         #[arg(long)]
         yes: bool,
+        #[command(flatten)]
+        mode: DryRun,
     },
 }
 
 impl Options {
-    pub fn run(&self) -> u8 {
-        as_administrator(&self.kubeconfig, &self.cluster, |kube, cluster| self.act(kube, cluster))
+    pub fn run(&self) -> CliResult {
+        let Some(what) = &self.what else { return self.start() };
+        let session = Session { kube: &connect(&self.access)?.0, json: self.json };
+        Ok(match what {
+            What::Watch => session.watch_to_the_end(),
+            What::Status => session.status(),
+            What::Pause(mode) => session.change(DesiredState::Pause, mode.dry_run),
+            What::Abort(mode) => session.change(DesiredState::Abort, mode.dry_run),
+            What::Rollback { yes, mode } => session.roll_back(*yes, mode.dry_run),
+            What::Resume { source, serve, mode } => {
+                session.resume(source.as_deref(), serve.listen, mode.dry_run)
+            }
+        }?)
     }
 
-    fn act(&self, kube: &Kube, cluster: Option<&Cluster>) -> Result<u8, StepError> {
-        let session = Session { kube, json: self.json };
-        match &self.what {
-            None => self.begin(&session, cluster),
-            Some(What::Watch) => session.watch_to_the_end(),
-            Some(What::Status) => session.status(),
-            Some(What::Pause) => session.change(DesiredState::Pause),
-            Some(What::Abort) => session.change(DesiredState::Abort),
-            Some(What::Rollback { yes }) => session.roll_back(*yes),
-            Some(What::Resume { source }) => session.resume(source.as_deref()),
-        }
-    }
-
-    fn begin(&self, session: &Session<'_>, cluster: Option<&Cluster>) -> Result<u8, StepError> {
+    fn start(&self) -> CliResult {
         let Some(source) = &self.source else {
-            return Err(StepError::permanent(
+            return Err(CliError::new(
+                Exit::Usage,
                 "no image source specified",
                 "run `kindling upgrade SOURCE`; see `kindling upgrade --help`",
             ));
         };
+        let (kube, cluster) = connect(&self.access)?;
+        Ok(self.begin(&Session { kube: &kube, json: self.json }, source, cluster.as_ref())?)
+    }
+
+    fn begin(
+        &self,
+        session: &Session<'_>,
+        source: &str,
+        cluster: Option<&Cluster>,
+    ) -> Result<Exit, StepError> {
         let image = inspect(source, self.sums.as_deref())?;
         let kube = session.kube;
-        let nodes = kube.read::<List<Node>>("/api/v1/nodes").map_err(refused)?.items;
-        let kubeadm: Option<ConfigMap> = kube.find(cluster_configuration::PATH).map_err(refused)?;
+        let nodes = kube.nodes().map_err(refused)?;
+        let kubeadm = cluster_configuration::find(kube).map_err(refused)?;
         let last = read(kube).map_err(refused)?;
-        let kubelet = kube.find(KUBELET_CONFIG).map_err(refused)?;
+        let kubelet = kube.find_config_map(KUBE_SYSTEM, KUBELET_CONFIG).map_err(refused)?;
         let before = Before {
             nodes: &nodes,
             kubeadm: kubeadm.as_ref().and_then(ClusterConfiguration::of),
@@ -129,42 +165,57 @@ impl Options {
             cluster: cluster.filter(|_| !self.nodes_only),
         };
         if !self.show(session, &before, &image)? {
-            return Ok(exit::CONFIG);
+            return Ok(Exit::Config);
         }
-        if self.plan || !(self.yes || confirm()) {
-            session.say("nothing was changed");
-            return Ok(if self.plan { exit::DONE } else { exit::USAGE });
+        if self.dry_run {
+            session.print("dry run: nothing was changed");
+            return Ok(Exit::Done);
+        }
+        if !(self.yes || confirm()) {
+            session.print("nothing was changed");
+            return Ok(Exit::Usage);
         }
         cri_socket::annotate_nodes(kube).map_err(refused)?;
-        let url = session.offer(&image, &nodes)?;
-        let pace =
-            RolloutOptions { workers: self.workers.into(), drain: self.drain, windows: self.windows.clone() };
-        let upgrade_spec = upgrade_spec(&before, &image, url, pace, OffsetDateTime::now_utc());
+        let url = session.offer(&image, &nodes, self.serve.listen)?;
+        let drain = self.drain_minutes();
+        let options = RolloutOptions { workers: self.workers.into(), drain, windows: self.windows.clone() };
+        let upgrade_spec = upgrade_spec(&before, &image, url, options, OffsetDateTime::now_utc());
         write(kube, &upgrade_spec).map_err(unconfirmed)?;
         session.watch_to_the_end()
     }
 
+    fn drain_minutes(&self) -> u64 {
+        self.drain.unwrap_or(self.drain_timeout.as_secs().div_ceil(60))
+    }
+
     /// Prints the plan, the failed pre-checks and the warnings. Returns whether the upgrade may start.
     fn show(&self, session: &Session<'_>, before: &Before<'_>, image: &Image) -> Result<bool, StepError> {
-        let text = describe(before, image, self.workers.into());
-        session.say(&text);
+        let plan = describe(before, image, self.workers.into());
+        session.print(&plan.to_string());
         let refusals = refusals(before, image);
-        for (what, remedy) in &refusals {
-            eprintln!("kindling: {what}\n  remedy: {remedy}");
+        for refusal in &refusals {
+            eprintln!("kindling: {}", refusal.with_remedy());
         }
-        let warnings = if refusals.is_empty() {
+        let mut warnings = if refusals.is_empty() {
             warnings(session.kube, from(before), image.kubernetes).map_err(refused)?
         } else {
             Vec::new()
         };
-        for warning in &warnings {
-            eprintln!("kindling: warning: {}", plain(warning));
+        if before.cluster.is_none() && !self.nodes_only {
+            warnings.push(Reason::NoClusterFile.because(format!(
+                "{} does not exist, so load balancers and external etcd nodes will not be upgraded: pass --cluster, or --nodes-only",
+                self.access.file.path().display()
+            )));
+        }
+        let messages: Vec<&str> = warnings.iter().map(|warning| warning.message.as_str()).collect();
+        for message in &messages {
+            eprintln!("kindling: warning: {}", plain(message));
         }
         if session.json {
-            let refusals: Vec<_> =
-                refusals.iter().map(|(cause, remedy)| json!({ "cause": cause, "remedy": remedy })).collect();
-            let plan = json!({ "version": 1, "image": image.version, "from": from(before), "to": image.kubernetes,
-                "plan": text, "refusals": refusals, "warnings": warnings });
+            let state = if refusals.is_empty() { "ready" } else { "refused" };
+            let plan = json!({ "version": 1, "state": state, "image": image.version, "from": from(before),
+                "to": image.kubernetes, "plan": plan.to_string(), "steps": plan.steps, "estimated_minutes": plan.minutes,
+                "drain_timeout_minutes": self.drain_minutes(), "refusals": refusals, "warnings": messages, "warning_details": warnings });
             println!("{plan}");
         }
         Ok(refusals.is_empty())

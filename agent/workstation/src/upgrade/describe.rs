@@ -1,63 +1,122 @@
 //! Describes an upgrade plan to the operator, with an estimate of its duration.
 
+use std::fmt;
+
+use serde::Serialize;
+
 use super::plan::{Before, etcd, from, machines};
 use super::source::Image;
 use host::api::upgrade::member;
 use model::role::types::RoleName;
-use model::upgrade::NodeStatus;
 
-pub fn describe(before: &Before<'_>, image: &Image, workers: usize) -> String {
-    let members: Vec<_> = before
-        .nodes
-        .iter()
-        .map(member)
-        .filter(|member| member.image.as_ref() != Some(&image.version))
-        .collect();
-    let names = |role: RoleName| {
-        let names = members.iter().filter(|member| member.role == role).map(|member| member.name.as_str());
-        names.collect::<Vec<_>>().join(", ")
-    };
-    let from = from(before);
-    let mut lines = vec![format!("upgrade to image {}", image.version)];
-    if from != Some(image.kubernetes) {
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum Action {
+    Download,
+    RebootLoadBalancers,
+    UpgradeEtcd,
+    RebootExternalEtcd,
+    UpgradeControlPlane,
+    RebootControlPlane,
+    UpgradeWorkers,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Step {
+    action: Action,
+    nodes: Vec<String>,
+    message: String,
+}
+
+pub struct Description {
+    headline: String,
+    pub steps: Vec<Step>,
+    pub minutes: usize,
+}
+
+pub fn describe(before: &Before<'_>, image: &Image, workers_at_once: usize) -> Description {
+    let members =
+        before.nodes.iter().map(member).filter(|member| member.image.as_ref() != Some(&image.version));
+    let hosts = machines(before).into_iter().map(|(name, machine)| (name, machine.role));
+    let all: Vec<_> = members.map(|member| (member.name, member.role)).chain(hosts).collect();
+    let [planes, workers, balancers, external_etcd] =
+        [RoleName::ControlPlane, RoleName::Worker, RoleName::LoadBalancer, RoleName::Etcd].map(|role| {
+            all.iter().filter(|(_, it)| *it == role).map(|(name, _)| name.clone()).collect::<Vec<_>>()
+        });
+    let (from, etcd) = (from(before), etcd(before, image));
+    let changes_kubernetes = from != Some(image.kubernetes);
+
+    let mut headline = format!("upgrade to image {}", image.version);
+    if changes_kubernetes {
         let from = from.map_or_else(|| "an unknown version".to_owned(), |from| from.to_string());
-        lines.push(format!("Kubernetes {from} to {}", image.kubernetes));
+        headline += &format!("\nKubernetes {from} to {}", image.kubernetes);
     }
-    lines.push(
-        "1. download the image on every node (etcd members one at a time); nothing else changes yet".into(),
-    );
-    let (planes, others) = (names(RoleName::ControlPlane), names(RoleName::Worker));
-    let machines = machines(before);
-    let boot = |role, what| {
-        let names: Vec<&str> =
-            machines.iter().filter(|(_, it)| it.role == role).map(|(name, _)| &**name).collect();
-        (!names.is_empty())
-            .then(|| format!("   reboot {what} into the new image, one at a time: {}", names.join(", ")))
-    };
-    lines.extend(boot(RoleName::LoadBalancer, "the load balancers"));
-    if let Some(tag) = etcd(before, image) {
-        lines.push(format!("   upgrade the etcd members to {tag} or later, one at a time: etcd requires this before its next minor version"));
-    }
-    lines.extend(boot(RoleName::Etcd, "the external etcd nodes"));
-    if !planes.is_empty() {
-        if from != Some(image.kubernetes) {
-            lines.push(format!(
-                "2. upgrade the control plane nodes with the new kubeadm, one at a time: {planes}"
-            ));
+    let mut steps = vec![Step {
+        action: Action::Download,
+        nodes: all.iter().map(|(name, _)| name.clone()).collect(),
+        message: "download the image on every node (etcd members one at a time); nothing else changes yet"
+            .into(),
+    }];
+    let mut add = |action, nodes: &[String], what: &str| {
+        if !nodes.is_empty() {
+            steps.push(Step {
+                action,
+                nodes: nodes.to_vec(),
+                message: format!("{what}: {}", nodes.join(", ")),
+            });
         }
-        lines.push(format!("3. reboot the control plane nodes into the new image, one at a time: {planes}"));
+    };
+    add(
+        Action::RebootLoadBalancers,
+        &balancers,
+        "reboot the load balancers into the new image, one at a time",
+    );
+    if let Some(tag) = &etcd {
+        let what = format!(
+            "upgrade the etcd members to {tag} or later, as etcd requires before its next minor version, one at a time"
+        );
+        add(Action::UpgradeEtcd, if external_etcd.is_empty() { &planes } else { &external_etcd }, &what);
     }
-    if !others.is_empty() {
-        lines.push(format!("4. upgrade the workers, zone by zone and {workers} at a time: {others}"));
+    add(
+        Action::RebootExternalEtcd,
+        &external_etcd,
+        "reboot the external etcd nodes into the new image, one at a time",
+    );
+    if changes_kubernetes {
+        add(
+            Action::UpgradeControlPlane,
+            &planes,
+            "upgrade the control plane nodes with the new kubeadm, one at a time",
+        );
     }
-    let is_plane = |member: &&NodeStatus| member.role == RoleName::ControlPlane;
-    let planes = members.iter().filter(is_plane).count();
-    let rounds = (members.len() - planes).div_ceil(workers);
-    let changes = usize::from(from != Some(image.kubernetes));
-    let patches = usize::from(etcd(before, image).is_some());
-    let minutes = planes * (3 + 4 * changes + patches) + machines.len() * 2 + rounds * (2 + changes);
-    lines.push(format!(
-        "estimated duration: about {minutes} minutes on nodes with two CPUs, plus the time to drain the nodes"
-    ));
-    lines.join("\n")
+    add(
+        Action::RebootControlPlane,
+        &planes,
+        "reboot the control plane nodes into the new image, one at a time",
+    );
+    add(
+        Action::UpgradeWorkers,
+        &workers,
+        &format!("upgrade the workers, zone by zone and {workers_at_once} at a time"),
+    );
+
+    let (changes, patches) = (usize::from(changes_kubernetes), usize::from(etcd.is_some()));
+    let minutes = planes.len() * (3 + 4 * changes + patches)
+        + (balancers.len() + external_etcd.len()) * 2
+        + workers.len().div_ceil(workers_at_once) * (2 + changes);
+    Description { headline, steps, minutes }
+}
+
+impl fmt::Display for Description {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.headline)?;
+        for (n, step) in self.steps.iter().enumerate() {
+            writeln!(f, "{}. {}", n + 1, step.message)?;
+        }
+        write!(
+            f,
+            "estimated duration: about {} minutes on nodes with two CPUs, plus the time to drain the nodes",
+            self.minutes
+        )
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
-use super::prechecks::Refusals;
+use super::refusal::{Reason, Refusal};
 use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::objects::ConfigMap;
 use model::role::components::{Component, gates_told, objections};
@@ -12,14 +12,14 @@ use model::role::types::KubernetesVersion;
 use model::text::yaml;
 
 /// The API path of the ConfigMap from which kubeadm writes each node's kubelet configuration.
-pub const KUBELET_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubelet-config";
+pub const KUBELET_CONFIG: &str = "kubelet-config";
 
 const COMPONENTS: [Component; 4] =
     [Component::ApiServer, Component::ControllerManager, Component::Scheduler, Component::Etcd];
 
 /// Finds the flags and feature gates that a control plane component accepts in version `from` but exits on in `to`.
-pub fn flags(kept: &ClusterConfiguration, from: KubernetesVersion, to: KubernetesVersion) -> Refusals {
-    let mut found = Refusals::new();
+pub fn flags(kept: &ClusterConfiguration, from: KubernetesVersion, to: KubernetesVersion) -> Vec<Refusal> {
+    let mut found = Vec::new();
     for component in COMPONENTS {
         let flags = kept.flags(component);
         let before = objections(component, &flags, from);
@@ -27,7 +27,8 @@ pub fn flags(kept: &ClusterConfiguration, from: KubernetesVersion, to: Kubernete
             if before.iter().any(|before| before.stops && before.flag == now.flag) {
                 continue;
             }
-            found.push((
+            found.push(Refusal::new(
+                Reason::UnsupportedFlag,
                 format!("{component} has the flag {}: {}", now.flag, now.message),
                 format!(
                     "{}; to change the flag, run `kubectl -n kube-system edit configmap kubeadm-config`",
@@ -40,7 +41,7 @@ pub fn flags(kept: &ClusterConfiguration, from: KubernetesVersion, to: Kubernete
 }
 
 /// Finds the feature gates that the kubelet accepts in version `from` but exits on in `to`.
-pub fn kubelet_gates(kept: &ConfigMap, from: KubernetesVersion, to: KubernetesVersion) -> Refusals {
+pub fn kubelet_gates(kept: &ConfigMap, from: KubernetesVersion, to: KubernetesVersion) -> Vec<Refusal> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Kubelet {
@@ -49,13 +50,13 @@ pub fn kubelet_gates(kept: &ConfigMap, from: KubernetesVersion, to: KubernetesVe
     }
     let text = kept.data.get("kubelet").map_or("", String::as_str);
     let Ok(Kubelet { feature_gates }) = yaml::read(text) else {
-        return vec![(
-            "cannot parse the KubeletConfiguration in the kubelet-config ConfigMap".to_owned(),
-            "run `kubectl -n kube-system edit configmap kubelet-config` and fix the YAML under `kubelet`"
-                .to_owned(),
+        return vec![Refusal::new(
+            Reason::InvalidKubeletConfig,
+            "cannot parse the KubeletConfiguration in the kubelet-config ConfigMap",
+            "run `kubectl -n kube-system edit configmap kubelet-config` and fix the YAML under `kubelet`",
         )];
     };
-    let mut found = Refusals::new();
+    let mut found = Vec::new();
     for (name, on) in feature_gates {
         let stops = |version| {
             let told = gates_told("kubelet", &format!("{name}={on}"), version);
@@ -63,7 +64,11 @@ pub fn kubelet_gates(kept: &ConfigMap, from: KubernetesVersion, to: KubernetesVe
         };
         if let Some((message, ..)) = stops(to).filter(|_| stops(from).is_none()) {
             let remedy = "remove the feature gate from `featureGates` with `kubectl -n kube-system edit configmap kubelet-config`";
-            found.push((format!("kubelet configuration: {message}"), remedy.to_owned()));
+            found.push(Refusal::new(
+                Reason::UnsupportedFeatureGate,
+                format!("kubelet configuration: {message}"),
+                remedy,
+            ));
         }
     }
     found
@@ -115,11 +120,11 @@ mod tests {
         let found = flags(&kept("experimental-compact-hash-check-time"), from, to);
         assert_eq!(found.len(), 1, "{found:?}");
         assert!(
-            found[0].0.starts_with("etcd has the flag experimental-compact-hash-check-time: "),
+            found[0].cause.starts_with("etcd has the flag experimental-compact-hash-check-time: "),
             "{found:?}"
         );
-        assert_eq!(flags(&kept("experimental-compact-hash-check-time"), to, to), Refusals::new());
-        assert_eq!(flags(&kept("auto-compaction-retention"), from, to), Refusals::new());
+        assert_eq!(flags(&kept("experimental-compact-hash-check-time"), to, to), []);
+        assert_eq!(flags(&kept("auto-compaction-retention"), from, to), []);
     }
 
     #[test]
@@ -128,10 +133,10 @@ mod tests {
         let gone = "AnyVolumeDataSource";
         let config = config_map("kubelet", &format!("featureGates: {{ {gone}: true, AllBeta: false }}\n"));
         let found = kubelet_gates(&config, from, to);
-        assert!(found.len() == 1 && found[0].0.contains(gone), "{found:?}");
-        assert_eq!(kubelet_gates(&config, from, from), Refusals::new());
+        assert!(found.len() == 1 && found[0].cause.contains(gone), "{found:?}");
+        assert_eq!(kubelet_gates(&config, from, from), []);
         let torn = config_map("kubelet", "featureGates: {");
-        assert!(kubelet_gates(&torn, from, to)[0].0.contains("cannot parse the KubeletConfiguration"));
+        assert!(kubelet_gates(&torn, from, to)[0].cause.contains("cannot parse the KubeletConfiguration"));
     }
 
     #[test]

@@ -8,10 +8,12 @@ mod describe;
 mod fits;
 mod plan;
 mod prechecks;
+mod refusal;
 mod rollback;
 mod serve;
 mod session;
 mod source;
+mod status;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -19,4 +21,4 @@ mod warnings;
 mod watch;
 
 pub use command::Options;
-pub use watch::status;
+pub use status::Status;

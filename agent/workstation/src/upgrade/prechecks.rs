@@ -2,51 +2,50 @@
 
 use super::fits;
 use super::plan::{Before, from, newest};
+use super::refusal::{Reason, Refusal};
 use super::source::Image;
 use model::upgrade::Phase;
 
-/// Failed pre-checks, as pairs of cause and remedy.
-pub type Refusals = Vec<(String, String)>;
-
 /// Runs all pre-checks and returns the failures.
-pub fn refusals(before: &Before<'_>, image: &Image) -> Refusals {
-    let mut found = Refusals::new();
+pub fn refusals(before: &Before<'_>, image: &Image) -> Vec<Refusal> {
+    let mut found = Vec::new();
     if let Some(last) = before.last.filter(|last| last.phase == Phase::Running) {
-        found.push((
+        found.push(Refusal::new(
+            Reason::UpgradeInProgress,
             format!("an upgrade to {} is already in progress", last.upgrade_spec.plan.image),
-            "check its progress with `kindling upgrade status`, or cancel it with `kindling upgrade abort`"
-                .to_owned(),
+            "check its progress with `kindling upgrade status`, or cancel it with `kindling upgrade abort`",
         ));
     }
     let planes = before.nodes.iter().filter(|node| node.is_control_plane()).count();
     if planes == 2 {
-        found.push((
-            "the cluster has two control plane nodes: etcd loses quorum while either node restarts".into(),
-            "add a third control plane node first".to_owned(),
+        found.push(Refusal::new(
+            Reason::TwoControlPlaneNodes,
+            "the cluster has two control plane nodes: etcd loses quorum while either node restarts",
+            "add a third control plane node first",
         ));
     }
     for node in before.nodes.iter().filter(|node| !node.is_ready()) {
-        found.push((
+        found.push(Refusal::new(
+            Reason::NodeNotReady,
             format!("{} is not Ready", node.name()),
-            "run `kindling status --cluster` to find the cause, or delete the Node".to_owned(),
+            "run `kindling status --cluster` to find the cause, or delete the Node",
         ));
     }
     match from(before).zip(newest(before)) {
-        None => found.push((
-            "the kubeadm-config ConfigMap does not specify a Kubernetes version".into(),
-            "run `kindling status --cluster` for instructions to recreate the ConfigMap".to_owned(),
+        None => found.push(Refusal::new(Reason::UnknownVersion,
+            "the kubeadm-config ConfigMap does not specify a Kubernetes version",
+            "run `kindling status --cluster` for instructions to recreate the ConfigMap",
         )),
-        Some((_, newest)) if image.kubernetes < newest => found.push((
+        Some((_, newest)) if image.kubernetes < newest => found.push(Refusal::new(Reason::Downgrade,
             format!(
                 "the cluster runs {newest}, but the image contains {}: Kubernetes does not support downgrades",
                 image.kubernetes
             ),
-            "bake an image with the cluster's Kubernetes version or the next version; to return to an earlier state, restore a snapshot with `kindling restore`"
-                .to_owned(),
+            "bake an image with the cluster's Kubernetes version or the next version; to return to an earlier state, restore a snapshot with `kindling restore`",
         )),
-        Some((from, _)) if image.kubernetes.minor > from.minor + 1 => found.push((
+        Some((from, _)) if image.kubernetes.minor > from.minor + 1 => found.push(Refusal::new(Reason::SkipsMinorVersion,
             format!("upgrading from {from} to {} would skip a minor version", image.kubernetes),
-            "upgrade one minor version at a time".to_owned(),
+            "upgrade one minor version at a time",
         )),
         Some((from, _)) => {
             if let Some(kept) = &before.kubeadm {

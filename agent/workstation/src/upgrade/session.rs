@@ -3,18 +3,19 @@
 use super::plan::{must_fetch, seconds};
 use super::rollback::plan_rollback;
 use super::source::{Image, ImageLocation, inspect};
+use super::status::Status;
 use super::store::write;
 use super::{cri_socket, serve, watch};
 use crate::survey::refused;
-use host::api::objects::{List, Node, Patch};
+use host::api::objects::{Node, Patch};
 use host::api::read::Reader;
-use host::api::upgrade::{PATH, UpgradeState, move_source, read, set_desired_state};
+use host::api::upgrade::{UpgradeState, move_source, read, set_desired_state, update};
 use host::error::StepError;
-use host::kube::{Kube, KubeError, Method, Request};
-use model::status::exit;
-use model::text::output::plain;
-use model::upgrade::{DesiredState, Phase, UpgradeSpec};
+use host::kube::{Kube, KubeError};
+use model::error::Exit;
+use model::upgrade::{DesiredState, UpgradeSpec};
 use std::io::{BufRead, IsTerminal, Write};
+use std::net::SocketAddr;
 use time::OffsetDateTime;
 
 /// An administrator's API connection and the output format of one command.
@@ -26,33 +27,41 @@ pub struct Session<'a> {
 
 impl Session<'_> {
     /// Prints human-readable text to standard output, or to standard error in JSON mode.
-    pub fn say(&self, text: &str) {
+    pub fn print(&self, text: &str) {
         if self.json { eprintln!("{text}") } else { println!("{text}") }
     }
 
     /// Returns the URL from which nodes download the image. A local directory is served until this process exits.
-    pub fn offer(&self, image: &Image, nodes: &[Node]) -> Result<String, StepError> {
+    pub fn offer(
+        &self,
+        image: &Image,
+        nodes: &[Node],
+        listen: Option<SocketAddr>,
+    ) -> Result<String, StepError> {
         let (path, files) = match &image.location {
-            ImageLocation::Url(url) => return Ok(url.clone()),
+            ImageLocation::Url(url) => {
+                if listen.is_some() {
+                    eprintln!(
+                        "kindling: warning: --listen has no effect: the nodes download the image from its URL"
+                    );
+                }
+                return Ok(url.clone());
+            }
             ImageLocation::Folder { path, files } => (path, files),
         };
         let node = nodes.iter().find_map(Node::address);
         let node = node.ok_or_else(|| {
             StepError::permanent("no Node has an internal IPv4 address", "check `kubectl get nodes -o wide`")
         })?;
-        let url = serve::serve(path, files.clone(), node.into(), None)?;
-        self.say(&format!(
+        let url = serve::serve(path, files.clone(), node.into(), listen)?;
+        self.print(&format!(
             "serving the image at {url}: keep this command running until all nodes have downloaded it"
         ));
         Ok(url)
     }
 
-    pub fn tell(&self, patch: &Patch) -> Result<(), StepError> {
-        let body = patch.body();
-        self.kube
-            .send(&Request { method: Method::Patch, path: PATH, body: Some(&body) })
-            .map(drop)
-            .map_err(unconfirmed)
+    fn patch(&self, patch: &Patch) -> Result<(), StepError> {
+        update(self.kube, patch).map_err(unconfirmed)
     }
 
     pub fn upgrade_state(&self) -> Result<UpgradeState, StepError> {
@@ -64,24 +73,46 @@ impl Session<'_> {
         })
     }
 
-    pub fn change(&self, to: DesiredState) -> Result<u8, StepError> {
-        self.tell(&set_desired_state(&UpgradeSpec {
-            desired_state: to,
-            ..self.upgrade_state()?.upgrade_spec
-        }))?;
-        self.status()
+    /// Ends a dry run that would have performed `action`.
+    fn would(&self, action: &str) -> Result<Exit, StepError> {
+        self.print(&format!("would {action}\ndry run: nothing was changed"));
+        if self.json { self.accepted() } else { Ok(Exit::Done) }
+    }
+
+    /// Prints the status after a request. The exit code reports that the request was accepted, not the upgrade's state.
+    fn accepted(&self) -> Result<Exit, StepError> {
+        self.status().map(|_| Exit::Done)
+    }
+
+    /// Pauses or aborts the upgrade.
+    pub fn change(&self, to: DesiredState, dry_run: bool) -> Result<Exit, StepError> {
+        let upgrade_spec = UpgradeSpec { desired_state: to, ..self.upgrade_state()?.upgrade_spec };
+        if dry_run {
+            let verb = if to == DesiredState::Pause { "pause" } else { "abort" };
+            return self.would(&format!("{verb} the upgrade to {}", upgrade_spec.plan.image));
+        }
+        self.patch(&set_desired_state(&upgrade_spec))?;
+        self.accepted()
     }
 
     /// Resumes the upgrade. If `source` is given, also watches until the upgrade finishes or stops, because the nodes
     /// may be downloading from this process.
-    pub fn resume(&self, source: Option<&str>) -> Result<u8, StepError> {
+    pub fn resume(
+        &self,
+        source: Option<&str>,
+        listen: Option<SocketAddr>,
+        dry_run: bool,
+    ) -> Result<Exit, StepError> {
         let upgrade_state = self.upgrade_state()?;
         let mut plan = upgrade_state.upgrade_spec.plan.clone();
         let sums = Some(plan.source.sums.as_str());
         if let Some(source) = source {
-            let nodes = self.kube.read::<List<Node>>("/api/v1/nodes").map_err(refused)?.items;
-            plan.source.url = self.offer(&inspect(source, sums)?, &nodes)?;
-            self.tell(&move_source(&plan))?;
+            let image = inspect(source, sums)?;
+            if !dry_run {
+                let nodes = self.kube.nodes().map_err(refused)?;
+                plan.source.url = self.offer(&image, &nodes, listen)?;
+                self.patch(&move_source(&plan))?;
+            }
         } else if let Some(member) =
             must_fetch(&upgrade_state, &watch::members(self.kube, &upgrade_state).map_err(refused)?)
         {
@@ -95,56 +126,56 @@ impl Session<'_> {
                 )
             })?;
         }
+        if dry_run {
+            return self.would(&format!("resume the upgrade to {}", plan.image));
+        }
         cri_socket::annotate_nodes(self.kube).map_err(refused)?;
         let (attempt, since) = (upgrade_state.upgrade_spec.attempt + 1, seconds(OffsetDateTime::now_utc()));
-        self.tell(&set_desired_state(&UpgradeSpec {
+        self.patch(&set_desired_state(&UpgradeSpec {
             plan,
             desired_state: DesiredState::Run,
             attempt,
             since,
         }))?;
-        if source.is_some() { self.watch_to_the_end() } else { self.status() }
+        if source.is_some() { self.watch_to_the_end() } else { self.accepted() }
     }
 
-    pub fn roll_back(&self, yes: bool) -> Result<u8, StepError> {
+    pub fn roll_back(&self, yes: bool, dry_run: bool) -> Result<Exit, StepError> {
         let upgrade_state = self.upgrade_state()?;
         let members = watch::members(self.kube, &upgrade_state).map_err(refused)?;
         let Some(upgrade_spec) = plan_rollback(&upgrade_state, &members, OffsetDateTime::now_utc())? else {
-            return self.change(DesiredState::Abort);
+            return self.change(DesiredState::Abort, dry_run);
         };
-        self.say(&format!("roll back to image {}", upgrade_spec.plan.image));
+        self.print(&format!("roll back to image {}", upgrade_spec.plan.image));
         if upgrade_spec.plan.downgrades_kubernetes() {
-            self.say(&format!(
+            self.print(&format!(
                 "downgrade Kubernetes from {} to {}",
                 upgrade_spec.plan.from, upgrade_spec.plan.kubernetes
             ));
         }
+        if dry_run {
+            return self.would("start this rollback");
+        }
         if !(yes || confirm()) {
-            self.say("nothing was changed");
-            return Ok(exit::USAGE);
+            self.print("nothing was changed");
+            return Ok(Exit::Usage);
         }
         write(self.kube, &upgrade_spec).map_err(unconfirmed)?;
         self.watch_to_the_end()
     }
 
-    pub fn status(&self) -> Result<u8, StepError> {
+    pub fn status(&self) -> Result<Exit, StepError> {
         let upgrade_state = self.upgrade_state()?;
-        let states = watch::states(self.kube, &upgrade_state).map_err(refused)?;
-        if self.json {
-            println!("{}", watch::status(&upgrade_state, &states));
-        } else {
-            println!("upgrade to {}: {}", upgrade_state.upgrade_spec.plan.image, summary(&upgrade_state));
-            for (name, state) in &states {
-                println!("  {name}: {}", plain(state));
-            }
-        }
-        Ok(code(&upgrade_state))
+        let status =
+            Status::new(&upgrade_state, &watch::members(self.kube, &upgrade_state).map_err(refused)?);
+        println!("{}", if self.json { status.json() } else { status.text() });
+        Ok(status.exit())
     }
 
-    pub fn watch_to_the_end(&self) -> Result<u8, StepError> {
-        let upgrade_state = watch::watch(self.kube, self.json).map_err(refused)?;
-        self.say(&summary(&upgrade_state));
-        Ok(code(&upgrade_state))
+    pub fn watch_to_the_end(&self) -> Result<Exit, StepError> {
+        let status = watch::watch(self.kube, self.json).map_err(refused)?;
+        self.print(&status.summary());
+        Ok(status.exit())
     }
 }
 
@@ -172,24 +203,4 @@ pub fn confirm() -> bool {
     let _ = std::io::stderr().flush();
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer).is_ok() && matches!(answer.trim(), "y" | "yes")
-}
-
-fn summary(upgrade_state: &UpgradeState) -> String {
-    match upgrade_state.phase {
-        Phase::Running if upgrade_state.upgrade_spec.desired_state == DesiredState::Pause => "paused".into(),
-        Phase::Running => "in progress".into(),
-        Phase::Stopped => {
-            format!("stopped: {}; run `kindling upgrade resume` to retry", plain(&upgrade_state.message))
-        }
-        Phase::Done if upgrade_state.upgrade_spec.desired_state == DesiredState::Abort => "aborted".into(),
-        Phase::Done => "done".into(),
-    }
-}
-
-fn code(upgrade_state: &UpgradeState) -> u8 {
-    match upgrade_state.phase {
-        Phase::Running => exit::RUNNING,
-        Phase::Stopped => exit::FAILED,
-        Phase::Done => exit::DONE,
-    }
 }

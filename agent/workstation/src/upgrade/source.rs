@@ -69,7 +69,7 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
             format!(
                 "{source}: the image version {version} does not start with a Kubernetes version: {error}"
             ),
-            "",
+            "pass the `update` directory that `make image UPDATE=1` wrote, with its file names unchanged",
         )
     })?;
     let location = if is_url {

@@ -2,8 +2,10 @@
 
 use super::plan::{Before, RolloutOptions, must_fetch, upgrade_spec};
 use super::prechecks::refusals;
+use super::refusal::Reason;
 use super::rollback::plan_rollback;
 use super::source::Image;
+use super::status::Status;
 use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::upgrade::UpgradeState;
 use model::role::types::RoleName;
@@ -81,8 +83,8 @@ fn new_upgrade_completes_an_aborted_one() {
     let plan = upgrade_spec(&before, &image("v1.37.2"), String::new(), pace, OffsetDateTime::UNIX_EPOCH).plan;
     assert!(plan.changes_kubernetes() && plan.etcd.is_some(), "{plan:?}");
     assert_eq!(refusals(&before, &image("v1.37.2")), []);
-    assert!(refusals(&before, &image("v1.38.0"))[0].0.contains("would skip a minor version"));
-    assert!(refusals(&before, &image("v1.36.3"))[0].0.contains("does not support downgrades"));
+    assert_eq!(refusals(&before, &image("v1.38.0"))[0].reason, Reason::SkipsMinorVersion);
+    assert_eq!(refusals(&before, &image("v1.36.3"))[0].reason, Reason::Downgrade);
 }
 
 #[test]
@@ -112,4 +114,42 @@ fn rollback_reverts_a_failed_task_but_is_refused_during_a_running_one() {
     let why = way(&upgrade_state, &members).expect_err("it is at work");
     let task = members[0].state(&upgrade_state.upgrade_spec);
     assert_eq!(why, format!("cp1 still has a task in progress: {task}"));
+}
+
+#[test]
+fn json_status_has_the_state_and_reason_of_the_upgrade_and_each_node() {
+    let (mut upgrade_state, mut members) = stopped("v1.37.2", 1);
+    let json = |upgrade_state: &_, members: &[_]| serde_json::json!(Status::new(upgrade_state, members));
+    let status = json(&upgrade_state, &members);
+    assert_eq!([&status["state"], &status["reason"]], ["stopped", "timed-out"]);
+    assert_eq!(status["node_states"]["cp1"]["state"], "waiting-to-drain");
+    assert_eq!(status["node_states"]["w1"]["state"], "staged");
+
+    members[1].assignment = Some(Assignment {
+        plan: "a".into(),
+        attempt: 1,
+        task: Task::Kubeadm,
+        since: 0,
+        cordoned_before: false,
+    });
+    members[1].report.as_mut().expect("a report").failed = Some("no space".into());
+    let status = json(&upgrade_state, &members);
+    assert_eq!(status["reason"], "kubeadm-failed");
+    assert_eq!(
+        status["node_states"]["cp2"],
+        serde_json::json!({ "state": "failed", "reason": "kubeadm-failed" })
+    );
+    assert_eq!(status["nodes"]["cp2"], "failed: no space");
+
+    for (phase, desired_state, state) in [
+        (Phase::Running, DesiredState::Run, "running"),
+        (Phase::Running, DesiredState::Pause, "paused"),
+        (Phase::Running, DesiredState::Abort, "aborting"),
+        (Phase::Done, DesiredState::Abort, "aborted"),
+        (Phase::Done, DesiredState::Run, "done"),
+    ] {
+        (upgrade_state.phase, upgrade_state.upgrade_spec.desired_state) = (phase, desired_state);
+        let status = json(&upgrade_state, &members);
+        assert!(status["state"] == state && status["reason"].is_null(), "{status}");
+    }
 }

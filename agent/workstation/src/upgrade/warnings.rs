@@ -1,46 +1,74 @@
 //! Warns about conditions that may stall an upgrade or lose workloads. The operator decides whether to continue.
 
+use serde::Serialize;
+
 use super::fits::removed_apis;
-use host::api::objects::{List, Pod, PodDisruptionBudget};
+use host::api::objects::{Pod, PodDisruptionBudget};
+use host::api::paths;
 use host::api::read::Reader;
 use host::kube::{Kube, KubeError};
 use model::role::types::KubernetesVersion;
 
-/// Returns one line for each warning about an upgrade from `from` to `to`.
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reason {
+    RemovedApiInUse,
+    BlockingDisruptionBudget,
+    PodWithoutController,
+    PodsNotChecked,
+    NoClusterFile,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Warning {
+    pub reason: Reason,
+    pub message: String,
+}
+
+impl Reason {
+    pub fn because(self, message: String) -> Warning {
+        Warning { reason: self, message }
+    }
+}
+
+/// Returns the warnings about an upgrade from `from` to `to`.
 pub fn warnings(
     kube: &Kube,
     from: Option<KubernetesVersion>,
     to: KubernetesVersion,
-) -> Result<Vec<String>, KubeError> {
+) -> Result<Vec<Warning>, KubeError> {
     let mut found = Vec::new();
     if let Some(from) = from.filter(|from| *from != to) {
-        for api in removed_apis(&kube.get("/metrics")?, from, to) {
-            found.push(format!("{to} no longer serves {api}, but a client still requests this API"));
+        for api in removed_apis(&kube.get(paths::METRICS)?, from, to) {
+            found.push(
+                Reason::RemovedApiInUse
+                    .because(format!("{to} no longer serves {api}, but a client still requests this API")),
+            );
         }
     }
-    for budget in kube.read::<List<PodDisruptionBudget>>("/apis/policy/v1/poddisruptionbudgets")?.items {
+    for budget in kube.list::<PodDisruptionBudget>(None)? {
         if budget.status.expected_pods > 0 && budget.status.disruptions_allowed == 0 {
             let name = budget.metadata.full_name();
-            found.push(format!(
+            found.push(Reason::BlockingDisruptionBudget.because(format!(
                 "PodDisruptionBudget {name} currently allows no disruptions: the upgrade would stop when it drains a node with one of its pods"
-            ));
+            )));
         }
     }
     // A large cluster's pod list may exceed the response size limit. That must not block the upgrade.
-    match kube.read::<List<Pod>>("/api/v1/pods") {
-        Ok(pods) => found.extend(pods.items.iter().filter_map(without_controller)),
-        Err(error) => found.push(format!(
+    match kube.list::<Pod>(None) {
+        Ok(pods) => found.extend(pods.iter().filter_map(without_controller)),
+        Err(error) => found.push(Reason::PodsNotChecked.because(format!(
             "cannot check for pods without a controller, which are lost when their node is drained: {error}"
-        )),
+        ))),
     }
     Ok(found)
 }
 
-fn without_controller(pod: &Pod) -> Option<String> {
+fn without_controller(pod: &Pod) -> Option<Warning> {
     (pod.metadata.owner_references.is_empty() && !pod.is_over() && !pod.stays()).then(|| {
-        format!(
+        Reason::PodWithoutController.because(format!(
             "pod {} has no controller and will not be recreated after its node is drained",
             pod.metadata.full_name()
-        )
+        ))
     })
 }

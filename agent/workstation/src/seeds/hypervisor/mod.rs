@@ -7,7 +7,6 @@ mod vsphere;
 use std::path::Path;
 
 use crate::cluster_file::Cluster;
-use crate::files;
 use crate::secrets::Secrets;
 use crate::seeds::{self, Output, RenderError, Written};
 
@@ -28,15 +27,7 @@ pub fn all(
 ) -> Result<Vec<Written>, RenderError> {
     let outputs = outputs(cluster, secrets, only, target)?;
     let mut written = seeds::all(cluster, secrets, folder, only)?;
-    for Output { path, bytes } in outputs {
-        let mode = if path.extension().is_some_and(|e| e == "sh") { 0o700 } else { 0o600 };
-        let path = folder.join(path);
-        if let Some(parent) = path.parent() {
-            files::make_private_folder(parent)?;
-        }
-        let changed = files::write(&path, &bytes, mode)?;
-        written.push(Written { path, changed });
-    }
+    written.extend(seeds::write(folder, &outputs)?);
     Ok(written)
 }
 

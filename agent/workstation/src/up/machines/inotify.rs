@@ -53,12 +53,14 @@ fn judge(limit: usize, used: usize, wanted: usize) -> Result<(), UpError> {
 
 #[cfg(test)]
 mod tests {
+    use model::error::Diagnostic;
+
     use super::*;
 
     #[test]
     fn what_does_not_fit_is_reported_with_a_number_that_does() {
         assert!(judge(128, 4, 122).is_ok());
-        let said = judge(128, 4, 140).expect_err("too many").to_string();
+        let said = judge(128, 4, 140).expect_err("too many").with_remedy();
         assert!(said.contains("inotify instances: the limit for root is 128, 4 are in use"), "{said}");
         assert!(said.contains("max_user_instances=1024"), "{said}");
     }

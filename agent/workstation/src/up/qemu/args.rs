@@ -191,6 +191,8 @@ impl Args {
 
 #[cfg(test)]
 mod tests {
+    use model::error::Diagnostic;
+
     use super::*;
     use crate::up::DriverName;
     use crate::up::plan::{Api, Network};
@@ -279,7 +281,7 @@ mod tests {
 
     #[test]
     fn a_subnet_without_room_for_slirp_is_refused() {
-        let error = gateway(&plan("10.0.0.0/30"), 40001).expect_err("no room").to_string();
+        let error = gateway(&plan("10.0.0.0/30"), 40001).expect_err("no room").with_remedy();
         assert_eq!(
             error,
             "10.0.0.0/30 has fewer than two free addresses; QEMU's user-mode network needs two for DNS and DHCP\n  remedy: use a larger subnet"

@@ -1,0 +1,79 @@
+//! Derives the state of one node in an upgrade, as an enum value for scripts and as a sentence for operators.
+
+use serde::Serialize;
+
+use super::{Done, NodeStatus, Task, UpgradeSpec};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NodeState {
+    WaitingForAgent,
+    CheckingPreviousImage,
+    WaitingToDownload,
+    Downloading,
+    Staged,
+    UpgradingEtcd,
+    UpgradingControlPlane,
+    RollingBackControlPlane,
+    WaitingToDrain,
+    Draining,
+    Rebooting,
+    RetryingReboot,
+    WaitingForReady,
+    Upgraded,
+    Failed,
+}
+
+impl NodeStatus {
+    pub fn node_state(&self, upgrade_spec: &UpgradeSpec) -> NodeState {
+        if self.failed(upgrade_spec).is_some() {
+            return NodeState::Failed;
+        }
+        let plan = &upgrade_spec.plan;
+        match (self.assignment(plan).map(|assignment| assignment.task), self.done(plan)) {
+            (Some(Task::Stage), _) => NodeState::Downloading,
+            (Some(Task::Etcd), _) => NodeState::UpgradingEtcd,
+            (Some(Task::Kubeadm), _) if plan.downgrades_kubernetes() => NodeState::RollingBackControlPlane,
+            (Some(Task::Kubeadm), _) => NodeState::UpgradingControlPlane,
+            (Some(Task::Drain), _) => NodeState::Draining,
+            (Some(Task::Boot), _) if self.has(plan) => NodeState::WaitingForReady,
+            // After an automatic rollback the slot is rewritten, which takes longer than the reboot.
+            (Some(Task::Boot), _) if self.report(plan).is_some_and(|it| it.failed.is_some()) => {
+                NodeState::RetryingReboot
+            }
+            (Some(Task::Boot), _) => NodeState::Rebooting,
+            (None, _) if self.is_through(plan) => NodeState::Upgraded,
+            (None, Done::Nothing) if !self.role.runs_kubelet() && self.image.is_none() => {
+                NodeState::WaitingForAgent
+            }
+            (None, Done::Nothing) if plan.is_rollback => NodeState::CheckingPreviousImage,
+            (None, Done::Nothing) => NodeState::WaitingToDownload,
+            (None, Done::Staged | Done::Etcd) => NodeState::Staged,
+            (None, Done::Kubeadm) => NodeState::WaitingToDrain,
+        }
+    }
+
+    /// Describes the node's current upgrade state for the operator.
+    pub fn state(&self, upgrade_spec: &UpgradeSpec) -> String {
+        let text = match self.node_state(upgrade_spec) {
+            NodeState::WaitingForAgent => "waiting for the agent to report",
+            NodeState::CheckingPreviousImage => "checking that the previous image is still on disk",
+            NodeState::WaitingToDownload => "waiting to download the image",
+            NodeState::Downloading => "downloading the image",
+            NodeState::Staged => "image staged, waiting to be upgraded",
+            NodeState::UpgradingEtcd => "upgrading etcd to a newer patch version",
+            NodeState::UpgradingControlPlane => "upgrading the control plane with kubeadm",
+            NodeState::RollingBackControlPlane => "rolling back the control plane to the previous version",
+            NodeState::WaitingToDrain => "control plane upgraded, waiting to drain and reboot",
+            NodeState::Draining => "draining",
+            NodeState::Rebooting => "rebooting into the new image",
+            NodeState::RetryingReboot => {
+                "retrying the reboot into the new image, which may have to be downloaded again"
+            }
+            NodeState::WaitingForReady => "running the new image, not Ready yet",
+            NodeState::Upgraded => "upgraded",
+            NodeState::Failed => return format!("failed: {}", self.failed(upgrade_spec).unwrap_or_default()),
+        };
+        text.to_owned()
+    }
+}

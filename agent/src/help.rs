@@ -1,0 +1,55 @@
+//! Lays out `kindling --help`: the commands grouped by task, examples and the exit codes.
+
+use std::fmt::Write;
+
+use clap::Command;
+
+/// Every visible command is in exactly one group. The image's binary has no workstation commands, so a group may be empty.
+pub const GROUPS: [(&str, &[&str]); 5] = [
+    ("Create a cluster", &["new", "check", "plan", "render"]),
+    ("Operate a cluster", &["status", "upgrade", "snapshot", "secrets", "report"]),
+    ("Run a cluster on this host", &["up", "power", "down"]),
+    ("In a root shell on a node", &["apply", "certs", "restore", "reset"]),
+    ("Reference", &["explain", "schema", "man", "completions"]),
+];
+
+const EXAMPLES: &str = "\
+Examples:
+  kindling new --example stacked
+  kindling render --target libvirt
+  kindling status
+  kindling help upgrade
+
+";
+
+const EXIT_CODES: &str = "\
+Exit codes:
+  0    success
+  1    failure, or an unhealthy result; a retry may succeed
+  2    invalid command line, or a change that was not confirmed
+  3    the node's agent or the upgrade has not finished yet
+  4    the agent has never run on this host
+  78   invalid file, or an unmet requirement; fix the cause before retrying";
+
+/// Replaces clap's single list of commands by [`GROUPS`].
+pub fn grouped(command: Command) -> Command {
+    let header = *command.get_styles().get_header();
+    let mut template = String::from("{about}\n\n{usage-heading} {usage}\n");
+    for (heading, names) in GROUPS {
+        let mut commands = names.iter().filter_map(|name| command.find_subcommand(name)).peekable();
+        if commands.peek().is_some() {
+            let _ = writeln!(template, "\n{header}{heading}:{header:#}");
+        }
+        for inner in commands {
+            let about = inner.get_about().map(ToString::to_string).unwrap_or_default();
+            let _ = writeln!(template, "  {:<13}{about}", inner.get_name());
+        }
+    }
+    let _ = write!(template, "\n{header}Options:{header:#}\n{{options}}{{after-help}}");
+    let after = if cfg!(feature = "workstation") {
+        format!("{EXAMPLES}{EXIT_CODES}\n  130  `kindling up` was interrupted; the nodes keep running")
+    } else {
+        EXIT_CODES.to_owned()
+    };
+    command.help_template(template).after_help(after)
+}

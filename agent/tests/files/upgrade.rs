@@ -1,0 +1,144 @@
+//! `kindling upgrade` against a mock API server, which has the upgrade that release 121c2fb recorded.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+
+use rustls::{ServerConnection, StreamOwned};
+use serde_json::{Value, json};
+
+use crate::json::root;
+use crate::support::Scratch;
+use crate::token::{folder, tls};
+
+struct Api {
+    scratch: Scratch,
+    /// The request line of everything but a GET.
+    writes: Arc<Mutex<Vec<String>>>,
+}
+
+fn recorded(name: &str) -> String {
+    std::fs::read_to_string(root().join("agent/tests/data/released/121c2fb/upgrade").join(name)).unwrap()
+}
+
+impl Api {
+    /// Serves on loopback. The directory has no cluster file, so the command knows no other address.
+    fn start() -> Self {
+        let (scratch, secrets) = folder(time::Duration::ZERO);
+        let mut render = Command::new(env!("CARGO_BIN_EXE_kindling"));
+        assert!(
+            render
+                .args(["render", "--no-endpoint-check"])
+                .current_dir(&scratch.0)
+                .output()
+                .unwrap()
+                .status
+                .success()
+        );
+        std::fs::remove_file(scratch.path("cluster.toml")).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let server =
+            format!("server: https://{}\n    tls-server-name: kubernetes", listener.local_addr().unwrap());
+        let rendered = std::fs::read_to_string(scratch.path("seeds/admin.conf")).unwrap();
+        let line = rendered.lines().map(str::trim).find(|line| line.starts_with("server:")).unwrap();
+        scratch.write("seeds/admin.conf", &rendered.replace(line, &server));
+
+        let (config, writes) = (tls(&secrets.ca), Arc::new(Mutex::new(Vec::new())));
+        let log = Arc::clone(&writes);
+        std::thread::spawn(move || {
+            for stream in listener.incoming() {
+                let stream =
+                    StreamOwned::new(ServerConnection::new(config.clone()).unwrap(), stream.unwrap());
+                let mut stream = BufReader::new(stream);
+                let head: Vec<String> =
+                    (&mut stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+                let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
+                stream.read_exact(&mut vec![0; length.map_or(0, |length| length.parse().unwrap())]).unwrap();
+                if !head[0].starts_with("GET ") {
+                    log.lock().unwrap().push(head[0].clone());
+                }
+                let (status, body) = match head[0].split(' ').nth(1).unwrap() {
+                    "/version" => (200, "{}".to_owned()),
+                    // The recorded Nodes omit the UID, which the API server always returns.
+                    "/api/v1/nodes" => {
+                        (200, recorded("nodes.json").replace("\"name\":", "\"uid\": \"1\", \"name\":"))
+                    }
+                    "/api/v1/namespaces/kube-system/configmaps/kindling-upgrade" => {
+                        (200, recorded("kube-system.json"))
+                    }
+                    _ => (404, "{}".to_owned()),
+                };
+                let stream = stream.get_mut();
+                write!(
+                    stream,
+                    "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
+                    body.len()
+                )
+                .unwrap();
+                stream.flush().unwrap();
+            }
+        });
+        Self { scratch, writes }
+    }
+
+    /// Runs `kindling upgrade LINE --json`, and returns the exit code and the output.
+    fn upgrade(&self, line: &str) -> (i32, Value) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kindling"));
+        let output = command
+            .arg("upgrade")
+            .args(line.split(' '))
+            .arg("--json")
+            .current_dir(&self.scratch.0)
+            .output()
+            .unwrap();
+        let json = serde_json::from_slice(&output.stdout);
+        (output.status.code().unwrap(), json.unwrap_or_else(|_| panic!("{line}: {output:?}")))
+    }
+}
+
+#[test]
+fn status_has_enum_values_beside_the_sentences() {
+    let (code, status) = Api::start().upgrade("status");
+    assert_eq!((code, &status["state"]), (3, &json!("running")));
+    assert_eq!(status["node_states"]["node1"], json!({ "state": "waiting-to-download", "reason": null }));
+    assert!(status["nodes"]["node1"].is_string());
+}
+
+#[test]
+fn an_accepted_request_exits_with_0_and_its_dry_run_writes_nothing() {
+    let api = Api::start();
+    for command in ["pause", "abort"] {
+        assert_eq!(api.upgrade(&format!("{command} --dry-run")).0, 0);
+        assert_eq!(*api.writes.lock().unwrap(), [""; 0]);
+        assert_eq!(api.upgrade(command).0, 0);
+        let writes = std::mem::take(&mut *api.writes.lock().unwrap());
+        assert_eq!(writes, ["PATCH /api/v1/namespaces/kube-system/configmaps/kindling-upgrade HTTP/1.1"]);
+    }
+}
+
+#[test]
+fn a_plan_lists_its_steps_and_the_reason_of_each_refusal_and_warning() {
+    let api = Api::start();
+    std::fs::create_dir(api.scratch.path("update")).unwrap();
+    api.scratch.write(
+        "update/SHA256SUMS",
+        &format!("{}  kindling_1.33.4-991231.0000-0000000.efi\n", "0".repeat(64)),
+    );
+    let values = |list: &Value, key: &str| -> Vec<Value> {
+        list.as_array().unwrap().iter().map(|it| it[key].clone()).collect()
+    };
+
+    let (code, plan) = api.upgrade("update --dry-run --drain-timeout 90s");
+    assert_eq!((code, &plan["state"], &plan["drain_timeout_minutes"]), (78, &json!("refused"), &json!(2)));
+    assert_eq!(values(&plan["refusals"], "reason")[0], "upgrade-in-progress");
+    assert_eq!(values(&plan["warning_details"], "reason"), ["no-cluster-file"]);
+    assert_eq!(
+        values(&plan["steps"], "action"),
+        ["download", "upgrade-control-plane", "reboot-control-plane", "upgrade-workers"]
+    );
+
+    let (_, plan) = api.upgrade("update --plan --drain 40 --nodes-only");
+    assert_eq!((&plan["drain_timeout_minutes"], &plan["warnings"]), (&json!(40), &json!([])));
+    assert_eq!(*api.writes.lock().unwrap(), [""; 0]);
+}

@@ -1,0 +1,67 @@
+//! Finds the cluster file and the admin kubeconfig for the commands that call the Kubernetes API.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use crate::cluster_file::Cluster;
+use crate::flags::{ClusterFile, DEFAULT_CLUSTER_FILE};
+use host::api::kubeconfig::Kubeconfig;
+use model::error::{CliError, Exit};
+use model::paths::ROLE_FILE;
+
+/// Where `kindling render` writes the admin kubeconfig by default.
+const RENDERED_KUBECONFIG: &str = "seeds/admin.conf";
+
+#[derive(Debug, clap::Args)]
+pub struct ClusterAccess {
+    #[command(flatten)]
+    pub file: ClusterFile,
+    /// The admin kubeconfig [default: seeds/admin.conf; if that does not exist, $KUBECONFIG]
+    #[arg(long, value_name = "FILE", global = true)]
+    kubeconfig: Option<PathBuf>,
+}
+
+/// Whether this process runs on a workstation, in a directory with a cluster file.
+pub fn in_cluster_directory() -> bool {
+    Path::new(DEFAULT_CLUSTER_FILE).exists() && !Path::new(ROLE_FILE).exists()
+}
+
+impl ClusterAccess {
+    /// Whether the command line has `--cluster` or `--kubeconfig`.
+    pub fn is_given(&self) -> bool {
+        self.file.is_given() || self.kubeconfig.is_some()
+    }
+
+    /// Loads the kubeconfig, and the cluster file unless it is the default one and missing.
+    pub fn load(&self) -> Result<(Kubeconfig, Option<Cluster>), CliError> {
+        let cluster = self.file.load_optional()?;
+        let path = self.kubeconfig_path(std::env::var_os("KUBECONFIG"))?;
+        log::debug!("using the kubeconfig {}", path.display());
+        Ok((Kubeconfig::read(&path)?, cluster))
+    }
+
+    /// The rendered kubeconfig takes precedence over `$KUBECONFIG`: that variable often selects another cluster, and the
+    /// cluster file must not be combined with it by accident.
+    fn kubeconfig_path(&self, variable: Option<OsString>) -> Result<PathBuf, CliError> {
+        if let Some(path) = &self.kubeconfig {
+            return Ok(path.clone());
+        }
+        let rendered = [self.file.path().with_file_name(RENDERED_KUBECONFIG), RENDERED_KUBECONFIG.into()];
+        if let Some(path) = rendered.into_iter().find(|path| path.try_exists().unwrap_or(true)) {
+            return Ok(path);
+        }
+        let listed = variable.iter().flat_map(std::env::split_paths);
+        match listed.filter(|path| !path.as_os_str().is_empty()).collect::<Vec<_>>().as_slice() {
+            [] => Ok(RENDERED_KUBECONFIG.into()),
+            [path] => {
+                eprintln!("kindling: using the kubeconfig in $KUBECONFIG: {}", path.display());
+                Ok(path.clone())
+            }
+            _ => Err(CliError::new(
+                Exit::Config,
+                "$KUBECONFIG lists several files, which Kindling does not merge",
+                "pass the cluster's admin kubeconfig with --kubeconfig",
+            )),
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Defines the workstation's commands, and runs the one that the command line selects.
+
+mod check;
+mod plan;
+mod render;
+mod secrets;
+
+use std::path::PathBuf;
+
+use clap_complete::ArgValueCandidates;
+
+use crate::flags::Context;
+use crate::help::{self, shell};
+use crate::up::{DownFlags, PowerOptions, Switch, UpFlags};
+use model::error::{CliError, CliResult, Exit};
+pub use plan::PlanTarget;
+
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Create a commented cluster.toml and its secrets.toml
+    #[command(
+        after_help = "Examples:\n  kindling new\n  kindling new prod --example stacked --age-recipients-file team.txt"
+    )]
+    New(secrets::NewOptions),
+    /// Renew, rotate or recover a cluster's secrets
+    #[command(
+        after_help = "Examples:\n  kindling secrets renew\n  kindling secrets recover --from seeds/cp1"
+    )]
+    Secrets {
+        #[command(subcommand)]
+        what: secrets::SecretsCommand,
+    },
+    /// Write a seed for each node, and the admin kubeconfig
+    #[command(
+        after_help = "Examples:\n  kindling render --target vsphere\n  kindling render --node w4\n  kindling render --dry-run"
+    )]
+    Render(render::RenderOptions),
+    /// Report every error in a cluster file or role file
+    #[command(after_help = "Examples:\n  kindling check\n  kindling check --secrets secrets.toml --json")]
+    Check(check::CheckOptions),
+    /// Start the rendered cluster on this host, in VMs or containers
+    #[command(
+        after_help = "Examples:\n  kindling up --image build/image/debian --timeout 20m\n  kindling up --recreate"
+    )]
+    Up(UpFlags),
+    /// Power local nodes on or off, or replace their disks
+    #[command(after_help = "Examples:\n  kindling power off cp1 cp2\n  kindling power new-disk cp1")]
+    Power(PowerOptions),
+    /// Stop the local cluster, and delete its disks
+    #[command(after_help = "Examples:\n  kindling down\n  kindling down --keep")]
+    Down(DownFlags),
+    /// Upgrade a running cluster to another image, node by node
+    #[command(after_help = "Examples:\n  kindling upgrade build/image/ubuntu/update --dry-run\n  \
+                      kindling upgrade build/image/ubuntu/update --drain-timeout 30m\n  kindling upgrade status --json")]
+    Upgrade(crate::upgrade::Options),
+    /// Draw a timeline of a cluster's bootstrap from its nodes' records
+    #[command(
+        after_help = "Examples:\n  kindling report\n  kindling report cp1.log w1.log --out bootstrap.svg"
+    )]
+    Report(crate::formation::Options),
+    /// Explain a key of cluster.toml, or list all keys
+    #[command(after_help = "Examples:\n  kindling explain\n  kindling explain endpoint.vip")]
+    Explain(ExplainOptions),
+    /// Print the JSON Schema of cluster files or role files, for editors
+    #[command(after_help = "Examples:\n  kindling schema cluster")]
+    Schema {
+        /// The kind of file
+        #[arg(value_enum)]
+        file: SchemaOf,
+    },
+    /// Write the man pages
+    #[command(after_help = "Examples:\n  kindling man /usr/local/share/man/man1")]
+    Man {
+        /// The directory for the pages
+        directory: PathBuf,
+        /// Write nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Run the Ethernet switch between QEMU VMs (run by `up`)
+    #[command(hide = true)]
+    Switch(Switch),
+}
+
+#[derive(clap::Args)]
+pub struct ExplainOptions {
+    /// A key, such as endpoint.by, nodes.*.labels or vip
+    #[arg(add = ArgValueCandidates::new(shell::keys))]
+    key: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    /// Print the reference of all keys as Markdown
+    #[arg(long, conflicts_with_all = ["key", "json"])]
+    markdown: bool,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub enum SchemaOf {
+    Cluster,
+    Role,
+}
+
+impl Command {
+    /// Whether the command reads a secrets file, which may be encrypted.
+    pub fn reads_secrets(&self) -> bool {
+        match self {
+            Self::New(options) => options.reads_secrets(),
+            Self::Check(options) => options.reads_secrets(),
+            Self::Secrets { what } => !matches!(what, secrets::SecretsCommand::Recover(_)),
+            Self::Render(_) => true,
+            _ => false,
+        }
+    }
+
+    pub fn run(self, cx: &Context) -> CliResult {
+        match self {
+            Self::New(options) => options.run(cx),
+            Self::Secrets { what } => what.run(cx),
+            Self::Render(options) => options.run(cx),
+            Self::Check(options) => Ok(options.run(cx)),
+            Self::Up(options) => options.run(),
+            Self::Power(options) => options.run(),
+            Self::Down(options) => options.run(),
+            Self::Upgrade(options) => options.run(),
+            Self::Report(options) => crate::formation::report(&options),
+            Self::Explain(options) => help::explain(options.key.as_deref(), options.json, options.markdown),
+            Self::Schema { file: SchemaOf::Cluster } => help::print_schema(&help::schema::cluster()),
+            Self::Schema { file: SchemaOf::Role } => help::print_schema(&help::schema::role()),
+            Self::Man { directory, dry_run } => shell::man((cx.command_line)(), &directory, dry_run),
+            Self::Switch(switch) => switch.run().map(|()| Exit::Done).map_err(|error| {
+                CliError::new(
+                    Exit::Failed,
+                    format!("the Ethernet switch failed: {error}"),
+                    "run `kindling up` again",
+                )
+            }),
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Implements `kindling render`.
+
+use std::path::{Path, PathBuf};
+
+use clap_complete::ArgValueCompleter;
+use time::OffsetDateTime;
+
+use crate::cluster_file::{self, Cluster};
+use crate::endpoint::{self, Answer};
+use crate::files;
+use crate::flags::{Context, Inputs};
+use crate::help::shell;
+use crate::secrets::{Expired, Secrets};
+use crate::seeds::hypervisor::{self, Target};
+use crate::seeds::{self, existing};
+use crate::token::{self, ApiAccess, REACH_THE_API, TokenError};
+use host::kube::KubeError;
+use model::error::{CliError, CliResult, Exit};
+use model::role::types::Timestamp;
+
+/// If set to 1, `render` behaves as with `--no-endpoint-check`.
+const NO_ENDPOINT_CHECK_VARIABLE: &str = "KINDLING_NO_ENDPOINT_CHECK";
+
+#[derive(clap::Args)]
+pub struct RenderOptions {
+    #[command(flatten)]
+    inputs: Inputs,
+    /// The directory for the seeds, which contain secrets
+    #[arg(long, value_name = "DIRECTORY", default_value = "seeds")]
+    out: PathBuf,
+    /// Render only this node's seed, with a new bootstrap token if the cluster is running
+    #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(shell::nodes))]
+    node: Option<String>,
+    /// Also write a script that creates the VMs on this hypervisor
+    #[arg(long, value_enum)]
+    target: Option<Target>,
+    /// The running cluster's API server, as https://HOST:PORT [default: the cluster's endpoint]
+    #[arg(long, value_name = "URL", conflicts_with_all = ["kubeconfig", "new_cluster"])]
+    server: Option<String>,
+    /// Like --server, with the server of this kubeconfig
+    #[arg(long, value_name = "FILE", conflicts_with = "new_cluster")]
+    kubeconfig: Option<PathBuf>,
+    /// Render even if the seeds in --out or the endpoint belong to another cluster; such seeds move to a backup
+    #[arg(long, conflicts_with = "node")]
+    new_cluster: bool,
+    /// Do not check which cluster runs at the endpoint; also set by KINDLING_NO_ENDPOINT_CHECK=1
+    #[arg(long)]
+    no_endpoint_check: bool,
+    /// Print which files would change; write nothing and create no token
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The checks that keep `render` from mixing up two cluster identities.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum IdentityCheck {
+    SeedsAndEndpoint,
+    /// `--no-endpoint-check`.
+    Seeds,
+    /// `--new-cluster`: nothing is refused, and seeds of another identity move to a backup.
+    NewCluster,
+}
+
+impl RenderOptions {
+    pub fn run(self, cx: &Context) -> CliResult {
+        let (check, access) = (self.identity_check(), self.access());
+        // For a single node, the running cluster can supply the token.
+        let expired = if self.node.is_some() { Expired::Token } else { Expired::Refused };
+        let (cluster, mut secrets) = self.inputs.load(cx, expired)?;
+        let node = self.node.as_deref().map(|name| cluster.named(name)).transpose()?;
+        // Report an unusable --server or --kubeconfig even if no request needs it.
+        token::address(&cluster, &access)?;
+        // Check the seeds first, so that a refused render creates no token.
+        check_seeds(&secrets, &self.out, check, self.dry_run)?;
+        let needs_token = node.filter(|node| node.role.runs_kubelet());
+        match needs_token {
+            Some(node) if !self.dry_run => {
+                if let Some(created) = token_for(&cluster, &secrets, node, &access, check)? {
+                    secrets = secrets.with_token(created.token, created.expires);
+                }
+            }
+            _ => check_endpoint(&cluster, &secrets, &access, check)?,
+        }
+        if self.dry_run {
+            return self.preview(&cluster, &secrets, needs_token.is_some());
+        }
+        let written = match self.target {
+            Some(target) => hypervisor::all(&cluster, &secrets, &self.out, self.node.as_deref(), target)?,
+            None => seeds::all(&cluster, &secrets, &self.out, self.node.as_deref())?,
+        };
+        for file in &written {
+            println!("{} {}", if file.changed { "wrote    " } else { "unchanged" }, file.path.display());
+        }
+        Ok(Exit::Done)
+    }
+
+    fn identity_check(&self) -> IdentityCheck {
+        if self.new_cluster {
+            IdentityCheck::NewCluster
+        } else if self.no_endpoint_check
+            || std::env::var_os(NO_ENDPOINT_CHECK_VARIABLE).is_some_and(|it| it == "1")
+        {
+            IdentityCheck::Seeds
+        } else {
+            IdentityCheck::SeedsAndEndpoint
+        }
+    }
+
+    fn access(&self) -> ApiAccess {
+        let server = self.server.clone().map(ApiAccess::Server);
+        server.or(self.kubeconfig.clone().map(ApiAccess::Kubeconfig)).unwrap_or_default()
+    }
+
+    fn preview(&self, cluster: &Cluster, secrets: &Secrets, needs_token: bool) -> CliResult {
+        let mut outputs = seeds::outputs(cluster, secrets, self.node.as_deref())?;
+        if let Some(target) = self.target {
+            outputs.extend(hypervisor::outputs(cluster, secrets, self.node.as_deref(), target)?);
+        }
+        for output in &outputs {
+            let path = self.out.join(&output.path);
+            let is_unchanged = files::holds(&path, &output.bytes, output.mode());
+            println!("{} {}", if is_unchanged { "unchanged  " } else { "would write" }, path.display());
+        }
+        if needs_token {
+            println!("would create a bootstrap token if the cluster is running, which changes the seed");
+        }
+        println!("dry run: nothing was changed");
+        Ok(Exit::Done)
+    }
+}
+
+fn check_seeds(secrets: &Secrets, out: &Path, check: IdentityCheck, dry_run: bool) -> Result<(), CliError> {
+    let Err(error) = existing::check(out, &secrets.identity()) else { return Ok(()) };
+    if check != IdentityCheck::NewCluster {
+        return Err(error.into());
+    }
+    if dry_run {
+        println!("would move the previous seeds in {} to a backup", out.display());
+        return Ok(());
+    }
+    let backup = existing::move_to_backup(out, OffsetDateTime::now_utc())?;
+    println!(
+        "moved     the previous seeds to {}; they may be the last copy of that cluster's keys",
+        backup.display()
+    );
+    Ok(())
+}
+
+fn check_endpoint(
+    cluster: &Cluster,
+    secrets: &Secrets,
+    access: &ApiAccess,
+    check: IdentityCheck,
+) -> Result<(), CliError> {
+    if check != IdentityCheck::SeedsAndEndpoint {
+        return Ok(());
+    }
+    let at = token::address(cluster, access)?;
+    match endpoint::probe(&at, &secrets.ca.certificate) {
+        Answer::Unreachable | Answer::SameCa => Ok(()),
+        Answer::OtherCa => Err(other_cluster_at(&at)),
+        Answer::Stalled => Err(CliError::new(
+            Exit::Config,
+            format!(
+                "cannot determine which cluster runs at {at}: the TLS handshake timed out; nothing was written"
+            ),
+            "try again, or add --no-endpoint-check",
+        )),
+    }
+}
+
+fn other_cluster_at(at: &str) -> CliError {
+    CliError::new(
+        Exit::Config,
+        format!(
+            "the server at {at} does not belong to this cluster: the CA in the secrets file did not sign its certificate; nothing was written"
+        ),
+        "to manage the cluster at that address, restore its secrets.toml from a backup or with `kindling secrets \
+         recover`. To replace it with a new cluster, render all seeds with --new-cluster. If the address is an unrelated \
+         server on this workstation's network, add --no-endpoint-check",
+    )
+}
+
+/// Creates a token in the running cluster. `None` if the cluster is unreachable and the token in the secrets file is still valid.
+fn token_for(
+    cluster: &Cluster,
+    secrets: &Secrets,
+    node: &cluster_file::Node,
+    access: &ApiAccess,
+    check: IdentityCheck,
+) -> Result<Option<token::Created>, CliError> {
+    let now = OffsetDateTime::now_utc();
+    let error = match token::create(cluster, secrets, access, now) {
+        Ok(made) => {
+            println!(
+                "token     {} created in the cluster, expires at {}",
+                made.token.id(),
+                Timestamp(made.expires)
+            );
+            if cluster.vip_holders().any(|holder| holder.name == node.name)
+                && cluster.vip_holders().count() > 1
+            {
+                println!(
+                    "note      if {} is a new VRRP peer, it joins the cluster but cannot own the VIP until the other VRRP peers also have new seeds",
+                    node.name
+                );
+            }
+            return Ok(Some(made));
+        }
+        Err(error) => error,
+    };
+    match &error {
+        TokenError::Untrusted { at, .. } if check == IdentityCheck::SeedsAndEndpoint => {
+            return Err(other_cluster_at(at));
+        }
+        // TLS rejects a certificate's dates before it checks the issuer.
+        TokenError::Silent { source: KubeError::Ended { .. } | KubeError::Clock { .. }, .. } => {
+            check_endpoint(cluster, secrets, access, check)?;
+        }
+        _ => {}
+    }
+    if *access != ApiAccess::Endpoint {
+        return Err(error.into());
+    }
+    match secrets.token_expires(cluster) {
+        Some(end) if end <= now => Err(CliError::new(
+            Exit::Config,
+            format!("{error}; the bootstrap token in the secrets file expired at {}", Timestamp(end)),
+            format!(
+                "{REACH_THE_API}; if the cluster has never been bootstrapped, run `kindling secrets renew`"
+            ),
+        )),
+        end => {
+            let life = end
+                .map_or_else(|| "never expires".to_owned(), |end| format!("expires at {}", Timestamp(end)));
+            eprintln!(
+                "kindling: {error}\n  the seed of {} uses the bootstrap token from the secrets file, which {life}; if the cluster is already bootstrapped, {REACH_THE_API}",
+                node.name
+            );
+            Ok(None)
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Implements `kindling new` and `kindling secrets`.
+
+use std::path::{Path, PathBuf};
+
+use clap::builder::PossibleValuesParser;
+use time::OffsetDateTime;
+
+use crate::flags::{Context, SecretsFlags};
+use crate::secrets::sealed::{self, SecretsFile};
+use crate::secrets::{new, recover};
+use model::error::{CliResult, Exit};
+use model::text::input::Report;
+
+#[derive(clap::Args)]
+pub struct NewOptions {
+    /// The directory for the new files
+    #[arg(default_value = ".")]
+    directory: PathBuf,
+    /// Start from an example
+    #[arg(long, value_parser = PossibleValuesParser::new(new::names()))]
+    example: Option<String>,
+    /// The released spelling of `kindling secrets renew`.
+    #[arg(long, hide = true, conflicts_with_all = ["example", "age_recipient", "age_recipients_file"])]
+    renew: bool,
+    #[command(flatten)]
+    recipients: Recipients,
+    /// Print the files that would be written; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(clap::Args)]
+struct Recipients {
+    /// Encrypt the secrets into secrets.toml.age for this age recipient; may be repeated
+    #[arg(long, value_name = "AGE1")]
+    age_recipient: Vec<String>,
+    /// Like --age-recipient, for each line of a file
+    #[arg(long, value_name = "FILE")]
+    age_recipients_file: Vec<PathBuf>,
+}
+
+impl Recipients {
+    fn read(&self) -> Result<Vec<String>, Report> {
+        sealed::recipients(&self.age_recipient, &self.age_recipients_file)
+    }
+}
+
+#[derive(clap::Subcommand)]
+pub enum SecretsCommand {
+    /// Replace the bootstrap token and the admin certificate, which expire
+    Renew(ChangeOptions),
+    /// Replace the bootstrap token, the admin certificate and the passwords; the CAs stay
+    Rotate(ChangeOptions),
+    /// Recreate a lost secrets.toml from the seed of a control plane node
+    Recover(RecoverOptions),
+}
+
+#[derive(clap::Args)]
+pub struct ChangeOptions {
+    #[command(flatten)]
+    secrets_file: SecretsFlags,
+    /// Check the secrets file; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(clap::Args)]
+pub struct RecoverOptions {
+    /// The seeds directory, one control plane seed (its directory or one of its files), or a copy of kubeadm's PKI directory
+    #[arg(long, value_name = "PATH", default_value = "seeds")]
+    from: PathBuf,
+    /// The file to create; an existing file is never overwritten
+    #[arg(long, value_name = "FILE", default_value = "secrets.toml")]
+    secrets: PathBuf,
+    #[command(flatten)]
+    recipients: Recipients,
+    /// Check that the secrets can be recovered; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Prints the result of a dry run.
+fn would(action: &str, paths: &[&Path]) -> CliResult {
+    paths.iter().for_each(|path| println!("would {action} {}", path.display()));
+    println!("dry run: nothing was changed");
+    Ok(Exit::Done)
+}
+
+impl NewOptions {
+    pub fn reads_secrets(&self) -> bool {
+        self.renew
+    }
+
+    pub fn run(self, cx: &Context) -> CliResult {
+        if self.renew {
+            return renew(&cx.secrets(&self.directory.join("secrets.toml")), self.dry_run);
+        }
+        let (example, now) = (self.example.as_deref(), OffsetDateTime::now_utc());
+        let paths = new::create_for(&self.directory, example, self.recipients.read()?, now, self.dry_run)?;
+        if self.dry_run {
+            return would("write", &paths.iter().map(PathBuf::as_path).collect::<Vec<_>>());
+        }
+        paths.iter().for_each(|path| println!("wrote {}", path.display()));
+        println!(
+            "next: edit cluster.toml, then run `kindling render` in the same directory; keep the secrets safe and private"
+        );
+        Ok(Exit::Done)
+    }
+}
+
+impl SecretsCommand {
+    pub fn run(self, cx: &Context) -> CliResult {
+        match self {
+            Self::Renew(options) => renew(&options.secrets_file.file(cx), options.dry_run),
+            Self::Rotate(options) => rotate(&options.secrets_file.file(cx), options.dry_run),
+            Self::Recover(options) => options.run(),
+        }
+    }
+}
+
+fn renew(secrets: &SecretsFile, dry_run: bool) -> CliResult {
+    new::renew(secrets, OffsetDateTime::now_utc(), dry_run)?;
+    if dry_run {
+        return would("renew the bootstrap token and the admin certificate in", &[secrets.path()]);
+    }
+    println!("renewed the bootstrap token and the admin certificate in {}", secrets.path().display());
+    Ok(Exit::Done)
+}
+
+fn rotate(secrets: &SecretsFile, dry_run: bool) -> CliResult {
+    new::rotate(secrets, OffsetDateTime::now_utc(), dry_run)?;
+    if dry_run {
+        return would(
+            "rotate the bootstrap token, the admin certificate and the passwords in",
+            &[secrets.path()],
+        );
+    }
+    println!(
+        "rotated the bootstrap token, the admin certificate, the VRRP password and the HAProxy stats password in {}\n\
+         the CAs and the service account keys are unchanged, so a running cluster keeps working\n\
+         next: run `kindling render`. A node uses the new passwords after it reboots with its new seed. Until then, old and\n\
+         new passwords can coexist: VRRP version 3 sends no password, and each HAProxy checks only its own stats password",
+        secrets.path().display()
+    );
+    Ok(Exit::Done)
+}
+
+impl RecoverOptions {
+    fn run(self) -> CliResult {
+        let now = OffsetDateTime::now_utc();
+        let path = recover::recover(&self.from, &self.secrets, self.recipients.read()?, now, self.dry_run)?;
+        if self.dry_run {
+            return would("write", &[&path]);
+        }
+        println!(
+            "wrote {} with the CAs and the service account key from {}\n\
+             generated a new bootstrap token and a new admin certificate\n\
+             next: back up the file, then run `kindling check cluster.toml --secrets {0}` to find missing passwords",
+            path.display(),
+            self.from.display()
+        );
+        Ok(Exit::Done)
+    }
+}

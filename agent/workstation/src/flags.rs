@@ -1,0 +1,137 @@
+//! Defines the flags that several workstation commands share, so that each has one meaning and one default.
+
+use std::path::{Path, PathBuf};
+
+use crate::cluster_file::{self, Cluster};
+use crate::secrets::sealed::SecretsFile;
+use crate::secrets::{Expired, Secrets};
+use model::error::CliError;
+use model::text::input::Report;
+
+pub const DEFAULT_CLUSTER_FILE: &str = "cluster.toml";
+
+/// What every command gets.
+pub struct Context {
+    /// The value of `--age-identity`, wherever it is on the command line.
+    pub age_identity: Option<PathBuf>,
+    /// The whole command line, for the man pages.
+    pub command_line: fn() -> clap::Command,
+}
+
+impl Context {
+    pub fn secrets(&self, path: &Path) -> SecretsFile {
+        SecretsFile::new(path, self.age_identity.clone())
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub struct ClusterFile {
+    /// The cluster file [default: cluster.toml]
+    #[arg(long, value_name = "FILE", global = true)]
+    cluster: Option<Option<PathBuf>>,
+}
+
+impl ClusterFile {
+    /// Whether the command line has `--cluster`, with or without a file.
+    pub fn is_given(&self) -> bool {
+        self.cluster.is_some()
+    }
+
+    /// The file on the command line, if any.
+    pub fn named(&self) -> Option<&Path> {
+        self.cluster.as_ref()?.as_deref()
+    }
+
+    pub fn path(&self) -> &Path {
+        self.named().unwrap_or(Path::new(DEFAULT_CLUSTER_FILE))
+    }
+
+    /// Loads the file for a command that can work without it. Only the default file may be missing.
+    pub fn load_optional(&self) -> Result<Option<Cluster>, Report> {
+        let is_missing =
+            self.path().symlink_metadata().is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound);
+        if is_missing && self.named().is_none() {
+            return Ok(None);
+        }
+        Ok(Some(cluster_file::load(self.path())?.0))
+    }
+}
+
+/// Shows `--age-identity` in the help of the commands that read secrets. clap passes its value up to [`Context`].
+#[derive(Debug, clap::Args)]
+pub struct AgeIdentity {
+    /// The age identity that decrypts secrets.toml.age [default: the file in $KINDLING_AGE_IDENTITY]
+    #[arg(long, value_name = "FILE")]
+    age_identity: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct SecretsFlags {
+    /// The secrets file [default: secrets.toml, or secrets.toml.age]
+    #[arg(long, value_name = "FILE")]
+    secrets: Option<PathBuf>,
+    #[command(flatten)]
+    identity: AgeIdentity,
+}
+
+impl SecretsFlags {
+    pub fn is_given(&self) -> bool {
+        self.secrets.is_some()
+    }
+
+    pub fn file(&self, cx: &Context) -> SecretsFile {
+        cx.secrets(self.secrets.as_deref().unwrap_or(Path::new("secrets.toml")))
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Inputs {
+    #[command(flatten)]
+    pub cluster_file: ClusterFile,
+    #[command(flatten)]
+    pub secrets_file: SecretsFlags,
+}
+
+impl Inputs {
+    /// Loads both files and prints their warnings. The error lists every problem in both.
+    pub fn load(&self, cx: &Context, expired: Expired) -> Result<(Cluster, Secrets), CliError> {
+        let cluster = cluster_file::load(self.cluster_file.path());
+        let known = cluster.as_ref().ok().map(|(cluster, _)| cluster);
+        let secrets =
+            Secrets::load_with(&self.secrets_file.file(cx), known, time::OffsetDateTime::now_utc(), expired);
+        match (cluster, secrets) {
+            (Ok((cluster, warnings)), Ok((secrets, more))) => {
+                for report in [warnings, more].iter().filter(|report| !report.problems.is_empty()) {
+                    eprintln!("{report}");
+                }
+                Ok((cluster, secrets))
+            }
+            (cluster, secrets) => {
+                Err(CliError::InvalidFiles([cluster.err(), secrets.err()].into_iter().flatten().collect()))
+            }
+        }
+    }
+}
+
+/// Selects a cluster that `kindling up` runs on this host.
+#[derive(Debug, clap::Args)]
+pub struct LocalCluster {
+    #[command(flatten)]
+    pub file: ClusterFile,
+    /// The state directory of `kindling up`, with the disks, logs and kubeconfig [default: .kindling/CLUSTER]
+    #[arg(long, value_name = "DIRECTORY")]
+    pub state: Option<PathBuf>,
+}
+
+impl LocalCluster {
+    /// With `--state`, the cluster file is not needed. A cluster whose file was deleted can therefore still be stopped.
+    pub fn warn_if_unused_file_is_missing(&self) {
+        if let (Some(file), Some(state)) = (self.file.named().filter(|file| !file.exists()), &self.state) {
+            eprintln!(
+                "kindling: warning: {} does not exist; using the cluster in {}",
+                file.display(),
+                state.display()
+            );
+        }
+    }
+}

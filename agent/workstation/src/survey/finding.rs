@@ -1,0 +1,44 @@
+//! Defines a problem that `kindling status --cluster` reports.
+
+use serde::Serialize;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    pub reason: Reason,
+    /// The node, component or certificate that has the problem.
+    pub about: String,
+    pub what: String,
+    pub remedy: String,
+}
+
+/// The kind of a problem. Scripts match on these values, so they must not be renamed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reason {
+    EndpointUnreachable,
+    ApiNotReady,
+    NodeNotReady,
+    NodePressure,
+    NodeCordoned,
+    NodeNotRegistered,
+    ComponentUnhealthy,
+    EtcdUnreachable,
+    PodUnhealthy,
+    CertificateExpired,
+    CertificateExpiresSoon,
+    CertificateInvalid,
+    DnsUnavailable,
+    PodNetworkUnreachable,
+    SnapshotNotCopied,
+    SnapshotOverdue,
+    NoSnapshot,
+    KubeletVersionSkew,
+    ApiServerVersionSkew,
+    KubeadmConfigVersionMismatch,
+    KubeadmConfigMissing,
+    ImageHashMismatch,
+    ClockSkew,
+    WritesFailing,
+    NodeLeaseStale,
+    EtcdNearQuota,
+}

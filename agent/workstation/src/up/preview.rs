@@ -1,0 +1,49 @@
+//! The result of `kindling up --dry-run`.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use super::driver::DriverName;
+
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Action {
+    Create,
+    Recreate,
+    /// Start the nodes that are powered off.
+    Start,
+    PowerCycle,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Preview {
+    pub action: Action,
+    pub driver: DriverName,
+    /// The state directory.
+    pub state: PathBuf,
+    pub nodes: Vec<String>,
+    /// False with `--prepare`.
+    pub powers_on: bool,
+}
+
+impl fmt::Display for Preview {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let action = match (self.action, self.powers_on) {
+            (Action::Create, true) => "create and power on",
+            (Action::Create, false) => "create",
+            (Action::Recreate, true) => "DELETE the disks of, recreate and power on",
+            (Action::Recreate, false) => "DELETE the disks of and recreate",
+            (Action::Start, true) => "power on, if they are off,",
+            (Action::Start, false) => "keep",
+            (Action::PowerCycle, _) => "cut and restore the power of",
+        };
+        let kind = match self.driver {
+            DriverName::Qemu => "QEMU VMs",
+            DriverName::Machines => "nspawn containers",
+        };
+        writeln!(f, "would {action} these {kind} in {}: {}", self.state.display(), self.nodes.join(", "))?;
+        f.write_str("dry run: nothing was changed")
+    }
+}

@@ -1,0 +1,43 @@
+//! Defines the result of a failed pre-check.
+
+use serde::Serialize;
+
+use model::error::{Diagnostic, Exit};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reason {
+    UpgradeInProgress,
+    TwoControlPlaneNodes,
+    NodeNotReady,
+    UnknownVersion,
+    Downgrade,
+    SkipsMinorVersion,
+    UnsupportedFlag,
+    UnsupportedFeatureGate,
+    InvalidKubeletConfig,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, thiserror::Error)]
+#[error("{cause}")]
+pub struct Refusal {
+    pub reason: Reason,
+    pub cause: String,
+    pub remedy: String,
+}
+
+impl Refusal {
+    pub fn new(reason: Reason, cause: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { reason, cause: cause.into(), remedy: remedy.into() }
+    }
+}
+
+impl Diagnostic for Refusal {
+    fn remedy(&self) -> Option<String> {
+        Some(self.remedy.clone())
+    }
+
+    fn exit(&self) -> Exit {
+        Exit::Config
+    }
+}

@@ -1,0 +1,131 @@
+//! The status of an upgrade, as text and as JSON.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use host::api::upgrade::UpgradeState;
+use model::error::Exit;
+use model::text::output::plain;
+use model::upgrade::{DesiredState, NodeState, NodeStatus, Phase, Task};
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum State {
+    Running,
+    Paused,
+    /// The operator has aborted the upgrade, and the nodes are finishing their tasks.
+    Aborting,
+    Aborted,
+    Stopped,
+    Done,
+}
+
+/// Why a node failed, or why the upgrade stopped.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum Reason {
+    StageFailed,
+    EtcdFailed,
+    KubeadmFailed,
+    DrainFailed,
+    BootFailed,
+    /// No node has reported an error: a task, a drain or the health checks did not finish in time.
+    TimedOut,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+struct NodeDetail {
+    state: NodeState,
+    reason: Option<Reason>,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+pub struct Status {
+    version: u32,
+    image: String,
+    state: State,
+    /// Set if the upgrade has stopped.
+    reason: Option<Reason>,
+    message: String,
+    /// A sentence for each node.
+    pub nodes: BTreeMap<String, String>,
+    node_states: BTreeMap<String, NodeDetail>,
+    // The released keys for `state` and `message`.
+    phase: Phase,
+    wish: DesiredState,
+    said: String,
+}
+
+impl Status {
+    pub fn new(upgrade_state: &UpgradeState, members: &[NodeStatus]) -> Self {
+        let UpgradeState { upgrade_spec, phase, message, .. } = upgrade_state;
+        let state = match (phase, upgrade_spec.desired_state) {
+            (Phase::Running, DesiredState::Run) => State::Running,
+            (Phase::Running, DesiredState::Pause) => State::Paused,
+            (Phase::Running, DesiredState::Abort) => State::Aborting,
+            (Phase::Stopped, _) => State::Stopped,
+            (Phase::Done, DesiredState::Abort) => State::Aborted,
+            (Phase::Done, _) => State::Done,
+        };
+        let failure = |member: &NodeStatus| {
+            member.failed(upgrade_spec)?;
+            Some(match member.assignment(&upgrade_spec.plan).map(|assignment| assignment.task) {
+                // Workers stage the image without an assignment.
+                None | Some(Task::Stage) => Reason::StageFailed,
+                Some(Task::Etcd) => Reason::EtcdFailed,
+                Some(Task::Kubeadm) => Reason::KubeadmFailed,
+                Some(Task::Drain) => Reason::DrainFailed,
+                Some(Task::Boot) => Reason::BootFailed,
+            })
+        };
+        let detail = |member: &NodeStatus| NodeDetail {
+            state: member.node_state(upgrade_spec),
+            reason: failure(member),
+        };
+        Self {
+            version: 1,
+            image: upgrade_spec.plan.image.clone(),
+            state,
+            reason: (state == State::Stopped)
+                .then(|| members.iter().find_map(failure).unwrap_or(Reason::TimedOut)),
+            message: message.clone(),
+            nodes: members.iter().map(|member| (member.name.clone(), member.state(upgrade_spec))).collect(),
+            node_states: members.iter().map(|member| (member.name.clone(), detail(member))).collect(),
+            phase: *phase,
+            wish: upgrade_spec.desired_state,
+            said: message.clone(),
+        }
+    }
+
+    /// One line of JSON.
+    pub fn json(&self) -> String {
+        serde_json::to_string(self).expect("the status serializes to JSON")
+    }
+
+    pub fn summary(&self) -> String {
+        match self.state {
+            State::Running => "in progress".into(),
+            State::Paused => "paused".into(),
+            State::Aborting => "aborting".into(),
+            State::Aborted => "aborted".into(),
+            State::Stopped => {
+                format!("stopped: {}; run `kindling upgrade resume` to retry", plain(&self.message))
+            }
+            State::Done => "done".into(),
+        }
+    }
+
+    pub fn text(&self) -> String {
+        let nodes = self.nodes.iter().map(|(name, state)| format!("\n  {name}: {}", plain(state)));
+        format!("upgrade to {}: {}{}", self.image, self.summary(), nodes.collect::<String>())
+    }
+
+    pub fn exit(&self) -> Exit {
+        match self.phase {
+            Phase::Running => Exit::Running,
+            Phase::Stopped => Exit::Failed,
+            Phase::Done => Exit::Done,
+        }
+    }
+}
