@@ -1,4 +1,4 @@
-//! Detects a processor that QEMU emulates.
+//! Detects a CPU that QEMU emulates.
 
 /// The signature of QEMU's translator in CPUID leaf 0x4000_0000: EBX, ECX, EDX (target/i386/cpu.c).
 const SIGNATURE: &[u8; 12] = b"TCGTCGTCGTCG";

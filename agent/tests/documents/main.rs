@@ -28,7 +28,17 @@ use workstation::cluster_file::Cluster;
 use workstation::help::schema;
 
 /// Blocks that cannot be checked: document, first line, why.
-const UNCHECKED: [(&str, &str, &str); 3] = [
+const UNCHECKED: [(&str, &str, &str); 5] = [
+    (
+        "docs/upgrades.md",
+        "upgrade to image 1.37.2-261130.0601-5fc368e",
+        "needs a cluster; follows upgrade/describe.rs",
+    ),
+    (
+        "docs/upgrades.md",
+        "upgrade to 1.37.2-261130.0601-5fc368e: in progress",
+        "needs a cluster; follows upgrade/status.rs",
+    ),
     (
         "docs/vsphere.md",
         "kang-master1: poweredOn: done in 64 s",
@@ -78,9 +88,15 @@ const OTHERS: [&str; 31] = [
 ];
 
 fn documents() -> Vec<(String, Document)> {
-    let mut names: Vec<String> = ["README.md", "CONTRIBUTING.md", "image/README.md", "cloud-init/README.md"]
-        .map(String::from)
-        .to_vec();
+    let mut names: Vec<String> = [
+        "README.md",
+        "CONTRIBUTING.md",
+        "image/README.md",
+        "cloud-init/README.md",
+        "docs/reference/conventions.md",
+    ]
+    .map(String::from)
+    .to_vec();
     let docs = fs::read_dir(root().join("docs")).unwrap();
     let docs = docs.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     names.extend(docs.filter(|name| name.ends_with(".md")).map(|name| format!("docs/{name}")));

@@ -7,6 +7,7 @@ use super::support::{lock, no_facts, spec_here};
 use crate::rollout::coordinator::Coordinator;
 use crate::rollout::node::{NodeUpgrader, host_report};
 use crate::rollout::state::{PAUSE, upgrade_state};
+use crate::system::control_planes;
 use crate::system::facts::Facts;
 use crate::system::files;
 use crate::system::identity;
@@ -35,9 +36,13 @@ pub fn run_upgrade_agent() -> CliResult {
     if is_node && !exists(&host, KUBELET_CONF).unwrap_or(false) {
         return Ok(Exit::Done);
     }
-    // Check for a restore and for a snapshot request here, because this command already polls the cluster every minute.
+    // This command already polls the cluster every minute, so it also checks for a restore, for new control plane nodes
+    // and for a snapshot request.
     if is_node && recover_after_restore(&host, &spec)? {
         return Ok(Exit::Done);
+    }
+    if let Err(error) = control_planes::refresh(&host, &spec) {
+        log::debug!("cannot update the list of control plane nodes: {error}");
     }
     if (Snapshotter { host: &host, spec: &spec }).is_wanted()
         && let Err(error) = host.run(&systemd::command(Action::QueueStart, unit::SNAPSHOT))

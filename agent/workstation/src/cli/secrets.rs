@@ -155,7 +155,7 @@ impl RecoverOptions {
         println!(
             "wrote {} with the CAs and the service account key from {}\n\
              generated a new bootstrap token and a new admin certificate\n\
-             next: back up the file, then run `kindling check cluster.toml --secrets {0}` to find missing passwords",
+             next: back up the file, then run `kindling check --secrets {0}` to find missing passwords",
             path.display(),
             self.from.display()
         );

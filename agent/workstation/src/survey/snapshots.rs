@@ -26,14 +26,14 @@ impl Judge<'_> {
         let hours = |since: Time| (self.answers.now - since.0).whole_hours();
         let settings = self.answers.snapshots.clone().unwrap_or_default();
         let late = 2 * i64::from(settings.every_hours) + 1;
-        const REMEDY: &str = "take a snapshot with `kindling snapshot now --kubeconfig FILE`; to find the cause, with a shell on a control plane node: `journalctl -u kindling-snapshot`";
+        const REMEDY: &str = "take a snapshot with `kindling snapshot now`; to find the cause, with a shell on a control plane node: `journalctl -u kindling-snapshot`";
         let copied = newest(COPIED_ANNOTATION).map(|(taken, _)| hours(taken));
         if let Some(target) = settings.target()
             && newest(SNAPSHOT_ANNOTATION).is_some()
             && copied.is_none_or(|hours| hours > late)
         {
             let age = copied.map_or_else(String::new, |hours| format!(" from the last {hours} h"));
-            let remedy = "retry with `kindling snapshot now --kubeconfig FILE`; to find the cause, with a shell on a control plane node: `journalctl -u kindling-snapshot`";
+            let remedy = "retry with `kindling snapshot now`; to find the cause, with a shell on a control plane node: `journalctl -u kindling-snapshot`";
             self.find(
                 Reason::SnapshotNotCopied,
                 "etcd",

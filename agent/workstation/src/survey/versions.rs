@@ -59,7 +59,7 @@ impl Judge<'_> {
             self.find(Reason::KubeadmConfigVersionMismatch, "kubeadm-config", format!("specifies Kubernetes 1.{noted}, but the API server runs {server}"), "finish the interrupted upgrade with `kindling upgrade resume` (or `kubeadm upgrade apply` for a manual upgrade); until then, a joining control plane node would use the version in kubeadm-config");
         }
         if self.answers.kubeadm.is_none() {
-            self.find(Reason::KubeadmConfigMissing, "kubeadm-config", "the ConfigMap is missing: no node can join", format!("run `kindling plan --cluster cluster.toml --node NAME` for a control plane node and save the {KUBEADM_FILE} that it prints (nodes do not keep this file); then, with a shell on a control plane node: `kubeadm init phase upload-config kubeadm --config FILE`"));
+            self.find(Reason::KubeadmConfigMissing, "kubeadm-config", "the ConfigMap is missing: no node can join", format!("run `kindling plan --node NAME` for a control plane node and save the {KUBEADM_FILE} that it prints (nodes do not keep this file); then, with a shell on a control plane node: `kubeadm init phase upload-config kubeadm --config FILE`"));
         }
     }
 

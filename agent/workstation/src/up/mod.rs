@@ -1,5 +1,5 @@
 //! `kindling up` and `kindling down`: a rendered cluster on this machine, on a private network that no packet
-//! leaves, all nodes powered on at the same moment (emulated ones in *turns* where they outnumber the processors).
+//! leaves, all nodes powered on at the same moment (emulated ones in *turns* where they outnumber the CPUs).
 //!
 //! The nouns: the *plan* (what is to run), the *state folder* (the plan, disks and logs), a *driver* (QEMU, or
 //! machines in namespaces; the *choice* of one), the *progress* of a node (read from its console), and the *result*.
