@@ -84,9 +84,16 @@ pub fn run_upgrade_agent() -> CliResult {
         let lock = lock("upgrade").inspect_err(|error| eprintln!("kindling: {}", error.with_remedy()));
         lock.ok().map(|lock| -> Box<dyn std::any::Any> { Box::new(lock) })
     };
-    NodeUpgrader { host: &host, spec: &spec, facts: &facts, try_node_lock: &try_node_lock }.run();
-    host.sleep(SHUTDOWN_DELAY);
-    Ok(Exit::Done)
+    let upgrader = NodeUpgrader { host: &host, spec: &spec, facts: &facts, try_node_lock: &try_node_lock };
+    loop {
+        let is_rebooting = upgrader.run();
+        host.sleep(SHUTDOWN_DELAY);
+        // If the upgrade was resumed meanwhile, the coordinator may have started a drain. Exiting now would leave that
+        // drain unattended until the timer fires, while its timeout runs.
+        if is_rebooting || upgrade_state(&host, &spec).is_none_or(|state| state.phase != Phase::Running) {
+            return Ok(Exit::Done);
+        }
+    }
 }
 
 /// Runs the coordinator on a control plane node until the process exits.

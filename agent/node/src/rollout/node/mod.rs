@@ -45,15 +45,17 @@ pub struct NodeUpgrader<'a> {
 
 impl NodeUpgrader<'_> {
     /// Polls for tasks until the upgrade finishes or stops, or until this node reboots.
-    pub fn run(&self) {
+    ///
+    /// Returns whether this node is rebooting.
+    pub fn run(&self) -> bool {
         loop {
             match upgrade_state(self.host, self.spec) {
-                Some(upgrade_state) if upgrade_state.phase != Phase::Running => return,
+                Some(upgrade_state) if upgrade_state.phase != Phase::Running => return false,
                 Some(upgrade_state) => {
                     etcd_leader::pause_apiserver(self.host, self.spec, &upgrade_state);
                     match self.poll(&upgrade_state.upgrade_spec) {
-                        Ok(is_rebooting) if is_rebooting => return,
-                        Ok(_) => {}
+                        Ok(true) => return true,
+                        Ok(false) => {}
                         Err(error) => log::warn!("{error}"),
                     }
                 }
