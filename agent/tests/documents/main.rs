@@ -368,6 +368,8 @@ fn each_claim_about_security_has_its_test() {
 fn the_readme_stays_short() {
     let text = fs::read_to_string(root().join("README.md")).unwrap();
     assert!(text.lines().count() <= 90, "README.md has {} lines", text.lines().count());
+    let words = text.split_whitespace().count();
+    assert!(words <= 600, "README.md has {words} words");
     // What stands between fences is code.
     let prose = text.split("```").step_by(2).collect::<String>();
     let mut lines = 0;
