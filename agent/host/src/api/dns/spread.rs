@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::Answers;
 use crate::api::objects::{Node, Pod, Taint};
+use model::image::VERSION_LABEL;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Spread {
@@ -66,7 +67,13 @@ fn is_pinned(pod: &Pod) -> bool {
 }
 
 fn is_open(node: &Node) -> bool {
-    node.is_ready() && !node.spec.unschedulable
+    (node.is_ready() || is_joining(node)) && !node.spec.unschedulable
+}
+
+/// Whether the node has registered, but has never been Ready. Its agent sets the image label after that.
+fn is_joining(node: &Node) -> bool {
+    node.spec.taints.iter().any(|taint| taint.key == "node.kubernetes.io/not-ready")
+        && !node.metadata.labels.contains_key(VERSION_LABEL)
 }
 
 /// The taints of a node that keep the pod away.
@@ -197,6 +204,16 @@ mod tests {
         stays(judged(&[a.clone(), leaving.clone()], &nodes));
         stays(judged(&[a.clone(), leaving, pod("c", None, false)], &nodes));
         assert_eq!(stays(judged(&[a, pod("b", Some("cp2"), false)], &nodes)), "CoreDNS runs on cp1, cp2");
+    }
+
+    #[test]
+    fn a_joining_node_is_waited_for_but_a_node_that_was_ready_before_is_not() {
+        let pods = [pod("a", Some("cp1"), true), pod("b", Some("cp1"), true)];
+        let own = node("cp1", "True", CONTROL_PLANE);
+        let mut worker = node("w1", "False", "node.kubernetes.io/not-ready");
+        assert!(matches!(judged(&pods, &[own.clone(), worker.clone()]), Spread::Settling(_)));
+        worker["metadata"]["labels"] = json!({ VERSION_LABEL: "1.37.2-1" });
+        stays(judged(&pods, &[own, worker]));
     }
 
     /// A kubelet that evicts a pod for lack of disk leaves it as Failed.
