@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use host::Host;
 use host::api::admin_client::AdminClient;
-use host::api::{dns, lease, upgrade};
+use host::api::{lease, paths, upgrade};
 use host::fake::Fake;
 use model::upgrade::{ASSIGNMENT, Assignment, Done, REPORT, Report, Task};
 use node::rollout::coordinator::Coordinator;
@@ -86,7 +86,7 @@ fn the_last_pod_of_cluster_dns_stays_while_another_one_is_on_its_way() {
     let (starting, homeless) = (of_dns("other", "Ready", "False"), of_dns("other", "PodScheduled", "False"));
     for (other, leaves) in [(ready, true), (ending, false), (starting, false), (homeless, true)] {
         let host = draining(std::slice::from_ref(&here), &[]);
-        host.cluster.borrow_mut().answers.insert(dns::PODS.into(), json!({ "items": [here, other] }));
+        host.cluster.borrow_mut().answers.insert(paths::DNS_PODS.into(), json!({ "items": [here, other] }));
         assert_eq!(step(&host, None).iter().any(|line| line.ends_with("/here/eviction")), leaves, "{other}");
     }
 }

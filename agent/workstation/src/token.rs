@@ -10,7 +10,7 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::cluster_file::Cluster;
 use crate::secrets::{Secrets, new_token};
-use host::api::kubeconfig::{self, host_and_port};
+use host::api::kubeconfig::{self, API_SERVER_NAME, host_and_port, server_host_and_port};
 use host::api::objects::{self, Metadata, NewToken};
 use host::api::write::Writer;
 use host::kube::{Credentials, Kube, KubeError, Server};
@@ -18,8 +18,6 @@ use model::error::{Diagnostic, Exit};
 use model::pki::PkiError;
 use model::role::types::BootstrapToken;
 
-/// The name that kubeadm puts into every API server's certificate, by which all of them can be verified.
-const TLS_NAME: &str = "kubernetes";
 const TIMEOUT: Duration = Duration::from_secs(6);
 /// The longest life of such a token in hours: a seed is booted on the day on which it is rendered.
 const LONGEST: u32 = 24;
@@ -98,8 +96,11 @@ pub fn create(
     let identity = secrets.admin.in_one();
     let mut last = None;
     for address in resolve(&at)? {
-        let server =
-            Server { ca: secrets.ca.certificate.to_string(), address, name: Some(TLS_NAME.to_owned()) };
+        let server = Server {
+            ca: secrets.ca.certificate.to_string(),
+            address,
+            name: Some(API_SERVER_NAME.to_owned()),
+        };
         let kube = Kube::new(server, Credentials::Certificate(identity.clone()), TIMEOUT);
         match kube.and_then(|kube| kube.create(&secret)) {
             Ok(()) => return Ok(made),
@@ -139,11 +140,7 @@ pub fn address(cluster: &Cluster, access: &ApiAccess) -> Result<String, TokenErr
             let host = endpoint.vip.map_or_else(|| endpoint.host.to_string(), |vip| vip.to_string());
             Ok(format!("{host}:{}", endpoint.port))
         }
-        ApiAccess::Server(server) => {
-            // A bare address means the same.
-            let url = if server.contains("://") { server.clone() } else { format!("https://{server}") };
-            host_and_port(&url).map(joined).map_err(TokenError::NoAddress)
-        }
+        ApiAccess::Server(server) => server_host_and_port(server).map(joined).map_err(TokenError::NoAddress),
         ApiAccess::Kubeconfig(path) => server_of(path)
             .and_then(|url| host_and_port(&url).ok())
             .map(joined)

@@ -2,9 +2,7 @@
 # shellcheck disable=SC2154,SC2034  # shared with tests/cluster/ha
 # Scenarios that add and remove nodes.
 
-# Scenario: A control plane node is reset and rejoins with an empty disk under the same name.
-rejoin() {
-    local had=("${control_planes[@]}") nodes_had=("${nodes[@]}") members_had=("${members[@]}")
+remove_master3() {
     say "master3 is reset and powered off"
     inside master3 kindling reset --yes
     control_planes=(master1 master2)
@@ -13,6 +11,12 @@ rejoin() {
     eventually "all nodes Ready but the one that left" 30 nodes_ready
     eventually "etcd's members are those that are left" 15 members_are_right
     power off master3
+}
+
+# Scenario: A control plane node is reset and rejoins with an empty disk under the same name.
+rejoin() {
+    local had=("${control_planes[@]}") nodes_had=("${nodes[@]}") members_had=("${members[@]}")
+    remove_master3
     power new-disk master3
     say "power on: master3, with an empty disk"
     power on master3
@@ -23,14 +27,7 @@ rejoin() {
 
 # Scenario: One control plane node is removed and a new one joins.
 replace() {
-    say "master3 is reset and powered off"
-    inside master3 kindling reset --yes
-    control_planes=(master1 master2)
-    members=("${control_planes[@]}")
-    nodes=(master1 master2 node1)
-    eventually "all nodes Ready but the one that left" 30 nodes_ready
-    eventually "etcd's members are those that are left" 15 members_are_right
-    power off master3
+    remove_master3
     say "power on: $spare"
     power on "$spare"
     control_planes+=("$spare")

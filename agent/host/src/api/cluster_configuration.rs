@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::objects::ConfigMap;
+use super::paths::KUBEADM_CONFIG;
 use super::read::Reader;
 use crate::kube::KubeError;
 use model::render::ETCD_QUOTA;
@@ -13,17 +14,14 @@ use model::role::components::Component;
 use model::role::types::KubernetesVersion;
 use model::text::yaml;
 
-/// The path of the ConfigMap with the ClusterConfiguration.
-pub const PATH: &str = super::paths::KUBEADM_CONFIG;
-
 /// Reads the `kubeadm-config` ConfigMap.
 pub fn read(api: &impl Reader) -> Result<ConfigMap, KubeError> {
-    api.read(PATH)
+    api.read(KUBEADM_CONFIG)
 }
 
 /// Like [`read`], but returns `None` if the ConfigMap does not exist.
 pub fn find(api: &impl Reader) -> Result<Option<ConfigMap>, KubeError> {
-    api.find(PATH)
+    api.find(KUBEADM_CONFIG)
 }
 
 /// The fields of the ClusterConfiguration that Kindling reads

@@ -10,14 +10,11 @@ use std::path::{Path, PathBuf};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::kubeconfig::{Cluster, File, User, host_and_port};
+use super::kubeconfig::{API_SERVER_NAME, Cluster, File, User, server_host_and_port};
 use crate::Host;
 use crate::kube::{Credentials, Server};
 use model::role::types::Secret;
 use model::text::yaml::{self, YamlError};
-
-/// A name that kubeadm puts into every API server's certificate.
-const API_SERVER_NAME: &str = "kubernetes";
 
 /// Why a kubeconfig is unusable. No variant quotes a value that may be secret.
 #[derive(Debug, thiserror::Error)]
@@ -73,8 +70,7 @@ impl Loader<'_> {
             return Err(ConnectionError::Unsupported("proxy-url"));
         }
         let server = non_empty(&cluster.server).ok_or(ConnectionError::NoServer)?;
-        let url = if server.contains("://") { server.to_owned() } else { format!("https://{server}") };
-        let (host, port) = host_and_port(&url).map_err(ConnectionError::Server)?;
+        let (host, port) = server_host_and_port(server).map_err(ConnectionError::Server)?;
         let ca = self
             .pem(
                 "certificate-authority-data",

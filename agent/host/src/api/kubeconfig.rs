@@ -95,6 +95,14 @@ impl Kubeconfig {
     }
 }
 
+/// A name that kubeadm puts into every API server's certificate, so it verifies any of them at any address.
+pub const API_SERVER_NAME: &str = "kubernetes";
+
+/// Like [`host_and_port`], but also accepts `HOST[:PORT]` without a scheme.
+pub fn server_host_and_port(server: &str) -> Result<(String, u16), &'static str> {
+    if server.contains("://") { host_and_port(server) } else { host_and_port(&format!("https://{server}")) }
+}
+
 /// The host and the port of an API server's URL; an IPv6 address without its brackets. No error quotes the text, which may have
 /// credentials in it.
 pub fn host_and_port(url: &str) -> Result<(String, u16), &'static str> {

@@ -27,7 +27,6 @@ use model::role::types::{KubernetesVersion, RoleName};
 use model::upgrade::{ASSIGNMENT, Assignment, DesiredState, NodeStatus, Phase, Plan, REPORT, UpgradeSpec};
 
 pub const NAME: &str = "kindling-upgrade";
-pub const PATH: &str = super::paths::UPGRADE_STATE;
 const PLAN: &str = "plan";
 const DESIRED_STATE: &str = "wish";
 const ATTEMPT: &str = "attempt";
@@ -141,8 +140,10 @@ pub fn note(machine: &NodeStatus) -> Patch {
 }
 
 fn parse<T: DeserializeOwned>(data: &BTreeMap<String, String>, key: &str) -> Result<T, KubeError> {
-    serde_json::from_str(data.get(key).map_or("", String::as_str))
-        .map_err(|error| KubeError::Answer { path: PATH.to_owned(), reason: format!("`{key}`: {error}") })
+    serde_json::from_str(data.get(key).map_or("", String::as_str)).map_err(|error| KubeError::Answer {
+        path: super::paths::UPGRADE_STATE.to_owned(),
+        reason: format!("`{key}`: {error}"),
+    })
 }
 
 fn text(value: &impl Serialize) -> String {

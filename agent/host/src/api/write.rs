@@ -61,10 +61,6 @@ pub trait Writer: Reader {
         self.patch_node(node, &Patch::default().with_unschedulable(Some(true)))
     }
 
-    fn uncordon(&self, node: &str) -> Result<(), KubeError> {
-        self.patch_node(node, &Patch::default().with_unschedulable(Some(false)))
-    }
-
     /// Deletes a Node. Succeeds if the Node does not exist.
     fn delete_node(&self, name: &str) -> Result<(), KubeError> {
         match send(self, Method::Delete, &paths::object::<Node>(None, name), None) {

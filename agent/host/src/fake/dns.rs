@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::Fake;
 use super::cluster::{FakeDns, metadata};
 use crate::Host;
-use crate::api::dns::{PODS, has_upstream};
-use crate::api::paths::DNS_ENDPOINT_SLICES;
+use crate::api::dns::has_upstream;
+use crate::api::paths::{DNS_ENDPOINT_SLICES, DNS_PODS};
 use crate::kube::{Method, Request};
 
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
@@ -48,7 +48,7 @@ impl Fake {
                 let endpoint = json!({ "addresses": [ADDRESS], "conditions": { "ready": ready } });
                 Ok(json!({ "items": [{ "endpoints": [endpoint] }] }).to_string())
             }
-            (_, PODS, _) => Ok(self.dns_pods(&dns).to_string()),
+            (_, DNS_PODS, _) => Ok(self.dns_pods(&dns).to_string()),
             (_, "/api/v1/nodes", _) => Ok(json!({ "items": self.nodes(&dns).iter().map(|name| json!({
                 "metadata": metadata(name),
                 "status": { "conditions": [{ "type": "Ready", "status": if lacks_network { "False" } else { "True" } }] },

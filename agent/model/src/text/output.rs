@@ -14,6 +14,9 @@ use std::sync::OnceLock;
 
 use super::hidden::escaped;
 
+/// The last line of a command that ran with `--dry-run`.
+pub const DRY_RUN: &str = "dry run: nothing was changed";
+
 /// The first error of standard output other than a missing reader, such as a full disk.
 static FAILED: OnceLock<String> = OnceLock::new();
 

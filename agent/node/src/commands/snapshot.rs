@@ -10,6 +10,7 @@ use crate::system::snapshots::take::Snapshotter;
 use host::linux::Linux;
 use model::error::{CliResult, Exit};
 use model::paths::ROLE_FILE;
+use model::text::output::DRY_RUN;
 use model::text::table;
 
 const ON_WORKSTATION: &str =
@@ -48,7 +49,7 @@ impl Now {
             println!("{}", snapshotter.take()?);
         }
         if dry_run {
-            println!("dry run: nothing was changed");
+            println!("{DRY_RUN}");
             return Ok(Exit::Done);
         }
         // If a copy fails, the timer retries it in an hour.

@@ -13,6 +13,7 @@ use host::{Host, exists};
 use model::error::{CliError, Exit};
 use model::paths::{LOCK, ROLE_FILE};
 use model::role::{NodeSpec, emulated};
+use model::text::output::DRY_RUN;
 
 #[derive(Debug, clap::Args)]
 pub struct RoleFileFlag {
@@ -83,7 +84,7 @@ pub fn no_facts(error: std::io::Error) -> StepError {
 /// error.
 pub fn preview(plan: &str, dry_run: bool) -> Exit {
     if dry_run {
-        println!("{plan}dry run: nothing was changed");
+        println!("{plan}{DRY_RUN}");
         Exit::Done
     } else {
         println!("{plan}nothing was changed: add --yes to proceed");

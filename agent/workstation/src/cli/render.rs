@@ -17,6 +17,7 @@ use crate::token::{self, ApiAccess, REACH_THE_API, TokenError};
 use host::kube::KubeError;
 use model::error::{CliError, CliResult, Exit};
 use model::role::types::Timestamp;
+use model::text::output::DRY_RUN;
 
 /// If set to 1, `render` behaves as with `--no-endpoint-check`.
 const NO_ENDPOINT_CHECK_VARIABLE: &str = "KINDLING_NO_ENDPOINT_CHECK";
@@ -124,7 +125,7 @@ impl RenderOptions {
         if needs_token {
             println!("would create a bootstrap token if the cluster is running, which changes the seed");
         }
-        println!("dry run: nothing was changed");
+        println!("{DRY_RUN}");
         Ok(Exit::Done)
     }
 }

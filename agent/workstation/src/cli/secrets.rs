@@ -10,6 +10,7 @@ use crate::secrets::sealed::{self, SecretsFile};
 use crate::secrets::{new, recover};
 use model::error::{CliResult, Exit};
 use model::text::input::Report;
+use model::text::output::DRY_RUN;
 
 #[derive(clap::Args)]
 pub struct NewOptions {
@@ -82,7 +83,7 @@ pub struct RecoverOptions {
 /// Prints the result of a dry run.
 fn would(action: &str, paths: &[&Path]) -> CliResult {
     paths.iter().for_each(|path| println!("would {action} {}", path.display()));
-    println!("dry run: nothing was changed");
+    println!("{DRY_RUN}");
     Ok(Exit::Done)
 }
 

@@ -7,11 +7,12 @@ use clap_complete::CompletionCandidate;
 
 use crate::cluster_file;
 use model::error::{CliError, CliResult, Exit};
+use model::text::output::DRY_RUN;
 
 /// `kindling man`: a manual page for the program, and one for each of its commands.
 pub fn man(command: clap::Command, folder: &Path, dry_run: bool) -> CliResult {
     if dry_run {
-        println!("would write the man pages to {}\ndry run: nothing was changed", folder.display());
+        println!("would write the man pages to {}\n{DRY_RUN}", folder.display());
         return Ok(Exit::Done);
     }
     std::fs::create_dir_all(folder).and_then(|()| pages(command, folder)).map_err(|error| {

@@ -29,6 +29,7 @@ use host::retry::Reason;
 use model::error::{CliError, CliResult, Diagnostic, Exit};
 use model::ports;
 use model::role::types::Timestamp;
+use model::text::output::DRY_RUN;
 
 /// The time for the whole of it: a database has 8 GiB at most.
 const LONG: Duration = Duration::from_secs(3600);
@@ -68,10 +69,7 @@ impl Command {
             if out.symlink_metadata().is_ok() {
                 return Err(failed(FileError::Exists { path: out, remedy: remedy.into() }));
             }
-            println!(
-                "would download a snapshot from {name} to {}\ndry run: nothing was changed",
-                out.display()
-            );
+            println!("would download a snapshot from {name} to {}\n{DRY_RUN}", out.display());
             return Ok(Exit::Done);
         }
         let begun = Instant::now();

@@ -16,7 +16,7 @@ use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::{CliError, CliResult, Exit};
 use model::role::shared::{COPIED_ANNOTATION, SNAPSHOT_ANNOTATION, SNAPSHOT_WANTED};
-use model::text::output::plain;
+use model::text::output::{DRY_RUN, plain};
 use model::text::table;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -75,7 +75,7 @@ pub fn now(access: &ClusterAccess, dry_run: bool) -> CliResult {
         ));
     }
     if dry_run {
-        println!("would request a snapshot from {}\ndry run: nothing was changed", waited.join(", "));
+        println!("would request a snapshot from {}\n{DRY_RUN}", waited.join(", "));
         return Ok(Exit::Done);
     }
     for node in &waited {

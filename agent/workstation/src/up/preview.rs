@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use super::driver::DriverName;
+use model::text::output::DRY_RUN;
 
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -44,6 +45,6 @@ impl fmt::Display for Preview {
             DriverName::Machines => "nspawn containers",
         };
         writeln!(f, "would {action} these {kind} in {}: {}", self.state.display(), self.nodes.join(", "))?;
-        f.write_str("dry run: nothing was changed")
+        f.write_str(DRY_RUN)
     }
 }

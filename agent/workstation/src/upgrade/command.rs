@@ -25,7 +25,7 @@ use host::api::upgrade::read;
 use host::error::StepError;
 use model::error::{CliError, CliResult, Diagnostic, Exit};
 use model::text::duration::{self, DurationError};
-use model::text::output::plain;
+use model::text::output::{DRY_RUN, plain};
 use model::upgrade::DesiredState;
 use model::window::Window;
 
@@ -168,7 +168,7 @@ impl Options {
             return Ok(Exit::Config);
         }
         if self.dry_run {
-            session.print("dry run: nothing was changed");
+            session.print(DRY_RUN);
             return Ok(Exit::Done);
         }
         if !(self.yes || confirm()) {

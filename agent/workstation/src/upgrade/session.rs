@@ -13,6 +13,7 @@ use host::api::upgrade::{UpgradeState, move_source, read, set_desired_state, upd
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
+use model::text::output::DRY_RUN;
 use model::upgrade::{DesiredState, UpgradeSpec};
 use std::io::{BufRead, IsTerminal, Write};
 use std::net::SocketAddr;
@@ -75,7 +76,7 @@ impl Session<'_> {
 
     /// Ends a dry run that would have performed `action`.
     fn would(&self, action: &str) -> Result<Exit, StepError> {
-        self.print(&format!("would {action}\ndry run: nothing was changed"));
+        self.print(&format!("would {action}\n{DRY_RUN}"));
         if self.json { self.accepted() } else { Ok(Exit::Done) }
     }
 

@@ -17,7 +17,6 @@ pub use spread::{Spread, spread};
 
 /// The name of CoreDNS's Deployment and of its ConfigMap.
 pub const NAME: &str = "coredns";
-pub const PODS: &str = paths::DNS_PODS;
 
 /// The remedy if cluster DNS is not available.
 pub const REMEDY: &str = "run `kubectl -n kube-system describe pod -l k8s-app=kube-dns` and `kubectl -n kube-system logs -l k8s-app=kube-dns`; if the pods are running but are not endpoints of the Service, run `kubectl -n kube-system get pods -l component=kube-controller-manager`. Without cluster DNS, pods cannot resolve Service names";
@@ -50,7 +49,7 @@ pub fn deployment(api: &impl Reader) -> Result<Option<Deployment>, KubeError> {
 }
 
 pub fn pods(api: &impl Reader) -> Result<Vec<Pod>, KubeError> {
-    api.items(PODS)
+    api.items(paths::DNS_PODS)
 }
 
 /// Lists the EndpointSlices of the `kube-dns` Service.
@@ -221,7 +220,7 @@ mod tests {
                     { "key": "node.kubernetes.io/disk-pressure", "effect": "NoSchedule" }] } });
                 Ok(match path {
                     "/apis/apps/v1/namespaces/kube-system/deployments/coredns" => two().expect("it has one"),
-                    PODS => json!({ "items": [self.0] }),
+                    paths::DNS_PODS => json!({ "items": [self.0] }),
                     paths::DNS_ENDPOINT_SLICES => json!({ "items": [] }),
                     "/api/v1/nodes" => json!({ "items": [full] }),
                     other => panic!("{other} is not needed"),

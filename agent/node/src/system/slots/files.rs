@@ -39,10 +39,6 @@ pub fn read(host: &dyn Host, path: &Path) -> Result<String> {
     host::read_text(host, path)?.ok_or_else(|| error("read", path, &io::ErrorKind::NotFound.into()))
 }
 
-pub fn write(host: &dyn Host, path: &Path, text: &str) -> Result<()> {
-    host.write(path, text.as_bytes(), 0o644).map_err(|cause| error("write", path, &cause))
-}
-
 pub fn rename(from: &Path, to: &Path) -> Result<()> {
     fs::rename(from, to).map_err(|cause| error("rename", from, &cause))
 }

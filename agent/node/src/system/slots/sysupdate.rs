@@ -6,7 +6,9 @@ use super::error::{Error, Result};
 use super::files;
 use super::process::{self, TOOL_TIMEOUT, TRANSFER_TIMEOUT};
 use super::source::Source;
+use crate::system::files::write;
 use host::{Command, Host};
+use model::file_spec::FileSpec;
 use model::paths::RUN_FOLDER;
 
 const SYSUPDATE: &str = "/usr/lib/systemd/systemd-sysupdate";
@@ -68,7 +70,8 @@ impl Definitions {
             return Err(Error::NoDefinitions(directory.to_owned()));
         }
         for path in paths {
-            files::write(host, &self.0.join(files::name(&path)), &edit(&files::read(host, &path)?))?;
+            let text = edit(&files::read(host, &path)?);
+            write(host, &FileSpec::public(self.0.join(files::name(&path)), text))?;
         }
         Ok(())
     }
