@@ -53,5 +53,5 @@ form_blank() {
     blank_etcd master1
     power on master1
     form
-    eventually "etcd began anew" 1 console_has master1 'removed incomplete files: .*the etcd write-ahead log was empty'
+    eventually "the empty etcd data was removed" 1 console_has master1 'removed incomplete files: .*the etcd write-ahead log was empty'
 }

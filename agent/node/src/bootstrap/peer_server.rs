@@ -276,7 +276,7 @@ mod tests {
                 ask(&Linux::default(), &AUTHORITY.certificate, &credentials, address, &Question::State);
             assert_eq!(heard.expect("its server is the right one"), Heard::Mute);
         }
-        assert!(!server.votes.lock().expect("nobody panics with it").exists());
+        assert!(!server.votes.lock().expect("the mutex should not be poisoned").exists());
     }
 
     #[test]
@@ -285,7 +285,7 @@ mod tests {
         let ballot = Ballot { round: 1, by: Ipv4Addr::LOCALHOST };
         let promised = answer(address, &Question::Promise(ballot)).expect("an answer");
         assert!(!promised.has_cluster && promised.voter.promised == Some(ballot), "{promised:?}");
-        let file = server.votes.lock().expect("nobody panics with it").clone();
+        let file = server.votes.lock().expect("the mutex should not be poisoned").clone();
         let kept: Voter = serde_json::from_slice(&std::fs::read(&file).expect("the votes")).expect("JSON");
         assert_eq!(kept, promised.voter);
         // A corrupt vote file must not be treated as "no votes".

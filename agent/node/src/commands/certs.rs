@@ -86,7 +86,7 @@ impl<'a> Record<'a> {
             Renewer::Kindling => "kindling",
             Renewer::Kubelet => "kubelet",
             Renewer::Copy => "copy",
-            Renewer::Nobody => "none",
+            Renewer::Never => "none",
             Renewer::Hand => "operator",
         };
         Self { entry, state, renewer }
@@ -132,7 +132,7 @@ fn show(soon: time::Duration, json: bool) -> CliResult {
         }));
         print!("{}", table(rows, 9));
     }
-    records.retain(|record| record.state != State::Valid && record.entry.renewed_by != Renewer::Nobody);
+    records.retain(|record| record.state != State::Valid && record.entry.renewed_by != Renewer::Never);
     if records.is_empty() {
         return Ok(Exit::Done);
     }

@@ -58,7 +58,7 @@ pub fn enable_debug_log() {
 struct StandardError;
 
 impl log::Log for StandardError {
-    /// Skips the records of libraries, which nobody has checked for secrets.
+    /// Skips the records of libraries, because they may contain secrets.
     fn enabled(&self, metadata: &log::Metadata<'_>) -> bool {
         matches!(metadata.target().split("::").next(), Some("host" | "node" | "workstation"))
     }

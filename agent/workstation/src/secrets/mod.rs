@@ -27,7 +27,7 @@ const VERSION: i64 = 1;
 
 const RENEW: &str = "before cluster bootstrap, run `kindling secrets renew` to generate a new token; to add a node to a running \
                      cluster, run `kindling render --node NAME`, which creates a token in the cluster";
-const ANEW: &str = "restore the file from a backup, or move it elsewhere and run `kindling secrets recover`: \
+const RESTORE_FILE: &str = "restore the file from a backup, or move it elsewhere and run `kindling secrets recover`: \
                     a running cluster accepts only its own keys";
 const ONE_CERTIFICATE: &str = "specify exactly one certificate here, and its private key in the matching `_key` entry; if the certificate \
                                is lost, restore the file from a backup: a running cluster accepts only its own keys";
@@ -251,18 +251,18 @@ fn read(
         );
     }
     let recipients = root.optional_secret("age_recipients", "specify a list of age public keys (age1...)");
-    let token = root.required_section("token", ANEW).map(|s| read_token(s, cluster, now, expired));
+    let token = root.required_section("token", RESTORE_FILE).map(|s| read_token(s, cluster, now, expired));
     let vrrp_password =
-        root.required_section("vrrp", ANEW).and_then(|s| read_machines_password(s, VRRP_PASSWORD));
+        root.required_section("vrrp", RESTORE_FILE).and_then(|s| read_machines_password(s, VRRP_PASSWORD));
     let stats_password =
-        root.required_section("stats", ANEW).and_then(|s| read_machines_password(s, STATS_PASSWORD));
+        root.required_section("stats", RESTORE_FILE).and_then(|s| read_machines_password(s, STATS_PASSWORD));
     let registries = root.section("registries").map(read_registries).unwrap_or_default();
     let s3_key = root.section("s3").map(read_s3_key);
     if let Some(cluster) = cluster {
         check_registries(root, cluster, &registries);
         check_s3_key(root, cluster, s3_key.is_some());
     }
-    let pki = root.required_section("pki", ANEW).and_then(|s| read_pki(s, now, expired));
+    let pki = root.required_section("pki", RESTORE_FILE).and_then(|s| read_pki(s, now, expired));
     let (token, token_made) = token??;
     let Pki { ca, front_proxy_ca, etcd_ca, service_account, admin } = pki?;
     Some(Secrets {
@@ -317,7 +317,7 @@ fn read_token(
 }
 
 fn read_machines_password(mut s: Section<'_, '_>, lengths: RangeInclusive<usize>) -> Option<Secret> {
-    let password = read_password(&mut s, "password", lengths, ANEW);
+    let password = read_password(&mut s, "password", lengths, RESTORE_FILE);
     s.finish();
     password
 }
@@ -410,19 +410,19 @@ struct Pki {
 fn read_pki(mut s: Section<'_, '_>, now: OffsetDateTime, expired: Expired) -> Option<Pki> {
     let mut pair = |certificate: &str, key: &str| {
         let certificate = s.required_secret(certificate, ONE_CERTIFICATE);
-        let key = s.required_secret(key, ANEW);
+        let key = s.required_secret(key, RESTORE_FILE);
         Some(Pair { certificate: certificate?, key: key? })
     };
     let ca = pair("ca", "ca_key");
     let front_proxy_ca = pair("front_proxy_ca", "front_proxy_ca_key");
     let etcd_ca = pair("etcd_ca", "etcd_ca_key");
     let admin = pair("admin", "admin_key");
-    let public = s.required_secret("sa_public", ANEW);
-    let key = s.required_secret("sa_key", ANEW);
+    let public = s.required_secret("sa_public", RESTORE_FILE);
+    let key = s.required_secret("sa_key", RESTORE_FILE);
     for (name, pair) in [("ca", &ca), ("front_proxy_ca", &front_proxy_ca), ("etcd_ca", &etcd_ca)] {
         let Some(pair) = pair else { continue };
         for flaw in pki::check_authority(pair, now) {
-            report(&s, name, flaw, ANEW);
+            report(&s, name, flaw, RESTORE_FILE);
         }
         warn_of_end(&s, name, &pair.certificate, now);
     }
@@ -438,9 +438,9 @@ fn read_pki(mut s: Section<'_, '_>, now: OffsetDateTime, expired: Expired) -> Op
                 Flaw::WrongKey => "the private key does not match `pki.sa_public`",
                 other => other.message(),
             };
-            s.error("sa_key", message, ANEW);
+            s.error("sa_key", message, RESTORE_FILE);
         } else if !pki::is_rsa_or_ecdsa(&pair.key) {
-            s.error("sa_key", "unsupported key type: kubeadm accepts only RSA and ECDSA keys", ANEW);
+            s.error("sa_key", "unsupported key type: kubeadm accepts only RSA and ECDSA keys", RESTORE_FILE);
         }
     }
     s.finish();

@@ -26,7 +26,7 @@ pub enum Renewer {
     /// A copy of admin.conf, updated when admin.conf is renewed.
     Copy,
     /// Never renewed, because no client verifies the certificate.
-    Nobody,
+    Never,
     /// Renewed manually by an operator. This applies to CAs, which are valid for ten years.
     Hand,
 }
@@ -38,8 +38,8 @@ impl Renewer {
             Self::Kindling => "kindling-certs.timer, from the CA in the role file",
             Self::Kubelet => "the kubelet, automatically",
             Self::Copy => "kindling-certs.timer, as a copy of admin.conf",
-            Self::Nobody => {
-                "not renewed (no client verifies it); to replace it, delete it and restart the kubelet"
+            Self::Never => {
+                "not renewed, because no client verifies this certificate; to get a new one, delete the file and restart the kubelet"
             }
             Self::Hand => "an operator, manually (a CA is valid for ten years)",
         }
@@ -94,7 +94,7 @@ fn files(host: &dyn Host) -> Vec<(String, Renewer)> {
         (ROOT_KUBECONFIG.to_owned(), Copy),
         (KUBELET_CERTIFICATE.to_owned(), Kubelet),
         (format!("{KUBELET_PKI}/kubelet-server-current.pem"), Kubelet),
-        (below(KUBELET_PKI, "kubelet"), Nobody),
+        (below(KUBELET_PKI, "kubelet"), Never),
         (below(ETCD_PKI, "ca"), Hand),
     ];
     files.extend(AUTHORITIES.map(|name| (below(PKI, name), Hand)));
@@ -128,6 +128,6 @@ pub fn entries(host: &dyn Host) -> Vec<Entry> {
 /// Returns the expired certificates among those that are normally renewed automatically.
 pub fn ended(host: &dyn Host) -> Vec<Entry> {
     let now = date(host);
-    let is_renewed = |e: &Entry| !matches!(e.renewed_by, Nobody | Hand);
+    let is_renewed = |e: &Entry| !matches!(e.renewed_by, Never | Hand);
     entries(host).into_iter().filter(|e| is_renewed(e) && e.ends.is_some_and(|ends| ends <= now)).collect()
 }

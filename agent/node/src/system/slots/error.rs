@@ -8,7 +8,7 @@ use std::process::ExitStatus;
 use host::CommandError;
 use host::error::StepError;
 
-/// The keyring with which systemd-sysupdate verifies the signature of a URL.
+/// The keyring that systemd-sysupdate uses to verify an update that it downloads from a URL.
 pub const KEYRING: &str = "/etc/systemd/import-pubring.gpg";
 
 pub type Result<T> = std::result::Result<T, Error>;
@@ -99,7 +99,9 @@ impl Error {
             }
             Self::ChecksumMismatch(_) => "copy the update to this node again",
             Self::CredentialsInUrl => "download the update to this node, and pass its directory",
-            Self::UnsignedOverHttp => "use https://, or sign the update and unset SIGNED",
+            Self::UnsignedOverHttp => {
+                "use an https:// URL, or sign the update and run the command without SIGNED=no"
+            }
             Self::NoKeyring => "write your public key to that file with `gpg --export`, or set SIGNED=no",
             Self::ArmoredKeyring => "write the keyring with `gpg --export`, without --armor",
             Self::OlderVersion { .. } => {
