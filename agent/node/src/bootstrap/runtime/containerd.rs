@@ -20,8 +20,8 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
     let (major, minor) = facts.containerd.unwrap_or((1, 7));
     let version = ContainerdVersion { major, minor };
     let text = config(kubernetes, version, pause, facts.container.is_some());
-    let has_logins = kubernetes.registries.iter().any(|registry| registry.login().is_some());
-    let config = if has_logins { FileSpec::secret } else { FileSpec::public };
+    let has_credentials = kubernetes.registries.iter().any(|registry| registry.login().is_some());
+    let config = if has_credentials { FileSpec::secret } else { FileSpec::public };
     let mut files = vec![config(CONTAINERD_CONFIG, text)];
     for registry in &kubernetes.registries {
         let hosts = registry_hosts(registry, &kubernetes.registries);
@@ -44,12 +44,12 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
 
 pub fn lacking(kubernetes: &Kubernetes, facts: &Facts) -> Option<(&'static str, &'static str)> {
     let Some((major, minor)) = facts.containerd else {
-        return Some(("containerd is missing from the node image or cannot be run", "bake the image again"));
+        return Some(("containerd is missing from the node image or cannot be run", "bake the node image again with `make image`"));
     };
-    let takes_logins = ContainerdVersion { major, minor } < REGISTRY_AUTH_REMOVED_IN;
-    (!takes_logins && kubernetes.registries.iter().any(|registry| registry.login().is_some())).then_some((
+    let supports_credentials = ContainerdVersion { major, minor } < REGISTRY_AUTH_REMOVED_IN;
+    (!supports_credentials && kubernetes.registries.iter().any(|registry| registry.login().is_some())).then_some((
         "the node image's containerd does not support registry credentials in its configuration file (supported up to 2.6)",
-        "bake the image with containerd 2.6 or older; or remove `username` from [[registries]] and use `imagePullSecrets` in the pods",
+        "bake the node image with containerd 2.6 or older. To keep this containerd version instead, remove `username` from [[registries]] in cluster.toml and give the pods `imagePullSecrets`",
     ))
 }
 
@@ -59,18 +59,20 @@ pub struct ContainerdVersion {
     pub minor: u32,
 }
 
-/// The containerd version that is announced to remove `registry.configs` (pkg/deprecation/deprecation.go in containerd
-/// 2.4). Every release up to 2.4 postponed the removal.
+/// The first containerd version that is expected to drop registry credentials (`registry.configs`) from config.toml.
+///
+/// The version comes from pkg/deprecation/deprecation.go in containerd 2.4. Every release up to 2.4 postponed the
+/// removal.
 const REGISTRY_AUTH_REMOVED_IN: ContainerdVersion = ContainerdVersion { major: 2, minor: 7 };
 
-/// Makes containerd sync a pulled layer to disk before it marks the layer complete. Otherwise a power loss can leave an
-/// image with empty files.
+/// The config.toml setting that makes containerd sync a pulled layer to disk before it marks the layer complete.
+/// Without it, a power loss can leave an image with empty files.
 ///
-/// containerd supports the key from 1.7.14, and older versions ignore it. With the key set, 2.1 and later pull as 2.0
-/// does instead of using the transfer service.
-const SYNC: &str = "image_pull_with_sync_fs = true";
+/// containerd supports the setting from 1.7.14, and older versions ignore it. As a side effect, containerd 2.1 and
+/// later pull images with the code of 2.0 instead of the newer transfer service.
+const SYNC_ON_PULL: &str = "image_pull_with_sync_fs = true";
 
-const CERTS_D: Folder = Folder(CONTAINERD_REGISTRIES);
+const CERTS_D: CertsDir = CertsDir(CONTAINERD_REGISTRIES);
 
 fn server_of(host: &str) -> &str {
     if is_docker_hub(host) { "registry-1.docker.io" } else { host }
@@ -105,7 +107,7 @@ pub fn config(
 [plugins.\"{runtime}\"]
   # kubeadm's: with another one the kubelet's garbage collection would take it for unused.
   sandbox_image = {sandbox}
-  {SYNC}
+  {SYNC_ON_PULL}
   restrict_oom_score_adj = {restrict_oom_score_adj}
 "
         );
@@ -114,7 +116,7 @@ pub fn config(
             text,
             "
 [plugins.\"{images}\"]
-  {SYNC}
+  {SYNC_ON_PULL}
 
 [plugins.\"{images}\".pinned_images]
   # kubeadm's: with another one the kubelet's garbage collection would take it for unused.
@@ -161,20 +163,22 @@ pub fn config(
     text
 }
 
-/// Returns the hosts.toml and the CA file of one registry. Neither is secret. `all` lists every registry in the cluster
-/// file, and provides the TLS settings of the mirrors.
+/// Returns the path and content of a registry's hosts.toml, and of its CA file if it has a CA. Neither file is
+/// secret.
+///
+/// `all` lists every registry in the cluster file. The TLS settings of the mirrors are looked up there.
 pub fn registry_hosts(registry: &Registry, all: &[Registry]) -> Vec<(PathBuf, String)> {
     let mut files = vec![CERTS_D.hosts(registry, all)];
-    files.extend(registry.ca.as_ref().map(|ca| (CERTS_D.authority(registry), ca.to_string())));
+    files.extend(registry.ca.as_ref().map(|ca| (CERTS_D.ca_path(registry), ca.to_string())));
     files
 }
 
 /// A certs.d directory, which has one subdirectory for each registry
 /// (<https://github.com/containerd/containerd/blob/main/docs/hosts.md>).
 #[derive(Clone, Copy)]
-pub struct Folder(pub &'static str);
+pub struct CertsDir(pub &'static str);
 
-impl Folder {
+impl CertsDir {
     /// Returns the path and the content of a registry's hosts.toml.
     pub fn hosts(self, registry: &Registry, all: &[Registry]) -> (PathBuf, String) {
         let mut text = String::from(WRITTEN_BY);
@@ -199,22 +203,22 @@ impl Folder {
                 text.push_str(&of_mirror(mirror, all).map(|own| self.trust(own)).unwrap_or_default());
             }
         }
-        (self.of(registry).join("hosts.toml"), text)
+        (self.registry_dir(registry).join("hosts.toml"), text)
     }
 
-    fn of(self, registry: &Registry) -> PathBuf {
+    fn registry_dir(self, registry: &Registry) -> PathBuf {
         Path::new(self.0).join(&registry.host)
     }
 
-    pub fn authority(self, registry: &Registry) -> PathBuf {
-        self.of(registry).join("ca.crt")
+    pub fn ca_path(self, registry: &Registry) -> PathBuf {
+        self.registry_dir(registry).join("ca.crt")
     }
 
-    /// Renders the TLS verification settings from a host's `[[registries]]` entry.
+    /// Renders the hosts.toml lines that control TLS verification of `registry`: `ca` and `skip_verify`.
     fn trust(self, registry: &Registry) -> String {
         let mut text = String::new();
         if registry.ca.is_some() {
-            let _ = writeln!(text, "ca = {}", quoted(&self.authority(registry).display().to_string()));
+            let _ = writeln!(text, "ca = {}", quoted(&self.ca_path(registry).display().to_string()));
         }
         if registry.insecure {
             text.push_str("skip_verify = true\n");

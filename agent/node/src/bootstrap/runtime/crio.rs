@@ -38,14 +38,14 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
 pub fn lacking(facts: &Facts) -> Option<(&'static str, &'static str)> {
     (!facts.crio).then_some((
         "CRI-O is missing from the node image",
-        "set `runtime = \"containerd\"` in cluster.toml, or bake the image with the CRI-O package: pass `PACKAGES=` to `make image` (a .deb file, or a package name from a repository), or put the package in debs/ of the Kubernetes directory",
+        "bake the node image with CRI-O: run `make image` with `PACKAGES=` set to the CRI-O package name or .deb file. You can also supply the .deb file in debs/ of the Kubernetes directory. If you do not need CRI-O, set `runtime = \"containerd\"` in cluster.toml",
     ))
 }
 
 /// Renders CRI-O's configuration: the systemd cgroup driver, kubeadm's sandbox image and the standard CNI directories.
 ///
-/// The kubelet passes only the credentials for an image's own registry. CRI-O reads those for mirrors and for kubeadm's
-/// pulls from the same credentials file.
+/// If a registry has credentials, the configuration also points CRI-O at the credentials file. CRI-O needs that file
+/// for mirrors and for kubeadm's pulls, because the kubelet passes only the credentials of an image's own registry.
 ///
 /// Set `keeps_oom_scores` in a system container that may not lower a process's OOM score.
 pub fn config(kubernetes: &Kubernetes, pause: &str, keeps_oom_scores: bool) -> String {

@@ -1,4 +1,5 @@
-//! Configures Docker, the containerd that it runs on, and cri-dockerd, which connects it to the kubelet.
+//! Configures the Docker runtime: dockerd, the containerd that dockerd runs on, and cri-dockerd, which connects the
+//! kubelet to dockerd.
 //!
 //! Docker keeps its images in containerd's image store (<https://docs.docker.com/engine/storage/containerd/>), in the
 //! same namespace as containerd's CRI plugin. The preloaded images are therefore stored once and serve both runtimes.
@@ -23,15 +24,15 @@ use model::role::shared::host_of;
 use model::role::types::KubernetesVersion;
 use model::role::{Kubernetes, NodeSpec, Registry};
 
-const CERTS_D: containerd::Folder = containerd::Folder(DOCKER_REGISTRIES);
+const CERTS_D: containerd::CertsDir = containerd::CertsDir(DOCKER_REGISTRIES);
 pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<FileSpec>) -> Vec<Step> {
-    let below =
+    let containerd_service =
         Service::new(unit::CONTAINERD, vec![FileSpec::public(CONTAINERD_CONFIG, containerd_no_cri())])
             .answering("ctr", &["version"])
             .instead_of(&[unit::CRIO]);
     let mut files = vec![FileSpec::public(DOCKER_CONFIG, config(kubernetes, facts.keeps_oom_scores()))];
     files.extend(trust(kubernetes).into_iter().map(|(path, text)| FileSpec::public(path, text)));
-    // dockerd stores no credentials. The kubelet passes those of the image's registry with each pull.
+    // dockerd stores no credentials. With each pull, the kubelet passes the credentials of the image's registry.
     files.extend(logins_file(kubernetes));
     files.extend(proxy);
     let docker = Service::new(unit::DOCKER, files)
@@ -42,7 +43,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
     let file = FileSpec::public(CRI_DOCKERD_FILE, environment(pause));
     let shim = Service::new(unit::CRI_DOCKERD, vec![file]);
     vec![
-        step("containerd", "configure containerd for Docker only", below),
+        step("containerd", "configure containerd for Docker only", containerd_service),
         step("docker", "configure Docker with systemd cgroups and registries", docker),
         step("cri-dockerd", "configure cri-dockerd to connect the kubelet to Docker", shim),
         kubelet(facts.kubeadm.unwrap_or(kubernetes.version)),
@@ -51,17 +52,20 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
 
 /// Returns the step that sets the kubelet flags for cri-dockerd on this node.
 ///
-/// The flags are not in the cluster's KubeletConfiguration, because kubelets of other versions read it too: on a
-/// joining node, or on this node after an image update or a rollback.
+/// These settings depend on the kubelet version, so they cannot go in the cluster-wide KubeletConfiguration. Kubelets
+/// of other versions read that configuration too: on a joining node, or on this node after an image update or a
+/// rollback.
 fn kubelet(version: KubernetesVersion) -> Step {
     let text = format!("{WRITTEN_BY}KUBELET_EXTRA_ARGS={}\n", kubelet_flags(version));
     let action = Reread { files: vec![FileSpec::public(KUBELET_FLAGS, text)], unit: unit::KUBELET };
     step("kubelet-flags", "set kubelet flags for exec and attach with cri-dockerd", action)
 }
 
-/// Disables `ExtendWebSocketsToKubelet` on kubelet 1.36 and later. cri-dockerd returns exec and attach URLs without a
-/// scheme, which that feature treats as HTTPS (Mirantis/cri-dockerd#569). An older kubelet does not recognize the
-/// feature gate and would fail to start.
+/// Returns the kubelet flag that disables the `ExtendWebSocketsToKubelet` feature gate, or an empty string before
+/// Kubernetes 1.36.
+///
+/// cri-dockerd returns exec and attach URLs without a scheme, and that feature wrongly treats them as HTTPS
+/// (Mirantis/cri-dockerd#569). An older kubelet does not recognize the feature gate and would fail to start.
 fn kubelet_flags(version: KubernetesVersion) -> &'static str {
     if version.minor >= 36 { "--feature-gates=ExtendWebSocketsToKubelet=false" } else { "" }
 }
@@ -70,12 +74,12 @@ pub fn lacking(facts: &Facts) -> Option<(&'static str, &'static str)> {
     if !facts.docker {
         return Some((
             "Docker is missing from the node image",
-            "set `runtime = \"containerd\"` in cluster.toml, or bake Docker into the image",
+            "bake Docker into the node image. If you do not need Docker, set `runtime = \"containerd\"` in cluster.toml",
         ));
     }
     (!facts.cri_dockerd).then_some((
         "cri-dockerd is missing from the node image; the kubelet requires it to use Docker",
-        "set `runtime = \"containerd\"` in cluster.toml, or bake the image with cri-dockerd: run `make image` with `CRI_DOCKERD=` set to its binary, .deb or release archive (https://github.com/Mirantis/cri-dockerd)",
+        "run `make image` with `CRI_DOCKERD=` set to the cri-dockerd binary, .deb file or release archive (https://github.com/Mirantis/cri-dockerd). If you do not need Docker, set `runtime = \"containerd\"` in cluster.toml",
     ))
 }
 
@@ -83,10 +87,10 @@ pub fn lacking(facts: &Facts) -> Option<(&'static str, &'static str)> {
 ///
 /// kubeadm pulls its images without credentials, and cri-dockerd does the same for the sandbox image. The kubelet pulls
 /// all other images, with credentials.
-pub fn lacking_images(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Option<(String, String)> {
+pub fn missing_images(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Option<(String, String)> {
     let host = host_of(kubernetes.images.image_repository.as_deref()?);
-    let wants_login = |registry: &Registry| registry.host == host && registry.login().is_some();
-    if !kubernetes.registries.iter().any(wants_login) || facts.joined || facts.has_archives {
+    let needs_credentials = |registry: &Registry| registry.host == host && registry.login().is_some();
+    if !kubernetes.registries.iter().any(needs_credentials) || facts.joined || facts.has_archives {
         return None;
     }
     let is_needed = |image: &&String| match spec.control_plane() {
@@ -94,15 +98,15 @@ pub fn lacking_images(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -
         None => facts.pause_image.as_ref() == Some(*image),
     };
     let needed = facts.kubeadm_images.iter().filter(is_needed);
-    let lacks: Vec<&str> =
+    let missing: Vec<&str> =
         needed.filter(|image| !facts.baked_images.contains(image)).map(String::as_str).collect();
-    (!lacks.is_empty()).then(|| {
+    (!missing.is_empty()).then(|| {
         (
             format!(
-                "Docker pulls from {host} without credentials until the kubelet is running, and these required container images are not preloaded: {}",
-                lacks.join(", ")
+                "Docker pulls from {host} without credentials until the kubelet is running, but that registry requires credentials. These required container images are not preloaded: {}",
+                missing.join(", ")
             ),
-            "bake the container images into the node image under these names, or set `runtime = \"containerd\"` in cluster.toml".into(),
+            "bake the listed container images into the node image, under exactly the listed names. If you do not need Docker, set `runtime = \"containerd\"` in cluster.toml".into(),
         )
     })
 }
@@ -119,8 +123,10 @@ fn environment(pause: &str) -> String {
 
 /// Renders /etc/docker/daemon.json (dockerd(8), "daemon configuration file").
 ///
-/// Docker supports mirrors only for Docker Hub, fails to start if a mirror URL has a path, and sends no credentials to
-/// mirrors. Validation rejects a cluster file that needs any of these.
+/// Docker's mirror support has three limits, and validation rejects a cluster file that exceeds them:
+/// - Only Docker Hub can have mirrors.
+/// - A mirror URL cannot have a path, or Docker fails to start.
+/// - Docker sends no credentials to mirrors.
 ///
 /// Docker's bridge and firewall rules are disabled. Pods get their network from CNI, and Docker's DROP policy for
 /// forwarded packets would block traffic between pods on different nodes.
@@ -172,8 +178,8 @@ fn with_port(mirror: &str) -> String {
 
 /// Returns the CA files and the hosts.toml that Docker needs to trust registries and mirrors.
 ///
-/// Docker looks up a CA by the host that it connects to. From Docker 28, a mirror uses docker.io's CA unless a
-/// hosts.toml specifies one for each mirror (moby's daemon/hosts.go). Older versions ignore hosts.toml.
+/// Docker looks up a CA by the host that it connects to. From Docker 28, it verifies a mirror with docker.io's CA
+/// unless hosts.toml specifies a CA for that mirror (moby's daemon/hosts.go). Older versions ignore hosts.toml.
 pub fn trust(kubernetes: &Kubernetes) -> Vec<(PathBuf, String)> {
     let all = &kubernetes.registries;
     let with_mirrors = hub(kubernetes).filter(|hub| !hub.mirrors.is_empty());

@@ -18,8 +18,8 @@ use model::render::{WRITTEN_BY, web_proxies};
 use model::role::types::RuntimeName;
 use model::role::{Kubernetes, NodeSpec};
 
-/// Returns the sandbox image of this kubeadm version (its constants.PauseVersion). This is the fallback if kubeadm
-/// could not be queried.
+/// Returns the sandbox (pause) image that kubeadm uses for the cluster's Kubernetes version (kubeadm's
+/// `constants.PauseVersion`). This is a fallback for when the agent could not query kubeadm for the image.
 fn pause_image(kubernetes: &Kubernetes) -> String {
     let tag = match kubernetes.version.minor {
         ..34 => "3.10",
@@ -55,16 +55,16 @@ pub fn steps(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Vec<Ste
 
 /// Returns a message and a remedy if the node image lacks something that the selected runtime needs.
 pub fn lacking(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Option<(String, String)> {
-    let program = match kubernetes.runtime {
+    let runtime_problem = match kubernetes.runtime {
         RuntimeName::Containerd => containerd::lacking(kubernetes, facts),
         RuntimeName::Docker => docker::lacking(facts),
         RuntimeName::Crio => crio::lacking(facts),
     };
     let images = || match kubernetes.runtime {
-        RuntimeName::Docker => docker::lacking_images(spec, kubernetes, facts),
+        RuntimeName::Docker => docker::missing_images(spec, kubernetes, facts),
         RuntimeName::Containerd | RuntimeName::Crio => None,
     };
-    program.map(|(message, remedy)| (message.to_owned(), remedy.to_owned())).or_else(images)
+    runtime_problem.map(|(message, remedy)| (message.to_owned(), remedy.to_owned())).or_else(images)
 }
 
 /// Renders /etc/crictl.yaml (<https://github.com/kubernetes-sigs/cri-tools/blob/master/docs/crictl.md>).

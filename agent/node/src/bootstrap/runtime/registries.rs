@@ -27,23 +27,26 @@ pub fn registry_logins(kubernetes: &Kubernetes) -> Option<String> {
 
 /// Returns the credentials file that the kubelet reads and passes to the runtime.
 ///
-/// Do not use it with containerd, which sends the kubelet's credentials to every host it tries, including mirrors. The
-/// registry's password would leak to its mirrors, and a mirror's own credentials would not be used.
+/// Do not use this file with containerd, which sends the kubelet's credentials to every host that it tries, including
+/// mirrors. The registry's password would leak to its mirrors, and a mirror's own credentials would not be used.
 pub fn logins_file(kubernetes: &Kubernetes) -> Option<FileSpec> {
     registry_logins(kubernetes).map(|text| FileSpec::secret(REGISTRY_LOGINS, text))
 }
 
-/// Returns the CA file of a registry or mirror, for a runtime that trusts every certificate in `folder`/HOST.
+/// Returns the path and content of the CA file for a registry or mirror, or `None` if it has no CA. The file is
+/// `HOST/ca.crt` in `certs_dir`, where the runtime looks for the CAs of each host.
 ///
 /// The first line, which PEM parsers ignore, marks the file as written by Kindling. This lets the agent remove the file
 /// once the role file no longer lists the CA.
-pub fn marked_ca(folder: &str, registry: &Registry) -> Option<(PathBuf, String)> {
+pub fn marked_ca(certs_dir: &str, registry: &Registry) -> Option<(PathBuf, String)> {
     let ca = registry.ca.as_ref()?;
-    Some((Path::new(folder).join(&registry.host).join("ca.crt"), format!("{WRITTEN_BY}{ca}")))
+    Some((Path::new(certs_dir).join(&registry.host).join("ca.crt"), format!("{WRITTEN_BY}{ca}")))
 }
 
-/// Finds the mirror's own entry in the cluster file. A mirror never inherits the CA, the credentials or the TLS
-/// verification setting of the registry that it mirrors.
+/// Finds the `[[registries]]` entry whose host is the host of the URL `mirror`.
+///
+/// Only that entry applies to the mirror. A mirror never inherits the CA, the credentials or the TLS verification
+/// setting of the registry that it mirrors.
 pub fn of_mirror<'a>(mirror: &str, registries: &'a [Registry]) -> Option<&'a Registry> {
     registries.iter().find(|registry| registry.host == host_of(mirror))
 }

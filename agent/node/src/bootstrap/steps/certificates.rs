@@ -26,7 +26,8 @@ impl Reconcile for Certificates {
         Ok((!issued.is_empty()).then(|| format!("issued {}", issued.join(", "))))
     }
 
-    /// Lists the certificates to issue. The agent issues them itself, so there is no command to show.
+    /// Returns an `(issue) PATH` line for each certificate, for the printed plan. The agent issues the certificates
+    /// itself, so there is no real command to show.
     fn commands(&self) -> Vec<String> {
         self.leaves.iter().map(|leaf| format!("(issue) {}", leaf.certificate().display())).collect()
     }

@@ -13,7 +13,8 @@ use host::{Command, Host, date};
 use model::pki::validity;
 use model::role::NodeSpec;
 
-/// How long to wait for a wrong clock to be corrected. After that, the step fails and the agent's unit retries.
+/// How long to wait for a wrong clock to be corrected. After this timeout, the step fails and systemd restarts the
+/// agent, which tries again.
 const CLOCK_SET_TIMEOUT_SECS: u64 = 300;
 /// How long to wait for a time server. chrony's initial burst of four requests takes about 8 s (chrony.conf(5),
 /// `iburst`).
@@ -22,22 +23,22 @@ const NTP_TIMEOUT_SECS: u64 = 30;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Clock {
     /// The validity period of the cluster CA. A time outside this period must be wrong.
-    life: Option<(OffsetDateTime, OffsetDateTime)>,
-    /// Whether chrony uses NTP servers from the cluster file.
+    ca_validity: Option<(OffsetDateTime, OffsetDateTime)>,
+    /// Whether chrony is configured with NTP servers listed in the cluster file.
     servers: bool,
-    /// Whether the clock belongs to the host, as it does in a system container.
-    is_hosts: bool,
+    /// Whether the node is a system container, which shares its host's clock and cannot set it.
+    shares_host_clock: bool,
 }
 
 impl Clock {
-    pub fn new(spec: &NodeSpec, servers: bool, is_hosts: bool) -> Self {
-        Self { life: validity(&spec.ca), servers, is_hosts }
+    pub fn new(spec: &NodeSpec, servers: bool, shares_host_clock: bool) -> Self {
+        Self { ca_validity: validity(&spec.ca), servers, shares_host_clock }
     }
 
     /// Waits until the clock is within the CA's validity period. A certificate issued with a wrong clock becomes
     /// invalid once the clock is corrected.
     fn wait_until_plausible(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
-        let Some((from, until)) = self.life else { return Ok(()) };
+        let Some((from, until)) = self.ca_validity else { return Ok(()) };
         let host = cx.host;
         let attempt = || {
             let now = date(host);
@@ -54,24 +55,25 @@ impl Clock {
             RetryPolicy::seconds(CLOCK_SET_TIMEOUT_SECS),
             cx.waiting,
             attempt,
-            "set the hypervisor or VM clock (UTC), or list reachable NTP servers under [network] ntp in cluster.toml and render again; the agent retries automatically",
+            "set the hypervisor or VM clock to the correct time (UTC); the agent retries automatically. To use NTP instead, list reachable servers under [network] ntp in cluster.toml, then run `kindling render` again",
         )
     }
 
-    /// Waits for a plausible time, then for NTP synchronization if certificates are about to be issued or renewed.
+    /// Waits until the clock is within the cluster CA's validity period. If certificates are about to be issued or
+    /// renewed, also waits for NTP synchronization.
     fn wait_until_accurate(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         self.wait_until_plausible(cx)?;
         let host = cx.host;
         // The first boot issues the certificates. Later boots need only a plausible time, unless a certificate
         // appears to have expired: a wrong clock must not trigger a renewal.
-        let must_be_right = match cx.completed {
+        let needs_ntp = match cx.completed {
             false => self.servers,
-            true => !self.is_hosts && !ended(host).is_empty(),
+            true => !self.shares_host_clock && !ended(host).is_empty(),
         };
-        if !must_be_right {
+        if !needs_ntp {
             return Ok(CheckResult::matches());
         }
-        let answered = wait(
+        let synced = wait(
             host,
             RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(NTP_TIMEOUT_SECS) },
             cx.waiting,
@@ -82,8 +84,8 @@ impl Clock {
             "",
         );
         // If no time server is reachable, as in an air-gapped network, fall back to the hypervisor's clock.
-        let alone = || format!("no NTP server responded within {NTP_TIMEOUT_SECS} s; using the local clock");
-        Ok(CheckResult::Matches(answered.err().map(|_| alone())))
+        let fallback_message = || format!("no NTP server responded within {NTP_TIMEOUT_SECS} s; using the local clock");
+        Ok(CheckResult::Matches(synced.err().map(|_| fallback_message())))
     }
 }
 
@@ -91,9 +93,9 @@ impl Reconcile for Clock {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         // The clock may jump during this step, so do not treat a backward jump as an error until the step is done.
         cx.host.rely_on(None);
-        let found = self.wait_until_accurate(cx)?;
+        let result = self.wait_until_accurate(cx)?;
         cx.host.rely_on(Some(cx.host.clock()));
-        Ok(found)
+        Ok(result)
     }
 
     fn act(&self, _: &mut Context<'_>) -> Result<Option<String>, StepError> {

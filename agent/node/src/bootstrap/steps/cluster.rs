@@ -1,8 +1,8 @@
 //! Runs the one-time cluster setup: cluster configuration, bootstrap tokens, DNS, kube-proxy and add-ons.
 //!
-//! The first bootstrapping control plane node whose API server is up runs the setup while it holds a Lease. It then
-//! records the completion in the cluster. If that node fails earlier, the next Lease holder repeats the whole
-//! setup.
+//! Several control plane nodes bootstrap the cluster in parallel, but only one runs the setup. The first node whose
+//! API server is up acquires a Lease, runs the setup, and records in the cluster that the setup is complete. If that
+//! node fails before it finishes, the next Lease holder repeats the whole setup.
 
 use super::{dns, init};
 use crate::bootstrap::addons::Addons;
@@ -27,7 +27,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    fn make(
+    fn set_up(
         &self,
         cx: &mut Context<'_>,
         client: &AdminClient<'_>,
@@ -41,7 +41,7 @@ impl Cluster {
         lock.fence(|meanwhile| {
             kubeadm_phases::run_part(cx, "init", &kubeadm_phases::init_of_one(), meanwhile)
         })??;
-        let remark = dns::without_servers(cx, client)?;
+        let remark = dns::disable_forwarding_if_no_upstream(cx, client)?;
         self.addons.apply(cx, Some(lock))?;
         lock.check()?;
         let name = &cx.spec.name;
@@ -56,7 +56,7 @@ impl Reconcile for Cluster {
             return self.addons.check_again(cx);
         }
         // This node joined an existing cluster, which is already set up.
-        if init::begun(cx.host)?.is_none() {
+        if init::recorded_bootstrap(cx.host)?.is_none() {
             return Ok(CheckResult::matches());
         }
         let client = dns::own_api_first(cx)?;
@@ -72,12 +72,12 @@ impl Reconcile for Cluster {
             return Ok(None);
         }
         // Only the nodes that bootstrap the cluster run the setup.
-        let Some(formation) = init::begun(cx.host)? else { return Ok(None) };
+        let Some(formation) = init::recorded_bootstrap(cx.host)? else { return Ok(None) };
         let client = dns::own_api_first(cx)?;
         let (name, deadline) = (cx.spec.name.as_str(), cx.spec.deadlines.cluster);
         let lock = lease::acquire(&client, lease::FORMATION, name, deadline, cx.waiting)?;
-        let made = self.make(cx, &client, &lock, &formation);
-        lock.release_after(made)
+        let result = self.set_up(cx, &client, &lock, &formation);
+        lock.release_after(result)
     }
 
     fn files(&self) -> Vec<&FileSpec> {

@@ -1,6 +1,7 @@
 //! Annotates a control plane Node with its CRI socket, which `kubeadm upgrade` needs before Kubernetes 1.34.
 //!
-//! `kubeadm init` does this in its upload-config phase, which only one of the bootstrapping nodes runs.
+//! `kubeadm init` adds the annotation in its upload-config phase. Only one of the nodes that bootstrap the cluster
+//! runs that phase, so the other nodes need this step.
 
 use super::node_image::{own_node, patch_own_node};
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};

@@ -45,7 +45,7 @@ impl Reconcile for Dns {
                 Err(error) => CheckResult::Differs(error.to_string()),
             }),
             // A node that joined an existing cluster is not responsible for cluster DNS.
-            Self::Available { .. } if init::begun(cx.host)?.is_none() => Ok(CheckResult::matches()),
+            Self::Available { .. } if init::recorded_bootstrap(cx.host)?.is_none() => Ok(CheckResult::matches()),
             Self::Available { network_addon } => Ok(match available(cx, &client, network_addon, false) {
                 Attempt::Ready(remark) => CheckResult::Matches(remark),
                 Attempt::NotYet(reason) | Attempt::Silent(reason) => CheckResult::Differs(reason.text),
@@ -62,7 +62,8 @@ impl Reconcile for Dns {
         }
     }
 
-    /// The result depends on the rest of the cluster, so it is not checked again after `act`.
+    /// Returns `true`, so that the step is not checked again after `act`. The state of cluster DNS depends on other
+    /// nodes and can change at any time.
     fn only_waits(&self) -> bool {
         true
     }
@@ -70,7 +71,7 @@ impl Reconcile for Dns {
 
 /// Returns an admin client that tries this node's API server first.
 pub fn own_api_first<'a>(cx: &Context<'a>) -> Result<AdminClient<'a>, StepError> {
-    let role = cx.spec.control_plane().expect("only control plane nodes manage cluster DNS");
+    let role = cx.spec.control_plane().expect("a node that manages cluster DNS should have the control plane role");
     AdminClient::own_first(cx.host, cx.spec, role)
 }
 
@@ -84,8 +85,8 @@ fn resolv_conf(host: &dyn Host) -> Result<String, StepError> {
     }
     let config = read_text(host, KUBELET_CONFIG)?.unwrap_or_default();
     let config = yaml::read::<KubeletConfiguration>(&config).ok();
-    let named = config.and_then(|config| config.resolv_conf).filter(|path| !path.is_empty());
-    Ok(named.unwrap_or_else(|| "/etc/resolv.conf".into()))
+    let configured = config.and_then(|config| config.resolv_conf).filter(|path| !path.is_empty());
+    Ok(configured.unwrap_or_else(|| "/etc/resolv.conf".into()))
 }
 
 /// Removes the `forward` plugin from the Corefile if this node has no upstream DNS server. Returns a message for
@@ -95,10 +96,10 @@ fn resolv_conf(host: &dyn Host) -> Result<String, StepError> {
 /// ("plugin/forward: no valid upstream addresses found"). This function reads resolv.conf instead of the cluster
 /// file's `dns` setting, because a server can also come from a router advertisement or a manual edit.
 ///
-/// This node's resolv.conf stands for all nodes, because they share one cluster file. The check runs once, after
+/// All nodes share one cluster file, so their resolv.conf is assumed to match this node's. The check runs once, after
 /// `kubeadm init` and before the pod network is installed, so no CoreDNS pod has started yet. After that, the
-/// operator owns the Corefile: `kubeadm upgrade` preserves a modified one.
-pub fn without_servers(cx: &mut Context<'_>, client: &AdminClient<'_>) -> Result<Option<String>, StepError> {
+/// operator owns the Corefile, and `kubeadm upgrade` preserves any edits to it.
+pub fn disable_forwarding_if_no_upstream(cx: &mut Context<'_>, client: &AdminClient<'_>) -> Result<Option<String>, StepError> {
     let path = resolv_conf(cx.host)?;
     let text =
         cx.host.read(Path::new(&path)).map_err(|error| StepError::file("read", Path::new(&path), &error))?;
@@ -147,7 +148,7 @@ fn available(
         Some(node) => has_heartbeat(node),
         None => false,
     };
-    let silent = |error: KubeError| Attempt::NotYet(Reason::from(error).or_remedy(SILENT));
+    let api_unreachable = |error: KubeError| Attempt::NotYet(Reason::from(error).or_remedy(SILENT));
     let why = match Answers::ask(client) {
         Ok(answers) => match answers.judge(counts) {
             dns::Dns::Available => return Attempt::Ready(None),
@@ -161,7 +162,7 @@ fn available(
                 why
             }
         },
-        Err(error) => return silent(error),
+        Err(error) => return api_unreachable(error),
     };
     if !network_addon {
         match client.find_node(name) {
@@ -171,13 +172,13 @@ fn available(
                     "cluster DNS is unavailable until you install a pod network add-on (addons = [])";
                 return Attempt::Ready(Some(remark.into()));
             }
-            Err(error) => return silent(error),
+            Err(error) => return api_unreachable(error),
         }
     }
     Attempt::not_yet(format!("cluster DNS is not available: {why}"))
 }
 
-/// Waits until cluster DNS is available, which a new cluster needs before it counts as up.
+/// Waits until cluster DNS is available. On the first boot, the step fails if DNS does not become available in time.
 ///
 /// On later boots, a failure is only a warning. The cause may lie outside this node, and an operator's mistake must
 /// not roll this node back to the previous image.

@@ -1,11 +1,11 @@
 //! Runs a member of an external etcd cluster as a systemd service.
 //!
-//! The members of a new cluster first agree on which of them bootstrap it (see [`crate::bootstrap::quorum`]). They
-//! then start with the same member list and a unique cluster token.
+//! For a new etcd cluster, the etcd nodes first agree on which of them are the initial members (see
+//! [`crate::bootstrap::quorum`]). Those members then start with the same member list and a unique cluster token.
 //!
-//! A member whose disk was replaced has lost the writes that it acknowledged. Under its old identity, its vote
-//! could discard an acknowledged write. A node without data therefore queries the other members first. If they list
-//! it as started, it removes the old member and joins as a new one
+//! A member whose disk was replaced has lost the writes that it acknowledged. If it rejoined with its old member ID,
+//! it could help elect a leader that lacks those writes. A node without data therefore queries the other members
+//! first. If they list the node as a started member, it removes that member and joins as a new member
 //! (<https://etcd.io/docs/v3.5/op-guide/runtime-configuration/>).
 
 use std::path::Path;
@@ -32,8 +32,8 @@ use model::role::{EtcdRole, NodeSpec};
 pub struct EtcdMember {
     /// The etcd configuration for a member that already has data.
     ///
-    /// It lists only the other members, so etcd refuses to start if the data is lost. The agent then decides how
-    /// the member rejoins.
+    /// The initial member list in this configuration omits this member, so etcd refuses to start if its data is lost.
+    /// The agent then decides how the member rejoins.
     pub config: FileSpec,
     pub version: EtcdVersion,
 }
@@ -104,8 +104,8 @@ impl Reconcile for EtcdMember {
         if mode != Some(0o700) {
             host.run(&Command::new("install", ["-d", "-m", "700", "-o", "etcd", "-g", "etcd", ETCD_DATA]))?;
         }
-        // etcd ran on this disk and lost its data. Remove the vote record, so that the other members see a new
-        // disk.
+        // etcd ran on this disk and lost its data. Remove this node's saved bootstrap votes, so that the other
+        // members treat the disk as new.
         if cx.completed {
             files::remove(host, VOTES)?;
         }
@@ -137,7 +137,7 @@ impl Reconcile for EtcdMember {
 }
 
 fn role<'s>(cx: &Context<'s>) -> &'s EtcdRole {
-    cx.spec.etcd().expect("only etcd hosts have this step")
+    cx.spec.etcd().expect("a node that runs the etcd member step should have the etcd role")
 }
 
 fn has_data(host: &dyn Host) -> Result<bool, StepError> {
@@ -150,7 +150,7 @@ fn refuse_foreign(host: &dyn Host, data: bool) -> Result<(), StepError> {
             format!(
                 "{ETCD_MEMBER} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
             ),
-            "boot the host from a new disk; if the current disk holds this cluster's data, keep that disk",
+            "boot the node from a new disk. If the current disk holds this cluster's data, do not delete that disk",
         ));
     }
     Ok(())
@@ -164,8 +164,10 @@ fn state(host: &dyn Host) -> String {
     }
 }
 
-/// Stops etcd and waits for it to exit. If the unit were still stopping after this step, the step would fail and
-/// the next run would restart etcd again.
+/// Stops etcd and waits for it to exit.
+///
+/// Without the wait, the unit could still be stopping when the step is checked again. The step would then fail, and
+/// the agent's next run would restart etcd once more.
 fn stop(host: &dyn Host) -> Result<(), StepError> {
     if state(host) != "inactive" {
         host.run(&systemd::command(Action::Stop, UNIT).timeout(Duration::from_secs(120)))?;
@@ -173,7 +175,8 @@ fn stop(host: &dyn Host) -> Result<(), StepError> {
     Ok(())
 }
 
-/// Starts etcd and waits until its write-ahead log (WAL) has entries. etcd writes them before it has quorum.
+/// Starts etcd and waits until its write-ahead log (WAL) has entries. The wait does not depend on other members,
+/// because etcd writes the first entries before it has quorum.
 fn start(cx: &mut Context<'_>) -> Result<(), StepError> {
     let host = cx.host;
     if !systemd::is_enabled(host, UNIT) {
@@ -192,5 +195,5 @@ fn start(cx: &mut Context<'_>) -> Result<(), StepError> {
         },
         &format!("check the log excerpt in the error; for the full log, with a shell on the host: `journalctl -b -u {UNIT}`"),
     )
-    .map_err(|late| StepError { cause: late.cause + &crash_log::of_unit(host, UNIT), ..late })
+    .map_err(|error| StepError { cause: error.cause + &crash_log::of_unit(host, UNIT), ..error })
 }

@@ -1,4 +1,4 @@
-//! Steps that write whole files.
+//! Defines the bootstrap steps that write files with fixed content, and optionally restart the unit that reads them.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use host::Command;
 use host::error::StepError;
 use model::file_spec::FileSpec;
 
-/// The timeout for `systemctl restart`. It exceeds containerd's five-minute start timeout, which systemd enforces
-/// itself.
+/// The timeout for `systemctl restart`. It is longer than containerd's five-minute start timeout, so that systemd
+/// times out first.
 pub const RESTARTED_WITHIN: Duration = Duration::from_secs(330);
 
 #[derive(Debug, Clone, PartialEq)]
@@ -39,8 +39,8 @@ pub struct Reread {
 }
 
 impl Reread {
-    /// The commands that reload systemd and restart the unit. A stopped unit stays stopped.
-    fn reread(&self) -> [Command; 2] {
+    /// Returns the commands that reload systemd and restart the unit. A stopped unit stays stopped.
+    fn restart_commands(&self) -> [Command; 2] {
         let restart = systemd::command(Action::RestartIfRunning, self.unit).timeout(RESTARTED_WITHIN);
         [systemd::daemon_reload(), restart]
     }
@@ -57,7 +57,7 @@ impl Reconcile for Reread {
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         write_all(cx.host, &self.files)?;
-        for command in self.reread() {
+        for command in self.restart_commands() {
             cx.host.run(&command)?;
         }
         Ok(None)
@@ -68,6 +68,6 @@ impl Reconcile for Reread {
     }
 
     fn commands(&self) -> Vec<String> {
-        self.reread().map(|command| command.to_string()).into()
+        self.restart_commands().map(|command| command.to_string()).into()
     }
 }

@@ -14,7 +14,8 @@ fn is_importing(host: &dyn Host) -> bool {
     systemd::is_active(host, IMPORT)
 }
 
-/// Pins the preloaded images. Archives are imported in the background, so the step does not wait for them.
+/// The step that pins the preloaded container images, which protects them from garbage collection. It also starts a
+/// background import of new image archives, and does not wait for the import.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Images;
 

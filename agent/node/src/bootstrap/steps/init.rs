@@ -1,9 +1,9 @@
 //! Runs `kubeadm init` in parallel on the control plane nodes of a new cluster.
 //!
-//! The CAs are pre-shared, so two clusters created by accident would trust each other. `kubeadm init` therefore
-//! runs only after the control plane nodes have agreed on which of them bootstrap the cluster (see
-//! [`crate::bootstrap::quorum`]). Their etcd members start with the same member list and a unique cluster token,
-//! and serve requests as soon as they have quorum.
+//! All nodes receive the same CAs in advance, so two clusters created by accident would trust each other. `kubeadm
+//! init` therefore runs only after the control plane nodes have agreed on which of them bootstrap the cluster (see
+//! [`crate::bootstrap::quorum`]). The etcd members of those nodes start with the same member list and a unique
+//! cluster token, and serve requests as soon as they have quorum.
 
 use std::path::Path;
 use std::time::Duration;
@@ -43,15 +43,15 @@ pub struct Init {
     /// only for its first start.
     pub config: FileSpec,
     pub environment: Environment,
-    /// The join to run instead if the cluster already exists, for example because this node was rebuilt or booted
-    /// late.
+    /// The join step that replaces `kubeadm init` if the cluster already exists, for example because this node was
+    /// rebuilt or booted late.
     pub join: Join,
     pub pki: Vec<FileSpec>,
 }
 
-/// Reads the record of the cluster bootstrap that this node takes part in. Returns `None` if the disk has no
-/// record.
-pub fn begun(host: &dyn Host) -> Result<Option<Formation>, StepError> {
+/// Reads the agreed list of nodes that bootstrap the cluster, which each of those nodes saves at [`FORMATION`] before
+/// `kubeadm init`. Returns `None` if the file does not exist, as on a node that joined an existing cluster.
+pub fn recorded_bootstrap(host: &dyn Host) -> Result<Option<Formation>, StepError> {
     let path = Path::new(FORMATION);
     let text = host.read(path).map_err(|error| StepError::file("read", path, &error))?;
     text.map(|text| serde_json::from_slice(&text)).transpose().map_err(|error| {
@@ -63,10 +63,12 @@ pub fn begun(host: &dyn Host) -> Result<Option<Formation>, StepError> {
 }
 
 impl Init {
-    /// Decides whether this node bootstraps the cluster or joins it. Records and returns the agreed [`Formation`],
-    /// or returns `None` if the node must join.
+    /// Decides whether this node bootstraps a new cluster or joins an existing cluster.
+    ///
+    /// If the node bootstraps, saves and returns the agreed list of bootstrapping nodes. If it must join, returns
+    /// `None`.
     fn enter(&self, cx: &mut Context<'_>) -> Result<Option<Formation>, StepError> {
-        if let Some(formation) = begun(cx.host)? {
+        if let Some(formation) = recorded_bootstrap(cx.host)? {
             return Ok(Some(formation));
         }
         if let Some(trace) = kubeadm::trace(cx.host)? {
@@ -74,7 +76,7 @@ impl Init {
                 format!(
                     "{trace} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
                 ),
-                "boot the node from a new disk; if the current disk holds this cluster's data, keep that disk and do not initialize a new cluster",
+                "boot the node from a new disk. If the current disk holds this cluster's data, do not delete that disk, and do not initialize a new cluster",
             ));
         }
         if cx.spec.control_plane().is_some_and(|role| role.joins) {
@@ -82,12 +84,12 @@ impl Init {
             return Ok(None);
         }
         match agree(cx)? {
-            Course::Join(who) => {
-                (cx.working)(&format!("joining the existing cluster (found an API server at {who})"));
+            EntryMode::Join(server) => {
+                (cx.working)(&format!("joining the existing cluster (found an API server at {server})"));
                 Ok(None)
             }
-            Course::Form(formation) => {
-                let text = serde_json::to_vec(&formation).expect("a formation is serializable as JSON");
+            EntryMode::Bootstrap(formation) => {
+                let text = serde_json::to_vec(&formation).expect("the list of bootstrapping nodes should serialize to JSON");
                 let path = Path::new(FORMATION);
                 cx.host.write(path, &text, 0o644).map_err(|e| StepError::file("write", path, &e))?;
                 Ok(Some(formation))
@@ -97,14 +99,14 @@ impl Init {
 
     /// Removes the incomplete files of an interrupted `kubeadm init` and rewrites the PKI files, so that kubeadm
     /// can run again.
-    fn go_on(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
-        let mut mended = kubeadm_files::mend(cx.host)?;
-        mended.extend(remove_blank_log(cx.host)?);
+    fn prepare_rerun(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
+        let mut removed = kubeadm_files::mend(cx.host)?;
+        removed.extend(remove_blank_log(cx.host)?);
         files::write_all(cx.host, &self.pki)?;
-        let what = if mended.is_empty() {
+        let what = if removed.is_empty() {
             String::new()
         } else {
-            format!("; removed incomplete files: {}", mended.join(", "))
+            format!("; removed incomplete files: {}", removed.join(", "))
         };
         (cx.working)(&format!("rerunning an interrupted kubeadm init{what}"));
         Ok(())
@@ -124,7 +126,7 @@ impl Reconcile for Init {
                     format!(
                         "this control plane node is already initialized, but {path} is missing or truncated"
                     ),
-                    "boot the node from a new disk with its seed to rejoin the cluster, or restore the file from a backup",
+                    "boot the node from a new disk with its seed to rejoin the cluster. If you have a backup of the file, you can restore the file instead",
                 ));
             }
         }
@@ -135,18 +137,19 @@ impl Reconcile for Init {
         if exists(cx.host, JOINING)? {
             return self.join.act(cx);
         }
-        // Use the bootstrap record to detect an interrupted run: kubeadm may have left only a partial certificate.
-        let is_begun = exists(cx.host, FORMATION)?;
+        // Detect an interrupted run by the file that the agent saves before `kubeadm init`. kubeadm itself may have
+        // left only a partial certificate.
+        let is_resumed = exists(cx.host, FORMATION)?;
         let Some(formation) = self.enter(cx)? else { return self.join.act(cx) };
-        if is_begun {
+        if is_resumed {
             // If kubeadm left no trace, this node's etcd member never ran.
             let trace = kubeadm::trace(cx.host)?;
-            self.go_on(cx)?;
+            self.prepare_rerun(cx)?;
             if trace.is_some() && has_lost_etcd(cx)? {
                 (cx.working)(
                     "rejoining the cluster: this node is listed as an etcd member, but its etcd data is missing",
                 );
-                // Without its vote record, this node appears to the other voters as having a new disk.
+                // Without its saved bootstrap votes, this node appears to the other nodes as having a new disk.
                 files::remove(cx.host, VOTES)?;
                 join::begin(cx.host)?;
                 // This kubeconfig points the kubelet at the local API server, which has no etcd until the join
@@ -156,15 +159,15 @@ impl Reconcile for Init {
                 return self.join.act(cx);
             }
         }
-        let role = cx.spec.control_plane().expect("only control plane nodes run kubeadm init");
+        let role = cx.spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
         let text = render::kubeadm_form(cx.spec, role, &self.environment, &formation);
         files::write(cx.host, &FileSpec::secret(KUBEADM_FILE, text))?;
-        kubeadm_phases::run(cx, "init", Some(&kubeadm_phases::init_of_each()), is_begun)
+        kubeadm_phases::run(cx, "init", Some(&kubeadm_phases::init_of_each()), is_resumed)
             .map_err(|error| abandoned_error(cx, &formation).unwrap_or(error))?;
         // kubeadm does not sync its files, and later runs assume that they are complete.
         cx.host.sync();
         files::write(cx.host, &self.config)?;
-        Ok(is_begun.then(|| "resumed and completed an interrupted run".to_owned()))
+        Ok(is_resumed.then(|| "resumed and completed an interrupted run".to_owned()))
     }
 
     fn files(&self) -> Vec<&FileSpec> {
@@ -177,63 +180,64 @@ impl Reconcile for Init {
     }
 }
 
-/// Whether a control plane node with a new disk joins an existing cluster or bootstraps a new one.
-enum Course {
+/// How a control plane node with a new disk enters the cluster: it joins an existing cluster or bootstraps a new
+/// cluster.
+enum EntryMode {
     /// Join the existing cluster. Holds the address of the API server that responded.
     Join(String),
-    Form(Formation),
+    Bootstrap(Formation),
 }
 
 fn control_planes<'a>(host: &'a dyn Host, spec: &'a NodeSpec) -> Result<Voters<'a>, StepError> {
-    let role = spec.control_plane().expect("only control plane nodes run kubeadm init");
+    let role = spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
     let credentials = client_certificate(host, &role.pki.etcd_authority(), spec.name.as_str(), None)?;
     Ok(Voters::new(host, spec, role.peers.iter().copied(), &spec.ca, credentials))
 }
 
-/// Waits until an existing cluster responds, or until the control plane nodes agree on which of them bootstrap a
-/// new one.
-fn agree(cx: &mut Context<'_>) -> Result<Course, StepError> {
+/// Decides whether this node joins or bootstraps. Waits until either an existing cluster responds, or the control
+/// plane nodes agree on which of them bootstrap a new cluster.
+fn agree(cx: &mut Context<'_>) -> Result<EntryMode, StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let mut voters = control_planes(host, spec)?;
     let retry_policy = voters.retry_policy();
     let attempt = || {
         let round = voters.ask();
-        match answering(host, spec) {
+        match find_api_server(host, spec) {
             Ok(Some(server)) => {
                 // A responding API server does not prove that the bootstrap is complete. The other nodes may still
                 // be waiting for this one.
                 let has_seat = round.as_ref().is_ok_and(|round| voters.has_seat(round));
                 if !has_seat || is_set_up(host, spec) {
-                    return Attempt::Ready(Course::Join(server));
+                    return Attempt::Ready(EntryMode::Join(server));
                 }
             }
             Ok(None) => {}
             Err(error) => return Attempt::Never(error),
         }
         match round {
-            Ok(round) => voters.go_on(&round).map(Course::Form),
+            Ok(round) => voters.go_on(&round).map(EntryMode::Bootstrap),
             Err(error) => Attempt::Never(error),
         }
     };
-    let course = wait(
+    let mode = wait(
         host,
         retry_policy,
         cx.waiting,
         attempt,
-        "bring the other control plane nodes back online and check their consoles; if their data is permanently lost, boot them from new disks",
+        "bring the other control plane nodes back online and check their consoles. If their data is permanently lost, boot them from new disks",
     )?;
-    if let Course::Form(formation) = &course
+    if let EntryMode::Bootstrap(formation) = &mode
         && let Some(remark) = voters.without(formation)
     {
         (cx.working)(&remark);
     }
-    Ok(course)
+    Ok(mode)
 }
 
 /// Returns the address of the first API server that responds with a certificate from the cluster CA. Probes the
 /// control plane endpoint, then the other control plane nodes.
-fn answering(host: &dyn Host, spec: &NodeSpec) -> Result<Option<String>, StepError> {
-    let role = spec.control_plane().expect("only control plane nodes run kubeadm init");
+fn find_api_server(host: &dyn Host, spec: &NodeSpec) -> Result<Option<String>, StepError> {
+    let role = spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
     // If the endpoint's name does not resolve yet, treat the endpoint as unreachable.
     let mut servers = endpoint_servers(host, spec).unwrap_or_default();
     servers.extend(role.peers.iter().map(|peer| Server::at(&spec.ca, *peer, API_SERVER)));
@@ -253,12 +257,13 @@ fn answering(host: &dyn Host, spec: &NodeSpec) -> Result<Option<String>, StepErr
 /// Whether the API reports that the one-time cluster setup is complete. Returns `false` if the API is unavailable,
 /// as it is until etcd has quorum.
 fn is_set_up(host: &dyn Host, spec: &NodeSpec) -> bool {
-    let role = spec.control_plane().expect("only control plane nodes run kubeadm init");
+    let role = spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
     AdminClient::new(host, spec, role).is_ok_and(|client| matches!(made(&client), Ok(Some(_))))
 }
 
-/// Returns an error if the bootstrap that this node started can never complete. This happens if the cluster was
-/// bootstrapped without this node, or if too many of the other participants' disks were replaced.
+/// Returns an error if the cluster bootstrap that this node started can never complete. There are two causes:
+/// - The other nodes bootstrapped the cluster without this node.
+/// - Too many of the other bootstrapping nodes had their disks replaced.
 fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError> {
     // External etcd holds a single cluster, regardless of which nodes bootstrap it.
     let role = cx.spec.control_plane().filter(|role| role.etcd.is_none())?;
@@ -280,12 +285,13 @@ fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError>
     Some(StepError::permanent(cause, "boot this node from a new disk with its seed"))
 }
 
-/// Whether this node's etcd data is missing although a peer lists its member as started.
+/// Whether this node has lost its etcd data: the data is missing, but another control plane node lists this node's
+/// etcd member as started.
 ///
-/// Such a member must not restart with the same identity. Its vote could discard writes that it had acknowledged,
-/// and etcd rejects it.
+/// A member that lost its data must not restart with the same member ID. It could help elect a leader that lacks
+/// acknowledged writes, and etcd rejects such a member.
 fn has_lost_etcd(cx: &Context<'_>) -> Result<bool, StepError> {
-    let role = cx.spec.control_plane().expect("only control plane nodes run kubeadm init");
+    let role = cx.spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
     if role.etcd.is_some() || wal::inspect(cx.host)? != Log::Missing {
         return Ok(false);
     }

@@ -1,8 +1,8 @@
 //! Joins a node to an existing cluster with `kubeadm join`.
 //!
-//! The step waits until the bootstrap token can read the cluster configuration. It then joins with the pinned CA,
-//! which needs no approval. All nodes join in parallel, except that control plane nodes add their etcd members one
-//! at a time (see [`stacked_member`]).
+//! The step waits until the bootstrap token can read the cluster configuration. It then joins, and verifies the API
+//! server with the CA from the node's seed. No manual approval is needed. All nodes join in parallel, except that
+//! control plane nodes add their etcd members one at a time (see [`stacked_member`]).
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -38,18 +38,19 @@ const STAGES: [(Stage, &str); 3] =
 
 fn stage(host: &dyn Host) -> Result<Option<Stage>, StepError> {
     let text = read_text(host, JOINING)?;
-    let named = |text: String| STAGES.iter().find(|(_, word)| *word == text).map(|(stage, _)| *stage);
-    Ok(text.map(|text| named(text).unwrap_or(Stage::Begun)))
+    let parse = |text: String| STAGES.iter().find(|(_, word)| *word == text).map(|(stage, _)| *stage);
+    Ok(text.map(|text| parse(text).unwrap_or(Stage::Begun)))
 }
 
 fn set_stage(host: &dyn Host, stage: Stage) -> Result<(), StepError> {
     let (_, word) =
-        STAGES.iter().find(|(known, _)| *known == stage).expect("every stage is listed in STAGES");
+        STAGES.iter().find(|(known, _)| *known == stage).expect("STAGES should list every join stage");
     let path = Path::new(JOINING);
     host.write(path, word.as_bytes(), 0o644).map_err(|e| StepError::file("write", path, &e))
 }
 
-/// Records that a join has started, so that the join accepts the Kubernetes files already on this disk.
+/// Records on disk that a join has started. Without this file, the join step would refuse to run, because it would
+/// treat the existing Kubernetes files as another cluster's.
 pub fn begin(host: &dyn Host) -> Result<(), StepError> {
     set_stage(host, Stage::Begun)
 }
@@ -59,7 +60,7 @@ pub struct Join {
     pub config: FileSpec,
     pub discovery: FileSpec,
     pub cri_socket: String,
-    /// The version of the image's kubeadm.
+    /// The version of kubeadm in the node image.
     pub kubeadm: KubernetesVersion,
     /// The control plane settings; `None` on a worker.
     pub control_plane: Option<JoinControlPlane>,
@@ -74,9 +75,11 @@ pub struct JoinControlPlane {
 }
 
 impl Join {
-    /// Runs the remaining phases of a control plane join, starting with the etcd member.
+    /// Runs the phases of a control plane join that follow `prepare`, starting with the phase that adds the etcd
+    /// member.
     ///
-    /// With external etcd, `prepare` runs the whole join, so work remains only if an earlier run was interrupted.
+    /// With external etcd, `prepare` runs the whole join, so this function has work only if an earlier run was
+    /// interrupted.
     fn finish_control_plane(
         &self,
         cx: &mut Context<'_>,
@@ -99,8 +102,8 @@ impl Join {
         retry_phase(cx, &mut |cx| run_part(cx, &phases.mark))
     }
 
-    /// The `kubeadm join` phases to run before the etcd member is added. Returns `None` if this node has no stacked
-    /// etcd member, in which case the whole join runs as one command.
+    /// Returns the `kubeadm join` phases to run before the etcd member is added. Returns `None` if this node has no
+    /// stacked etcd member, in which case the whole join runs as one command.
     fn first(&self) -> Option<&Part> {
         self.control_plane.as_ref().filter(|cp| cp.etcd.is_some()).map(|cp| &cp.phases.first)
     }
@@ -163,7 +166,7 @@ impl Join {
                     "the kubelet has its certificate, but the Node is not registered yet: {error}"
                 )),
             },
-            "check that this node can reach the endpoint; with a shell on the node: `journalctl -b -u kubelet`",
+            "check that this node can reach the endpoint of the control plane. With a shell on the node, read the kubelet log: `journalctl -b -u kubelet`",
         )
     }
 }
@@ -251,8 +254,8 @@ fn needs_another_join(host: &dyn Host) -> Result<Option<String>, StepError> {
     if !exists(host, KUBELET_CONF)? {
         return Ok(Some(format!("{KUBELET_CONF} is missing")));
     }
-    let torn = kubeadm_files::torn(host)?;
-    Ok(torn.first().map(|path| format!("{path} is missing or truncated")))
+    let damaged = kubeadm_files::torn(host)?;
+    Ok(damaged.first().map(|path| format!("{path} is missing or truncated")))
 }
 
 fn run_part(cx: &mut Context<'_>, part: &Part) -> Result<(), StepError> {
@@ -261,8 +264,8 @@ fn run_part(cx: &mut Context<'_>, part: &Part) -> Result<(), StepError> {
 
 /// Retries `run` until it succeeds or the kubeadm timeout expires.
 ///
-/// The phases that follow the etcd join need this, because the API is briefly unavailable after an etcd member is
-/// added.
+/// The `kubeadm join` phases that run after an etcd member is added need retries, because adding the member makes the
+/// API briefly unavailable.
 fn retry_phase(
     cx: &mut Context<'_>,
     run: &mut dyn FnMut(&mut Context<'_>) -> Result<(), StepError>,
@@ -274,16 +277,18 @@ fn retry_phase(
         if cx.host.now().saturating_sub(start) >= timeout {
             return Err(error);
         }
-        (cx.working)(&format!("retrying after error: {error}"));
+        (cx.working)(&format!("retrying a `kubeadm join` phase that failed: {error}"));
         cx.host.sleep(Duration::from_secs(2).mul_f64(0.5 + cx.host.random()));
     }
 }
 
 /// Waits for the kubelet to obtain its client certificate.
 ///
-/// kubeadm removes the bootstrap kubeconfig even if its wait times out, and a kubelet started after that exits
-/// immediately. In that case, this function first rewrites the file. It does not use kubeadm for that: kubeadm
-/// would query the API, which may be down if etcd needs this node's member for quorum.
+/// First restores the bootstrap kubeconfig if the kubelet cannot start without it. kubeadm removes that file even if
+/// its own wait for the kubelet times out.
+///
+/// The agent writes the file itself. kubeadm would query the API, which may be down if etcd needs this node's member
+/// for quorum.
 fn bootstrap(cx: &mut Context<'_>, file: &FileSpec, wait: &Part) -> Result<(), StepError> {
     if !kubeadm_files::kubelet_can_start(cx.host)? {
         (cx.working)(

@@ -22,7 +22,8 @@ pub struct Kernel {
     pub container: bool,
 }
 
-/// `net.ipv4.ip_forward` -> /proc/sys/net/ipv4/ip_forward
+/// Returns the /proc/sys path of a sysctl key. For example, `net.ipv4.ip_forward` maps to
+/// /proc/sys/net/ipv4/ip_forward.
 fn proc_path(key: &str) -> PathBuf {
     PathBuf::from("/proc/sys").join(key.replace('.', "/"))
 }
@@ -79,9 +80,9 @@ impl Reconcile for Kernel {
         for (key, value) in self.differing_sysctls(cx.host) {
             cx.host.write_kernel(&proc_path(key), value).map_err(|error| {
                 let remedy = if self.container {
-                    "start the container with a writable /proc/sys, or set the sysctl on the host"
+                    "start the node's container with a writable /proc/sys. If that is not possible, set the sysctl on the container's host"
                 } else {
-                    "check that the kernel supports this setting; with a shell on the node: `sysctl -a`"
+                    "check that the kernel supports this sysctl. With a shell on the node, `sysctl -a` lists the supported keys"
                 };
                 let retry =
                     !matches!(error.kind(), NotFound | ReadOnlyFilesystem | PermissionDenied | InvalidInput);

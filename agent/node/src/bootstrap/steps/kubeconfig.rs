@@ -24,7 +24,7 @@ impl Reconcile for Kubeconfig {
         if !exists(cx.host, ADMIN_CONF)? {
             return Err(StepError::transient(
                 format!("{ADMIN_CONF} is missing"),
-                "recreate the file; with a shell on the node: `kubeadm init phase kubeconfig admin`",
+                "with a shell on the node, recreate the admin kubeconfig: `kubeadm init phase kubeconfig admin`",
             ));
         }
         copy(cx.host).map(|()| None)

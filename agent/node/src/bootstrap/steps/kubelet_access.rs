@@ -1,9 +1,12 @@
 //! Authorizes the API server to access the kubelets, for logs, exec, attach and port-forward.
 //!
-//! kubeadm 1.35.5 and 1.36.1 removed the group from the API server's kubelet client certificate. They bind the
-//! certificate's user name to a ClusterRole instead. `kubeadm init` and `kubeadm upgrade apply` create that
-//! binding, but `kubeadm join` does not. Without this step, a control plane node that joins a cluster running an
-//! earlier patch release could not access any kubelet (<https://github.com/kubernetes/kubeadm/issues/3310>).
+//! From 1.35.5 and 1.36.1, kubeadm no longer puts a privileged group in the client certificate that the API server
+//! presents to kubelets. A ClusterRoleBinding grants access to the certificate's user name instead. `kubeadm init`
+//! and `kubeadm upgrade apply` create that binding, but `kubeadm join` does not.
+//!
+//! The binding is therefore missing if a newer control plane node joins a cluster that runs an earlier patch release.
+//! Without this step, that node's API server could not access any kubelet
+//! (<https://github.com/kubernetes/kubeadm/issues/3310>).
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::{admin_client, patiently};
@@ -15,7 +18,8 @@ use host::error::StepError;
 use host::kube::KubeError;
 use model::role::types::KubernetesVersion;
 
-/// The name that kubeadm uses for the binding, so that a later `kubeadm upgrade` finds it.
+/// The name of the ClusterRoleBinding that lets the API server access the kubelets. It matches kubeadm's name, so
+/// that a later `kubeadm upgrade` finds the binding.
 const NAME: &str = "kubeadm:apiserver-kubelet-client";
 const REMEDY: &str = "check the API server's access to the kubelets with `kubectl get clusterrolebinding kubeadm:apiserver-kubelet-client`";
 
@@ -23,7 +27,8 @@ const REMEDY: &str = "check the API server's access to the kubelets with `kubect
 pub struct KubeletAccess;
 
 impl KubeletAccess {
-    /// Whether this kubeadm version issues the API server's kubelet client certificate without a privileged group.
+    /// Whether this kubeadm version needs the ClusterRoleBinding. It does if it omits the privileged group from the
+    /// client certificate that the API server presents to kubelets.
     pub fn is_needed(kubeadm: KubernetesVersion) -> bool {
         match kubeadm.minor {
             35 => kubeadm.patch >= 5,

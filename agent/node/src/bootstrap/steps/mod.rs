@@ -31,7 +31,8 @@ use std::ops::Deref;
 
 use super::reconcile::Reconcile;
 
-/// One step of a plan. Steps are plain data, so a plan can be printed, compared with a golden file, and resumed.
+/// One step of a node's bootstrap plan. Steps are plain data, so a plan can be printed, compared with a golden file,
+/// and resumed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Step {
     pub id: &'static str,
@@ -55,7 +56,7 @@ impl Deref for Step {
     type Target = dyn Reconcile;
 
     fn deref(&self) -> &Self::Target {
-        self.action.work()
+        self.action.as_reconcile()
     }
 }
 
@@ -70,7 +71,7 @@ macro_rules! actions {
         }
 
         impl Action {
-            fn work(&self) -> &(dyn Reconcile + 'static) {
+            fn as_reconcile(&self) -> &(dyn Reconcile + 'static) {
                 match self {
                     $(Self::$action(action) => action.as_ref(),)*
                 }

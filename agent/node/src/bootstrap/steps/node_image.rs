@@ -11,7 +11,7 @@ use host::retry::Reason;
 use model::image::{Image, ROOT_ANNOTATION, VERSION_LABEL};
 
 const REMEDY: &str =
-    "check that this node can reach the endpoint; with a shell on the node: `journalctl -b -u kubelet`";
+    "check that this node can reach the endpoint of the control plane. With a shell on the node, read the kubelet log: `journalctl -b -u kubelet`";
 
 /// Reads this node's Node object with the kubelet's credentials.
 pub(super) fn own_node(cx: &mut Context<'_>) -> Result<Node, StepError> {
@@ -19,7 +19,7 @@ pub(super) fn own_node(cx: &mut Context<'_>) -> Result<Node, StepError> {
     patiently(cx, REMEDY, || Ok::<_, Reason>(as_kubelet(host, spec)?.node(spec.name.as_str())?))
 }
 
-/// Patches this node's Node object with the kubelet's credentials, which may change no other Node
+/// Patches this node's Node object with the kubelet's credentials. A kubelet may modify only its own Node
 /// (<https://kubernetes.io/docs/reference/access-authn-authz/admission-controllers/#noderestriction>).
 pub(super) fn patch_own_node(cx: &mut Context<'_>, patch: &Patch) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);

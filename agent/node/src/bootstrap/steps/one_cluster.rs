@@ -1,7 +1,7 @@
 //! Verifies that all API servers belong to the same cluster.
 //!
-//! The CA is pre-shared, so two clusters created by accident trust each other. Only the UID of the `kube-system`
-//! namespace distinguishes them.
+//! All nodes receive the same CA in advance, so two clusters created by accident trust each other. Only the UID of
+//! the `kube-system` namespace distinguishes them.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -22,10 +22,11 @@ use model::ports::API_SERVER;
 pub struct OneCluster;
 
 impl Reconcile for OneCluster {
-    /// Compares the `kube-system` UID across all reachable API servers. The last node to start reaches all of them.
+    /// Checks that all reachable API servers report the same UID for the `kube-system` namespace. Unreachable servers
+    /// are skipped: the last control plane node to start runs this check against all of them.
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let (host, spec) = (cx.host, cx.spec);
-        let role = spec.control_plane().expect("only control plane nodes have API servers");
+        let role = spec.control_plane().expect("a node that compares the API servers should have the control plane role");
         let credentials = administrator(host, spec, role)?;
         let uid = |address: Ipv4Addr| -> Result<String, KubeError> {
             let server = Server::at(&spec.ca, address, API_SERVER);
@@ -52,7 +53,7 @@ impl Reconcile for OneCluster {
                     "split brain: the API servers belong to different clusters that share one CA: {}",
                     list.join("; ")
                 ),
-                "choose the cluster to keep, then boot the other cluster's control plane nodes from new disks with their seeds, so that they join the remaining cluster",
+                "choose the cluster to keep. Then boot each control plane node of the other cluster from a new disk with its seed, so that it joins the cluster you kept",
             ));
         }
         let checked = clusters.values().map(Vec::len).sum::<usize>();

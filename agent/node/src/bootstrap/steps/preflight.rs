@@ -13,7 +13,7 @@ pub struct Finding {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Weight {
-    /// Reported, but does not fail the step.
+    /// A problem that is reported but does not fail the preflight step.
     Warning,
     /// A transient error, which may clear without intervention. The step is retried.
     Passing,
@@ -21,7 +21,8 @@ pub enum Weight {
     Lasting,
 }
 
-/// The findings that [`crate::bootstrap::preflight::check`] derives from the node's facts.
+/// The step that reports the preflight warnings and errors. It holds the problems that
+/// [`crate::bootstrap::preflight::check`] found on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Preflight(pub Vec<Finding>);
 
