@@ -15,10 +15,11 @@ use model::role::NodeSpec;
 
 /// How long to wait for the CoreDNS pods to spread. The cluster works even if they stay on one node.
 const SPREAD_TIMEOUT_SECS: u64 = 120;
-/// How long a bootstrap keeps asking the kubelets to resync CoreDNS. Pods that take longer have a fault that
-/// a resync cannot fix.
+/// How long a bootstrap keeps annotating unready CoreDNS pods, which makes the kubelet retry them without its usual
+/// backoff. A pod that is still not ready after this time has a fault that a retry cannot fix.
 pub const RESYNC_PERIOD: Duration = Duration::from_secs(30);
-/// The maximum interval between checks of cluster DNS, which is the last thing that a bootstrap waits for.
+/// The maximum interval between checks of whether cluster DNS is ready. It is short because a bootstrap finishes as
+/// soon as DNS is ready.
 pub const MAX_POLL_INTERVAL: Duration = Duration::from_millis(700);
 
 pub fn evaluate_spread(client: &AdminClient<'_>) -> Result<(Answers, Spread), KubeError> {
@@ -59,7 +60,7 @@ pub fn spread_pods(
             ));
         }
         match spread {
-            Spread::Settled(where_) => Attempt::Ready(where_),
+            Spread::Settled(placement) => Attempt::Ready(placement),
             Spread::Settling(why) => Attempt::not_yet(why),
             Spread::Together { node, .. } if moved.is_some() => Attempt::Ready(format!(
                 "CoreDNS runs only on {node}: the scheduler placed the replacement pod on the same node"
@@ -97,7 +98,7 @@ pub fn rebalance(spec: &NodeSpec, client: &AdminClient<'_>) {
 
 pub fn resync_pods(host: &dyn Host, client: &AdminClient<'_>, answers: &Answers) {
     let nonce = format!("{}-{}", host.hostname(), host.now().as_millis());
-    // Without the resync, CoreDNS only starts later.
+    // A failure is harmless: it only delays the start of CoreDNS.
     if let Err(error) = dns::resync_unready_pods(client, answers, &nonce) {
         log::debug!("cannot resync the CoreDNS pods: {error}");
     }

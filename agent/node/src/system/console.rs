@@ -13,8 +13,8 @@ use host::Host;
 use host::linux::Linux;
 use model::status::{ConsoleLine, Event};
 
-/// The journal message IDs, one for each kind of event. `journalctl MESSAGE_ID=...` finds the entries of one
-/// kind (systemd.journal-fields(7)).
+/// The journal message ID for the start of a step. Each kind of event has its own ID, so that
+/// `journalctl MESSAGE_ID=...` finds all events of that kind (systemd.journal-fields(7)).
 pub const STEP_STARTED: &str = "494d2563904443c0984469facee4e019";
 pub const STEP_WAITING: &str = "d07b9729b8a4436e86ab691897a79adf";
 pub const STEP_DONE: &str = "196a690451e3439684a4e7efd8d35255";
@@ -23,7 +23,8 @@ pub const STEP_FAILED: &str = "bdc6c305dc46442fa41fb20ec30bf55b";
 pub const NODE_DONE: &str = "fc72d3bad76b4e9491018f6abc842c69";
 pub const NODE_FAILED: &str = "9d3cf02cb51540b8b1c33e642b8505b8";
 
-/// Prints progress lines: to the journal and the console in a systemd service, otherwise to standard output.
+/// Prints the agent's progress lines. In a systemd service, they go to the journal and the console. Otherwise they go
+/// to standard output.
 pub struct Lines {
     journal: bool,
 }
@@ -46,7 +47,8 @@ fn logs_to_journal() -> bool {
     })
 }
 
-/// Enables the debug log (`--verbose`): in the journal in a systemd service, otherwise on standard error.
+/// Enables debug logging (`--verbose`). The log goes to the journal if this process runs in a systemd service, and to
+/// standard error otherwise.
 pub fn enable_debug_log() {
     log::set_max_level(log::LevelFilter::Debug);
     if !logs_to_journal() {
@@ -58,7 +60,7 @@ pub fn enable_debug_log() {
 struct StandardError;
 
 impl log::Log for StandardError {
-    /// Skips the records of libraries, because they may contain secrets.
+    /// Accepts only log records from Kindling's own crates, because records from libraries may contain secrets.
     fn enabled(&self, metadata: &log::Metadata<'_>) -> bool {
         matches!(metadata.target().split("::").next(), Some("host" | "node" | "workstation"))
     }
@@ -78,9 +80,10 @@ impl Default for Lines {
     }
 }
 
-/// Prints a line to the console and the screen. A device that is missing, full or busy does not get the line.
+/// Prints a line to /dev/console, and also to the screen (/dev/tty0) if that is a different device. A device that is
+/// missing, full or busy is skipped.
 ///
-/// The line starts with the uptime, because `kindling report` reads the times from a serial log.
+/// The line starts with the uptime, because `kindling report` reads its timings from the serial console log.
 pub fn print(text: &str) {
     let up = Linux::default().clock().up;
     print_below(Path::new("/"), &format!("[{up:12.6}] {text}\r\n"));
@@ -96,8 +99,10 @@ fn print_below(root: &Path, line: &str) {
     }
 }
 
-/// Whether /dev/tty0 needs its own copy of each line. The image makes the serial port /dev/console, and a VM without
-/// a serial port (vSphere) shows only its screen.
+/// Whether the screen (/dev/tty0) is a different device from /dev/console, and so needs its own copy of each line.
+///
+/// In the node image, /dev/console is the serial port. On a VM without a serial port (vSphere), an operator can see
+/// only the screen.
 fn screen_is_separate(root: &Path) -> bool {
     // A container's screen, if it has one, belongs to its host.
     if root.join("run/systemd/container").exists() {
@@ -109,7 +114,7 @@ fn screen_is_separate(root: &Path) -> bool {
     number.is_none_or(|number| number.parse::<u8>().is_err())
 }
 
-/// Prints a warning on standard error, which a unit passes to the journal.
+/// Prints a warning on standard error. In a systemd service, standard error goes to the journal.
 pub fn warn(message: &str) {
     eprintln!("kindling: {message}");
 }

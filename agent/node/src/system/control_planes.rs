@@ -1,10 +1,13 @@
-//! Lists the cluster's other control plane nodes, including those that were added after this node's seed was rendered.
+//! Lists the cluster's other control plane nodes, including nodes added after this node's seed was rendered.
 //!
-//! The API is authoritative ([`current`]). If the API is down, or the caller must not depend on it, the list is the
-//! union of the role file and what this node has recorded ([`known`]). That list may include nodes that never joined
-//! or were removed, and it lacks a node that joined after the last [`refresh`].
+//! There are two sources:
+//! - [`current`] queries the Kubernetes API, which is authoritative.
+//! - [`known`] combines the role file with the addresses cached on this node. Use it if the API is down, or if the
+//!   caller must not depend on the API. Its result may include nodes that never joined or were removed, and may lack
+//!   a node that joined after the last [`refresh`].
 //!
-//! The bootstrap vote does not use this module, because all voters must count the same nodes: those in the role file.
+//! The vote on which node initializes the cluster does not use this module. All voters must count the same nodes, so
+//! the vote uses only the role file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -40,9 +43,10 @@ pub fn current(api: &impl Reader, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, Kube
     Ok(others(spec, addresses))
 }
 
-/// Returns the addresses of the other control plane nodes without contacting the cluster. The role file's come first.
+/// Returns the addresses of the other control plane nodes without contacting the cluster: first the peers in the role
+/// file, then the addresses cached on this node.
 ///
-/// If the recorded list is unreadable, logs a warning and returns only the role file's peers.
+/// If a cache file is unreadable, logs a warning and returns only the peers in the role file.
 pub fn known(host: &dyn Host, spec: &NodeSpec) -> Vec<Ipv4Addr> {
     try_known(host, spec).unwrap_or_else(|error| {
         log::warn!("{error}; using the control plane nodes in the role file");
@@ -50,25 +54,33 @@ pub fn known(host: &dyn Host, spec: &NodeSpec) -> Vec<Ipv4Addr> {
     })
 }
 
-/// Returns [`current`] if the API responds, and [`known`] otherwise.
+/// Returns the addresses of the other control plane nodes, from the API if it responds. Otherwise they come from the
+/// role file and this node's cache. The list is empty unless this is a control plane node.
 pub fn current_or_known(host: &dyn Host, spec: &NodeSpec) -> Vec<Ipv4Addr> {
     let Some(role) = spec.control_plane() else { return Vec::new() };
     let client = AdminClient::own_first(host, spec, role).ok();
     client.and_then(|client| current(&client, spec).ok()).unwrap_or_else(|| known(host, spec))
 }
 
-/// Records the [`current`] list for [`known`]. Does nothing on other roles, and keeps the previous list on failure.
+/// Queries the API for the addresses of the other control plane nodes, and caches them on disk for [`known`].
+///
+/// Does nothing unless this is a control plane node. On failure, the previous cache is kept.
 pub fn refresh(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let Some(role) = spec.control_plane() else { return Ok(()) };
     let addresses = current(&AdminClient::own_first(host, spec, role)?, spec).map_err(api_error)?;
-    let text = serde_json::to_string(&addresses).expect("a list of addresses serializes to JSON");
+    let text = serde_json::to_string(&addresses).expect("a list of addresses should serialize to JSON");
     files::write(host, &FileSpec::public(CONTROL_PLANES, text)).map(drop)
 }
 
-/// Returns the other nodes that may run a member of this node's etcd cluster, without depending on the API.
+/// Returns the addresses of the other nodes that may run a member of this node's etcd cluster. Does not use the
+/// Kubernetes API.
 ///
-/// With stacked etcd, these are the [`known`] nodes. With external etcd, they are the role file's members. The result
-/// also includes the local member's own list, which it serves without quorum. Fails if the recorded list is unreadable.
+/// The result combines:
+/// - with stacked etcd, the control plane nodes in the role file and in this node's cache;
+/// - with external etcd, the members in the role file;
+/// - the member list from the local etcd member, which responds even without quorum.
+///
+/// Fails if the cache of control plane nodes is unreadable.
 pub fn etcd_peers(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, StepError> {
     let (ca, listed) = match &spec.role {
         Role::ControlPlane(role) => (role.pki.etcd_authority(), try_known(host, spec)?),
@@ -80,7 +92,8 @@ pub fn etcd_peers(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, Ste
 }
 
 fn try_known(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, StepError> {
-    /// The backends that the watcher saves if this node runs a proxy.
+    /// The API server addresses, by name, that are cached in [`LEARNED_SERVERS`] if this node runs a proxy for the
+    /// API.
     #[derive(Default, Deserialize)]
     struct Backends {
         named: BTreeMap<String, Ipv4Addr>,
@@ -90,11 +103,11 @@ fn try_known(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, StepErro
     Ok(others(spec, role_file_peers(spec).iter().copied().chain(recorded).chain(named.into_values())))
 }
 
-/// Returns the default value if the file does not exist.
+/// Parses the JSON file at `path`. Returns the default value of `T` if the file does not exist.
 fn read_json<T: DeserializeOwned + Default>(host: &dyn Host, path: &str) -> Result<T, StepError> {
     let Some(text) = read_text(host, path)? else { return Ok(T::default()) };
     serde_json::from_str(&text).map_err(|error| StepError {
-        remedy: "delete the file, which only caches the list of control plane nodes, then retry".into(),
+        remedy: "delete the file and retry. The file is only a cache of control plane addresses".into(),
         ..StepError::file("parse", Path::new(path), &io::Error::from(error))
     })
 }
@@ -103,7 +116,7 @@ fn role_file_peers(spec: &NodeSpec) -> &[Ipv4Addr] {
     spec.control_plane().map_or(&[], |role| role.peers.as_slice())
 }
 
-/// Removes duplicates and this node's own address, and keeps the order.
+/// Returns `addresses` in their original order, without duplicates and without this node's own address.
 fn others(spec: &NodeSpec, addresses: impl IntoIterator<Item = Ipv4Addr>) -> Vec<Ipv4Addr> {
     let mut seen = BTreeSet::from([spec.address()]);
     addresses.into_iter().filter(|address| seen.insert(*address)).collect()

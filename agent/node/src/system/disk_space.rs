@@ -1,4 +1,5 @@
-//! Checks the free disk space in /var, which etcd, the kubelet and the changes to /etc share.
+//! Checks the free disk space in /var. That file system holds etcd's data, the kubelet's data and local changes to
+//! /etc.
 
 use host::error::StepError;
 use host::{Command, Host};
@@ -21,7 +22,7 @@ impl Space {
         Ok(Self { all, free })
     }
 
-    /// Returns how many bytes can be used while `percent` of /var stays free.
+    /// Returns how many more bytes can be written to /var before its free space drops below `percent` percent.
     pub fn spare(&self, percent: u64) -> u64 {
         self.free.saturating_sub(self.all / 100 * percent)
     }
@@ -43,24 +44,24 @@ impl Space {
 }
 
 /// Returns the number of bytes that a copy of the directory needs.
-pub fn size_of(host: &dyn Host, folder: &str) -> Result<u64, StepError> {
-    numbers(host, &Command::query("du", ["--summarize", "--bytes", folder])).map(|[bytes]| bytes)
+pub fn size_of(host: &dyn Host, directory: &str) -> Result<u64, StepError> {
+    numbers(host, &Command::query("du", ["--summarize", "--bytes", directory])).map(|[bytes]| bytes)
 }
 
 /// Whether the directory is on the same file system as /var.
-pub fn is_in_var(host: &dyn Host, folder: &str) -> Result<bool, StepError> {
+pub fn is_in_var(host: &dyn Host, directory: &str) -> Result<bool, StepError> {
     // The trailing slash makes stat follow a symlink and trigger an automount.
-    let command = Command::query("stat", ["--format=%d", "/var", &format!("{folder}/")]);
+    let command = Command::query("stat", ["--format=%d", "/var", &format!("{directory}/")]);
     numbers(host, &command).map(|[var, other]| var == other)
 }
 
 fn numbers<const N: usize>(host: &dyn Host, command: &Command) -> Result<[u64; N], StepError> {
-    let said = host.run(command)?.stdout;
-    let numbers: Vec<u64> = said.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+    let output = host.run(command)?.stdout;
+    let numbers: Vec<u64> = output.split_whitespace().filter_map(|word| word.parse().ok()).collect();
     numbers.try_into().map_err(|_| {
         StepError::permanent(
-            format!("cannot parse the output of `{command}`: {}", said.trim()),
-            "with a shell on the node: run that command and check its output",
+            format!("cannot parse the output of `{command}`: {}", output.trim()),
+            "with a shell on the node: run the command shown in the error and check its output",
         )
     })
 }

@@ -22,10 +22,12 @@ enum LastDnsPod {
     Evict,
 }
 
-/// Performs one pass of the drain of a cordoned node, evicting its pods in order of increasing priority.
+/// Performs one pass of draining a cordoned node, evicting its pods in order of increasing priority.
 ///
-/// Pods that others depend on, such as storage, have a higher priority and so are evicted last. Returns a message for
-/// each pod or for the volumes that the drain still waits for. The list is empty when the drain is complete.
+/// Pods that other pods depend on, such as storage drivers, have a higher priority and so are evicted last.
+///
+/// Returns messages that describe what the drain still waits for: remaining pods or attached volumes. The list is
+/// empty when the drain is complete.
 pub fn before_reboot(client: &AdminClient<'_>, node: &Node) -> Result<Vec<String>, KubeError> {
     let pods = client.pods_on(node.name())?;
     let (staying, mut evictable): (Vec<&Pod>, Vec<&Pod>) =
@@ -43,7 +45,7 @@ pub fn before_reboot(client: &AdminClient<'_>, node: &Node) -> Result<Vec<String
 /// Cordons the node, evicts its pods all at once, and waits until they are deleted. Succeeds if there is no such Node.
 ///
 /// This matches `kubectl drain --ignore-daemonsets --delete-emptydir-data --force` (`pkg/drain` in k8s.io/kubectl).
-/// `remedy` is the remedy for any failure.
+/// `remedy` is the advice for the operator that is attached to any error.
 pub fn before_removal(
     client: &AdminClient<'_>,
     node: &str,
@@ -92,9 +94,10 @@ fn cordon_and_select(client: &AdminClient<'_>, name: &str) -> Result<Vec<String>
     Ok(uids)
 }
 
-/// Lists the node's attached volumes if there are more than its static and DaemonSet pods claim.
+/// Returns a message that lists the node's attached volumes, or `None` if the drain need not wait for any to detach.
 ///
-/// A volume that is still attached to a rebooting node prevents its pod from starting on another node.
+/// The drain waits while the node has more attached volumes than the `staying` pods (static and DaemonSet pods) have
+/// volume claims. A volume that is still attached to a rebooting node prevents its pod from starting on another node.
 fn attached(node: &Node, staying: &[&Pod]) -> Option<String> {
     let volumes: Vec<&str> = node.status.volumes_attached.iter().map(|volume| volume.name.as_str()).collect();
     (volumes.len() > staying.iter().map(|pod| pod.claims()).sum())
@@ -124,7 +127,7 @@ fn evict_all(
             // 404: the pod is already deleted. 409: a new pod has the same name.
             Err(error) if error.is_not_found() || error.is_conflict() => {}
             Err(KubeError::Status { message, .. }) => pending.push(format!("cannot evict {name}: {message}")),
-            // This node has lost the Lease.
+            // This node no longer holds the Lease that allows it to coordinate the upgrade.
             Err(error @ KubeError::Client(_)) => return Err(error),
             Err(error) => pending.push(format!("cannot evict {name}: {error}")),
         }
@@ -132,7 +135,9 @@ fn evict_all(
     Ok(pending)
 }
 
-/// Whether this is the only ready cluster DNS pod while another DNS pod is not ready yet.
+/// Whether `pod` is the only ready cluster DNS pod, and must stay until another DNS pod becomes ready.
+///
+/// Returns `false` if there is no other DNS pod to wait for. Finished and unschedulable pods do not count.
 ///
 /// kubeadm creates no PodDisruptionBudget for CoreDNS. Kindling adds none either, because a budget would block the
 /// drain of a single-node cluster.

@@ -1,4 +1,5 @@
-//! Gathers the facts: a read-only snapshot of the host, taken before the steps are planned.
+//! Gathers facts about the host, such as its hardware, network and installed software, without changing it. The
+//! bootstrap steps are planned from these facts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -38,7 +39,7 @@ pub struct Facts {
     pub swap: Vec<String>,
     /// The TCP ports on which a process listens, on any address.
     pub listening: BTreeSet<u16>,
-    /// The file system of /var, which the kubelet monitors for disk pressure.
+    /// The size and free space of /var, which the kubelet monitors for disk pressure.
     pub disk: Option<Disk>,
     /// Whether this process lacks CAP_SYS_RESOURCE, which it needs to lower an OOM score (capabilities(7)).
     pub no_sys_resource: bool,
@@ -53,30 +54,32 @@ pub struct Facts {
     pub containerd: Option<(u32, u32)>,
     /// The control plane container images, from `kubeadm config images list`.
     pub kubeadm_images: Vec<String>,
-    /// The sandbox image in `kubeadm_images`.
+    /// The pause (pod sandbox) image, as listed by `kubeadm config images list`.
     pub pause_image: Option<String>,
     /// The container images that are baked into the node image.
     pub baked_images: Vec<String>,
-    /// Whether an operator has put image archives on this node. Their content is unknown until they are imported.
+    /// Whether an operator has put container image archives on this node. Which images they contain is unknown until
+    /// they are imported.
     pub has_archives: bool,
-    /// Whether dockerd is in the image.
+    /// Whether dockerd is installed in the node image.
     pub docker: bool,
-    /// Whether cri-dockerd is in the image.
+    /// Whether cri-dockerd is installed in the node image.
     pub cri_dockerd: bool,
-    /// Whether CRI-O is in the image.
+    /// Whether CRI-O is installed in the node image.
     pub crio: bool,
     /// The etcd version in the node image, gathered only on external etcd nodes. `None` if etcd is missing or
     /// prints no version.
     pub etcd: Option<EtcdVersion>,
-    /// Names of the add-ons that are in the image.
+    /// The names of the add-ons whose manifests are in the node image.
     pub addons: Vec<String>,
     /// The names of the active firewalls.
     pub firewalls: Vec<String>,
-    /// Whether kubeadm has already run on this node, even partly. If so, its ports are expected to be in use.
+    /// Whether kubeadm has already run on this node, even partly. If so, the Kubernetes ports are expected to be in
+    /// use.
     pub kubeadm_began: bool,
     /// Whether `kubeadm init` or `kubeadm join` has completed on this node.
     pub joined: bool,
-    /// The settings that were recorded when this node joined ([`Status::joined`]).
+    /// The role file settings that this node had when it joined the cluster, as saved in [`Status::joined`].
     pub joined_with: BTreeMap<String, String>,
     /// Whether Kindling has started to change this node. If so, the load balancer's ports are expected to be in use.
     pub kindling_began: bool,
@@ -115,7 +118,8 @@ impl Facts {
             .map(|i| i.name.as_str())
     }
 
-    /// Gathers the facts that come from files and version commands. Omits the network and hardware facts.
+    /// Gathers only the facts that come from reading files and from querying installed binaries for their versions.
+    /// Omits network interfaces, CPUs, memory, disk space and firewalls.
     pub fn of_system(spec: &NodeSpec, host: &dyn Host) -> Self {
         let mut facts = Self::gather_files(host);
         facts.gather_versions(spec, host);
@@ -138,7 +142,7 @@ impl Facts {
         Ok(facts)
     }
 
-    /// Gathers the facts that come from files. Tests call this with a fake host.
+    /// Gathers only the facts that can be read from files. Tests call this with a fake host.
     fn gather_files(host: &dyn Host) -> Self {
         let lines = |path: &str| -> Vec<String> {
             readable_text(host, path).unwrap_or_default().lines().map(str::to_owned).collect()
@@ -264,7 +268,8 @@ fn listening_port(line: &str) -> Option<u16> {
     u16::from_str_radix(local.rsplit(':').next()?, 16).ok()
 }
 
-/// `containerd github.com/containerd/containerd v1.7.24 ...` -> (1, 7)
+/// Parses the major and minor version from the output of `containerd --version`. For example,
+/// `containerd github.com/containerd/containerd v1.7.24 ...` gives `(1, 7)`.
 fn containerd_version(text: &str) -> Option<(u32, u32)> {
     let word = text
         .split_whitespace()
@@ -313,7 +318,8 @@ struct Item {
 struct Chain {
     table: String,
     name: String,
-    /// The hook of a base chain, or `None` for a regular chain.
+    /// The netfilter hook that the chain is attached to, such as `input`. `None` for a regular chain, which has no
+    /// hook.
     hook: Option<String>,
     policy: Option<String>,
 }
@@ -417,8 +423,8 @@ mod tests {
 
     #[test]
     fn the_loopback_interface_is_found_by_netlink() {
-        let (interfaces, _) = network().expect("netlink works without privileges");
-        let lo = interfaces.iter().find(|i| i.name == "lo").expect("every network namespace has lo");
+        let (interfaces, _) = network().expect("netlink should work without privileges");
+        let lo = interfaces.iter().find(|i| i.name == "lo").expect("lo should exist in every namespace");
         assert!(lo.mac.is_some());
     }
 }

@@ -1,4 +1,6 @@
-//! Refuses a seed from another cluster on a node that has joined, and finds the role file to use instead.
+//! Protects a node that has joined a cluster from a seed that belongs to a different cluster.
+//!
+//! Such a seed is refused. Background tasks then use the role file that was last applied.
 
 use host::error::StepError;
 use host::role_file::restore_keys;
@@ -9,9 +11,10 @@ use model::role::NodeSpec;
 use model::status::{Status, step_id};
 use model::text::input::Source;
 
-const REMEDY: &str = "nothing was changed. Restore this cluster's secrets.toml from a backup or with `kindling secrets \
-                      recover`, render again, and boot this node with that seed. To move the node to the other \
-                      cluster, boot it from an empty disk";
+const REMEDY: &str = "nothing was changed. To keep this node in its current cluster: (1) restore that cluster's \
+                      secrets.toml from a backup, or with `kindling secrets recover`; (2) run `kindling render`; \
+                      (3) boot the node with the new seed. To move the node to the other cluster instead, boot \
+                      it from an empty disk";
 
 /// Fails if this node has joined a cluster and `spec` belongs to a different cluster.
 pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
@@ -23,8 +26,11 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     Err(StepError::permanent(cause, REMEDY))
 }
 
-/// Returns `spec` if it passes [`check`], otherwise the role file that was last applied. Snapshots, certificate renewal
-/// and the split-brain guard use this, so they keep working while a wrong seed is attached.
+/// Returns `spec` unless it belongs to a different cluster than this node. In that case, returns the role file that
+/// was last applied, or fails if that file is unusable.
+///
+/// This keeps etcd snapshots, certificate renewal and the etcd split-brain guard working while a wrong seed is
+/// attached.
 pub fn accepted(host: &dyn Host, spec: NodeSpec) -> Result<NodeSpec, StepError> {
     let Err(refusal) = check(host, &spec) else { return Ok(spec) };
     let Some(text) = read_text(host, ACCEPTED_ROLE_FILE)? else { return Err(refusal) };
@@ -38,7 +44,8 @@ pub fn accepted(host: &dyn Host, spec: NodeSpec) -> Result<NodeSpec, StepError> 
     Ok(previous)
 }
 
-/// Returns the cluster identity that this node must keep. The identity is empty until the node has joined.
+/// Returns the identity of the cluster that this node has joined: the fingerprints of its CAs and its service account
+/// key. The identity is empty if the node has not joined.
 fn of_node(host: &dyn Host) -> Result<Identity, StepError> {
     let status = read(host, STATUS_FILE)?.and_then(|text| Status::read(text.as_bytes()).ok());
     let mut identity = Identity::default();
@@ -61,7 +68,8 @@ fn of_node(host: &dyn Host) -> Result<Identity, StepError> {
                 known = in_file(&path)?;
             }
         }
-        // Always include the private key on disk, whatever the record contains: it may be the last copy.
+        // Always include the private key on disk, even if the status record has a different fingerprint: this file
+        // may be the key's last copy.
         for fingerprint in known.into_iter().chain(in_file(&private)?) {
             identity.add_fingerprint(part, fingerprint);
         }
@@ -76,7 +84,8 @@ fn has_joined(host: &dyn Host, status: Option<&Status>) -> Result<bool, StepErro
     if was_ready || status.is_some_and(Status::has_joined) {
         return Ok(true);
     }
-    // The status record may have been lost, so cluster data on disk also counts, unless a join is unfinished.
+    // The status record may have been lost, so a kubelet kubeconfig or etcd data also shows that the node has joined.
+    // These files do not count while a join is unfinished.
     let joins = [step_id::INIT, step_id::JOIN, step_id::ETCD];
     let is_joining =
         steps().any(|step| joins.contains(&step.id.as_str()) && step.begun > 0 && !step.completed);

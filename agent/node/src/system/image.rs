@@ -3,7 +3,8 @@
 use host::{Command, Host, readable_text};
 use model::image::{Image, version};
 
-/// Returns the running image, or `None` if os-release has no image version because the system was not baked.
+/// Returns the version and root hash of the running node image. Returns `None` if os-release has no image version,
+/// which means that the system does not run a baked Kindling image.
 pub fn running(host: &dyn Host) -> Option<Image> {
     // os-release(5) is on the root file system, so dm-verity protects it too.
     let release = readable_text(host, "/usr/lib/os-release")?;

@@ -14,9 +14,10 @@ use model::paths::{ARCHIVES, IMPORTED_ARCHIVES, PRELOADED_IMAGES};
 pub const PIN: &str = "io.cri-containerd.pinned=pinned";
 /// The label argument that unpins an image: ctr removes a label whose value is empty.
 const NO_PIN: &str = "io.cri-containerd.pinned=";
-/// The label of a container image that was shipped with a node image, either baked in or as part of an update.
+/// The containerd label that marks a container image as shipped with a node image, either baked in or delivered by an
+/// update.
 const SYSTEM_LABEL: &str = "kindling/system=true";
-/// The file name prefix of the image archives that an update installs.
+/// The file name prefix of the container image archives that are delivered with a node image update.
 const UPDATE_ARCHIVE_PREFIX: &str = "kindling_";
 
 fn ctr<'a>(args: impl IntoIterator<Item = &'a str>) -> Vec<String> {
@@ -28,7 +29,7 @@ struct Stored {
     name: String,
     digest: String,
     pinned: bool,
-    of_system: bool,
+    is_system: bool,
 }
 
 fn stored(host: &dyn Host) -> Result<Vec<Stored>, StepError> {
@@ -42,7 +43,7 @@ fn stored(host: &dyn Host) -> Result<Vec<Stored>, StepError> {
             let (name, digest) = (columns.next()?.to_owned(), columns.nth(1)?.to_owned());
             let labels = columns.last().unwrap_or_default();
             let has = |wanted| labels.split(',').any(|label| label == wanted);
-            Some(Stored { name, digest, pinned: has(PIN), of_system: has(SYSTEM_LABEL) })
+            Some(Stored { name, digest, pinned: has(PIN), is_system: has(SYSTEM_LABEL) })
         })
         .collect())
 }
@@ -62,16 +63,17 @@ pub fn unpin_earlier(host: &dyn Host) -> Result<(), StepError> {
     if wanted.is_empty() {
         return Ok(());
     }
-    // First remove the update archives from the import record, so that a repeated update imports and pins them again.
+    // First remove the archives that updates delivered from the list of imported archives. If an update is repeated,
+    // its images are then imported and pinned again.
     let imported = read_text(host, IMPORTED_ARCHIVES)?.unwrap_or_default();
     let own = imported.split_inclusive('\n').filter(|name| !name.starts_with(UPDATE_ARCHIVE_PREFIX));
     record_imported(host, &own.collect::<String>())?;
     for image in &stored {
         let names = || stored.iter().filter(|other| other.digest == image.digest);
         let runs = names().any(|it| wanted.contains(&it.name));
-        if runs && !image.of_system {
+        if runs && !image.is_system {
             label(host, &image.name, SYSTEM_LABEL)?;
-        } else if !runs && image.pinned && names().any(|it| it.of_system) {
+        } else if !runs && image.pinned && names().any(|it| it.is_system) {
             label(host, &image.name, NO_PIN)?;
         }
     }
@@ -104,9 +106,9 @@ pub fn unpinned(host: &dyn Host) -> Result<(Vec<String>, Vec<String>), StepError
 }
 
 pub fn new_archives(host: &dyn Host) -> Result<Vec<String>, StepError> {
-    let folder = Path::new(ARCHIVES);
+    let directory = Path::new(ARCHIVES);
     let imported = read_text(host, IMPORTED_ARCHIVES)?.unwrap_or_default();
-    let names = host.list(folder).map_err(|e| StepError::file("read", folder, &e))?;
+    let names = host.list(directory).map_err(|e| StepError::file("read", directory, &e))?;
     Ok(names.into_iter().filter(|n| n.ends_with(".tar") && !imported.lines().any(|l| l == n)).collect())
 }
 
@@ -122,8 +124,10 @@ struct Descriptor {
     annotations: BTreeMap<String, String>,
 }
 
-/// Returns the image name in an OCI archive, for ctr's `--base-name`. Without this option, containerd treats
-/// the reference as only a tag, and does not use it as the image name
+/// Returns the value for `ctr images import --base-name`: the image name in an OCI archive, without its tag. Returns
+/// `None` if the archive has no full image name, or already has containerd's own name annotation.
+///
+/// Without this option, containerd treats the archive's `org.opencontainers.image.ref.name` annotation as only a tag
 /// (<https://github.com/opencontainers/image-spec/blob/main/annotations.md>).
 fn base_name(host: &dyn Host, path: &str) -> Option<String> {
     let index =
@@ -137,8 +141,10 @@ fn base_name(host: &dyn Host, path: &str) -> Option<String> {
     name.contains('/').then(|| name.to_owned())
 }
 
-/// Imports the new archives in [`ARCHIVES`], including any that are added during the import. A failed archive
-/// does not stop the others. The background import unit runs this.
+/// Imports each container image archive in [`ARCHIVES`] that has not been imported yet, and returns their file names.
+///
+/// Archives that are added during the import are included. If an archive fails, the remaining archives are still
+/// imported. A systemd unit runs this function in the background.
 pub fn import(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     let next = |tried: &[String]| -> Result<Option<String>, StepError> {
@@ -165,7 +171,8 @@ fn import_one(host: &dyn Host, name: &str) -> Result<(), StepError> {
     let path = PathBuf::from(ARCHIVES).join(name).display().to_string();
     let before = stored(host)?;
     let base = base_name(host, &path);
-    // Keep only the unpacked layers, as the bake does. ctr can discard the packed layers only with --local.
+    // Keep only the unpacked layers, as for the images baked into the node image. ctr can discard the packed layers
+    // only with --local.
     let args = ["import", "--local", "--discard-unpacked-layers"]
         .into_iter()
         .chain(base.iter().flat_map(|base| ["--base-name", base]))
@@ -178,9 +185,9 @@ fn import_one(host: &dyn Host, name: &str) -> Result<(), StepError> {
         .lines()
         .filter_map(|line| line.strip_prefix("unpacking ")?.split_whitespace().next())
         .collect();
-    let came = |it: &Stored| printed.contains(&&*it.name) || !before.iter().any(|old| old.name == it.name);
-    for image in stored(host)?.into_iter().filter(came) {
-        if name.starts_with(UPDATE_ARCHIVE_PREFIX) && !image.of_system {
+    let is_new = |it: &Stored| printed.contains(&&*it.name) || !before.iter().any(|old| old.name == it.name);
+    for image in stored(host)?.into_iter().filter(is_new) {
+        if name.starts_with(UPDATE_ARCHIVE_PREFIX) && !image.is_system {
             label(host, &image.name, SYSTEM_LABEL)?;
         }
         if !image.pinned {

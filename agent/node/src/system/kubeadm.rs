@@ -20,7 +20,7 @@ pub fn environment(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> r
     }
 }
 
-/// How much previous output is kept when new output is appended to the log.
+/// The maximum number of bytes of earlier output that kubeadm's log file keeps when new output is appended.
 const MAX_OLD_LOG_BYTES: usize = 256 << 10;
 
 /// Returns the first path in [`KUBEADM_TRACES`] that exists. Such a path shows that kubeadm has run on this node.
@@ -33,38 +33,41 @@ pub fn trace(host: &dyn Host) -> Result<Option<&'static str>, StepError> {
     Ok(None)
 }
 
-/// Like [`told_of`], for a kubeadm command that does not wait for a control plane component.
+/// Appends a kubeadm command's output to [`KUBEADM_LOG`], and converts a failure into a transient error.
+///
+/// Use this for a command that does not wait for a control plane component. For a command that does, use [`told_of`],
+/// which can add details about the component to the error.
 pub fn ended(
     host: &dyn Host,
     spec: &NodeSpec,
-    what: &str,
+    name: &str,
     command: &Command,
     result: Result<Output, CommandError>,
 ) -> Result<(), StepError> {
     told_of(
         host,
         spec,
-        what,
+        name,
         command,
         result,
         "",
-        "check whether the node is starved of CPU or disk I/O, and by which processes",
+        "check whether the node is starved of CPU or disk I/O. If so, find the processes responsible",
     )
 }
 
 /// Appends a kubeadm command's output to [`KUBEADM_LOG`], and converts a failure into a transient error.
 ///
-/// - `what` is a short name for the command.
-/// - `why` is extra detail, which follows kubeadm's own message in the error.
-/// - `starved` is the remedy for a timeout.
+/// - `name` is a short name for the command, such as `init`.
+/// - `detail` is extra text, which follows kubeadm's own message in the error.
+/// - `timeout_remedy` is the advice for the operator if the command timed out.
 pub fn told_of(
     host: &dyn Host,
     spec: &NodeSpec,
-    what: &str,
+    name: &str,
     command: &Command,
     result: Result<Output, CommandError>,
-    why: &str,
-    starved: &str,
+    detail: &str,
+    timeout_remedy: &str,
 ) -> Result<(), StepError> {
     let output = match &result {
         Ok(output) => Some(output),
@@ -82,23 +85,25 @@ pub fn told_of(
     }
     result.map(|_| ()).map_err(|error| {
         let remedy = match &error {
-            CommandError::Start { .. } => "bake the node image again with `make image`: this binary is missing from the image".to_owned(),
-            CommandError::Timeout { .. } => format!("{starved}; with a shell on the node: read kubeadm's output in {KUBEADM_LOG}"),
-            _ => format!("fix the cause that kubeadm reports; for details, with a shell on the node: read {KUBEADM_LOG}, and check the kubelet with `journalctl -b -u kubelet` and `crictl ps -a`"),
+            CommandError::Start { .. } => "bake the node image again with `make image`: the binary named in the error is missing from the image".to_owned(),
+            CommandError::Timeout { .. } => format!("{timeout_remedy}. For details, with a shell on the node: read kubeadm's output in {KUBEADM_LOG}"),
+            _ => format!("fix the cause that kubeadm reports. For details, with a shell on the node: read its output in {KUBEADM_LOG}, then check the kubelet with `journalctl -b -u kubelet` and `crictl ps -a`"),
         };
-        StepError::transient(told(&error, what, why), remedy)
+        StepError::transient(describe_failure(&error, name, detail), remedy)
     })
 }
 
-/// Formats a kubeadm failure: kubeadm's own message, then `why` (such as the component that crashed), then
-/// the command and its exit status.
-pub fn told(error: &CommandError, what: &str, why: &str) -> String {
+/// Formats the error message for a failed kubeadm command. The message has kubeadm's own error first, then `detail`
+/// (such as which component crashed), then the command's `name` and exit status.
+pub fn describe_failure(error: &CommandError, name: &str, detail: &str) -> String {
     match error {
         CommandError::Failed { status, output, .. } => match error_summary(output) {
-            said if said.is_empty() => format!("kubeadm {what} failed without a message ({status}){why}"),
-            said => format!("{said}{why} (kubeadm {what}: {status})"),
+            summary if summary.is_empty() => {
+                format!("kubeadm {name} failed without a message ({status}){detail}")
+            }
+            summary => format!("{summary}{detail} (kubeadm {name}: {status})"),
         },
-        other => format!("{other}{why}"),
+        other => format!("{other}{detail}"),
     }
 }
 
@@ -121,12 +126,12 @@ mod tests {
              To see the stack trace of this error execute with --v=5 or higher\n",
         );
         assert_eq!(
-            told(&error, "etcd-join", "; etcd exited; last log line: no space"),
+            describe_failure(&error, "etcd-join", "; etcd exited; last log line: no space"),
             "error execution phase etcd-join: etcd cluster is not healthy; etcd exited; last log line: no space \
              (kubeadm etcd-join: exit status: 1)"
         );
         let late =
             CommandError::Timeout { command: "kubeadm init".into(), seconds: 9, output: Output::default() };
-        assert_eq!(told(&late, "init", ""), "`kubeadm init` timed out after 9 s");
+        assert_eq!(describe_failure(&late, "init", ""), "`kubeadm init` timed out after 9 s");
     }
 }

@@ -1,7 +1,7 @@
 //! Detects and removes incomplete files that kubeadm or the kubelet wrote.
 //!
-//! Neither syncs its files. A power failure within 30 seconds of a write can leave a file empty, truncated or
-//! missing. Both assume that any existing file is complete.
+//! Neither program syncs its files to disk, so a power failure within 30 seconds of a write can leave a file empty,
+//! truncated or missing. Both programs assume that any existing file is complete.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,9 +26,10 @@ use model::role::components::Component;
 use model::role::types::KubernetesVersion;
 use model::text::yaml;
 
-/// The CAs in [`PKI`], each a .crt and .key pair.
+/// The base names of the CA files in the [`PKI`] directory. Each CA has a .crt and a .key file.
 pub const AUTHORITIES: [&str; 3] = ["ca", "front-proxy-ca", "etcd/ca"];
-/// The certificates that kubeadm issues in [`PKI`], each a .crt and .key pair.
+/// The base names of the leaf certificates that kubeadm issues in the [`PKI`] directory. Each has a .crt and a .key
+/// file.
 pub const LEAVES: &[&str] = &[
     "apiserver",
     "apiserver-kubelet-client",
@@ -39,11 +40,11 @@ pub const LEAVES: &[&str] = &[
     "etcd/healthcheck-client",
 ];
 
-/// The kubeconfigs in [`KUBERNETES`] in which kubeadm embeds a certificate. The kubelet's kubeconfigs refer
-/// to files instead.
+/// The base names of the kubeconfigs in which kubeadm embeds a client certificate. The kubelet's kubeconfigs are not
+/// listed, because they embed none.
 pub const CONFS: [&str; 4] = ["admin", "super-admin", "controller-manager", "scheduler"];
 
-/// Returns the path of a kubeconfig in [`CONFS`].
+/// Returns the path of the kubeconfig with the base name `name`, such as /etc/kubernetes/admin.conf for `admin`.
 pub fn conf(name: &str) -> String {
     format!("{KUBERNETES}/{name}.conf")
 }
@@ -95,10 +96,10 @@ fn is_environment(text: &str) -> bool {
     text.ends_with("\"\n")
 }
 
-/// Returns the user of a kubeconfig, or `None` if the kubeconfig is incomplete.
+/// Returns the user entry (the credentials) of a kubeconfig, or `None` if the file is incomplete.
 ///
-/// kubeadm and the kubelet write the credentials last. Truncated credentials can still be valid YAML, so only
-/// the final newline shows that they are complete.
+/// kubeadm and the kubelet write the credentials last. Truncated credentials can still be valid YAML, so only the
+/// final newline shows that they are complete.
 fn whole_user(kubeconfig: &str) -> Option<User> {
     kubeconfig::user(kubeconfig).filter(|user| kubeconfig.ends_with('\n') && user.has_credentials())
 }
@@ -127,24 +128,24 @@ fn has_whole(
     Ok(bytes.is_some_and(|bytes| std::str::from_utf8(&bytes).is_ok_and(is_whole)))
 }
 
-/// Whether the file exists and ends with a newline. A stricter check is not possible, because an operator may
-/// have edited the file.
+/// Whether the file exists and appears to be completely written, which means that it ends with a newline. A stricter
+/// check is not possible, because an operator may have edited the file.
 pub fn is_there(host: &dyn Host, path: &str) -> Result<bool, StepError> {
     has_whole(host, path, &|text| text.ends_with('\n'))
 }
 
 /// Whether a group of files is partly written: at least one file exists, and at least one is missing or incomplete.
-fn are_torn(
+fn is_partial(
     host: &dyn Host,
     paths: &[impl AsRef<Path>],
     is_whole: &dyn Fn(&str) -> bool,
 ) -> Result<bool, StepError> {
-    let (mut there, mut whole) = (0, 0);
+    let (mut existing, mut whole) = (0, 0);
     for path in paths {
-        there += usize::from(exists(host, path)?);
+        existing += usize::from(exists(host, path)?);
         whole += usize::from(has_whole(host, path, is_whole)?);
     }
-    Ok(there > 0 && whole < paths.len())
+    Ok(existing > 0 && whole < paths.len())
 }
 
 /// Returns the paths of a certificate and its key. kubeadm and the kubelet reject either file if the other is missing.
@@ -157,10 +158,10 @@ fn pair(name: &str) -> [String; 2] {
 /// kubeadm and the kubelet do not replace such files: they either reject them or use them as they are.
 pub fn mend(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let now = date(host);
-    let has_ended = |text: &str| life(text).is_some_and(|(_, end)| end <= now);
+    let is_expired = |text: &str| life(text).is_some_and(|(_, end)| end <= now);
     let mut removed = Vec::new();
     let mut keep = |paths: &[PathBuf], is_whole: &dyn Fn(&str) -> bool| -> Result<(), StepError> {
-        if !are_torn(host, paths, is_whole)? {
+        if !is_partial(host, paths, is_whole)? {
             return Ok(());
         }
         for path in paths {
@@ -171,22 +172,22 @@ pub fn mend(host: &dyn Host) -> Result<Vec<String>, StepError> {
     };
     let leaves = LEAVES.iter().map(|leaf| format!("{PKI}/{leaf}"));
     for name in leaves.chain([format!("{KUBELET_PKI}/kubelet")]) {
-        keep(&pair(&name).map(PathBuf::from), &|text: &str| is_pem(text) && !has_ended(text))?;
+        keep(&pair(&name).map(PathBuf::from), &|text: &str| is_pem(text) && !is_expired(text))?;
     }
     for component in COMPONENTS {
         keep(&[format!("{MANIFESTS}/{component}.yaml").into()], &manifest::is_whole)?;
     }
     keep(&[format!("{PKI}/ca.crt").into()], &is_pem)?;
-    keep(&[KUBELET_CERTIFICATE.into()], &|text: &str| is_identity(text) && !has_ended(text))?;
+    keep(&[KUBELET_CERTIFICATE.into()], &|text: &str| is_identity(text) && !is_expired(text))?;
     keep(&[KUBELET_CONFIG.into()], &is_document)?;
     keep(&[KUBELET_INSTANCE_CONFIG.into()], &is_document)?;
     keep(&[KUBEADM_FLAGS.into()], &is_environment)?;
     // The kubelet writes its kubeconfig before it has the certificate that the kubeconfig refers to. If
     // kubeadm times out waiting for that certificate, it removes the kubelet's bootstrap token. Neither
-    // recovers from this state, so a kubeconfig that refers to a missing certificate is removed too.
+    // program recovers from this state, so a kubeconfig that refers to a missing certificate is removed too.
     let has_certificate = exists(host, KUBELET_CERTIFICATE)?;
     let is_usable = |text: &str| {
-        let user = whole_user(text).filter(|_| !has_ended(text));
+        let user = whole_user(text).filter(|_| !is_expired(text));
         user.is_some_and(|u| has_certificate || u.client_certificate.as_deref() != Some(KUBELET_CERTIFICATE))
     };
     for path in CONFS.map(conf).into_iter().chain([KUBELET_CONF, BOOTSTRAP_CONF].map(str::to_owned)) {
@@ -195,17 +196,19 @@ pub fn mend(host: &dyn Host) -> Result<Vec<String>, StepError> {
     Ok(removed)
 }
 
-/// Returns the unusable files that kubeadm or the kubelet wrote on a node that has joined.
+/// Returns the paths of the files from kubeadm or the kubelet that are incomplete or otherwise unusable. Use this on
+/// a node that has joined.
 ///
-/// The checks are more lenient than those of [`mend`], because an operator may have edited the files.
+/// The checks are more lenient than those that [`mend`] applies before it removes a file, because an operator may
+/// have edited the files.
 pub fn torn(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let mut torn = Vec::new();
     // The path is a symlink, and its target may be missing.
     if !exists(host, KUBELET_CERTIFICATE)? {
         torn.push(KUBELET_CERTIFICATE.to_owned());
     }
-    let mut judge = |paths: &[String], is_whole: &dyn Fn(&str) -> bool| -> Result<(), StepError> {
-        if are_torn(host, paths, is_whole)? {
+    let mut check = |paths: &[String], is_whole: &dyn Fn(&str) -> bool| -> Result<(), StepError> {
+        if is_partial(host, paths, is_whole)? {
             torn.extend_from_slice(paths);
         }
         Ok(())
@@ -214,26 +217,28 @@ pub fn torn(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let is_map = |text: &str| {
         yaml::read::<BTreeMap<String, IgnoredAny>>(text).is_ok_and(|document| !document.is_empty())
     };
-    judge(&[format!("{PKI}/ca.crt")], &is_pem)?;
+    check(&[format!("{PKI}/ca.crt")], &is_pem)?;
     for leaf in LEAVES {
-        judge(&pair(&format!("{PKI}/{leaf}")), &is_pem)?;
+        check(&pair(&format!("{PKI}/{leaf}")), &is_pem)?;
     }
-    judge(&[KUBELET_CERTIFICATE.to_owned()], &|text| is_identity(text.trim_end()))?;
+    check(&[KUBELET_CERTIFICATE.to_owned()], &|text| is_identity(text.trim_end()))?;
     for path in CONFS.map(conf).into_iter().chain([KUBELET_CONF.to_owned()]) {
-        judge(&[path], &|text| whole_user(text).is_some())?;
+        check(&[path], &|text| whole_user(text).is_some())?;
     }
     for component in COMPONENTS {
-        judge(&[format!("{MANIFESTS}/{component}.yaml")], &manifest::is_whole)?;
+        check(&[format!("{MANIFESTS}/{component}.yaml")], &manifest::is_whole)?;
     }
     for path in [KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG] {
-        judge(&[path.to_owned()], &is_map)?;
+        check(&[path.to_owned()], &is_map)?;
     }
-    judge(&[KUBEADM_FLAGS.to_owned()], &|text| !text.trim().is_empty())?;
+    check(&[KUBEADM_FLAGS.to_owned()], &|text| !text.trim().is_empty())?;
     Ok(torn)
 }
 
-/// Returns the missing files among those that `kubeadm join` writes, except etcd's manifest. Call [`mend`]
-/// first, because this function treats any existing file as complete.
+/// Returns the paths of the files that `kubeadm join` should have written but that do not exist. etcd's manifest is
+/// not checked.
+///
+/// This function treats any existing file as complete, so first call [`mend`] to remove incomplete files.
 pub fn missing(
     host: &dyn Host,
     control_plane: Option<&ControlPlaneRole>,

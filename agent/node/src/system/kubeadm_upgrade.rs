@@ -1,4 +1,5 @@
-//! Runs `kubeadm upgrade`, during an upgrade and after an older snapshot is restored.
+//! Runs `kubeadm upgrade`. This is needed during a cluster upgrade, and after restoring an etcd snapshot from an
+//! older Kubernetes version.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -17,7 +18,10 @@ use model::render;
 use model::role::NodeSpec;
 use model::role::types::KubernetesVersion;
 
-/// Runs `kubeadm upgrade` with the arguments `what`. `program` is the command line that starts kubeadm of version `to`.
+/// Runs `kubeadm upgrade` on this node for Kubernetes version `to`.
+///
+/// - `program` is the command line that starts the kubeadm binary of that version.
+/// - `what` holds the arguments that follow `upgrade`, starting with the subcommand.
 pub fn run(
     host: &dyn Host,
     spec: &NodeSpec,
@@ -26,7 +30,7 @@ pub fn run(
     program: &[&str],
     what: &[&str],
 ) -> Result<(), StepError> {
-    let kubernetes = spec.kubernetes().expect("only Kubernetes nodes run kubeadm");
+    let kubernetes = spec.kubernetes().expect("kubeadm should run only on a Kubernetes node");
     let text = render::kubeadm_upgrade(kubernetes, &environment(spec, kubernetes, facts), to);
     files::write(host, &FileSpec::public(UPGRADE_CONFIG, text))?;
     let args = program[1..].iter().chain(&["upgrade"]).chain(what).chain(&["--config", UPGRADE_CONFIG]);
@@ -35,7 +39,7 @@ pub fn run(
         .timeout(Duration::from_secs(spec.deadlines.kubeadm.saturating_mul(4)));
     log::info!("running `kubeadm upgrade {}`", what[0]);
     let mut manifest = readable_text(host, ETCD_MANIFEST);
-    let ended = host.run_watched(&command, Duration::from_secs(1), &mut || {
+    let result = host.run_watched(&command, Duration::from_secs(1), &mut || {
         let now = readable_text(host, ETCD_MANIFEST);
         if now.is_some() && now != manifest {
             static_pods::restart_api_server(host, spec);
@@ -43,7 +47,7 @@ pub fn run(
         }
         ControlFlow::Continue(())
     });
-    kubeadm::ended(host, spec, "upgrade", &command, ended)?;
+    kubeadm::ended(host, spec, "upgrade", &command, result)?;
     kubeconfig::copy(host)?;
     files::remove(host, UPGRADE_CONFIG)
 }

@@ -7,13 +7,15 @@ use host::error::StepError;
 use model::file_spec::FileSpec;
 use model::render::is_written_by_us;
 
-/// A location that may hold obsolete files. Only files that Kindling wrote count.
+/// A location to search for obsolete files: files that Kindling wrote and that the role file no longer specifies.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Leftover {
-    /// A directory with a `HOST/hosts.toml` and `HOST/ca.crt` for each registry. A `ca.crt` counts if it has
-    /// Kindling's marker, or if its `hosts.toml` is obsolete.
+    /// A directory that has `HOST/hosts.toml` and `HOST/ca.crt` for each container registry.
+    ///
+    /// A `ca.crt` is treated as written by Kindling if it starts with Kindling's header comment, or if the
+    /// `hosts.toml` next to it is obsolete.
     Registries(&'static str),
-    /// A single file.
+    /// The path of a single file that may be obsolete.
     File(&'static str),
 }
 
@@ -27,17 +29,17 @@ impl Leftover {
         };
         let mut found = Vec::new();
         match self {
-            Self::Registries(folder) => {
-                let folder = Path::new(folder);
-                let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
+            Self::Registries(dir) => {
+                let dir = Path::new(dir);
+                let names = host.list(dir).map_err(|error| StepError::file("read", dir, &error))?;
                 for name in names {
-                    let hosts = folder.join(name).join("hosts.toml");
+                    let hosts = dir.join(name).join("hosts.toml");
                     let ca = hosts.with_file_name("ca.crt");
-                    let is_left = !is_wanted(&hosts) && is_written_by_us(&read(&hosts)?);
-                    if !is_wanted(&ca) && (is_left || is_written_by_us(&read(&ca)?)) {
+                    let is_obsolete = !is_wanted(&hosts) && is_written_by_us(&read(&hosts)?);
+                    if !is_wanted(&ca) && (is_obsolete || is_written_by_us(&read(&ca)?)) {
                         found.push(ca);
                     }
-                    if is_left {
+                    if is_obsolete {
                         found.push(hosts);
                     }
                 }

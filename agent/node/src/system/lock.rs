@@ -10,9 +10,9 @@ use host::Host;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
 
-/// How long a command that a timer starts waits for the node lock.
+/// How long a periodic command, such as a snapshot or a certificate renewal, waits for the node lock.
 const LOCK_TIMEOUT_SECS: u64 = 600;
-const LOCK_HELD_REMEDY: &str = "retry after the other command has finished; a command started by a systemd unit or timer is retried automatically";
+const LOCK_HELD_REMEDY: &str = "wait for the command that holds the node lock to finish, then retry. Commands started by a systemd unit or timer are retried automatically";
 
 pub fn await_lock(
     host: &dyn Host,
@@ -32,7 +32,8 @@ pub fn lock_at(path: &Path, command: &str) -> Result<Flock<File>, StepError> {
     let file = file.map_err(|error| StepError::file("open", path, &error))?;
     match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
         Ok(lock) => {
-            // The name appears only in the error of a command that finds the lock held, so ignore write errors.
+            // Record this command's name in the lock file. The name is used only in the error message of a command
+            // that finds the lock held, so ignore write errors.
             let mut file: &File = &lock;
             let _ = file.set_len(0).and_then(|()| file.write_all(command.as_bytes()));
             Ok(lock)
@@ -57,19 +58,19 @@ mod tests {
     #[test]
     fn lock_is_exclusive_and_error_reports_the_holder() {
         let path = std::env::temp_dir().join(format!("kindling-lock-{}", std::process::id()));
-        let renewal = lock_at(&path, "certs renew").expect("the lock is free");
-        let error = lock_at(&path, "reset").expect_err("the renewal holds the lock");
+        let renewal = lock_at(&path, "certs renew").expect("the lock should be free");
+        let error = lock_at(&path, "reset").expect_err("the renewal should hold the lock");
         assert!(
             error.retry
                 && error.cause.starts_with("`kindling certs renew` is running and holds the node lock"),
             "{error}"
         );
         drop(renewal);
-        let reset = lock_at(&path, "reset").expect("the lock is free again");
-        let error = lock_at(&path, "apply").expect_err("the reset holds the lock");
+        let reset = lock_at(&path, "reset").expect("the lock should be free again");
+        let error = lock_at(&path, "apply").expect_err("the reset should hold the lock");
         assert!(error.cause.starts_with("`kindling reset` is running and holds the node lock"), "{error}");
         drop(reset);
-        std::fs::remove_file(&path).expect("the test created the file");
+        std::fs::remove_file(&path).expect("the lock file should exist");
     }
 
     #[test]
@@ -82,10 +83,10 @@ mod tests {
             snapshot = None;
         };
         let _renewal =
-            await_lock(&host, &path, "certs renew", &mut ends_it).expect("the snapshot has finished");
+            await_lock(&host, &path, "certs renew", &mut ends_it).expect("the lock should be released");
         let error =
-            await_lock(&host, &path, "snapshot now", &mut |_| ()).expect_err("the renewal is still running");
+            await_lock(&host, &path, "snapshot now", &mut |_| ()).expect_err("the lock should be held");
         assert!(error.retry && error.cause.ends_with("must wait (waited 600 s)"), "{error}");
-        std::fs::remove_file(&path).expect("the test created the file");
+        std::fs::remove_file(&path).expect("the lock file should exist");
     }
 }

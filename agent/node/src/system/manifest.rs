@@ -1,4 +1,4 @@
-//! Validates kubeadm's static pod manifests, and edits the one for etcd.
+//! Checks that kubeadm's static pod manifests are complete, and edits etcd's static pod manifest.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -18,7 +18,8 @@ type Rest = BTreeMap<String, Value>;
 #[derive(Serialize, Deserialize)]
 struct StaticPod {
     spec: Spec,
-    /// The last key in the file, so a truncated manifest lacks it. kubeadm does not sync the file after writing it.
+    /// The pod's `status`, used to detect a truncated manifest: it is the last key in the file. A power failure can
+    /// truncate the file, because kubeadm does not sync it.
     status: Value,
     #[serde(flatten)]
     rest: Rest,
@@ -42,8 +43,8 @@ pub fn is_whole(manifest: &str) -> bool {
     yaml::read::<StaticPod>(manifest).is_ok_and(|pod| pod.status.is_object())
 }
 
-/// Rewrites the manifest of a first etcd member so that the member joins the existing cluster of `members`.
-/// `own` and `address` are this node's name and address.
+/// Converts an etcd manifest that would start a new cluster into a manifest that joins the existing cluster of
+/// `members`. `own` and `address` are this node's name and address.
 pub fn of_existing_cluster(
     manifest: &str,
     own: &DnsName,
@@ -68,17 +69,18 @@ pub fn of_existing_cluster(
         container.command.push(format!("--initial-cluster={}", cluster.join(",")));
         container.command.push("--initial-cluster-state=existing".into());
     }
-    Ok(document_of(serde_json::to_value(pod).expect("every key is a string")))
+    Ok(document_of(serde_json::to_value(pod).expect("the pod should serialize to JSON")))
 }
 
-/// Returns the etcd version in the manifest's image tag, and the manifest with that tag replaced by `tag`.
+/// Replaces the image tag in an etcd manifest with `tag`. Returns the etcd version of the old tag, and the new
+/// manifest.
 pub fn with_etcd(manifest: &str, tag: &str) -> Option<(EtcdVersion, String)> {
     let mut pod: StaticPod = yaml::read(manifest).ok()?;
     let image = pod.spec.containers.first_mut()?.rest.get_mut("image")?;
     let (name, old) = image.as_str()?.rsplit_once(':')?;
     let version = EtcdVersion::read(old)?;
     *image = format!("{name}:{tag}").into();
-    Some((version, document_of(serde_json::to_value(pod).expect("every key is a string"))))
+    Some((version, document_of(serde_json::to_value(pod).expect("the pod should serialize to JSON"))))
 }
 
 /// Returns the etcd version in the manifest's image tag.
@@ -104,9 +106,9 @@ mod tests {
 
     #[test]
     fn only_the_tag_of_the_image_is_changed() {
-        let (version, text) = with_etcd(MANIFEST, "3.8.1-0").expect("the manifest is complete");
+        let (version, text) = with_etcd(MANIFEST, "3.8.1-0").expect("the manifest should parse");
         assert_eq!(version.to_string(), "3.7.0");
-        let mut expected: Value = yaml::read(MANIFEST).expect("the manifest is complete");
+        let mut expected: Value = yaml::read(MANIFEST).expect("the manifest should parse");
         expected["spec"]["containers"][0]["image"] = "registry.k8s.io/etcd:3.8.1-0".into();
         assert_eq!(yaml::read(&text), Ok(expected));
         let by_digest = MANIFEST.replace("etcd:3.7.0-0", "etcd@sha256:0123");
@@ -123,11 +125,12 @@ mod tests {
             learner: false,
         };
         let members = [member(1, "cp1", "10.0.0.11"), member(2, "", "10.0.0.12"), member(3, "", "10.0.0.13")];
-        let (own, address) = ("cp2".parse().expect("a name"), Ipv4Addr::new(10, 0, 0, 12));
-        let text = of_existing_cluster(MANIFEST, &own, address, &members).expect("the manifest is complete");
+        let (own, address) = ("cp2".parse().expect("cp2 should be valid"), Ipv4Addr::new(10, 0, 0, 12));
+        let text = of_existing_cluster(MANIFEST, &own, address, &members).expect("the manifest should parse");
         assert_eq!(of_existing_cluster(&text, &own, address, &members).as_ref(), Ok(&text));
-        let mut expected: Value = yaml::read(MANIFEST).expect("the manifest is complete");
-        let command = expected["spec"]["containers"][0]["command"].as_array_mut().expect("a list");
+        let mut expected: Value = yaml::read(MANIFEST).expect("the manifest should parse");
+        let command =
+            expected["spec"]["containers"][0]["command"].as_array_mut().expect("command should be a list");
         command.retain(|arg| arg != "--initial-cluster=cp2=https://10.0.0.12:2380");
         let all = "cp1=https://10.0.0.11:2380,cp2=https://10.0.0.12:2380,3=https://10.0.0.13:2380";
         command.push(format!("--initial-cluster={all}").into());

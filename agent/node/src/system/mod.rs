@@ -1,4 +1,7 @@
-//! The lowest layer: access to this node and its cluster that several features share. It imports no feature.
+//! Shared helpers that read and change this node and its cluster.
+//!
+//! This is the crate's lowest layer: feature modules (such as bootstrap, backup and rollout) import it, and it
+//! imports none of them.
 
 pub mod api;
 pub mod certificates;

@@ -17,17 +17,18 @@ use model::paths::{
 /// How a certificate is renewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Renewer {
-    /// Renewed by `kubeadm certs renew`, which `kindling certs renew` runs.
+    /// The certificate is renewed by `kubeadm certs renew`, which `kindling certs renew` runs.
     Kubeadm,
-    /// Issued from the CA in the role file, by `kindling certs renew` and by each agent run.
+    /// Kindling issues the certificate from the CA in the role file. Both `kindling certs renew` and each agent run
+    /// can reissue it.
     Kindling,
-    /// Rotated automatically by the kubelet.
+    /// The kubelet rotates the certificate automatically.
     Kubelet,
-    /// A copy of admin.conf, updated when admin.conf is renewed.
+    /// The file is a copy of admin.conf, and is copied again when admin.conf is renewed.
     Copy,
-    /// Never renewed, because no client verifies the certificate.
+    /// The certificate is never renewed, because no client verifies it.
     Never,
-    /// Renewed manually by an operator. This applies to CAs, which are valid for ten years.
+    /// An operator must renew the certificate manually. This applies to CAs, which are valid for ten years.
     Hand,
 }
 
@@ -60,7 +61,7 @@ impl Serialize for Renewer {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Entry {
     pub path: String,
-    /// The start of the validity period, or `None` if the file is not a certificate.
+    /// The start of the certificate's validity period, or `None` if the file is not a certificate.
     #[serde(serialize_with = "text")]
     pub starts: Option<OffsetDateTime>,
     #[serde(serialize_with = "text")]
@@ -68,7 +69,7 @@ pub struct Entry {
     pub renewed_by: Renewer,
 }
 
-/// Describes an expired certificate with its expiry date, or a file that is not a certificate.
+/// Formats the entry for an error message: "PATH expired on DATE" or "PATH is not a certificate".
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.ends {
@@ -88,7 +89,7 @@ fn text<S: Serializer>(date: &Option<OffsetDateTime>, serializer: S) -> Result<S
 /// Returns every path that may hold a certificate, and how that certificate is renewed.
 fn files(host: &dyn Host) -> Vec<(String, Renewer)> {
     let certificate = |pair: &str| format!("{pair}.crt");
-    let below = |folder: &str, name: &str| certificate(&format!("{folder}/{name}"));
+    let below = |directory: &str, name: &str| certificate(&format!("{directory}/{name}"));
     let mut files = vec![
         (CA_FILE.to_owned(), Hand),
         (ROOT_KUBECONFIG.to_owned(), Copy),
@@ -116,8 +117,8 @@ pub fn entries(host: &dyn Host) -> Vec<Entry> {
     for (path, renewed_by) in files(host) {
         // An unreadable file is listed as a file that is not a certificate.
         let Some(text) = read_text(host, &path).unwrap_or_else(|_| Some(String::new())) else { continue };
-        let life = life(&text);
-        let (starts, ends) = (life.map(|l| l.0), life.map(|l| l.1));
+        let validity = life(&text);
+        let (starts, ends) = (validity.map(|l| l.0), validity.map(|l| l.1));
         // A file that is not a certificate has no expiry date, so it sorts first.
         list.push(Entry { path, starts, ends, renewed_by });
     }
@@ -125,7 +126,7 @@ pub fn entries(host: &dyn Host) -> Vec<Entry> {
     list
 }
 
-/// Returns the expired certificates among those that are normally renewed automatically.
+/// Returns this node's expired certificates, except those that are never renewed automatically (such as CAs).
 pub fn ended(host: &dyn Host) -> Vec<Entry> {
     let now = date(host);
     let is_renewed = |e: &Entry| !matches!(e.renewed_by, Never | Hand);

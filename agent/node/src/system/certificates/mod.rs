@@ -1,4 +1,4 @@
-//! The certificates on a node: listing, issuing and crash-safe renewal of their files.
+//! Lists, issues and renews a node's certificates. A renewal survives a crash or a power failure.
 
 pub mod issue;
 pub mod list;

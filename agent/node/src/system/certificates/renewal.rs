@@ -18,7 +18,8 @@ use model::role::NodeSpec;
 const RENEWING: &str = "renewing\n";
 const RESTARTING: &str = "restarting\n";
 
-/// Whether the new certificates are written, but the components may still need a restart to load them.
+/// Whether a renewal has written the new certificates but has not finished. In that state, the control plane
+/// components may still need a restart to load the certificates.
 pub fn are_new(host: &dyn Host) -> Result<bool, StepError> {
     Ok(read_text(host, CERTS_RENEWAL)?.as_deref() == Some(RESTARTING))
 }
@@ -35,9 +36,11 @@ pub fn command(configuration: Option<&Path>) -> Command {
     Command::new("kubeadm", args).timeout(Duration::from_secs(300))
 }
 
-/// Backs up the certificate files, then renews them by calling `kubeadm`, which must run [`command`].
+/// Backs up the certificate files, then renews them. The `kubeadm` callback must run the command that [`command`]
+/// returns.
 ///
-/// If the renewal fails, the backup is restored: any component that starts before the next renewal needs the old files.
+/// If the renewal fails, the backup is restored, so that a component that starts before the next attempt finds usable
+/// files.
 pub fn renew(
     host: &dyn Host,
     spec: &NodeSpec,
@@ -46,7 +49,7 @@ pub fn renew(
     if !is_renewing(host)? {
         for path in overwritten() {
             if let Some(text) = read_text(host, &path)? {
-                write(host, &kept(&path), &text, 0o600)?;
+                write(host, &backup_path(&path), &text, 0o600)?;
             }
         }
         write(host, CERTS_RENEWAL.as_ref(), RENEWING, 0o600)?;
@@ -58,7 +61,10 @@ pub fn renew(
     renewed
 }
 
-/// Writes the files that kubeadm does not manage, and verifies the certificates that kubeadm wrote.
+/// Finishes the file changes after `kubeadm certs renew` has run.
+///
+/// Updates the files that kubeadm does not manage: root's kubeconfig and the client certificate for an external etcd.
+/// Then verifies kubeadm's certificates, and records that the components need a restart.
 fn complete(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     if let Some(certificates) = Certificates::of_etcd_client(spec) {
         certificates.ensure(host)?;
@@ -78,7 +84,8 @@ fn complete(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     write(host, CERTS_RENEWAL.as_ref(), RESTARTING, 0o600)
 }
 
-/// Removes the backup and the marker file. Call this after all components have loaded the new certificates.
+/// Ends a renewal by removing the backup of the old certificates and the file that records its progress. Call this
+/// after all components have loaded the new certificates.
 pub fn forget(host: &dyn Host) -> Result<(), StepError> {
     // Remove the old keys first. If the marker file survives a crash, the next run repeats the restarts and
     // this cleanup.
@@ -87,9 +94,11 @@ pub fn forget(host: &dyn Host) -> Result<(), StepError> {
     })
 }
 
-/// Restores the backup if a renewal was interrupted, for example by a power failure. Returns whether one was.
+/// Restores the previous certificate files if a renewal was interrupted, for example by a power failure. Returns
+/// `true` if it found an interrupted renewal.
 ///
-/// Partly written files can prevent etcd and the API server from starting, and a renewal needs both.
+/// Partly written files can prevent etcd and the API server from starting, and both must run for the renewal to be
+/// retried.
 pub fn restore_certs(host: &dyn Host) -> Result<bool, StepError> {
     if !is_renewing(host)? {
         return Ok(false);
@@ -97,7 +106,7 @@ pub fn restore_certs(host: &dyn Host) -> Result<bool, StepError> {
     for path in overwritten() {
         // A file that is not readable as text was being written by kubeadm, so it is restored too.
         let now = readable_text(host, &path);
-        if let Some(old) = read_text(host, kept(&path))?.filter(|old| now.as_ref() != Some(old)) {
+        if let Some(old) = read_text(host, backup_path(&path))?.filter(|old| now.as_ref() != Some(old)) {
             write(host, &path, &old, mode(&path))?;
         }
     }
@@ -108,12 +117,12 @@ fn write(host: &dyn Host, path: &Path, content: &str, mode: u32) -> Result<(), S
     host.write(path, content.as_bytes(), mode).map_err(|e| StepError::file("write", path, &e))
 }
 
-/// Returns the backup path of a file.
-fn kept(path: &Path) -> PathBuf {
+/// Returns the path at which a certificate, key or kubeconfig is backed up during a renewal.
+fn backup_path(path: &Path) -> PathBuf {
     PathBuf::from(format!("{CERTS_BEFORE}{}", path.display()))
 }
 
-/// Returns the files that kubeadm overwrites: each certificate, its key, and each kubeconfig.
+/// Returns the files that `kubeadm certs renew` overwrites: each certificate, its key, and each kubeconfig.
 fn overwritten() -> Vec<PathBuf> {
     let pki = LEAVES.iter().flat_map(|leaf| ["crt", "key"].map(|k| format!("{PKI}/{leaf}.{k}")));
     pki.chain(CONFS.map(conf)).map(PathBuf::from).collect()
