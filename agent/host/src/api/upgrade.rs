@@ -1,11 +1,13 @@
 //! Reads and writes the upgrade state stored in the cluster.
 //!
-//! The ConfigMap `kube-system/kindling-upgrade` holds the plan. Node annotations hold the assignments and reports.
-//! The keys `wish`, `said`, `quiet` and `held` keep their spelling because released agents read them.
+//! The ConfigMap `kube-system/kindling-upgrade` holds the upgrade plan. Node annotations hold each node's assigned task
+//! and progress report. The ConfigMap keys `wish`, `said`, `quiet` and `held` must not be renamed, because released
+//! agents read them.
 //!
-//! Load balancers and external etcd nodes have no Node object and no API credentials, so their status is also stored
-//! in the ConfigMap. They read a copy of it in `kube-public` anonymously, as they read [`super::control_planes`].
-//! During an upgrade they report their progress on a dedicated port. That report needs no authentication:
+//! Load balancers and external etcd nodes have no Node object, so their status is also stored in the ConfigMap. These
+//! hosts have no API credentials either, so they anonymously read a copy of the ConfigMap in `kube-public`, as they do
+//! for [`super::control_planes`]. During an upgrade they report their progress on a dedicated port. The progress report
+//! needs no authentication, for two reasons:
 //!
 //! - Anyone who can respond at a load balancer's address could also take the VIP.
 //! - The coordinator checks the etcd members with certificates before it assigns a task to the next member.
@@ -36,7 +38,8 @@ const KUBELETS: &str = "kubelets";
 const SINCE: &str = "since";
 const PAUSE_AT: &str = "quiet";
 const BLOCKED_SINCE: &str = "held";
-/// The key prefix for the status of a host without a Node object. The host name follows it.
+/// The prefix of the ConfigMap keys that store the status of hosts without a Node object. The host name follows the
+/// prefix.
 const MACHINE: &str = "machine.";
 
 /// The content of the upgrade ConfigMap.
@@ -50,9 +53,10 @@ pub struct UpgradeState {
     pub kubelets: KubernetesVersion,
     /// The last known status of each host in the plan that has no Node object.
     pub machines: Vec<NodeStatus>,
-    /// When all API servers pause for an etcd leadership transfer, in seconds since the epoch.
+    /// The time at which all API servers are to be paused for an etcd leadership transfer, in seconds since the epoch.
     pub pause_at: Option<f64>,
-    /// When failing health checks started to block the next assignment, in seconds since the epoch.
+    /// The time since which failing health checks have kept the next task from being assigned, in seconds since the
+    /// epoch.
     pub blocked_since: Option<u64>,
 }
 
@@ -91,12 +95,15 @@ fn read_in(api: &impl Reader, namespace: &str) -> Result<Option<UpgradeState>, K
     }))
 }
 
-/// Like [`read`], but returns `None` if access is denied. Nodes have no RBAC rule for it until the first upgrade.
+/// Reads the upgrade state with a node's credentials. Unlike [`read`], returns `None` if access is denied.
+///
+/// Denial is expected before the cluster's first upgrade, which creates the RBAC rule that lets nodes read the state.
 pub fn read_as_node(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
     none_if_denied(read(api))
 }
 
-/// Reads the public copy of the upgrade state, for hosts without API credentials. `None` if access is denied.
+/// Reads the copy of the upgrade state in `kube-public`, for hosts without API credentials. Returns `None` if access is
+/// denied or there is no copy.
 pub fn read_as_anybody(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
     none_if_denied(read_in(api, KUBE_PUBLIC))
 }
@@ -110,22 +117,24 @@ fn none_if_denied(
     }
 }
 
-/// Applies a patch from this module to the upgrade state.
+/// Patches the ConfigMap that holds the upgrade state. Other functions in this module build the patches.
 pub fn update(api: &impl Writer, patch: &Patch) -> Result<(), KubeError> {
     api.patch_config_map(KUBE_SYSTEM, NAME, patch)
 }
 
-/// Updates the public copy for hosts without API credentials. It omits the status message, which may list pods.
+/// Copies the upgrade state to `kube-public`, where hosts without API credentials can read it.
+///
+/// The copy omits the status message, because the message may contain pod names.
 pub fn publish(api: &AdminClient<'_>) -> Result<(), KubeError> {
     let data = |namespace: &str| -> Result<BTreeMap<String, String>, KubeError> {
         Ok(api.find_config_map(namespace, NAME)?.map(|map| map.data).unwrap_or_default())
     };
-    let (mut wanted, there) = (data(KUBE_SYSTEM)?, data(KUBE_PUBLIC)?);
+    let (mut wanted, published) = (data(KUBE_SYSTEM)?, data(KUBE_PUBLIC)?);
     wanted.remove(MESSAGE);
-    if wanted == there {
+    if wanted == published {
         return Ok(());
     }
-    let mut change: BTreeMap<_, _> = there.into_keys().map(|key| (key, None)).collect();
+    let mut change: BTreeMap<_, _> = published.into_keys().map(|key| (key, None)).collect();
     change.extend(wanted.into_iter().map(|(key, value)| (key, Some(value))));
     public::change(api, NAME, change)
 }
@@ -147,7 +156,7 @@ fn parse<T: DeserializeOwned>(data: &BTreeMap<String, String>, key: &str) -> Res
 }
 
 fn text(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("the upgrade state serializes to JSON")
+    serde_json::to_string(value).expect("the upgrade state should serialize to JSON")
 }
 
 /// Builds the ConfigMap for a new upgrade.
@@ -173,7 +182,8 @@ pub fn set_desired_state(upgrade_spec: &UpgradeSpec) -> Patch {
     ])
 }
 
-/// Builds the patch that points the plan to another location of the same image.
+/// Builds the patch that replaces the stored plan with `plan`. Used to change the URL from which the image is
+/// downloaded.
 pub fn move_source(plan: &Plan) -> Patch {
     change([(PLAN, text(plan))])
 }
@@ -192,7 +202,8 @@ pub fn abort() -> Patch {
     ])
 }
 
-/// Builds the patch that sets [`UpgradeState::blocked_since`].
+/// Builds the patch that records since when failing health checks have blocked the upgrade
+/// ([`UpgradeState::blocked_since`]). `None` clears the time.
 pub fn set_blocked_since(since: Option<u64>) -> Patch {
     change([(BLOCKED_SINCE, text(&since))])
 }
@@ -216,7 +227,9 @@ pub fn annotate(key: &str, value: Option<&impl Serialize>) -> Patch {
     Patch::annotations([(key.to_owned(), value.map(text))])
 }
 
-/// Sets or removes a Node's assignment. If `unschedulable` is set, the same request cordons or uncordons the Node.
+/// Sets or removes the annotation that assigns an upgrade task to a Node.
+///
+/// If `unschedulable` is `Some`, the same request also cordons (`true`) or uncordons (`false`) the Node.
 pub fn set_assignment(
     api: &AdminClient<'_>,
     node: &str,
@@ -226,7 +239,7 @@ pub fn set_assignment(
     api.patch_node(node, &annotate(ASSIGNMENT, assignment).with_unschedulable(unschedulable))
 }
 
-/// Converts a Node to the status that [`model::upgrade::next()`] uses.
+/// Extracts a node's upgrade status from its Node object, as input for [`model::upgrade::next()`].
 ///
 /// An annotation that cannot be parsed counts as absent, so the step that it describes is repeated.
 pub fn member(node: &Node) -> NodeStatus {

@@ -1,4 +1,4 @@
-//! An upgrade as this node sees it: the plan in the cluster, and the other slot of its disk.
+//! Simulates an upgrade on the fake host: the upgrade ConfigMap, the inactive A/B slot and `kubeadm upgrade`.
 
 use serde_json::json;
 
@@ -8,7 +8,7 @@ use crate::Host;
 use crate::kube::Request;
 
 const STAGED: &str = "/var/lib/kindling/slot";
-/// What the loader takes at the next boot.
+/// The file in which the fake host stores the image version that the boot loader will start at the next boot.
 const ARMED: &str = "/boot/armed";
 const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 const ETCD: &str = "/etc/kubernetes/manifests/etcd.yaml";
@@ -21,7 +21,7 @@ impl Fake {
         Ok(json!({ "metadata": metadata("kindling-upgrade"), "data": data }).to_string())
     }
 
-    /// The version that the next boot takes.
+    /// Returns the image version that is selected for the next boot, or `None` if no version has been selected.
     pub fn armed(&self) -> Option<String> {
         self.text(ARMED)
     }
@@ -29,10 +29,11 @@ impl Fake {
     pub(super) fn slot(&self, args: &[String], half: bool) -> Result<String, String> {
         let words: Vec<&str> = args.iter().map(String::as_str).collect();
         match words[..] {
-            ["stage", folder] => {
-                let names = self.list(folder.as_ref()).unwrap_or_default();
-                let kernel = names.iter().find(|name| name.ends_with(".efi")).ok_or("no kernel")?;
-                // Container images of an operator's own, far more than kubeadm's.
+            ["stage", directory] => {
+                let names = self.list(directory.as_ref()).unwrap_or_default();
+                let kernel = names.iter().find(|name| name.ends_with(".efi")).ok_or("the update has no kernel")?;
+                // Simulate a full disk: the update includes the operator's container images, which are far larger than
+                // kubeadm's.
                 if let Some(name) = names.iter().find_map(|name| name.strip_suffix(".images.tar.gz")) {
                     self.leave(&format!("/var/lib/kindling/images/{name}-1.tar"), "half of it");
                     self.free.set(0);
@@ -42,38 +43,39 @@ impl Fake {
             }
             ["arm"] => {
                 let names = self.list(STAGED.as_ref()).unwrap_or_default();
-                let kernel = names.first().ok_or("no version is staged")?;
+                let kernel = names.first().ok_or("no image version is staged in the inactive slot")?;
                 self.put(ARMED, kernel.trim_start_matches("kindling_").trim_end_matches(".efi"));
                 if !half {
                     self.drop_file(&format!("{STAGED}/{kernel}"));
                 }
             }
-            // The version before is always there.
+            // In the fake, the previous image is always still on disk.
             ["has", _] => {}
             ["back", version] => self.put(ARMED, version),
             ["run", "kubeadm", "upgrade", verb, ..] => return self.upgrade_kubeadm(verb == "apply", half),
-            _ => return Err(format!("the fake knows no kindling-slot {words:?}")),
+            _ => return Err(format!("the fake host does not implement kindling-slot {words:?}")),
         }
         Ok(String::new())
     }
 
     fn upgrade_kubeadm(&self, applies: bool, half: bool) -> Result<String, String> {
-        // Only once.
+        // An injected failure applies to one run only.
         if let Some(message) = self.kubeadm_fails.borrow_mut().remove("upgrade") {
             return Err(message);
         }
         let is_control_plane = self.has("/etc/kubernetes/pki/ca.key");
         if is_control_plane && !self.is_whole(API_SERVER) {
-            // It would take this machine for a worker, and succeed.
-            return Err("the fake's control plane was upgraded as a worker".into());
+            // Without the API server manifest, the real kubeadm would treat this node as a worker and report success.
+            return Err("kubeadm would upgrade this control plane node as a worker: its API server manifest is missing or incomplete".into());
         }
         if half && is_control_plane {
-            // Between its two renames.
+            // Simulate a power loss after kubeadm has moved the old manifest away and before it has installed the new
+            // manifest.
             self.drop_file(API_SERVER);
             return Ok(String::new());
         }
         if applies {
-            self.cluster.borrow_mut().kubernetes = Some("v1.37.2".parse().expect("a version"));
+            self.cluster.borrow_mut().kubernetes = Some("v1.37.2".parse().expect("v1.37.2 should parse"));
         }
         if is_control_plane {
             for (path, name, tag) in [(API_SERVER, "kube-apiserver", "v1.37.2"), (ETCD, "etcd", "3.7.0-0")] {

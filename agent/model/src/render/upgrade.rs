@@ -1,13 +1,15 @@
-//! kubeadm's configuration for `kubeadm upgrade apply` and `kubeadm upgrade node`.
+//! Renders the kubeadm configuration for `kubeadm upgrade apply` and `kubeadm upgrade node`.
 
 use super::kubeadm::{Environment, document, patches, timeouts};
 use super::yaml::{Map, documents};
 use crate::role::Kubernetes;
 use crate::role::types::KubernetesVersion;
 
-/// The configuration by which kubeadm brings this node to a version. It has no secret.
+/// Renders the kubeadm `UpgradeConfiguration` that upgrades this node to Kubernetes version `to`. The result contains
+/// no secrets.
 pub fn kubeadm_upgrade(kubernetes: &Kubernetes, env: &Environment, to: KubernetesVersion) -> String {
-    // As at its join: the kernel's configuration and the swap of a system container are its host's.
+    // A system container shares its host's kernel configuration and swap, so ignore these preflight checks, as the join
+    // does.
     let ignored = env.container.then(|| vec!["SystemVerification", "Swap"]);
     let both = || {
         Map::new()
@@ -18,6 +20,7 @@ pub fn kubeadm_upgrade(kubernetes: &Kubernetes, env: &Environment, to: Kubernete
     documents([document("UpgradeConfiguration")
         .with("apply", both().with("kubernetesVersion", to.to_string()))
         .with("node", both())
-        // kubeadm starts again whatever differs from what it would write, and the time of the startup probes is in the manifests.
+        // Keep the timeouts unchanged. They set the startup probes in the static pod manifests, and kubeadm restarts
+        // every component whose manifest changes.
         .with("timeouts", timeouts(env))])
 }

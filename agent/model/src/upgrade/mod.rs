@@ -1,11 +1,11 @@
 //! Defines the upgrade of a running cluster to another image: the plan, node assignments and node reports.
 //!
-//! Each node first stages the new image in its inactive slot. The nodes then switch to it in a rolling upgrade. One
-//! control plane node, the coordinator, assigns each task and removes the assignment when the task is complete.
-//! All state is stored in the cluster and [`next()`] decides from that state alone, so another control plane node can
-//! take over at any time.
+//! Each node first writes the new image to its inactive A/B slot (staging). The nodes then reboot into that image in a
+//! rolling upgrade. One control plane node, the coordinator, assigns each task and removes the assignment when the task
+//! is complete. All state is stored in the cluster, and [`next()`] decides from that state alone. Another control plane
+//! node can therefore take over as coordinator at any time.
 //!
-//! The stored names `kindling/turn`, `turn` and `goesBack` keep their spelling because released agents read them.
+//! The serialized names `kindling/turn`, `turn` and `goesBack` must not be renamed, because released agents read them.
 
 mod next;
 mod node_state;
@@ -21,9 +21,10 @@ use crate::window::Window;
 pub use next::{Action, Next, next};
 pub use node_state::NodeState;
 
-/// The Node annotation that holds the node's [`Assignment`]. The coordinator writes it.
+/// The Node annotation that holds the upgrade task assigned to the node, an [`Assignment`]. The upgrade coordinator
+/// writes this annotation.
 pub const ASSIGNMENT: &str = "kindling/turn";
-/// The Node annotation that holds the node's [`Report`]. The node itself writes it.
+/// The Node annotation in which a node reports its own upgrade progress, as a [`Report`].
 pub const REPORT: &str = "kindling/upgrade";
 
 /// The upgrade that the operator requested. Only the source URL can change after the upgrade has started.
@@ -43,8 +44,8 @@ pub struct Plan {
     pub workers: usize,
     /// The drain timeout of each node, in minutes.
     pub drain: u64,
-    /// The etcd image tag that every etcd member must reach before Kubernetes is upgraded.
-    /// `None` if etcd needs no intermediate patch upgrade.
+    /// The etcd image tag that every etcd member must run before Kubernetes is upgraded. `None` if etcd does not need a
+    /// patch upgrade first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd: Option<String>,
     /// The maintenance windows in which a node may start its upgrade. An empty list allows any time.
@@ -53,10 +54,11 @@ pub struct Plan {
     /// The image version that the nodes ran before the upgrade; `None` if they ran different versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
-    /// Whether the target is the previous image. It is still in each node's inactive slot, so nothing is downloaded.
+    /// Whether this plan rolls back to the previous image. That image is still in each node's inactive slot, so nothing
+    /// is downloaded.
     #[serde(default, rename = "goesBack", skip_serializing_if = "std::ops::Not::not")]
     pub is_rollback: bool,
-    /// The cluster's hosts that have no Node object, by name.
+    /// The hosts that have no Node object (load balancers and external etcd nodes), by host name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub machines: BTreeMap<String, Machine>,
 }
@@ -71,9 +73,10 @@ pub struct Machine {
 /// The location from which nodes download the image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
-    /// The URL of the directory that `make image UPDATE=1` writes.
+    /// The URL of the directory with the update files, which `make image UPDATE=1` builds.
     pub url: String,
-    /// The hexadecimal SHA-256 of the directory's SHA256SUMS file, against which every download is verified.
+    /// The SHA-256 digest, in hexadecimal, of the SHA256SUMS file at `url`. Every download is verified against that
+    /// file.
     pub sums: String,
 }
 
@@ -84,16 +87,18 @@ pub enum DesiredState {
     Run,
     /// Nodes finish their assigned tasks, and no new tasks are assigned.
     Pause,
-    /// Like `Pause`, but nodes that have not started their upgrade also discard the staged image.
+    /// Cancel the upgrade. Nodes finish their assigned tasks, and no new tasks are assigned. Nodes that have not
+    /// started their upgrade discard the staged image.
     Abort,
 }
 
-/// The plan and its desired state, as stored in the cluster.
+/// The upgrade plan and the operator's choice to run, pause or abort it, as stored in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpgradeSpec {
     pub plan: Plan,
     pub desired_state: DesiredState,
-    /// The attempt number, which each resume increments. Tasks that failed in an earlier attempt are retried.
+    /// The attempt number, which increases each time the operator resumes the upgrade. Tasks that failed in an earlier
+    /// attempt are retried.
     pub attempt: u32,
     /// When this attempt started, in seconds since the epoch.
     pub since: u64,
@@ -115,10 +120,10 @@ pub enum Phase {
 pub enum Task {
     /// Download the new image and write it to the inactive slot.
     Stage,
-    /// Upgrade the node's etcd member to [`Plan::etcd`].
+    /// Upgrade the node's etcd member to the patch version in [`Plan::etcd`].
     Etcd,
-    /// Upgrade the control plane with the new kubeadm while the previous image still runs.
-    /// In a rollback, revert kubeadm's changes instead.
+    /// Upgrade the node's control plane components with the new kubeadm, before the node reboots into the new image. In
+    /// a rollback, revert kubeadm's changes instead.
     Kubeadm,
     /// Wait until the coordinator has evicted the node's pods.
     Drain,
@@ -135,7 +140,7 @@ impl Task {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
-    /// [`Plan::id`].
+    /// The ID of the upgrade plan that this assignment belongs to ([`Plan::id`]).
     pub plan: String,
     pub attempt: u32,
     pub task: Task,
@@ -153,7 +158,7 @@ impl Assignment {
     }
 }
 
-/// The last step that a node has completed. The variants are in upgrade order.
+/// The last upgrade step that a node has completed. The variants are declared in the order in which the steps run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Done {
@@ -176,12 +181,13 @@ pub struct Report {
     pub failed: Option<String>,
 }
 
-/// The upgrade status of one node. It comes from the Node object or, for a host without one, from the host itself.
+/// The upgrade status of one node, read from its Node object. A host without a Node object reports its status directly.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     pub name: String,
     pub role: RoleName,
-    /// Whether the Node is Ready. For a host without a Node, whether its agent has seen its services running.
+    /// Whether the Node is Ready. For a host without a Node object, this is true if the host's agent has found the
+    /// host's services running.
     pub ready: bool,
     /// Whether this host is known to own the VIP.
     #[serde(default)]
@@ -200,7 +206,7 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
-    /// The initial status of a host that has no Node object and has not reported yet.
+    /// Creates the initial status for a host that has no Node object and has not reported its progress yet.
     pub fn unheard(name: &str, machine: &Machine) -> Self {
         Self {
             name: name.to_owned(),
@@ -215,17 +221,18 @@ impl NodeStatus {
         }
     }
 
-    /// Whether the node runs the plan's image.
+    /// Whether the node runs the upgrade plan's target image.
     pub fn has(&self, plan: &Plan) -> bool {
         self.image.as_ref() == Some(&plan.image)
     }
 
-    /// The last step of this plan that the node has completed.
+    /// Returns the last step of the upgrade plan that the node has completed.
     pub fn done(&self, plan: &Plan) -> Done {
         self.report(plan).map_or(Done::Nothing, |report| report.done)
     }
 
-    /// The error that the node reported in the current attempt. Errors from before the last resume are ignored.
+    /// Returns the error that the node reported in the current upgrade attempt. Errors from before the operator last
+    /// resumed the upgrade are ignored.
     pub fn failed(&self, upgrade_spec: &UpgradeSpec) -> Option<&str> {
         self.report(&upgrade_spec.plan)
             .filter(|report| report.attempt == upgrade_spec.attempt)?
@@ -245,7 +252,7 @@ impl NodeStatus {
 
     /// Whether the node's API server runs the plan's Kubernetes version. Always true for a node without an API server.
     ///
-    /// Running the plan's image implies that version, except during a downgrade.
+    /// A node that runs the plan's image is assumed to run that Kubernetes version too, unless the plan is a downgrade.
     pub fn has_new_api(&self, plan: &Plan) -> bool {
         self.role != RoleName::ControlPlane
             || self.done(plan) >= Done::Kubeadm
@@ -257,14 +264,15 @@ impl NodeStatus {
         self.has(plan) && self.has_new_api(plan)
     }
 
-    /// The node's last report, if it belongs to any attempt of this plan.
+    /// Returns the node's last progress report if it belongs to `plan`, even if it is from an earlier attempt.
     fn report(&self, plan: &Plan) -> Option<&Report> {
         self.report.as_ref().filter(|report| report.plan == plan.id)
     }
 }
 
 impl Plan {
-    /// Creates a plan with the defaults: no hosts without a Node, one worker at a time, no maintenance window.
+    /// Creates an upgrade plan with the default settings: one worker at a time, no maintenance window, and no load
+    /// balancers or external etcd nodes.
     pub fn new(
         id: &str,
         image: &str,

@@ -3,14 +3,17 @@
 use super::{DesiredState, Done, NodeStatus, Plan, Task, UpgradeSpec};
 use crate::role::types::RoleName;
 
-/// The time a node has to finish a task before the upgrade stops. It covers three 30-minute boots plus a margin.
+/// The time a node has to finish a task before the upgrade stops. It allows for three boot attempts of 30 minutes each,
+/// plus a margin.
 const MAX_TASK_SECS: u64 = 2 * 3600;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Assign this task to the node. Except for staging, the cluster must pass its health checks first.
+    /// Assign the task to the named node. The cluster must first pass its health checks, unless the task is
+    /// [`Task::Stage`].
     Assign(String, Task),
-    /// Reassign the node's task with a fresh timeout, because the upgrade was resumed after the task was assigned.
+    /// Assign the node's current task again, which restarts the task's timeout. This is needed after the operator
+    /// resumes the upgrade.
     Renew(String),
     /// Evict the node's pods, then assign [`Task::Boot`] once none remain.
     Drain(String),
@@ -29,7 +32,8 @@ pub enum Next {
 
 /// Decides what the coordinator does next. `now` is in seconds since the epoch.
 ///
-/// `coordinator` is the last control plane node to be upgraded, because its upgrade forces another node to take over.
+/// `coordinator` is the name of the coordinating node. It is upgraded last among the control plane nodes, because its
+/// upgrade forces another node to take over.
 pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &str, now: u64) -> Next {
     let plan = &upgrade_spec.plan;
     let fault = members
@@ -77,25 +81,25 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
     Next::Actions(actions)
 }
 
-/// Selects the nodes that stage the image next.
+/// Selects the nodes that download the image to their inactive slot (staging) next, and returns their assignments.
 ///
-/// Staging competes with etcd's writes for disk I/O, so a control plane node or external etcd node stages while no
-/// other node does. The remaining nodes stage up to [`Plan::workers`] at a time.
+/// Staging competes with etcd for disk I/O. Therefore, while a control plane node or an external etcd node is staging,
+/// no other node is. Workers and load balancers stage in parallel, up to [`Plan::workers`] at a time.
 fn staging_actions(plan: &Plan, behind: &[&NodeStatus], at_work: usize) -> Vec<Action> {
     if plan.is_rollback {
-        // Each node checks without an assignment that it still has the previous image.
+        // A rollback downloads nothing. Each node checks on its own that it still has the previous image.
         return Vec::new();
     }
-    let is_needed = |member: &NodeStatus| matches!(member.role, RoleName::ControlPlane | RoleName::Etcd);
+    let is_critical = |member: &NodeStatus| matches!(member.role, RoleName::ControlPlane | RoleName::Etcd);
     // Skip hosts that have not reported yet: they would not receive the assignment either.
     let waiting = behind.iter().filter(|member| {
         member.done(plan) < Done::Staged && member.assignment(plan).is_none() && member.image.is_some()
     });
     let (mut needed, others): (Vec<&NodeStatus>, Vec<&NodeStatus>) =
-        waiting.copied().partition(|it| is_needed(it));
+        waiting.copied().partition(|it| is_critical(it));
     // External etcd nodes go first, because they check that the update contains the etcd binary they need.
     needed.sort_by_key(|member| member.role != RoleName::Etcd);
-    let is_alone = behind.iter().any(|member| member.assignment(plan).is_some() && is_needed(member));
+    let is_alone = behind.iter().any(|member| member.assignment(plan).is_some() && is_critical(member));
     let free = match needed.len() {
         _ if is_alone || behind.iter().any(|it| it.role == RoleName::Etcd && it.image.is_none()) => 0,
         0 => plan.workers.saturating_sub(at_work),
@@ -105,7 +109,9 @@ fn staging_actions(plan: &Plan, behind: &[&NodeStatus], at_work: usize) -> Vec<A
     next.map(|member| Action::Assign(member.name.clone(), Task::Stage)).collect()
 }
 
-/// Returns the next node and task among those that run one at a time, which covers every role except workers.
+/// Returns the name of the next load balancer, etcd node or control plane node to upgrade, and the task to assign.
+///
+/// These nodes are upgraded one at a time. Returns `None` once they are all upgraded.
 fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &str) -> Option<(String, Task)> {
     let with = |role: RoleName| members.iter().filter(move |member| member.role == role);
     // Upgrade the VIP owner last, so that a faulty image shows up first on a standby load balancer.
@@ -117,8 +123,8 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
         |task, is_behind: &dyn Fn(&NodeStatus) -> bool| Some((*planes.iter().find(|m| is_behind(m))?, task));
     let boot = |those: &[&'a NodeStatus]| Some((*those.iter().find(|m| !m.has(plan))?, Task::Boot));
     let external: Vec<&NodeStatus> = with(RoleName::Etcd).collect();
-    let of_etcd = if external.is_empty() { &planes } else { &external };
-    let unpatched = of_etcd.iter().find(|m| plan.etcd.is_some() && !m.has(plan) && m.done(plan) < Done::Etcd);
+    let etcd_hosts = if external.is_empty() { &planes } else { &external };
+    let unpatched = etcd_hosts.iter().find(|m| plan.etcd.is_some() && !m.has(plan) && m.done(plan) < Done::Etcd);
     let next = boot(&balancers).or(unpatched.map(|member| (*member, Task::Etcd))).or_else(|| boot(&external));
     // Version skew policy: a kubelet must not be newer than any API server that it connects to.
     let next = next.or_else(|| plane(Task::Kubeadm, &|m| plan.changes_kubernetes() && !m.has_new_api(plan)));
@@ -127,20 +133,24 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
 }
 
 impl NodeStatus {
-    /// The failure or timeout of this node that stops the upgrade, if any.
+    /// Returns the reason why this node stops the upgrade: an error that it reported, or a timeout. Returns `None` if
+    /// there is neither.
     fn fault(&self, upgrade_spec: &UpgradeSpec, now: u64) -> Option<String> {
         let lost = || format!("timed out after {} minutes: {}", MAX_TASK_SECS / 60, self.state(upgrade_spec));
         self.failed(upgrade_spec).map(str::to_owned).or_else(|| self.timed_out(upgrade_spec, now).then(lost))
     }
 
-    /// Whether the node has exceeded the timeout for its task or for its first report. A drain has its own timeout.
+    /// Whether the node has taken too long to finish its task or to send its first progress report.
+    ///
+    /// Drains are not checked here, because they have a separate timeout.
     fn timed_out(&self, upgrade_spec: &UpgradeSpec, now: u64) -> bool {
         let plan = &upgrade_spec.plan;
         let since = match self.assignment(plan) {
             Some(assignment) => (assignment.attempt == upgrade_spec.attempt
                 && assignment.task != Task::Drain)
                 .then_some(assignment.since),
-            // Waiting for a staging assignment never times out. Only a node that should report without one does.
+            // A node that is waiting to be assigned the staging task never times out. The timeout applies only if the
+            // node must report unprompted: in a rollback, or if its image version is still unknown.
             None => {
                 let is_silent = self.done(plan) < Done::Staged && (plan.is_rollback || self.image.is_none());
                 (is_silent && !self.is_through(plan)).then_some(self.since.max(upgrade_spec.since))
@@ -212,14 +222,14 @@ mod tests {
     /// Simulates an upgrade in which each node completes its task immediately, and checks the invariants at each step.
     /// Returns the tasks in the order of assignment.
     fn play(upgrade_spec: &UpgradeSpec, members: &mut Vec<NodeStatus>, coordinator: &str) -> Vec<String> {
-        let mut told = Vec::new();
+        let mut assigned = Vec::new();
         for _ in 0..200 {
             let actions = match next(upgrade_spec, members, coordinator, 0) {
-                Next::Done => return told,
+                Next::Done => return assigned,
                 Next::Stopped(why) => panic!("{why}"),
                 Next::Actions(actions) => actions,
             };
-            assert!(!actions.is_empty(), "it would wait for ever after {told:?}");
+            assert!(!actions.is_empty(), "the upgrade is stuck after {assigned:?}");
             for act in actions {
                 let find = |members: &mut Vec<NodeStatus>, name: &str| {
                     members.iter().position(|m| m.name == name).expect("a node")
@@ -229,7 +239,7 @@ mod tests {
                 };
                 match act {
                     Action::Assign(name, task) => {
-                        told.push(format!("{name} {task:?}"));
+                        assigned.push(format!("{name} {task:?}"));
                         let at = find(members, &name);
                         members[at].assignment = assignment(task);
                         match task {
@@ -263,17 +273,17 @@ mod tests {
                     m.assignment.as_ref().is_some_and(|assignment| assignment.task != Task::Stage)
                 };
                 let zones: Vec<_> = members.iter().filter(is_away).map(|m| &m.zone).collect();
-                assert!(zones.windows(2).all(|two| two[0] == two[1]), "{zones:?} after {told:?}");
+                assert!(zones.windows(2).all(|two| two[0] == two[1]), "{zones:?} after {assigned:?}");
             }
         }
-        panic!("it does not end: {told:?}")
+        panic!("the upgrade never finishes: {assigned:?}")
     }
 
     #[test]
     fn control_plane_nodes_upgrade_serially_in_two_passes_then_workers_in_pairs() {
         let mut members = cluster();
-        let told = play(&upgrade_spec(), &mut members, "cp1").join(", ");
-        let (fetched, changed) = told.split_at(told.find("cp2 Kubeadm").expect("a first one"));
+        let assigned = play(&upgrade_spec(), &mut members, "cp1").join(", ");
+        let (fetched, changed) = assigned.split_at(assigned.find("cp2 Kubeadm").expect("cp2 should upgrade"));
         assert_eq!(fetched, "cp1 Stage, cp2 Stage, cp3 Stage, w1 Stage, w2 Stage, w3 Stage, ");
         assert_eq!(
             changed,
@@ -287,8 +297,8 @@ mod tests {
         for (n, zone) in (1..).zip([Some("b"), Some("a"), Some("b"), None, Some("a"), Some("a")]) {
             members.push(NodeStatus { zone: zone.map(str::to_owned), ..member(&format!("w{n}")) });
         }
-        let told = play(&upgrade_spec(), &mut members, "cp1").join(", ");
-        assert!(told.ends_with("w4 Drain, w2 Drain, w5 Drain, w6 Drain, w1 Drain, w3 Drain"), "{told}");
+        let assigned = play(&upgrade_spec(), &mut members, "cp1").join(", ");
+        assert!(assigned.ends_with("w4 Drain, w2 Drain, w5 Drain, w6 Drain, w1 Drain, w3 Drain"), "{assigned}");
     }
 
     #[test]
@@ -296,19 +306,19 @@ mod tests {
         let (upgrade_spec, mut members) = (upgrade_spec(), cluster());
         let assignment =
             Assignment { plan: "a".into(), attempt: 1, task: Task::Stage, since: 0, cordoned_before: false };
-        let told = |members: &[NodeStatus]| match next(&upgrade_spec, members, "cp1", 0) {
+        let action_count = |members: &[NodeStatus]| match next(&upgrade_spec, members, "cp1", 0) {
             Next::Actions(actions) => actions.len(),
             other => panic!("{other:?}"),
         };
         members[2].assignment = Some(assignment.clone());
-        assert_eq!(told(&members), 0);
+        assert_eq!(action_count(&members), 0);
         members[..2].iter_mut().for_each(|member| set_done(member, Done::Staged));
-        assert_eq!(told(&members), 0, "the last control plane is still at it");
+        assert_eq!(action_count(&members), 0, "the last control plane node is still staging");
         set_done(&mut members[2], Done::Staged);
         members[2].assignment = None;
-        assert_eq!(told(&members), 2);
+        assert_eq!(action_count(&members), 2);
         members[3].assignment = Some(assignment);
-        assert_eq!(told(&members), 1);
+        assert_eq!(action_count(&members), 1);
     }
 
     /// The upgrade stopped during the kubeadm pass. The control plane nodes are reverted, and no node reboots.
@@ -322,11 +332,11 @@ mod tests {
         assert_eq!(
             next(&upgrade_spec, &members, "cp1", 0),
             Next::Actions(Vec::new()),
-            "each looks by itself"
+            "each node should check for the previous image without an assignment"
         );
         members.iter_mut().for_each(|member| set_done(member, Done::Staged));
-        let told = play(&upgrade_spec, &mut members, "cp1").join(", ");
-        assert_eq!(told, "cp2 Kubeadm, cp3 Kubeadm, cp1 Kubeadm");
+        let assigned = play(&upgrade_spec, &mut members, "cp1").join(", ");
+        assert_eq!(assigned, "cp2 Kubeadm, cp3 Kubeadm, cp1 Kubeadm");
         // After a patch upgrade, all nodes may already run the new image when the rollback starts.
         members.iter_mut().for_each(|member| {
             member.image = Some(NEW.into());
@@ -347,24 +357,24 @@ mod tests {
         assert_eq!(
             next(&upgrade_spec(), &members, "cp1", 0),
             Next::Actions(Vec::new()),
-            "etcd1 was not heard yet"
+            "etcd1 has not reported yet"
         );
         let why = "etcd1: timed out after 120 minutes: waiting for the agent to report";
         assert_eq!(next(&upgrade_spec(), &members, "cp1", MAX_TASK_SECS + 1), Next::Stopped(why.into()));
         members[6].since = 10;
         assert_eq!(next(&upgrade_spec(), &members, "cp1", MAX_TASK_SECS + 1), Next::Actions(Vec::new()));
         set_done(&mut members[6], Done::Staged);
-        let told = play(&upgrade_spec(), &mut members, "cp1").join(", ");
-        assert!(told.starts_with("ha2 Boot, ha1 Boot, etcd1 Boot, etcd2 Boot, cp2 Kubeadm"), "{told}");
+        let assigned = play(&upgrade_spec(), &mut members, "cp1").join(", ");
+        assert!(assigned.starts_with("ha2 Boot, ha1 Boot, etcd1 Boot, etcd2 Boot, cp2 Kubeadm"), "{assigned}");
     }
 
     #[test]
     fn external_etcd_is_patched_before_its_first_node_reboots() {
         let mut upgrade_spec = upgrade_spec();
         upgrade_spec.plan.etcd = Some("3.6.11-0".into());
-        let told = play(&upgrade_spec, &mut ["cp1", "etcd1", "etcd2"].map(member).into(), "cp1").join(", ");
+        let assigned = play(&upgrade_spec, &mut ["cp1", "etcd1", "etcd2"].map(member).into(), "cp1").join(", ");
         let changed = "etcd1 Etcd, etcd2 Etcd, etcd1 Boot, etcd2 Boot, cp1 Kubeadm, cp1 Drain";
-        assert_eq!(told, format!("etcd1 Stage, etcd2 Stage, cp1 Stage, {changed}"));
+        assert_eq!(assigned, format!("etcd1 Stage, etcd2 Stage, cp1 Stage, {changed}"));
     }
 
     /// The etcd upgrade guide requires the patch on all members before any member moves to the next minor version.
@@ -376,14 +386,14 @@ mod tests {
         upgrade_spec.plan.etcd = Some("3.6.11-0".into());
         let mut members = cluster();
         members.iter_mut().for_each(|member| set_done(member, Done::Staged));
-        let told = play(&upgrade_spec, &mut members, "cp1").join(", ");
+        let assigned = play(&upgrade_spec, &mut members, "cp1").join(", ");
         assert!(
-            told.starts_with(
+            assigned.starts_with(
                 "cp2 Etcd, cp3 Etcd, cp1 Etcd, cp2 Kubeadm, cp3 Kubeadm, cp1 Kubeadm, cp2 Drain"
             ),
-            "{told}"
+            "{assigned}"
         );
-        assert!(!told.contains("w1 Etcd"), "{told}");
+        assert!(!assigned.contains("w1 Etcd"), "{assigned}");
     }
 
     #[test]
@@ -393,8 +403,8 @@ mod tests {
         upgrade_spec.plan.windows = vec!["22:00-04:00".parse().expect("a window")];
         let (noon, night) = (12 * 3600, 23 * 3600);
         assert_eq!(next(&upgrade_spec, &members, "cp1", noon), Next::Actions(Vec::new()));
-        let give = Action::Assign("cp2".into(), Task::Kubeadm);
-        assert_eq!(next(&upgrade_spec, &members, "cp1", night), Next::Actions(vec![give]));
+        let assign = Action::Assign("cp2".into(), Task::Kubeadm);
+        assert_eq!(next(&upgrade_spec, &members, "cp1", night), Next::Actions(vec![assign]));
         members[1].assignment = Some(Assignment {
             plan: "a".into(),
             attempt: 1,
@@ -414,8 +424,8 @@ mod tests {
         upgrade_spec.plan.from = upgrade_spec.plan.kubernetes;
         let mut members = cluster();
         members.iter_mut().for_each(|member| set_done(member, Done::Staged));
-        let told = play(&upgrade_spec, &mut members, "cp3").join(", ");
-        assert_eq!(told, "cp1 Drain, cp2 Drain, cp3 Drain, w1 Drain, w2 Drain, w3 Drain");
+        let assigned = play(&upgrade_spec, &mut members, "cp3").join(", ");
+        assert_eq!(assigned, "cp1 Drain, cp2 Drain, cp3 Drain, w1 Drain, w2 Drain, w3 Drain");
     }
 
     #[test]
@@ -436,7 +446,7 @@ mod tests {
         });
         upgrade_spec.desired_state = DesiredState::Pause;
         assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(vec![Action::Drain("cp2".into())]));
-        members[1].assignment.as_mut().expect("its turn").task = Task::Boot;
+        members[1].assignment.as_mut().expect("cp2 should have a task").task = Task::Boot;
         assert!(matches!(next(&upgrade_spec, &members, "cp1", MAX_TASK_SECS), Next::Actions(_)));
         let lost = next(&upgrade_spec, &members, "cp1", MAX_TASK_SECS + 1);
         let why = "cp2: timed out after 120 minutes: rebooting into the new image";
@@ -494,7 +504,7 @@ mod tests {
             cordoned_before: false,
         });
         (upgrade_spec.desired_state, upgrade_spec.plan.id) = (DesiredState::Run, "b".into());
-        let Next::Actions(actions) = next(&upgrade_spec, &members, "cp1", 0) else { panic!("it goes on") };
+        let Next::Actions(actions) = next(&upgrade_spec, &members, "cp1", 0) else { panic!("expected actions") };
         assert_eq!(actions, [Action::Complete("w1".into()), Action::Assign("cp1".into(), Task::Stage)]);
     }
 }

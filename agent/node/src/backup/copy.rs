@@ -10,21 +10,23 @@ use host::error::StepError;
 use host::{Command, Host, exists};
 use model::role::{NodeSpec, S3};
 
-/// Copies the snapshots that have not been copied yet, newest first. Returns how many were copied.
+/// Copies this node's etcd snapshots to the configured S3 bucket and directory, newest first. Skips snapshots that were
+/// already copied. Returns the number of snapshots copied.
 pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
     let settings = &spec.snapshots;
     let mut count = 0;
     for snapshot in all(host)?.iter().rev() {
-        let mark = snapshot.folder.join(COPIED);
-        if settings.target().is_none() || exists(host, &mark)? {
+        let marker = snapshot.folder.join(COPIED);
+        if settings.target().is_none() || exists(host, &marker)? {
             continue;
         }
-        // Try both destinations, so that a failure of one does not keep the newest snapshot from the other.
+        // Try both destinations before returning an error, so that a working destination still gets the newest
+        // snapshot.
         let in_bucket = settings.s3.iter().try_for_each(|bucket| to_bucket(host, bucket, snapshot));
-        let in_folder =
-            settings.folder.iter().try_for_each(|it| to_folder(host, it, settings.keep, snapshot));
-        in_bucket.and(in_folder)?;
-        host.write(&mark, b"", 0o600).map_err(|error| StepError::file("write", &mark, &error))?;
+        let in_directory =
+            settings.folder.iter().try_for_each(|it| to_directory(host, it, settings.keep, snapshot));
+        in_bucket.and(in_directory)?;
+        host.write(&marker, b"", 0o600).map_err(|error| StepError::file("write", &marker, &error))?;
         count += 1;
     }
     Ok(count)
@@ -43,7 +45,7 @@ fn each_file(
     to: &Path,
     put: impl Fn(&Path, &str) -> Result<(), StepError>,
 ) -> Result<(), StepError> {
-    // The record is copied last, because its presence marks the copy as complete.
+    // Copy the metadata file last, because its presence marks the copy as complete.
     for name in [DATA, KEYS, RECORD] {
         let file = snapshot.folder.join(name);
         if exists(host, &file)? {
@@ -57,14 +59,14 @@ fn to_bucket(host: &dyn Host, bucket: &S3, snapshot: &Snapshot) -> Result<(), St
     each_file(host, snapshot, &relative_path(snapshot), |file, name| host.upload(bucket, name, file))
 }
 
-fn to_folder(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -> Result<(), StepError> {
+fn to_directory(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -> Result<(), StepError> {
     // A copy on the /var file system would fill /var, and would be lost together with the original.
     if !exists(host, folder)? || is_in_var(host, folder)? {
         return Err(StepError::transient(
             format!(
                 "cannot copy snapshots to {folder}: the directory does not exist, or is on the same file system as /var"
             ),
-            "set `[snapshots] folder` to an existing directory on a separately mounted file system; to find a failed mount, with a shell on the node: `systemctl --failed`",
+            "set `[snapshots] folder` to an existing directory on a separately mounted file system. If it is already set, check whether the mount failed; with a shell on the node: `systemctl --failed`",
         ));
     }
     let to = Path::new(folder).join(relative_path(snapshot));
@@ -77,6 +79,6 @@ fn to_folder(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -> R
         // A partial copy only wastes disk space.
         let _ = files::remove(host, &to);
     })?;
-    let there = all_in(host, to.parent().expect("a snapshot's path includes the node's directory"))?;
-    there.iter().rev().skip(keep as usize).try_for_each(|old| files::remove(host, &old.folder))
+    let copies = all_in(host, to.parent().expect("a snapshot's path should have a parent directory"))?;
+    copies.iter().rev().skip(keep as usize).try_for_each(|old| files::remove(host, &old.folder))
 }

@@ -1,7 +1,8 @@
 //! Copies etcd snapshots off the node, and restores the cluster from a snapshot (`kindling restore`).
 //!
-//! [`crate::system::snapshots`] takes and lists the snapshots, which every etcd member stores locally. The image's own
-//! etcd tools write, verify and restore them. Those tools match the etcd version that the image's kubeadm requires.
+//! Every node with an etcd member stores snapshots locally. [`crate::system::snapshots`] takes and lists them.
+//! Snapshots are written, verified and restored with the etcd tools in the node image. Those tools match the etcd
+//! version that the image's kubeadm requires.
 
 pub mod copy;
 pub mod post_restore;

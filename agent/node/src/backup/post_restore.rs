@@ -1,7 +1,9 @@
-//! Reconciles the cluster and its nodes after a restore, which reverts etcd's data but not the nodes.
+//! Reconciles the cluster with its nodes after an etcd restore. A restore reverts etcd's data, but not the state of the
+//! nodes.
 //!
-//! The cluster's recorded version is set to the version that the control plane nodes run. An upgrade recorded in the
-//! snapshot is aborted. Components that still hold newer state in memory are restarted:
+//! The Kubernetes version recorded in the cluster is set to the version that the control plane nodes run. If the
+//! snapshot was taken during an upgrade, that upgrade is aborted. These components are restarted, because they still
+//! hold state in memory that is newer than the snapshot:
 //!
 //! - API servers (<https://github.com/kubernetes/kubernetes/issues/118501>).
 //! - Kubelets, which keep running pods that no longer exist in the API
@@ -20,10 +22,15 @@ use model::file_spec::FileSpec;
 use model::paths::{RESTORE_SEEN, unit};
 use model::role::{ControlPlaneRole, NodeSpec};
 
-/// The content of [`RESTORE_SEEN`] if the cluster has never been restored.
+/// The placeholder restore ID that is written to the file [`RESTORE_SEEN`] if the cluster has never been restored from
+/// a snapshot.
 const NEVER: &str = "never";
 
-/// Aborts the snapshot's upgrade, reconciles the cluster version, and records the restore for the other nodes to see.
+/// Updates the cluster's state after an etcd restore:
+///
+/// 1. Aborts any upgrade that was in progress when the snapshot was taken.
+/// 2. Updates the cluster's Kubernetes version to match this node.
+/// 3. Records the restore in the cluster, so that the other nodes detect it.
 ///
 /// `id` is the new etcd cluster ID. Does nothing if that ID is already recorded.
 pub fn settle(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) -> Result<(), StepError> {
@@ -36,12 +43,13 @@ pub fn settle(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) -> Result<(),
     retry_api(host, || restored::note(client, id).map_err(api_error))
 }
 
-/// Records that this node's components were started after the restore `id`.
+/// Records on disk that this node's components were started after the etcd restore identified by `id`, so they need no
+/// restart for that restore.
 pub fn seen(host: &dyn Host, id: &str) -> Result<(), StepError> {
     files::write(host, &FileSpec::public(RESTORE_SEEN, id)).map(|_| ())
 }
 
-/// A restore that ran on another node, and for which this node has not yet restarted its components.
+/// An etcd restore that ran on another node. This node still has to restart its components because of that restore.
 pub struct PendingRestore<'a> {
     host: &'a dyn Host,
     spec: &'a NodeSpec,
@@ -65,7 +73,8 @@ impl<'a> PendingRestore<'a> {
     pub fn restart_components(&self) -> Result<(), StepError> {
         let Self { host, spec, id } = self;
         let role = with_external_etcd(spec);
-        // `settle` may keep failing for a long time. This marker prevents a control plane restart on every retry.
+        // `settle` may keep failing for a long time. Writing this value to `RESTORE_SEEN` prevents a control plane
+        // restart on every retry.
         let started = format!("{id}, not settled");
         if read_text(*host, RESTORE_SEEN)?.as_ref() != Some(&started) {
             log::info!("the cluster was restored from a snapshot: restarting the kubelet");
@@ -83,7 +92,8 @@ impl<'a> PendingRestore<'a> {
     }
 }
 
-/// Restarts the agent so that it reapplies this Node's labels, which the restore reverted to those in the snapshot.
+/// Restarts the Kindling agent so that it reapplies this Node's labels. The etcd restore reverted the labels to their
+/// values in the snapshot.
 ///
 /// The caller must not hold the node lock.
 pub fn apply_again(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
@@ -97,7 +107,7 @@ fn with_external_etcd(spec: &NodeSpec) -> Option<&ControlPlaneRole> {
     spec.control_plane().filter(|role| role.etcd.is_some())
 }
 
-/// Returns the ID of the latest restore, or `None` if the cluster is unreachable.
+/// Returns the ID of the cluster's latest etcd restore, or `None` if the cluster is unreachable.
 fn last_restore_id(host: &dyn Host, spec: &NodeSpec) -> Option<String> {
     // An external etcd node has no API credentials to record the restore, so read the cluster ID from etcd itself.
     if let Some(role) = with_external_etcd(spec) {

@@ -5,8 +5,9 @@
 //! revisions as compacted, which forces every watcher to list again
 //! (<https://etcd.io/docs/v3.6/op-guide/recovery/#restoring-with-revision-bump>).
 //!
-//! The new data directory is created alongside the old one, and the old data is kept. Once the [`RESTORING`] marker
-//! exists, the agent completes a restore that a power loss interrupted.
+//! The new data directory is created alongside the old directory, and the old data is kept. When the new directory is
+//! complete, the marker file [`RESTORING`] is written. If the node loses power after that, the agent finishes the
+//! restore at the next boot.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -34,11 +35,15 @@ use model::ports::{API_SERVER, ETCD_PEER};
 use model::render::peer_url;
 use model::role::{ControlPlaneRole, EtcdRole, NodeSpec, Role};
 
-/// The timeout for starting etcd's unit, and for stopping etcd's or the kubelet's unit.
+/// The timeout for starting or stopping the etcd systemd unit, and for stopping the kubelet unit.
 const UNIT_TIMEOUT: Duration = Duration::from_secs(120);
-/// An upper bound on a cluster's write rate. It ensures that a later restore gets higher revisions than an earlier one.
+/// An assumed upper bound on the number of etcd revisions that a cluster creates per second.
+///
+/// A restore bumps the revision to the Unix time multiplied by this rate. A later restore therefore always gets higher
+/// revisions than an earlier restore.
 const MAX_REVISIONS_PER_SEC: u64 = 10_000;
-/// The bump that the etcd documentation suggests. Used if the snapshot's revision is ahead of the clock-based revision.
+/// The amount by which a restore raises etcd's revision if the snapshot has already reached the target revision
+/// computed from the clock. The etcd documentation suggests this value.
 const FALLBACK_REVISION_BUMP: u64 = 1_000_000_000;
 
 pub struct Restore<'a> {
@@ -66,16 +71,16 @@ impl Restore<'_> {
         self.examine().map(|(plan, _)| plan)
     }
 
-    /// Runs the pre-checks and returns the plan and the snapshot's revision.
+    /// Runs the pre-checks. Returns a description of what the restore would do, and the snapshot's etcd revision.
     ///
-    /// Both are returned together because either requires reading the whole database.
+    /// One function computes both values, because each requires reading the whole snapshot.
     fn examine(&self) -> Result<(String, u64), StepError> {
         let (host, spec) = (self.host, self.spec);
         let topology = EtcdTopology::of(spec)?;
         if !exists(host, ETCD_MANIFEST)? && !exists(host, ETCD_BEGUN)? {
             return Err(StepError::permanent(
                 format!("cannot restore: {} has never run an etcd member", spec.name),
-                "run the restore on a node that has run one of the cluster's etcd members; if no such node is left, bootstrap a new cluster from new disks and restore on one of its nodes",
+                "run the restore on a node that has run one of the cluster's etcd members. If no such node is left, first bootstrap a new cluster from new disks, then run the restore there",
             ));
         }
         let data = self.data()?;
@@ -138,8 +143,8 @@ impl Restore<'_> {
     fn restored(&self, data: &str, revision: u64) -> Command {
         let (name, url) = (&self.spec.name, peer_url(self.spec.address()));
         let now = self.host.wall_clock();
-        // Derive the target revision from the clock alone. A fixed bump could repeat revisions, because this snapshot
-        // may include the bump of an earlier restore while the next one to be restored does not.
+        // Derive the target revision from the clock alone. A fixed bump could reuse revisions: if an older snapshot is
+        // restored later, that snapshot lacks the bumps of the restores since it was taken.
         let jump = (now * MAX_REVISIONS_PER_SEC)
             .checked_sub(revision)
             .filter(|jump| *jump > 0)
@@ -161,9 +166,9 @@ impl Restore<'_> {
 
 /// How this node runs its etcd member.
 enum EtcdTopology<'a> {
-    /// As kubeadm's static pod on a control plane node.
+    /// etcd runs as kubeadm's static pod on a control plane node.
     Stacked(&'a ControlPlaneRole),
-    /// As a systemd service on an external etcd node.
+    /// etcd runs as a systemd service on an external etcd node.
     External(&'a EtcdRole),
 }
 
@@ -174,7 +179,7 @@ impl<'a> EtcdTopology<'a> {
             Role::Etcd(role) => Ok(Self::External(role)),
             _ => Err(StepError::permanent(
                 format!("cannot restore: {} does not run an etcd member", spec.name),
-                "run the restore on a control plane node or, if etcd is external, on an etcd node",
+                "run the restore on a control plane node. If the cluster uses external etcd, run it on an etcd node instead",
             )),
         }
     }
@@ -187,7 +192,9 @@ impl<'a> EtcdTopology<'a> {
         }
     }
 
-    /// Stops the member and disables its unit, so that a reboot during the restore does not start it.
+    /// Stops this node's etcd member and disables the systemd unit that starts it (the kubelet, if etcd is stacked).
+    ///
+    /// Disabling the unit keeps etcd from starting if the node reboots during the restore.
     fn stop(&self, host: &dyn Host) -> Result<(), StepError> {
         let unit = match self {
             Self::Stacked(_) => unit::KUBELET,
@@ -200,7 +207,8 @@ impl<'a> EtcdTopology<'a> {
         }
     }
 
-    /// Starts the member and waits until it responds. With stacked etcd, waits until the API server is ready.
+    /// Starts this node's etcd member and waits until it responds. With stacked etcd, waits until the API server is
+    /// ready.
     fn start(
         &self,
         host: &dyn Host,
@@ -221,14 +229,15 @@ impl<'a> EtcdTopology<'a> {
                     RetryPolicy::seconds(spec.deadlines.ready),
                     waiting,
                     || Attempt::from(etcd.answers(spec.address())),
-                    "run `journalctl -b -u etcd` to see why etcd does not start, then `systemctl restart kindling` to resume the restore",
+                    "run `journalctl -b -u etcd` to see why etcd does not start. After fixing the cause, run `systemctl restart kindling` to resume the restore",
                 )
             }
         }
     }
 }
 
-/// Fails if another etcd node is still up. Its member would keep the old cluster running alongside the new one.
+/// Fails if any other node that runs etcd is still up. That node's etcd member would keep the old cluster running
+/// alongside the restored cluster.
 fn check_others_are_off(
     host: &dyn Host,
     spec: &NodeSpec,
@@ -247,7 +256,7 @@ fn check_others_are_off(
             "cannot restore: etcd or an API server of the old cluster is still running on {}",
             on.join(", ")
         ),
-        "power off all other nodes that run an etcd member, then retry; if etcd still has quorum, the cluster does not need a restore",
+        "power off all other nodes that run an etcd member, then run the restore again. If etcd still has quorum, the cluster does not need a restore",
     ))
 }
 
@@ -309,7 +318,7 @@ fn wait_for_api_server(
         RetryPolicy::seconds(spec.deadlines.ready),
         waiting,
         || Attempt::from(host.get(&server, &credentials, READYZ, Duration::from_secs(5)).map(|_| ())),
-        "run `crictl ps -a` and `crictl logs` to see why the API server or etcd does not start, then `systemctl restart kindling` to resume the restore",
+        "run `crictl ps -a` and `crictl logs` to see why the API server or etcd does not start. After fixing the cause, run `systemctl restart kindling` to resume the restore",
     )
 }
 
@@ -323,8 +332,8 @@ fn remove_other_control_planes(
         let nodes = client.nodes()?;
         let others = nodes.iter().filter(|node| node.is_control_plane() && node.name() != spec.name.as_str());
         for node in others {
-            // Kubernetes would keep the node's pods for another minute. They include CoreDNS and the API server pods,
-            // from which kubeadm determines the cluster version.
+            // Kubernetes would keep a deleted node's pods for another minute. Those pods include CoreDNS and the API
+            // server, from which kubeadm determines the cluster version.
             client.force_delete_pods(KUBE_SYSTEM, node.name())?;
             client.delete_node(node.name())?;
         }

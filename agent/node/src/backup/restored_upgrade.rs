@@ -1,4 +1,4 @@
-//! Reconciles the upgrade state and the Kubernetes version in a restored snapshot with the nodes.
+//! Updates the cluster's upgrade state and Kubernetes version after an etcd restore, so that they match the nodes.
 //!
 //! A snapshot records the version that the cluster ran when it was taken. The snapshot taken before an upgrade also
 //! contains the upgrade plan.
@@ -14,9 +14,11 @@ use host::kube::KubeError;
 use model::role::NodeSpec;
 use model::upgrade::Phase;
 
-/// Aborts the upgrade recorded in the snapshot, clears its assignments, and uncordons the nodes that it cordoned.
+/// Aborts the upgrade that was in progress when the restored snapshot was taken. Also removes the upgrade's task
+/// assignments and uncordons the nodes that the upgrade cordoned.
 ///
-/// The upgrade would otherwise resume automatically, although the operator may have restored in order to undo it.
+/// The upgrade would otherwise resume automatically, although the operator may have restored the snapshot to undo that
+/// upgrade.
 pub fn abort_upgrade(client: &AdminClient<'_>) -> Result<(), KubeError> {
     let Some(upgrade_state) = read(client)? else { return Ok(()) };
     if upgrade_state.phase != Phase::Done {
@@ -35,21 +37,21 @@ pub fn abort_upgrade(client: &AdminClient<'_>) -> Result<(), KubeError> {
 
 /// Upgrades kubeadm's add-ons and in-cluster configuration to this control plane node's Kubernetes version.
 ///
-/// A joining node starts the version in that configuration, and its node image has the container images of only one
-/// version.
+/// A joining node runs the Kubernetes version specified in that configuration. The version must match the node image,
+/// which includes the container images of only one Kubernetes version.
 pub fn reconcile_version(client: &AdminClient<'_>, spec: &NodeSpec) -> Result<(), StepError> {
     let host = client.host();
-    let own = spec.kubernetes().expect("only control plane nodes have an admin client").version;
-    let kept = retry_api(host, || cluster_version(client))?;
-    if kept == own || !own.reads_data_of(kept) {
+    let own = spec.kubernetes().expect("a control plane node should have Kubernetes settings").version;
+    let recorded = retry_api(host, || cluster_version(client))?;
+    if recorded == own || !own.reads_data_of(recorded) {
         return Ok(());
     }
     log::info!(
-        "the snapshot was taken with Kubernetes {kept}: updating kube-proxy, CoreDNS and the kubeadm configuration for {own}"
+        "the snapshot was taken with Kubernetes {recorded}: updating kube-proxy, CoreDNS and the kubeadm configuration for {own}"
     );
     let facts = Facts::of_system(spec, host);
-    // Between the kubeadm task and the boot task of an upgrade, the control plane is newer than the booted image.
-    // The matching kubeadm is then in the inactive slot.
+    // During an upgrade, after `kubeadm upgrade` and before the reboot, the control plane is newer than the booted
+    // image. The matching kubeadm is then in the inactive slot.
     let is_ahead = facts.kubeadm.is_some_and(|kubeadm| kubeadm.minor < own.minor);
     let program: &[&str] = if is_ahead { &["kindling-slot", "run", "kubeadm"] } else { &["kubeadm"] };
     // Upload the kubeadm configuration last. It holds the version, so all phases run again after a power loss.

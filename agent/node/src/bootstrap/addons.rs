@@ -1,4 +1,4 @@
-//! Applies the add-on manifests from the node image. The control plane node that initializes the cluster does this.
+//! Applies the add-on manifests from the node image. This runs on the control plane node that initializes the cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub struct Addons {
     pub names: Vec<String>,
 }
 
-/// Returns the path of the applied copy of a manifest, which has the cluster's values substituted.
+/// Returns the path at which an add-on's manifest is saved for `kubectl apply`, with the cluster's settings filled in.
 fn manifest(name: &str) -> String {
     format!("{APPLIED_ADDONS}/{name}.yaml")
 }
@@ -38,7 +38,7 @@ impl Addons {
                 let text = read_text(host, &path)?.ok_or_else(|| {
                     StepError::permanent(
                         format!("add-on manifest {} is missing from the node image", path.display()),
-                        "bake the manifest into the image, or remove the add-on from `addons`",
+                        "rebuild the node image with this manifest. If the add-on is not needed, remove it from `addons` instead",
                     )
                 })?;
                 Ok(FileSpec::public(manifest(name), render::substitute(&text, kubernetes)))
@@ -46,10 +46,11 @@ impl Addons {
             .collect()
     }
 
-    /// Compares the image's manifests with those that this node applied before, because a newer image may change them.
+    /// Checks whether the add-on manifests in the node image differ from the manifests that this node last applied.
+    /// They can differ after an image upgrade.
     ///
-    /// Changes that users made in the cluster are ignored. If another node applied the add-ons, they are left to that
-    /// node.
+    /// Changes that users made in the cluster are ignored. If this node has never applied the add-ons, the check
+    /// reports no difference, because another node manages them.
     pub fn check_again(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let manifests = self.manifests(cx.host, cx.spec.kubernetes().expect(KUBERNETES_NODES_ONLY))?;
         let mut is_applied = false;
@@ -65,7 +66,10 @@ impl Addons {
         Ok(CheckResult::differing(&files::differing(cx.host, &manifests)?))
     }
 
-    /// Applies all add-ons. During cluster bootstrap, `lock` is the bootstrap Lease, and applying stops if it is lost.
+    /// Applies all add-on manifests with kubectl.
+    ///
+    /// During cluster bootstrap, `lock` is the bootstrap Lease. If this node loses the Lease, the function stops with
+    /// an error.
     pub fn apply(&self, cx: &mut Context<'_>, lock: Option<&Lock<'_>>) -> Result<(), StepError> {
         let manifests = self.manifests(cx.host, cx.spec.kubernetes().expect(KUBERNETES_NODES_ONLY))?;
         manifests.iter().try_for_each(|file| apply(cx, file, lock))
@@ -76,7 +80,7 @@ impl Addons {
     }
 }
 
-const KUBERNETES_NODES_ONLY: &str = "only Kubernetes nodes have add-ons";
+const KUBERNETES_NODES_ONLY: &str = "a node with add-ons should have Kubernetes settings";
 
 fn apply(cx: &mut Context<'_>, file: &FileSpec, lock: Option<&Lock<'_>>) -> Result<(), StepError> {
     files::write(cx.host, file)?;

@@ -1,6 +1,6 @@
-//! Applies a plan: for each step it checks, acts and checks again.
+//! Runs a node's bootstrap steps. Each step checks the node's state, changes it if necessary, and verifies the result.
 //!
-//! The status is written to stable storage before and after each action.
+//! The status file is written to disk before and after each step that makes a change.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -67,14 +67,16 @@ fn refuse(mut status: Status, error: StepError, observer: &mut dyn Observer) -> 
     status
 }
 
-/// Creates a step's record, and carries over its counters from the previous run.
+/// Creates a step's entry in the node status. The step's counters and completion state are copied from `before`, the
+/// status of the previous run.
 pub fn record(step: &Step, before: &Status, was_worker: bool) -> StepRecord {
     let find = |id: &str| before.steps.iter().find(|record| record.id == id);
-    // Release faf0e18 recorded `join` on all control plane nodes but the first. Keep that ID, because that release
-    // would try to join again after a rollback.
+    // Release faf0e18 used the step ID `join` on every control plane node except the first. Keep that ID: without it,
+    // that release would try to join again after a rollback.
     let old =
         find(step.id).or_else(|| find(step_id::JOIN).filter(|_| step.id == step_id::INIT && !was_worker));
-    // The record of the join step may be missing: a run whose role file failed preflight may have replaced it.
+    // The status may have no entry for the join step. A run whose role file failed the preflight checks may have
+    // replaced the list of steps.
     let has_joined = step.joins() && before.has_joined();
     StepRecord {
         id: old.map_or(step.id, |record| &record.id).to_owned(),
@@ -98,7 +100,7 @@ impl Run<'_> {
     fn save(&mut self) -> Result<(), StepError> {
         self.status.seconds = self.elapsed();
         (self.status.cpu_seconds, self.status.memory_mb) = self.host.usage();
-        let text = serde_json::to_string_pretty(&self.status).expect("a status is serializable as JSON");
+        let text = serde_json::to_string_pretty(&self.status).expect("the node status should serialize to JSON");
         let path = Path::new(STATUS_FILE);
         self.host.write(path, text.as_bytes(), 0o644).map_err(|error| StepError::file("write", path, &error))
     }
@@ -111,7 +113,7 @@ impl Run<'_> {
         ConsoleLine { n: 0, total: self.status.steps.len(), step: self.status.node.clone(), event }
     }
 
-    /// Adds a line to the status history. Call this before the line is saved and shown.
+    /// Adds a console line to the history in the node status. Call this before saving the status and printing the line.
     fn remember(&mut self, line: &ConsoleLine) {
         let moment = Moment::new(self.status.runs, self.host.clock(), line);
         self.status.remember(moment);
@@ -159,7 +161,7 @@ impl Run<'_> {
                 self.status.steps[n].half = true;
                 return Err(StepError::transient(
                     format!("the step ran, but the node is still not in the desired state: {what}"),
-                    "wait for the automatic retry; if the error persists, check whether another process is changing the same files or settings",
+                    "wait for the automatic retry. If the error persists, check whether another process is changing the same files or settings",
                 ));
             }
             self.status.steps[n].changed += 1;
@@ -174,13 +176,13 @@ impl Run<'_> {
         record.seconds = Some(seconds);
         record.detail = remark.map(|remark| self.mask.hide(&remark));
         record.half = false;
-        let news = !record.completed || state == StepState::Done;
+        let must_save = !record.completed || state == StepState::Done;
         record.completed = true;
         let event =
             if state == StepState::Done { Event::Done { seconds } } else { Event::Unchanged { seconds } };
         let line = self.line(n, event);
         self.remember(&line);
-        if news {
+        if must_save {
             self.save()?;
         }
         self.observer.on_line(&line);
@@ -248,7 +250,7 @@ impl Run<'_> {
         let line = self.node_line(event);
         self.remember(&line);
         if let Err(error) = self.save() {
-            // The console and the journal get the result all the same.
+            // The result is still printed to the console and the journal below.
             self.status.failure.get_or_insert(Failure {
                 step: "status".into(),
                 cause: error.cause,

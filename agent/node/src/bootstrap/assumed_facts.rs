@@ -1,9 +1,10 @@
-//! Provides assumed facts for planning a node on the workstation, where the real facts are unknown.
+//! Provides placeholder host facts (CPUs, memory, installed software) for planning a node's bootstrap on the
+//! workstation, where the real node cannot be inspected.
 
 use crate::system::facts::{Facts, Interface};
 use model::role::NodeSpec;
 
-/// Returns the facts of a node that meets all requirements of its role.
+/// Returns placeholder host facts (CPUs, memory, installed software) that meet all requirements of the node's role.
 pub fn assumed(spec: &NodeSpec) -> Facts {
     let interface = Interface {
         name: "eth0".into(),

@@ -13,12 +13,13 @@ use model::text::hidden::shown;
 const BANNER_FILES: [&str; 2] = ["/run/issue.d/kindling.issue", "/run/motd.d/kindling"];
 const RUNNING: &str = "bootstrap in progress";
 
-/// Shows that a run is in progress, with the node's name and role from the role file.
+/// Updates the login banner to show the node's name and role, and that bootstrap is in progress.
 pub fn running(host: &dyn Host, spec: &NodeSpec, image: Option<&Image>) {
     show(host, &format!("{} ({}): {RUNNING}", spec.name, spec.role_name()), image);
 }
 
-/// Shows the result of a run.
+/// Updates the login banner with the result of the bootstrap run. After a failure, the banner includes the cause and
+/// the remedy.
 pub fn ended(host: &dyn Host, status: &Status) {
     let role = if status.role.is_empty() { String::new() } else { format!(" ({})", status.role) };
     let state = match (&status.failure, status.state) {
@@ -37,11 +38,11 @@ pub fn ended(host: &dyn Host, status: &Status) {
 /// Writes the banner files. A failure is only logged, because the journal has the same information.
 fn show(host: &dyn Host, state: &str, image: Option<&Image>) {
     let text = text(state, image);
-    for place in BANNER_FILES {
+    for path in BANNER_FILES {
         // agetty treats a backslash as the start of an escape sequence.
-        let text = if place.ends_with(".issue") { text.replace('\\', "\\\\") } else { text.clone() };
-        if let Err(error) = host.write(Path::new(place), text.as_bytes(), 0o644) {
-            log::warn!("cannot update the login banner {place}: {error}");
+        let text = if path.ends_with(".issue") { text.replace('\\', "\\\\") } else { text.clone() };
+        if let Err(error) = host.write(Path::new(path), text.as_bytes(), 0o644) {
+            log::warn!("cannot update the login banner {path}: {error}");
         }
     }
     // Redraw the open login prompts. Ignore errors: if no getty runs, there is no prompt to redraw.

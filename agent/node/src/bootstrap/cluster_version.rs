@@ -1,6 +1,7 @@
 //! Checks that this node's kubeadm version is compatible with the cluster.
 //!
-//! kubeadm starts its own default etcd version and does not compare it with that of the other members.
+//! The check is needed because kubeadm starts its default etcd version without comparing it to the version that the
+//! other etcd members run.
 
 use super::reconcile::Context;
 use crate::system::control_planes;
@@ -14,11 +15,11 @@ use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use model::role::components::etcd_minor;
 use model::role::types::KubernetesVersion;
 
-/// Decides whether a node with this kubeadm may join, based on the version in the kubeadm-config ConfigMap. Returns
-/// `NotYet` if the ConfigMap has no valid version.
+/// Decides whether a node with kubeadm version `kubeadm` may join the cluster, based on the Kubernetes version in the
+/// kubeadm-config ConfigMap. Returns `NotYet` if the ConfigMap has no valid version.
 pub fn verdict(config: &ConfigMap, kubeadm: KubernetesVersion, control_plane: bool) -> Attempt<()> {
-    let noted = ClusterConfiguration::of(config).and_then(|config| config.version());
-    match noted.map(|cluster| refusal(kubeadm, cluster, control_plane)) {
+    let recorded = ClusterConfiguration::of(config).and_then(|config| config.version());
+    match recorded.map(|cluster| refusal(kubeadm, cluster, control_plane)) {
         Some(None) => Attempt::Ready(()),
         Some(Some(error)) => Attempt::Never(error),
         None => Attempt::NotYet(Reason::new(
@@ -42,16 +43,17 @@ fn refusal(kubeadm: KubernetesVersion, cluster: KubernetesVersion, control_plane
     Some(StepError::permanent(
         format!("the cluster runs Kubernetes {cluster}, but the node image has {kubeadm}: {why}"),
         format!(
-            "boot this node with a Kubernetes v{}.{} image, or upgrade the cluster with `kindling upgrade` first",
+            "boot this node with a Kubernetes v{}.{} image. If you want to keep a newer node image, first upgrade the cluster with `kindling upgrade`",
             cluster.major, cluster.minor
         ),
     ))
 }
 
-/// Checks the cluster's version before kubeadm writes the etcd manifest. Fails if the version cannot be determined.
+/// Checks that this node's kubeadm version is compatible with the cluster, before kubeadm writes the etcd manifest.
+/// Also fails if the cluster's version cannot be determined.
 ///
-/// The API may be unavailable because etcd needs this member for quorum. In that case, the check compares kubeadm's
-/// etcd version with that of another member.
+/// The Kubernetes API may be unavailable because etcd needs this node's member for quorum. In that case, the check
+/// compares the etcd version that kubeadm would start with the version that another member runs.
 pub fn may_write_etcd(
     cx: &mut Context<'_>,
     client: &AdminClient<'_>,
@@ -106,7 +108,7 @@ mod tests {
 
     #[test]
     fn missing_version_is_retried_and_version_suffix_is_ignored() {
-        let said = |line: &str| {
+        let verdict_for = |line: &str| {
             let text = format!("kind: ClusterConfiguration\n{line}\n");
             verdict(
                 &config_map(&[("ClusterConfiguration", &text)]),
@@ -115,11 +117,11 @@ mod tests {
             )
         };
         for line in ["kubernetesVersion: v1.36.0-rc.1", "kubernetesVersion: \"v1.37.2+vendor.1\""] {
-            assert!(matches!(said(line), Attempt::Ready(())), "{line}");
+            assert!(matches!(verdict_for(line), Attempt::Ready(())), "{line}");
         }
-        assert!(matches!(said("kubernetesVersion: v1.35.0-beta.0"), Attempt::Never(_)));
+        assert!(matches!(verdict_for("kubernetesVersion: v1.35.0-beta.0"), Attempt::Never(_)));
         for line in ["", "kubernetesVersion: latest", "kubernetesVersion:"] {
-            assert!(matches!(said(line), Attempt::NotYet(_)), "{line}");
+            assert!(matches!(verdict_for(line), Attempt::NotYet(_)), "{line}");
         }
         assert!(matches!(
             verdict(&config_map(&[]), "v1.36.3".parse().expect("a version"), true),

@@ -22,15 +22,16 @@ pub fn of_unit(host: &dyn Host, unit: &str) -> String {
     journal.map(|o| format!("\n{}", o.stdout.trim())).unwrap_or_default()
 }
 
-/// Returns the first control plane component that crashed recently and its last error, to append to an error message.
+/// Returns the name and last logged error of a control plane component that crashed recently, as text to append to an
+/// error message. If several crashed, the first in dependency order is reported.
 ///
-/// Empty if none crashed recently: a component that crashed hours ago and has run since is not the cause.
+/// Returns an empty string if no component crashed recently. An older crash is not the cause of the current failure.
 pub fn of_control_plane(host: &dyn Host) -> String {
-    let said = |component| {
+    let describe = |component| {
         last_error(host, component).map(|line| format!("; {component} exited; last error: {line}"))
     };
     // The components are in dependency order, so the first crash may be the cause of the others.
-    COMPONENTS.into_iter().find_map(said).unwrap_or_default()
+    COMPONENTS.into_iter().find_map(describe).unwrap_or_default()
 }
 
 fn last_error(host: &dyn Host, component: &str) -> Option<String> {
@@ -38,13 +39,13 @@ fn last_error(host: &dyn Host, component: &str) -> Option<String> {
     // A recreated pod has a new UID, and the old directory remains for a while. Use the pod with the most restarts.
     let pods =
         names(Path::new(LOGS)).into_iter().filter(|n| n.starts_with(&format!("kube-system_{component}-")));
-    let (attempt, folder) = pods
+    let (attempt, dir) = pods
         .map(|pod| Path::new(LOGS).join(pod).join(component))
-        .filter_map(|folder| Some((names(&folder).iter().filter_map(|n| attempt(n)).max()?, folder)))
+        .filter_map(|dir| Some((names(&dir).iter().filter_map(|n| attempt(n)).max()?, dir)))
         .max()?;
-    // The newest attempt may still be running, so prefer the one before it. The kubelet keeps only one exited
-    // container, which during restart backoff is the newest.
-    let log_of = |attempt: u32| readable_text(host, folder.join(format!("{attempt}.log")));
+    // The newest container may still be running, so prefer the previous container's log. During restart backoff that
+    // log is gone, because the kubelet keeps only one exited container. Then use the newest log.
+    let log_of = |attempt: u32| readable_text(host, dir.join(format!("{attempt}.log")));
     let log = log_of(attempt.checked_sub(1)?).or_else(|| log_of(attempt))?;
     let lines: Vec<(Option<OffsetDateTime>, String)> = log.lines().map(parts).collect();
     let ended = lines.last().and_then(|(at, _)| *at);
@@ -81,7 +82,12 @@ fn parts(line: &str) -> (Option<OffsetDateTime>, String) {
     }
 }
 
-/// Whether the line is a klog error or fatal error (E1126 16:01:02...), a cobra error, a fatal zap entry or a Go panic.
+/// Whether a log line reports an error. These formats are recognized:
+///
+/// - klog errors and fatal errors (`E1126 16:01:02...`)
+/// - command-line errors from cobra (`Error: ...`)
+/// - zap JSON entries at level `fatal` or `panic`
+/// - Go panics
 fn is_error(line: &str) -> bool {
     let klog = line.starts_with(['E', 'F'])
         && line.get(1..5).is_some_and(|date| date.bytes().all(|b| b.is_ascii_digit()));
@@ -112,7 +118,7 @@ mod tests {
 
     #[test]
     fn unknown_api_server_flag_is_reported() {
-        let said = of_control_plane(&host(&[
+        let message = of_control_plane(&host(&[
             (
                 "etcd-cp1_1f/etcd/0.log",
                 "2026-11-26T16:01:02.003Z stderr F {\"level\":\"info\",\"msg\":\"ready\"}\n",
@@ -122,12 +128,12 @@ mod tests {
                 "2026-11-26T16:01:02.003Z stderr F Error: unknown flag: --evnt-ttl\n2026-11-26T16:01:02.004Z stderr F Usage:\n",
             ),
         ]));
-        assert_eq!(said, "; kube-apiserver exited; last error: Error: unknown flag: --evnt-ttl");
+        assert_eq!(message, "; kube-apiserver exited; last error: Error: unknown flag: --evnt-ttl");
     }
 
     #[test]
     fn docker_logs_are_parsed_and_the_root_cause_is_reported() {
-        let said = of_control_plane(&host(&[
+        let message = of_control_plane(&host(&[
             (
                 "etcd-cp1_1f/etcd/0.log",
                 "{\"log\":\"{\\\"level\\\":\\\"fatal\\\",\\\"msg\\\":\\\"no space\\\"}\\n\",\"stream\":\"stderr\",\"time\":\"2026\"}\n",
@@ -136,7 +142,7 @@ mod tests {
             ("kube-apiserver-cp1_2a/kube-apiserver/0.log", "x stderr F E1126 16:01:02.003 no etcd\n"),
             ("kube-apiserver-cp1_2a/kube-apiserver/1.log", ""),
         ]));
-        assert_eq!(said, "; etcd exited; last error: {\"level\":\"fatal\",\"msg\":\"no space\"}");
+        assert_eq!(message, "; etcd exited; last error: {\"level\":\"fatal\",\"msg\":\"no space\"}");
     }
 
     #[test]
@@ -148,9 +154,9 @@ mod tests {
                 ("kube-scheduler-cp1_2a/kube-scheduler/0.log", &log),
                 ("kube-scheduler-cp1_2a/kube-scheduler/1.log", ""),
             ]);
-            for (later, told) in [(0, true), (400, true), (4000, false)] {
+            for (later, reported) in [(0, true), (400, true), (4000, false)] {
                 set_clock(&host, day, later);
-                assert_eq!(!of_control_plane(&host).is_empty(), told, "{later} s later: {log}");
+                assert_eq!(!of_control_plane(&host).is_empty(), reported, "{later} s later: {log}");
             }
         }
     }

@@ -17,42 +17,43 @@ use model::role::types::DnsName;
 use model::role::{EtcdRole, NodeSpec};
 
 pub enum Entry {
-    /// Start as an initial member of a new cluster.
+    /// Start as an initial member of a new etcd cluster. Holds the member list and token that the nodes agreed on.
     New(Formation),
     /// Join the running cluster that has these members. This node has already been added to its member list.
     Existing(BTreeMap<DnsName, Ipv4Addr>),
 }
 
-/// Determines how this member starts, and adds it to the cluster if one is running.
+/// Decides whether this node's etcd member bootstraps a new cluster or joins a running cluster. To join, it also adds
+/// the member to that cluster.
 ///
-/// If the cluster still lists this node's previous member, that member is removed first. The removal needs quorum,
-/// happens at most once, and never affects another node's member.
+/// After a disk replacement, the cluster may still list this node's previous member. That member is removed first. The
+/// removal needs quorum, happens at most once, and never affects another node's member.
 pub fn enter(cx: &mut Context<'_>) -> Result<Entry, StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    let role = spec.etcd().expect("only etcd hosts have this step");
+    let role = spec.etcd().expect("this step should run only on an external etcd node");
     let identity = |name: &str| identity(host, &format!("{ETCD_PKI}/{name}"));
     let (peer, client) = (identity("peer")?, identity("client")?);
     let voters = Voters::new(host, spec, role.members.values().copied(), &role.ca, client.clone());
     let (as_peer, as_client) =
         (Etcd::with(host, &role.ca, peer, ASK), Etcd::with(host, &role.ca, client, ASK));
     let retry_policy = voters.retry_policy();
-    let mut entrance = Entrance { spec, role, voters, as_peer, as_client, removed: None };
+    let mut joiner = Joiner { spec, role, voters, as_peer, as_client, removed: None };
     let entry = wait(
         host,
         retry_policy,
         cx.waiting,
-        || entrance.attempt(),
+        || joiner.attempt(),
         "bring the other etcd hosts back online; a membership change requires quorum",
     )?;
     if let Entry::New(formation) = &entry
-        && let Some(remark) = entrance.voters.without(formation)
+        && let Some(remark) = joiner.voters.without(formation)
     {
         (cx.working)(&remark);
     }
     Ok(entry)
 }
 
-/// A member's address, and the member list that it reports.
+/// An etcd member's address, and the member list that this member reports.
 type List = (Ipv4Addr, Vec<Member>);
 
 /// The next membership change that a running cluster needs before this node can join.
@@ -60,47 +61,49 @@ type List = (Ipv4Addr, Vec<Member>);
 enum Change {
     /// No change is needed: this node is already listed as an unstarted member.
     Done,
-    Announce,
+    Add,
     /// Remove this node's previous member, whose data is lost.
     Remove(u64),
-    /// The previous member was removed, but this list still contains it.
+    /// This node's previous member was removed, but the member list does not show the removal yet.
     Removing,
-    /// The previous member was removed, and another machine has started a member with this node's address.
-    Twin,
+    /// Another host is using this node's address: after this node's previous member was removed, a new member started
+    /// at that address.
+    DuplicateHost,
 }
 
 fn change(list: &[Member], own: Ipv4Addr, removed: Option<u64>) -> Change {
     match (member_at(list, own), removed) {
-        (None, _) => Change::Announce,
+        (None, _) => Change::Add,
         (Some(member), _) if !member.started => Change::Done,
         (Some(member), None) => Change::Remove(member.id),
         (Some(member), Some(removed)) if removed == member.id => Change::Removing,
-        (Some(_), Some(_)) => Change::Twin,
+        (Some(_), Some(_)) => Change::DuplicateHost,
     }
 }
 
-/// Whether this node is listed as an initial member of the cluster that has never started.
+/// Whether `list` shows this node as one of the etcd cluster's initial members, and that member has never started.
 fn is_awaited(list: &[Member], own: Ipv4Addr) -> bool {
     member_at(list, own).is_some_and(|own| !own.started && !own.name.is_empty())
 }
 
-/// Whether this node was added to a running cluster and has not started yet.
-fn is_announced(list: &[Member], own: Ipv4Addr) -> bool {
+/// Whether this node was added to a running etcd cluster as a new member, and that member has not started yet.
+fn is_added(list: &[Member], own: Ipv4Addr) -> bool {
     member_at(list, own).is_some_and(|own| !own.started && own.name.is_empty())
 }
 
-/// The state that is kept between attempts to enter the cluster.
-struct Entrance<'a> {
+/// The state that this node keeps between its attempts to bootstrap or join the etcd cluster.
+struct Joiner<'a> {
     spec: &'a NodeSpec,
     role: &'a EtcdRole,
     voters: Voters<'a>,
-    /// etcd serves the member list to peers, but accepts membership changes only from clients.
+    /// The etcd client that authenticates with the peer certificate, to read member lists. Membership changes go
+    /// through `as_client`, because etcd accepts them only from clients.
     as_peer: Etcd<'a>,
     as_client: Etcd<'a>,
     removed: Option<u64>,
 }
 
-impl Entrance<'_> {
+impl Joiner<'_> {
     fn attempt(&mut self) -> Attempt<Entry> {
         let (lists, fault) = self.lists();
         if !lists.iter().all(|(_, list)| is_awaited(list, self.spec.address())) {
@@ -124,8 +127,9 @@ impl Entrance<'_> {
         }
     }
 
-    /// Returns the member list from each running peer, and the last error from a peer that was reachable but returned
-    /// no list. This query does not need quorum.
+    /// Queries the other etcd nodes for their member lists, which works without quorum.
+    ///
+    /// Returns the lists received and the last error, if any. An unreachable node does not count as an error.
     fn lists(&self) -> (Vec<List>, Option<KubeError>) {
         let (mut lists, mut fault) = (Vec::new(), None);
         for ip in self.role.members.values().filter(|ip| **ip != self.spec.address()) {
@@ -140,7 +144,7 @@ impl Entrance<'_> {
 
     fn change_members(&mut self, lists: &[List]) -> Attempt<Entry> {
         // Check this before health: a single-member cluster that has added this node has no quorum until it starts.
-        if let Some((_, list)) = lists.iter().find(|(_, list)| is_announced(list, self.spec.address())) {
+        if let Some((_, list)) = lists.iter().find(|(_, list)| is_added(list, self.spec.address())) {
             return Attempt::Ready(Entry::Existing(named(list, self.spec, self.role)));
         }
         let is_healthy = |ip: Ipv4Addr| matches!(self.as_client.is_healthy(ip), Ok(true));
@@ -149,7 +153,7 @@ impl Entrance<'_> {
         };
         match change(list, self.spec.address(), self.removed) {
             Change::Done => Attempt::Ready(Entry::Existing(named(list, self.spec, self.role))),
-            Change::Announce => match self.as_client.add(*ip, self.spec.address()) {
+            Change::Add => match self.as_client.add(*ip, self.spec.address()) {
                 Ok(()) => Attempt::not_yet("added this host as a new etcd member"),
                 Err(error) => Attempt::NotYet(not_changed(error)),
             },
@@ -160,17 +164,20 @@ impl Entrance<'_> {
                 }
                 Err(error) => Attempt::NotYet(not_changed(error)),
             },
-            Change::Removing => Attempt::not_yet("etcd still lists this host's previous member"),
-            Change::Twin => Attempt::Never(StepError::permanent(
+            Change::Removing => {
+                Attempt::not_yet("etcd still lists this host's previous member, which was just removed")
+            }
+            Change::DuplicateHost => Attempt::Never(StepError::permanent(
                 format!("another host is already running as etcd member {}", self.spec.name),
-                "power off one of the two hosts that use this seed",
+                "two hosts were booted with the same node configuration (seed): power off one of them",
             )),
         }
     }
 }
 
-/// Returns this node and the role file's members that appear in `list`. The names come from the role file, because an
-/// unstarted member has no name in `list`.
+/// Returns the names and addresses of this node and of every etcd member that is in both the role file and `list`.
+///
+/// The names come from the role file, because a member that has not started has no name in `list`.
 fn named(list: &[Member], spec: &NodeSpec, role: &EtcdRole) -> BTreeMap<DnsName, Ipv4Addr> {
     let mut members: BTreeMap<DnsName, Ipv4Addr> = role
         .members
@@ -182,7 +189,8 @@ fn named(list: &[Member], spec: &NodeSpec, role: &EtcdRole) -> BTreeMap<DnsName,
     members
 }
 
-/// Explains why etcd rejected a membership change. The text is the same on every attempt, so it is reported once.
+/// Converts etcd's rejection of a membership change into a message for the operator. The message stays the same across
+/// retries, so that it is reported only once.
 fn not_changed(error: KubeError) -> Reason {
     match error {
         // etcd requires all running members to have been connected for five seconds.
@@ -211,13 +219,13 @@ mod tests {
     fn running_cluster_removes_the_previous_member_once_and_adds_the_new_one() {
         let other = || member(2, "etcd2", true);
         for (list, removed, expected) in [
-            (vec![other()], None, Change::Announce),
-            (vec![other()], Some(7), Change::Announce),
+            (vec![other()], None, Change::Add),
+            (vec![other()], Some(7), Change::Add),
             (vec![other(), member(1, "", false)], None, Change::Done),
             (vec![other(), member(1, "", false)], Some(7), Change::Done),
             (vec![other(), member(1, "etcd1", true)], None, Change::Remove(1)),
             (vec![other(), member(1, "etcd1", true)], Some(1), Change::Removing),
-            (vec![other(), member(1, "etcd1", true)], Some(7), Change::Twin),
+            (vec![other(), member(1, "etcd1", true)], Some(7), Change::DuplicateHost),
         ] {
             assert_eq!(change(&list, OWN, removed), expected, "{list:?} {removed:?}");
         }
@@ -231,7 +239,7 @@ mod tests {
             (member(1, "etcd1", true), false),
         ] {
             assert_eq!(is_awaited(&[member(2, "etcd2", true), own.clone()], OWN), expected);
-            assert_eq!(is_announced(std::slice::from_ref(&own), OWN), own.name.is_empty());
+            assert_eq!(is_added(std::slice::from_ref(&own), OWN), own.name.is_empty());
         }
         assert!(!is_awaited(&[member(2, "etcd2", true)], OWN));
     }
