@@ -3,8 +3,8 @@
 use model::paths::unit;
 use model::role::types::RuntimeName;
 
-/// Returns the units that the runtime needs and that the node image leaves disabled. A unit is listed before
-/// the units that it depends on.
+/// Returns the systemd units that the container runtime needs but that are disabled in the node image. Each unit is
+/// listed before its dependencies.
 pub fn units(runtime: RuntimeName) -> &'static [&'static str] {
     match runtime {
         RuntimeName::Containerd => &[],

@@ -1,4 +1,4 @@
-//! Removes the secrets from cloud-init's copies of the seed.
+//! Removes the secrets from cloud-init's copies of the seed (the node's first-boot configuration).
 
 use std::io;
 use std::ops::Range;
@@ -14,26 +14,28 @@ use host::{Host, exists};
 /// cloud-init's state directory, which holds a copy of the seed on some hypervisors. Its `instance` entry is
 /// a symlink to a directory in `instances`.
 const CLOUD_INIT: &str = "/var/lib/cloud";
-/// This file and [`CLOUD_INIT_SENSITIVE`] are on tmpfs, so they do not survive a reboot. The latter holds the
-/// user-data in base64, and only cloud-init reads it.
+/// cloud-init's merged configuration, which can contain secrets. The file is on tmpfs, so it does not survive a
+/// reboot.
 const CLOUD_INIT_MERGED: &str = "/run/cloud-init/combined-cloud-config.json";
+/// cloud-init's instance data, which includes the user-data in base64. Only cloud-init reads this file. The file is
+/// on tmpfs, so it does not survive a reboot.
 pub const CLOUD_INIT_SENSITIVE: &str = "/run/cloud-init/instance-data-sensitive.json";
 const SEED_DISK: &str = "/dev/disk/by-label/CIDATA";
 const MAX_DIRECTORY_DEPTH: usize = 8;
-/// Larger files are not checked, because cloud-init writes none.
+/// The size of the largest file that is searched for secrets. cloud-init writes no larger files.
 const MAX_FILE_BYTES: usize = 4 << 20;
 
-/// Removes the secrets from cloud-init's copies of the seed. Returns a note for the operator if the seed
-/// disk, which also holds the secrets, is still attached.
+/// Removes the secrets from cloud-init's copies of the seed (the node's first-boot configuration). Returns a warning
+/// for the operator if the seed disk, which also holds the secrets, is still attached.
 pub fn seed(host: &dyn Host) -> Result<Option<String>, StepError> {
-    for (path, blanked) in secret_files(host)? {
+    for (path, redacted) in secret_files(host)? {
         let path = Path::new(&path);
         let mode = host.mode(path).map_err(|e| StepError::file("read", path, &e))?.unwrap_or(0o600);
-        host.write(path, &blanked, mode).map_err(|e| StepError::file("write", path, &e))?;
+        host.write(path, &redacted, mode).map_err(|e| StepError::file("write", path, &e))?;
     }
     files::remove(host, CLOUD_INIT_SENSITIVE)?;
-    let remark = "the seed disk still contains the secrets that were removed from this node: detach the disk, or keep it to rebuild the node";
-    Ok(exists(host, SEED_DISK)?.then(|| remark.to_owned()))
+    let warning = "the seed disk still contains the secrets that were removed from this node: detach the disk, unless you need it to rebuild the node";
+    Ok(exists(host, SEED_DISK)?.then(|| warning.to_owned()))
 }
 
 /// Returns the path and the redacted content of each cloud-init file that contains secrets.
@@ -48,17 +50,17 @@ pub fn secret_files(host: &dyn Host) -> Result<Vec<(String, Vec<u8>)>, StepError
             Err(error) if error.kind() == io::ErrorKind::IsADirectory => None,
             Err(error) => return Err(StepError::file("read", &path, &error)),
         };
-        let blanked = bytes.filter(|bytes| bytes.len() <= MAX_FILE_BYTES).and_then(|bytes| blank(&bytes));
-        files.extend(blanked.map(|blanked| (path.display().to_string(), blanked)));
+        let redacted = bytes.filter(|bytes| bytes.len() <= MAX_FILE_BYTES).and_then(|bytes| redact(&bytes));
+        files.extend(redacted.map(|redacted| (path.display().to_string(), redacted)));
     }
     Ok(files)
 }
 
-/// Recursively collects the files and empty directories in `folder`.
-fn walk(host: &dyn Host, folder: &Path, depth: usize, paths: &mut Vec<PathBuf>) -> Result<(), StepError> {
-    let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
+/// Recursively collects the files and empty directories in `directory`.
+fn walk(host: &dyn Host, directory: &Path, depth: usize, paths: &mut Vec<PathBuf>) -> Result<(), StepError> {
+    let names = host.list(directory).map_err(|error| StepError::file("read", directory, &error))?;
     for name in names {
-        let path = folder.join(&name);
+        let path = directory.join(&name);
         if (depth == 0 && name == "instance") || depth >= MAX_DIRECTORY_DEPTH {
             continue;
         }
@@ -72,37 +74,40 @@ fn walk(host: &dyn Host, folder: &Path, depth: usize, paths: &mut Vec<PathBuf>) 
     Ok(())
 }
 
-/// Returns `bytes` with the characters of each role file secret replaced by `x`, or `None` if there are no secrets.
+/// Returns a copy of `bytes` in which private keys, bootstrap token secrets and passwords are overwritten with `x`.
+/// Returns `None` if there is nothing to redact.
 ///
-/// The length does not change, so a Python pickle stays valid. Quotes and line breaks are preserved, even if escaped.
-fn blank(bytes: &[u8]) -> Option<Vec<u8>> {
-    blank_within(bytes, 0)
+/// The length does not change, so cloud-init's Python pickle files stay valid. Quotes and line breaks are preserved,
+/// even if escaped.
+fn redact(bytes: &[u8]) -> Option<Vec<u8>> {
+    redact_at_depth(bytes, 0)
 }
 
-fn blank_within(bytes: &[u8], depth: usize) -> Option<Vec<u8>> {
+fn redact_at_depth(bytes: &[u8], depth: usize) -> Option<Vec<u8>> {
     let mut text = bytes.to_vec();
     if depth < MAX_BASE64_DEPTH {
-        blank_encoded(&mut text, depth);
+        redact_base64(&mut text, depth);
     }
-    blank_keys(&mut text);
+    redact_private_keys(&mut text);
     for (key, secret) in [("token = ", true), ("password = ", false)] {
         let mut from = 0;
         while let Some(at) = find(&text, key.as_bytes(), from) {
             from = at + key.len();
             let quote = text[from..].iter().take_while(|b| matches!(b, b'\\' | b'"' | b'\'')).take(2).count();
             let start = from + quote;
-            if secret { blank_token(&mut text, start) } else { blank_until_quote(&mut text, from, start) }
+            if secret { redact_token(&mut text, start) } else { redact_until_quote(&mut text, from, start) }
         }
     }
     (text != bytes).then_some(text)
 }
 
-/// Returns the position of the first `what` at or after `from`. Uses the faster string search if both are valid UTF-8.
-fn find(text: &[u8], what: &[u8], from: usize) -> Option<usize> {
+/// Returns the position of the first occurrence of `needle` in `text`, at or after `from`. Uses the faster string
+/// search if the searched bytes and `needle` are valid UTF-8.
+fn find(text: &[u8], needle: &[u8], from: usize) -> Option<usize> {
     let rest = text.get(from..)?;
-    let at = match (std::str::from_utf8(rest), std::str::from_utf8(what)) {
-        (Ok(rest), Ok(what)) => rest.find(what),
-        _ => rest.windows(what.len()).position(|window| window == what),
+    let at = match (std::str::from_utf8(rest), std::str::from_utf8(needle)) {
+        (Ok(rest), Ok(needle)) => rest.find(needle),
+        _ => rest.windows(needle.len()).position(|window| window == needle),
     };
     at.map(|at| from + at)
 }
@@ -110,13 +115,13 @@ fn find(text: &[u8], what: &[u8], from: usize) -> Option<usize> {
 /// How many nested layers of base64 are decoded. A hypervisor may pass the seed in base64, and the files in
 /// the seed are base64-encoded too.
 const MAX_BASE64_DEPTH: usize = 3;
-/// A shorter base64 string cannot hold a role file.
+/// The length of the shortest base64 string that is searched for secrets. A shorter string cannot hold a role file.
 const MIN_BASE64_CHARS: usize = 200;
 /// The minimum length of every line but the last in wrapped base64. MIME wraps at 76 characters, and PEM at 64.
 const MIN_WRAPPED_LINE_CHARS: usize = 60;
 
 /// Redacts the secrets inside base64 strings, in place.
-fn blank_encoded(text: &mut [u8], depth: usize) {
+fn redact_base64(text: &mut [u8], depth: usize) {
     for lines in encoded(text) {
         let all: Vec<u8> = lines.iter().flat_map(|line| text[line.clone()].iter().copied()).collect();
         // Try each alignment: a preceding byte, such as a length in a pickle, can look like a base64 character.
@@ -124,10 +129,10 @@ fn blank_encoded(text: &mut [u8], depth: usize) {
             // Decode only complete groups of four, because the bytes after the string can also look like base64.
             let end = all.len() - (all.len() - start) % 4;
             let decoded = STANDARD_NO_PAD.decode(&all[start..end]).ok();
-            let Some(blanked) = decoded.and_then(|decoded| blank_within(&decoded, depth + 1)) else {
+            let Some(redacted) = decoded.and_then(|decoded| redact_at_depth(&decoded, depth + 1)) else {
                 continue;
             };
-            let written = [&all[..start], STANDARD_NO_PAD.encode(blanked).as_bytes(), &all[end..]].concat();
+            let written = [&all[..start], STANDARD_NO_PAD.encode(redacted).as_bytes(), &all[end..]].concat();
             let mut from = 0;
             for line in lines {
                 let to = from + line.len();
@@ -154,12 +159,12 @@ fn encoded(text: &[u8]) -> Vec<Vec<Range<usize>>> {
         let line = at..at + length;
         at = line.end;
         // The lines of one string are separated only by a line break, which may be escaped, and indentation.
-        let goes_on = |last: &Range<usize>| {
+        let is_continued = |last: &Range<usize>| {
             last.len() >= MIN_WRAPPED_LINE_CHARS
                 && text[last.end..line.start].iter().all(|b| b.is_ascii_whitespace() || b"\\nr".contains(b))
         };
         match found.last_mut() {
-            Some(lines) if lines.last().is_some_and(goes_on) => lines.push(line),
+            Some(lines) if lines.last().is_some_and(is_continued) => lines.push(line),
             _ => {
                 found.pop_if(|lines| lines.iter().map(Range::len).sum::<usize>() < MIN_BASE64_CHARS);
                 found.push(vec![line]);
@@ -170,7 +175,7 @@ fn encoded(text: &[u8]) -> Vec<Vec<Range<usize>>> {
     found
 }
 
-fn blank_keys(text: &mut [u8]) {
+fn redact_private_keys(text: &mut [u8]) {
     let mut from = 0;
     while let Some(begin) = find(text, b"-----BEGIN ", from) {
         from = begin + b"-----BEGIN ".len();
@@ -190,7 +195,7 @@ fn blank_keys(text: &mut [u8]) {
 }
 
 /// Redacts the secret part of a bootstrap token. The token ID is public, so it is kept.
-fn blank_token(text: &mut [u8], start: usize) {
+fn redact_token(text: &mut [u8], start: usize) {
     let Some(token) = text.get_mut(start..start + 23) else { return };
     let good = |part: &[u8]| part.iter().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
     if good(&token[..6]) && token[6] == b'.' && good(&token[7..]) {
@@ -198,7 +203,7 @@ fn blank_token(text: &mut [u8], start: usize) {
     }
 }
 
-fn blank_until_quote(text: &mut [u8], quote: usize, start: usize) {
+fn redact_until_quote(text: &mut [u8], quote: usize, start: usize) {
     let opening = text[quote..start].to_vec();
     // A value without quotes is not from a role file.
     let Some(closing) = opening.last().copied() else { return };
@@ -227,8 +232,8 @@ mod tests {
                         -----END CERTIFICATE-----\n\"\"\"\nca_key = \"\"\"\n-----BEGIN PRIVATE KEY-----\n\
                         MIIE+/9=\nabc\n-----END PRIVATE KEY-----\n\"\"\"\n";
 
-    fn blanked(text: &str) -> Option<String> {
-        blank(text.as_bytes()).map(|bytes| String::from_utf8(bytes).unwrap())
+    fn redacted(text: &str) -> Option<String> {
+        redact(text.as_bytes()).map(|bytes| String::from_utf8(bytes).unwrap())
     }
 
     #[test]
@@ -238,8 +243,8 @@ mod tests {
             .replace("dummyvrr", "xxxxxxxx")
             .replace("dummystats", "xxxxxxxxxx")
             .replace("MIIE+/9=\nabc", "xxxxxxxx\nxxx");
-        assert_eq!(blanked(ROLE).as_deref(), Some(expected.as_str()));
-        assert_eq!(blanked(&expected), None, "a second pass changes nothing");
+        assert_eq!(redacted(ROLE).as_deref(), Some(expected.as_str()));
+        assert_eq!(redacted(&expected), None, "a second pass changes nothing");
     }
 
     #[test]
@@ -247,15 +252,15 @@ mod tests {
         let yaml: String = ROLE.lines().map(|line| format!("      {line}\n")).collect();
         let json = serde_json::to_string(ROLE).unwrap();
         for text in [&yaml, &json] {
-            let clean = blanked(text).unwrap();
+            let clean = redacted(text).unwrap();
             assert_eq!(clean.len(), text.len());
             for secret in ["0123456789abcdef", "dummyvrr", "dummystats", "MIIE"] {
                 assert!(!clean.contains(secret), "{secret}: {clean}");
             }
-            assert_eq!(blanked(&clean), None);
+            assert_eq!(redacted(&clean), None);
         }
-        let back: String = serde_json::from_str(&blanked(&json).unwrap()).unwrap();
-        assert_eq!(Some(back), blanked(ROLE), "the rest of the JSON is unchanged");
+        let back: String = serde_json::from_str(&redacted(&json).unwrap()).unwrap();
+        assert_eq!(Some(back), redacted(ROLE), "the rest of the JSON is unchanged");
     }
 
     #[test]
@@ -274,11 +279,11 @@ mod tests {
             (format!("XAA\0\0{once}u."), 5),
             (format!("X\0\0aa{once}u."), 5),
         ] {
-            let clean = blanked(&text).unwrap();
+            let clean = redacted(&text).unwrap();
             let decoded = STANDARD.decode(&clean[before..before + once.len()]).unwrap();
-            assert_eq!(Some(String::from_utf8(decoded).unwrap()), blanked(ROLE), "{text}");
+            assert_eq!(Some(String::from_utf8(decoded).unwrap()), redacted(ROLE), "{text}");
             assert_eq!(clean.len(), text.len());
-            assert_eq!(blanked(&clean), None, "a second pass changes nothing");
+            assert_eq!(redacted(&clean), None, "a second pass changes nothing");
         }
         for text in [
             lines(&once, "\n"),
@@ -288,8 +293,8 @@ mod tests {
             lines(&twice, "\n    "),
             twice,
         ] {
-            let clean = blanked(&text).expect(&text);
-            assert_eq!((clean.len(), blanked(&clean)), (text.len(), None), "{text}");
+            let clean = redacted(&text).expect(&text);
+            assert_eq!((clean.len(), redacted(&clean)), (text.len(), None), "{text}");
         }
     }
 
@@ -302,7 +307,7 @@ mod tests {
             "token = \"short\"",
             "-----BEGIN ",
         ] {
-            assert_eq!(blanked(text), None, "{text}");
+            assert_eq!(redacted(text), None, "{text}");
         }
     }
 }

@@ -1,10 +1,11 @@
-//! Prevents an etcd member from starting if its cluster no longer includes it.
+//! Prevents an etcd member from starting if it is no longer part of the cluster.
 //!
-//! This happens if the node was powered off while the cluster was restored from a snapshot, or while its
-//! member was removed. The node's disk still has the old cluster's data. Two such nodes have quorum in a
-//! cluster of three, and would run the old cluster with the same names and the same CA.
+//! A node can be powered off while the cluster is restored from a snapshot, or while its etcd member is removed. The
+//! node's disk then still has the old cluster's data. In a cluster of three, two such nodes have quorum. They would
+//! run the old cluster alongside the current cluster, with the same names and the same CA.
 //!
-//! The kubelet and etcd units therefore run this check before each start, and the agent reports the remedy.
+//! The kubelet and etcd units therefore run this check before each start. If the check fails, the agent reports the
+//! remedy.
 
 use super::control_planes;
 use host::api::etcd::{Etcd, member_at};
@@ -32,7 +33,7 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     match lists.into_iter().find(|(_, members)| member_at(members, spec.address()).is_none()) {
         Some((peer, _)) => Err(StepError::permanent(
             format!("this node has stale etcd data: etcd on {peer} does not list this node as a member"),
-            "boot this node with a new disk and its seed, so that it rejoins; the current disk holds an outdated state of the cluster",
+            "replace this node's disk, which holds outdated cluster state, with a new disk; then boot the node with its seed to rejoin the cluster",
         )),
         None => Ok(()),
     }

@@ -10,10 +10,10 @@ use model::ports::API_SERVER;
 use model::role::NodeSpec;
 use model::role::components::Component;
 
-/// How long a component has to exit before it is killed.
+/// How long a control plane component may take to exit before it is killed.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// Returns the IDs of a static pod's running containers. The list is empty while the kubelet has yet to start one.
+/// Returns the IDs of a static pod's running containers. The list is empty until the kubelet starts a container.
 pub fn containers(host: &dyn Host, component: &str) -> Result<Vec<String>, StepError> {
     list_containers(host, component, &["ps", "--quiet"])
 }
@@ -52,10 +52,11 @@ pub fn stop_containers(containers: &[String], grace_period: Duration) -> Command
     Command::new("crictl", stop).timeout(grace_period * 2)
 }
 
-/// Stops the local API server after etcd's manifest has changed. The kubelet then restarts the API server.
+/// Stops the local API server so that etcd restarts sooner after a change to etcd's manifest. The kubelet then
+/// restarts the API server.
 ///
-/// Before the kubelet starts the new etcd, it asks this API server to delete the old mirror pod. Without
-/// etcd, that request hangs for 30 seconds. If the API server is stopped, the request fails immediately.
+/// Before the kubelet starts the new etcd pod, it asks the local API server to delete the old mirror pod. Because
+/// etcd is down, that request hangs for 30 seconds. If the API server is stopped, the request fails immediately.
 pub fn restart_api_server(host: &dyn Host, spec: &NodeSpec) {
     let address = SocketAddr::from((spec.address(), API_SERVER));
     // Skip an API server that is already down, because each stop increases the kubelet's restart backoff. A
@@ -63,6 +64,6 @@ pub fn restart_api_server(host: &dyn Host, spec: &NodeSpec) {
     if host.accepts(address, Duration::from_secs(1))
         && let Err(error) = stop_component(host, Component::ApiServer.name(), Duration::from_secs(1))
     {
-        log::warn!("{error}");
+        log::warn!("cannot stop the API server, so etcd may take longer to restart: {error}");
     }
 }

@@ -1,4 +1,4 @@
-//! Reads the status record of previous runs.
+//! Reads the status file, in which previous runs of the agent recorded the progress of each bootstrap step.
 
 use std::path::Path;
 
@@ -7,9 +7,10 @@ use host::error::StepError;
 use model::paths::STATUS_FILE;
 use model::status::{RecordError, Status};
 
-/// Returns the status record of previous runs on this node, or `None` before the first run.
+/// Returns the bootstrap status that previous runs of the agent saved on this node, or `None` before the first run.
 ///
-/// An unreadable record is an error. Ignoring it would make an interrupted step look as if it had never started.
+/// An unreadable status file is an error. Ignoring the file would make an interrupted step look as if it had never
+/// started.
 pub fn earlier(host: &dyn Host) -> Result<Option<Status>, StepError> {
     let path = Path::new(STATUS_FILE);
     let record = host.read(path).map_err(|error| StepError::file("read", path, &error))?;
@@ -17,7 +18,7 @@ pub fn earlier(host: &dyn Host) -> Result<Option<Status>, StepError> {
         let remedy = match error {
             RecordError::Version(_) => "boot the image that this node ran previously",
             RecordError::Damaged(_) => {
-                "check the kernel log for disk errors; boot the node with a new disk or, with a shell on the node, run `kindling reset` and reboot"
+                "check the kernel log for disk errors, then boot the node with a new disk. If you have a shell on the node, you can instead run `kindling reset` and reboot"
             }
         };
         StepError::permanent(format!("cannot load the status record {STATUS_FILE}: {error}"), remedy)

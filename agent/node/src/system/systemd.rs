@@ -1,19 +1,19 @@
-//! Controls systemd units. No other file runs `systemctl`.
+//! Controls and queries systemd units with `systemctl`.
 
 use host::{Command, CommandError, Host};
 
-/// A change to a unit.
+/// An operation that `systemctl` performs on a unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     Start,
     Stop,
-    /// Also starts a stopped unit.
+    /// Restarts the unit, or starts it if it is stopped.
     Restart,
     RestartIfRunning,
     Reload,
-    /// Returns without waiting for the unit.
+    /// Starts the unit without waiting for the start to finish.
     QueueStart,
-    /// Returns without waiting for the unit.
+    /// Restarts the unit without waiting for the restart to finish.
     QueueRestart,
     Enable,
     EnableAndStart,

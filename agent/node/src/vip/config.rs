@@ -1,4 +1,4 @@
-//! Defines the watcher's configuration file, which the agent renders with `model::render::watched`.
+//! Defines the VIP watcher's configuration file, which the agent renders with `model::render::watched`.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -8,14 +8,15 @@ use model::role::types::{DnsName, ProxyKind};
 /// API server addresses, keyed by node name.
 pub type List = BTreeMap<DnsName, Ipv4Addr>;
 
-/// The watcher's settings: the health check that decides VIP ownership, and the proxy's backends.
+/// The VIP watcher's settings: the health check that decides whether this node may own the VIP, and the proxy's
+/// backend servers.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The health check for this node. `None` if no other node can own the VIP.
+    /// The health check that decides whether this node may own the VIP. `None` if this node is the only candidate.
     pub check: Option<Check>,
     pub address: Option<SocketAddr>,
-    /// The proxy and its API servers. `None` if this node runs no proxy.
+    /// The local proxy and the API servers that it forwards to. `None` if this node runs no proxy.
     pub servers: Option<Servers>,
 }
 
@@ -31,8 +32,8 @@ pub struct Servers {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Check {
-    /// The local proxy's health endpoint, over plain HTTP.
+    /// Probes the local proxy's health endpoint over plain HTTP.
     Proxy,
-    /// The local API server's /readyz, verified against the cluster's CA.
+    /// Probes the local API server's /readyz endpoint, and verifies the server's certificate against the cluster CA.
     ApiServer,
 }

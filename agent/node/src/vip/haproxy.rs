@@ -1,7 +1,7 @@
 //! Updates HAProxy's backend servers through its runtime API, without a restart or reload.
 //!
-//! - A server that joined later is added, with the same health checks as the servers in the configuration file.
-//! - A server that left the cluster is put into maintenance.
+//! - A server that is missing from the backend is added, with the same health checks as the configured servers.
+//! - A server that left the cluster is put into maintenance mode.
 //! - A server that is about to stop is drained: it gets no new connections, and closes its existing ones between
 //!   requests. Its health check is disabled meanwhile, because `/readyz` fails as soon as shutdown begins and HAProxy
 //!   would then abort the requests in flight.
@@ -25,11 +25,11 @@ const SOCKET_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A backend server's state as HAProxy reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Current {
+struct ServerState {
     address: Option<Ipv4Addr>,
     mode: Mode,
     /// Whether the server passes its health checks.
-    runs: bool,
+    is_up: bool,
 }
 
 /// A server's administrative state, as set through the runtime API.
@@ -48,10 +48,10 @@ pub fn lead_to(servers: &List, leaving: Option<&DnsName>) -> io::Result<()> {
     let current = current(&state);
     for commands in changes(&current, servers, draining(&current, leaving)) {
         log::info!("sending commands to HAProxy: {commands}");
-        let said = send_commands(&commands)?;
+        let response = send_commands(&commands)?;
         // HAProxy returns no status code. A successful command prints nothing, or "New server registered".
         let unexpected = |line: &&str| !line.trim().is_empty() && !line.contains("New server registered");
-        if let Some(line) = said.lines().find(unexpected) {
+        if let Some(line) = response.lines().find(unexpected) {
             return Err(io::Error::other(line.trim().to_owned()));
         }
     }
@@ -63,47 +63,50 @@ fn send_commands(commands: &str) -> io::Result<String> {
     stream.set_read_timeout(Some(SOCKET_TIMEOUT))?;
     stream.set_write_timeout(Some(SOCKET_TIMEOUT))?;
     writeln!(stream, "{commands}")?;
-    let mut said = String::new();
-    stream.read_to_string(&mut said)?;
-    Ok(said)
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }
 
-/// Parses the output of `show servers state`.
+/// Parses the output of HAProxy's `show servers state` into the state of each backend server, keyed by name.
 ///
-/// Columns 4 to 7 are the name, the address, the operational state and the administrative state.
-fn current(state: &str) -> BTreeMap<String, Current> {
-    /// Bits of `srv_admin_state` for states that were set by a runtime command, such as the watcher's.
+/// Columns 4 to 7 are the server's name, address, operational state and administrative state.
+fn current(state: &str) -> BTreeMap<String, ServerState> {
+    /// The bit of HAProxy's `srv_admin_state` that shows that a runtime API command put the server into maintenance.
     const FORCED_MAINTENANCE: u32 = 1;
+    /// The bit of HAProxy's `srv_admin_state` that shows that a runtime API command put the server into drain mode.
     const FORCED_DRAIN: u32 = 8;
     const RUNNING: &str = "2";
     let server = |line: &str| {
         let columns: Vec<&str> = line.split_whitespace().collect();
         let admin: u32 = columns.get(6)?.parse().ok()?;
-        let current = Current {
+        let current = ServerState {
             address: columns.get(4)?.parse().ok(),
             mode: match () {
                 () if admin & FORCED_MAINTENANCE != 0 => Mode::Maintenance,
                 () if admin & FORCED_DRAIN != 0 => Mode::Drain,
                 () => Mode::Ready,
             },
-            runs: columns[5] == RUNNING,
+            is_up: columns[5] == RUNNING,
         };
         (columns.get(1) == Some(&BACKEND)).then(|| (columns[3].to_owned(), current))
     };
     state.lines().filter(|line| !line.starts_with('#')).filter_map(server).collect()
 }
 
-/// Returns `leaving` if another server is up and ready. Otherwise a server that may stop is better than no server.
-fn draining<'a>(current: &BTreeMap<String, Current>, leaving: Option<&'a DnsName>) -> Option<&'a DnsName> {
+/// Returns the server to drain: `leaving` (the server that is about to stop), provided that another server is up and
+/// ready. Otherwise returns `None`, because draining the last server would leave clients with no API server.
+fn draining<'a>(current: &BTreeMap<String, ServerState>, leaving: Option<&'a DnsName>) -> Option<&'a DnsName> {
     leaving.filter(|leaving| {
         current
             .iter()
-            .any(|(name, other)| name.as_str() != leaving.as_str() && other.runs && other.mode == Mode::Ready)
+            .any(|(name, other)| name.as_str() != leaving.as_str() && other.is_up && other.mode == Mode::Ready)
     })
 }
 
-/// Returns the commands that change `current` into `servers`, one line per server.
-fn changes(current: &BTreeMap<String, Current>, servers: &List, leaving: Option<&DnsName>) -> Vec<String> {
+/// Returns the HAProxy runtime API commands that make the `current` backend match `servers` and drain the `leaving`
+/// server. Each string holds the commands for one server.
+fn changes(current: &BTreeMap<String, ServerState>, servers: &List, leaving: Option<&DnsName>) -> Vec<String> {
     let mut commands = Vec::new();
     for (name, address) in servers {
         let server = format!("{BACKEND}/{name}");
@@ -114,18 +117,19 @@ fn changes(current: &BTreeMap<String, Current>, servers: &List, leaving: Option<
                  enable health {server}; enable server {server}; set server {server} health down",
                 haproxy_checks().join(" ")
             )),
-            Some(known) => {
+            Some(existing) => {
                 let mut line = Vec::new();
-                if known.address != Some(*address) {
+                if existing.address != Some(*address) {
                     line.push(format!("set server {server} addr {address}"));
                 }
-                // With this command order, an unchecked server gets no new connections even if only half the line runs.
+                // The order matters if only the first command runs: a server must never get new connections while its
+                // health check is disabled.
                 let (mode, command) = if leaving == Some(name) {
                     (Mode::Drain, format!("set server {server} state drain; disable health {server}"))
                 } else {
                     (Mode::Ready, format!("enable health {server}; set server {server} state ready"))
                 };
-                if known.mode != mode {
+                if existing.mode != mode {
                     line.push(command);
                 }
                 if !line.is_empty() {
@@ -134,8 +138,8 @@ fn changes(current: &BTreeMap<String, Current>, servers: &List, leaving: Option<
             }
         }
     }
-    for (name, known) in current {
-        if known.mode != Mode::Maintenance && !servers.keys().any(|server| server.as_str() == name) {
+    for (name, existing) in current {
+        if existing.mode != Mode::Maintenance && !servers.keys().any(|server| server.as_str() == name) {
             commands.push(format!("set server {BACKEND}/{name} state maint"));
         }
     }
@@ -160,30 +164,30 @@ mod tests {
     #[test]
     fn leaving_server_drains_unless_no_other_server_is_up() {
         let (all, leaving) = (servers(&[("api1", 1), ("api3", 3)]), "api1".parse().unwrap());
-        let told = |state: &str, leaving| {
+        let commands_for = |state: &str, leaving| {
             let current = current(state);
             changes(&current, &all, draining(&current, leaving))
         };
         let drain = "set server control-planes/api1 state drain; disable health control-planes/api1";
         let ready = "enable health control-planes/api1; set server control-planes/api1 state ready";
-        assert_eq!(told(STATE, Some(&leaving)), [drain]);
+        assert_eq!(commands_for(STATE, Some(&leaving)), [drain]);
         let drains = STATE.replace("10.0.0.1 2 0", "10.0.0.1 2 8");
-        assert_eq!(told(&drains, Some(&leaving)), Vec::<String>::new());
-        assert_eq!(told(&drains, None), [ready]);
+        assert_eq!(commands_for(&drains, Some(&leaving)), Vec::<String>::new());
+        assert_eq!(commands_for(&drains, None), [ready]);
         let alone = drains.replace("10.0.0.3 2 0", "10.0.0.3 0 0");
-        assert_eq!(told(&alone, Some(&leaving)), [ready]);
+        assert_eq!(commands_for(&alone, Some(&leaving)), [ready]);
     }
 
     #[test]
     fn commands_are_sent_only_for_differences() {
         let current = current(STATE);
         assert_eq!(changes(&current, &servers(&[("api1", 1), ("api3", 3)]), None), Vec::<String>::new());
-        let told = changes(&current, &servers(&[("api1", 9), ("api2", 2), ("api4", 4)]), None);
-        assert_eq!(told[0], "set server control-planes/api1 addr 10.0.0.9");
-        assert_eq!(told[1], "enable health control-planes/api2; set server control-planes/api2 state ready");
-        assert!(told[2].starts_with("add server control-planes/api4 10.0.0.4:6443 check check-ssl verify"));
-        assert!(told[2].contains(" verifyhost api4; "), "{}", told[2]);
-        assert_eq!(told[3], "set server control-planes/api3 state maint");
-        assert_eq!(told.len(), 4);
+        let commands = changes(&current, &servers(&[("api1", 9), ("api2", 2), ("api4", 4)]), None);
+        assert_eq!(commands[0], "set server control-planes/api1 addr 10.0.0.9");
+        assert_eq!(commands[1], "enable health control-planes/api2; set server control-planes/api2 state ready");
+        assert!(commands[2].starts_with("add server control-planes/api4 10.0.0.4:6443 check check-ssl verify"));
+        assert!(commands[2].contains(" verifyhost api4; "), "{}", commands[2]);
+        assert_eq!(commands[3], "set server control-planes/api3 state maint");
+        assert_eq!(commands.len(), 4);
     }
 }

@@ -1,4 +1,5 @@
-//! Verifies the files of a local update against its SHA256SUMS. systemd-sysupdate does that only for a URL.
+//! Verifies the files in a local update directory against its SHA256SUMS file. systemd-sysupdate verifies checksums
+//! only for updates that it downloads from a URL.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -31,7 +32,7 @@ pub fn verify(host: &dyn Host, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The checksum and file name on each line that sha256sum(1) wrote, in text or binary mode.
+/// Parses the output of sha256sum(1) into pairs of checksum and file name. Accepts both text and binary mode lines.
 fn parse<'a>(path: &Path, text: &'a str) -> Result<Vec<(&'a str, &'a str)>> {
     let parse_line = |line: &'a str| {
         let (checksum, rest) = line.split_once(' ')?;
@@ -47,7 +48,7 @@ fn parse<'a>(path: &Path, text: &'a str) -> Result<Vec<(&'a str, &'a str)>> {
         .collect()
 }
 
-/// Reads in chunks, because a root image may not fit into memory.
+/// Returns the SHA-256 checksum of a file, in hex. Reads in chunks, because a root image may not fit into memory.
 fn sha256(path: &Path) -> io::Result<String> {
     let (mut file, mut context, mut chunk) = (File::open(path)?, Context::new(&SHA256), vec![0; CHUNK_BYTES]);
     loop {

@@ -1,5 +1,5 @@
-//! Imports the container images of an update while the previous version still runs, so that the new version's kubelet
-//! finds them when it first starts. No copy remains outside containerd's store.
+//! Imports the container images of an update into containerd before the node reboots, so that the new kubelet finds
+//! them when it first starts. The image archives are deleted after the import.
 
 use std::path::Path;
 
@@ -23,19 +23,20 @@ pub fn import(host: &dyn Host, definitions: &Definitions, report: &dyn Fn(&str))
             let archives = import_bundle(host, &bundle, name)?;
             report(&format!("imported: {}", archives.join(", ")));
         } else {
-            report("containerd is not running, so this node needs no container images");
+            report("skipping the import of container images: containerd is not running on this node");
         }
     }
     Ok(remove(host, UNPACKED)?)
 }
 
-/// Imports a tar file that contains the image archives `NAME-*.tar`. Returns the names of the imported archives.
+/// Extracts the tar file `bundle`, and imports the image archives in it (`<name>-*.tar`) into containerd. Returns the
+/// names of the imported archives.
 fn import_bundle(host: &dyn Host, bundle: &Path, name: &str) -> Result<Vec<String>> {
     let extract = Command::new("tar", ["-C", ARCHIVES, "-xf", &bundle.to_string_lossy()]);
     process::run(&extract.timeout(TRANSFER_TIMEOUT))?;
     remove(host, bundle)?;
     let imported = images::import(host);
-    // The archives are removed even if the import failed. The operator's own archives are kept.
+    // Remove the bundle's archives even if the import failed. Keep the archives that the operator added.
     let prefix = format!("{name}-");
     for archive in files::list(Path::new(ARCHIVES))? {
         let file_name = files::name(&archive);

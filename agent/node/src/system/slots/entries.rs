@@ -1,5 +1,5 @@
-//! The boot loader's entries: one kernel file for each version, with the boot counter in its name
-//! (<https://uapi-group.org/specifications/specs/boot_loader_specification/#boot-counting>).
+//! Lists and parses the boot loader entries. Each image version has one entry: a kernel file whose name includes the
+//! boot counter (<https://uapi-group.org/specifications/specs/boot_loader_specification/#boot-counting>).
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,8 @@ use super::{files, version};
 pub struct Entry {
     pub version: String,
     pub path: PathBuf,
-    /// `None` once a boot of this version has been marked as good.
+    /// The boot counter: how many boot attempts are left and how many were made. `None` once a boot of this version
+    /// has been marked as good.
     pub tries: Option<Tries>,
 }
 
@@ -23,7 +24,8 @@ pub struct Tries {
 }
 
 impl Entry {
-    /// Parses `kindling_VERSION[+LEFT[-DONE]].efi`.
+    /// Parses a file name of the form `kindling_VERSION[+LEFT[-DONE]].efi`, where `LEFT` and `DONE` count boot
+    /// attempts. Returns `None` for any other name.
     fn parse(path: &Path) -> Option<Self> {
         let stem = version::in_name(files::name(path), ".efi")?;
         let counted = stem.rsplit_once('+').and_then(|(version, counter)| {
@@ -34,18 +36,19 @@ impl Entry {
         Some(Self { version: version.to_owned(), path: path.to_owned(), tries })
     }
 
-    /// The path of this entry with no tries left. The boot loader selects such an entry last.
+    /// Returns the path that this entry would have with no boot attempts left. The boot loader selects such an entry
+    /// only as a last resort.
     pub fn exhausted_path(&self) -> PathBuf {
         self.path.with_file_name(format!("{}{}+0-3.efi", version::PREFIX, self.version))
     }
 }
 
-/// Kindling's entries in a directory.
+/// Returns the boot loader entries of Kindling images in `directory`. Other files are ignored.
 pub fn list(directory: &Path) -> Result<Vec<Entry>> {
     Ok(files::list(directory)?.iter().filter_map(|path| Entry::parse(path)).collect())
 }
 
-/// The entries of one version, with or without a boot counter.
+/// Returns the boot loader entries for `version` in `directory`, with or without a boot counter.
 pub fn of_version(directory: &Path, version: &str) -> Result<Vec<Entry>> {
     Ok(list(directory)?.into_iter().filter(|entry| entry.version == version).collect())
 }

@@ -1,4 +1,4 @@
-//! The ways in which a slot operation fails, each with its remedy.
+//! Defines the errors of A/B slot operations, and the remedy for each error.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -15,13 +15,13 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("SIGNED must be yes or no")]
+    #[error("the environment variable SIGNED must be `yes` or `no`")]
     InvalidSigned,
     #[error(
-        "the directory's path contains a control character or invalid UTF-8, or ends with a space or backslash"
+        "the path of the update directory must be valid UTF-8, have no control characters, and not end with a space or backslash"
     )]
     InvalidDirectory,
-    #[error("{0} has no SHA256SUMS")]
+    #[error("update directory {0} has no SHA256SUMS file, or the file is empty")]
     NoChecksums(PathBuf),
     #[error("line {line} of {path} is not a SHA-256 checksum followed by a file name")]
     InvalidChecksums { path: PathBuf, line: usize },
@@ -33,18 +33,18 @@ pub enum Error {
     InvalidUrl,
     #[error("an unsigned update over plain HTTP cannot be authenticated")]
     UnsignedOverHttp,
-    #[error("{KEYRING} has no key by which the update could be verified")]
+    #[error("the keyring {KEYRING} has no key by which the update could be verified")]
     NoKeyring,
     #[error("{KEYRING} is ASCII-armored, which gpg cannot use as a keyring")]
     ArmoredKeyring,
     #[error(
-        "{0} has no complete update, or it cannot be downloaded or verified (see above); both slots are unchanged"
+        "{0} has no complete update, or the download or verification failed (see the systemd-sysupdate output above); both slots are unchanged"
     )]
     NoUpdate(String),
     #[error("version {offered} is older than the running version {running}; both slots are unchanged")]
     OlderVersion { offered: String, running: String },
     #[error(
-        "the running version is not marked as good yet, and an update would overwrite the rollback image"
+        "cannot update: the current boot is not marked as good yet, and an update would overwrite the rollback image"
     )]
     BootNotConfirmed,
     #[error("cannot import the container images of the new version; both slots are unchanged: {0}")]
@@ -56,7 +56,7 @@ pub enum Error {
     NoRunningEntry(String),
     #[error("no version is staged")]
     NotStaged,
-    #[error("the boot loader entry for version {0} was not created (see above)")]
+    #[error("systemd-sysupdate did not create the boot loader entry for version {0} (see its output above)")]
     EntryNotCreated(String),
     #[error("the boot loader has no entry for version {0}")]
     NoEntry(String),
@@ -70,7 +70,7 @@ pub enum Error {
     NoRootPartitions,
     #[error("cannot parse the output of lsblk: {0}")]
     InvalidLsblkOutput(#[source] serde_json::Error),
-    #[error("{0} contains no transfer definitions")]
+    #[error("{0} contains no systemd-sysupdate transfer definitions")]
     NoDefinitions(PathBuf),
     #[error("the inactive slot of an nspawn container cannot stay mounted")]
     MountInContainer,
@@ -89,24 +89,28 @@ pub enum Error {
 }
 
 impl Error {
-    /// What the operator can do about the error.
+    /// Returns the remedy: what the operator can do about this error.
     pub fn remedy(&self) -> &str {
         match self {
-            Self::InvalidSigned => "unset SIGNED, or set SIGNED=no to trust the server's certificate alone",
-            Self::InvalidDirectory => "rename the directory",
+            Self::InvalidSigned => {
+                "unset SIGNED to verify the update's signature. To trust only the server's TLS certificate, set SIGNED=no"
+            }
+            Self::InvalidDirectory => "rename the update directory",
             Self::NoChecksums(_) | Self::InvalidChecksums { .. } | Self::NoUpdate(_) | Self::InvalidUrl => {
-                "pass the directory `update` that `make image UPDATE=1` wrote, or its URL"
+                "pass the path or URL of the `update` directory that `make image UPDATE=1` creates"
             }
             Self::ChecksumMismatch(_) => "copy the update to this node again",
-            Self::CredentialsInUrl => "download the update to this node, and pass its directory",
+            Self::CredentialsInUrl => "download the update to this node, then pass the local path",
             Self::UnsignedOverHttp => {
-                "use an https:// URL, or sign the update and run the command without SIGNED=no"
+                "use an https:// URL. If you must use HTTP, sign the update and unset SIGNED"
             }
-            Self::NoKeyring => "write your public key to that file with `gpg --export`, or set SIGNED=no",
+            Self::NoKeyring => {
+                "write your public key to the keyring file with `gpg --export`. To skip the signature check, set SIGNED=no"
+            }
             Self::ArmoredKeyring => "write the keyring with `gpg --export`, without --armor",
             Self::OlderVersion { .. } => {
-                "to return to the previous image, run `kindling upgrade rollback`. To bake an image with a \
-                 newer version, pass REFRESH=1 to `make image`"
+                "to return to the previous image, run `kindling upgrade rollback`. To build an image with \
+                 a newer version, pass REFRESH=1 to `make image`"
             }
             Self::BootNotConfirmed => "wait until the node is Ready, then try again",
             Self::NoRunningEntry(_) => "reboot the node, then try again",
@@ -115,16 +119,18 @@ impl Error {
             }
             Self::EntryNotCreated(_) | Self::NoVerityPartition(_) => "stage the version again",
             Self::NoEntry(_) | Self::NotInSlot(_) => {
-                "to run that version, boot the node from a new disk with that image"
+                "boot the node from a new disk that has the image of the requested version"
             }
             Self::NoRunningVersion
             | Self::NoRootPartitions
             | Self::InvalidLsblkOutput(_)
             | Self::NoDefinitions(_)
             | Self::Command(CommandError::Start { .. }) => {
-                "run this command on a node that booted an image from `make image`"
+                "run this command on a node that runs an image built with `make image`"
             }
-            Self::MountInContainer => "use `kindling-slot run`, which mounts the slot for one program",
+            Self::MountInContainer => {
+                "use `kindling-slot run`, which mounts the inactive slot only while a program runs"
+            }
             Self::Mount { .. } => "run this command as root, in a container that `kindling up` started",
             Self::Exec { .. } => "pass the name of a program in the inactive slot's /usr/bin",
             Self::Command(CommandError::Timeout { .. }) => {
@@ -135,7 +141,7 @@ impl Error {
         }
     }
 
-    /// The signal that killed the command, if that is the cause of this error.
+    /// Returns the signal that killed an external command, or `None` if this error has another cause.
     pub fn signal(&self) -> Option<i32> {
         match self {
             Self::Tool { status, .. } => status.signal(),

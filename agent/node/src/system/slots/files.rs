@@ -1,4 +1,4 @@
-//! File operations that [`Host`] lacks, or that must be stricter than its own.
+//! Provides the file operations that the [`Host`] trait lacks, and stricter variants of some [`Host`] methods.
 
 use std::fs;
 use std::io;
@@ -12,8 +12,8 @@ pub fn error(action: &str, path: &Path, error: &io::Error) -> Error {
     StepError::file(action, path, error).into()
 }
 
-/// The sorted paths of the files in a directory. Unlike [`Host::list`], this fails if the directory is missing: an
-/// unmounted boot partition must not look like an empty one.
+/// Returns the sorted paths of the files in a directory. Unlike [`Host::list`], this function fails if the directory
+/// is missing, so that an unmounted boot partition is not mistaken for an empty partition.
 pub fn list(directory: &Path) -> Result<Vec<PathBuf>> {
     let read = || -> io::Result<Vec<PathBuf>> {
         let mut paths = Vec::new();
@@ -29,7 +29,8 @@ pub fn list(directory: &Path) -> Result<Vec<PathBuf>> {
     read().map_err(|cause| error("read", directory, &cause))
 }
 
-/// The last component of a path; empty if it is not UTF-8, so that it matches no file of an update.
+/// Returns the file name of `path`. A name that is not UTF-8 is returned as an empty string, so it is never mistaken
+/// for an update file.
 pub fn name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }

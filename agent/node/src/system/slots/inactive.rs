@@ -16,8 +16,9 @@ use host::{Command, Host, exists};
 use model::paths::RUN_FOLDER;
 
 const VERITYSETUP: &str = "/usr/lib/systemd/systemd-veritysetup";
-/// The name and the device of the slot's dm-verity volume.
+/// The name of the inactive slot's dm-verity volume.
 const VOLUME: &str = "kindling-slot";
+/// The block device of the inactive slot's dm-verity volume.
 const DEVICE: &str = "/dev/mapper/kindling-slot";
 
 fn mount_point() -> String {
@@ -34,7 +35,8 @@ fn is_mounted(host: &dyn Host) -> Result<bool> {
     Ok(String::from_utf8_lossy(&mounts).lines().any(|line| line.split(' ').nth(4) == Some(&target)))
 }
 
-/// Runs mount(8), which detects the file system type and sets up a loop device if required.
+/// Mounts `source` at the inactive slot's mount point. Uses mount(8), which detects the file system type and sets up
+/// a loop device if required.
 fn mount_root(host: &dyn Host, options: &str, source: &str) -> Result<()> {
     let target = mount_point();
     files::create_directory(Path::new(&target))?;
@@ -64,7 +66,8 @@ fn mount_partition(host: &dyn Host) -> Result<()> {
     Ok(())
 }
 
-/// Mounts the inactive root file in a new mount namespace, which ends when this process exits.
+/// Mounts the file that holds the inactive root file system of an nspawn container. The mount is in a new mount
+/// namespace, so it disappears when this process exits.
 fn mount_file_privately(host: &dyn Host) -> Result<()> {
     let roots = Platform::Container.inactive_roots(host, &version::running(host)?)?;
     let newest = roots.iter().max_by(|a, b| version::compare(files::name(&a.path), files::name(&b.path)));
@@ -74,14 +77,14 @@ fn mount_file_privately(host: &dyn Host) -> Result<()> {
     unshare(CloneFlags::CLONE_NEWNS).map_err(failed("create a mount namespace"))?;
     nix::mount::mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)
         .map_err(failed("make the mounts private"))?;
-    // The container has no loop devices, so the kernel's /dev covers its own during the mount.
+    // The container's /dev has no loop devices, so mount devtmpfs over /dev until the root file is mounted.
     nix::mount::mount(Some("dev"), "/dev", Some("devtmpfs"), MsFlags::empty(), none)
         .map_err(failed("mount devtmpfs"))?;
     mount_root(host, "loop,ro", &root.path.to_string_lossy())?;
     nix::mount::umount("/dev").map_err(failed("unmount devtmpfs"))
 }
 
-/// Unmounts the inactive slot and closes its dm-verity volume. Succeeds if the slot is not open.
+/// Unmounts the inactive slot and closes its dm-verity volume. Skips each step that is already done.
 pub fn unmount(host: &dyn Host) -> Result<()> {
     if is_mounted(host)? {
         host.run(&Command::new("umount", [mount_point()]))?;
@@ -98,7 +101,7 @@ pub fn exec(host: &dyn Host, platform: Platform, program: &OsStr, args: &[OsStri
         Platform::Disk => mount_partition(host)?,
         Platform::Container => mount_file_privately(host)?,
     }
-    // Not `Path::join`, with which an absolute `program` would be taken from the running slot.
+    // Avoid `Path::join`: an absolute `program` would replace the prefix and run from the active slot.
     let mut path = OsString::from(format!("{}/usr/bin/", mount_point()));
     path.push(program);
     let source = std::process::Command::new(&path).args(args).exec();

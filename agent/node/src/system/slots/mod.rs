@@ -1,7 +1,8 @@
-//! Updates, inspects and runs programs from the inactive A/B root slot. This is the logic of `kindling-slot`.
+//! Implements `kindling-slot`, which updates the inactive A/B root slot, inspects the slots, and runs programs from
+//! the inactive slot.
 //!
-//! An update has two phases: [`stage`] writes the inactive slot, and [`arm`] gives it a boot loader entry.
-//! systemd-sysupdate does the writing, from the transfer definitions in /usr/lib/kindling/sysupdate.
+//! An update has two phases: [`stage`] writes the inactive slot, and [`arm`] creates its boot loader entry. Both
+//! phases run systemd-sysupdate with the transfer definitions in /usr/lib/kindling/sysupdate.
 
 mod checksums;
 mod container_images;

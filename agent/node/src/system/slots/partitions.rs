@@ -1,4 +1,4 @@
-//! The root and dm-verity partitions of the boot disk, as lsblk reports them.
+//! Finds the root and dm-verity partitions of the boot disk with lsblk.
 
 use serde::Deserialize;
 
@@ -22,20 +22,20 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// The version in this partition; `None` if it is unused, and so has the label `_empty`.
+    /// Returns the image version in this partition's label, or `None` for an unused partition (label `_empty`).
     pub fn version(&self) -> Option<&str> {
         version::in_name(&self.label, "")
     }
 }
 
-/// The partitions of both slots.
+/// The root and dm-verity partitions of both A/B slots.
 #[derive(Debug)]
 pub struct Partitions {
     pub roots: Vec<Partition>,
     verities: Vec<Partition>,
 }
 
-/// The arguments with which dm-verity opens a slot.
+/// The devices and the root hash that are needed to open a slot as a dm-verity volume.
 #[derive(Debug, PartialEq, Eq)]
 pub struct VerityVolume<'a> {
     pub data_device: &'a str,
@@ -68,7 +68,8 @@ fn lsblk(host: &dyn Host, args: &[&str]) -> Result<Vec<Device>> {
 }
 
 impl Partitions {
-    /// Reads only the disk of the running root, because another disk may have partitions of the same types.
+    /// Lists the slot partitions on the disk that holds the running root file system. Other disks are ignored,
+    /// because they may have partitions of the same types.
     pub fn of_boot_disk(host: &dyn Host) -> Result<Self> {
         let below_root = lsblk(host, &["--inverse", "--output=PATH,TYPE", "/dev/mapper/root"])?;
         let disk = below_root.iter().find(|device| device.kind.as_deref() == Some("disk"));
@@ -94,7 +95,7 @@ impl Partitions {
         Ok(Self { roots, verities: of_type(VERITY_TYPE) })
     }
 
-    /// The slot that does not hold the `running` version.
+    /// Returns the dm-verity parameters of the inactive slot, which holds a version other than `running`.
     pub fn inactive(&self, running: &str) -> Result<VerityVolume<'_>> {
         let root = self.roots.iter().find(|root| root.version().is_some_and(|version| version != running));
         let root = root.ok_or(Error::EmptySlot)?;
@@ -110,7 +111,7 @@ impl Partitions {
 mod tests {
     use super::*;
 
-    /// A disk with version 1 in slot A, and these labels in slot B.
+    /// Returns the partitions of a disk with version 1 in slot A, and the given labels in slot B.
     fn disk(verity_label: &str, root_label: &str) -> Partitions {
         let json = format!(
             r#"{{"blockdevices": [

@@ -1,4 +1,4 @@
-//! The differences between a node with a disk and a node in an nspawn container.
+//! Handles the differences in A/B slots between a node that boots from a disk and a node in an nspawn container.
 
 use std::path::{Path, PathBuf};
 
@@ -15,16 +15,18 @@ use model::paths::{COUNTED_IN_CONTAINER, ENTRIES_IN_CONTAINER, ROOTS_IN_CONTAINE
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Platform {
-    /// Each slot is a root partition and a dm-verity partition. systemd-boot selects the slot.
+    /// The node boots from a disk. Each slot is a root partition and a dm-verity partition, and systemd-boot selects
+    /// the slot to boot.
     Disk,
-    /// There is no disk and no boot loader. Updated roots are files, and the host (`kindling up`) selects the root.
+    /// The node is an nspawn container, with no disk or boot loader. Each update's root file system is stored in a
+    /// file, and `kindling up` on the host selects the root file system to boot.
     Container,
 }
 
-/// A root partition or a root file.
+/// The location of a root file system: a partition on a disk, or an image file in an nspawn container.
 #[derive(Debug, Serialize)]
 pub struct Root {
-    /// `None` for an unused partition.
+    /// The image version of this root file system. `None` for an unused partition.
     pub version: Option<String>,
     pub path: PathBuf,
 }
@@ -36,7 +38,7 @@ impl Platform {
         Ok(if container.is_some() { Self::Container } else { Self::Disk })
     }
 
-    /// The directory of the boot loader's entries.
+    /// Returns the directory that holds the boot loader entries.
     pub(super) fn entries_directory(self, host: &dyn Host) -> Result<PathBuf> {
         match self {
             Self::Disk => {
@@ -47,7 +49,7 @@ impl Platform {
         }
     }
 
-    /// Whether the boot loader still counts the tries of the running version, which is not yet marked as good.
+    /// Whether boot counting is still active, which means that the running version has not been marked as good yet.
     pub(super) fn is_counting_boots(self, host: &dyn Host) -> Result<bool> {
         match self {
             Self::Disk => {
@@ -59,7 +61,7 @@ impl Platform {
         }
     }
 
-    /// The templates of the transfers that write a slot.
+    /// Returns the templates for the systemd-sysupdate transfers that write a slot on this platform.
     pub(super) fn templates(self) -> &'static [Templates] {
         match self {
             Self::Disk => &[("system", ".conf")],
@@ -67,7 +69,8 @@ impl Platform {
         }
     }
 
-    /// The root partitions or root files. The baked root of a container is neither, and is not listed.
+    /// Lists the root file systems: partitions on a disk, or image files in an nspawn container. A container's
+    /// original root file system is not an image file, so it is not listed.
     pub(super) fn roots(self, host: &dyn Host) -> Result<Vec<Root>> {
         let root = |version: Option<&str>, path: &Path| Root {
             version: version.map(str::to_owned),
@@ -89,23 +92,24 @@ impl Platform {
         })
     }
 
-    /// The roots that hold a version other than the `running` one.
+    /// Lists the root file systems that hold a version other than `running`.
     pub(super) fn inactive_roots(self, host: &dyn Host, running: &str) -> Result<Vec<Root>> {
         let mut roots = self.roots(host)?;
         roots.retain(|root| root.version.as_ref().is_some_and(|version| version != running));
         Ok(roots)
     }
 
-    /// Whether the root of `version`, which has a boot loader entry, still exists.
+    /// Whether the root file system of `version` still exists. The caller must have checked that `version` has a boot
+    /// loader entry.
     pub(super) fn has_root(self, host: &dyn Host, version: &str) -> Result<bool> {
         match self {
             Self::Disk => Ok(self.roots(host)?.iter().any(|root| root.version.as_deref() == Some(version))),
-            // An entry without a root file is the baked root, which always exists.
+            // An entry without an image file refers to the container's original root, which always exists.
             Self::Container => Ok(true),
         }
     }
 
-    /// Frees every root except that of the `running` version.
+    /// Discards every root file system except that of the `running` version, to make space for an update.
     pub(super) fn free_inactive_roots(
         self,
         host: &dyn Host,

@@ -1,8 +1,8 @@
-//! Runs the commands that take long or write data, in the foreground.
+//! Runs slow commands, and commands that write data, in the foreground and in this process's process group.
 //!
-//! [`Host::run`] does not fit them. It captures their progress, and it starts a new process group. The agent kills the
-//! process group of `kindling-slot` when /var runs low on space, and so does Ctrl-C. A command outside that group would
-//! keep writing.
+//! [`Host::run`] is unsuitable for these commands, because it captures their progress output and starts a new process
+//! group. Ctrl-C kills the process group of `kindling-slot`, as does the agent when /var runs low on space. A command
+//! outside that group would keep writing.
 
 use std::process::{self, Stdio};
 use std::sync::mpsc;
@@ -15,9 +15,10 @@ use nix::unistd::Pid;
 use super::error::{Error, Result};
 use host::{Command, CommandError, Host, Output};
 
-/// The timeout of a command that downloads, unpacks or flushes gigabytes. The agent applies a shorter one.
+/// The timeout for a command that downloads, unpacks or flushes gigabytes of data. If the agent runs `kindling-slot`,
+/// the agent's own, shorter timeout applies too.
 pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
-/// The timeout of the other foreground commands, which allows for an emulated CPU.
+/// The timeout for a foreground command that transfers little data. It is long enough for an emulated CPU.
 pub const TOOL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Runs a command with the standard output and standard error of this process.
@@ -25,7 +26,7 @@ pub fn run(command: &Command) -> Result<()> {
     run_with(command, Stdio::inherit()).map(drop)
 }
 
-/// Like [`run`], but returns the standard output.
+/// Runs a command and returns its standard output. Its standard error goes to that of this process.
 pub fn output(command: &Command) -> Result<String> {
     run_with(command, Stdio::piped())
 }
@@ -53,13 +54,13 @@ fn run_with(command: &Command, stdout: Stdio) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Flushes all pending writes to disk. Unlike [`Host::sync`], the command has a timeout.
+/// Flushes all pending writes to disk. Unlike [`Host::sync`], this function has a timeout.
 pub fn sync() -> Result<()> {
     run(&Command::new::<&str>("sync", []).timeout(TRANSFER_TIMEOUT))
 }
 
-/// Runs a query that answers "no" with its exit code, and returns its output otherwise. A query that cannot be started
-/// or times out is an error, not a "no".
+/// Runs a command whose exit code means yes or no. Returns the output if the command succeeds, and `None` if it exits
+/// with a non-zero code. Fails if the command cannot be started or times out.
 pub fn query(host: &dyn Host, command: &Command) -> Result<Option<Output>> {
     match host.run(command) {
         Ok(output) => Ok(Some(output)),

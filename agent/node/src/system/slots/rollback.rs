@@ -16,7 +16,8 @@ pub fn check_available(host: &dyn Host, platform: Platform, version: &str) -> Re
     Ok(())
 }
 
-/// Makes `version` the next one to boot, by leaving the running version no tries. Does nothing if `version` is running.
+/// Makes `version` the next version to boot, by setting the running version's remaining boot attempts to zero. Does
+/// nothing if `version` is already running.
 pub fn roll_back(host: &dyn Host, platform: Platform, version: &str) -> Result<()> {
     let running = version::running(host)?;
     if running == version {

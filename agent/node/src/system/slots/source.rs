@@ -1,4 +1,4 @@
-//! The source of an update: a local directory or a URL.
+//! Validates the source of an image update, which is a local directory or a URL.
 
 use std::fs;
 use std::path::Path;
@@ -9,16 +9,18 @@ use host::Host;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Source {
-    /// An absolute path without symbolic links.
+    /// A local directory, given as an absolute path without symbolic links.
     Directory(String),
-    /// If `signed` is false, only the server's certificate authenticates the update.
+    /// A directory on an HTTP(S) server. If `signed` is false, the update's signature is not checked, and only the
+    /// server's TLS certificate authenticates the update.
     Url { url: String, signed: bool },
 }
 
 impl Source {
-    /// Refuses a source that is malformed or cannot be authenticated. Changes nothing.
+    /// Parses `from` as the directory or URL of an update. Fails if the source is malformed or cannot be
+    /// authenticated. Changes nothing on the node.
     ///
-    /// `signed` is the value of the environment variable SIGNED; empty if it is not set.
+    /// `signed` is the value of the environment variable SIGNED, or an empty string if the variable is not set.
     pub fn new(host: &dyn Host, from: &str, signed: &str) -> Result<Self> {
         let signed = match signed {
             "" | "yes" => true,
@@ -49,14 +51,15 @@ impl Source {
         Ok(Self::Directory(path.to_owned()))
     }
 
-    /// The path or URL.
+    /// Returns the path or URL of the update.
     pub fn location(&self) -> &str {
         match self {
             Self::Directory(location) | Self::Url { url: location, .. } => location,
         }
     }
 
-    /// Verifies the checksums of a directory. systemd-sysupdate verifies those of a URL while it downloads.
+    /// Verifies the checksums of an update in a local directory. Does nothing for a URL, because systemd-sysupdate
+    /// verifies the checksums during the download.
     pub(super) fn verify(&self, host: &dyn Host) -> Result<()> {
         match self {
             Self::Directory(path) => checksums::verify(host, Path::new(path)),
@@ -65,13 +68,13 @@ impl Source {
     }
 }
 
-/// systemd-sysupdate reads the path from a line of a definition. It drops trailing spaces, and a trailing backslash
-/// continues the line (systemd.syntax(7)).
+/// Whether `path` can be written unchanged on one line of a systemd-sysupdate transfer definition. The parser drops
+/// trailing spaces, and treats a trailing backslash as a line continuation (systemd.syntax(7)).
 fn fits_on_a_line(path: &str) -> bool {
     !path.contains(char::is_control) && !path.ends_with([' ', '\\'])
 }
 
-/// Accepts `http[s]://HOST[:PORT][/PATH]`, without a query or a fragment.
+/// Checks that `url` has the form `http[s]://HOST[:PORT][/PATH]`, without credentials, a query or a fragment.
 fn check_url(url: &str) -> Result<()> {
     if url.contains('@') {
         return Err(Error::CredentialsInUrl);

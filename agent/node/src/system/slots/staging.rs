@@ -1,4 +1,4 @@
-//! The two phases of an update: writing the inactive slot, and creating its boot loader entry.
+//! Implements the two phases of an update: writing the inactive slot, and creating its boot loader entry.
 
 use std::path::Path;
 
@@ -16,13 +16,13 @@ use model::paths::STAGED;
 #[must_use]
 pub enum Outcome {
     Staged,
-    /// The source offers the running version. Nothing was changed, so the caller must not call [`arm`]: that would
-    /// boot a version that was staged earlier.
+    /// The update has the version that is already running, so nothing was changed. The caller must not call [`arm`],
+    /// which would select a previously staged version for the next boot.
     AlreadyRunning(String),
 }
 
-/// Writes the newest version of `source` to the inactive slot, without creating a boot loader entry.
-/// `report` receives progress messages.
+/// Writes the newest image version available from `source` to the inactive slot, without creating a boot loader
+/// entry. `report` receives progress messages.
 pub fn stage(host: &dyn Host, platform: Platform, source: &Source, report: &dyn Fn(&str)) -> Result<Outcome> {
     if platform.is_counting_boots(host)? {
         return Err(Error::BootNotConfirmed);
@@ -40,7 +40,7 @@ pub fn stage(host: &dyn Host, platform: Platform, source: &Source, report: &dyn 
     if !version::is_newer(host, &offered, &running)? {
         return Err(Error::OlderVersion { offered, running });
     }
-    // A slot cannot be written while it is open.
+    // A slot cannot be written while it is mounted or its dm-verity volume is open.
     inactive::unmount(host)?;
     container_images::import(host, &images, report)?;
     empty_inactive_slot(host, platform, &system, &running)?;
@@ -49,8 +49,10 @@ pub fn stage(host: &dyn Host, platform: Platform, source: &Source, report: &dyn 
     Ok(Outcome::Staged)
 }
 
-/// systemd-sysupdate identifies versions by partition label. If the inactive slot keeps its label, systemd 255 cannot
-/// write the same version again, and later releases keep a damaged root.
+/// Empties the inactive slot, and removes the boot loader entries of all versions except `running`.
+///
+/// systemd-sysupdate identifies versions by partition label. If the old label stayed, writing the same version again
+/// would fail in systemd 255. Later systemd releases would keep the existing root file system, even if it is damaged.
 fn empty_inactive_slot(
     host: &dyn Host,
     platform: Platform,
@@ -72,7 +74,8 @@ fn empty_inactive_slot(
     platform.free_inactive_roots(host, system, running)
 }
 
-/// The version whose kernel is staged.
+/// Returns the version that is staged and waiting for a boot loader entry, if any. The version is read from the file
+/// name of the staged kernel.
 pub fn staged_version(host: &dyn Host) -> Result<Option<String>> {
     if !exists(host, STAGED)? {
         return Ok(None);
@@ -82,12 +85,12 @@ pub fn staged_version(host: &dyn Host) -> Result<Option<String>> {
     Ok(versions.max_by(|a, b| version::compare(a, b)).map(str::to_owned))
 }
 
-/// Makes the staged version the next one to boot. The node may have rebooted since [`stage`], so this uses nothing
-/// that [`stage`] left in /run.
+/// Creates the boot loader entry for the staged version, so that the node boots that version next. Does not rely on
+/// files in /run, because the node may have rebooted since [`stage`] ran.
 pub fn arm(host: &dyn Host, platform: Platform) -> Result<()> {
     let directory = platform.entries_directory(host)?;
     let version = staged_version(host)?.ok_or(Error::NotStaged)?;
-    // An earlier attempt may have left an entry with no tries left.
+    // A previous update to this version may have left an entry with no remaining boot attempts.
     for entry in entries::of_version(&directory, &version)? {
         if entry.tries.is_some() {
             remove(host, entry.path)?;

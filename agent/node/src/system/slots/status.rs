@@ -16,13 +16,15 @@ use model::paths::{ENTRIES_IN_CONTAINER, ROOTS_IN_CONTAINER};
 /// The output of `kindling-slot status --json`.
 #[derive(Debug, Serialize)]
 pub struct Status {
-    /// Increases if a field is removed or changes its meaning.
+    /// The version of this JSON schema. It increases if a field is removed or changes its meaning.
     schema_version: u32,
     platform: Platform,
     running: String,
-    /// Whether the running version has yet to be marked as good. No update can be staged until then.
+    /// Whether boot counting is still active, which means that the running version has not been marked as good yet.
+    /// No update can be staged while this is true.
     counting_boots: bool,
-    /// The version that is in the inactive slot and waits for `arm`.
+    /// The version that has been written to the inactive slot and is waiting for `kindling-slot arm` to create its
+    /// boot loader entry.
     staged: Option<String>,
     roots: Vec<Root>,
     entries: Vec<Entry>,
@@ -42,7 +44,8 @@ impl Status {
     }
 }
 
-/// Passes each line of `kindling-slot status` to `line`. On a disk, bootctl then prints the entries itself.
+/// Produces the text output of `kindling-slot status`, calling `line` for each line. On a node that boots from a
+/// disk, also runs `bootctl list`, which prints the boot loader entries directly to standard output.
 pub fn list(host: &dyn Host, platform: Platform, line: &dyn Fn(&str)) -> Result<()> {
     line(&format!("running: {}{}", version::PREFIX, version::running(host)?));
     match platform {

@@ -14,24 +14,26 @@ use model::paths::RUN_FOLDER;
 const SYSUPDATE: &str = "/usr/lib/systemd/systemd-sysupdate";
 const TEMPLATES: &str = "/usr/lib/kindling/sysupdate";
 
-/// A selection of templates: a subdirectory of [`TEMPLATES`], and the suffix of the file names.
+/// Selects template files by a subdirectory of [`TEMPLATES`] and a file name suffix, in that order.
 pub type Templates = (&'static str, &'static str);
 
-/// A directory of definitions. systemd-sysupdate installs all transfers in a directory as one version.
+/// A directory of systemd-sysupdate transfer definitions. systemd-sysupdate installs all transfers in a directory
+/// together, as one version.
 pub struct Definitions(PathBuf);
 
 impl Definitions {
-    /// The transfers of the root file system and the staged kernel.
+    /// Renders the transfer definitions that write the root file system and stage the kernel.
     pub fn system(host: &dyn Host, templates: &[Templates], source: &Source) -> Result<Self> {
         Self::render(host, "system", templates, &|template| with_source(template, source))
     }
 
-    /// The transfer of the container images.
+    /// Renders the transfer definition that fetches the update's container images.
     pub fn images(host: &dyn Host, source: &Source) -> Result<Self> {
         Self::render(host, "images", &[("images", ".conf")], &|template| with_source(template, source))
     }
 
-    /// The transfer of the staged kernel into the boot loader's directory `entries`.
+    /// Renders the transfer definition that copies the staged kernel into `entries`, the directory of boot loader
+    /// entries.
     pub fn boot(host: &dyn Host, entries: &Path) -> Result<Self> {
         let entries = escape(&entries.to_string_lossy());
         Self::render(host, "boot", &[("boot", ".conf")], &|template| template.replace("@ENTRIES@", &entries))
@@ -56,7 +58,8 @@ impl Definitions {
         Ok(definitions)
     }
 
-    /// Adds each file in `directory` whose name ends with `suffix`, after passing its text through `edit`.
+    /// Copies the files in `directory` whose names end with `suffix` into this set of definitions. `edit` transforms
+    /// the text of each file.
     fn add(
         &self,
         host: &dyn Host,
@@ -76,10 +79,11 @@ impl Definitions {
         Ok(())
     }
 
-    /// The newest version for which the source has every file; `None` if there is none, or if the source cannot be
-    /// downloaded or verified. This also verifies the signature of a URL.
+    /// Returns the newest version for which the update source has all files. Returns `None` if no version is
+    /// complete, or if the download or verification fails. For a signed URL, this also verifies the signature.
     ///
-    /// The targets are replaced with an empty directory, so that the result does not depend on what the slots hold.
+    /// The check uses a copy of the definitions with an empty directory as the target, so the result does not depend
+    /// on the contents of the slots.
     pub fn offered_version(&self, host: &dyn Host) -> Result<Option<String>> {
         let probe = Self::create(host, "probe")?;
         let empty = probe.0.join("empty");
@@ -103,7 +107,7 @@ impl Definitions {
     }
 }
 
-/// Escapes the specifier character (systemd.unit(5), "Specifiers").
+/// Doubles each `%` in `path`, so that systemd does not expand it as a specifier (systemd.unit(5), "Specifiers").
 fn escape(path: &str) -> String {
     path.replace('%', "%%")
 }
@@ -117,7 +121,8 @@ fn with_source(template: &str, source: &Source) -> String {
     template.replace("@TYPE@", kind).replace("@VERIFY@", verify).replace("@FROM@", &escape(source.location()))
 }
 
-/// Replaces the `[Target]` section, which is the last one, with a target in `directory`.
+/// Returns the transfer `definition` with a new `[Target]` section that points to `directory`. `[Target]` must be the
+/// last section of `definition`.
 fn with_target(definition: &str, directory: &Path) -> String {
     let head: String =
         definition.split_inclusive('\n').take_while(|line| line.trim_end() != "[Target]").collect();

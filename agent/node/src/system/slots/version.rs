@@ -1,4 +1,4 @@
-//! Image versions, as they appear in file names and partition labels: `kindling_VERSION`.
+//! Parses and compares image versions, which appear in file names and partition labels as `kindling_VERSION`.
 
 use std::cmp::Ordering;
 use std::path::Path;
@@ -9,29 +9,31 @@ use host::{Command, Host};
 
 pub const PREFIX: &str = "kindling_";
 
-/// The version of the running image.
+/// Returns the version of the running image.
 pub fn running(host: &dyn Host) -> Result<String> {
     let os_release = files::read(host, Path::new("/usr/lib/os-release"))?;
     let version = model::image::version(&os_release).filter(|version| !version.is_empty());
     version.map(str::to_owned).ok_or(Error::NoRunningVersion)
 }
 
-/// The version in a name of the form `kindling_VERSION` + `suffix`.
+/// Extracts the version from a file name or partition label of the form `kindling_<version><suffix>`.
 pub fn in_name<'a>(name: &'a str, suffix: &str) -> Option<&'a str> {
     name.strip_prefix(PREFIX)?.strip_suffix(suffix).filter(|version| !version.is_empty())
 }
 
-/// Whether the boot loader prefers `version` to `other`. systemd-analyze compares versions as systemd-boot does.
+/// Whether `version` is newer than `other` in the boot loader's sort order. Runs systemd-analyze, which compares
+/// versions in the same way as systemd-boot.
 pub fn is_newer(host: &dyn Host, version: &str, other: &str) -> Result<bool> {
     let compare = Command::query("systemd-analyze", ["compare-versions", version, "gt", other]);
     Ok(process::query(host, &compare)?.is_some())
 }
 
-/// Orders versions with each run of digits as a number. It selects the newest file if a directory has several.
+/// Compares two versions, treating each sequence of digits as a number (so 1.10 is newer than 1.9). Used to select
+/// the newest file in a directory.
 pub fn compare(a: &str, b: &str) -> Ordering {
     fn key(version: &str) -> impl Iterator<Item = (usize, &[u8])> {
         version.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit()).map(|run| {
-            // Without leading zeros, the longer number is the greater one, and no number overflows.
+            // Strip leading zeros, then compare by length and by digits. Parsing the number could overflow.
             let run = &run[run.iter().take_while(|byte| **byte == b'0').count()..];
             (run.iter().filter(|byte| byte.is_ascii_digit()).count(), run)
         })

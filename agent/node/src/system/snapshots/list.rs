@@ -10,15 +10,16 @@ use host::error::StepError;
 use host::{Host, read_text};
 use model::paths::{SNAPSHOT_BEGUN, SNAPSHOTS};
 
-/// The version of [`Record`]'s format.
+/// The format version of the snapshot metadata ([`Record`]).
 pub const VERSION: u32 = 1;
 
 /// The etcd database file in a snapshot directory.
 pub const DATA: &str = "etcd.db";
-/// The file with the keys that the API servers use to encrypt the data in the snapshot.
+/// The file in a snapshot directory that holds the API server's encryption configuration. Its keys are needed to
+/// decrypt the data in the snapshot.
 pub const KEYS: &str = "encryption.yaml";
 pub const RECORD: &str = "record.json";
-/// The marker file that shows that the snapshot has been copied off this node.
+/// The file whose presence in a snapshot directory shows that the snapshot has been copied off this node.
 pub const COPIED: &str = "copied";
 
 /// The metadata of a snapshot.
@@ -56,24 +57,25 @@ impl fmt::Display for Snapshot {
     }
 }
 
-/// Returns the snapshots on this node, oldest first. A directory without a valid record is skipped.
+/// Returns the etcd snapshots on this node, oldest first. Directories without a valid metadata file are skipped.
 pub fn all(host: &dyn Host) -> Result<Vec<Snapshot>, StepError> {
     all_in(host, Path::new(SNAPSHOTS))
 }
 
-/// Like [`all`], but lists the snapshots in `folder`.
-pub fn all_in(host: &dyn Host, folder: &Path) -> Result<Vec<Snapshot>, StepError> {
-    let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
+/// Returns the etcd snapshots in `directory`, oldest first. Subdirectories without a valid metadata file are skipped.
+pub fn all_in(host: &dyn Host, directory: &Path) -> Result<Vec<Snapshot>, StepError> {
+    let names = host.list(directory).map_err(|error| StepError::file("read", directory, &error))?;
     let mut all = Vec::new();
     let is_done = |folder: &PathBuf| folder != Path::new(SNAPSHOT_BEGUN);
-    for folder in names.iter().map(|name| folder.join(name)).filter(is_done) {
+    for folder in names.iter().map(|name| directory.join(name)).filter(is_done) {
         all.extend(record(host, &folder)?.map(|record| Snapshot { folder, record }));
     }
     all.sort_by_key(|snapshot| snapshot.record.taken);
     Ok(all)
 }
 
-/// Reads the record in a snapshot directory. Returns `None` if it is missing, invalid or has another format version.
+/// Reads the metadata file in a snapshot directory. Returns `None` if the file is missing, is invalid or has an
+/// unsupported format version.
 pub fn record(host: &dyn Host, folder: &Path) -> Result<Option<Record>, StepError> {
     let text = read_text(host, folder.join(RECORD))?;
     Ok(text

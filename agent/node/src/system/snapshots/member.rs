@@ -11,11 +11,11 @@ use model::ports::ETCD_CLIENT;
 use model::role::NodeSpec;
 
 pub struct Member {
-    /// The etcdctl options that connect to the member.
+    /// The etcdctl options for connecting to the local etcd member.
     options: [String; 5],
 }
 
-/// The member's status, from `etcdctl endpoint status`.
+/// The status of the local etcd member, from `etcdctl endpoint status`.
 pub struct Status {
     pub version: String,
     /// The database size in bytes, which is an upper bound for the size of a snapshot.
@@ -31,7 +31,7 @@ impl Member {
         } else {
             return Err(StepError::permanent(
                 format!("{} does not run an etcd member", spec.name),
-                "run the command on a control plane node that has joined the cluster or, if etcd is external, on an etcd node",
+                "run the command on a control plane node that has joined the cluster. If etcd is external, run the command on an etcd node",
             ));
         };
         Ok(Self {
@@ -53,24 +53,24 @@ impl Member {
 
     pub fn status(&self, host: &dyn Host) -> Result<Status, StepError> {
         #[derive(Deserialize)]
-        struct Answer {
+        struct Response {
             #[serde(rename = "Status")]
-            status: Told,
+            status: StatusFields,
         }
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]
-        struct Told {
+        struct StatusFields {
             version: String,
             db_size: u64,
         }
         // --command-timeout is not in `options`, because it would also limit the duration of a snapshot.
         let args = self.etcdctl(&["--command-timeout=30s", "endpoint", "status", "--write-out=json"]);
-        let [Answer { status: Told { version, db_size } }]: [Answer; 1] =
+        let [Response { status: StatusFields { version, db_size } }]: [Response; 1] =
             ask(host, Command::query("etcdctl", args))?;
         Ok(Status { version, bytes: db_size })
     }
 
-    /// Returns the command that saves a snapshot of the member's database to `path`.
+    /// Returns the command that saves a snapshot of the etcd member's database to `path`.
     pub fn save(&self, path: &str) -> Command {
         Command::new("etcdctl", self.etcdctl(&["snapshot", "save", path])).timeout(LONG)
     }

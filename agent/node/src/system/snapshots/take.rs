@@ -31,8 +31,8 @@ pub struct Snapshotter<'a> {
 }
 
 impl Snapshotter<'_> {
-    /// Whether the newest snapshot is `every_hours` old, or there is none. The timer runs hourly, so a
-    /// snapshot is due 30 minutes early.
+    /// Whether a periodic snapshot is due: either no snapshot exists, or the newest is at least `every_hours` old.
+    /// The age check has a tolerance of 30 minutes, because the timer runs only hourly.
     pub fn is_due(&self) -> Result<bool, StepError> {
         let Some(newest) = all(self.host)?.pop() else { return Ok(true) };
         let age = (date(self.host) - newest.record.taken.0).whole_minutes();
@@ -49,7 +49,8 @@ impl Snapshotter<'_> {
         }
     }
 
-    /// Takes a snapshot, verifies it with etcdutl, and removes the oldest snapshots beyond `[snapshots] keep`.
+    /// Takes an etcd snapshot and verifies it with etcdutl. Then removes the oldest snapshots until no more than the
+    /// configured number (`[snapshots] keep`) remain.
     pub fn take(&self) -> Result<Snapshot, StepError> {
         let host = self.host;
         let member = Member::here(host, self.spec)?;
@@ -59,7 +60,7 @@ impl Snapshotter<'_> {
         for folder in [SNAPSHOTS, SNAPSHOT_BEGUN] {
             host.run(&Command::new("install", ["-d", "-m", "700", folder]))?;
         }
-        let record = self.fill(&member, status.version).inspect_err(|_| {
+        let record = self.write_contents(&member, status.version).inspect_err(|_| {
             // An incomplete snapshot would only waste disk space.
             let _ = files::remove(host, SNAPSHOT_BEGUN);
         })?;
@@ -71,11 +72,12 @@ impl Snapshotter<'_> {
         Ok(Snapshot { folder, record })
     }
 
-    /// Writes the database, the encryption keys and the record into [`SNAPSHOT_BEGUN`].
-    fn fill(&self, member: &Member, etcd: String) -> Result<Record, StepError> {
+    /// Writes the etcd database, the encryption keys and the metadata file into the snapshot's temporary directory,
+    /// [`SNAPSHOT_BEGUN`]. Returns the metadata. `etcd_version` is stored in the metadata.
+    fn write_contents(&self, member: &Member, etcd_version: String) -> Result<Record, StepError> {
         let (host, spec) = (self.host, self.spec);
-        let begun = Path::new(SNAPSHOT_BEGUN);
-        let data = begun.join(DATA).display().to_string();
+        let temp_dir = Path::new(SNAPSHOT_BEGUN);
+        let data = temp_dir.join(DATA).display().to_string();
         host.run(&member.save(&data))?;
         let content = check(host, &data)?;
         let version = spec.kubernetes().map(|kubernetes| kubernetes.version);
@@ -90,19 +92,23 @@ impl Snapshotter<'_> {
                 .or_else(of_image)
                 .or(spec.etcd().map(|etcd| etcd.kubernetes))
                 .map_or(String::new(), |v| v.to_string()),
-            etcd,
+            etcd: etcd_version,
             revision: content.revision,
             keys: content.total_key,
             bytes: content.total_size,
         };
-        self.copy_encryption_keys(&begun.join(KEYS))?;
-        let text = serde_json::to_vec_pretty(&record).expect("a record serializes to JSON");
-        self.write(&begun.join(RECORD), &text)?;
+        self.copy_encryption_keys(&temp_dir.join(KEYS))?;
+        let text = serde_json::to_vec_pretty(&record).expect("the snapshot metadata should serialize to JSON");
+        self.write(&temp_dir.join(RECORD), &text)?;
         Ok(record)
     }
 
-    /// Annotates this control plane Node with the times of the newest snapshot and of the newest copied
-    /// snapshot, for `kindling status --cluster`. Also clears any snapshot request.
+    /// Records two times as annotations on this control plane Node, for `kindling status --cluster`:
+    ///
+    /// - when the newest snapshot was taken
+    /// - when the newest snapshot that has been copied off the node was taken
+    ///
+    /// Also removes the annotation that requests a snapshot.
     pub fn announce(&self) -> Result<(), StepError> {
         let Some(role) = self.spec.control_plane() else { return Ok(()) };
         let mut annotations = BTreeMap::from([(SNAPSHOT_WANTED.to_owned(), None)]);
@@ -115,7 +121,7 @@ impl Snapshotter<'_> {
         }
         let client = AdminClient::own_first(self.host, self.spec, role)?;
         client.patch_node(self.spec.name.as_str(), &Patch::annotations(annotations)).map_err(|error| {
-            StepError::transient(error.to_string(), "no action is needed: the snapshot is valid, and the Node's annotations are updated again with the next snapshot")
+            StepError::transient(error.to_string(), "no action is needed: the snapshot is valid, and the next snapshot will update the Node's annotations")
         })
     }
 
@@ -145,16 +151,18 @@ impl Snapshotter<'_> {
         let keys = keys.ok_or_else(|| {
             StepError::permanent(
                 format!("encryption configuration {} does not exist, and the snapshot cannot be decrypted without it", file.display()),
-                "restore the file, or remove `encryption-provider-config` from [api_server_args]",
+                "restore the encryption configuration file. If the cluster does not use encryption at rest, remove `encryption-provider-config` from [api_server_args]",
             )
         })?;
         self.write(to, &keys)
     }
 
-    /// Removes the oldest snapshots until a new one of size `bytes` leaves [`TARGET_FREE_PERCENT`] of /var free.
+    /// Frees disk space for a new snapshot of size `bytes` by removing the oldest snapshots. The newest snapshot is
+    /// never removed.
     ///
-    /// The newest snapshot is never removed. A new snapshot matters more than that target, so this function
-    /// fails only if less than [`LEAST`] percent would stay free.
+    /// The goal is that [`TARGET_FREE_PERCENT`] of /var stays free after the new snapshot is written. Missing that
+    /// goal is not an error, because the new snapshot matters more. The function fails if less than the hard minimum,
+    /// [`LEAST`] percent, would stay free.
     fn free_disk_space(&self, bytes: u64) -> Result<(), StepError> {
         loop {
             let space = Space::of_var(self.host)?;

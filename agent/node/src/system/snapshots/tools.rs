@@ -37,7 +37,7 @@ pub fn ask<T: DeserializeOwned>(host: &dyn Host, command: Command) -> Result<T, 
     serde_json::from_str(&output.stdout).map_err(|error| {
         StepError::permanent(
             format!("cannot parse the output of `{command}`: {error}"),
-            "bake the image with the etcd version that its kubeadm requires",
+            "rebuild the node image with the etcd version that the image's kubeadm requires",
         )
     })
 }
