@@ -1,10 +1,11 @@
-//! The agent and the services that run on a node. The crate has three layers, and imports only go downwards:
+//! The agent and the services that run on a node. The crate has three layers, and no layer imports from a layer above
+//! it:
 //!
-//! 1. [`commands`] parses options, prints, and returns exit codes.
-//! 2. The features do not import each other: [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`vip`] and [`reset`].
-//! 3. [`system`] has what several features need.
+//! 1. [`commands`] parses options, prints output, and returns exit codes.
+//! 2. [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`vip`] and [`reset`] are the features. None imports another.
+//! 3. [`system`] contains the code that several features share.
 //!
-//! `tools/house --check` enforces this.
+//! `tools/house --check` enforces these import rules.
 
 #[macro_use]
 extern crate model;

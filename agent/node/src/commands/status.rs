@@ -10,16 +10,18 @@ use model::error::{CliError, CliResult, Exit};
 use model::paths::STATUS_FILE;
 use model::status::State;
 
-/// Prints the status record. First waits up to `wait` for the agent to finish or fail permanently.
+/// Prints the agent's status on this node.
+///
+/// With `wait`, first waits up to that long for the agent to finish or to fail permanently.
 pub fn status(json: bool, wait: Option<Duration>) -> CliResult {
     let host = Linux::default();
     let deadline = wait.unwrap_or_default();
     loop {
         let status = status_record::earlier(&host)?;
-        let over = host.now() >= deadline;
+        let timed_out = host.now() >= deadline;
         match status {
             Some(mut status)
-                if over
+                if timed_out
                     || status.state == State::Done
                     || status.failure.as_ref().is_some_and(|f| !f.retry) =>
             {
@@ -27,18 +29,18 @@ pub fn status(json: bool, wait: Option<Duration>) -> CliResult {
                     status.vip = vip_state::moves();
                     println!(
                         "{}",
-                        serde_json::to_string_pretty(&status).expect("the status serializes to JSON")
+                        serde_json::to_string_pretty(&status).expect("the node status should serialize to JSON")
                     );
                 } else {
                     print!("{status}");
                 }
                 return Ok(status.exit_code());
             }
-            None if over => {
+            None if timed_out => {
                 return Err(CliError::new(
                     Exit::NeverRan,
                     format!("{STATUS_FILE} does not exist: the agent has not run on this host"),
-                    "on a node, run `systemctl status kindling cloud-init` to find the cause; on a workstation, run `kindling status --cluster`",
+                    "if this host is a node, run `systemctl status kindling cloud-init` to find the cause. If it is a workstation, run `kindling status --cluster`",
                 ));
             }
             _ => host.sleep(Duration::from_millis(500)),

@@ -1,4 +1,4 @@
-//! Provides what the commands share: the `--role-file` flag, loading the role file, and taking the node lock.
+//! Helpers that the node commands share: the `--role-file` flag, loading the role file, and taking the node lock.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -20,13 +20,13 @@ pub struct RoleFileFlag {
     /// The role file [default: /etc/kindling/role.toml]
     #[arg(long, value_name = "FILE")]
     role_file: Option<PathBuf>,
-    /// The released spelling of `--role-file`.
+    /// The role file as a positional argument. Earlier releases used this form instead of `--role-file`.
     #[arg(hide = true, conflicts_with = "role_file", value_name = "ROLE_FILE")]
     positional_role_file: Option<PathBuf>,
 }
 
 impl RoleFileFlag {
-    /// The role file on the command line, if any.
+    /// Returns the role file path that was passed on the command line, if any.
     pub fn named(&self) -> Option<&Path> {
         self.role_file.as_deref().or(self.positional_role_file.as_deref())
     }
@@ -36,7 +36,7 @@ impl RoleFileFlag {
     }
 }
 
-/// Fails if this host has no role file, so that a command for a node never reports on a workstation instead.
+/// Fails if the role file does not exist. This stops a node command that is run on a workstation by mistake.
 pub fn require_node(host: &dyn Host, role_file: &Path, remedy: &str) -> Result<(), CliError> {
     if exists(host, role_file)? {
         return Ok(());
@@ -49,19 +49,21 @@ pub fn require_node(host: &dyn Host, role_file: &Path, remedy: &str) -> Result<(
             remedy,
         )
     } else {
-        CliError::new(Exit::Config, format!("the role file {path} does not exist"), "check the path")
+        CliError::new(Exit::Config, format!("the role file {path} does not exist"), "check the path passed to --role-file")
     })
 }
 
-/// Takes the node lock for `kindling COMMAND` without waiting.
+/// Takes the node lock on behalf of the `kindling` subcommand `command`. Fails at once if the lock is already held.
 ///
 /// Every command that changes the node holds this lock, for example an agent run, a certificate renewal or a reset.
 pub fn lock(command: &str) -> Result<Flock<File>, StepError> {
     lock_at(Path::new(LOCK), command)
 }
 
-/// Like [`lock`], but waits for the lock. Commands that timers start use this, because overdue timers all
-/// fire at once, and a failed certificate renewal is not retried until the next day.
+/// Takes the node lock, and waits if another command holds it.
+///
+/// Commands started by systemd timers use this instead of [`lock`]. Overdue timers all fire at once, and a certificate
+/// renewal that failed to get the lock would not be retried until the next day.
 pub fn wait_for_lock(host: &dyn Host, command: &str) -> Result<Flock<File>, StepError> {
     await_lock(host, Path::new(LOCK), command, &mut |line| eprintln!("waiting: {line}"))
 }
@@ -72,7 +74,7 @@ pub fn spec_here(role_file: &Path, host: &dyn Host) -> Result<NodeSpec, CliError
     Ok(emulated::suit(identity::accepted(host, spec)?, host::emulated::here()))
 }
 
-/// The error for a failure of `Facts::gather`.
+/// Converts an I/O error from `Facts::gather`, which inspects this node, into a retryable error with a remedy.
 pub fn no_facts(error: std::io::Error) -> StepError {
     StepError::transient(
         format!("cannot gather facts about this node: {error}"),
@@ -80,8 +82,9 @@ pub fn no_facts(error: std::io::Error) -> StepError {
     )
 }
 
-/// Prints what a destructive command would do. Without `--dry-run`, the operator has forgotten `--yes`, which is a usage
-/// error.
+/// Prints `plan`, the description of what a destructive command would do, and returns the exit code.
+///
+/// With `--dry-run`, the exit code is success. Otherwise it is a usage error, because the operator omitted `--yes`.
 pub fn preview(plan: &str, dry_run: bool) -> Exit {
     if dry_run {
         println!("{plan}{DRY_RUN}");

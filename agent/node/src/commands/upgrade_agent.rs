@@ -23,11 +23,13 @@ use model::ports::UPGRADE;
 use model::role::NodeSpec;
 use model::upgrade::{DesiredState, Phase};
 
-/// The delay before the process exits. It lets the coordinator release its Lease, and notify the hosts
-/// without a Node object that the upgrade has finished.
+/// How long the upgrade agent waits before it exits. The coordinator thread needs this time to release its Lease, and
+/// to notify load balancers and external etcd nodes that the upgrade has finished.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(10);
 
-/// Takes part in an upgrade until no work is left. The unit's timer checks again later.
+/// Performs this node's tasks in a running upgrade, and returns when the upgrade ends or the node reboots.
+///
+/// A systemd timer starts this command every minute, so it also returns if no upgrade is running.
 pub fn run_upgrade_agent() -> CliResult {
     let host = Linux::default();
     let spec = spec_here(ROLE_FILE.as_ref(), &host)?;
@@ -64,8 +66,8 @@ pub fn run_upgrade_agent() -> CliResult {
         }
         _ => return Ok(Exit::Done),
     }
-    // Do not upgrade with another cluster's seed: after the reboot, the agent would refuse it and the node
-    // would roll back.
+    // Do not upgrade while another cluster's seed is attached. After the reboot, the agent would reject that seed, and
+    // the node would be rolled back automatically.
     if let Ok((seed, _)) = host::role_file::load(ROLE_FILE.as_ref()) {
         identity::check(&host, &seed)?;
     }
@@ -74,7 +76,7 @@ pub fn run_upgrade_agent() -> CliResult {
         return Err(StepError::transient(
             format!("cannot serve this host's upgrade status on port {UPGRADE}: {error}"),
             format!(
-                "wait for the automatic retry; to find the process that uses the port, with a shell on the host: `ss -tlnp sport = :{UPGRADE}`"
+                "wait for the automatic retry. If the error persists, find the process that uses the port (with a shell on the host: `ss -tlnp sport = :{UPGRADE}`)"
             ),
         ).into());
     }
@@ -88,8 +90,9 @@ pub fn run_upgrade_agent() -> CliResult {
     loop {
         let is_rebooting = upgrader.run();
         host.sleep(SHUTDOWN_DELAY);
-        // If the upgrade was resumed meanwhile, the coordinator may have started a drain. Exiting now would leave that
-        // drain unattended until the timer fires, while its timeout runs.
+        // If the upgrade was resumed during the delay, the coordinator may have started a drain. Do not exit in that
+        // case: no pods would be evicted until the timer restarts this command, but the drain timeout would keep
+        // running.
         if is_rebooting || upgrade_state(&host, &spec).is_none_or(|state| state.phase != Phase::Running) {
             return Ok(Exit::Done);
         }
@@ -98,8 +101,9 @@ pub fn run_upgrade_agent() -> CliResult {
 
 /// Runs the coordinator on a control plane node until the process exits.
 ///
-/// An upgrade can resume so soon after a stop that only one of the two threads, coordinator and node upgrader, sees the
-/// stop. Neither thread may outlive the other, because the timer does not start a unit that is still running.
+/// The coordinator is restarted whenever it returns. If an upgrade stops and quickly resumes, the node upgrader thread
+/// may miss the stop and keep the process running. The systemd timer does not start a unit that is still running, so
+/// nothing else would restart the coordinator.
 fn coordinate(spec: &NodeSpec) {
     let Some(role) = spec.control_plane() else { return };
     // Create a separate `Host`, because a `Host` is not shared between threads.

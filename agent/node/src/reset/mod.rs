@@ -28,7 +28,8 @@ use model::pki::Pair;
 use model::render::is_written_by_us;
 use model::role::{NodeSpec, Role};
 
-/// The services that the image runs even without a role file, and that Kindling reconfigures or stops.
+/// The services that run on the image even if the node has no role file. Kindling reconfigures or stops them, so a
+/// reset restarts them with their default configuration.
 const IMAGE_SERVICES: [&str; 2] = [unit::CONTAINERD, unit::CHRONY];
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(180);
 const CLUSTER_REMEDY: &str =
@@ -51,17 +52,18 @@ pub enum Part {
     /// Removes this node from the list of API servers that the load balancers read.
     Withdraw,
     EtcdMember,
-    /// Takes a final etcd snapshot. A forced reset does not check for other members, so this may be the last one.
+    /// Takes a final etcd snapshot in a forced reset. `--force` skips the quorum check, so this node may be the
+    /// cluster's last etcd member.
     Snapshot,
     Node,
     Kubeadm,
     Services(Vec<&'static str>),
     Files(Vec<String>),
-    /// Blanks the secrets in cloud-init's copies of the seed.
+    /// Erases the secrets from cloud-init's cached copies of the seed (the node's user data).
     Seed,
     /// Restores the image's default version of these files.
     RestoreDefaults(Vec<&'static str>),
-    /// Restarts the image's services with their default configuration.
+    /// Restarts containerd and chrony with the image's default configuration.
     Restart,
     RoleFile,
 }
@@ -73,10 +75,10 @@ impl Part {
             Self::Drain => format!("drain node {name} (evict its pods)"),
             Self::Withdraw => "remove this API server from the load balancer backends".into(),
             Self::EtcdMember => {
-                "remove this node's etcd member, if the other members have quorum without it".into()
+                "remove this node's etcd member (requires quorum among the remaining members)".into()
             }
             Self::Snapshot => {
-                format!("take a final etcd snapshot, if etcd is reachable; {SNAPSHOTS} is kept")
+                format!("take a final etcd snapshot, if etcd is reachable; the snapshots in {SNAPSHOTS} are kept")
             }
             Self::Node => format!("delete Node {name} from the cluster"),
             Self::Kubeadm => "stop the kubelet and all containers (kubeadm reset)".into(),
@@ -97,8 +99,8 @@ impl Part {
 /// Returns the steps of this node's reset, in execution order.
 pub fn parts(spec: &NodeSpec, host: &dyn Host, force: bool) -> Result<Vec<Part>, StepError> {
     let mut parts = Vec::new();
-    let is_last = force && exists(host, ETCD_MEMBER)?;
-    if is_last {
+    let takes_final_snapshot = force && exists(host, ETCD_MEMBER)?;
+    if takes_final_snapshot {
         parts.push(Part::Snapshot);
     }
     let joined = exists(host, KUBELET_CONF)? || exists(host, ETCD_MANIFEST)?;
@@ -123,7 +125,7 @@ pub fn parts(spec: &NodeSpec, host: &dyn Host, force: bool) -> Result<Vec<Part>,
         parts.push(Part::Services(units));
     }
     let Files { mut secret, restore_defaults, others } = files(spec, host)?;
-    secret.retain(|path| !is_last || path != SNAPSHOTS);
+    secret.retain(|path| !takes_final_snapshot || path != SNAPSHOTS);
     parts.extend([Part::Files(secret), Part::Seed]);
     if !restore_defaults.is_empty() {
         parts.push(Part::RestoreDefaults(restore_defaults));
@@ -132,7 +134,9 @@ pub fn parts(spec: &NodeSpec, host: &dyn Host, force: bool) -> Result<Vec<Part>,
     Ok(parts)
 }
 
-/// Returns the units that Kindling starts on this node and the image does not, except for the kubelet.
+/// Returns the systemd units that a reset stops and disables: the units that Kindling started for this node's role.
+///
+/// The kubelet is not included, because the `kubeadm reset` step stops it.
 fn units(spec: &NodeSpec) -> Vec<&'static str> {
     let mut units = Vec::new();
     if spec.vrrp().is_some() {
@@ -189,7 +193,8 @@ fn files(spec: &NodeSpec, host: &dyn Host) -> Result<Files, StepError> {
     Ok(files)
 }
 
-/// Returns the registry files that Kindling wrote under `directory`, followed by the directories that hold nothing else.
+/// Returns the paths to delete under `directory`: first the container registry configuration files that Kindling wrote,
+/// then the directories that contain only those files.
 fn registries(host: &dyn Host, directory: &'static str) -> Result<Vec<String>, StepError> {
     let ours = Leftover::Registries(directory).found(host, &[])?;
     let directories: BTreeSet<&Path> = ours.iter().filter_map(|path| path.parent()).collect();
@@ -248,7 +253,9 @@ impl Reset {
         }
     }
 
-    /// Returns a client with the credentials from `--kubeconfig`, or else with this control plane node's own.
+    /// Returns an admin API client that uses the credentials from `--kubeconfig`.
+    ///
+    /// Without that flag, a control plane node uses its own admin credentials, and any other node gets an error.
     fn client<'a>(&self, spec: &NodeSpec, host: &'a dyn Host) -> Result<AdminClient<'a>, StepError> {
         let Some(path) = &self.kubeconfig else {
             return AdminClient::new(host, spec, spec.control_plane().ok_or_else(kubeconfig_required)?);
@@ -256,13 +263,16 @@ impl Reset {
         let Connection { servers, credentials } = Connection::read(host, path, &spec.ca).map_err(|error| {
             StepError::transient(
                 format!("cannot use the kubeconfig {}: {error}", path.display()),
-                "pass an admin kubeconfig with a client certificate or a token; `kindling render` writes one to seeds/admin.conf",
+                "pass an admin kubeconfig that contains a client certificate or a token, such as the seeds/admin.conf that `kindling render` writes",
             )
         })?;
         Ok(AdminClient::with(host, servers, credentials))
     }
 
-    /// Retries, because the endpoint may still route to this node's API server, which has just lost its etcd member.
+    /// Deletes this node's Node object, and retries for up to 60 seconds.
+    ///
+    /// Requests can fail at first, because the control plane endpoint may still route to this node's API server, whose
+    /// etcd member was just removed.
     fn delete_node(
         &self,
         spec: &NodeSpec,
@@ -275,7 +285,7 @@ impl Reset {
     }
 
     fn reset_kubeadm(&self, spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
-        let kubernetes = spec.kubernetes().expect("only Kubernetes nodes have a kubelet");
+        let kubernetes = spec.kubernetes().expect("`kubeadm reset` should run only on a Kubernetes node");
         let socket = socket(kubernetes.runtime);
         // An earlier step removed the etcd member, or --force forbids contacting other nodes.
         let skip = "--skip-phases=remove-etcd-member";
@@ -334,7 +344,7 @@ impl Reset {
 fn kubeconfig_required() -> StepError {
     StepError::permanent(
         "a worker's credentials do not allow it to drain and delete its own Node",
-        "pass an admin kubeconfig with --kubeconfig FILE; or run `kubectl drain` and `kubectl delete node` for this node from the workstation, then reset with --force",
+        "pass an admin kubeconfig with --kubeconfig FILE. Alternatively, run `kubectl drain` and `kubectl delete node` for this node from the workstation, then repeat the reset with --force",
     )
 }
 
@@ -347,7 +357,7 @@ fn restore_defaults(host: &dyn Host, path: &str) -> Result<(), StepError> {
     host.write(path, &text, mode).map_err(|error| StepError::file("write", path, &error))
 }
 
-/// Restarts the image's services without waiting for them.
+/// Enables containerd and chrony and queues their restart, without waiting for them to start.
 ///
 /// A service that fails to start must not prevent the removal of the role file.
 fn restart_image_services(host: &dyn Host) -> Result<(), StepError> {
@@ -374,21 +384,22 @@ fn etcd_ca(spec: &NodeSpec) -> Option<Pair> {
     }
 }
 
-/// Checks that the other etcd members have quorum without this node's member, which may already have been removed.
+/// Checks that the other etcd members have quorum without this node's member. The check also works if this node's
+/// member has already been removed.
 ///
 /// Returns an etcd client, the address of another member that responds, and the member list.
 fn check_quorum_without_self<'a>(
     spec: &NodeSpec,
     host: &'a dyn Host,
 ) -> Result<(Etcd<'a>, Ipv4Addr, Vec<Member>), StepError> {
-    let ca = etcd_ca(spec).expect("called only on nodes that run an etcd member");
+    let ca = etcd_ca(spec).expect("a node that runs an etcd member should have the etcd CA in its role file");
     let etcd = Etcd::new(host, &ca)?;
     let peers = control_planes::etcd_peers(host, spec)?;
     let response = peers.iter().find_map(|peer| Some((*peer, etcd.members(*peer).ok()?)));
     let Some((endpoint, members)) = response else {
         return Err(StepError::permanent(
             "no other etcd member is reachable: resetting this node would destroy the cluster",
-            "power on the other etcd members; to reset this node anyway, even if that destroys the cluster, use --force",
+            "power on the other etcd members. To reset this node anyway, use --force, which may destroy the cluster",
         ));
     };
     let others: Vec<&Member> = members.iter().filter(|m| !m.is_at(spec.address())).collect();
@@ -400,7 +411,7 @@ fn check_quorum_without_self<'a>(
                 "only {healthy} of the {} other etcd members are healthy: etcd would lose quorum without this node",
                 others.len()
             ),
-            "recover the unhealthy etcd members first; to reset this node anyway, even if that destroys the cluster, use --force",
+            "recover the unhealthy etcd members first. To reset this node anyway, use --force, which may destroy the cluster",
         ));
     }
     Ok((etcd, endpoint, members))

@@ -1,8 +1,9 @@
 //! Transfers etcd leadership to another member before an upgrade stops the leader.
 //!
-//! During the transfer, a write that a follower forwards to the old leader is silently dropped (`ErrProposalDropped`
-//! in <https://github.com/etcd-io/raft/blob/main/raft.go>). The client gets an error only after seven seconds. To
-//! prevent such writes, all API servers pause for 0.6 seconds, which only delays their clients by that time.
+//! During the transfer, a write that a follower forwards to the old leader is silently dropped (`ErrProposalDropped` in
+//! <https://github.com/etcd-io/raft/blob/main/raft.go>). The client gets an error only after seven seconds. To prevent
+//! such writes, all API servers are paused (SIGSTOP) for 0.6 seconds around the transfer. Their clients see only that
+//! short delay.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -18,13 +19,14 @@ use host::kube::KubeError;
 use model::role::components::Component;
 use model::role::{ControlPlaneRole, NodeSpec};
 
-/// How long the API servers pause. The leadership transfer happens at the midpoint.
+/// How long the API servers are paused for an etcd leadership transfer. The transfer happens halfway through the pause.
 const API_PAUSE: Duration = Duration::from_millis(600);
-/// A node waits for a scheduled pause only if it is less than this far ahead. A later time is treated as unrelated.
+/// The longest time that a node waits for a scheduled API server pause. A pause that is further in the future is
+/// ignored.
 const MAX_NOTICE_SECS: f64 = 30.0;
 
 /// A scheduled transfer of etcd leadership from the member at `leader` to the member with the ID `next`.
-pub struct Change<'a> {
+pub struct LeadershipTransfer<'a> {
     host: &'a dyn Host,
     etcd: Etcd<'a>,
     leader: Ipv4Addr,
@@ -32,11 +34,14 @@ pub struct Change<'a> {
     at: f64,
 }
 
-impl<'a> Change<'a> {
-    /// Schedules the transfer for `notice` from now, and announces that time to all control plane nodes.
+impl<'a> LeadershipTransfer<'a> {
+    /// Schedules an etcd leadership transfer, and announces its time to all control plane nodes. `notice` is the delay
+    /// from now.
     ///
-    /// The member at `next` is the preferred successor, if there is one. Returns `None` if the member at `leader` is
-    /// not the leader or if there is no other voting member.
+    /// The member at the address `next` is preferred as the new leader. Returns `None` in two cases:
+    ///
+    /// - The member at the address `leader` is not the current leader.
+    /// - There is no other voting member.
     pub fn announce(
         client: &AdminClient<'a>,
         role: &ControlPlaneRole,
@@ -63,10 +68,10 @@ impl<'a> Change<'a> {
         Ok(announced.map(|(next, at)| Self { host, etcd, leader, next, at }))
     }
 
-    /// Waits for the scheduled time, then transfers leadership.
+    /// Waits for the scheduled time, then transfers etcd leadership.
     ///
     /// A failed transfer is only logged, because etcd elects a new leader anyway when the current leader stops.
-    pub fn make(self, lock: &Lock<'_>) -> Result<(), StepError> {
+    pub fn execute(self, lock: &Lock<'_>) -> Result<(), StepError> {
         // Check the Lease as late as possible before the API servers pause.
         sleep_until(self.host, self.at - 1.0);
         lock.check()?;
@@ -79,7 +84,9 @@ impl<'a> Change<'a> {
     }
 }
 
-/// If a leadership transfer is imminent, waits for its scheduled time and pauses this node's API server.
+/// Briefly pauses this node's API server if an etcd leadership transfer is about to happen.
+///
+/// Blocks until the scheduled time of the pause.
 pub fn pause_apiserver(host: &dyn Host, spec: &NodeSpec, upgrade_state: &UpgradeState) {
     let is_near = |at: &f64| (0.0..MAX_NOTICE_SECS).contains(&(at - host.clock().at));
     let Some(at) = upgrade_state.pause_at.filter(is_near).filter(|_| spec.control_plane().is_some()) else {
@@ -92,7 +99,7 @@ pub fn pause_apiserver(host: &dyn Host, spec: &NodeSpec, upgrade_state: &Upgrade
     }
 }
 
-/// `at` is in seconds since the epoch.
+/// Sleeps until the wall-clock time `at`, given in seconds since the Unix epoch.
 fn sleep_until(host: &dyn Host, at: f64) {
     host.sleep(Duration::from_secs_f64((at - host.clock().at).max(0.0)));
 }

@@ -10,7 +10,7 @@ use host::api::upgrade::{UpgradeState, read_as_anybody, read_as_node};
 use host::kube::{Credentials, KubeError};
 use model::role::NodeSpec;
 
-/// The interval between polls of the cluster.
+/// The interval between polls of the cluster during an upgrade.
 pub const PAUSE: Duration = Duration::from_secs(2);
 
 /// Reads the upgrade state with the kubelet's credentials, or anonymously on a host without a kubelet.

@@ -1,4 +1,4 @@
-//! Access to the Kubernetes API from a node, and retries while it is unavailable.
+//! Connects to the Kubernetes API from a node, and retries requests while the API is unavailable.
 
 use std::time::Duration;
 
@@ -18,29 +18,30 @@ pub fn api_error(error: KubeError) -> StepError {
 }
 
 /// How long to retry an API request, in seconds.
-pub const API: u64 = 600;
-/// The remedy if the API is still unavailable after [`API`] seconds.
-pub const UNANSWERED: &str = "run `kindling status --cluster` on the workstation to find the failing API server or load balancer; if all are healthy, check this node's network";
+pub const API_RETRY_SECS: u64 = 600;
+/// The advice shown to the operator if the Kubernetes API is still unavailable after [`API_RETRY_SECS`].
+pub const API_UNAVAILABLE_REMEDY: &str = "run `kindling status --cluster` on the workstation to find the failing API server or load balancer. If all are healthy, check this node's network";
 
-/// Retries `ask` on transient errors for up to [`API`] seconds, because control plane nodes may be restarting.
-pub fn retry_api<T>(host: &dyn Host, ask: impl Fn() -> Result<T, StepError>) -> Result<T, StepError> {
-    let attempt = || match ask() {
-        Ok(answer) => Attempt::Ready(answer),
+/// Calls `request`, and retries it after transient errors for up to [`API_RETRY_SECS`]. The API can be unavailable
+/// while control plane nodes restart.
+pub fn retry_api<T>(host: &dyn Host, request: impl Fn() -> Result<T, StepError>) -> Result<T, StepError> {
+    let attempt = || match request() {
+        Ok(response) => Attempt::Ready(response),
         Err(error) if error.retry => Attempt::not_yet(error.cause),
         Err(error) => Attempt::Never(error),
     };
-    wait(host, RetryPolicy::seconds(API), &mut log_wait, attempt, UNANSWERED)
+    wait(host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, API_UNAVAILABLE_REMEDY)
 }
 
 /// Logs the reason for a wait to the journal.
-pub fn log_wait(what: &str) {
-    log::info!("waiting: {what}");
+pub fn log_wait(reason: &str) {
+    log::info!("waiting: {reason}");
 }
 
-/// The remedy if this node's API server does not respond.
-pub const SILENT: &str = "run `kindling status --cluster` on the workstation; to see why the API server is not responding, with a shell on the node: `crictl ps -a` and the logs in /var/log/pods";
-/// The remedy if the control plane endpoint is unreachable.
-pub const UNREACHED: &str = "check the consoles of the control plane nodes to see what they are waiting for, and check that this node can reach the endpoint";
+/// The advice shown to the operator if this node's API server does not respond.
+pub const SILENT: &str = "run `kindling status --cluster` on the workstation. To see why the API server is not responding, run `crictl ps -a` and read the logs in /var/log/pods (requires a shell on the node)";
+/// The advice shown to the operator if the control plane endpoint is unreachable.
+pub const UNREACHED: &str = "check the consoles of the control plane nodes to see what they are waiting for. Also check that this node can reach the endpoint";
 
 /// Returns the API server and the credentials that the kubelet uses. Fails if the kubelet has no certificate yet.
 pub fn kubelet(host: &dyn Host, spec: &NodeSpec) -> Result<(Server, Credentials), Reason> {
@@ -50,13 +51,14 @@ pub fn kubelet(host: &dyn Host, spec: &NodeSpec) -> Result<(Server, Credentials)
     Ok((server(host, spec)?, Credentials::Certificate(Secret::new(identity))))
 }
 
-/// Returns an API reader that authenticates as the kubelet.
+/// Returns a client for a single API server that authenticates with the kubelet's certificate.
 pub fn as_kubelet<'a>(host: &'a dyn Host, spec: &NodeSpec) -> Result<OneServer<'a>, Reason> {
     let (server, credentials) = kubelet(host, spec)?;
     Ok(OneServer { host, server, credentials, timeout: Duration::from_secs(10) })
 }
 
-/// Returns the local API server on a control plane node, and the control plane endpoint on a worker.
+/// Returns the API server that the kubelet connects to: the local API server on a control plane node, or the control
+/// plane endpoint on a worker.
 fn server(host: &dyn Host, spec: &NodeSpec) -> Result<Server, Reason> {
     if spec.control_plane().is_some() {
         return Ok(Server::at(&spec.ca, spec.address(), API_SERVER));

@@ -1,4 +1,4 @@
-//! Holds the cluster state that the coordinator read in one poll, and writes assignments.
+//! Holds the cluster state that the upgrade coordinator read in one poll, and writes the nodes' task assignments.
 
 use std::net::Ipv4Addr;
 
@@ -11,27 +11,29 @@ use host::kube::KubeError;
 use model::role::ControlPlaneRole;
 use model::upgrade::{Assignment, NodeStatus};
 
-/// The cluster state from one poll.
+/// The Nodes and the upgrade state that the coordinator read in one poll of the cluster.
 pub struct ClusterView<'a> {
     pub client: &'a AdminClient<'a>,
     pub lock: &'a Lock<'a>,
     pub upgrade_state: &'a UpgradeState,
     pub nodes: Vec<Node>,
-    /// The status of every Node and of each host in the plan that has no Node object.
+    /// The upgrade status of every Node, and of each load balancer and external etcd node in the upgrade plan.
     pub members: Vec<NodeStatus>,
 }
 
 impl ClusterView<'_> {
-    /// The status of a node that [`model::upgrade::next()`] selected. Panics if `name` is not in `members`.
+    /// Returns the upgrade status of the node `name`.
+    ///
+    /// Panics if `name` is not in `members`. Pass only names that [`model::upgrade::next()`] returned.
     pub fn member(&self, name: &str) -> &NodeStatus {
-        self.members.iter().find(|member| member.name == name).expect("the node was selected from this list")
+        self.members.iter().find(|member| member.name == name).expect("a node selected for an upgrade action should be in the list of node statuses")
     }
 
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.name() == name)
     }
 
-    /// The address of the node `name`, if it runs an etcd member.
+    /// Returns the address of the node `name` if that node runs an etcd member, otherwise `None`.
     pub fn etcd_of(&self, name: &str, role: &ControlPlaneRole) -> Option<Ipv4Addr> {
         match &role.etcd {
             Some(members) => members.iter().find(|(member, _)| member.as_str() == name).map(|(_, at)| *at),
@@ -40,10 +42,13 @@ impl ClusterView<'_> {
     }
 
     pub fn assignment_of(&self, name: &str) -> &Assignment {
-        self.member(name).assignment.as_ref().expect("called only for nodes with an assigned task")
+        self.member(name).assignment.as_ref().expect("the node should have an assigned upgrade task")
     }
 
-    /// Sets or removes a node's assignment. `unschedulable` is ignored for a host without a Node object.
+    /// Sets the upgrade task assignment of the node `name`, or removes it if `assignment` is `None`.
+    ///
+    /// `unschedulable` cordons or uncordons the Node in the same request. It is ignored for a host without a Node
+    /// object.
     pub fn patch(
         &self,
         name: &str,
@@ -52,8 +57,8 @@ impl ClusterView<'_> {
     ) -> Result<(), StepError> {
         let member = self.member(name);
         if !member.role.runs_kubelet() {
-            let given = NodeStatus { assignment: assignment.cloned(), ..member.clone() };
-            return update(self.client, &note(&given)).map_err(retryable);
+            let updated = NodeStatus { assignment: assignment.cloned(), ..member.clone() };
+            return update(self.client, &note(&updated)).map_err(retryable);
         }
         set_assignment(self.client, name, unschedulable, assignment).map_err(retryable)
     }

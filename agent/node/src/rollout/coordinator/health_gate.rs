@@ -24,14 +24,20 @@ pub struct HealthGate<'a> {
 }
 
 impl HealthGate<'_> {
-    /// Checks that all nodes except workers are ready, that the API servers and etcd are healthy, and that no other
-    /// maintenance holds a Lease. The error describes the first failed check.
+    /// Checks that the cluster is healthy enough to take a node out of service:
+    ///
+    /// - Every node that is not a worker is ready.
+    /// - All API servers and etcd members are healthy.
+    /// - No control plane restart or etcd membership change is in progress.
+    ///
+    /// The error describes the first check that failed.
     pub fn check(&self, nodes: &[Node], members: &[NodeStatus]) -> Result<(), Reason> {
         let is_unready = |member: &&NodeStatus| member.role != RoleName::Worker && !member.ready;
         if let Some(member) = members.iter().find(is_unready) {
             return Err(format!("{} is not ready", member.name).into());
         }
-        // Check the Nodes that the upgrade covers. The etcd check detects a member that has no Node.
+        // Check the API server on each control plane Node. If an etcd member has no Node, the etcd check below detects
+        // it.
         let control_planes = nodes.iter().filter(|node| node.is_control_plane());
         let addresses =
             control_planes.map(|node| self.api_server(node)).collect::<Result<BTreeSet<_>, _>>()?;
@@ -51,12 +57,12 @@ impl HealthGate<'_> {
 
     /// Checks that the controller manager and the scheduler each have a leader, so that evicted pods are replaced.
     ///
-    /// After a restart, both are inactive until they acquire their Leases.
-    pub fn replaces_pods(&self) -> Result<(), Reason> {
+    /// After a restart, neither component does any work until it acquires its leader election Lease.
+    pub fn check_component_leaders(&self) -> Result<(), Reason> {
         for name in [Component::ControllerManager, Component::Scheduler].map(Component::name) {
             if lease::is_leaderless(self.client, name)? {
                 return Err(format!(
-                    "{name} has no leader: its Lease is not being renewed, or the leader's clock is behind"
+                    "{name} has no leader: its Lease has not been renewed recently (or the clock on the Lease holder's node is behind)"
                 )
                 .into());
             }
@@ -64,7 +70,7 @@ impl HealthGate<'_> {
         Ok(())
     }
 
-    /// Checks that the API server on this control plane node is ready, and returns the node's address.
+    /// Checks that the API server on the control plane node `node` is ready, and returns that node's address.
     fn api_server(&self, node: &Node) -> Result<Ipv4Addr, Reason> {
         let host = self.client.host();
         let address = node.address().ok_or_else(|| format!("node {} has no IP address", node.name()))?;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::coordinator::cluster_view::{ClusterView, retryable};
 use super::coordinator::health_gate::HealthGate;
-use super::etcd_leader::Change;
+use super::etcd_leader::LeadershipTransfer;
 use super::state::PAUSE;
 use crate::system::api::log_wait;
 use crate::system::cluster_dns::rebalance;
@@ -33,14 +33,15 @@ use model::role::types::RoleName;
 use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::{Action, Assignment, Next, NodeStatus, Phase, Plan, Task, UpgradeSpec, next};
 
-/// How long to wait for the Lease before reading the plan again.
+/// How long to wait for the coordinator Lease before checking again whether the upgrade is still running.
 const LEASE_WAIT_SECS: u64 = 60;
-/// The time allowed for an announcement to reach its readers, which poll every three seconds. Proxies must learn which
-/// API server is about to stop, and control plane nodes must learn when etcd leadership is transferred.
-const NOTICE: Duration = Duration::from_secs(8);
-/// How long failing health checks may block the next assignment before the upgrade stops.
+/// How long the coordinator waits after it announces an API server shutdown or an etcd leadership transfer.
+///
+/// The proxies and the control plane nodes poll for announcements every three seconds, and must see them in time.
+const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(8);
+/// How long failing health checks may delay the next node's upgrade. After this time, the upgrade stops.
 const MAX_BLOCKED_MINUTES: u64 = 30;
-/// The size limit for the status that a host without a Node object reports.
+/// The maximum size of the upgrade status that the coordinator accepts from a load balancer or external etcd node.
 const MAX_STATUS_BYTES: usize = 8 << 10;
 
 pub struct Coordinator<'a> {
@@ -49,7 +50,7 @@ pub struct Coordinator<'a> {
     pub role: &'a ControlPlaneRole,
 }
 
-/// Why this node stops coordinating.
+/// The reason why this node stops acting as the upgrade coordinator.
 pub enum End {
     /// The upgrade has finished, or has stopped and needs an operator.
     Over,
@@ -58,7 +59,9 @@ pub enum End {
 }
 
 impl Coordinator<'_> {
-    /// Coordinates whenever this node can acquire the Lease, until the upgrade finishes or stops.
+    /// Competes for the coordinator Lease, and coordinates the upgrade while this node holds the Lease.
+    ///
+    /// Returns when the upgrade finishes or stops.
     pub fn run(&self) {
         loop {
             match self.coordinate() {
@@ -85,8 +88,8 @@ impl Coordinator<'_> {
                 Ok(Some(end)) => break end,
                 Err(error) if error.retry => {
                     log_wait(&error.cause);
-                    // The client certificate may expire during a pause or while waiting for a maintenance window.
-                    // This check then fails, and the next call of `coordinate` issues a new certificate.
+                    // The client certificate may expire while the upgrade is paused or waits for a maintenance window.
+                    // The Lease check then fails, and the next call of `coordinate` issues a new certificate.
                     lock.check()?;
                 }
                 Err(error) => return Err(error),
@@ -99,7 +102,10 @@ impl Coordinator<'_> {
         Ok(end)
     }
 
-    /// Polls the cluster once and performs the next actions. Each write first checks that this node holds the Lease.
+    /// Polls the cluster once and performs the upgrade actions that are due. Returns `Some` if this node must stop
+    /// coordinating.
+    ///
+    /// Before each write, the API client checks that this node still holds the coordinator Lease.
     pub fn step(&self, client: &AdminClient<'_>, lock: &Lock<'_>) -> Result<Option<End>, StepError> {
         let check_lease = || lock.check();
         let client = &client.fenced(&check_lease);
@@ -108,7 +114,7 @@ impl Coordinator<'_> {
         let machines = upgrade_state
             .machines
             .iter()
-            .map(|seen| self.poll_host(client, &upgrade_state.upgrade_spec.plan, seen));
+            .map(|last_status| self.poll_host(client, &upgrade_state.upgrade_spec.plan, last_status));
         let machines = machines.collect::<Result<Vec<_>, _>>().map_err(retryable)?;
         let members = nodes.iter().map(member).chain(machines).collect();
         let end = self.act(&ClusterView { client, lock, upgrade_state: &upgrade_state, nodes, members })?;
@@ -118,16 +124,17 @@ impl Coordinator<'_> {
         Ok(end)
     }
 
-    /// Polls a host without a Node object for its status, and records any change in the cluster.
+    /// Polls a load balancer or external etcd node for its upgrade status, and stores the status in the cluster if it
+    /// has changed.
     ///
     /// A host that does not respond keeps its last status but is marked as not ready.
     fn poll_host(
         &self,
         client: &AdminClient<'_>,
         plan: &Plan,
-        seen: &NodeStatus,
+        last_status: &NodeStatus,
     ) -> Result<NodeStatus, KubeError> {
-        let address = SocketAddr::from((plan.machines[&seen.name].address, UPGRADE));
+        let address = SocketAddr::from((plan.machines[&last_status.name].address, UPGRADE));
         let response = if self.host.accepts(address, Duration::from_secs(1)) {
             self.host.read_url(&format!("http://{address}/"), Duration::from_secs(3)).ok()
         } else {
@@ -136,11 +143,11 @@ impl Coordinator<'_> {
         // Limit the size, because the response is unauthenticated and is stored in the cluster.
         let response = response.filter(|text| text.len() <= MAX_STATUS_BYTES);
         let reported = response.and_then(|text| serde_json::from_str::<NodeStatus>(&text).ok());
-        let now = match reported.filter(|reported| reported.name == seen.name) {
-            Some(reported) => NodeStatus { role: seen.role, assignment: seen.assignment.clone(), ..reported },
-            None => NodeStatus { ready: false, ..seen.clone() },
+        let now = match reported.filter(|reported| reported.name == last_status.name) {
+            Some(reported) => NodeStatus { role: last_status.role, assignment: last_status.assignment.clone(), ..reported },
+            None => NodeStatus { ready: false, ..last_status.clone() },
         };
-        if now != *seen {
+        if now != *last_status {
             update(client, &note(&now))?;
         }
         Ok(now)
@@ -205,9 +212,10 @@ impl Coordinator<'_> {
         Ok(None)
     }
 
-    /// Records when the next assignment became blocked, and returns a failure message once that has lasted too long.
+    /// Tracks how long failing health checks have blocked the upgrade. Returns a failure message once that time exceeds
+    /// [`MAX_BLOCKED_MINUTES`].
     ///
-    /// `why` is the failing health check, or `None` if nothing is blocked.
+    /// `why` describes the failing health check. `None` means that the upgrade is not blocked, and resets the timer.
     fn check_blocked_timeout(
         &self,
         view: &ClusterView<'_>,
@@ -257,7 +265,7 @@ impl Coordinator<'_> {
     fn check_health(&self, view: &ClusterView<'_>, task: Task) -> Result<(), Reason> {
         let gate = HealthGate { client: view.client, spec: self.spec, role: self.role };
         gate.check(&view.nodes, &view.members)?;
-        if task == Task::Drain { gate.replaces_pods() } else { Ok(()) }
+        if task == Task::Drain { gate.check_component_leaders() } else { Ok(()) }
     }
 
     fn assign(&self, view: &ClusterView<'_>, name: &str, task: Task) -> Result<(), StepError> {
@@ -269,7 +277,9 @@ impl Coordinator<'_> {
         self.start_task(view, name, cordon, task, cordoned_before)
     }
 
-    /// Writes an assignment that starts now. If the task stops the node's servers, first moves traffic off the node.
+    /// Assigns `task` to the node `name`, with the current time as the start time.
+    ///
+    /// If the task stops the node's API server or etcd member, first moves traffic off the node.
     fn start_task(
         &self,
         view: &ClusterView<'_>,
@@ -286,38 +296,39 @@ impl Coordinator<'_> {
         view.patch(name, cordon, Some(&Assignment { plan, attempt, task, since, cordoned_before }))
     }
 
-    /// Tells the proxies to route new connections to other API servers, and transfers etcd leadership off the node.
+    /// Makes the proxies route new connections away from the API server on the node `name`. If that node is the etcd
+    /// leader, also transfers leadership to another member.
     fn shift_traffic_from(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
         let is_control_plane = view.member(name).role == RoleName::ControlPlane;
         let leaves = is_control_plane && set_leaving(view.client, Some(name)).map_err(retryable)?;
-        let change = match view.etcd_of(name, self.role) {
-            Some(leader) => Change::announce(view.client, self.role, leader, self.spec.address(), NOTICE)?,
+        let transfer = match view.etcd_of(name, self.role) {
+            Some(leader) => LeadershipTransfer::announce(view.client, self.role, leader, self.spec.address(), ANNOUNCEMENT_DELAY)?,
             None => None,
         };
-        if let Some(change) = change {
-            change.make(view.lock)?;
+        if let Some(transfer) = transfer {
+            transfer.execute(view.lock)?;
         } else if leaves {
-            self.host.sleep(NOTICE);
+            self.host.sleep(ANNOUNCEMENT_DELAY);
         }
         Ok(())
     }
 
-    /// Removes the node's assignment, and uncordons the node if the upgrade cordoned it.
+    /// Removes the node's task assignment, and uncordons the node if the upgrade cordoned it.
     fn complete(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
         log::info!("{name}: clearing the task assignment at {}", date(self.host));
         view.patch(name, view.assignment_of(name).has_cordoned().then_some(false), None)
     }
 
-    /// Evicts the node's pods, and assigns the reboot once none remain.
+    /// Evicts the node's pods. Once all of them are gone, assigns the reboot task to the node.
     fn drain(&self, view: &ClusterView<'_>, name: &str) -> Result<DrainProgress, StepError> {
         let upgrade_spec = &view.upgrade_state.upgrade_spec;
         let assignment = view.assignment_of(name);
-        let node = view.node(name).expect("only Nodes are drained");
-        let left = drain::before_reboot(view.client, node).map_err(retryable)?;
-        let (late, why) = if !left.is_empty() {
-            ("drain timed out", left.join(", "))
+        let node = view.node(name).expect("a node that is being drained should have a Node object");
+        let remaining = drain::before_reboot(view.client, node).map_err(retryable)?;
+        let (timeout_summary, why) = if !remaining.is_empty() {
+            ("drain timed out", remaining.join(", "))
         } else if node.is_control_plane()
-            // Another node may have failed during the drain. With both down, etcd would lose quorum.
+            // Another node may have failed during the drain. Rebooting this node too would cost etcd its quorum.
             && let Err(reason) = self.check_health(view, Task::Boot)
         {
             ("reboot is still blocked", reason.text)
@@ -330,7 +341,7 @@ impl Coordinator<'_> {
         }
         self.complete(view, name)?;
         Ok(DrainProgress::TimedOut(format!(
-            "{name}: {late} after {} minutes: {why}",
+            "{name}: {timeout_summary} after {} minutes: {why}",
             upgrade_spec.plan.drain
         )))
     }

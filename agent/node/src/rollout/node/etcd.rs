@@ -1,4 +1,6 @@
-//! Upgrades a stacked etcd member to the patch version that etcd requires before its next minor version.
+//! Upgrades a stacked etcd member to a newer patch version.
+//!
+//! etcd requires a minimum patch version before it can be upgraded to the next minor version.
 
 use std::time::Duration;
 
@@ -21,7 +23,7 @@ const START_TIMEOUT_SECS: u64 = 600;
 ///
 /// A member that already has this version or a later one is not changed. If the member does not recover, the previous
 /// manifest is restored.
-pub fn bring(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole, tag: &str) -> Result<(), StepError> {
+pub fn upgrade(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole, tag: &str) -> Result<(), StepError> {
     if role.etcd.is_some() {
         // External etcd nodes upgrade their members themselves.
         return Ok(());
@@ -31,18 +33,18 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole, tag: &st
     let Some(((version, text), wanted)) = manifest::with_etcd(&before, tag).zip(wanted) else {
         return Err(StepError::permanent(
             format!("cannot determine the etcd version from {ETCD_MANIFEST}"),
-            "with a shell on the node: give the etcd image in that manifest a version tag such as 3.6.8-0; then run `kindling upgrade resume` on the workstation",
+            "edit the etcd manifest so that its image has a version tag such as 3.6.8-0 (requires a shell on the node). Then run `kindling upgrade resume` on the workstation",
         ));
     };
     let etcd = Etcd::of_control_plane(host, role)?;
     if version >= wanted {
-        return runs(host, &etcd, spec, &|_| true).map(|_| ());
+        return wait_until_healthy(host, &etcd, spec, &|_| true).map(|_| ());
     }
     log::info!("upgrading etcd from {version} to {wanted}");
     files::write(host, &FileSpec::secret(ETCD_MANIFEST, text))?;
     host.sync();
     restart_api_server(host, spec);
-    runs(host, &etcd, spec, &|version| version >= wanted).map(|_| ()).inspect_err(|_| {
+    wait_until_healthy(host, &etcd, spec, &|version| version >= wanted).map(|_| ()).inspect_err(|_| {
         // Reverting is safe because both patch versions use the same data format.
         if let Err(error) = files::write(host, &FileSpec::secret(ETCD_MANIFEST, before)) {
             log::error!("{error}");
@@ -50,17 +52,18 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole, tag: &st
     })
 }
 
-/// Waits until this node's etcd member has quorum and runs a version that `fits` accepts. Returns that version.
-pub fn runs(
+/// Waits until this node's etcd member has quorum and its version satisfies the predicate `accepts`. Returns the
+/// member's version.
+pub fn wait_until_healthy(
     host: &dyn Host,
     etcd: &Etcd<'_>,
     spec: &NodeSpec,
-    fits: &dyn Fn(EtcdVersion) -> bool,
+    accepts: &dyn Fn(EtcdVersion) -> bool,
 ) -> Result<EtcdVersion, StepError> {
     let address = spec.address();
     let attempt = || {
         let version = etcd.version(address).map_err(|error| format!("etcd is not responding: {error}"))?;
-        if !fits(version) {
+        if !accepts(version) {
             return Err(format!("etcd is still running version {version}"));
         }
         etcd.answers(address).map(|()| version).map_err(|error| format!("etcd has no quorum: {error}"))
@@ -70,7 +73,7 @@ pub fn runs(
     let remedy = match spec.etcd() {
         Some(_) => "check the etcd logs (with a shell on the node: `journalctl -u etcd`)",
         None => {
-            "check that the etcd container image is in the registry or on the node, and read the etcd logs (with a shell on the node: `crictl images`, `crictl logs`)"
+            "check that the etcd container image is in the registry or on the node. If it is, read the etcd logs (with a shell on the node: `crictl images`, `crictl logs`)"
         }
     };
     wait(host, retry_policy, &mut log_wait, || Attempt::from(attempt()), remedy)

@@ -1,14 +1,20 @@
-//! Performs the patch upgrade of [`super::etcd`] on an external etcd node, which runs no containers.
+//! Upgrades the member on an external etcd node to the patch version that etcd requires before its next minor version.
 //!
-//! The update contains the patch version as a binary, which is installed in [`ETCD_PATCHES`] under the running image's
-//! version. etcd.service mounts that file over the image's own etcd binary. The next image therefore runs its own
-//! etcd, and after an automatic rollback the previous image runs the patch version again. If the patch version is too
-//! old for the cluster by then, the binary from the inactive slot replaces it.
+//! These nodes run etcd as a systemd service, not in a container. For stacked etcd, see [`super::etcd`].
+//!
+//! The downloaded update contains the etcd binary of that patch version (the patch binary). It is installed in
+//! [`ETCD_PATCHES`], in a file named after the running image's version. etcd.service mounts that file over the image's
+//! own etcd binary. As a result:
+//!
+//! - The new image runs its own etcd binary, because no file is named after its version.
+//! - After an automatic rollback, the previous image runs the patch binary again.
+//! - If the patch binary is too old for the cluster by then, it is replaced with the etcd binary from the inactive
+//!   slot.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::etcd::runs;
+use super::etcd::wait_until_healthy;
 use crate::system::files;
 use crate::system::image::running;
 use crate::system::systemd::{self, Action};
@@ -20,25 +26,26 @@ use model::role::NodeSpec;
 use model::role::etcd_version::EtcdVersion;
 use model::upgrade::Plan;
 
-/// The file name of the patch binary until this node is assigned the etcd task.
+/// The file name in [`ETCD_PATCHES`] of a downloaded etcd binary that is not in use yet.
 const STAGED: &str = "staged";
 
-/// Saves the patch binary from the downloaded update if this node's etcd member needs it.
+/// Saves the etcd binary from the downloaded update, if this node's etcd member is older than the patch version that
+/// the upgrade plan requires.
 ///
 /// Fails if the binary is needed but missing from the update.
 pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     let Some(role) = spec.etcd() else { return Ok(()) };
-    let (folder, in_use) = (Path::new(ETCD_PATCHES), in_use(host)?);
-    let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
-    let mut earlier = names.iter().map(|name| folder.join(name)).filter(|path| *path != in_use);
-    earlier.try_for_each(|path| files::remove(host, path))?;
+    let (directory, in_use) = (Path::new(ETCD_PATCHES), in_use(host)?);
+    let names = host.list(directory).map_err(|error| StepError::file("read", directory, &error))?;
+    let mut obsolete = names.iter().map(|name| directory.join(name)).filter(|path| *path != in_use);
+    obsolete.try_for_each(|path| files::remove(host, path))?;
     let Some(wanted) = wanted(plan) else { return Ok(()) };
-    let version = runs(host, &Etcd::new(host, &role.authority())?, spec, &|_| true)?;
+    let version = wait_until_healthy(host, &Etcd::new(host, &role.authority())?, spec, &|_| true)?;
     if version >= wanted {
         return Ok(());
     }
-    let program = Path::new(FETCHED).join(format!("etcd_{wanted}"));
-    if !exists(host, &program)? {
+    let binary = Path::new(FETCHED).join(format!("etcd_{wanted}"));
+    if !exists(host, &binary)? {
         return Err(StepError::permanent(
             format!(
                 "etcd {version} must be upgraded to {wanted} before its next minor version, but the update does not contain etcd_{wanted}"
@@ -48,23 +55,24 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
             ),
         ));
     }
-    install(host, &program, &folder.join(STAGED))
+    install(host, &binary, &directory.join(STAGED))
 }
 
-/// Restarts this node's etcd member with the staged patch binary, and waits until the member is healthy again.
+/// Restarts this node's etcd member with the newer etcd binary that [`stage`] saved, and waits until the member is
+/// healthy again.
 ///
 /// If the member does not recover, it is restarted with the image's own binary.
-pub fn bring(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
+pub fn upgrade(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     let Some((role, wanted)) = spec.etcd().zip(wanted(plan)) else { return Ok(()) };
     let etcd = Etcd::new(host, &role.authority())?;
-    let has_it = || runs(host, &etcd, spec, &|version| version >= wanted).map(|_| ());
+    let wait_for_version = || wait_until_healthy(host, &etcd, spec, &|version| version >= wanted).map(|_| ());
     let (staged, in_use) = (Path::new(ETCD_PATCHES).join(STAGED), in_use(host)?);
     if !exists(host, &staged)? {
-        return has_it();
+        return wait_for_version();
     }
     log::info!("upgrading etcd to {wanted}");
     install(host, &staged, &in_use)?;
-    restart(host).and_then(|()| has_it()).inspect_err(|_| {
+    restart(host).and_then(|()| wait_for_version()).inspect_err(|_| {
         // Reverting is safe because both patch versions use the same data format.
         if let Err(error) = files::remove(host, &in_use).and_then(|()| restart(host)) {
             log::error!("{error}");
@@ -75,9 +83,9 @@ pub fn bring(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
 
 /// After a rollback, installs the inactive slot's etcd binary if the current binary is too old for the cluster.
 ///
-/// Once all members have run a new minor version, etcd raises its cluster version and an older binary exits at
-/// startup. This function runs before each start of etcd. If no other member responds, the check is left to the next
-/// start.
+/// Once all members have run a new minor version, etcd raises its cluster version and an older binary exits at startup.
+/// This function runs before each start of etcd. If no other member responds, the cluster version is unknown and
+/// nothing is changed.
 pub fn ensure_etcd_version(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let Some(role) = spec.etcd() else { return Ok(()) };
     if !exists(host, UPGRADE_BOOTED)? {
@@ -85,23 +93,23 @@ pub fn ensure_etcd_version(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepE
     }
     let etcd = Etcd::new(host, &role.authority())?;
     let mut others = role.members.values().filter(|at| **at != spec.address());
-    let Some(agreed) = others.find_map(|at| etcd.cluster_version(*at).ok()) else { return Ok(()) };
+    let Some(cluster_version) = others.find_map(|at| etcd.cluster_version(*at).ok()) else { return Ok(()) };
     let in_use = in_use(host)?;
-    let program = if exists(host, &in_use)? { in_use.to_string_lossy() } else { "etcd".into() };
-    let fits = |command: Command| -> Result<bool, StepError> {
+    let binary = if exists(host, &in_use)? { in_use.to_string_lossy() } else { "etcd".into() };
+    let is_new_enough = |command: Command| -> Result<bool, StepError> {
         let version = EtcdVersion::of_program(&host.run(&command)?.stdout);
-        Ok(version.is_some_and(|version| version.minor >= agreed.minor))
+        Ok(version.is_some_and(|version| version.minor >= cluster_version.minor))
     };
-    if fits(Command::query(&program, ["--version"]))? {
+    if is_new_enough(Command::query(&binary, ["--version"]))? {
         return Ok(());
     }
-    if !fits(Command::query("kindling-slot", ["run", "etcd", "--version"]))? {
+    if !is_new_enough(Command::query("kindling-slot", ["run", "etcd", "--version"]))? {
         return Err(StepError::permanent(
             format!(
-                "the other etcd members run version 3.{}, but neither slot of this node has an etcd of that version or later",
-                agreed.minor
+                "the other etcd members run version 3.{}, but the etcd binaries in both image slots of this node are older",
+                cluster_version.minor
             ),
-            "boot this node with its seed and a new disk of the cluster's current image, so that it rejoins",
+            "replace this node's disk with a fresh copy of the cluster's current image. Then boot the node with its seed, so that it rejoins the cluster",
         ));
     }
     let copy = Path::new(ETCD_PATCHES).join("of-other-slot");
@@ -126,13 +134,15 @@ fn in_use(host: &dyn Host) -> Result<PathBuf, StepError> {
 }
 
 fn install(host: &dyn Host, from: &Path, to: &Path) -> Result<(), StepError> {
-    let program = host.read(from).and_then(|found| found.ok_or(std::io::ErrorKind::NotFound.into()));
-    let program = program.map_err(|error| StepError::file("read", from, &error))?;
-    host.write(to, &program, 0o755).map_err(|error| StepError::file("write", to, &error))
+    let binary = host.read(from).and_then(|found| found.ok_or(std::io::ErrorKind::NotFound.into()));
+    let binary = binary.map_err(|error| StepError::file("read", from, &error))?;
+    host.write(to, &binary, 0o755).map_err(|error| StepError::file("write", to, &error))
 }
 
-/// Restarts etcd. Waits for the stop, so that the old process cannot respond to later checks. Does not wait for the
-/// start, which completes only when etcd has quorum.
+/// Stops etcd.service and queues its start.
+///
+/// Waits for the stop, so that the old process cannot respond to later health checks. Does not wait for the start,
+/// which completes only when etcd has quorum.
 fn restart(host: &dyn Host) -> Result<(), StepError> {
     host.run(&systemd::command(Action::Stop, unit::ETCD).timeout(Duration::from_secs(120)))?;
     host.run(&systemd::command(Action::QueueRestart, unit::ETCD))?;

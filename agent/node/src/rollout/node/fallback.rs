@@ -1,6 +1,6 @@
 //! Saves the kubelet's configuration before an upgrade, and restores it if the node boots the previous image again.
 //!
-//! Both slots share /var, and a kubelet exits if it finds flags or checkpoints from another version
+//! Both A/B image slots share /var, and a kubelet exits if it finds flags or checkpoints from another version
 //! (<https://github.com/kubernetes/kubernetes/issues/139069>). Without the restore, a node would have no working
 //! kubelet in either image after an automatic rollback.
 
@@ -9,7 +9,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::kubeadm::{note, noted};
+use super::kubeadm::{record_version, recorded_version};
 use crate::system::files;
 use crate::system::image::running;
 use crate::system::systemd::{self, Action};
@@ -31,11 +31,12 @@ const CHECKPOINTS: [&str; 7] = [
     "pod_status_manager_state",
 ];
 
-/// The content of [`SLOT_KEPT`].
+/// The kubelet's configuration files and the Kubernetes version, saved before an upgrade reboot. Stored as JSON at
+/// [`SLOT_KEPT`].
 #[derive(Serialize, Deserialize)]
-struct Kept {
+struct SavedKubeletState {
     image: Option<String>,
-    /// The Kubernetes version in the role file.
+    /// The Kubernetes version that the role file specified before the upgrade.
     kubernetes: KubernetesVersion,
     files: BTreeMap<String, String>,
 }
@@ -44,47 +45,49 @@ fn image(host: &dyn Host) -> Option<String> {
     running(host).map(|image| image.version)
 }
 
-/// The saved state, if it belongs to the running image.
-fn kept(host: &dyn Host) -> Result<Option<Kept>, StepError> {
-    let kept = read_text(host, SLOT_KEPT)?.map(|text| serde_json::from_str::<Kept>(&text)).transpose();
-    let kept = kept.map_err(|error| {
+/// Returns the saved kubelet state if it was saved under the image that is running now, otherwise `None`.
+fn load(host: &dyn Host) -> Result<Option<SavedKubeletState>, StepError> {
+    let saved = read_text(host, SLOT_KEPT)?.map(|text| serde_json::from_str::<SavedKubeletState>(&text)).transpose();
+    let saved = saved.map_err(|error| {
         StepError::permanent(
             format!("cannot parse {SLOT_KEPT}: {error}"),
-            "with a shell on the node: delete that file",
+            format!("delete {SLOT_KEPT} (requires a shell on the node)"),
         )
     })?;
-    Ok(kept.filter(|kept| kept.image == image(host)))
+    Ok(saved.filter(|saved| saved.image == image(host)))
 }
 
-/// Saves the kubelet's configuration and the role file's version before a reboot into another Kubernetes version.
+/// Saves the kubelet's configuration files and the current Kubernetes version, so that a rollback can restore them.
+/// Called before a reboot into an image with another Kubernetes version.
 ///
 /// A retry does not overwrite the state that the first attempt saved.
-pub fn keep(host: &dyn Host) -> Result<(), StepError> {
-    if kept(host)?.is_some() {
+pub fn save(host: &dyn Host) -> Result<(), StepError> {
+    if load(host)?.is_some() {
         return Ok(());
     }
-    let mut kept = Kept { image: image(host), kubernetes: noted(host)?, files: BTreeMap::new() };
+    let mut saved = SavedKubeletState { image: image(host), kubernetes: recorded_version(host)?, files: BTreeMap::new() };
     for path in [KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, KUBEADM_FLAGS] {
-        kept.files.extend(read_text(host, path)?.map(|text| (path.to_owned(), text)));
+        saved.files.extend(read_text(host, path)?.map(|text| (path.to_owned(), text)));
     }
-    let text = serde_json::to_string(&kept).expect("the saved state serializes to JSON");
+    let text = serde_json::to_string(&saved).expect("the saved kubelet state should serialize to JSON");
     files::write(host, &FileSpec::secret(SLOT_KEPT, text)).map(|_| ())
 }
 
-/// Restores the saved state if the image that saved it is running again.
+/// Restores the kubelet configuration that was saved before an upgrade, if the node is running the previous image
+/// again.
 ///
 /// The agent calls this at startup, before it reads the role file.
 pub fn restore_slot(host: &dyn Host) -> Result<(), StepError> {
-    let Some(kept) = kept(host)? else { return Ok(()) };
+    let Some(saved) = load(host)? else { return Ok(()) };
     log::info!("the previous image is running again: restoring its kubelet configuration");
     host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
-    let restored = write(host, kept);
+    let restored = restore(host, saved);
     host.run(&systemd::command(Action::Start, unit::KUBELET))?;
     restored
 }
 
-fn write(host: &dyn Host, kept: Kept) -> Result<(), StepError> {
-    for (path, text) in kept.files {
+fn restore(host: &dyn Host, saved: SavedKubeletState) -> Result<(), StepError> {
+    for (path, text) in saved.files {
         let path = Path::new(&path);
         let mode = host.mode(path).map_err(|error| StepError::file("read", path, &error))?;
         files::write(host, &FileSpec { mode: mode.unwrap_or(0o600), ..FileSpec::secret(path, text) })?;
@@ -92,6 +95,6 @@ fn write(host: &dyn Host, kept: Kept) -> Result<(), StepError> {
     for name in CHECKPOINTS {
         files::remove(host, Path::new(KUBELET_CONFIG).with_file_name(name))?;
     }
-    note(host, kept.kubernetes)?;
+    record_version(host, saved.kubernetes)?;
     files::remove(host, SLOT_KEPT)
 }

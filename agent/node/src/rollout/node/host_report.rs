@@ -21,12 +21,12 @@ use model::role::NodeSpec;
 use model::status::State;
 use model::upgrade::{Assignment, NodeStatus, Report};
 
-/// The time limit for handling one connection.
+/// The time limit for handling one connection to the upgrade status server.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_CONNECTIONS: usize = 64;
 
-/// Builds this host's status from local state and the given assignment.
-pub fn here(host: &dyn Host, spec: &NodeSpec, assignment: Option<Assignment>) -> NodeStatus {
+/// Builds this host's upgrade status from its local state and the given task assignment.
+pub fn local_status(host: &dyn Host, spec: &NodeSpec, assignment: Option<Assignment>) -> NodeStatus {
     NodeStatus {
         name: spec.name.to_string(),
         role: spec.role_name(),
@@ -37,18 +37,19 @@ pub fn here(host: &dyn Host, spec: &NodeSpec, assignment: Option<Assignment>) ->
         image: running(host).map(|image| image.version),
         since: 0,
         assignment,
-        // An unreadable report counts as absent, so its steps are repeated.
+        // An unreadable progress report is treated as missing, so the upgrade steps that it recorded are repeated.
         report: readable_text(host, UPGRADE_REPORT).and_then(|text| serde_json::from_str(&text).ok()),
     }
 }
 
-pub fn say(host: &dyn Host, report: &Report) -> Result<(), StepError> {
+pub fn save_report(host: &dyn Host, report: &Report) -> Result<(), StepError> {
     let (path, text) = (Path::new(UPGRADE_REPORT), serde_json::to_vec(report));
-    let text = text.expect("a report serializes to JSON");
+    let text = text.expect("the upgrade progress report should serialize to JSON");
     host.write(path, &text, 0o644).map_err(|error| StepError::file("write", path, &error))
 }
 
-/// Serves this host's status, without authentication, from a background thread until the process exits.
+/// Starts a background thread that serves this host's upgrade status over HTTP, without authentication, until the
+/// process exits.
 pub fn serve(spec: &NodeSpec) -> io::Result<()> {
     let listener = TcpListener::bind((spec.address(), UPGRADE))?;
     let options = Options {
@@ -62,6 +63,6 @@ pub fn serve(spec: &NodeSpec) -> io::Result<()> {
     };
     let spec = spec.clone();
     server::start(listener, options, move |_| {
-        Ok(Response::ok(serde_json::to_vec(&here(&Linux::default(), &spec, None))?))
+        Ok(Response::ok(serde_json::to_vec(&local_status(&Linux::default(), &spec, None))?))
     })
 }

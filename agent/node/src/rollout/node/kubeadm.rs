@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use super::manifests;
-use crate::system::api::{API, api_error, log_wait, retry_api};
+use crate::system::api::{API_RETRY_SECS, api_error, log_wait, retry_api};
 use crate::system::disk_space::{LEAST, Space, size_of};
 use crate::system::facts::Facts;
 use crate::system::files;
@@ -25,19 +25,21 @@ use model::upgrade::Plan;
 /// The kubeadm preflight errors that are retried. These checks fail for a while after etcd or the node restarts,
 /// because the controller manager and the scheduler are still waiting for their Leases.
 const HEALTH_CHECKS: [&str; 2] = ["[ERROR CreateJob]", "[ERROR ControlPlaneNodesReady]"];
-/// Go's errors for an established connection that broke, as it does when the VIP moves. kubeadm does not retry every request.
+/// The Go error messages for a broken connection, which occur for example when the VIP moves. kubeadm does not retry
+/// every request, so it is run again if it fails with one of these messages.
 const LOST_CONNECTION: [&str; 2] = ["connection reset by peer", "http2: client connection lost"];
 
-/// Runs the new version's kubeadm on this node, and records the version in the role file. Safe to repeat.
+/// Runs the new image's `kubeadm upgrade` on this node, and records the new Kubernetes version in the role file. Safe
+/// to repeat.
 pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> Result<(), StepError> {
     let applies = match spec.control_plane() {
         None => false,
         Some(role) => {
             manifests::restore_manifests(host)?;
             // The task may be repeated after kubeadm has finished. Do not back up the new manifests in that case.
-            let before = noted(host)?;
+            let before = recorded_version(host)?;
             if before != plan.kubernetes {
-                manifests::keep(host, before)?;
+                manifests::back_up(host, before)?;
             }
             let client = AdminClient::new(host, spec, role)?;
             retry_api(host, || {
@@ -51,8 +53,8 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
     };
     files::write(host, &FileSpec::public(UPGRADING, "by kubeadm\n"))?;
     // The first control plane node runs `upgrade apply`, which also updates the cluster-wide configuration.
-    let what: &[&str] = if applies { &["apply", "--yes"] } else { &["node"] };
-    let attempt = || match run(host, spec, facts, plan.kubernetes, &["kindling-slot", "run", "kubeadm"], what)
+    let subcommand: &[&str] = if applies { &["apply", "--yes"] } else { &["node"] };
+    let attempt = || match run(host, spec, facts, plan.kubernetes, &["kindling-slot", "run", "kubeadm"], subcommand)
     {
         Ok(()) => Attempt::Ready(()),
         Err(error) if HEALTH_CHECKS.iter().chain(&LOST_CONNECTION).any(|text| error.cause.contains(text)) => {
@@ -60,26 +62,26 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
         }
         Err(error) => Attempt::Never(error),
     };
-    let remedy = "run `kindling status --cluster` and fix what it reports: kubeadm requires a cluster that can run a pod";
-    wait(host, RetryPolicy::seconds(API), &mut log_wait, attempt, remedy)?;
+    let remedy = "run `kindling status --cluster` and fix the problems that it reports. kubeadm's preflight checks pass only if the cluster can run a pod";
+    wait(host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, remedy)?;
     host.sync();
     remove_etcd_backups(host)?;
-    note(host, plan.kubernetes)?;
+    record_version(host, plan.kubernetes)?;
     files::remove(host, UPGRADING)
 }
 
 /// Fails if kubeadm's backup of the etcd data would fill /var.
-pub fn check_room(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+pub fn check_disk_space(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let bytes = if spec.has_etcd() { size_of(host, ETCD_DATA)? } else { 0 };
     Space::of_var(host)?.has_room("kubeadm's backups", bytes, LEAST)
 }
 
 /// Removes kubeadm's backups of the etcd data, which kubeadm never deletes.
 fn remove_etcd_backups(host: &dyn Host) -> Result<(), StepError> {
-    let folder = Path::new(KUBEADM_COPIES);
-    let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
+    let directory = Path::new(KUBEADM_COPIES);
+    let names = host.list(directory).map_err(|error| StepError::file("read", directory, &error))?;
     let copies = names.iter().filter(|name| name.starts_with("kubeadm-backup-etcd"));
-    copies.map(|name| folder.join(name)).try_for_each(|copy| files::remove(host, copy))
+    copies.map(|name| directory.join(name)).try_for_each(|copy| files::remove(host, copy))
 }
 
 fn role_file(host: &dyn Host) -> Result<RoleFile, StepError> {
@@ -94,14 +96,15 @@ fn role_file(host: &dyn Host) -> Result<RoleFile, StepError> {
 }
 
 /// Reads the Kubernetes version from the role file on disk, which may have changed since the agent started.
-pub fn noted(host: &dyn Host) -> Result<KubernetesVersion, StepError> {
+pub fn recorded_version(host: &dyn Host) -> Result<KubernetesVersion, StepError> {
     Ok(role_file(host)?.kubernetes)
 }
 
 /// Records the Kubernetes version in the role file and in its accepted copy.
 ///
-/// The agent checks the image against this version, and uses it to regenerate kubeadm's files.
-pub fn note(host: &dyn Host, version: KubernetesVersion) -> Result<(), StepError> {
+/// The accepted copy is the last role file that the agent applied. The agent checks that the image matches the recorded
+/// version, and uses that version to regenerate kubeadm's files.
+pub fn record_version(host: &dyn Host, version: KubernetesVersion) -> Result<(), StepError> {
     let file = RoleFile { kubernetes: version, ..role_file(host)? };
     files::write(host, &FileSpec::secret(ROLE_FILE, file.to_toml()))?;
     let copy = read_text(host, ACCEPTED_ROLE_FILE)?;

@@ -12,58 +12,60 @@ use model::file_spec::FileSpec;
 use model::paths::{MANIFESTS, MANIFESTS_KEPT, UPGRADING};
 use model::role::types::KubernetesVersion;
 
-/// The file that holds the backup's Kubernetes version. It is written last, so it marks the backup as complete.
+/// The name of the file that holds the Kubernetes version of the manifest backup. The file is written last, so its
+/// presence shows that the backup is complete.
 const VERSION: &str = "version";
 
-fn path_in(folder: &str, component: &str) -> PathBuf {
-    Path::new(folder).join(format!("{component}.yaml"))
+fn path_in(directory: &str, component: &str) -> PathBuf {
+    Path::new(directory).join(format!("{component}.yaml"))
 }
 
-/// The path of the component's live manifest, which the kubelet runs.
-pub fn of_kubelet(component: &str) -> PathBuf {
+/// Returns the path of the static pod manifest from which the kubelet runs `component`.
+pub fn live_path(component: &str) -> PathBuf {
     path_in(MANIFESTS, component)
 }
 
-/// Backs up the manifests, unless an upgrade has already started to change them.
-pub fn keep(host: &dyn Host, version: KubernetesVersion) -> Result<(), StepError> {
+/// Backs up the static pod manifests, unless an upgrade has already started to change them.
+pub fn back_up(host: &dyn Host, version: KubernetesVersion) -> Result<(), StepError> {
     if exists(host, UPGRADING)? {
         return Ok(());
     }
     files::remove(host, MANIFESTS_KEPT)?;
     for component in COMPONENTS {
         // There is no etcd manifest if etcd is external.
-        if let Some(text) = read_text(host, of_kubelet(component))? {
+        if let Some(text) = read_text(host, live_path(component))? {
             files::write(host, &FileSpec::secret(path_in(MANIFESTS_KEPT, component), text))?;
         }
     }
-    let note = Path::new(MANIFESTS_KEPT).join(VERSION);
-    files::write(host, &FileSpec::public(note, version.to_string())).map(|_| ())
+    let version_file = Path::new(MANIFESTS_KEPT).join(VERSION);
+    files::write(host, &FileSpec::public(version_file, version.to_string())).map(|_| ())
 }
 
-/// The Kubernetes version of the backup; `None` if there is no complete backup.
+/// Returns the Kubernetes version of the backed-up manifests, or `None` if there is no complete backup.
 pub fn version(host: &dyn Host) -> Result<Option<KubernetesVersion>, StepError> {
     let text = read_text(host, Path::new(MANIFESTS_KEPT).join(VERSION))?;
     Ok(text.and_then(|text| text.parse().ok()))
 }
 
-pub fn kept(host: &dyn Host, component: &str) -> Result<Option<String>, StepError> {
+pub fn read_backup(host: &dyn Host, component: &str) -> Result<Option<String>, StepError> {
     Ok(read_text(host, path_in(MANIFESTS_KEPT, component))?.filter(|text| manifest::is_whole(text)))
 }
 
-/// Restores any manifest that an interrupted upgrade left missing or incomplete.
+/// Restores from the backup any static pod manifest that an interrupted upgrade left missing or incomplete.
 ///
-/// kubeadm moves the old manifest away before it installs the new one, so a power cut can leave neither. Without its
-/// API server manifest, this node could not read its assignment, and kubeadm would treat it as a worker.
+/// kubeadm moves the old manifest away before it installs the new manifest, so a power cut can leave the node with no
+/// manifest. Without its API server manifest, this node could not read its upgrade task, and kubeadm would treat the
+/// node as a worker.
 pub fn restore_manifests(host: &dyn Host) -> Result<(), StepError> {
     if !exists(host, UPGRADING)? {
         return Ok(());
     }
     for component in COMPONENTS {
-        let path = of_kubelet(component);
+        let path = live_path(component);
         if read_text(host, &path)?.is_some_and(|text| manifest::is_whole(&text)) {
             continue;
         }
-        if let Some(text) = kept(host, component)? {
+        if let Some(text) = read_backup(host, component)? {
             log::info!(
                 "{} is missing or incomplete: restoring the manifest from before the upgrade",
                 path.display()

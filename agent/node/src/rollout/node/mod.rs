@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use super::etcd_leader;
 use super::state::{PAUSE, upgrade_state};
-use crate::system::api::{API, UNANSWERED, as_kubelet, log_wait};
+use crate::system::api::{API_RETRY_SECS, API_UNAVAILABLE_REMEDY, as_kubelet, log_wait};
 use crate::system::facts::Facts;
 use crate::system::image::running;
 use crate::system::snapshots::take::Snapshotter;
@@ -39,7 +39,7 @@ pub struct NodeUpgrader<'a> {
     pub host: &'a dyn Host,
     pub spec: &'a NodeSpec,
     pub facts: &'a Facts,
-    /// Tries to acquire the node lock and returns its guard; `None` while another command holds the lock.
+    /// Tries to acquire the node lock. Returns the lock guard, or `None` if another command holds the lock.
     pub try_node_lock: &'a dyn Fn() -> Option<Box<dyn Any>>,
 }
 
@@ -116,7 +116,10 @@ impl NodeUpgrader<'_> {
         }
     }
 
-    /// Reports the error to the cluster, which has no other way to learn why this node stopped.
+    /// Logs `error` and reports it as this node's upgrade failure, so that the coordinator can show why the node
+    /// stopped.
+    ///
+    /// Returns `Ok(false)`, which means that the node is not rebooting.
     fn fail(&self, upgrade_spec: &UpgradeSpec, done: Done, error: &StepError) -> Result<bool, StepError> {
         log::error!("{error}");
         self.report(upgrade_spec, done, Some(format!("{error}; {}", error.remedy)))?;
@@ -132,13 +135,13 @@ impl NodeUpgrader<'_> {
         let report =
             Report { plan: upgrade_spec.plan.id.clone(), attempt: upgrade_spec.attempt, done, failed };
         if self.spec.kubernetes().is_none() {
-            return host_report::say(self.host, &report);
+            return host_report::save_report(self.host, &report);
         }
         let patch = annotate(REPORT, Some(&report));
         self.retry_as_kubelet(|api| api.patch_node(self.spec.name.as_str(), &patch))
     }
 
-    /// This node's status, including its assignment.
+    /// Returns this node's upgrade status, including the task that is assigned to it.
     fn member(&self) -> Result<NodeStatus, StepError> {
         if self.spec.kubernetes().is_some() {
             return Ok(member(&self.retry_as_kubelet(|api| api.node(self.spec.name.as_str()))?));
@@ -146,25 +149,28 @@ impl NodeUpgrader<'_> {
         let upgrade_state =
             upgrade_state(self.host, self.spec).into_iter().flat_map(|upgrade_state| upgrade_state.machines);
         let seen = upgrade_state.into_iter().find(|member| member.name == self.spec.name.as_str());
-        Ok(host_report::here(self.host, self.spec, seen.and_then(|seen| seen.assignment)))
+        Ok(host_report::local_status(self.host, self.spec, seen.and_then(|seen| seen.assignment)))
     }
 
-    /// Retries `request` with the kubelet's credentials, which can modify only this node's Node object.
+    /// Sends the API request `request` with the kubelet's credentials, and retries it on failure. These credentials can
+    /// modify only this node's Node object.
     fn retry_as_kubelet<T>(
         &self,
         request: impl Fn(&OneServer<'_>) -> Result<T, KubeError>,
     ) -> Result<T, StepError> {
         let attempt = || Ok::<_, Reason>(request(&as_kubelet(self.host, self.spec)?)?);
-        wait(self.host, RetryPolicy::seconds(API), &mut log_wait, || Attempt::from(attempt()), UNANSWERED)
+        wait(self.host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, || Attempt::from(attempt()), API_UNAVAILABLE_REMEDY)
     }
 
-    /// Whether the new image is in the inactive slot and its kernel is ready to be installed for the boot loader.
+    /// Returns whether the new image is staged: it is in the inactive slot, and its kernel is ready to be added to the
+    /// boot loader.
     fn is_staged(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
         exists(self.host, format!("{STAGED}/kindling_{}.efi", upgrade_spec.plan.image))
     }
 
-    /// Whether this node already rebooted into the new image in this attempt. If it runs the previous image
-    /// nevertheless, it was rolled back automatically.
+    /// Returns whether this node has already rebooted into the new image in the current upgrade attempt.
+    ///
+    /// The caller has found the previous image running, so `true` means that the node was rolled back automatically.
     fn was_rolled_back(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
         Ok(read_text(self.host, UPGRADE_BOOTED)?.is_some_and(|text| text == boot_marker(upgrade_spec)))
     }
@@ -186,7 +192,7 @@ impl NodeUpgrader<'_> {
                 "the update at {} does not contain the expected image {}",
                 upgrade_spec.plan.source.url, upgrade_spec.plan.image
             ),
-            "start the upgrade again with `kindling upgrade SOURCE`, which reads the source's current image",
+            "run `kindling upgrade SOURCE` again to upgrade to the image that the source contains now",
         ))
     }
 
@@ -197,7 +203,8 @@ impl NodeUpgrader<'_> {
         }
         let snapshotter = Snapshotter { host: self.host, spec: self.spec };
         self.with_node_lock(|| snapshotter.take().map(|_| ()))?;
-        // Announce the snapshot here. The snapshot timer will not, because it will find that no snapshot is due.
+        // Record the snapshot on the Node now. The snapshot timer will not record it, because the timer will find that
+        // no snapshot is due.
         if let Err(error) = snapshotter.announce() {
             log::warn!("cannot record the snapshot in the Node's annotations: {error}");
         }
@@ -206,7 +213,7 @@ impl NodeUpgrader<'_> {
 
     /// Runs `work` while holding the node lock. Waits for the lock, because a certificate renewal may be in progress.
     fn with_node_lock(&self, work: impl FnOnce() -> Result<(), StepError>) -> Result<(), StepError> {
-        let retry_policy = RetryPolicy::seconds(API);
+        let retry_policy = RetryPolicy::seconds(API_RETRY_SECS);
         let _lock = wait(
             self.host,
             retry_policy,
@@ -217,7 +224,7 @@ impl NodeUpgrader<'_> {
                     Attempt::Ready,
                 )
             },
-            "wait for that command to finish, then run `kindling upgrade resume`; to identify the command, with a shell on the node: `journalctl -u kindling -u kindling-certs`",
+            "wait for the command that holds the node lock to finish, then run `kindling upgrade resume`. To identify that command, read the logs (with a shell on the node: `journalctl -u kindling -u kindling-certs`)",
         )?;
         work()
     }
@@ -225,9 +232,9 @@ impl NodeUpgrader<'_> {
     fn etcd(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
         match (self.spec.control_plane(), &upgrade_spec.plan.etcd) {
             (Some(role), Some(tag)) => self.with_node_lock(|| {
-                traffic::without(self.host, self.spec, || etcd::bring(self.host, self.spec, role, tag))
+                traffic::without(self.host, self.spec, || etcd::upgrade(self.host, self.spec, role, tag))
             }),
-            _ => self.with_node_lock(|| etcd_service::bring(self.host, self.spec, &upgrade_spec.plan)),
+            _ => self.with_node_lock(|| etcd_service::upgrade(self.host, self.spec, &upgrade_spec.plan)),
         }
     }
 
@@ -240,7 +247,7 @@ impl NodeUpgrader<'_> {
         self.with_node_lock(|| {
             // Skip the disk space check in a rollback: it copies nothing, and must work on a node whose disk is full.
             if !upgrade_spec.plan.downgrades_kubernetes() {
-                kubeadm::check_room(self.host, self.spec)?;
+                kubeadm::check_disk_space(self.host, self.spec)?;
             }
             traffic::without(self.host, self.spec, || {
                 change(self.host, self.spec, self.facts, &upgrade_spec.plan)
@@ -248,12 +255,12 @@ impl NodeUpgrader<'_> {
         })
     }
 
-    /// Reboots into the plan's image.
+    /// Reboots this node into the target image of the upgrade or rollback.
     fn boot(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
         let plan = &upgrade_spec.plan;
         self.with_node_lock(|| {
             if plan.changes_kubernetes() && self.spec.kubernetes().is_some() {
-                fallback::keep(self.host)?;
+                fallback::save(self.host)?;
             }
             // Control plane nodes have already run kubeadm in `Task::Kubeadm`.
             if plan.changes_kubernetes() && matches!(self.spec.role, Role::Worker(_)) {
@@ -264,8 +271,8 @@ impl NodeUpgrader<'_> {
             } else {
                 self.slot(&["arm"])?
             }
-            // Write the marker after selecting the slot. In the reverse order, a power cut between the two steps
-            // would look like an automatic rollback.
+            // Write the boot marker file after selecting the slot. In the reverse order, a power cut between the two
+            // steps would look like an automatic rollback.
             let path = Path::new(UPGRADE_BOOTED);
             self.host
                 .write(path, boot_marker(upgrade_spec).as_bytes(), 0o644)
@@ -288,7 +295,9 @@ impl NodeUpgrader<'_> {
     }
 }
 
-/// The content of [`UPGRADE_BOOTED`].
+/// Returns the text that is written to [`UPGRADE_BOOTED`] before an upgrade reboot: the plan ID and the attempt number.
+///
+/// If the previous image later finds this text in the file, the node was rolled back automatically.
 fn boot_marker(upgrade_spec: &UpgradeSpec) -> String {
     format!("{} {}\n", upgrade_spec.plan.id, upgrade_spec.attempt)
 }

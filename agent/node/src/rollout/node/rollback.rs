@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::kubeadm::{note, noted};
+use super::kubeadm::{record_version, recorded_version};
 use super::{etcd, manifests};
 use crate::system::api::{api_error, log_wait, retry_api};
 use crate::system::facts::Facts;
@@ -31,7 +31,7 @@ use model::role::types::KubernetesVersion;
 use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::Plan;
 
-/// How long the API server has to restart.
+/// How long to wait for the API server to become ready after its previous manifest is restored.
 const START_TIMEOUT_SECS: u64 = 600;
 
 /// Restores the cluster configuration and this node's control plane to their state before `kubeadm upgrade`.
@@ -45,8 +45,8 @@ pub fn rollback_control_plane(
 ) -> Result<(), StepError> {
     let Some(role) = spec.control_plane() else { return Ok(()) };
     let version = plan.kubernetes;
-    let is_kept = manifests::version(host)? == Some(version);
-    if is_kept {
+    let has_backup = manifests::version(host)? == Some(version);
+    if has_backup {
         check_etcd(host, spec, role)?;
     }
     let client = AdminClient::new(host, spec, role)?;
@@ -55,19 +55,19 @@ pub fn rollback_control_plane(
             "cannot roll back: the cluster has no backup of its configuration for Kubernetes {version}"
         )));
     }
-    if noted(host)? == version && !exists(host, UPGRADING)? {
+    if recorded_version(host)? == version && !exists(host, UPGRADING)? {
         return Ok(());
     }
-    if !is_kept {
+    if !has_backup {
         return Err(cannot_roll_back(format!(
             "cannot roll back: this node has no backup of its static pod manifests for Kubernetes {version}"
         )));
     }
     files::write(host, &FileSpec::public(UPGRADING, "back to the version before\n"))?;
     for component in COMPONENTS {
-        let Some(text) = manifests::kept(host, component)? else { continue };
+        let Some(text) = manifests::read_backup(host, component)? else { continue };
         let etcd_version = manifest::etcd_version(&text);
-        let changed = files::write(host, &FileSpec::secret(manifests::of_kubelet(component), text))?;
+        let changed = files::write(host, &FileSpec::secret(manifests::live_path(component), text))?;
         host.sync();
         if changed && component == Component::Etcd.name() {
             static_pods::restart_api_server(host, spec);
@@ -78,15 +78,15 @@ pub fn rollback_control_plane(
             && let Some(wanted) = etcd_version
         {
             // Compare only the minor version: the image tag and the binary may have different patch versions.
-            let fits = |version: EtcdVersion| version.minor == wanted.minor;
-            etcd::runs(host, &Etcd::of_control_plane(host, role)?, spec, &fits)?;
+            let accepts = |version: EtcdVersion| version.minor == wanted.minor;
+            etcd::wait_until_healthy(host, &Etcd::of_control_plane(host, role)?, spec, &accepts)?;
         }
     }
-    let is_here = running(host).is_some_and(|image| image.version == plan.image);
-    let program: &[&str] = if is_here { &["kubeadm"] } else { &["kindling-slot", "run", "kubeadm"] };
-    run(host, spec, facts, version, program, &["node", "phase", "kubelet-config"])?;
+    let runs_target_image = running(host).is_some_and(|image| image.version == plan.image);
+    let kubeadm: &[&str] = if runs_target_image { &["kubeadm"] } else { &["kindling-slot", "run", "kubeadm"] };
+    run(host, spec, facts, version, kubeadm, &["node", "phase", "kubelet-config"])?;
     host.sync();
-    note(host, version)?;
+    record_version(host, version)?;
     files::remove(host, UPGRADING)
 }
 
@@ -95,23 +95,23 @@ pub fn rollback_control_plane(
 /// kubeadm upgrades etcd first. Even a failed run on the last control plane node may therefore have raised etcd's
 /// cluster version.
 fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Result<(), StepError> {
-    let kept = manifests::kept(host, Component::Etcd.name())?;
-    let Some(old) = kept.and_then(|text| manifest::etcd_version(&text)) else { return Ok(()) };
+    let backup = manifests::read_backup(host, Component::Etcd.name())?;
+    let Some(old) = backup.and_then(|text| manifest::etcd_version(&text)) else { return Ok(()) };
     let etcd = Etcd::of_control_plane(host, role)?;
-    let agreed = retry_api(host, || etcd.cluster_version(spec.address()).map_err(api_error))?;
-    if agreed.minor <= old.minor {
+    let cluster_version = retry_api(host, || etcd.cluster_version(spec.address()).map_err(api_error))?;
+    if cluster_version.minor <= old.minor {
         return Ok(());
     }
     Err(cannot_roll_back(format!(
         "cannot roll back: all etcd members have already run version 3.{}, and etcd {old} cannot start with their data",
-        agreed.minor
+        cluster_version.minor
     )))
 }
 
 fn cannot_roll_back(cause: String) -> StepError {
     StepError::permanent(
         cause,
-        "run `kindling upgrade SOURCE` to complete the upgrade to the new version, or restore a snapshot from before the upgrade (with a shell on the node: `kindling restore`)",
+        "run `kindling upgrade SOURCE` to complete the upgrade. If you need the previous version instead, restore an etcd snapshot from before the upgrade (with a shell on the node: `kindling restore`)",
     )
 }
 

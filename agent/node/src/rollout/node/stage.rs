@@ -1,7 +1,7 @@
 //! Downloads the new image and writes it to the inactive slot, without filling /var.
 //!
-//! The server does not need to be trusted. The plan contains the digest of SHA256SUMS, which in turn contains the
-//! digest of every file.
+//! The download server does not need to be trusted. The upgrade plan contains the digest of SHA256SUMS, which in turn
+//! contains the digest of every file.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -24,16 +24,17 @@ const SUMS: &str = "SHA256SUMS";
 const DOWNLOAD_RETRY_SECS: u64 = 600;
 /// The disk space needed to download, unpack and import an image that includes kubeadm's container images.
 const STAGING_BYTES: u64 = 3 << 30;
-/// The amount of data that may be written between two checks of the free space in /var.
+/// The free space in /var that is reserved for data written between two disk space checks while the image is unpacked.
 const MARGIN_BYTES: u64 = 512 << 20;
-/// The interval between syncs while the image is unpacked. Without them the kernel would buffer up to 10% of memory in
-/// dirty pages, and etcd, which fsyncs every write, would stall until those pages are flushed.
+/// The interval between disk syncs while the image is unpacked. Without regular syncs, the kernel would buffer up to
+/// 10% of memory in dirty pages. etcd fsyncs every write, and would stall until those pages are flushed.
 const SYNC_INTERVAL: Duration = Duration::from_millis(100);
-/// The sync interval under CPU emulation. An emulated node writes slowly, and frequent checks would take CPU time from
-/// its control plane.
+/// The interval between disk syncs and disk space checks on a node with an emulated CPU. Such a node writes slowly, and
+/// frequent checks would take CPU time from its control plane.
 const EMULATED_SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Downloads the image and stages it with `kindling-slot`. Temporary files are removed, even after a failure.
+/// Downloads the new image and writes it to the inactive slot with `kindling-slot`. Temporary files are removed, even
+/// after a failure.
 pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     // An earlier attempt may have left partial files.
     clear(host, plan)?;
@@ -48,34 +49,35 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
 }
 
 fn clear(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
-    let (folder, ours) = (Path::new(ARCHIVES), format!("kindling_{}-", plan.image));
-    let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
-    let archives = names.iter().filter(|name| name.starts_with(&ours)).map(|name| folder.join(name));
+    let (directory, ours) = (Path::new(ARCHIVES), format!("kindling_{}-", plan.image));
+    let names = host.list(directory).map_err(|error| StepError::file("read", directory, &error))?;
+    let archives = names.iter().filter(|name| name.starts_with(&ours)).map(|name| directory.join(name));
     archives.chain([FETCHED.into(), UNPACKED.into()]).try_for_each(|path| files::remove(host, path))
 }
 
 /// Runs `kindling-slot stage`, and kills it if /var runs low on space.
 ///
-/// The size of the operator's additional container images is not known until they are unpacked.
+/// A check in advance is not enough: the operator may have added container images, whose size is not known until they
+/// are unpacked.
 fn unpack(host: &dyn Host) -> Result<(), StepError> {
     let command = Command::new("kindling-slot", ["stage", FETCHED]).timeout(Duration::from_secs(3600));
-    let mut room = Ok(());
+    let mut space_check = Ok(());
     let every = if host::emulated::here() { EMULATED_SYNC_INTERVAL } else { SYNC_INTERVAL };
     let ran = host.run_watched(&command, every, &mut || {
         host.sync();
-        room = Space::of_var(host)
+        space_check = Space::of_var(host)
             .and_then(|space| space.has_room("the next part of the image", MARGIN_BYTES, EVICTION));
-        if room.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if space_check.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
-    room?;
+    space_check?;
     ran?;
     Ok(())
 }
 
 /// Downloads SHA256SUMS and every file that it lists, and verifies each digest.
 fn fetch_all(host: &dyn Host, source: &Source) -> Result<(), StepError> {
-    let folder = Path::new(FETCHED);
-    let list = folder.join(SUMS);
+    let directory = Path::new(FETCHED);
+    let list = directory.join(SUMS);
     fetch_file(host, source, SUMS, &source.sums)?;
     for line in read_text(host, &list)?.unwrap_or_default().lines() {
         let (digest, name) = line.split_once("  ").unwrap_or_default();
@@ -83,10 +85,10 @@ fn fetch_all(host: &dyn Host, source: &Source) -> Result<(), StepError> {
         if name.is_empty() || name.contains('/') {
             return Err(StepError::permanent(
                 format!(
-                    "{}/{SUMS} has a line that does not refer to a file in the same directory: {line}",
+                    "{}/{SUMS} has an invalid line (expected a digest and a file name without '/'): {line}",
                     source.url
                 ),
-                "use the `update` directory that `make image UPDATE=1` creates as the upgrade source",
+                "run `make image UPDATE=1`, then use the resulting `update` directory as the upgrade source",
             ));
         }
         fetch_file(host, source, name, digest)?;
@@ -96,12 +98,12 @@ fn fetch_all(host: &dyn Host, source: &Source) -> Result<(), StepError> {
 
 fn fetch_file(host: &dyn Host, source: &Source, name: &str, digest: &str) -> Result<(), StepError> {
     let url = format!("{}/{name}", source.url.trim_end_matches('/'));
-    let room = Space::of_var(host)?.spare(EVICTION);
+    let max_bytes = Space::of_var(host)?.spare(EVICTION);
     wait(
         host,
         RetryPolicy::seconds(DOWNLOAD_RETRY_SECS),
         &mut log_wait,
-        || match host.download(&url, digest, &Path::new(FETCHED).join(name), room) {
+        || match host.download(&url, digest, &Path::new(FETCHED).join(name), max_bytes) {
             Ok(()) => Attempt::Ready(()),
             Err(error) if error.retry => Attempt::NotYet(error.cause.into()),
             Err(error) => Attempt::Never(error),

@@ -16,7 +16,8 @@ use model::role::components::Component;
 /// How long to wait for another healthy node to take over the VIP.
 const VIP_FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 const VIP_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The API server's grace period to finish in-flight requests. Otherwise it would wait a minute for open watches.
+/// How long a stopping API server may take to finish in-flight requests. Without this limit, it would wait a minute for
+/// open watches.
 const API_GRACE: Duration = Duration::from_secs(5);
 
 /// Hands the VIP to another node, then stops this node's proxy so that its clients reconnect.
@@ -43,8 +44,8 @@ pub fn without(
     if vip_routes_here {
         release_vip(host, spec);
     }
-    // A graceful stop closes each connection between two requests. The kubelet restarts the API server, but no
-    // clients are routed to it then. Do not stop a cluster's only API server: clients have no alternative, and `work`
+    // A graceful stop closes each connection between two requests. The kubelet restarts the API server, but the proxies
+    // no longer route clients to it. Do not stop a cluster's only API server: clients have no alternative, and `work`
     // needs it.
     if !is_alone && let Err(error) = stop_component(host, Component::ApiServer.name(), API_GRACE) {
         log::warn!("{error}");

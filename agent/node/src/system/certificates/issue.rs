@@ -17,23 +17,23 @@ const VALIDITY: Duration = Duration::days(365);
 /// The mode of the certificate directory. The set-group-ID bit makes new files inherit the directory's group.
 const SETGID_DIR_MODE: u32 = 0o2750;
 
-/// The certificates of an external etcd member, each a .crt and .key pair in [`ETCD_PKI`]: the server
-/// certificate, the peer certificate, and the agent's client certificate.
+/// The base names of an external etcd member's certificates: the server certificate, the peer certificate, and the
+/// agent's client certificate. Each is stored as a .crt and a .key file in [`ETCD_PKI`].
 pub const ETCD_LEAVES: [&str; 3] = ["server", "peer", "client"];
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Certificates {
     pub ca: Pair,
-    /// The directory to create, and the group that may read its files.
+    /// The certificate directory to create and the group that may read its files, or `None` if no directory is needed.
     pub folder: Option<(&'static str, &'static str)>,
-    /// The CA certificate file, if it must be written too.
+    /// Additional files to write with the certificates: either the CA certificate or nothing.
     pub files: Vec<FileSpec>,
     pub leaves: Vec<LeafFile>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct LeafFile {
-    /// The path without `.crt` and `.key`.
+    /// The path of the certificate and key files, without the `.crt` or `.key` extension.
     pub path: PathBuf,
     pub common_name: String,
     /// The subject alternative names (DNS names and IP addresses). Empty for a client certificate.
@@ -43,13 +43,13 @@ pub struct LeafFile {
 }
 
 impl LeafFile {
-    fn leaf(&self, life: Duration) -> Leaf<'_> {
+    fn leaf(&self, validity: Duration) -> Leaf<'_> {
         Leaf {
             common_name: &self.common_name,
             organization: None,
             names: &self.names,
             server: !self.names.is_empty(),
-            life,
+            life: validity,
         }
     }
     pub(crate) fn certificate(&self) -> PathBuf {
@@ -130,13 +130,13 @@ impl Certificates {
             if left <= Duration::ZERO {
                 return Err(StepError::permanent(
                     "cannot issue certificates: the CA in the role file has expired or is not a valid certificate",
-                    "check this node's clock; if the clock is correct, create a new cluster (a CA is valid for ten years)",
+                    "check this node's clock. If the clock is correct, create a new cluster (a CA is valid for ten years)",
                 ));
             }
             let pair = issue(&self.ca, &leaf.leaf(VALIDITY.min(left)), now).map_err(|error| {
                 StepError::permanent(
                     format!("cannot issue {}: {error}", leaf.certificate().display()),
-                    "render the seed again with the cluster's secrets to replace the unusable CA in the role file",
+                    "the CA in the role file is unusable: to replace it, render the seed again with the cluster's secrets",
                 )
             })?;
             // If power fails between the two writes, the new key does not match the old certificate. The next
