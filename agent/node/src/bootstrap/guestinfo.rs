@@ -2,9 +2,10 @@
 //!
 //! `govc vm.info -e` and `deploy.sh status` can read the report without network or console access to the node.
 //!
-//! Every process in the guest can read the seed from guestinfo, so the user data is redacted once the node has joined.
-//! As with cloud-init's `redact_keys`, the value becomes `---` and the encoding a space. The metadata is kept, because
-//! without it cloud-init would treat the next boot as the first boot of a new instance.
+//! This module also redacts the seed's user data once the node has joined, because every process in the guest can read
+//! guestinfo. Like cloud-init's `redact_keys`, it sets the user data to `---` and the encoding key to a space. The
+//! seed's metadata is kept. Without the metadata, cloud-init would treat the next boot as the first boot of a new
+//! instance.
 
 use std::time::Duration;
 
@@ -16,10 +17,11 @@ const STATUS: &str = "guestinfo.kindling.status";
 const USER_DATA: &str = "guestinfo.userdata";
 const USER_DATA_ENCODING: &str = "guestinfo.userdata.encoding";
 
-/// VMware accepts 64 KiB, but the status should be short enough to read at a glance.
+/// The maximum length of the status text in guestinfo. VMware accepts 64 KiB, but the status should be short enough to
+/// read at a glance.
 const MAX_STATUS_BYTES: usize = 1024;
 
-/// Whether the DMI vendor is VMware. systemd-detect-virt uses the same check.
+/// Whether this node is a VMware VM, according to the DMI system vendor. systemd-detect-virt uses the same check.
 fn is_vmware(host: &dyn Host) -> bool {
     readable_text(host, "/sys/class/dmi/id/sys_vendor").is_some_and(|vendor| vendor.starts_with("VMware"))
 }
@@ -32,14 +34,15 @@ fn set(host: &dyn Host, key: &str, value: &str) -> Result<(), CommandError> {
     host.run(&rpctool(format!("info-set {key} {value}"))).map(|_| ())
 }
 
-/// Reports that a run is in progress, replacing the previous run's report.
+/// Reports to vCenter that the bootstrap is running, replacing any earlier status. Does nothing outside VMware.
 pub fn running(host: &dyn Host) {
     if is_vmware(host) {
         report_status(host, "running");
     }
 }
 
-/// Reports the result of a run, and redacts the seed if the run succeeded.
+/// Reports the bootstrap result to vCenter. If the bootstrap succeeded, also removes the seed's secrets from guestinfo.
+/// Does nothing outside VMware.
 pub fn ended(host: &dyn Host, status: &Status) {
     if !is_vmware(host) {
         return;
@@ -52,15 +55,16 @@ pub fn ended(host: &dyn Host, status: &Status) {
     }
 }
 
-/// Sets the status in guestinfo. A failure is only logged, because the console and the journal have the same
-/// information.
+/// Writes the bootstrap status to guestinfo. A failed write is only logged, because the console and the journal also
+/// show the status.
 fn report_status(host: &dyn Host, text: &str) {
     if let Err(error) = set(host, STATUS, text) {
         log::warn!("cannot report this node's status to vCenter: {error}");
     }
 }
 
-/// Formats the status as one line, with the step, cause and remedy of a failure. A status contains no secrets.
+/// Formats the bootstrap status as one line. For a failure, the line includes the step, cause and remedy. A [`Status`]
+/// contains no secrets, so the line is safe to publish.
 fn summary(status: &Status) -> String {
     let text = match (&status.failure, status.state) {
         (Some(failure), _) => {
@@ -86,8 +90,10 @@ fn summary(status: &Status) -> String {
     short
 }
 
-/// Redacts the user data. Like cloud-init, it overwrites the value before the encoding, so that a power loss in between
-/// leaves no secret to decode.
+/// Overwrites the seed's user data in guestinfo to remove its secrets.
+///
+/// Like cloud-init, this function overwrites the user data first and the encoding key second. A power loss between the
+/// two writes therefore leaves no secret behind.
 fn redact(host: &dyn Host) -> Result<(), CommandError> {
     let query = Command { query: true, ..rpctool(format!("info-get {USER_DATA_ENCODING}")) };
     // Without an encoding there is nothing to redact, because `kindling render` never writes plain-text user data.

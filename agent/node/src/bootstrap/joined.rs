@@ -1,6 +1,6 @@
 //! Records the settings that cannot change after a node has joined.
 //!
-//! Preflight compares the role file with this record before anything is written.
+//! On later runs, the preflight checks compare the role file with the recorded settings before anything is written.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,17 @@ use model::cri_socket::socket;
 use model::identity::{Identity, Part};
 use model::role::NodeSpec;
 
-/// The old value must be restored first, because `kindling reset` reads the role file. With the new values it would
-/// remove a different Node from the cluster.
-const REMEDY: &str = "restore the previous value in cluster.toml, render this node's seed again and boot with that seed; \
-                      to change the value, recreate the node afterwards: run `kindling reset`, then boot from a new disk with the new seed";
+/// The remedy for a setting that was changed after the node joined.
+///
+/// The operator must restore the previous value before running `kindling reset`, because that command reads the role
+/// file. With the changed value, the reset would remove a different Node from the cluster.
+const REMEDY: &str = "restore the previous value in cluster.toml, render this node's seed again and boot with that seed. \
+                      If you still need the new value, run `kindling reset` after that boot. \
+                      Then boot the node from a new disk, with a seed that has the new value";
 
-/// One setting that cannot change after the join.
+/// A setting that cannot change after the node has joined the cluster.
 struct Fixed {
-    /// The key in the stored record. Later agent versions read it, so it must not change.
+    /// The key under which the setting is stored on disk. Later agent versions read this key, so it must not change.
     key: &'static str,
     /// The setting's name in error messages.
     name: &'static str,
@@ -44,8 +47,8 @@ fn fixed(spec: &NodeSpec) -> Vec<Fixed> {
     all
 }
 
-/// Returns the record to store when a node joins: its fixed settings and its identity fingerprints.
-/// `crate::system::identity` compares the fingerprints.
+/// Returns the values to store on disk when a node joins: the settings that cannot change afterwards, and the
+/// fingerprints that identify the node's cluster. `crate::system::identity` compares the fingerprints on later runs.
 pub fn record(spec: &NodeSpec) -> BTreeMap<String, String> {
     let identity = Identity::of_spec(spec);
     let fingerprint = |part: Part| Some((part.keys()[0].to_owned(), identity.get(part)?.to_owned()));
@@ -53,7 +56,8 @@ pub fn record(spec: &NodeSpec) -> BTreeMap<String, String> {
     settings.chain(Part::ALL.into_iter().filter_map(fingerprint)).collect()
 }
 
-/// Returns a finding for each setting that differs from the record. Settings missing from the record are skipped.
+/// Returns a preflight error for each setting in `spec` that has changed since the node joined. `record` holds the
+/// values stored at the join. A setting that is missing from `record` is not compared.
 pub fn changes(spec: &NodeSpec, record: &BTreeMap<String, String>) -> Vec<Finding> {
     let finding = |Fixed { key, name, value }: Fixed| {
         let before = record.get(key).filter(|before| **before != value)?;

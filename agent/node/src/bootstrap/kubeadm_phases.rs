@@ -27,9 +27,10 @@ DirAvailable--var-lib-etcd";
 /// The ports that kubeadm's preflight checks require to be free.
 const CHECKED_PORTS: [u16; 6] = [API_SERVER, KUBELET, CONTROLLER_MANAGER, SCHEDULER, ETCD_CLIENT, ETCD_PEER];
 
-/// Runs `kubeadm init` or `kubeadm join` with Kindling's configuration, limited to the phases of `part` if given.
+/// Runs `kubeadm init` or `kubeadm join` with Kindling's configuration. If `part` is given, only its phases run.
 ///
-/// If `again` is set, kubeadm ignores the preflight errors that an earlier run's files and open ports cause.
+/// Set `again` if kubeadm has run on this node before. kubeadm then ignores the preflight errors about files and open
+/// ports left by the earlier run.
 pub fn run(
     cx: &mut Context<'_>,
     verb: &'static str,
@@ -50,8 +51,10 @@ pub fn run(
     run_watched(cx, part.map_or(verb, |part| part.name), args, &mut || ControlFlow::Continue(()))
 }
 
-/// Runs some phases of `kubeadm init` or `kubeadm join`. Calls `meanwhile` before kubeadm starts and every second while
-/// it runs. `meanwhile` can abort the run by returning `Break`.
+/// Runs the phases of `kubeadm init` or `kubeadm join` that `part` selects.
+///
+/// The `meanwhile` callback is called before kubeadm starts and every second while kubeadm runs. The callback can abort
+/// kubeadm by returning `Break`.
 pub fn run_part(
     cx: &mut Context<'_>,
     verb: &'static str,
@@ -63,7 +66,7 @@ pub fn run_part(
     run_watched(cx, part.name, args, meanwhile)
 }
 
-/// The phases of `kubeadm init` in order. They are the same from 1.32 to 1.37.
+/// The phases of `kubeadm init`, in execution order. The list is identical in kubeadm 1.32 to 1.37.
 const INIT: [&str; 14] = [
     "preflight",
     "certs",
@@ -80,7 +83,7 @@ const INIT: [&str; 14] = [
     "addon",
     "show-join-command",
 ];
-/// The phases that create cluster-wide resources, and so run once per cluster.
+/// The `kubeadm init` phases that create cluster-wide resources. These phases run only once per cluster.
 const CLUSTER_WIDE: [&str; 3] = ["upload-config", "bootstrap-token", "addon"];
 
 /// The phases of `kubeadm init` that all control plane nodes of a new cluster run in parallel.
@@ -89,13 +92,14 @@ pub fn init_of_each() -> Part {
     Part { name: "init", skipped: CLUSTER_WIDE.into_iter().chain(others).collect::<Vec<_>>().join(",") }
 }
 
-/// The cluster-wide phases of `kubeadm init`, which one control plane node runs after [`init_of_each`].
+/// Returns the `kubeadm init` phases that create cluster-wide resources. A single control plane node runs them after
+/// the per-node phases ([`init_of_each`]).
 pub fn init_of_one() -> Part {
     let others: Vec<&str> = INIT.into_iter().filter(|phase| !CLUSTER_WIDE.contains(phase)).collect();
     Part { name: "init: tokens, DNS, kube-proxy", skipped: others.join(",") }
 }
 
-/// The top-level phases of `kubeadm join` in order. They are the same from 1.32 to 1.37.
+/// The top-level phases of `kubeadm join`, in execution order. The list is identical in kubeadm 1.32 to 1.37.
 const JOIN: [&str; 8] = [
     "preflight",
     "control-plane-prepare",
@@ -126,17 +130,18 @@ impl Part {
     }
 }
 
-/// `kubeadm join` for a control plane node, split so that only one node at a time adds its etcd member.
+/// The phases of `kubeadm join` for a control plane node, split into groups that run separately. The split allows nodes
+/// to join in parallel, while only one node at a time adds its etcd member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinPhases {
-    /// Runs on all nodes in parallel.
+    /// The phases that prepare the node and start the kubelet. All joining nodes can run these phases in parallel.
     pub first: Part,
-    /// Adds the etcd member.
+    /// The phase that adds this node's etcd member.
     pub etcd: Part,
-    /// Waits for the kubelet's certificate. Set only if issuing it needs the local etcd member (kubeadm 1.33 and
-    /// later).
+    /// The phase that waits for the kubelet's client certificate. From kubeadm 1.33, issuing the certificate needs the
+    /// local etcd member. `None` for older versions, which get the certificate in the `kubelet-start` phase.
     pub kubelet: Option<Part>,
-    /// Labels and taints the Node.
+    /// The phase that labels and taints the Node as a control plane node.
     pub mark: Part,
 }
 
@@ -180,9 +185,9 @@ fn run_watched(
     }
     let command = Command::new("kubeadm", args).timeout(Duration::from_secs(cx.spec.deadlines.kubeadm));
     let result = cx.host.run_watched(&command, Duration::from_secs(1), meanwhile);
-    let starved = "if the node is short of CPU or disk I/O, increase [deadlines] kubeadm in cluster.toml";
+    let timeout_remedy = "if the node is short of CPU or disk I/O, increase [deadlines] kubeadm in cluster.toml";
     let why = result.as_ref().err().map(|_| crash_log::of_control_plane(cx.host)).unwrap_or_default();
-    told_of(cx.host, cx.spec, what, &command, result, &why, starved)
+    told_of(cx.host, cx.spec, what, &command, result, &why, timeout_remedy)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
-//! Brings a node up from its role file: at first boot it bootstraps or joins the cluster, at later boots it verifies
-//! and repairs.
+//! Configures a node from its role file.
+//!
+//! At first boot, the node bootstraps a new cluster or joins an existing cluster. At later boots, the agent verifies
+//! the node's configuration and repairs any differences.
 
 pub mod addons;
 pub mod apply;

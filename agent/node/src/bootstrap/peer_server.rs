@@ -1,11 +1,12 @@
-//! Runs the peer server, which tells other nodes whether this node has a cluster and votes on bootstrapping a new one.
+//! Runs the peer server, which tells other nodes whether this node knows of an existing cluster. The server also casts
+//! this node's vote on bootstrapping a new cluster.
 //!
-//! Control plane nodes and external etcd nodes serve it while the agent runs. [`model::formation`] defines the
-//! protocol.
+//! The server runs on control plane nodes and external etcd nodes for as long as the agent runs. [`model::formation`]
+//! defines the protocol.
 //!
-//! If all nodes are powered on at once, no API server responds yet, whether or not a cluster exists. An unreachable API
-//! therefore proves nothing. The nodes query each other's peer servers instead, which respond within a second of the
-//! agent's start.
+//! If all nodes are powered on at once, no API server responds yet, even if a cluster exists. An unreachable API server
+//! therefore does not prove that there is no cluster. The nodes query each other's peer servers instead, which respond
+//! within a second of the agent's start.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -30,11 +31,12 @@ use model::role::{NodeSpec, Role};
 
 /// The time limit for a connection, from accepting it to the end of the response.
 const TIMEOUT: Duration = formation::TIMEOUT;
-/// The limit on concurrent connections. At the limit, a new connection closes the oldest one, preferably a non-peer's.
+/// The maximum number of concurrent connections. At the limit, the server closes the oldest connection to accept a new
+/// connection. Connections from hosts that are not peers are closed first.
 const MAX_CONNECTIONS: usize = 64;
 const MAX_BODY_BYTES: usize = 56 << 10;
-/// The server certificate is reissued if the clock is this far from its issue time, because the clock may have been
-/// corrected since.
+/// The maximum difference between the current time and the server certificate's issue time. Beyond this difference, the
+/// certificate is reissued, because the clock may have been corrected in the meantime.
 const MAX_CLOCK_CHANGE: time::Duration = time::Duration::minutes(10);
 
 /// Starts the peer server in background threads, which run until the process exits. Does nothing on workers and load
@@ -65,11 +67,11 @@ pub fn open(spec: &NodeSpec, root: &Path) -> io::Result<()> {
     Arc::new(server).start(listener)
 }
 
-/// The state that all connections share.
+/// The peer server's state, shared by all connections.
 struct PeerServer {
     authority: Pair,
-    /// The CA that verifies client certificates. It is the etcd CA, so only nodes that hold its key can query the
-    /// server.
+    /// The etcd CA certificate, used to verify client certificates. Only nodes that hold the etcd CA key can therefore
+    /// query the server.
     clients: Certificate,
     name: DnsName,
     address: Ipv4Addr,
@@ -77,7 +79,8 @@ struct PeerServer {
     traces: Vec<PathBuf>,
     /// Whether the cluster was already running when this node's seed was rendered.
     joins: bool,
-    /// The path of the file that stores this node's promise and vote. The mutex serializes requests.
+    /// The path of the file that stores this node's Paxos promise and vote. The mutex ensures that only one request at
+    /// a time uses the file.
     votes: Mutex<PathBuf>,
     /// The addresses of the nodes that may bootstrap the cluster, including this node.
     may_form: BTreeSet<Ipv4Addr>,
@@ -119,7 +122,10 @@ impl PeerServer {
         Ok(config)
     }
 
-    /// Peers treat any error status as [`formation::Heard::Mute`], which counts neither as a vote nor as a fresh disk.
+    /// Handles a peer's request for this node's state, Paxos promise or vote.
+    ///
+    /// Peers treat any error status as "no valid response" ([`formation::Heard::Mute`]). An error therefore never
+    /// counts as a vote, or as proof that this node's disk is new.
     fn handle(&self, request: &Request) -> io::Result<Response> {
         match serde_json::from_slice(&request.body) {
             Ok(question) => self.vote(&question).map(Response::ok),
@@ -127,8 +133,8 @@ impl PeerServer {
         }
     }
 
-    /// Whether the seed or the disk shows that a cluster exists. If the disk cannot be read, the request fails, so that
-    /// peers do not mistake the disk for a fresh one.
+    /// Whether this node's seed or disk shows that a cluster exists. Returns an error if the disk cannot be read, so
+    /// that peers do not mistake an unreadable disk for a new disk.
     fn has_cluster(&self) -> io::Result<bool> {
         if self.joins {
             return Ok(true);
@@ -170,9 +176,9 @@ mod tests {
     use model::pki;
 
     static AUTHORITY: LazyLock<Pair> =
-        LazyLock::new(|| pki::authority("kubernetes", OffsetDateTime::now_utc()).expect("a CA"));
+        LazyLock::new(|| pki::authority("kubernetes", OffsetDateTime::now_utc()).expect("the CA should be generated"));
     static PEER: LazyLock<Credentials> = LazyLock::new(|| {
-        client_certificate(&Linux::default(), &AUTHORITY, "cp1", None).expect("a certificate")
+        client_certificate(&Linux::default(), &AUTHORITY, "cp1", None).expect("the certificate should be issued")
     });
 
     fn start_server(traces: Vec<PathBuf>) -> (Arc<PeerServer>, SocketAddr) {
@@ -182,7 +188,7 @@ mod tests {
         let server = Arc::new(PeerServer {
             authority: AUTHORITY.clone(),
             clients: AUTHORITY.certificate.clone(),
-            name: "cp2".parse().expect("a name"),
+            name: "cp2".parse().expect("the name should be valid"),
             address: Ipv4Addr::LOCALHOST,
             traces,
             joins: false,
@@ -192,9 +198,9 @@ mod tests {
         });
         // Like the agent, create the client certificate before serving.
         LazyLock::force(&PEER);
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-        let address = listener.local_addr().expect("an address");
-        Arc::clone(&server).start(listener).expect("the server starts");
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port should be free");
+        let address = listener.local_addr().expect("the listener should have an address");
+        Arc::clone(&server).start(listener).expect("the server should start");
         (server, address)
     }
 
@@ -208,8 +214,8 @@ mod tests {
     }
 
     fn idle(address: SocketAddr) -> TcpStream {
-        let stream = TcpStream::connect(address).expect("a connection");
-        stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
+        let stream = TcpStream::connect(address).expect("the server should accept the connection");
+        stream.set_read_timeout(Some(Duration::from_secs(10))).expect("the read timeout should be set");
         stream
     }
 
@@ -234,13 +240,13 @@ mod tests {
                 }
                 std::thread::sleep(Duration::from_millis(1500));
             }
-            unreachable!("it drips for ever")
+            unreachable!("the byte sequence is infinite")
         });
         for n in 0..20 {
             assert!(answer(address, &Question::State).is_some(), "question {n}");
         }
-        let dripped = drip.join().expect("no panic");
-        assert!(dripped < TIMEOUT * 4, "it dripped for {dripped:?}");
+        let dripped = drip.join().expect("the slow client should not panic");
+        assert!(dripped < TIMEOUT * 4, "the slow client stayed for {dripped:?}");
         silent.iter().for_each(|stream| _ = ended(stream));
         assert!(start.elapsed() < TIMEOUT * 4, "idle clients stayed for {:?}", start.elapsed());
     }
@@ -250,9 +256,9 @@ mod tests {
         let (_, address) = start_server(Vec::new());
         let silent: Vec<TcpStream> = (0..3 * MAX_CONNECTIONS).map(|_| idle(address)).collect();
         assert!(answer(address, &Question::State).is_some());
-        assert!(ended(&silent[0]) < TIMEOUT / 2, "the oldest was not ended at once");
+        assert!(ended(&silent[0]) < TIMEOUT / 2, "the oldest connection was not closed immediately");
         let open = silent.iter().filter(|stream| {
-            stream.set_nonblocking(true).expect("a non-blocking socket");
+            stream.set_nonblocking(true).expect("the socket should become non-blocking");
             stream.peek(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
         });
         assert!(open.count() <= MAX_CONNECTIONS);
@@ -262,19 +268,19 @@ mod tests {
     fn non_tls_connection_is_closed_immediately() {
         let (_, address) = start_server(Vec::new());
         let mut client = idle(address);
-        client.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("it is sent");
-        assert!(ended(&client) < TIMEOUT, "it was kept until the deadline");
+        client.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("the request should be sent");
+        assert!(ended(&client) < TIMEOUT, "the connection stayed open until the timeout");
     }
 
     #[test]
     fn client_without_a_peer_certificate_is_rejected() {
         let (server, address) = start_server(Vec::new());
-        let other = pki::authority("kubernetes", OffsetDateTime::now_utc()).expect("a CA");
-        let foreign = client_certificate(&Linux::default(), &other, "cp1", None).expect("a certificate");
+        let other = pki::authority("kubernetes", OffsetDateTime::now_utc()).expect("the CA should be generated");
+        let foreign = client_certificate(&Linux::default(), &other, "cp1", None).expect("the certificate should be issued");
         for credentials in [Credentials::Anonymous, foreign] {
             let heard =
                 ask(&Linux::default(), &AUTHORITY.certificate, &credentials, address, &Question::State);
-            assert_eq!(heard.expect("its server is the right one"), Heard::Mute);
+            assert_eq!(heard.expect("the server should be trusted"), Heard::Mute);
         }
         assert!(!server.votes.lock().expect("the mutex should not be poisoned").exists());
     }
@@ -283,21 +289,21 @@ mod tests {
     fn promise_is_persisted_to_disk() {
         let (server, address) = start_server(Vec::new());
         let ballot = Ballot { round: 1, by: Ipv4Addr::LOCALHOST };
-        let promised = answer(address, &Question::Promise(ballot)).expect("an answer");
+        let promised = answer(address, &Question::Promise(ballot)).expect("the server should respond");
         assert!(!promised.has_cluster && promised.voter.promised == Some(ballot), "{promised:?}");
         let file = server.votes.lock().expect("the mutex should not be poisoned").clone();
-        let kept: Voter = serde_json::from_slice(&std::fs::read(&file).expect("the votes")).expect("JSON");
-        assert_eq!(kept, promised.voter);
+        let stored: Voter = serde_json::from_slice(&std::fs::read(&file).expect("the vote file should exist")).expect("the vote file should be JSON");
+        assert_eq!(stored, promised.voter);
         // A corrupt vote file must not be treated as "no votes".
-        std::fs::write(&file, "{").expect("it is written");
+        std::fs::write(&file, "{").expect("the vote file should be writable");
         assert_eq!(answer(address, &Question::State), None);
-        std::fs::remove_dir_all(file.parent().expect("a directory")).expect("it is removed");
+        std::fs::remove_dir_all(file.parent().expect("the file should have a parent")).expect("the directory should be removed");
     }
 
     #[test]
     fn disk_with_cluster_files_reports_a_cluster() {
         let (_, address) = start_server(vec!["/nowhere".into(), "/".into()]);
-        assert!(answer(address, &Question::State).expect("an answer").has_cluster);
+        assert!(answer(address, &Question::State).expect("the server should respond").has_cluster);
     }
 
     #[test]
@@ -312,8 +318,8 @@ mod tests {
     fn certificate_is_reissued_after_a_clock_change() {
         let (server, _) = start_server(Vec::new());
         let now = OffsetDateTime::now_utc();
-        let first = server.tls(now).expect("settings");
-        assert!(Arc::ptr_eq(&first, &server.tls(now + time::Duration::minutes(1)).expect("settings")));
-        assert!(!Arc::ptr_eq(&first, &server.tls(now - time::Duration::hours(2)).expect("settings")));
+        let first = server.tls(now).expect("the TLS configuration should build");
+        assert!(Arc::ptr_eq(&first, &server.tls(now + time::Duration::minutes(1)).expect("the TLS configuration should build")));
+        assert!(!Arc::ptr_eq(&first, &server.tls(now - time::Duration::hours(2)).expect("the TLS configuration should build")));
     }
 }

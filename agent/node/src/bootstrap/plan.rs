@@ -1,4 +1,6 @@
-//! Builds a node's plan, the ordered list of its steps, from its spec and facts without any I/O.
+//! Builds a node's plan: the ordered list of its bootstrap steps.
+//!
+//! The plan depends only on the node's spec and the facts gathered from the host. Building it performs no I/O.
 
 use super::addons::Addons;
 use super::etcd::health::Healthy;
@@ -152,10 +154,13 @@ fn kernel(spec: &NodeSpec, facts: &Facts) -> Kernel {
     }
 }
 
-/// Returns the steps for the proxy and keepalived, if this node serves the control plane endpoint.
+/// Returns the steps that configure the API proxy (HAProxy or nginx) and keepalived, if this node serves the control
+/// plane endpoint.
 ///
-/// A changed listen address restarts the proxy, because a restart reports a failure to bind and a reload does not. A
-/// change to `global_defs` restarts keepalived, which reads some of them only at startup (keepalived.conf(5)).
+/// Two kinds of configuration change cause a restart instead of a reload:
+/// - The proxy restarts if its listen address changes, because a reload would not report a failure to bind.
+/// - keepalived restarts if `global_defs` changes, because it reads some of those settings only at startup
+///   (keepalived.conf(5)).
 fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
     let mut steps = Vec::new();
     match spec.proxy().map(|_| spec.endpoint.proxy) {
@@ -209,7 +214,8 @@ fn certificates(title: &str, certificates: Option<Certificates>) -> Option<Step>
     certificates.map(|certificates| step("certificates", title, certificates))
 }
 
-/// Returns the steps that connect a control plane node to an external etcd. Empty with stacked etcd.
+/// Returns the steps that connect a control plane node to an external etcd cluster. Returns no steps if the cluster
+/// uses stacked etcd.
 fn external_etcd(spec: &NodeSpec) -> Vec<Step> {
     let Some(healthy) = healthy(spec) else { return Vec::new() };
     let certificates =
@@ -269,8 +275,10 @@ fn repair(spec: &NodeSpec, role: &ControlPlaneRole, facts: &Facts) -> Step {
     step("repair", "repair damaged kubeadm files and renew expired certificates", repair)
 }
 
-/// Returns the init and cluster steps. Any control plane node may take part in bootstrapping the cluster. If the
-/// cluster already exists, the init step joins it.
+/// Returns the two steps that make a control plane node part of a cluster:
+/// - `init` bootstraps a new cluster, or joins the cluster if it already exists. Any control plane node may take part
+///   in the bootstrap.
+/// - `cluster` creates the cluster-wide resources, such as tokens, DNS and add-ons.
 fn form_or_join(spec: &NodeSpec, role: &ControlPlaneRole, facts: &Facts) -> [Step; 2] {
     let environment = environment(spec, &role.kubernetes, facts);
     let config = FileSpec::secret(KUBEADM_FILE, render::kubeadm_init(spec, role, &environment));
@@ -335,7 +343,7 @@ fn ready(spec: &NodeSpec) -> Step {
     }
 }
 
-/// Returns the steps that ensure that cluster DNS works and that its pods are not all on one node.
+/// Returns the steps that wait for cluster DNS and spread the CoreDNS pods across nodes.
 fn dns(spec: &NodeSpec) -> Vec<Step> {
     let Some(role) = spec.control_plane() else { return Vec::new() };
     let network_addon = !role.kubernetes.images.addons.is_empty();

@@ -1,4 +1,5 @@
-//! Checks the facts for problems that would stop the bootstrap, and reports them before anything is changed.
+//! Runs the preflight checks, which report problems that would stop the bootstrap before anything is changed. The
+//! checks read only the node's spec and the facts gathered from the host.
 
 use super::steps::preflight::{Finding, Weight};
 use super::{joined, runtime};
@@ -8,10 +9,10 @@ use model::role::etcd_version::oldest_etcd;
 use model::role::types::KubernetesVersion;
 use model::role::{Kubernetes, NodeSpec, OLDEST_KUBERNETES, Role};
 
-/// The first kubelet that refuses cgroup v1 by default (`failCgroupV1`).
+/// The first kubelet version that refuses to start on cgroup v1 by default (`failCgroupV1`).
 const REFUSES_CGROUP_V1: KubernetesVersion = KubernetesVersion { major: 1, minor: 35, patch: 0 };
 
-/// kubeadm's minimum for a control plane node
+/// The minimum CPU count and memory that kubeadm requires for a control plane node
 /// (<https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/install-kubeadm/>).
 const CONTROL_PLANE_CPUS: usize = 2;
 const CONTROL_PLANE_MEMORY_MB: u64 = 1700;
@@ -121,7 +122,8 @@ fn size(facts: &Facts, found: &mut Vec<Finding>) {
     }
 }
 
-/// Checks swap and kernel modules in a system container, where only the container's host can change them.
+/// Checks swap and kernel modules on a node that runs in a system container. The agent cannot disable swap or load
+/// modules from inside the container, so the operator must do that on the container's host.
 fn kernel_of_host(spec: &NodeSpec, facts: &Facts, container: &str, found: &mut Vec<Finding>) {
     if spec.kubernetes().is_some() && !facts.swap.is_empty() {
         add(
@@ -146,9 +148,9 @@ fn kernel_of_host(spec: &NodeSpec, facts: &Facts, container: &str, found: &mut V
     }
 }
 
-/// Checks the image's Kubernetes version against the cluster's. `may_form` is true if this node may take part in
-/// bootstrapping the cluster.
-fn version(kubernetes: &Kubernetes, may_form: bool, facts: &Facts, found: &mut Vec<Finding>) {
+/// Checks that the node image's kubeadm version is compatible with the cluster's Kubernetes version. `may_bootstrap` is
+/// true if this node may take part in bootstrapping the cluster.
+fn version(kubernetes: &Kubernetes, may_bootstrap: bool, facts: &Facts, found: &mut Vec<Finding>) {
     use Weight::*;
     let wanted = kubernetes.version;
     let Some(kubeadm) = facts.kubeadm else {
@@ -176,10 +178,10 @@ fn version(kubernetes: &Kubernetes, may_form: bool, facts: &Facts, found: &mut V
                 "the node image has kubeadm {kubeadm}, but the cluster file specifies Kubernetes {wanted}"
             ),
             format!(
-                "set `kubernetes = \"{kubeadm}\"` in cluster.toml and render again, or bake the image with {wanted}"
+                "set `kubernetes = \"{kubeadm}\"` in cluster.toml and render again; if you need Kubernetes {wanted}, bake an image with that version instead"
             ),
         );
-    } else if may_form && !facts.joined && kubeadm != wanted {
+    } else if may_bootstrap && !facts.joined && kubeadm != wanted {
         // Only a new cluster is affected. In an existing cluster, the other nodes' manifests determine the patch
         // version.
         add(
@@ -189,16 +191,17 @@ fn version(kubernetes: &Kubernetes, may_form: bool, facts: &Facts, found: &mut V
                 "the node image has kubeadm {kubeadm}, but the cluster file specifies Kubernetes {wanted}: a new cluster will run {wanted} and pull any container images that are not preloaded"
             ),
             format!(
-                "set `kubernetes = \"{kubeadm}\"` in cluster.toml and render again before the first boot"
+                "set `kubernetes = \"{kubeadm}\"` in cluster.toml and render the seeds again before the first boot"
             ),
         );
     }
 }
 
-/// Warns that a joined node's image is one minor version away from the cluster, after an image update or a rollback.
+/// Warns that a joined node's image is one Kubernetes minor version newer or older than the cluster. This skew occurs
+/// after an image update or a rollback.
 ///
-/// The role file holds the cluster's version until an upgrade changes it. The mismatch is only a warning, because the
-/// agent neither joins nor writes manifests on such a node.
+/// `wanted` is the version in the role file, which remains the cluster's version until an upgrade changes it. The skew
+/// is only a warning, because the agent neither joins the cluster nor writes manifests on such a node.
 fn warn_version_skew(kubeadm: KubernetesVersion, wanted: KubernetesVersion, found: &mut Vec<Finding>) {
     let (remark, remedy) = if kubeadm > wanted {
         (
@@ -207,8 +210,8 @@ fn warn_version_skew(kubeadm: KubernetesVersion, wanted: KubernetesVersion, foun
         )
     } else {
         (
-            "the kubelet is compatible with the newer API servers, but the older kubeadm must not write manifests",
-            "boot an image with the cluster's Kubernetes version as soon as such an image is available",
+            "this node's kubelet is compatible with the newer API servers, but its older kubeadm must not write manifests",
+            "as soon as possible, boot this node from an image that has the cluster's Kubernetes version",
         )
     };
     let message = format!(
@@ -217,8 +220,8 @@ fn warn_version_skew(kubeadm: KubernetesVersion, wanted: KubernetesVersion, foun
     add(found, Weight::Warning, message, remedy);
 }
 
-/// Checks free disk space against the kubelet's thresholds. Skipped in a system container, which uses its host's disk
-/// and different thresholds (render/kubeadm.rs).
+/// Warns if free disk space is below the kubelet's thresholds for removing images or evicting pods. The check is
+/// skipped in a system container, which shares its host's disk and has different thresholds (see render/kubeadm.rs).
 fn disk(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
     let (Some(disk), None) = (facts.disk, &facts.container) else { return };
     let needs = kubernetes.kubelet.patched(&kubernetes.node.kubelet).disk_needs(disk.bytes);
@@ -251,21 +254,21 @@ fn cgroup(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
             format!(
                 "the host uses cgroup v1, which cannot be changed from inside this {container} container"
             ),
-            "boot the host with systemd.unified_cgroup_hierarchy=1",
+            "boot the container's host with the kernel argument systemd.unified_cgroup_hierarchy=1",
         );
     } else if kubelet >= REFUSES_CGROUP_V1 {
         add(
             found,
             Lasting,
             format!("this node uses cgroup v1, which kubelet {kubelet} does not support"),
-            "boot with systemd.unified_cgroup_hierarchy=1",
+            "boot with the kernel argument systemd.unified_cgroup_hierarchy=1",
         );
     } else {
         add(
             found,
             Warning,
             "this node uses cgroup v1, which kubelet v1.35 and later do not support",
-            "boot with systemd.unified_cgroup_hierarchy=1 before you upgrade",
+            "boot with the kernel argument systemd.unified_cgroup_hierarchy=1 before you upgrade",
         );
     }
 }
@@ -277,14 +280,14 @@ fn addons(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
             found,
             Weight::Lasting,
             format!("add-on `{addon}` is missing from the node image; available add-ons: {have}"),
-            "list only available add-ons in `addons`, or bake NAME.yaml into /usr/share/kindling/addons",
+            "remove the missing add-on from `addons` in cluster.toml; if you need the add-on, bake its manifest into the image as /usr/share/kindling/addons/NAME.yaml",
         );
     }
 }
 
 fn etcd(kubernetes: KubernetesVersion, facts: &Facts, found: &mut Vec<Finding>) {
     let oldest = oldest_etcd(kubernetes);
-    let remedy = "bake the image with kubeadm's etcd container image in IMAGES=, or with the etcd binary in bin/ of the Kubernetes directory";
+    let remedy = "bake the node image again, with kubeadm's etcd container image included in IMAGES=; alternatively, put the etcd binary in bin/ under KUBERNETES_DIR before you bake";
     match facts.etcd {
         None => add(found, Weight::Lasting, "etcd is missing from the node image or cannot be run", remedy),
         Some(version) if version < oldest => add(
@@ -323,14 +326,14 @@ fn ports(spec: &NodeSpec, facts: &Facts, found: &mut Vec<Finding>) {
     if facts.kubeadm_began || facts.kindling_began {
         return;
     }
-    for (who, ports) in listeners(spec) {
+    for (component, ports) in listeners(spec) {
         for port in facts.listening.range(ports) {
             add(
                 found,
                 Weight::Lasting,
-                format!("port {port} is already in use, but is required by {who}"),
+                format!("port {port} is already in use, but is required by {component}"),
                 format!(
-                    "stop the process that uses the port; with a shell on the node: `ss -tlnp sport = :{port}`"
+                    "stop the process that uses the port; if you have a shell on the node, find the process with `ss -tlnp sport = :{port}`"
                 ),
             );
         }

@@ -1,7 +1,8 @@
-//! Handles a Node object that already has this node's name before the join.
+//! Handles an existing Node object that has the same name as the joining node.
 //!
-//! The Node belongs either to a machine that this one replaces, or to this machine if a power loss interrupted its
-//! join.
+//! There are two ways for such a Node to exist:
+//! - The joining host replaces another host, which registered the Node.
+//! - The joining host registered the Node itself, and a power loss then interrupted the join.
 
 use std::time::Duration;
 
@@ -17,27 +18,28 @@ use host::kube::Credentials;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use model::role::types::Secret;
 
-/// Three times the 40 s after which the node controller marks an unresponsive Node as not Ready
-/// (`node-monitor-grace-period`).
+/// How long to wait for an existing Node with this node's name to become NotReady. The node controller marks an
+/// unresponsive Node as NotReady after 40 s (`node-monitor-grace-period`), and this timeout is three times as long.
 const NOT_READY_TIMEOUT_SECS: u64 = 120;
 
-/// Waits until the Node with this node's name is absent or not Ready. A control plane node then deletes the stale Node.
-/// A worker has no permission to do so.
+/// Waits until no Ready Node has this node's name. If a NotReady Node remains, a control plane node deletes it. A
+/// worker has no permission to delete Nodes.
 ///
-/// `began` means that this node has already started to join, so the Node is its own and is kept.
+/// Set `began` if this node started to join in an earlier run. The existing Node then belongs to this node and is not
+/// deleted.
 pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let name = spec.name.as_str();
     let client = spec.control_plane().map(|role| AdminClient::new(host, spec, role)).transpose()?;
     // The bootstrap token can only read Nodes (kubeadm's ClusterRole kubeadm:get-nodes).
-    let kubernetes = spec.kubernetes().expect("only Kubernetes nodes join");
+    let kubernetes = spec.kubernetes().expect("a joining node should have Kubernetes settings");
     let bearer = Credentials::Bearer(Secret::new(kubernetes.token.expose()));
     let find = || -> Result<Option<Node>, Reason> {
         let found = if let Some(client) = &client {
             client.find_node(name)
         } else {
             let servers = endpoint_servers(host, spec)?;
-            let server = servers.first().ok_or("the endpoint has no address")?;
+            let server = servers.first().ok_or("the control plane endpoint has no address")?;
             let (server, credentials) = (server.clone(), bearer.clone());
             match (OneServer { host, server, credentials, timeout: Duration::from_secs(10) }).find_node(name)
             {
@@ -62,7 +64,7 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
         || match find() {
             Ok(Some(node)) if node.is_ready() => Attempt::NotYet(Reason::new(
                 is_ready.clone(),
-                "if two nodes use the same seed, power off one of them; a replaced node becomes NotReady 40 s after it stops",
+                "if two nodes use the same seed, power off one of them; if this node replaces another host, wait: the old Node becomes NotReady 40 s after that host stops",
             )),
             found => found.into(),
         },
@@ -73,7 +75,7 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
         client.delete_node(name).map_err(|error| {
             StepError::transient(
                 format!("cannot delete the stale Node object {name}: {error}"),
-                "wait for the automatic retry, or delete the Node with `kubectl delete node`",
+                "wait for the automatic retry; if the error persists, delete the Node with `kubectl delete node`",
             )
         })?;
     }

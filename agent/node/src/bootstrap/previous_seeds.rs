@@ -1,7 +1,8 @@
 //! Lets cloud-init reapply a seed that this node has booted with before.
 //!
-//! cloud-init writes the role file once for each instance ID, and identical seeds have the same ID. If a new seed is
-//! rejected and the operator reverts to the previous one, cloud-init would leave the rejected role file in place.
+//! cloud-init writes the role file only once for each instance ID, and identical seeds have the same ID. Suppose that
+//! the agent rejects a new seed and the operator reverts to the previous seed. Without this module, cloud-init would
+//! skip the previous seed as already applied and leave the rejected role file in place.
 
 use std::path::Path;
 
@@ -15,7 +16,8 @@ const CURRENT_ID: &str = "/var/lib/cloud/data/instance-id";
 /// The directory in which cloud-init records the modules that have run for an instance.
 const SEMAPHORES: &str = "sem";
 
-/// Removes cloud-init's marker files for every instance except the current one.
+/// Makes cloud-init treat every previous seed as not yet applied. For each instance ID except the current ID, removes
+/// the files that record the seed as applied.
 pub fn forget(host: &dyn Host) -> Result<(), StepError> {
     let current = read_text(host, CURRENT_ID)?.unwrap_or_default();
     let instances = Path::new(INSTANCES);
@@ -24,12 +26,12 @@ pub fn forget(host: &dyn Host) -> Result<(), StepError> {
     if !ids.iter().any(|id| id == current.trim()) {
         return Ok(());
     }
-    let synced = Path::new(SEED_IS_READ).file_name().expect("the path has a file name");
+    let synced = Path::new(SEED_IS_READ).file_name().expect("SEED_IS_READ should end in a file name");
     for id in ids.iter().filter(|id| *id != current.trim()) {
         remove(host, instances.join(id).join(synced))?;
         remove(host, instances.join(id).join(SEMAPHORES))?;
     }
-    // The operator's next step may be a power cycle.
+    // Flush the removals to disk, because the operator may power cycle the node next.
     if ids.len() > 1 {
         host.sync();
     }

@@ -1,10 +1,13 @@
 //! Decides whether to bootstrap a new cluster, and which nodes take part.
 //!
-//! The nodes agree by a Paxos vote ([`model::formation`]) before the first etcd member starts. They bootstrap only if a
-//! majority of all candidates has fresh disks and no node reports an existing cluster.
+//! The candidates are the control plane nodes, or the external etcd nodes. They agree by a Paxos vote before the first
+//! etcd member starts. The outcome is a [`Formation`]: the list of nodes that bootstrap the cluster together. The nodes
+//! bootstrap only if both conditions hold:
+//! - A majority of all candidates have new disks, without cluster data.
+//! - No node reports an existing cluster.
 //!
-//! An etcd cluster that can still reach quorum has its data on so many nodes that the rest cannot be a majority. An
-//! unreachable node, a blocked port or a slow boot therefore never creates a second cluster alongside it.
+//! If an existing etcd cluster can still reach quorum, too few candidates have new disks to form a majority. An
+//! unreachable node, a blocked port or a slow boot therefore never leads to a second cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -19,15 +22,16 @@ use model::formation::{Answer, Ballot, Formation, Participant, Question, Vote, d
 use model::ports::WAITING_ROOM;
 use model::role::NodeSpec;
 
-/// How long the nodes wait for absent peers once enough nodes are present to bootstrap. A peer that starts later must
-/// join, which is slower.
+/// How long to wait for absent peers once enough nodes are present to bootstrap the cluster. A peer that starts later
+/// must join the running cluster, which is slower than taking part in the bootstrap.
 const ABSENT_PEER_GRACE: Duration = Duration::from_secs(10);
-/// The delay between the proposals of consecutive nodes, in address order. Simultaneous proposals would reject each
-/// other. The delay grows with each round, because the disks that store the votes may be slow.
+/// The delay between one node's Paxos proposal and the next node's proposal. Nodes propose in IP address order, because
+/// simultaneous proposals would block each other. The delay grows with each round, because the disks that store the
+/// votes may be slow.
 const PROPOSAL_STAGGER: Duration = Duration::from_secs(3);
 
-/// For this many rounds, a new formation needs a promise from every node that responded. Later rounds leave out a node
-/// whose promise does not arrive in time.
+/// The number of initial Paxos rounds in which a new proposal needs a promise from every responding node. In later
+/// rounds, a node whose promise does not arrive in time is left out of the bootstrap.
 const UNANIMOUS_ROUNDS: u64 = 5;
 
 /// This node's view of the nodes that may bootstrap a cluster together.
@@ -38,30 +42,31 @@ pub struct Voters<'a> {
     /// The CA that verifies the certificates of the peer servers.
     ca: &'a str,
     credentials: Credentials,
-    /// The time since which a vote has been possible.
+    /// When enough nodes became available to start a vote. `None` while a vote is not possible.
     ready: Option<Duration>,
-    /// The highest ballot in the latest responses, and when this node first saw it.
+    /// The highest Paxos ballot in the peers' latest responses, and the time at which this node first saw that ballot.
     last: (Option<Ballot>, Duration),
 }
 
-/// The responses to a query, by node address.
+/// The peer servers' responses to one query, by node address.
 type Answers = BTreeMap<Ipv4Addr, Answer>;
 
-/// The result of sending one query to several nodes. `mute` nodes accept connections but give no valid response.
-/// `silent` nodes are unreachable.
+/// The result of sending one query to the peer servers of several nodes.
 #[derive(Debug, Default, PartialEq)]
 pub struct Round {
     answers: Answers,
+    /// The nodes that accepted the connection but gave no valid response.
     mute: Vec<Ipv4Addr>,
+    /// The nodes that were unreachable.
     silent: Vec<Ipv4Addr>,
 }
 
-/// The conclusion drawn from a round of responses.
+/// The state of the vote on bootstrapping the cluster, as derived from the nodes' responses.
 #[derive(Debug, PartialEq)]
 enum Decision {
-    /// A majority has voted for this formation.
+    /// A majority has agreed on which nodes bootstrap the cluster.
     Made(Formation),
-    /// A vote can start. The listed nodes are absent and cannot take part.
+    /// Enough nodes have responded to start a vote. Holds the addresses of the absent nodes, which cannot take part.
     Propose(Vec<Ipv4Addr>),
     Wait(Reason),
 }
@@ -70,14 +75,19 @@ fn disks(answers: &Answers) -> BTreeMap<Ipv4Addr, &str> {
     answers.iter().map(|(ip, answer)| (*ip, answer.voter.disk.as_str())).collect()
 }
 
-/// Returns a node's vote, unless its formation has lost too many disks to ever reach quorum.
+/// Returns the vote in a node's response, or `None` if there is no vote or the vote is obsolete.
+///
+/// A vote selects the nodes that bootstrap the cluster. It is obsolete if so many of those nodes have replaced their
+/// disks that their etcd cluster can never reach quorum.
 fn vote_of<'a>(answer: &'a Answer, answers: &Answers) -> Option<&'a Vote> {
     answer.voter.vote.as_ref().filter(|vote| !vote.formation.is_lost(&disks(answers)))
 }
 
 impl<'a> Voters<'a> {
-    /// The voters are this node and `others`. Their peer servers have certificates signed by `ca` and accept
-    /// `credentials`.
+    /// Creates the set of voting nodes from this node and the addresses in `others`.
+    ///
+    /// `ca` verifies the certificates of the nodes' peer servers. `credentials` authenticates this node to those
+    /// servers.
     pub fn new(
         host: &'a dyn Host,
         spec: &'a NodeSpec,
@@ -89,19 +99,19 @@ impl<'a> Voters<'a> {
         Self { host, spec, may_form, ca, credentials, ready: None, last: (None, Duration::ZERO) }
     }
 
-    /// Returns the timeout and the polling interval for waiting on the voters.
+    /// Returns the timeout and the polling interval to use while waiting for the bootstrap vote.
     pub fn retry_policy(&self) -> RetryPolicy {
         RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(self.spec.deadlines.cluster) }
     }
 
-    /// Queries every voter for its disk ID and its vote.
+    /// Queries the peer server of every voting node for the node's disk ID and its current vote.
     pub fn ask(&self) -> Result<Round, StepError> {
         self.put(&Question::State, self.may_form.iter().copied()).map_err(refused)
     }
 
-    fn put(&self, question: &Question, machines: impl Iterator<Item = Ipv4Addr>) -> Result<Round, KubeError> {
+    fn put(&self, question: &Question, nodes: impl Iterator<Item = Ipv4Addr>) -> Result<Round, KubeError> {
         let mut round = Round::default();
-        for ip in machines {
+        for ip in nodes {
             match ask(self.host, self.ca, &self.credentials, (ip, WAITING_ROOM).into(), question)? {
                 Heard::Answer(answer) => _ = round.answers.insert(ip, *answer),
                 Heard::Mute => round.mute.push(ip),
@@ -111,7 +121,8 @@ impl<'a> Voters<'a> {
         Ok(round)
     }
 
-    /// Whether a formation has been decided that includes this node with its current disk.
+    /// Whether a majority has selected this node, with its current disk, as one of the nodes that bootstrap the
+    /// cluster.
     pub fn has_seat(&self, round: &Round) -> bool {
         matches!(self.decide(round), Decision::Made(formation) if self.is_in(&formation, round))
     }
@@ -121,9 +132,12 @@ impl<'a> Voters<'a> {
         round.answers.get(&own).is_some_and(|answer| formation.has(own, &answer.voter.disk))
     }
 
-    /// Advances the vote. Call this while no existing cluster is reachable.
+    /// Takes the next step in the vote on which nodes bootstrap the cluster. Call this method repeatedly while no
+    /// existing cluster is reachable.
     ///
-    /// Returns `Ready` once the decided formation includes this node and this node has voted for it.
+    /// Returns `Ready` with the selected nodes once both conditions hold:
+    /// - A majority has agreed on a selection that includes this node.
+    /// - This node has voted for that selection too.
     pub fn go_on(&mut self, round: &Round) -> Attempt<Formation> {
         match self.decide(round) {
             Decision::Made(formation) if !self.is_in(&formation, round) => {
@@ -132,7 +146,7 @@ impl<'a> Voters<'a> {
             Decision::Made(formation) if self.has_voted_for(&formation, round) => Attempt::Ready(formation),
             // Propose again to record this node's own vote, so that later queries to this node reveal the decision.
             Decision::Made(_) => self.propose(round),
-            Decision::Propose(absent) => match self.wait_for_turn(round, &absent) {
+            Decision::Propose(absent) => match self.wait_before_proposing(round, &absent) {
                 Some(reason) if absent.is_empty() => Attempt::Silent(reason),
                 Some(reason) => Attempt::NotYet(reason),
                 None => self.propose(round),
@@ -149,19 +163,20 @@ impl<'a> Voters<'a> {
         vote.is_some_and(|vote| vote.formation == *formation)
     }
 
-    /// Returns a message that lists the nodes left out of `formation`, or `None` if all take part.
+    /// Returns a message that lists the nodes that were not selected to bootstrap the cluster, or `None` if all nodes
+    /// were selected.
     pub fn without(&self, formation: &Formation) -> Option<String> {
         let absent = self.may_form.iter().copied().filter(|ip| !formation.seats.contains_key(ip));
         let absent = self.names(absent);
         (!absent.is_empty()).then(|| {
             format!(
-                "bootstrapping the cluster without {absent} (no response yet), because a majority of the nodes have new disks"
+                "bootstrapping the cluster without {absent} (no response yet), because a majority of the nodes have new disks with no cluster data"
             )
         })
     }
 
-    /// If replaced disks permanently prevent this formation's etcd from reaching quorum, returns the names of those
-    /// nodes.
+    /// Returns the names of the nodes whose disks were replaced after they were selected to bootstrap the cluster.
+    /// Returns `None` if enough of the original disks remain for etcd to reach quorum.
     pub fn replaced(&self, formation: &Formation, round: &Round) -> Option<String> {
         let disks = disks(&round.answers);
         let replaced =
@@ -194,13 +209,13 @@ impl<'a> Voters<'a> {
                 "boot all nodes with seeds from the same `kindling render` run",
             ));
         }
-        // A formation that already has votes may have been decided by absent nodes. A majority is enough to complete
-        // that vote.
+        // If any node has voted, the absent nodes may already have completed a majority for that proposal. A simple
+        // majority is enough to finish such a vote.
         let is_begun = votes().next().is_some();
         let least = if is_begun { majority(all) } else { enough(all) };
         // This node must store its own promise on disk. Otherwise it could use one ballot for two proposals.
-        let is_heard = answers.contains_key(&self.spec.address());
-        if is_heard && answers.len() >= least && (round.mute.is_empty() || is_begun) {
+        let has_own_response = answers.contains_key(&self.spec.address());
+        if has_own_response && answers.len() >= least && (round.mute.is_empty() || is_begun) {
             return Decision::Propose([&round.silent[..], &round.mute].concat());
         }
         Decision::Wait(self.missing(round, least))
@@ -210,7 +225,8 @@ impl<'a> Voters<'a> {
         format!("a cluster already exists on {}, but is not responding yet", self.names(members)).into()
     }
 
-    /// Explains why too few nodes have responded.
+    /// Builds the message and remedy for a vote that cannot start because some nodes have not responded. `least` is the
+    /// number of nodes that the vote requires.
     fn missing(&self, round: &Round, least: usize) -> Reason {
         let mut why = Vec::new();
         if !round.silent.is_empty() {
@@ -229,15 +245,15 @@ impl<'a> Voters<'a> {
                 why.join(", ")
             ),
             format!(
-                "power on {whom} and allow port {WAITING_ROOM} between the nodes; cluster bootstrap starts when {least} nodes report a new disk"
+                "power on {whom} and allow port {WAITING_ROOM} between the nodes; cluster bootstrap starts when {least} nodes report a new disk with no cluster data"
             ),
         )
     }
 
-    /// Returns why this node must still wait before it proposes, or `None` if it may propose.
+    /// Returns why this node must wait before it starts a Paxos proposal, or `None` if it may propose now.
     ///
-    /// It first waits for absent peers, and then for the nodes with lower addresses to propose.
-    fn wait_for_turn(&mut self, round: &Round, absent: &[Ipv4Addr]) -> Option<Reason> {
+    /// The node first waits for absent peers. It then gives the nodes with lower IP addresses time to propose first.
+    fn wait_before_proposing(&mut self, round: &Round, absent: &[Ipv4Addr]) -> Option<Reason> {
         let now = self.host.now();
         let last = last_ballot(&round.answers);
         if last != self.last.0 {
@@ -251,7 +267,7 @@ impl<'a> Voters<'a> {
             return None;
         }
         Some(if absent.is_empty() {
-            AGREEING.into()
+            VOTING_MESSAGE.into()
         } else {
             let (absent, grace) = (self.names(absent.iter().copied()), ABSENT_PEER_GRACE.as_secs());
             format!(
@@ -261,10 +277,11 @@ impl<'a> Voters<'a> {
         })
     }
 
-    /// Requests promises and then votes from the nodes that responded. The next attempt reads the outcome.
+    /// Runs one Paxos round: requests promises, and then votes, from the nodes that responded. The outcome is not
+    /// returned. The caller sees the outcome the next time it queries the nodes.
     fn propose(&self, round: &Round) -> Attempt<Formation> {
         match self.put_to_vote(round) {
-            Ok(()) => Attempt::Silent(AGREEING.into()),
+            Ok(()) => Attempt::Silent(VOTING_MESSAGE.into()),
             Err(error) => Attempt::Never(refused(error)),
         }
     }
@@ -296,12 +313,12 @@ impl<'a> Voters<'a> {
         self.put(&Question::Vote(Vote { ballot, formation }), voters()).map(|_| ())
     }
 
-    fn names(&self, machines: impl IntoIterator<Item = Ipv4Addr>) -> String {
+    fn names(&self, nodes: impl IntoIterator<Item = Ipv4Addr>) -> String {
         let name = |ip: Ipv4Addr| {
             let name = self.spec.hosts.iter().find(|(_, address)| **address == ip);
             name.map_or_else(|| ip.to_string(), |(name, _)| name.to_string())
         };
-        machines.into_iter().map(name).collect::<Vec<_>>().join(", ")
+        nodes.into_iter().map(name).collect::<Vec<_>>().join(", ")
     }
 }
 
@@ -309,7 +326,7 @@ fn last_ballot(answers: &Answers) -> Option<Ballot> {
     answers.values().filter_map(|answer| answer.voter.promised).max()
 }
 
-const AGREEING: &str = "voting on which nodes bootstrap the cluster";
+const VOTING_MESSAGE: &str = "voting on which nodes bootstrap the cluster";
 
 fn new_formation(ballot: Ballot, promised: &Answers) -> Formation {
     let seat = |answer: &Answer| Participant { name: answer.name.clone(), disk: answer.voter.disk.clone() };
@@ -320,14 +337,15 @@ fn new_formation(ballot: Ballot, promised: &Answers) -> Formation {
     Formation { token, seats }
 }
 
-/// Converts a TLS or client error into a step error. Such a peer must not count as absent, because it may belong to an
-/// existing cluster.
+/// Converts a TLS or client error from a request to a peer into a step error.
+///
+/// The step fails instead of treating the peer as absent, because the peer may belong to an existing cluster.
 pub fn refused(error: KubeError) -> StepError {
     match error {
         KubeError::Ended { .. } => Reason::from(error).into(),
         KubeError::Clock { .. } => StepError::transient(
             error.to_string(),
-            "correct the clock on this node or on the peer, then wait for the automatic retry; with a shell on both nodes: compare `date -u`",
+            "correct the clock on this node or on the peer, then wait for the automatic retry; if you have a shell on both nodes, compare their clocks with `date -u`",
         ),
         KubeError::Untrusted { address, reason } => StepError::transient(
             format!("the host at {address} does not belong to this cluster: {reason}"),

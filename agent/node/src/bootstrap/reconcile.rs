@@ -1,17 +1,18 @@
-//! Defines the interface that every step's action implements: check, then act.
+//! Defines the interface that every bootstrap step implements: check the host's state, then fix any differences.
 
 use host::Host;
 use host::error::StepError;
 use model::file_spec::FileSpec;
 use model::role::NodeSpec;
 
-/// The inputs of an action: the host, the spec, and the outcome of the step's previous runs.
+/// The inputs of a bootstrap step: the host, the node's spec, and the outcome of the step's previous runs.
 pub struct Context<'a> {
     pub host: &'a dyn Host,
     pub spec: &'a NodeSpec,
     /// Whether the step has completed on this node before.
     pub completed: bool,
-    /// Whether the step started on this node before and did not complete. State that looks correct may be partial.
+    /// Whether an earlier run of the step on this node was interrupted. If so, the step's changes may be incomplete
+    /// even if the host appears to be in the desired state.
     pub interrupted: bool,
     /// Reports what the step is waiting for.
     pub waiting: &'a mut dyn FnMut(&str),
@@ -22,7 +23,7 @@ pub struct Context<'a> {
 /// The result of comparing the host with the desired state.
 #[derive(Debug, PartialEq, Eq)]
 pub enum CheckResult {
-    /// The host is in the desired state. Holds an optional message for the status.
+    /// The host is in the desired state. Holds an optional message to show in the step's status.
     Matches(Option<String>),
     /// The host is not in the desired state. Holds a description of the difference.
     Differs(String),
@@ -44,21 +45,21 @@ pub trait Reconcile {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError>;
 
     /// Fixes the differences that [`Reconcile::check`] found. Must be safe to interrupt at any point. Returns an
-    /// optional message for the status.
+    /// optional message to show in the step's status.
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError>;
 
-    /// Whether the action only waits and changes nothing. Such an action is never recorded as interrupted, and is not
-    /// checked again after it runs.
+    /// Whether the step only waits and changes nothing. Such a step is never recorded as interrupted, and
+    /// [`Reconcile::check`] is not called again after the step runs.
     fn only_waits(&self) -> bool {
         false
     }
 
-    /// The files that the action writes, for `kindling plan`.
+    /// Returns the files that the step writes, so that `kindling plan` can show them.
     fn files(&self) -> Vec<&FileSpec> {
         Vec::new()
     }
 
-    /// The commands that the action may run, for `kindling plan`.
+    /// Returns the commands that the step may run, so that `kindling plan` can show them.
     fn commands(&self) -> Vec<String> {
         Vec::new()
     }

@@ -15,7 +15,8 @@ use model::role::types::{Certificate, DnsName, Secret};
 /// The timeout of one etcd request.
 pub const ASK: Duration = Duration::from_secs(5);
 
-/// Reads an etcd client's certificate and key from `path` with the extensions .crt and .key, as one PEM string.
+/// Reads an etcd client certificate from `<path>.crt` and its key from `<path>.key`. Returns both as credentials in one
+/// PEM string.
 pub fn identity(host: &dyn Host, path: &str) -> Result<Credentials, Reason> {
     let read = |kind: &str| {
         let missing = || {
@@ -30,7 +31,8 @@ pub fn identity(host: &dyn Host, path: &str) -> Result<Credentials, Reason> {
     Ok(Credentials::Certificate(Secret::new(read("crt")? + &read("key")?)))
 }
 
-/// Describes a failed request as a phrase that follows the member's name, such as "is not responding".
+/// Describes a failed etcd request as a phrase, such as "is not responding". The caller puts the etcd member's name in
+/// front of the phrase.
 fn request_failure(error: KubeError) -> Reason {
     let text = match &error {
         KubeError::Unreachable { .. } => "is not responding".to_owned(),
@@ -40,7 +42,7 @@ fn request_failure(error: KubeError) -> Reason {
     Reason::from(error).reworded(|_| text)
 }
 
-/// Returns why the member at `ip` is not part of a quorum, or `None` if it is healthy.
+/// Returns why the etcd member at `ip` is unhealthy, or `None` if the member is healthy.
 fn fault(etcd: &Etcd<'_>, ip: Ipv4Addr) -> Option<Reason> {
     match etcd.is_healthy(ip) {
         Ok(true) => None,
@@ -58,22 +60,22 @@ pub struct Healthy {
     /// The oldest etcd version that kubeadm accepts.
     pub oldest: EtcdVersion,
     pub ca: Certificate,
-    /// The path of the client's certificate and key, without their extensions.
+    /// The path of the etcd client certificate and key, without the extensions `.crt` and `.key`.
     pub identity: String,
 }
 
 impl Healthy {
-    /// Runs the check once. Fails permanently if a member's version is too old for kubeadm.
+    /// Checks the health and version of each etcd member once. Fails permanently if a member is too old for kubeadm.
     ///
-    /// kubeadm's own version check is reduced to a warning, because it requires every member to respond and a quorum
-    /// must be enough.
+    /// kubeadm has its own etcd version check, which fails unless every member responds. Kindling reduces that check to
+    /// a warning, because a node must be able to bootstrap when only a quorum responds.
     pub fn state(&self, host: &dyn Host) -> Attempt<Option<String>> {
         let credentials = match identity(host, &self.identity) {
             Ok(credentials) => credentials,
             Err(reason) => return Attempt::NotYet(reason),
         };
         let etcd = Etcd::with(host, &self.ca, credentials, ASK);
-        let mut ill: Vec<(Ipv4Addr, Reason)> = Vec::new();
+        let mut unhealthy: Vec<(Ipv4Addr, Reason)> = Vec::new();
         for (name, ip) in &self.members {
             let fault = match fault(&etcd, *ip) {
                 Some(fault) => fault,
@@ -84,36 +86,36 @@ impl Healthy {
                                 "{name} ({ip}) runs etcd {version}, but kubeadm requires external etcd {} or later",
                                 self.oldest
                             ),
-                            "bake an image with the etcd version that kubeadm specifies, and boot the etcd hosts from that image",
+                            "bake an image with the etcd version that kubeadm requires, then boot the etcd hosts from that image",
                         ));
                     }
                     Ok(_) => continue,
                     Err(_) => "does not report its version".into(),
                 },
             };
-            ill.push((*ip, fault.reworded(|fault| format!("{name} ({ip}) {fault}"))));
+            unhealthy.push((*ip, fault.reworded(|fault| format!("{name} ({ip}) {fault}"))));
         }
-        let (all, well) = (self.members.len(), self.members.len() - ill.len());
-        let own_is_ill = ill.iter().any(|(ip, _)| Some(*ip) == self.own);
-        let faults: Vec<Reason> = ill.into_iter().map(|(_, fault)| fault).collect();
+        let (all, passed) = (self.members.len(), self.members.len() - unhealthy.len());
+        let own_is_unhealthy = unhealthy.iter().any(|(ip, _)| Some(*ip) == self.own);
+        let faults: Vec<Reason> = unhealthy.into_iter().map(|(_, fault)| fault).collect();
         let faults = Reason::all(&faults);
         // One healthy response already implies quorum. A healthy majority also shows that the cluster does not depend
         // on a failing member.
-        if well > all / 2 && !own_is_ill {
-            return Attempt::Ready((well < all).then(|| format!("warning: {}", faults.text)));
+        if passed > all / 2 && !own_is_unhealthy {
+            return Attempt::Ready((passed < all).then(|| format!("warning: {}", faults.text)));
         }
         let consoles = match self.own {
             Some(_) => {
-                "check the consoles of the listed etcd members; with a shell on this host: `journalctl -b -u etcd`"
+                "check the consoles of the unhealthy etcd members; if you have a shell on this host, run `journalctl -b -u etcd`"
             }
             None => {
-                "check the consoles of the listed etcd hosts, and check that this node can reach them on port 2379"
+                "check the consoles of the unhealthy etcd hosts, and check that this node can reach them on port 2379"
             }
         };
         let needed = all / 2 + 1;
-        let healthy = |faults: &str| {
-            format!("etcd: {well} of {all} members are healthy, quorum requires {needed}: {faults}")
+        let summary = |faults: &str| {
+            format!("etcd: {passed} of {all} members are healthy, quorum requires {needed}: {faults}")
         };
-        Attempt::NotYet(faults.reworded(healthy).or_remedy(consoles))
+        Attempt::NotYet(faults.reworded(summary).or_remedy(consoles))
     }
 }

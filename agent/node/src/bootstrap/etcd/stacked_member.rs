@@ -1,8 +1,8 @@
 //! Adds the stacked etcd member of a joining control plane node.
 //!
-//! This is the only part of a join that must run on one node at a time. kubeadm adds the member as a learner, writes
-//! its manifest, and promotes it once it has caught up. If kubeadm was interrupted, this module completes the remaining
-//! work.
+//! Adding the member is the only part of a join that must run on one node at a time. kubeadm adds the member as a
+//! learner, writes the etcd manifest, and promotes the learner once it has caught up. If kubeadm was interrupted, this
+//! module completes the remaining work.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -28,14 +28,14 @@ use model::role::NodeSpec;
 use model::role::types::KubernetesVersion;
 
 const MAX_REMOVALS: usize = 3;
-const OTHERS_ARE_OFF: &str = "power on the other control plane nodes and check their consoles";
-const STARVED: &str = "if the node is overloaded, increase [deadlines] kubeadm in cluster.toml; with a shell on the node: check `journalctl -b -u kubelet` and the container logs in /var/log/pods";
+const PEERS_DOWN_REMEDY: &str = "power on the other control plane nodes and check their consoles";
+const START_TIMEOUT_REMEDY: &str = "if the node is overloaded, increase [deadlines] kubeadm in cluster.toml; if you have a shell on the node, check `journalctl -b -u kubelet` and the container logs in /var/log/pods";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct JoinEtcd {
     /// The kubeadm configuration, used to rewrite an etcd manifest that was lost in a power failure.
     pub config: FileSpec,
-    /// The bootstrap kubeconfig, which the kubelet uses until it has its certificate.
+    /// The bootstrap kubeconfig, which the kubelet uses until its client certificate is issued.
     pub bootstrap: FileSpec,
 }
 
@@ -47,10 +47,10 @@ pub fn join(
     version: KubernetesVersion,
 ) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    let role = spec.control_plane().expect("only control plane nodes have stacked etcd members");
+    let role = spec.control_plane().expect("a node with stacked etcd should be a control plane node");
     let etcd = Etcd::of_control_plane(host, role)?;
-    if manifest_is_whole(host)? {
-        return wait_until_it_runs(cx, &etcd, None);
+    if manifest_is_complete(host)? {
+        return wait_until_running(cx, &etcd, None);
     }
     files::remove(host, ETCD_MANIFEST)?;
     let client = AdminClient::new(host, spec, role)?;
@@ -60,7 +60,7 @@ pub fn join(
             "recreating the etcd manifest, which was lost in a power failure; the member's data is still on disk",
         );
         write_manifest(cx, join, &members)?;
-        return wait_until_it_runs(cx, &etcd, None);
+        return wait_until_running(cx, &etcd, None);
     }
     let lock = acquire(cx, &client)?;
     let result =
@@ -74,11 +74,12 @@ fn acquire<'a>(cx: &mut Context<'_>, client: &'a AdminClient<'a>) -> Result<Lock
     lease::acquire(client, lease::ETCD_JOIN, name, deadline, cx.waiting)
 }
 
-fn manifest_is_whole(host: &dyn Host) -> Result<bool, StepError> {
+fn manifest_is_complete(host: &dyn Host) -> Result<bool, StepError> {
     Ok(read_text(host, ETCD_MANIFEST)?.is_some_and(|text| manifest::is_whole(&text)))
 }
 
-/// Returns the address of the first peer that responds, and its member list.
+/// Queries the other control plane nodes for the etcd member list. Returns the address of the first node that responds,
+/// and the list that it reported.
 fn members(host: &dyn Host, etcd: &Etcd<'_>, spec: &NodeSpec) -> Result<(Ipv4Addr, Vec<Member>), Reason> {
     let mut reasons: Vec<Reason> = Vec::new();
     for peer in &control_planes::known(host, spec) {
@@ -90,18 +91,20 @@ fn members(host: &dyn Host, etcd: &Etcd<'_>, spec: &NodeSpec) -> Result<(Ipv4Add
         }
     }
     if reasons.is_empty() {
-        return Err("this control plane node has no peers".into());
+        return Err("no other control plane node is known".into());
     }
     Err(Reason::all(&reasons).reworded(|all| format!("no etcd member is responding: {all}")))
 }
 
-/// Returns the address of the peer that responded, and this node's entry in its member list.
+/// Looks up this node's etcd member on another control plane node. Returns that node's address and the member. Returns
+/// `None` if no node responds or the member is not listed.
 fn own_member(host: &dyn Host, etcd: &Etcd<'_>, spec: &NodeSpec) -> Option<(Ipv4Addr, Member)> {
     let (peer, members) = members(host, etcd, spec).ok()?;
     Some((peer, member_at(&members, spec.address())?.clone()))
 }
 
-/// Returns the member list if this node is in it and has etcd data on disk. Such a member must be started, not removed.
+/// Returns the etcd member list if this node is a listed member and has etcd data on disk. In that case the caller must
+/// start the existing member instead of removing it.
 fn has_data(cx: &mut Context<'_>, etcd: &Etcd<'_>) -> Result<Option<Vec<Member>>, StepError> {
     let (host, spec) = (cx.host, cx.spec);
     if !exists(host, ETCD_MEMBER)? {
@@ -112,14 +115,15 @@ fn has_data(cx: &mut Context<'_>, etcd: &Etcd<'_>) -> Result<Option<Vec<Member>>
         RetryPolicy::seconds(spec.deadlines.cluster),
         cx.waiting,
         || members(host, etcd, spec).into(),
-        OTHERS_ARE_OFF,
+        PEERS_DOWN_REMEDY,
     )?;
     Ok(member_at(&members, spec.address()).is_some().then_some(members))
 }
 
-/// Adds this node's member with kubeadm, after removing any previous member and data. The caller must hold the Lease.
+/// Adds this node's etcd member with kubeadm, after removing the node's previous member and etcd data, if any. The
+/// caller must hold `lock`, the Lease for etcd membership changes.
 fn add(cx: &mut Context<'_>, etcd: &Etcd<'_>, part: &Part, lock: &Lock<'_>) -> Result<(), StepError> {
-    let peer = wait_for_the_others(cx, etcd, lock)?;
+    let peer = wait_for_other_members(cx, etcd, lock)?;
     let (host, spec) = (cx.host, cx.spec);
     let now = etcd.members(peer).unwrap_or_default();
     if let Some(own) = member_at(&now, spec.address()) {
@@ -130,17 +134,17 @@ fn add(cx: &mut Context<'_>, etcd: &Etcd<'_>, part: &Part, lock: &Lock<'_>) -> R
     let added = lock.fence(|meanwhile| kubeadm_phases::run_part(cx, "join", part, meanwhile))?;
     match added {
         // kubeadm failed or was killed after it wrote the manifest, so the member may still start.
-        Err(error) if manifest_is_whole(host)? => {
-            (cx.waiting)(&format!("the etcd member may still start despite this kubeadm error: {error}"))
+        Err(error) if manifest_is_complete(host)? => {
+            (cx.waiting)(&format!("kubeadm failed, but the etcd member may still start: {error}"))
         }
         other => other?,
     }
-    wait_until_it_runs(cx, etcd, Some(lock))
+    wait_until_running(cx, etcd, Some(lock))
 }
 
-/// Waits until all other members are running, because etcd accepts no new member until then. Returns the address of one
-/// of them.
-fn wait_for_the_others(
+/// Waits until all other etcd members are running, because etcd accepts no new member until then. Returns the address
+/// of a member that responded.
+fn wait_for_other_members(
     cx: &mut Context<'_>,
     etcd: &Etcd<'_>,
     lock: &Lock<'_>,
@@ -155,7 +159,7 @@ fn wait_for_the_others(
                 return Attempt::Never(lost);
             }
             let (peer, members) = match members(host, etcd, spec) {
-                Ok(told) => told,
+                Ok(response) => response,
                 Err(reason) => return Attempt::NotYet(reason),
             };
             for other in members.iter().filter(|m| !m.is_at(spec.address())) {
@@ -164,18 +168,20 @@ fn wait_for_the_others(
                 if !other.started || !matches!(answers, Some(Ok(()))) {
                     return Attempt::NotYet(Reason::new(
                         format!("etcd member {name} is not running"),
-                        "power on that member's node; if the node is permanently lost, run `kindling reset` for that node or remove the member with `etcdctl member remove`",
+                        "power on the node of the stopped etcd member; if that node is permanently lost, remove its etcd member with either `kindling reset` or `etcdctl member remove`",
                     ));
                 }
             }
             Attempt::Ready(peer)
         },
-        OTHERS_ARE_OFF,
+        PEERS_DOWN_REMEDY,
     )
 }
 
-/// Writes the etcd manifest that kubeadm would have written, using the member list from a peer. `kubeadm join` cannot
-/// do this: it gets the members from the API server, which needs this member.
+/// Recreates the static pod manifest of this node's existing etcd member, with `members` as the cluster's members.
+///
+/// `kubeadm join` cannot recreate the manifest. It reads the member list from the API server, and the API server needs
+/// this etcd member to be running.
 fn write_manifest(cx: &mut Context<'_>, join: &JoinEtcd, members: &[Member]) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
     // Stop the kubelet first. If it saw the manifest without the other members, it would start a new etcd cluster.
@@ -192,7 +198,7 @@ fn write_manifest(cx: &mut Context<'_>, join: &JoinEtcd, members: &[Member]) -> 
         manifest::of_existing_cluster(&text, &spec.name, spec.address(), members).map_err(|error| {
             StepError::transient(
                 format!("{} {error}", path.display()),
-                "wait for the automatic retry, in which kubeadm rewrites the manifest",
+                "wait for the automatic retry, which rewrites the etcd manifest",
             )
         })?;
     host.write(path, text.as_bytes(), 0o600).map_err(|e| StepError::file("write", path, &e))?;
@@ -200,7 +206,7 @@ fn write_manifest(cx: &mut Context<'_>, join: &JoinEtcd, members: &[Member]) -> 
     Ok(())
 }
 
-fn wait_until_it_runs(
+fn wait_until_running(
     cx: &mut Context<'_>,
     etcd: &Etcd<'_>,
     lock: Option<&Lock<'_>>,
@@ -220,7 +226,7 @@ fn wait_until_it_runs(
             match etcd.answers(spec.address()).map_err(|error| error.status()) {
                 Ok(()) => Attempt::Ready(()),
                 Err(None) => Attempt::not_yet("this node's etcd member is not responding yet"),
-                Err(Some(_)) => match promoted(host, etcd, spec, lock) {
+                Err(Some(_)) => match promote_learner(host, etcd, spec, lock) {
                     Ok(true) => {
                         Attempt::not_yet("this node's etcd member was promoted from learner to voting member")
                     }
@@ -229,7 +235,7 @@ fn wait_until_it_runs(
                 },
             }
         },
-        STARVED,
+        START_TIMEOUT_REMEDY,
     );
     match waited {
         Ok(()) => Ok(()),
@@ -241,9 +247,9 @@ fn wait_until_it_runs(
     }
 }
 
-/// Promotes this node's member if it is still a learner, which happens if kubeadm was interrupted. Returns whether the
-/// member was promoted.
-fn promoted(
+/// Promotes this node's etcd member to a voting member if it is still a learner. An interrupted kubeadm run can leave a
+/// learner behind. Returns whether this call promoted the member.
+fn promote_learner(
     host: &dyn Host,
     etcd: &Etcd<'_>,
     spec: &NodeSpec,
@@ -258,8 +264,10 @@ fn promoted(
     Ok(etcd.promote(peer, own.id).is_ok())
 }
 
-/// Builds the error for a member that did not start in time. Also removes the member if it has never started and the
-/// others have quorum without it.
+/// Handles an etcd member that did not start in time, and returns the error to report.
+///
+/// If the member has never started and the other members have quorum, the member is removed so that the next attempt
+/// can add it again. After [`MAX_REMOVALS`] removals, the member is left in place and the error is permanent.
 fn abort_join(
     cx: &mut Context<'_>,
     etcd: &Etcd<'_>,
@@ -278,14 +286,14 @@ fn abort_join(
             late.remedy,
         ));
     }
-    // A run that resumed an earlier run's member does not hold the Lease yet.
-    let role = spec.control_plane().expect("only control plane nodes have stacked etcd members");
+    // If this run resumed an interrupted join, it does not hold the Lease yet.
+    let role = spec.control_plane().expect("a node with stacked etcd should be a control plane node");
     let client = AdminClient::new(host, spec, role)?;
-    let taken = match lock {
+    let acquired = match lock {
         Some(_) => None,
         None => Some(acquire(cx, &client)?),
     };
-    let lock = lock.or(taken.as_ref()).expect("the Lease was either passed in or just acquired");
+    let lock = lock.or(acquired.as_ref()).expect("the etcd join Lease should be held at this point");
     lock.check()?;
     let path = Path::new(ETCD_REMOVED);
     host.write(path, format!("{before}{}\n", own.id).as_bytes(), 0o644)
@@ -293,7 +301,7 @@ fn abort_join(
     files::remove(host, ETCD_MANIFEST)?;
     etcd.remove(peer, own.id, cx.waiting, &|| lock.check())?;
     files::remove(host, ETCD_DATA)?;
-    if let Some(lock) = taken {
+    if let Some(lock) = acquired {
         lock.release();
     }
     Ok(StepError {

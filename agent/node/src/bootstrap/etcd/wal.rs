@@ -4,7 +4,7 @@
 //! second later. After a power loss in between, etcd restarts as a member that expects to learn the membership from its
 //! peers. The first member of a cluster then waits forever with "no leader at term 0" (etcd 3.7.0).
 //!
-//! Such a WAL has no entry, vote or term, so it is equivalent to no WAL.
+//! A WAL with only a header holds no entry, vote or term, so it is equivalent to a missing WAL.
 
 use std::io;
 use std::path::Path;
@@ -13,12 +13,12 @@ use host::Host;
 use host::error::StepError;
 use model::paths::ETCD_WAL;
 
-/// The name of the first WAL file: its sequence number and the index of its first entry.
+/// The name of the first WAL file. The name consists of the file's sequence number and the index of its first entry.
 const FIRST_FILE: &str = "0000000000000000-0000000000000000.wal";
-/// How much of the WAL is read. The header takes about 100 bytes.
+/// The number of bytes to read from the start of the WAL. The WAL header takes about 100 bytes.
 const MAX_READ_BYTES: usize = 4096;
 
-/// WAL record types, from etcd's storage/wal/wal.go.
+/// The record types that make up a WAL header, as numbered in etcd's storage/wal/wal.go.
 const METADATA: u8 = 1;
 const CRC: u8 = 4;
 const SNAPSHOT: u8 = 5;
@@ -29,7 +29,7 @@ pub enum Log {
     Missing,
     /// The WAL has only a header.
     Blank,
-    /// The WAL has entries or cannot be parsed. It must never be removed.
+    /// The WAL has entries or cannot be parsed. Such a WAL may hold data and must never be removed.
     Written,
 }
 
