@@ -1,11 +1,12 @@
 //! Keeps the local proxy's backends in sync with the cluster's API servers.
 //!
-//! The backends are the API servers in the role file and those that joined later. The watcher polls the cluster's list
-//! of control plane nodes ([`host::api::control_planes`]) and saves the latest list on disk. It applies changes without
-//! restarting the proxy.
+//! The backends are the API servers in the role file, plus any API servers that joined the cluster later. The watcher
+//! polls the cluster's list of control plane nodes ([`host::api::control_planes`]) and saves the latest list on disk.
+//! Changes are applied without restarting the proxy.
 //!
-//! A server from the role file is dropped only after the cluster has listed it and then removed it. A server that is
-//! unreachable or has not joined yet is kept. HAProxy sends no new connections to a server that is about to stop.
+//! A server from the role file is dropped only if it was once in the cluster's list and has since been removed. A
+//! server that is unreachable or has not joined yet is kept. HAProxy sends no new connections to a server that is about
+//! to stop.
 
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -26,21 +27,24 @@ use model::role::types::{DnsName, ProxyKind};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// If no API server responds for this long, role file servers that the cluster had removed are used again.
+/// How long all API servers may be unreachable before the proxy falls back to every server in the role file.
+///
+/// The fallback includes servers that were removed from the cluster.
 const FALLBACK_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Learnt {
+pub struct LearnedServers {
+    /// The latest list of control plane nodes that was read from the cluster.
     named: List,
-    /// Servers that the cluster listed earlier and no longer lists.
+    /// The API servers that have been removed from the cluster's list of control plane nodes.
     removed: BTreeSet<DnsName>,
 }
 
-impl Learnt {
-    /// Stores the cluster's list and returns whether it changed.
+impl LearnedServers {
+    /// Stores the latest list of control plane nodes, and returns whether it differs from the previous list.
     ///
     /// An empty list is ignored, because a cluster always has a control plane node.
-    pub fn hear(&mut self, named: List) -> bool {
+    pub fn update(&mut self, named: List) -> bool {
         if named.is_empty() || named == self.named {
             return false;
         }
@@ -52,9 +56,10 @@ impl Learnt {
 
     /// Returns the API servers that the proxy should forward to.
     ///
-    /// `given` holds the role file's servers. `silent` means that no server has responded for [`FALLBACK_AFTER`].
-    pub fn servers(&self, given: &List, silent: bool) -> List {
-        let stays = |name: &DnsName| silent || !self.removed.contains(name);
+    /// `given` holds the API servers in the role file. `fallback` is set if no API server has responded for
+    /// [`FALLBACK_AFTER`]. The result then also includes role file servers that were removed from the cluster.
+    pub fn servers(&self, given: &List, fallback: bool) -> List {
+        let stays = |name: &DnsName| fallback || !self.removed.contains(name);
         let mut servers: List =
             given.iter().filter(|(name, _)| stays(name)).map(|(n, ip)| (n.clone(), *ip)).collect();
         servers.extend(self.named.iter().map(|(name, ip)| (name.clone(), *ip)));
@@ -72,22 +77,22 @@ impl Learnt {
     }
 }
 
-/// Polls the cluster's list and updates the proxy in an endless loop.
+/// Polls the cluster's list of control plane nodes and updates the proxy's backends, in an endless loop.
 ///
-/// No failure here may terminate the process, because the same process manages the VIP.
+/// Errors must never terminate the process, because this process also manages the VIP.
 pub fn run(given: &Servers, ca: &str) {
     let host = Linux::default();
-    let mut learnt = Learnt::load();
+    let mut learned = LearnedServers::load();
     let mut clients: BTreeMap<Ipv4Addr, Kube> = BTreeMap::new();
-    let mut answered = Instant::now();
-    let mut turn = 0;
+    let mut last_response = Instant::now();
+    let mut server_index = 0;
     let mut logged = String::new();
     let mut leaving = None;
     loop {
-        let silent = answered.elapsed() > FALLBACK_AFTER;
-        let servers = learnt.servers(&given.given, silent);
+        let fallback = last_response.elapsed() > FALLBACK_AFTER;
+        let servers = learned.servers(&given.given, fallback);
         let done = match given.proxy {
-            ProxyKind::Haproxy => haproxy::lead_to(&servers, leaving.as_ref().filter(|_| !silent)),
+            ProxyKind::Haproxy => haproxy::lead_to(&servers, leaving.as_ref().filter(|_| !fallback)),
             ProxyKind::Nginx => nginx::lead_to(&servers, &given.given, &host),
             ProxyKind::None => Ok(()),
         };
@@ -98,24 +103,24 @@ pub fn run(given: &Servers, ca: &str) {
         }
         logged = error;
         thread::sleep(POLL_INTERVAL.mul_f64(0.5 + host.random()));
-        let Some(address) = servers.values().nth(turn % servers.len().max(1)).copied() else { continue };
+        let Some(address) = servers.values().nth(server_index % servers.len().max(1)).copied() else { continue };
         match fetch_control_planes(&mut clients, ca, address) {
             Ok(Some((list, leaves))) => {
-                answered = Instant::now();
+                last_response = Instant::now();
                 leaving = leaves;
-                if learnt.hear(list) {
-                    let names: Vec<&str> = learnt.named.keys().map(DnsName::as_str).collect();
+                if learned.update(list) {
+                    let names: Vec<&str> = learned.named.keys().map(DnsName::as_str).collect();
                     log::info!("the cluster's control plane nodes are {}", names.join(", "));
-                    if let Err(error) = learnt.save() {
+                    if let Err(error) = learned.save() {
                         log::warn!("cannot write {LEARNED_SERVERS}: {error}");
                     }
                 }
             }
             // The server responds but has no list: the cluster is bootstrapping, or an older Kindling created it.
-            Ok(None) => answered = Instant::now(),
+            Ok(None) => last_response = Instant::now(),
             Err(_) => {
                 clients.remove(&address);
-                turn += 1;
+                server_index += 1;
             }
         }
     }
@@ -155,34 +160,34 @@ mod tests {
     #[test]
     fn joined_servers_are_added_and_removed_servers_are_dropped() {
         let given = list(&[("cp1", 1), ("cp2", 2), ("cp3", 3)]);
-        let mut learnt = Learnt::default();
-        assert!(learnt.hear(list(&[("cp1", 1)])));
-        assert_eq!(names(&learnt.servers(&given, false)), "cp1 cp2 cp3", "the others have not joined yet");
-        assert!(learnt.hear(list(&[("cp1", 1), ("cp2", 2), ("cp4", 4)])));
-        assert_eq!(names(&learnt.servers(&given, false)), "cp1 cp2 cp3 cp4");
-        assert!(learnt.hear(list(&[("cp2", 2), ("cp4", 4)])));
-        assert_eq!(names(&learnt.servers(&given, false)), "cp2 cp3 cp4", "cp1 is no longer listed");
-        assert!(!learnt.hear(list(&[("cp2", 2), ("cp4", 4)])));
-        assert!(!learnt.hear(List::new()), "a cluster always has a control plane node");
-        assert!(learnt.hear(list(&[("cp1", 1), ("cp2", 2)])));
-        assert_eq!(names(&learnt.servers(&given, false)), "cp1 cp2 cp3", "cp1 is back, cp4 left");
+        let mut learned = LearnedServers::default();
+        assert!(learned.update(list(&[("cp1", 1)])));
+        assert_eq!(names(&learned.servers(&given, false)), "cp1 cp2 cp3", "the others have not joined yet");
+        assert!(learned.update(list(&[("cp1", 1), ("cp2", 2), ("cp4", 4)])));
+        assert_eq!(names(&learned.servers(&given, false)), "cp1 cp2 cp3 cp4");
+        assert!(learned.update(list(&[("cp2", 2), ("cp4", 4)])));
+        assert_eq!(names(&learned.servers(&given, false)), "cp2 cp3 cp4", "cp1 is no longer listed");
+        assert!(!learned.update(list(&[("cp2", 2), ("cp4", 4)])));
+        assert!(!learned.update(List::new()), "a cluster always has a control plane node");
+        assert!(learned.update(list(&[("cp1", 1), ("cp2", 2)])));
+        assert_eq!(names(&learned.servers(&given, false)), "cp1 cp2 cp3", "cp1 is back, cp4 left");
     }
 
     #[test]
     fn all_role_file_servers_are_used_if_no_server_responds() {
         let given = list(&[("cp1", 1), ("cp2", 2)]);
-        let mut learnt = Learnt::default();
-        learnt.hear(given.clone());
-        learnt.hear(list(&[("cp2", 2)]));
-        assert_eq!(names(&learnt.servers(&given, false)), "cp2");
-        assert_eq!(names(&learnt.servers(&given, true)), "cp1 cp2");
+        let mut learned = LearnedServers::default();
+        learned.update(given.clone());
+        learned.update(list(&[("cp2", 2)]));
+        assert_eq!(names(&learned.servers(&given, false)), "cp2");
+        assert_eq!(names(&learned.servers(&given, true)), "cp1 cp2");
     }
 
     #[test]
     fn cluster_address_overrides_role_file_address() {
         let given = list(&[("cp1", 1)]);
-        let mut learnt = Learnt::default();
-        learnt.hear(list(&[("cp1", 9)]));
-        assert_eq!(learnt.servers(&given, false), list(&[("cp1", 9)]));
+        let mut learned = LearnedServers::default();
+        learned.update(list(&[("cp1", 9)]));
+        assert_eq!(learned.servers(&given, false), list(&[("cp1", 9)]));
     }
 }

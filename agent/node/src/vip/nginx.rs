@@ -1,7 +1,8 @@
-//! Updates nginx's upstream servers by writing those that joined later to an include file and reloading gracefully.
+//! Adds newly joined API servers to nginx's upstream, by writing them to an include file and reloading nginx
+//! gracefully.
 //!
-//! A server from the role file that left the cluster stays until the role file changes. nginx runs no active health
-//! checks.
+//! An API server that is listed in the role file stays in the upstream until the role file changes, even if it has left
+//! the cluster. nginx runs no active health checks.
 
 use std::path::Path;
 use std::{fs, io};

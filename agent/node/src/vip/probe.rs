@@ -14,13 +14,14 @@ use host::api::read::Reader;
 use host::kube::{Credentials, Kube, KubeError, Server};
 use model::render::HEALTH_PATH;
 
-/// If this process wakes up more than this much later than scheduled, it was paused or starved of CPU.
+/// The longest wake-up delay that counts as normal. A longer delay means that this process was paused or starved of
+/// CPU.
 const MAX_WAKE_DELAY: Duration = Duration::from_millis(20);
 
-/// The minimum timeout, because a timeout of 0 would mean no timeout.
+/// The shortest socket timeout to use, because a timeout of 0 would disable the timeout.
 const MIN_TIMEOUT: Duration = Duration::from_millis(1);
 
-/// The pause after an API server check, as a multiple of the response time. The pause is capped at [`MAX_PAUSE`].
+/// The pause between API server checks is the last response time multiplied by this factor, up to [`MAX_PAUSE`].
 ///
 /// A slow server is checked less often because every check costs a linearizable etcd read.
 const PAUSE_FACTOR: u32 = 20;
@@ -31,7 +32,7 @@ pub struct Probe {
     target: Target,
     pause: Duration,
     /// The number of consecutive checks that timed out.
-    silent: u32,
+    timeouts: u32,
 }
 
 enum Target {
@@ -52,94 +53,97 @@ impl Probe {
             }
             _ => Target::Proxy(address),
         };
-        Ok(Self { rules, target, pause: rules.pause, silent: 0 })
+        Ok(Self { rules, target, pause: rules.interval, timeouts: 0 })
     }
 
     /// Sleeps for the current check interval, then runs one check.
-    pub fn ask(&mut self) -> Outcome {
+    pub fn check(&mut self) -> Outcome {
         let begin = Instant::now();
         std::thread::sleep(self.pause);
         match &self.target {
-            Target::Proxy(address) => proxy(*address, self.rules.deadline),
+            Target::Proxy(address) => proxy(*address, self.rules.timeout),
             Target::ApiServer(kube) => {
-                let decided = self.silent >= self.rules.decided();
-                let deadline = if decided { self.rules.extended_timeout } else { self.rules.deadline };
+                let is_unhealthy = self.timeouts >= self.rules.max_timeouts();
+                let timeout = if is_unhealthy { self.rules.extended_timeout } else { self.rules.timeout };
                 let start = Instant::now();
-                let outcome = api_server(kube, deadline);
+                let outcome = api_server(kube, timeout);
                 let took = start.elapsed();
-                let late = start - begin > self.pause + MAX_WAKE_DELAY || took > deadline + MAX_WAKE_DELAY;
-                if outcome != Outcome::Silent {
-                    self.silent = 0;
+                let late = start - begin > self.pause + MAX_WAKE_DELAY || took > timeout + MAX_WAKE_DELAY;
+                if outcome != Outcome::TimedOut {
+                    self.timeouts = 0;
                     // A refused connection puts no load on the server, so do not back off even if the check was slow.
                     let rest = if outcome == Outcome::Refused { Duration::ZERO } else { took * PAUSE_FACTOR };
-                    self.pause = rest.clamp(self.rules.pause, MAX_PAUSE);
+                    self.pause = rest.clamp(self.rules.interval, MAX_PAUSE);
                     return outcome;
                 }
-                self.silent = self.silent.saturating_add(1);
-                self.pause = self.rules.pause;
-                if late { Outcome::Late } else { Outcome::Silent }
+                self.timeouts = self.timeouts.saturating_add(1);
+                self.pause = self.rules.interval;
+                if late { Outcome::Late } else { Outcome::TimedOut }
             }
         }
     }
 }
 
 /// Checks the proxy with an HTTP/1.0 request over loopback. Only the start of the status line is read.
-fn proxy(address: SocketAddr, deadline: Duration) -> Outcome {
+fn proxy(address: SocketAddr, timeout: Duration) -> Outcome {
     let start = Instant::now();
     let mut stream = None;
-    let mut outcome = evaluate(ask(&mut stream, address, deadline));
-    if outcome == Outcome::Silent && start.elapsed() > deadline + MAX_WAKE_DELAY {
-        // The proxy may have been paused together with this process, so wait once more. The proxy needs only a
-        // millisecond, and the short wait still detects a frozen proxy on a busy node where every check is late.
-        let (again, start) = (deadline / 6, Instant::now());
+    let mut outcome = evaluate(request(&mut stream, address, timeout));
+    if outcome == Outcome::TimedOut && start.elapsed() > timeout + MAX_WAKE_DELAY {
+        // The proxy may have been paused together with this process, so wait once more. A healthy proxy needs only a
+        // millisecond. Keep the wait short, so that a frozen proxy is still detected on a busy node where every check
+        // is late.
+        let (again, start) = (timeout / 6, Instant::now());
         outcome =
-            evaluate(stream.as_mut().map_or_else(|| ask(&mut None, address, again), |s| answer(s, again)));
-        if outcome == Outcome::Silent && start.elapsed() > again * 2 {
+            evaluate(stream.as_mut().map_or_else(|| request(&mut None, address, again), |s| read_response(s, again)));
+        if outcome == Outcome::TimedOut && start.elapsed() > again * 2 {
             outcome = Outcome::Late;
         }
     }
     outcome
 }
 
-/// Sends the health request and reads the response. Leaves the connection in `stream` so a late response can be read.
-fn ask(stream: &mut Option<TcpStream>, address: SocketAddr, deadline: Duration) -> io::Result<[u8; 12]> {
-    let end = Instant::now() + deadline;
-    let stream = stream.insert(TcpStream::connect_timeout(&address, deadline)?);
+/// Sends the health request to the proxy and returns the first 12 bytes of the response.
+///
+/// The connection is stored in `stream`, so that the caller can keep waiting for the response after a timeout.
+fn request(stream: &mut Option<TcpStream>, address: SocketAddr, timeout: Duration) -> io::Result<[u8; 12]> {
+    let end = Instant::now() + timeout;
+    let stream = stream.insert(TcpStream::connect_timeout(&address, timeout)?);
     let left = end.saturating_duration_since(Instant::now());
     stream.set_write_timeout(Some(left.max(MIN_TIMEOUT)))?;
     write!(stream, "GET {HEALTH_PATH} HTTP/1.0\r\n\r\n")?;
-    answer(stream, left)
+    read_response(stream, left)
 }
 
-fn answer(stream: &mut TcpStream, deadline: Duration) -> io::Result<[u8; 12]> {
+fn read_response(stream: &mut TcpStream, timeout: Duration) -> io::Result<[u8; 12]> {
     // On a 250 Hz kernel, the timer wheel makes a socket timeout fire up to 36 ms late, which looks like CPU
     // starvation. poll(2) uses a high-resolution timer.
-    let deadline = deadline.max(MIN_TIMEOUT);
-    let timeout = PollTimeout::try_from(deadline).map_err(io::Error::other)?;
-    if poll(&mut [PollFd::new(stream.as_fd(), PollFlags::POLLIN)], timeout)? == 0 {
+    let timeout = timeout.max(MIN_TIMEOUT);
+    let poll_timeout = PollTimeout::try_from(timeout).map_err(io::Error::other)?;
+    if poll(&mut [PollFd::new(stream.as_fd(), PollFlags::POLLIN)], poll_timeout)? == 0 {
         return Err(ErrorKind::TimedOut.into());
     }
-    stream.set_read_timeout(Some(deadline))?;
-    let mut answer = [0; 12];
-    stream.read_exact(&mut answer)?;
-    Ok(answer)
+    stream.set_read_timeout(Some(timeout))?;
+    let mut response = [0; 12];
+    stream.read_exact(&mut response)?;
+    Ok(response)
 }
 
-fn evaluate(answer: io::Result<[u8; 12]>) -> Outcome {
-    match answer {
-        Ok(answer) if &answer[8..] == b" 200" => Outcome::Healthy,
+fn evaluate(response: io::Result<[u8; 12]>) -> Outcome {
+    match response {
+        Ok(response) if &response[8..] == b" 200" => Outcome::Healthy,
         Ok(_) => Outcome::NotReady,
-        Err(error) if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock) => Outcome::Silent,
+        Err(error) if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock) => Outcome::TimedOut,
         Err(_) => Outcome::Refused,
     }
 }
 
-fn api_server(kube: &Kube, deadline: Duration) -> Outcome {
-    match kube.within(deadline).check_ready() {
+fn api_server(kube: &Kube, timeout: Duration) -> Outcome {
+    match kube.within(timeout).check_ready() {
         Ok(()) => Outcome::Healthy,
         // A server that rejects anonymous requests has still responded with a certificate from the cluster CA.
         Err(KubeError::Status { status: 401 | 403, .. }) => Outcome::Healthy,
-        Err(KubeError::Unreachable { timed_out: true, .. }) => Outcome::Silent,
+        Err(KubeError::Unreachable { timed_out: true, .. }) => Outcome::TimedOut,
         Err(KubeError::Unreachable { .. }) => Outcome::Refused,
         Err(_) => Outcome::NotReady,
     }
@@ -166,12 +170,12 @@ mod tests {
         // Retry until one trial runs without this process itself being delayed.
         for _ in 0..30 {
             let mut probe = Probe::new(Check::Proxy, frozen.local_addr().unwrap(), rules, "").unwrap();
-            seen = (0..4).map(|_| probe.ask()).collect();
+            seen = (0..4).map(|_| probe.check()).collect();
             if !seen.contains(&Outcome::Late) {
                 break;
             }
         }
-        assert_eq!(seen, [Outcome::Silent; 4]);
+        assert_eq!(seen, [Outcome::TimedOut; 4]);
     }
 
     /// Starts a server with slow TLS handshakes, as on an emulated or overloaded node.
@@ -202,15 +206,15 @@ mod tests {
     #[test]
     fn slow_handshake_eventually_succeeds_and_the_connection_is_reused() {
         let rules = Rules::of(Check::ApiServer);
-        let decided = rules.decided() as usize;
+        let max_timeouts = rules.max_timeouts() as usize;
         let (address, ca) = busy_server(Duration::from_millis(2500));
         let mut probe = Probe::new(Check::ApiServer, address, rules, &ca).unwrap();
-        let seen: Vec<Outcome> = (0..decided + 2).map(|_| probe.ask()).collect();
+        let seen: Vec<Outcome> = (0..max_timeouts + 2).map(|_| probe.check()).collect();
         // On a busy host this process may itself be delayed, so a timeout can also be `Late`.
-        let unheard = |outcome: &Outcome| matches!(outcome, Outcome::Silent | Outcome::Late);
-        assert!(seen[..decided].iter().all(unheard), "{seen:?}");
+        let is_timeout = |outcome: &Outcome| matches!(outcome, Outcome::TimedOut | Outcome::Late);
+        assert!(seen[..max_timeouts].iter().all(is_timeout), "{seen:?}");
         // The last check has the 2 s timeout again, too short for a handshake, so it must have reused the connection.
-        assert_eq!(seen[decided..], [Outcome::Healthy; 2]);
+        assert_eq!(seen[max_timeouts..], [Outcome::Healthy; 2]);
     }
 
     #[test]
@@ -218,12 +222,12 @@ mod tests {
         let (address, ca) = busy_server(Duration::from_millis(100));
         let rules = Rules::of(Check::ApiServer);
         let mut probe = Probe::new(Check::ApiServer, address, rules, &ca).unwrap();
-        assert_eq!(probe.ask(), Outcome::Healthy);
+        assert_eq!(probe.check(), Outcome::Healthy);
         assert_eq!(probe.pause, MAX_PAUSE);
         let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut probe = Probe::new(Check::ApiServer, closed, rules, &ca).unwrap();
         probe.pause = Duration::from_millis(600);
-        assert_eq!(probe.ask(), Outcome::Refused);
-        assert_eq!(probe.pause, rules.pause);
+        assert_eq!(probe.check(), Outcome::Refused);
+        assert_eq!(probe.pause, rules.interval);
     }
 }

@@ -1,7 +1,7 @@
-//! Runs the watcher process.
+//! Runs the watcher process, which adjusts this node's VRRP priority according to its health.
 //!
 //! Background threads check this node's health, read keepalived's state changes and poll the list of API servers. The
-//! main thread writes the weight.
+//! main thread writes the weight, a number that keepalived adds to its priority.
 
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader, Write};
@@ -28,7 +28,7 @@ use host::linux::Linux;
 use model::paths::{FIFO, VIP_LEAVES, WATCHER_FILE, WATCHER_FOLDER, WEIGHT_FILE};
 use model::status::{VipMove, vip_line};
 
-/// How many VIP moves the saved state keeps.
+/// The maximum number of VIP moves (to or from this node) that the watcher's state file keeps.
 const MAX_MOVES: usize = 64;
 /// The VIP is flapping if this node acquires it this many times within [`FLAP_WINDOW_SECS`].
 ///
@@ -37,7 +37,9 @@ const FLAP_THRESHOLD: usize = 5;
 const FLAP_WINDOW_SECS: f64 = 60.0;
 /// The minimum time between two warnings about a flapping VIP.
 const WARNING_INTERVAL_SECS: f64 = 600.0;
-/// How long a check result may be overdue before the watchdog notifications stop and systemd restarts this process.
+/// How long a health check result may be overdue before this process counts as hung.
+///
+/// The process then stops sending watchdog notifications, so systemd restarts it.
 const WATCHDOG_GRACE: Duration = Duration::from_secs(5);
 
 enum Event {
@@ -62,7 +64,7 @@ pub fn run(ca_file: &Path) -> io::Result<()> {
         let ca = ca.clone();
         thread::spawn(move || learn::run(&servers, &ca));
     }
-    let (Some(check_what), Some(address)) = (config.check, config.address) else { only_learn() };
+    let (Some(check_what), Some(address)) = (config.check, config.address) else { run_watchdog_only() };
     let rules = Rules::of(check_what);
     let mut probe = Probe::new(check_what, address, rules, &ca).map_err(|error| other(error.to_string()))?;
 
@@ -73,8 +75,10 @@ pub fn run(ca_file: &Path) -> io::Result<()> {
     decide(&receive, rules)
 }
 
-/// Keeps the systemd watchdog satisfied while the `learn` thread runs. The only VIP candidate needs no health check.
-fn only_learn() -> ! {
+/// Sends systemd watchdog notifications forever, while a background thread updates the proxy's backends.
+///
+/// This replaces the health check loop if no other node can own the VIP, because failover is then impossible.
+fn run_watchdog_only() -> ! {
     let systemd = Systemd::new();
     systemd.notify("READY=1");
     loop {
@@ -84,10 +88,12 @@ fn only_learn() -> ! {
 }
 
 fn check(probe: &mut Probe, send: &Sender<Event>) {
-    while send.send(Event::Checked(probe.ask())).is_ok() {}
+    while send.send(Event::Checked(probe.check())).is_ok() {}
 }
 
-/// Forwards keepalived's state changes in an endless loop, reopening the FIFO as needed.
+/// Reads keepalived's state changes from its FIFO and sends them to the main thread, in an endless loop.
+///
+/// The FIFO is reopened after an error, or if it was removed or replaced.
 fn listen(send: &Sender<Event>) {
     loop {
         if let Err(error) = read_fifo(send) {
@@ -97,7 +103,7 @@ fn listen(send: &Sender<Event>) {
     }
 }
 
-/// Reads state changes from the FIFO until it is removed or replaced.
+/// Sends keepalived's state changes from the FIFO to the main thread. Returns when the FIFO is removed or replaced.
 fn read_fifo(send: &Sender<Event>) -> io::Result<()> {
     // Create the FIFO here, because keepalived deletes a FIFO that it created itself when it exits.
     if !fs::metadata(FIFO).is_ok_and(|m| m.file_type().is_fifo()) {
@@ -142,8 +148,8 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
     let mut before = state.clone();
     systemd.notify("READY=1");
     loop {
-        // Write the weight before logging and saving. Until it has its bonus, a new MASTER loses the VIP to a previous
-        // MASTER that resumes from a pause.
+        // Write the weight before logging and saving, because the weight is urgent. Until a new MASTER has its priority
+        // bonus, a previous MASTER that resumes from a pause can take the VIP back.
         let master = state.master_since.map(|since| Duration::from_secs_f64((now() - since).max(0.0)));
         let leaves = Path::new(VIP_LEAVES).exists();
         ensure_weight(weight(health.healthy && !leaves, master.filter(|_| !leaves)))?;
@@ -155,7 +161,7 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
         match receive.recv_timeout(Duration::from_millis(250)) {
             Ok(Event::Checked(outcome)) => {
                 checked = now();
-                if health.see(outcome) {
+                if health.record(outcome) {
                     state.healthy = Some(health.healthy);
                 }
             }
@@ -199,23 +205,25 @@ impl State {
 
     /// Returns a warning if the VIP is flapping, at most once every [`WARNING_INTERVAL_SECS`].
     fn flapping_warning(&mut self, now: f64) -> Option<String> {
-        let came = self.moves.iter().filter(|one| one.holds && now - one.up < FLAP_WINDOW_SECS).count();
-        if came < FLAP_THRESHOLD || self.restless_said.is_some_and(|at| now - at < WARNING_INTERVAL_SECS) {
+        let acquired = self.moves.iter().filter(|one| one.holds && now - one.up < FLAP_WINDOW_SECS).count();
+        if acquired < FLAP_THRESHOLD || self.restless_said.is_some_and(|at| now - at < WARNING_INTERVAL_SECS) {
             return None;
         }
         self.restless_said = Some(now);
         Some(format!(
-            "kindling-watcher: the VIP is flapping: it moved to this node {came} times within {FLAP_WINDOW_SECS} s, and each move dropped all connections to \
-             the API | remedy: give the nodes that can own the VIP dedicated CPUs; if they must share CPUs, set \
-             a larger advert_ms under [vrrp] and render again"
+            "kindling-watcher: the VIP is flapping: it moved to this node {acquired} times within {FLAP_WINDOW_SECS} s, and each move dropped all connections to \
+             the API | remedy: give the nodes that can own the VIP dedicated CPUs. If they must share CPUs, \
+             increase advert_ms under [vrrp] in cluster.toml, then run `kindling render` again"
         ))
     }
 }
 
-/// Writes the weight unless the track file already holds it. The file is compared each time because keepalived 2.2.8
-/// overwrites it at every start if the configuration has `init_file`, as that of previous Kindling versions does.
+/// Writes `weight` to keepalived's track file, unless the file already contains that value.
 ///
-/// The file is not truncated first, so keepalived never reads it empty.
+/// The file is read on every call because keepalived may have overwritten it. keepalived 2.2.8 does so at every start
+/// if its configuration sets `init_file`, which previous Kindling versions did.
+///
+/// The file is not truncated before the write, so keepalived never reads an empty file.
 fn ensure_weight(weight: i32) -> io::Result<()> {
     let text = format!("{weight:4}\n");
     if fs::read(WEIGHT_FILE).is_ok_and(|current| current == text.as_bytes()) {
@@ -261,12 +269,12 @@ mod tests {
         };
         // One move every twenty seconds is not flapping: a node that reboots or freezes can cause that.
         assert!((0..20).all(|n| moved(&mut state, f64::from(n) * 20.0).is_none()));
-        let said: Vec<String> =
+        let warnings: Vec<String> =
             (0..200).filter_map(|n| moved(&mut state, 1000.0 + f64::from(n) * 4.0)).collect();
-        assert_eq!(said.len(), 2, "{said:?}");
+        assert_eq!(warnings.len(), 2, "{warnings:?}");
         assert!(
-            said[0].contains("moved to this node 5 times within 60 s") && said[0].contains("advert_ms"),
-            "{said:?}"
+            warnings[0].contains("moved to this node 5 times within 60 s") && warnings[0].contains("advert_ms"),
+            "{warnings:?}"
         );
     }
 

@@ -1,22 +1,29 @@
-//! Computes the weight that keepalived adds to its priority: a penalty if unhealthy, and a bonus for the VIP owner.
+//! Computes the weight, a number that keepalived adds to this node's VRRP priority.
 //!
-//! The bonus decreases the longer a node has been MASTER. A node that was paused (by a live migration or an overloaded
-//! hypervisor) resumes as MASTER with its old weight. The node that took over in the meantime has a larger bonus and
-//! keeps the VIP, so the VIP moves only once. A long-standing MASTER also keeps the VIP when a node with a higher base
-//! priority returns.
+//! An unhealthy node gets a penalty, and the VIP owner (MASTER) gets a bonus. The bonus lets the owner keep the VIP
+//! when a node with a higher base priority returns.
 //!
-//! One race remains. If the paused node resumes in the few milliseconds between the takeover and the new MASTER's
-//! bonus, it briefly takes the VIP back. Any delay in writing the bonus makes this more likely.
+//! The bonus decreases the longer a node has been MASTER. This matters if a MASTER is paused, for example by a live
+//! migration or an overloaded hypervisor, and resumes as MASTER with its old weight. The node that took over in the
+//! meantime has a larger bonus and keeps the VIP, so the VIP moves only once.
+//!
+//! One race remains. A new MASTER writes its bonus a few milliseconds after it takes over. If the paused node resumes
+//! within that time, it briefly takes the VIP back. Any delay in writing the bonus makes this more likely.
 
 use std::time::Duration;
 
 use model::render::PENALTY;
 
-/// Pairs of (seconds as MASTER, bonus until then). Each step exceeds the difference between any two base priorities.
+/// The priority bonus of the VIP owner, by how long it has owned the VIP.
+///
+/// An entry `(seconds, bonus)` applies until the node has owned the VIP for `seconds`. Adjacent bonuses differ by more
+/// than any two nodes' base priorities do, so the bonus always outweighs the base priority.
 const BONUS: [(f64, i32); 6] = [(1.5, 70), (5.0, 60), (15.0, 50), (60.0, 40), (300.0, 30), (1200.0, 20)];
 const MIN_BONUS: i32 = 10;
 
-/// Returns the weight. `master` is how long this node has owned the VIP, or `None` if it is not the owner.
+/// Returns the number that keepalived should add to this node's VRRP priority.
+///
+/// `master` is how long this node has owned the VIP, or `None` if it is not the owner.
 pub fn weight(healthy: bool, master: Option<Duration>) -> i32 {
     let bonus = master.map_or(0, |age| {
         let age = age.as_secs_f64();

@@ -34,8 +34,8 @@ use model::window::Window;
 #[group(id = "upgrade-options")]
 pub struct Options {
     #[command(subcommand)]
-    what: Option<What>,
-    /// The `update` directory that `make image UPDATE=1` wrote, or its URL
+    subcommand: Option<Subcommand>,
+    /// The image to upgrade to: the path or URL of the `update` directory that `make image UPDATE=1` wrote
     source: Option<String>,
     /// The SHA-256 of the source's SHA256SUMS file; required for an http:// URL
     #[arg(long, value_name = "SHA256")]
@@ -46,13 +46,13 @@ pub struct Options {
     /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
-    /// The number of workers to upgrade at the same time, all in one zone
+    /// The number of workers to upgrade at the same time; only workers in the same zone are upgraded together
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     workers: u16,
     /// How long a node's drain may take before the upgrade stops; rounded up to whole minutes
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = drain_timeout)]
     drain_timeout: Duration,
-    /// The released spelling of `--drain-timeout`, in minutes.
+    /// The drain timeout in minutes. `--drain` is the old name of `--drain-timeout`, kept for compatibility.
     #[arg(long, hide = true, conflicts_with = "drain_timeout", value_parser = clap::value_parser!(u64).range(1..1440))]
     drain: Option<u64>,
     /// A maintenance window, in UTC, in which a node may start its upgrade; may be repeated [default: any time]
@@ -72,7 +72,7 @@ pub struct Options {
 
 #[derive(Debug, clap::Args)]
 struct Serve {
-    /// Serve a source directory to the nodes on this address and port [default: a random port]
+    /// Serve a local image directory to the nodes on this address and port [default: a random port]
     #[arg(long, value_name = "ADDRESS:PORT", requires = "source")]
     listen: Option<SocketAddr>,
 }
@@ -89,16 +89,16 @@ fn drain_timeout(text: &str) -> Result<Duration, DurationError> {
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum What {
+enum Subcommand {
     /// Show the upgrade status of each node
     Status,
-    /// Print each change until the upgrade finishes or stops
+    /// Print each node's status changes until the upgrade finishes or stops
     Watch,
     /// Pause the upgrade; nodes finish their current tasks
     Pause(DryRun),
     /// Resume a paused or stopped upgrade
     Resume {
-        /// The same image's directory or URL, if it is no longer available at its original location
+        /// The directory or URL of the upgrade's image; needed if the image is no longer at its original location
         source: Option<String>,
         #[command(flatten)]
         serve: Serve,
@@ -119,15 +119,15 @@ enum What {
 
 impl Options {
     pub fn run(&self) -> CliResult {
-        let Some(what) = &self.what else { return self.start() };
+        let Some(subcommand) = &self.subcommand else { return self.start() };
         let session = Session { kube: &connect(&self.access)?.0, json: self.json };
-        Ok(match what {
-            What::Watch => session.watch_to_the_end(),
-            What::Status => session.status(),
-            What::Pause(mode) => session.change(DesiredState::Pause, mode.dry_run),
-            What::Abort(mode) => session.change(DesiredState::Abort, mode.dry_run),
-            What::Rollback { yes, mode } => session.roll_back(*yes, mode.dry_run),
-            What::Resume { source, serve, mode } => {
+        Ok(match subcommand {
+            Subcommand::Watch => session.watch_to_the_end(),
+            Subcommand::Status => session.status(),
+            Subcommand::Pause(mode) => session.change(DesiredState::Pause, mode.dry_run),
+            Subcommand::Abort(mode) => session.change(DesiredState::Abort, mode.dry_run),
+            Subcommand::Rollback { yes, mode } => session.roll_back(*yes, mode.dry_run),
+            Subcommand::Resume { source, serve, mode } => {
                 session.resume(source.as_deref(), serve.listen, mode.dry_run)
             }
         }?)
@@ -203,7 +203,7 @@ impl Options {
         };
         if before.cluster.is_none() && !self.nodes_only {
             warnings.push(Reason::NoClusterFile.because(format!(
-                "{} does not exist, so load balancers and external etcd nodes will not be upgraded: pass --cluster, or --nodes-only",
+                "{} does not exist, so load balancers and external etcd nodes will not be upgraded. To upgrade them, pass the cluster file with --cluster. To skip them without this warning, pass --nodes-only",
                 self.access.file.path().display()
             )));
         }

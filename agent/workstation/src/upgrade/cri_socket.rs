@@ -1,6 +1,8 @@
-//! Adds the CRI socket annotation that release 121c2fb left off some control plane Nodes.
+//! Adds kubeadm's CRI socket annotation to Nodes that lack it. Kindling release 121c2fb did not set it on some control
+//! plane nodes.
 //!
-//! The workstation does this because the previous release's agent runs `kubeadm upgrade`, which fails without it.
+//! `kubeadm upgrade` fails without the annotation. The workstation must add it, because the agent that runs `kubeadm
+//! upgrade` is still the previous release.
 
 use host::api::objects::{Node, Patch};
 use host::api::read::Reader;

@@ -73,7 +73,7 @@ pub fn describe(before: &Before<'_>, image: &Image, workers_at_once: usize) -> D
     );
     if let Some(tag) = &etcd {
         let what = format!(
-            "upgrade the etcd members to {tag} or later, as etcd requires before its next minor version, one at a time"
+            "upgrade the etcd members to {tag} or later, one at a time (required before the next etcd minor version)"
         );
         add(Action::UpgradeEtcd, if external_etcd.is_empty() { &planes } else { &external_etcd }, &what);
     }

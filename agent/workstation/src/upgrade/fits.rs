@@ -11,17 +11,18 @@ use model::role::components::{Component, gates_told, objections};
 use model::role::types::KubernetesVersion;
 use model::text::yaml;
 
-/// The API path of the ConfigMap from which kubeadm writes each node's kubelet configuration.
+/// The name of the ConfigMap from which kubeadm generates each node's kubelet configuration.
 pub const KUBELET_CONFIG: &str = "kubelet-config";
 
 const COMPONENTS: [Component; 4] =
     [Component::ApiServer, Component::ControllerManager, Component::Scheduler, Component::Etcd];
 
-/// Finds the flags and feature gates that a control plane component accepts in version `from` but exits on in `to`.
-pub fn flags(kept: &ClusterConfiguration, from: KubernetesVersion, to: KubernetesVersion) -> Vec<Refusal> {
+/// Returns a refusal for each control plane flag or feature gate that works in Kubernetes version `from`, but would
+/// stop its component from starting in version `to`.
+pub fn flags(config: &ClusterConfiguration, from: KubernetesVersion, to: KubernetesVersion) -> Vec<Refusal> {
     let mut found = Vec::new();
     for component in COMPONENTS {
-        let flags = kept.flags(component);
+        let flags = config.flags(component);
         let before = objections(component, &flags, from);
         for now in objections(component, &flags, to).into_iter().filter(|now| now.stops) {
             if before.iter().any(|before| before.stops && before.flag == now.flag) {
@@ -40,15 +41,16 @@ pub fn flags(kept: &ClusterConfiguration, from: KubernetesVersion, to: Kubernete
     found
 }
 
-/// Finds the feature gates that the kubelet accepts in version `from` but exits on in `to`.
-pub fn kubelet_gates(kept: &ConfigMap, from: KubernetesVersion, to: KubernetesVersion) -> Vec<Refusal> {
+/// Returns a refusal for each kubelet feature gate that works in Kubernetes version `from`, but would stop the kubelet
+/// from starting in version `to`.
+pub fn kubelet_gates(config: &ConfigMap, from: KubernetesVersion, to: KubernetesVersion) -> Vec<Refusal> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Kubelet {
         #[serde(default)]
         feature_gates: BTreeMap<String, bool>,
     }
-    let text = kept.data.get("kubelet").map_or("", String::as_str);
+    let text = config.data.get("kubelet").map_or("", String::as_str);
     let Ok(Kubelet { feature_gates }) = yaml::read(text) else {
         return vec![Refusal::new(
             Reason::InvalidKubeletConfig,
@@ -59,8 +61,8 @@ pub fn kubelet_gates(kept: &ConfigMap, from: KubernetesVersion, to: KubernetesVe
     let mut found = Vec::new();
     for (name, on) in feature_gates {
         let stops = |version| {
-            let told = gates_told("kubelet", &format!("{name}={on}"), version);
-            told.into_iter().find(|(.., stops)| *stops)
+            let findings = gates_told("kubelet", &format!("{name}={on}"), version);
+            findings.into_iter().find(|(.., stops)| *stops)
         };
         if let Some((message, ..)) = stops(to).filter(|_| stops(from).is_none()) {
             let remedy = "remove the feature gate from `featureGates` with `kubectl -n kube-system edit configmap kubelet-config`";
@@ -74,10 +76,10 @@ pub fn kubelet_gates(kept: &ConfigMap, from: KubernetesVersion, to: KubernetesVe
     found
 }
 
-/// Lists the APIs that the new version removes and that clients have requested since the API server started.
+/// Lists the APIs that are still in use but are removed by an upgrade from version `from` to version `to`.
 ///
-/// `metrics` is the API server's `/metrics` response. See
-/// <https://kubernetes.io/docs/reference/using-api/deprecation-guide/>.
+/// `metrics` is the API server's `/metrics` response, which shows the deprecated APIs that clients have requested since
+/// the server started. See <https://kubernetes.io/docs/reference/using-api/deprecation-guide/>.
 pub fn removed_apis(metrics: &str, from: KubernetesVersion, to: KubernetesVersion) -> Vec<String> {
     let labels = metrics.lines().filter_map(|line| line.strip_prefix("apiserver_requested_deprecated_apis{"));
     let found: BTreeSet<String> = labels
@@ -106,10 +108,10 @@ mod tests {
     }
 
     fn config_map(key: &str, text: &str) -> ConfigMap {
-        ConfigMap { metadata: Metadata::new(None, "kept"), data: [(key.to_owned(), text.to_owned())].into() }
+        ConfigMap { metadata: Metadata::new(None, "config"), data: [(key.to_owned(), text.to_owned())].into() }
     }
 
-    fn kept(etcd_flag: &str) -> ClusterConfiguration {
+    fn configuration(etcd_flag: &str) -> ClusterConfiguration {
         let text = format!("etcd: {{ local: {{ extraArgs: [{{ name: {etcd_flag}, value: 1m }}] }} }}\n");
         ClusterConfiguration::of(&config_map("ClusterConfiguration", &text)).expect("a configuration")
     }
@@ -117,14 +119,14 @@ mod tests {
     #[test]
     fn only_flags_removed_in_the_new_version_are_refused() {
         let (from, to) = (version("v1.36.3"), version("v1.37.2"));
-        let found = flags(&kept("experimental-compact-hash-check-time"), from, to);
+        let found = flags(&configuration("experimental-compact-hash-check-time"), from, to);
         assert_eq!(found.len(), 1, "{found:?}");
         assert!(
             found[0].cause.starts_with("etcd has the flag experimental-compact-hash-check-time: "),
             "{found:?}"
         );
-        assert_eq!(flags(&kept("experimental-compact-hash-check-time"), to, to), []);
-        assert_eq!(flags(&kept("auto-compaction-retention"), from, to), []);
+        assert_eq!(flags(&configuration("experimental-compact-hash-check-time"), to, to), []);
+        assert_eq!(flags(&configuration("auto-compaction-retention"), from, to), []);
     }
 
     #[test]

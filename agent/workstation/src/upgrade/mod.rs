@@ -1,6 +1,6 @@
 //! Implements `kindling upgrade`, which writes an upgrade plan to the cluster and watches its progress.
 //!
-//! The nodes carry out the plan, and continue if the command exits.
+//! The nodes carry out the plan themselves, so the upgrade continues even if the command exits.
 
 mod command;
 mod cri_socket;

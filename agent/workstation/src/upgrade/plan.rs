@@ -14,15 +14,16 @@ use model::role::types::{KubernetesVersion, RoleName, Timestamp};
 use model::upgrade::{DesiredState, Done, Machine, NodeStatus, Plan, Source, Task, UpgradeSpec};
 use model::window::Window;
 
-/// The cluster before the upgrade.
+/// The state of the cluster before the upgrade, which is the input of the pre-checks and the plan.
 pub struct Before<'a> {
     pub nodes: &'a [Node],
     pub kubeadm: Option<ClusterConfiguration>,
-    /// The ConfigMap at [`super::fits::KUBELET_CONFIG`].
+    /// The ConfigMap that holds the cluster's kubelet configuration ([`super::fits::KUBELET_CONFIG`]), if it exists.
     pub kubelet: Option<&'a ConfigMap>,
-    /// The most recent upgrade, if any.
+    /// The state of the cluster's most recent upgrade, if there has been one.
     pub last: Option<&'a UpgradeState>,
-    /// The cluster file, which is the only record of hosts without a Node object.
+    /// The parsed `cluster.toml`. Only this file lists the load balancers and external etcd nodes, because they have no
+    /// Node object.
     pub cluster: Option<&'a Cluster>,
 }
 
@@ -35,32 +36,38 @@ pub struct RolloutOptions {
     pub windows: Vec<Window>,
 }
 
-/// The Kubernetes version in `kubeadm-config`, which changes when the first control plane node is upgraded.
+/// Returns the Kubernetes version in the `kubeadm-config` ConfigMap.
+///
+/// This is the newest version in the cluster, because kubeadm updates it when the first control plane node is upgraded.
 pub fn newest(before: &Before<'_>) -> Option<KubernetesVersion> {
     before.kubeadm.as_ref()?.version()
 }
 
-/// The oldest Kubernetes version in the cluster. After an aborted upgrade, some nodes may lag behind `kubeadm-config`.
+/// Returns the version that the upgrade starts from: the oldest Kubernetes version in the cluster.
+///
+/// After an aborted upgrade, some kubelets may be older than the version in the `kubeadm-config` ConfigMap.
 pub fn from(before: &Before<'_>) -> Option<KubernetesVersion> {
     let of_kubelet = |node: &Node| KubernetesVersion::of_program(&node.status.node_info.kubelet_version);
     before.nodes.iter().filter_map(of_kubelet).chain([newest(before)?]).min()
 }
 
-/// The etcd image tag that every etcd member must reach before Kubernetes is upgraded.
+/// Returns the image tag of the etcd patch release that all etcd members need before Kubernetes is upgraded.
 ///
-/// `None` if no patch upgrade is needed, or if etcd is external and its nodes are not part of the upgrade.
+/// Returns `None` in either of these cases:
+/// - etcd needs no patch upgrade.
+/// - etcd is external, and its nodes are not part of the upgrade.
 pub fn etcd(before: &Before<'_>, image: &Image) -> Option<String> {
-    let kept = before.kubeadm.as_ref()?;
+    let kubeadm = before.kubeadm.as_ref()?;
     let version = etcd_before(from(before)?, image.kubernetes)?;
     let takes_part = machines(before).values().any(|machine| machine.role == RoleName::Etcd);
-    (takes_part || !kept.has_external_etcd()).then(|| format!("{version}-0"))
+    (takes_part || !kubeadm.has_external_etcd()).then(|| format!("{version}-0"))
 }
 
-/// The hosts without a Node object, by name.
+/// Returns the hosts that have no Node object (load balancers and external etcd nodes), keyed by name.
 pub fn machines(before: &Before<'_>) -> BTreeMap<String, Machine> {
     let all = before.cluster.iter().flat_map(|cluster| &cluster.nodes);
-    let those = all.filter(|machine| !machine.role.runs_kubelet());
-    those.map(|it| (it.name.to_string(), Machine { role: it.role, address: it.address.ip() })).collect()
+    let hosts = all.filter(|machine| !machine.role.runs_kubelet());
+    hosts.map(|it| (it.name.to_string(), Machine { role: it.role, address: it.address.ip() })).collect()
 }
 
 /// Builds the spec of a new upgrade, ready to be written to the cluster.
@@ -68,10 +75,10 @@ pub fn upgrade_spec(
     before: &Before<'_>,
     image: &Image,
     url: String,
-    pace: RolloutOptions,
+    options: RolloutOptions,
     now: OffsetDateTime,
 ) -> UpgradeSpec {
-    let RolloutOptions { workers, drain, windows } = pace;
+    let RolloutOptions { workers, drain, windows } = options;
     let (id, source) = (Timestamp(now).in_a_name(), Source { url, sums: image.sums.clone() });
     let from = from(before).unwrap_or(image.kubernetes);
     let plan = Plan {
@@ -86,7 +93,7 @@ pub fn upgrade_spec(
     UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: seconds(now) }
 }
 
-/// The image version that all nodes run; `None` if they run different versions.
+/// Returns the image version that all nodes run, or `None` if their versions differ or are unknown.
 fn image_of(nodes: &[Node]) -> Option<String> {
     let mut images = nodes.iter().map(|node| member(node).image);
     let first = images.next()??;
@@ -105,7 +112,7 @@ pub fn must_fetch<'a>(upgrade_state: &UpgradeState, members: &'a [NodeStatus]) -
     })
 }
 
-/// Seconds since the epoch.
+/// Converts `time` to seconds since the Unix epoch.
 pub fn seconds(time: OffsetDateTime) -> u64 {
     time.unix_timestamp().try_into().unwrap_or(0)
 }

@@ -13,7 +13,7 @@ pub fn refusals(before: &Before<'_>, image: &Image) -> Vec<Refusal> {
         found.push(Refusal::new(
             Reason::UpgradeInProgress,
             format!("an upgrade to {} is already in progress", last.upgrade_spec.plan.image),
-            "check its progress with `kindling upgrade status`, or cancel it with `kindling upgrade abort`",
+            "check the running upgrade with `kindling upgrade status`. To cancel it, run `kindling upgrade abort`",
         ));
     }
     let planes = before.nodes.iter().filter(|node| node.is_control_plane()).count();
@@ -28,7 +28,7 @@ pub fn refusals(before: &Before<'_>, image: &Image) -> Vec<Refusal> {
         found.push(Refusal::new(
             Reason::NodeNotReady,
             format!("{} is not Ready", node.name()),
-            "run `kindling status --cluster` to find the cause, or delete the Node",
+            "run `kindling status --cluster` to find out why the node is not Ready. If the node is permanently gone, delete it with `kubectl delete node`",
         ));
     }
     match from(before).zip(newest(before)) {
@@ -41,18 +41,18 @@ pub fn refusals(before: &Before<'_>, image: &Image) -> Vec<Refusal> {
                 "the cluster runs {newest}, but the image contains {}: Kubernetes does not support downgrades",
                 image.kubernetes
             ),
-            "bake an image with the cluster's Kubernetes version or the next version; to return to an earlier state, restore a snapshot with `kindling restore`",
+            "bake an image with the cluster's current Kubernetes version or the next version. To return the cluster to an earlier state instead, restore an etcd snapshot with `kindling restore`",
         )),
         Some((from, _)) if image.kubernetes.minor > from.minor + 1 => found.push(Refusal::new(Reason::SkipsMinorVersion,
             format!("upgrading from {from} to {} would skip a minor version", image.kubernetes),
             "upgrade one minor version at a time",
         )),
         Some((from, _)) => {
-            if let Some(kept) = &before.kubeadm {
-                found.extend(fits::flags(kept, from, image.kubernetes));
+            if let Some(config) = &before.kubeadm {
+                found.extend(fits::flags(config, from, image.kubernetes));
             }
-            if let Some(kept) = before.kubelet {
-                found.extend(fits::kubelet_gates(kept, from, image.kubernetes));
+            if let Some(config) = before.kubelet {
+                found.extend(fits::kubelet_gates(config, from, image.kubernetes));
             }
         }
     }

@@ -8,9 +8,10 @@ use model::role::types::{RoleName, Timestamp};
 use model::upgrade::{DesiredState, Done, NodeStatus, Phase, Plan, Task, UpgradeSpec};
 use time::OffsetDateTime;
 
-/// Builds the spec that rolls back an upgrade; `None` if no node has changed yet.
+/// Builds the upgrade spec that returns all nodes to the previous image.
 ///
-/// Fails if a task is still in progress or if a rollback is not possible.
+/// Returns `None` if the upgrade has not changed any node yet. Fails if a node still has a task in progress, or if a
+/// rollback is not possible.
 pub fn plan_rollback(
     upgrade_state: &UpgradeState,
     members: &[NodeStatus],
@@ -40,7 +41,7 @@ pub fn plan_rollback(
     if let Some(why) = rollback_blocker(plan, members) {
         return Err(StepError::permanent(
             why,
-            "continue the upgrade with `kindling upgrade resume`, or restore a pre-upgrade etcd snapshot with `kindling restore`",
+            "continue the upgrade with `kindling upgrade resume`. If you need the previous version, restore a pre-upgrade etcd snapshot with `kindling restore`",
         ));
     }
     let Some(image) = plan.before.clone() else {
@@ -71,16 +72,16 @@ fn rollback_blocker(plan: &Plan, members: &[NodeStatus]) -> Option<String> {
         return None;
     }
     let all = |role: RoleName, is_new: &dyn Fn(&NodeStatus) -> bool| {
-        let mut those = members.iter().filter(|member| member.role == role).peekable();
-        those.peek().is_some() && those.all(is_new)
+        let mut with_role = members.iter().filter(|member| member.role == role).peekable();
+        with_role.peek().is_some() && with_role.all(is_new)
     };
     if all(RoleName::ControlPlane, &|member| member.has_new_api(plan)) {
         return Some(format!(
-            "cannot roll back: all control plane nodes already run {}, and Kubernetes does not support a downgrade after that",
+            "cannot roll back: all control plane nodes already run {}, and Kubernetes does not support downgrading a fully upgraded control plane",
             plan.kubernetes
         ));
     }
     let changes_etcd = etcd_minor(plan.from) != etcd_minor(plan.kubernetes);
     (changes_etcd && all(RoleName::Etcd, &|member| member.has(plan)))
-        .then(|| format!("cannot roll back: all etcd members already run image {}, and etcd cannot be downgraded after that", plan.image))
+        .then(|| format!("cannot roll back: all etcd members already run image {}, and a fully upgraded etcd cluster cannot be downgraded", plan.image))
 }

@@ -14,7 +14,9 @@ use host::server::{self, Method, Options, Request, Response, StatusCode};
 
 /// The time limit for receiving a request, and the idle timeout of a download.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// A download uses two file descriptors, and a process is commonly limited to 1024. A node that is refused retries.
+/// The maximum number of concurrent connections to the image server. A node that is refused retries later.
+///
+/// Each download uses two file descriptors, and a process is commonly limited to 1024.
 const MAX_CONNECTIONS: usize = 256;
 
 /// Serves `files` from `directory` until this process exits, and returns the base URL.
@@ -56,7 +58,7 @@ pub fn serve(
     Ok(url)
 }
 
-/// Returns the address to listen on, and the IP address for the URL.
+/// Returns the address that the image server listens on, and the IP address that nodes use in the download URL.
 fn select_addresses(
     listen: Option<SocketAddr>,
     source_address: impl FnOnce() -> Result<IpAddr, StepError>,
@@ -85,15 +87,17 @@ fn source_address(node: IpAddr) -> io::Result<IpAddr> {
 fn listen_error(address: SocketAddr, error: &io::Error) -> StepError {
     let remedy = match error.kind() {
         io::ErrorKind::AddrInUse => {
-            format!("stop the process that uses port {}, or pass another port to --listen", address.port())
+            format!("pass another port to --listen. If you need port {}, stop the process that uses it", address.port())
         }
         io::ErrorKind::PermissionDenied => "pass a port above 1023 to --listen".to_owned(),
-        _ => "pass an IP address of this workstation, or 0.0.0.0, to --listen".to_owned(),
+        _ => "pass one of this workstation's IP addresses to --listen. To listen on all addresses, pass 0.0.0.0".to_owned(),
     };
     StepError::permanent(format!("cannot listen on {address} to serve the image: {error}"), remedy)
 }
 
-/// Handles `GET /NAME`. Nodes do not resume downloads, so range requests are not supported.
+/// Responds to `GET /NAME` with the file of that name, if it is listed in `files`.
+///
+/// Range requests are not supported, because nodes do not resume downloads.
 fn handle(request: &Request, directory: &Path, files: &[String]) -> io::Result<Response> {
     // Serve only listed names, to prevent path traversal.
     match files.iter().find(|name| request.path.strip_prefix('/') == Some(name)) {

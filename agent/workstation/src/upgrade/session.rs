@@ -19,7 +19,7 @@ use std::io::{BufRead, IsTerminal, Write};
 use std::net::SocketAddr;
 use time::OffsetDateTime;
 
-/// An administrator's API connection and the output format of one command.
+/// The context of one `kindling upgrade` command: an API client with admin credentials, and the output format.
 pub struct Session<'a> {
     pub kube: &'a Kube,
     /// Whether standard output is reserved for JSON.
@@ -32,7 +32,9 @@ impl Session<'_> {
         if self.json { eprintln!("{text}") } else { println!("{text}") }
     }
 
-    /// Returns the URL from which nodes download the image. A local directory is served until this process exits.
+    /// Makes the image available to the nodes, and returns its download URL.
+    ///
+    /// If the image is in a local directory, this starts an HTTP server that runs until the process exits.
     pub fn offer(
         &self,
         image: &Image,
@@ -74,13 +76,16 @@ impl Session<'_> {
         })
     }
 
-    /// Ends a dry run that would have performed `action`.
-    fn would(&self, action: &str) -> Result<Exit, StepError> {
+    /// Prints the result of a dry run: `action` is what the command would have done. JSON mode also prints the status.
+    fn report_dry_run(&self, action: &str) -> Result<Exit, StepError> {
         self.print(&format!("would {action}\n{DRY_RUN}"));
         if self.json { self.accepted() } else { Ok(Exit::Done) }
     }
 
-    /// Prints the status after a request. The exit code reports that the request was accepted, not the upgrade's state.
+    /// Prints the upgrade status and returns the success exit code, even if the upgrade is still running or has
+    /// stopped.
+    ///
+    /// Commands such as `pause` use this, because their exit code reports only that the request was accepted.
     fn accepted(&self) -> Result<Exit, StepError> {
         self.status().map(|_| Exit::Done)
     }
@@ -90,14 +95,16 @@ impl Session<'_> {
         let upgrade_spec = UpgradeSpec { desired_state: to, ..self.upgrade_state()?.upgrade_spec };
         if dry_run {
             let verb = if to == DesiredState::Pause { "pause" } else { "abort" };
-            return self.would(&format!("{verb} the upgrade to {}", upgrade_spec.plan.image));
+            return self.report_dry_run(&format!("{verb} the upgrade to {}", upgrade_spec.plan.image));
         }
         self.patch(&set_desired_state(&upgrade_spec))?;
         self.accepted()
     }
 
-    /// Resumes the upgrade. If `source` is given, also watches until the upgrade finishes or stops, because the nodes
-    /// may be downloading from this process.
+    /// Resumes a paused or stopped upgrade.
+    ///
+    /// If `source` is given, this also watches the upgrade until it finishes or stops. The process must keep running
+    /// because the nodes may be downloading the image from it.
     pub fn resume(
         &self,
         source: Option<&str>,
@@ -128,7 +135,7 @@ impl Session<'_> {
             })?;
         }
         if dry_run {
-            return self.would(&format!("resume the upgrade to {}", plan.image));
+            return self.report_dry_run(&format!("resume the upgrade to {}", plan.image));
         }
         cri_socket::annotate_nodes(self.kube).map_err(refused)?;
         let (attempt, since) = (upgrade_state.upgrade_spec.attempt + 1, seconds(OffsetDateTime::now_utc()));
@@ -155,7 +162,7 @@ impl Session<'_> {
             ));
         }
         if dry_run {
-            return self.would("start this rollback");
+            return self.report_dry_run("start this rollback");
         }
         if !(yes || confirm()) {
             self.print("nothing was changed");
@@ -180,13 +187,14 @@ impl Session<'_> {
     }
 }
 
-/// Converts the error of a write request. If the API did not respond, the remedy warns that the write may have been
-/// applied anyway.
+/// Converts the error of a failed API write request into a [`StepError`].
+///
+/// If the API server did not respond, the remedy warns that the write may have been applied anyway.
 pub fn unconfirmed(error: KubeError) -> StepError {
     match error {
         KubeError::Unreachable { .. } => StepError::transient(
             error.to_string(),
-            "check `kindling upgrade status` when the API server responds again: the change may have been applied anyway",
+            "wait until the API server responds again, then check `kindling upgrade status`: the change may have been applied despite this error",
         ),
         _ => refused(error),
     }

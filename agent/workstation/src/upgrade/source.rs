@@ -29,13 +29,15 @@ pub enum ImageLocation {
     Folder { path: PathBuf, files: Vec<String> },
 }
 
-/// Reads the image metadata from a directory or URL. If `sums` is given, SHA256SUMS must have that digest.
+/// Reads the image metadata from the SHA256SUMS file in `source`, which is a directory or URL.
+///
+/// If `sums` is given, the SHA-256 of that file must equal `sums`.
 pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     let is_url = source.contains("://");
     if source.starts_with("http://") && sums.is_none() {
         return Err(StepError::permanent(
             format!("cannot verify {source}: plain HTTP does not authenticate the server"),
-            "use https://, or pass --sums with the digest that `sha256sum update/SHA256SUMS` prints on the host that baked the image",
+            "use an https:// URL. If you must use HTTP, run `sha256sum update/SHA256SUMS` on the host that baked the image, then pass the digest with --sums",
         ));
     }
     let list = if is_url {

@@ -1,4 +1,4 @@
-//! The status of an upgrade, as text and as JSON.
+//! Formats the status of an upgrade as text and as JSON.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ enum Reason {
     KubeadmFailed,
     DrainFailed,
     BootFailed,
-    /// No node has reported an error: a task, a drain or the health checks did not finish in time.
+    /// A task, a drain or the health checks timed out, and no node reported an error.
     TimedOut,
 }
 
@@ -45,13 +45,13 @@ pub struct Status {
     version: u32,
     image: String,
     state: State,
-    /// Set if the upgrade has stopped.
+    /// Why the upgrade stopped. `None` unless `state` is `Stopped`.
     reason: Option<Reason>,
     message: String,
-    /// A sentence for each node.
+    /// A human-readable description of each node's upgrade progress, keyed by node name.
     pub nodes: BTreeMap<String, String>,
     node_states: BTreeMap<String, NodeDetail>,
-    // The released keys for `state` and `message`.
+    // Earlier releases printed these keys instead of `state` and `message`. They are kept for compatibility.
     phase: Phase,
     wish: DesiredState,
     said: String,
@@ -98,9 +98,9 @@ impl Status {
         }
     }
 
-    /// One line of JSON.
+    /// Returns the status as a single line of JSON.
     pub fn json(&self) -> String {
-        serde_json::to_string(self).expect("the status serializes to JSON")
+        serde_json::to_string(self).expect("the upgrade status should serialize to JSON")
     }
 
     pub fn summary(&self) -> String {

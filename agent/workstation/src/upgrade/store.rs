@@ -1,4 +1,4 @@
-//! Writes an upgrade into the cluster, with the RBAC rules that let nodes read it.
+//! Stores the upgrade plan in a ConfigMap, and creates the RBAC rules that let nodes read it.
 
 use host::api::objects::{Reference, readers};
 use host::api::paths::KUBE_SYSTEM;
@@ -7,7 +7,10 @@ use host::api::write::Writer;
 use host::kube::{Kube, KubeError};
 use model::upgrade::UpgradeSpec;
 
-/// The group of kubeadm's bootstrap tokens. A joining node reads the plan to decide whether to wait for the upgrade.
+/// The RBAC group that kubeadm's bootstrap tokens belong to.
+///
+/// This group needs access to the upgrade plan, because a joining node reads the plan to decide whether to wait for the
+/// upgrade.
 const BOOTSTRAP_GROUP: &str = "system:bootstrappers:kubeadm:default-node-token";
 
 /// Writes the RBAC rules that let nodes read the plan, then the plan itself.

@@ -31,7 +31,7 @@ impl Reason {
     }
 }
 
-/// Returns the warnings about an upgrade from `from` to `to`.
+/// Checks the cluster and returns the warnings about an upgrade from Kubernetes version `from` to version `to`.
 pub fn warnings(
     kube: &Kube,
     from: Option<KubernetesVersion>,
@@ -42,7 +42,7 @@ pub fn warnings(
         for api in removed_apis(&kube.get(paths::METRICS)?, from, to) {
             found.push(
                 Reason::RemovedApiInUse
-                    .because(format!("{to} no longer serves {api}, but a client still requests this API")),
+                    .because(format!("Kubernetes {to} no longer serves {api}, but a client still requests this API")),
             );
         }
     }
@@ -50,7 +50,7 @@ pub fn warnings(
         if budget.status.expected_pods > 0 && budget.status.disruptions_allowed == 0 {
             let name = budget.metadata.full_name();
             found.push(Reason::BlockingDisruptionBudget.because(format!(
-                "PodDisruptionBudget {name} currently allows no disruptions: the upgrade would stop when it drains a node with one of its pods"
+                "PodDisruptionBudget {name} currently allows no disruptions: the upgrade would stop when draining a node that runs a pod covered by this budget"
             )));
         }
     }

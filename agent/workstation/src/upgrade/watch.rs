@@ -12,19 +12,21 @@ use model::upgrade::NodeStatus;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the watch tolerates failing requests. An upgrade restarts the API servers one at a time, so a cluster with
-/// a single API server has a long outage.
+/// How long API requests may keep failing before the watch exits with an error.
+///
+/// The limit is long because an upgrade restarts every API server. A cluster with a single API server is unreachable
+/// during that restart.
 const MAX_API_OUTAGE: Duration = Duration::from_secs(900);
 
-/// The status of every Node and of each host in the plan that has no Node object.
+/// Returns the upgrade status of every Node, and of the load balancers and external etcd nodes in the upgrade plan.
 pub fn members(kube: &Kube, upgrade_state: &UpgradeState) -> Result<Vec<NodeStatus>, KubeError> {
     let nodes = kube.nodes()?;
     Ok(nodes.iter().map(member).chain(upgrade_state.machines.iter().cloned()).collect())
 }
 
-/// Prints each change until the upgrade finishes or stops, and returns the final status.
+/// Prints each node's status changes until the upgrade finishes or stops, and returns the final status.
 ///
-/// In JSON mode, each change prints the complete status.
+/// In JSON mode, the complete status is printed after every change.
 pub fn watch(kube: &Kube, json: bool) -> Result<Status, KubeError> {
     // Use a short timeout: a request may be routed to a node that has just gone down, and the next poll retries it.
     let kube = &kube.within(REQUEST_TIMEOUT);
