@@ -1,4 +1,4 @@
-//! Waits until the cluster accepts this node's bootstrap token, and explains why it does not.
+//! Waits until the cluster accepts this node's bootstrap token, and reports the cause if the token is rejected.
 
 use std::time::Duration;
 
@@ -17,16 +17,16 @@ use model::role::types::{BootstrapToken, KubernetesVersion, Secret};
 use model::role::{Kubernetes, NodeSpec};
 use model::upgrade::Phase;
 
-/// Waits until the bootstrap token can read the `kubeadm-config` ConfigMap.
+/// Waits until this node can read the `kubeadm-config` ConfigMap with its bootstrap token.
 ///
 /// A successful read shows that the API is reachable, the token is valid and the cluster configuration exists.
-/// `/readyz` succeeds too early to show this.
+/// Polling `/readyz` is not enough, because it succeeds before the token and the ConfigMap exist.
 pub fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    let kubernetes = spec.kubernetes().expect("only Kubernetes nodes join");
+    let kubernetes = spec.kubernetes().expect("a joining node should have a Kubernetes role");
     if spec.scrubbed {
         return Err(StepError::permanent(
-            "cannot join: the record of this node's earlier join is missing, and the bootstrap token was removed from the role file after that join",
+            "cannot join: the record of this node's earlier join is missing, so the node must join again. It has no bootstrap token, because the token was removed from its role file after the first join",
             format!(
                 "run `kindling render --node {}` on the workstation, then boot this node with the new seed",
                 spec.name
@@ -59,8 +59,8 @@ pub fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Res
                     }
                     Err(error) if error.status() == Some(401) => {
                         silent = false;
-                        let lost = UnknownToken::of(host, spec, kubernetes);
-                        reason = match lost.evaluate(host, &server, &endpoint, &mut unknown_since) {
+                        let rejected = UnknownToken::of(host, spec, kubernetes);
+                        reason = match rejected.evaluate(host, &server, &endpoint, &mut unknown_since) {
                             Ok(reason) => reason,
                             Err(error) => return Attempt::Never(error),
                         };
@@ -73,24 +73,24 @@ pub fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Res
             }
             if silent { Attempt::Silent(reason) } else { Attempt::NotYet(reason) }
         },
-        "check the consoles of the control plane nodes, and check that this node can reach the endpoint",
+        "check the consoles of the control plane nodes, and check that this node can reach the endpoint of the Kubernetes API",
     )
 }
 
 const NO_TOKENS_YET: &str =
     "check the consoles of the control plane nodes to see why the bootstrap tokens have not been created yet";
 
-/// How long an API server may keep rejecting the bootstrap token after `cluster-info` exists.
+/// How long to retry a rejected bootstrap token once the `cluster-info` ConfigMap exists.
 ///
-/// kubeadm creates the tokens before `cluster-info`, so a token that is still rejected after this time does not
-/// exist in the cluster.
+/// kubeadm creates the bootstrap tokens before `cluster-info`. A token that is still rejected after this time
+/// therefore does not exist in the cluster.
 const UNKNOWN_TOKEN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Replaces `error` with an unknown-token error if the cluster rejects the bootstrap token. kubeadm itself reports
-/// only that access was denied.
+/// Checks whether a failed `kubeadm join` phase was caused by a rejected bootstrap token. If so, returns an error
+/// that explains the rejection, because kubeadm reports only that access was denied. Otherwise returns `error`.
 ///
-/// The token is checked after a phase fails, not before it runs, because the API may be unavailable until this
-/// node's etcd member is running.
+/// The token cannot be checked before the phase runs, because the API may be unavailable until this node's etcd
+/// member is running.
 pub fn diagnose_token_error(cx: &Context<'_>, error: StepError) -> StepError {
     let (host, spec) = (cx.host, cx.spec);
     let Some(kubernetes) = spec.kubernetes() else { return error };
@@ -114,9 +114,9 @@ fn read_config(host: &dyn Host, server: &Server, token: &BootstrapToken) -> Resu
     cluster_configuration::read(&by_token(host, server, token))
 }
 
-/// Returns a reason to delay a worker's join if its kubelet version, `own`, is too new for an upgrade in progress.
+/// Returns why a worker must wait before it joins during a cluster upgrade, or `None` if it can join now.
 ///
-/// The worker must wait while some API servers still run an older minor version than its kubelet.
+/// The worker must wait while any API server runs an older minor version than the worker's kubelet version, `own`.
 fn skew_blocker(
     host: &dyn Host,
     server: &Server,
@@ -128,19 +128,20 @@ fn skew_blocker(
         Err(error) => return Some(error.into()),
     };
     let plan = &upgrade_state.upgrade_spec.plan;
-    let is_on_its_way = upgrade_state.phase != Phase::Done && own.minor <= plan.kubernetes.minor;
-    (is_on_its_way && own.minor > upgrade_state.kubelets.minor).then(|| {
+    let is_upgrade_pending = upgrade_state.phase != Phase::Done && own.minor <= plan.kubernetes.minor;
+    (is_upgrade_pending && own.minor > upgrade_state.kubelets.minor).then(|| {
         Reason::new(
             format!("an upgrade to {} is in progress; this node will join after all control plane nodes are upgraded", plan.image),
-            "check the progress with `kindling upgrade status` on the workstation, or boot this node with the previous image",
+            "run `kindling upgrade status` on the workstation to check the upgrade's progress. To join without waiting, boot this node with the previous image",
         )
     })
 }
 
-/// Whether kubeadm has created the `cluster-info` ConfigMap, and therefore the bootstrap tokens. Returns `None` if
-/// the request fails for another reason.
+/// Whether kubeadm has created the bootstrap tokens. The test is whether the `cluster-info` ConfigMap exists,
+/// because kubeadm creates it after the tokens.
 ///
-/// A 403 counts as "not created": the API denies the request until kubeadm adds the RBAC rule for anonymous access.
+/// HTTP 403 counts as "not created": the API denies the request until kubeadm adds the RBAC rule for anonymous
+/// access. Returns `None` if the API request fails for any other reason.
 fn has_tokens(host: &dyn Host, server: &Server) -> Option<bool> {
     let (server, credentials) = (server.clone(), Credentials::Anonymous);
     let api = OneServer { host, server, credentials, timeout: Duration::from_secs(10) };
@@ -185,10 +186,11 @@ impl UnknownToken {
         Self { cause, remedy: fresh_seed(spec), expired }
     }
 
-    /// Decides whether to keep waiting after `server` rejected the token.
+    /// Decides whether to keep waiting after `server` rejected the bootstrap token.
     ///
-    /// Returns an error if `cluster-info` has existed for [`UNKNOWN_TOKEN_TIMEOUT`], and otherwise the reason to
-    /// wait. `since` tracks when the token was first rejected while `cluster-info` existed.
+    /// Returns an error once the token has been rejected for [`UNKNOWN_TOKEN_TIMEOUT`] although the cluster's
+    /// tokens exist. Until then, returns the message to show while waiting. `since` stores the start of that period
+    /// between calls.
     fn evaluate(
         self,
         host: &dyn Host,
@@ -219,14 +221,14 @@ impl UnknownToken {
 }
 
 impl From<UnknownToken> for StepError {
-    /// The error is permanent if the token has expired, because a retry cannot succeed.
-    fn from(lost: UnknownToken) -> Self {
-        Self { cause: lost.cause, remedy: lost.remedy, retry: !lost.expired }
+    /// Converts a rejected bootstrap token into a step error. The step is retried unless the token has expired.
+    fn from(rejected: UnknownToken) -> Self {
+        Self { cause: rejected.cause, remedy: rejected.remedy, retry: !rejected.expired }
     }
 }
 
-/// Converts an API error into a reason to wait. Each kind of error has a fixed message, so that a long wait does
-/// not log a new line every second.
+/// Converts an API error into the message to show while waiting for the cluster. Each kind of error has a fixed
+/// message, so that a long wait does not log a new line every second.
 fn explain(error: KubeError, endpoint: &str) -> Reason {
     let text = match &error {
         KubeError::Unreachable { .. } => format!("the API server at {endpoint} is not reachable yet"),

@@ -1,6 +1,6 @@
-//! Renews the node certificates that neither kubeadm nor the kubelet renews automatically (`kindling certs renew`).
+//! Implements `kindling certs renew`, which renews the node certificates that are not rotated by Kubernetes itself.
 //!
-//! kindling-certs.timer runs the renewal. [`crate::system::certificates`] lists and issues the certificates.
+//! kindling-certs.timer runs the command. [`crate::system::certificates`] lists and issues the certificates.
 
 pub mod renew;
 pub mod restart;

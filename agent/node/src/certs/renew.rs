@@ -2,10 +2,12 @@
 //!
 //! Control plane nodes renew one at a time: a node's API server is ready again before the next node starts.
 //!
-//! If power is lost while kubeadm runs, the next run restores the old files and runs kubeadm again. If power is lost
-//! during the restarts, the next run repeats the restarts. Both steps are safe to repeat.
+//! A renewal runs kubeadm and then restarts the control plane components. Both steps are safe to repeat. If power
+//! is lost while kubeadm runs, the next renewal restores the old files and runs kubeadm again. If power is lost
+//! during the restarts, the next renewal repeats the restarts.
 //!
-//! The agent renews expired certificates without contacting the cluster: [`crate::bootstrap::steps::repair::Repair`].
+//! For certificates that have already expired, see [`crate::bootstrap::steps::repair::Repair`], which renews them
+//! without contacting the cluster.
 
 use std::time::Duration;
 
@@ -32,13 +34,15 @@ use model::ports::API_SERVER;
 use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::Phase;
 
-/// How long to wait for the control plane Lease if a certificate has expired.
+/// How long to wait for the control plane Lease if a certificate has already expired.
 ///
-/// The wait is short because it blocks the agent, which needs the node lock but no API server to renew the certificate.
+/// The wait is short because this process holds the node lock meanwhile. That blocks `kindling apply`, which can
+/// renew expired certificates without an API server.
 const EXPIRED_WAIT_SECS: u64 = 60;
-pub const RENEW_ENDED: &str = "reboot the node or run `systemctl restart kindling`: the agent renews expired certificates without contacting the cluster or, on a worker, reports what is missing";
+pub const EXPIRED_CERT_REMEDY: &str = "reboot the node or run `systemctl restart kindling`. The agent then renews expired certificates without contacting the cluster. On a worker, the agent instead reports what you need to do";
 
-/// If a certificate expires within this time, the renewal proceeds even if other control plane nodes stay unready.
+/// The remaining validity below which a renewal is urgent. An urgent renewal proceeds even if the API servers on
+/// other control plane nodes do not become ready.
 const URGENT_VALIDITY: time::Duration = time::Duration::days(7);
 
 pub struct Renewal<'a> {
@@ -46,13 +50,14 @@ pub struct Renewal<'a> {
     pub spec: &'a NodeSpec,
     /// Renew if less than this percentage of a certificate's validity period remains.
     pub left: u8,
-    /// Renew regardless of the remaining validity.
+    /// Whether to renew the control plane certificates even if they are not close to expiry (`--force`).
     pub now: bool,
 }
 
-/// Returns the entries that Kindling must renew.
+/// Returns the certificates in `list` that Kindling manages and that are due for renewal.
 ///
-/// An entry is due if less than `left` percent of its validity period remains, or if its file is not a certificate.
+/// A certificate is due if less than `left` percent of its validity period remains, or if its file cannot be
+/// parsed.
 pub fn due(list: &[Entry], now: OffsetDateTime, left: u8) -> Vec<&Entry> {
     let is_due = |e: &&Entry| match (e.starts, e.ends) {
         (Some(starts), Some(ends)) => {
@@ -108,7 +113,7 @@ impl Renewal<'_> {
         let name = self.spec.name.as_str();
         let lock = lease::acquire(&client, lease::CONTROL_PLANE, name, deadline, waiting);
         let lock = lock.map_err(|error| match &ended {
-            Some(ended) => StepError::transient(format!("{ended}; {error}"), RENEW_ENDED),
+            Some(ended) => StepError::transient(format!("{ended}; {error}"), EXPIRED_CERT_REMEDY),
             None => error,
         })?;
         // An upgrade also restarts API servers, and two of them must not be down at the same time.
@@ -143,8 +148,8 @@ impl Renewal<'_> {
 
     /// Waits until the API servers of all other control plane nodes are ready.
     ///
-    /// The restart takes down one API server and one etcd member, so the other nodes must keep the cluster available.
-    /// A timeout is ignored if a certificate expires within [`URGENT_VALIDITY`].
+    /// Those nodes must keep the cluster available while this node restarts its API server and etcd member. If a
+    /// certificate expires within [`URGENT_VALIDITY`], a timeout is only logged and the renewal continues.
     fn wait_for_other_api_servers(
         &self,
         role: &ControlPlaneRole,
@@ -174,7 +179,7 @@ impl Renewal<'_> {
             RetryPolicy::seconds(300),
             waiting,
             || lock.keep().map_or_else(Attempt::Never, |()| ready().into()),
-            "recover that control plane node, or remove it from the cluster; the renewal proceeds anyway once a certificate expires within 7 days",
+            "recover the control plane node whose API server is not ready. If you cannot, remove that node from the cluster. The renewal stops waiting for it when a certificate is less than 7 days from expiry",
         );
         match waited {
             Err(error) if urgent => {

@@ -25,7 +25,7 @@ const ETCD: &str = Component::Etcd.name();
 const API: &str = Component::ApiServer.name();
 /// The components that depend on the API server but not on each other.
 const CLIENTS: [&str; 2] = [Component::ControllerManager.name(), Component::Scheduler.name()];
-/// How long a component has to exit before it is killed. This is the kubelet's default.
+/// How long a control plane container may take to exit before it is killed. The value is the kubelet's default.
 const STOP_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// A function that lists the containers of one component.
@@ -40,10 +40,13 @@ pub struct Restart<'a> {
 }
 
 impl Restart<'_> {
-    /// Restarts the components in dependency order, and waits until all their pods are Ready.
+    /// Restarts this node's control plane components, and waits until all their pods are Ready.
     ///
-    /// A component's container is stopped only after its dependencies respond again. The manifests are not modified,
-    /// because `kubeadm upgrade` restarts any component whose manifest differs from the one it would write.
+    /// The order is etcd, then the API server, then the controller manager and scheduler. Each stage starts after
+    /// the previous component responds again.
+    ///
+    /// A component is restarted by stopping its container. The static pod manifests are not edited, because
+    /// `kubeadm upgrade` would later restart any component whose manifest differs from kubeadm's version.
     pub fn run(&self, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
         let own = self.spec.address();
         let mut components = vec![API, CLIENTS[0], CLIENTS[1]];
@@ -74,16 +77,18 @@ impl Restart<'_> {
         self.wait(waiting, || components.iter().try_for_each(|component| self.is_ready(component, &old)))
     }
 
-    /// Lists the containers of several components. A failed query is an error, not an empty list.
+    /// Returns the container IDs of all `components`, by calling `of` for each component. Fails if any query fails.
     fn list(&self, components: &[&str], of: Containers) -> Result<Vec<String>, StepError> {
         let lists = components.iter().map(|component| of(self.host, component));
         Ok(lists.collect::<Result<Vec<_>, _>>()?.concat())
     }
 
-    /// Stops the running containers of `components` that are listed in `old`.
+    /// Stops the containers of `components` that still use the old certificates. `old` lists the IDs of the
+    /// containers that existed before the restart began.
     ///
-    /// A component may have restarted in the meantime, as the controller manager does when the API server is down. Its
-    /// new container already has the new certificates, and a second exit would trigger the kubelet's restart backoff.
+    /// Newer containers are left running. For example, the controller manager restarts automatically while the API
+    /// server is down. Its new container already has the new certificates, and stopping it would trigger the
+    /// kubelet's restart backoff.
     fn stop(
         &self,
         components: &[&str],
@@ -117,7 +122,8 @@ impl Restart<'_> {
         )
     }
 
-    /// Checks that the component's pod is Ready and that its container is not listed in `old`.
+    /// Checks that the component has restarted and that its pod is Ready. `old` lists the container IDs from before
+    /// the restart.
     fn is_ready(&self, component: &str, old: &[String]) -> Result<(), Reason> {
         let pod = self.client.pod(KUBE_SYSTEM, &format!("{component}-{}", self.spec.name));
         let pod = pod.map_err(|error| format!("{component} is starting: {error}"))?;

@@ -1,4 +1,4 @@
-//! Implements `kindling apply`: loads the role file, gathers the facts, then plans and runs the bootstrap steps.
+//! Implements `kindling apply`: loads the role file, inspects the host, then plans and runs the bootstrap steps.
 
 use std::path::Path;
 use std::time::Duration;
@@ -49,7 +49,8 @@ pub fn run(role_file: &Path) -> CliResult {
     if let Err(error) = fallback::restore_slot(&host) {
         log::warn!("{error}");
     }
-    // Do this first: if the role file is refused, the operator must be able to boot with a previous seed.
+    // Do this before loading the role file: if the file is refused, the operator must be able to boot with a
+    // previous seed.
     if let Err(error) = previous_seeds::forget(&host) {
         log::warn!("{error}");
     }
@@ -69,14 +70,15 @@ pub fn run(role_file: &Path) -> CliResult {
     if status_record::earlier(&host).is_ok_and(|s| s.is_some_and(|s| s.state == State::Failed)) {
         host.sleep(Duration::from_secs_f64(3.0 * host.random()));
     }
-    // Preflight reports a seed from another cluster. Nothing that runs before preflight may act on such a seed.
+    // A seed from another cluster is reported later, by preflight. The code before preflight uses `accepted`, so
+    // that it never acts on such a seed.
     let accepted = identity::accepted(&host, spec.clone()).ok();
     // Start the peer server early, because other nodes wait for its response.
     if let Some(spec) = &accepted
         && let Err(error) = peer_server::open(spec, Path::new("/"))
     {
         log::warn!(
-            "cannot start the peer server on port {}, so other nodes cannot check whether this node is new: {error}",
+            "cannot start the peer server on port {}, so other nodes cannot check whether this node already belongs to a cluster: {error}",
             model::ports::WAITING_ROOM
         );
     }
@@ -109,8 +111,8 @@ pub fn run(role_file: &Path) -> CliResult {
     let steps = plan(&spec, &facts);
     // Start the VIP conflict probe in the background: it takes three seconds and depends on no earlier step.
     for step in &steps {
-        if let Action::VipFree(question) = &step.action {
-            host.ask_link_ahead(&question.interface, question.addresses());
+        if let Action::VipFree(vip_check) = &step.action {
+            host.ask_link_ahead(&vip_check.interface, vip_check.addresses());
         }
     }
     let status = crate::bootstrap::apply::apply(&spec, &facts, &steps, &host, &mut lines);
@@ -119,8 +121,8 @@ pub fn run(role_file: &Path) -> CliResult {
     Ok(status.exit_code())
 }
 
-/// Syncs the files that cloud-init wrote from the seed, so that they survive a power failure. cloud-init
-/// writes them only once and does not sync them.
+/// Flushes to disk the files that cloud-init wrote from the seed, so that they survive a power failure. cloud-init
+/// writes them only once and does not flush them.
 fn sync_seed(host: &dyn Host) -> Result<(), StepError> {
     if exists(host, SEED)? && !exists(host, SEED_IS_READ)? {
         host.sync();
@@ -130,7 +132,8 @@ fn sync_seed(host: &dyn Host) -> Result<(), StepError> {
     Ok(())
 }
 
-/// Gathers this node's facts. Waits up to a minute for the node's address to appear on an interface.
+/// Collects the host information that planning needs. Waits up to a minute for the node's IP address to appear on a
+/// network interface.
 fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
     let mut last = Facts::gather(spec, host)?;
     if last.interface_of(spec.address()).is_none() {
@@ -176,7 +179,7 @@ fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> Exit {
     if !systemd_journal_logger::connected_to_journal() {
         return Exit::Config;
     }
-    // Preserve the record of previous runs. If that record is unreadable, do not overwrite it.
+    // Keep the history of previous runs in the status file. If the file is unreadable, do not overwrite it.
     let before = status_record::earlier(host);
     let is_known = before.is_ok();
     let mut status = Status::begin(before.ok().flatten(), node, String::new(), host.wall_clock());

@@ -7,7 +7,7 @@ use serde::Serialize;
 use time::OffsetDateTime;
 
 use super::support::{RoleFileFlag, require_node, spec_here, wait_for_lock};
-use crate::certs::renew::{RENEW_ENDED, Renewal, due};
+use crate::certs::renew::{EXPIRED_CERT_REMEDY, Renewal, due};
 use crate::system::certificates::list::{Entry, Renewer, entries};
 use host::date;
 use host::linux::Linux;
@@ -20,11 +20,11 @@ use model::text::{duration, table};
 #[group(id = "certs-options")]
 pub struct Options {
     #[command(subcommand)]
-    what: Option<What>,
+    command: Option<Command>,
     /// Exit with 1 if a certificate expires within this time
     #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = duration::parse)]
     expires_within: Duration,
-    /// The released spelling of `--expires-within`.
+    /// The older form of `--expires-within`, in days. It is kept for compatibility with earlier releases.
     #[arg(long, hide = true, conflicts_with = "expires_within")]
     days: Option<i64>,
     /// Print JSON
@@ -33,7 +33,7 @@ pub struct Options {
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum What {
+enum Command {
     /// Renew the certificates that expire soon, and restart the components that use them
     Renew(RenewOptions),
 }
@@ -63,13 +63,13 @@ enum State {
     Invalid,
 }
 
-/// One element of `kindling certs --json`.
+/// One certificate in the output of `kindling certs --json`.
 #[derive(Serialize)]
 struct Record<'a> {
     #[serde(flatten)]
     entry: &'a Entry,
     state: State,
-    /// `renewed_by` as an enum value.
+    /// What renews the certificate, as a fixed keyword for scripts, such as `kubeadm`, `kubelet` or `operator`.
     renewer: &'static str,
 }
 
@@ -94,10 +94,10 @@ impl<'a> Record<'a> {
 }
 
 const ON_WORKSTATION: &str =
-    "run the command on a node; on a workstation, `kindling status --cluster` shows the expiry dates";
+    "run the command on a node. To see the certificate expiry dates from a workstation, run `kindling status --cluster`";
 
 pub fn run(options: &Options) -> CliResult {
-    if let Some(What::Renew(options)) = &options.what {
+    if let Some(Command::Renew(options)) = &options.command {
         return renew(options);
     }
     let seconds = match options.days {
@@ -118,7 +118,7 @@ fn show(soon: time::Duration, json: bool) -> CliResult {
     if json {
         println!(
             "{}",
-            serde_json::to_string_pretty(&records).expect("the certificate list serializes to JSON")
+            serde_json::to_string_pretty(&records).expect("the certificate list should serialize to JSON")
         );
     } else if list.is_empty() {
         println!("no certificates on this node yet");
@@ -141,7 +141,7 @@ fn show(soon: time::Duration, json: bool) -> CliResult {
         _ => entry.to_string(),
     };
     let remedy = if records.iter().any(|record| record.state == State::Expired) {
-        RENEW_ENDED
+        EXPIRED_CERT_REMEDY
     } else {
         "run `kindling certs renew` to renew now; check `journalctl -u kindling-certs` to see why automatic renewal did not happen"
     };

@@ -6,7 +6,7 @@ use host::linux::Linux;
 use model::error::{CliResult, Exit};
 
 pub fn import_images() -> CliResult {
-    // This command exits with 1 after any error.
+    // Mark every error as retryable, so that the command always fails with exit code 1.
     let names = images::import(&Linux::default()).map_err(|error| StepError { retry: true, ..error })?;
     println!("imported: {}", names.join(", "));
     Ok(Exit::Done)

@@ -9,8 +9,8 @@ use host::role_file::load_here;
 use model::error::{CliResult, Exit};
 use model::paths::ROLE_FILE;
 
-/// Returns the exit code that allows or prevents the start of the kubelet or etcd unit. An inconclusive check
-/// allows the start.
+/// Decides whether systemd may start the kubelet or etcd on this node. An error blocks the start. If the check is
+/// inconclusive, the start is allowed.
 pub fn may_start() -> CliResult {
     let host = Linux::default();
     // Skip the check until the node has joined, because a join in progress can look like a removed etcd member.
@@ -18,7 +18,7 @@ pub fn may_start() -> CliResult {
         return Ok(Exit::Done);
     }
     let Ok((spec, _)) = load_here(Path::new(ROLE_FILE), &host) else { return Ok(Exit::Done) };
-    // A refused seed must not keep the cluster's own components from starting.
+    // A seed from another cluster must not keep this node's kubelet or etcd from starting.
     let Ok(spec) = identity::accepted(&host, spec) else { return Ok(Exit::Done) };
     match split_brain::check(&host, &spec).and_then(|()| etcd_service::ensure_etcd_version(&host, &spec)) {
         Err(error) if !error.retry => Err(error.into()),

@@ -1,4 +1,4 @@
-//! The commands of a node: their options, and the function that each runs.
+//! Defines the `kindling` subcommands that run on a node, and dispatches each subcommand to its implementation.
 
 pub mod apply;
 pub mod certs;
@@ -69,7 +69,7 @@ impl Command {
             Self::Watch => {
                 let _lines = Lines::new();
                 crate::vip::watch::run(Path::new(CA_FILE)).map_err(|error| {
-                    CliError::new(Exit::Failed, error.to_string(), "wait for systemd to restart the watcher")
+                    CliError::new(Exit::Failed, error.to_string(), "wait for systemd to restart kindling-watcher.service")
                 })?;
                 Ok(Exit::Done)
             }

@@ -40,7 +40,8 @@ pub fn print_plan(spec: &NodeSpec, facts: &Facts, short: bool) {
     }
 }
 
-/// Prints the plan for this node, from its role file and its facts.
+/// Prints the bootstrap steps that `kindling apply` would run on this node, based on its role file and the current
+/// state of the host.
 pub fn plan_here(role_file: &Path, short: bool) -> CliResult {
     let host = Linux::default();
     require_node(&host, role_file, "on a workstation, run `kindling plan --node NAME`")?;

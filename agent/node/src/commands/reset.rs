@@ -62,7 +62,7 @@ impl Options {
         if self.dry_run || !self.yes {
             return Ok(preview(&crate::reset::describe(&spec, &host, reset.force)?, self.dry_run));
         }
-        // Stop the agent first. A bootstrap in progress would undo the reset, and holds the node lock until it stops.
+        // Stop the agent first. A running bootstrap holds the node lock, and would undo the reset.
         host.run(&systemd::command(Action::Stop, unit::AGENT)).map_err(StepError::from)?;
         let _lock = lock("reset")?;
         reset.run(&spec, &host, &mut |line| println!("{line}"))?;

@@ -42,13 +42,14 @@ pub fn restore(options: &RestoreOptions) -> CliResult {
     drop(lock);
     apply_again(&host, &spec)?;
     println!(
-        "cluster {} is restored, with {} as its only etcd member: boot the other etcd members with new disks",
+        "cluster {} is restored, with {} as its only etcd member. Boot the other nodes that ran etcd with new disks, so that they rejoin",
         spec.cluster, spec.name
     );
     Ok(Exit::Done)
 }
 
-/// Restarts this node's components if the cluster was restored from a snapshot on another node. Returns whether it was.
+/// Restarts this node's components if another node has restored the cluster from an etcd snapshot. Returns `true`
+/// if such a restore was detected.
 pub fn recover_after_restore(host: &Linux, spec: &NodeSpec) -> Result<bool, StepError> {
     let Some(restore) = PendingRestore::detect(host, spec)? else { return Ok(false) };
     let lock = lock("restore")?;

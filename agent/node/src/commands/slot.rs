@@ -1,4 +1,5 @@
-//! Implements `kindling-slot`, which manages the inactive root slot. In the image it is a symbolic link to `kindling`.
+//! Implements `kindling-slot`, which manages the inactive slot (one of the two A/B root partitions). In the node
+//! image, `kindling-slot` is a symbolic link to `kindling`.
 
 use std::env;
 use std::ffi::OsString;
@@ -16,7 +17,7 @@ use model::error::{CliError, CliResult, Exit};
 pub const NAME: &str = "kindling-slot";
 
 const NOTES: &str = "\
-`update` and `stage` refuse a version that is older than the running one, and do nothing if it is the running one.
+`update` and `stage` refuse a version older than the running version. They do nothing if the version is already running.
 
 An update from a URL must be signed: its SHA256SUMS.gpg must be valid for a key in /etc/systemd/import-pubring.gpg.
 Set SIGNED=no to skip the signature and trust the server's certificate alone. This requires https://.
@@ -38,9 +39,9 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Stage and arm the newest version in FROM; it has three boots to make the node Ready
+    /// Run `stage`, then `arm`; the new version is rolled back if the node is not Ready within three boots
     Update(SourceArg),
-    /// Write the newest version in FROM to the inactive slot, without making it bootable
+    /// Write the newest image version in the FROM directory to the inactive slot, without making it bootable
     Stage(SourceArg),
     /// Select the staged version for the next boot
     Arm,
@@ -54,7 +55,8 @@ enum Command {
     #[command(after_help = "Example:\n  kindling-slot run kubeadm upgrade apply v1.37.2")]
     Run {
         /// A program in the slot's /usr/bin, and its arguments
-        // One list, so that clap interprets nothing after the program's name, not even `--help` or `--`.
+        // The program and its arguments share one list, so that clap interprets nothing after the program's name,
+        // not even `--help` or `--`.
         #[arg(value_name = "PROGRAM", required = true, trailing_var_arg = true)]
         command_line: Vec<OsString>,
     },
@@ -64,7 +66,7 @@ enum Command {
 
 #[derive(clap::Args)]
 struct SourceArg {
-    /// The directory `update` that `make image UPDATE=1` wrote, or its URL
+    /// The path or URL of the `update` directory that `make image UPDATE=1` creates
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     from: String,
 }
@@ -97,7 +99,7 @@ pub fn main() -> CliResult {
 
 fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Command, clap::Error> {
     match Command::try_parse_from(args)? {
-        // A value parser would also refuse empty arguments of the program.
+        // Check here instead of in a clap value parser, which would also reject empty arguments to the program.
         Command::Run { command_line } if command_line[0].is_empty() => {
             Err(Command::command().error(ErrorKind::InvalidValue, "PROGRAM must not be empty"))
         }
@@ -111,7 +113,7 @@ fn run(host: &dyn Host, command: Command) -> Result<(), Error> {
         Command::Status { json: false } => slots::list(host, platform()?, &|line| println!("{line}"))?,
         Command::Status { json: true } => {
             let status = Status::read(host, platform()?)?;
-            println!("{}", serde_json::to_string_pretty(&status).expect("the paths of slots are UTF-8"));
+            println!("{}", serde_json::to_string_pretty(&status).expect("the slot status should serialize to JSON"));
         }
         Command::Update(SourceArg { from }) => {
             if stage(host, &from)? == Outcome::Staged {

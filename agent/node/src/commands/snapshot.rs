@@ -27,7 +27,8 @@ pub struct Now {
 }
 
 impl Now {
-    /// The flag on the command line that applies only to a node, if any.
+    /// Returns the name of a flag that the user passed and that is valid only on a node: `--role-file` or
+    /// `--if-due`. Returns `None` if neither was passed.
     pub fn node_flag(&self) -> Option<&'static str> {
         self.role_file.named().map(|_| "--role-file").or(self.if_due.then_some("--if-due"))
     }
@@ -76,7 +77,7 @@ pub fn show(json: bool) -> CliResult {
         require_node(&host, Path::new(ROLE_FILE), ON_WORKSTATION)?;
     }
     if json {
-        println!("{}", serde_json::to_string_pretty(&list).expect("the snapshot list serializes to JSON"));
+        println!("{}", serde_json::to_string_pretty(&list).expect("the snapshot list should serialize to JSON"));
     } else if list.is_empty() {
         println!("no snapshots on this node");
     } else {

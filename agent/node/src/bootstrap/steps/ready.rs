@@ -1,5 +1,8 @@
-//! Waits until the node is ready for its role: the Node is Ready, etcd is healthy, or the load balancer services
-//! run.
+//! Waits until the node is ready for its role.
+//!
+//! - A Kubernetes node is ready when its Node object is Ready.
+//! - An external etcd node is ready when etcd is healthy.
+//! - A load balancer is ready when its services are running.
 
 use crate::bootstrap::etcd::health::Healthy;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
@@ -17,7 +20,7 @@ use model::role::NodeSpec;
 use model::role::components::Component;
 use model::role::types::DnsName;
 
-/// Static pods that a working cluster needs, but that the Node's Ready condition does not cover.
+/// The static pods that are checked separately, because a Node can be Ready while they are not running.
 const REQUIRED_PODS: [&str; 2] = [Component::ControllerManager.name(), Component::Scheduler.name()];
 
 #[derive(Debug, Clone, PartialEq)]
@@ -35,7 +38,8 @@ impl Ready {
     fn state(&self, cx: &mut Context<'_>) -> Attempt<Option<String>> {
         match self {
             Self::Services(units) => {
-                // Skip keepalived while it must not start. The keepalived step reports the reason.
+                // Do not wait for keepalived while the `VRRP_WAITS` marker file blocks its start. The keepalived
+                // step reports the reason.
                 let waits = match exists(cx.host, VRRP_WAITS) {
                     Ok(waits) => waits,
                     Err(error) => return Attempt::Never(error),
@@ -82,7 +86,7 @@ impl Reconcile for Ready {
                 let (waiting, working) = (&mut waiting, &mut working);
                 self.state(&mut Context { host, spec, completed, interrupted, waiting, working })
             },
-            // The default remedy. Every reason that is unrelated to the kubelet has its own.
+            // This default remedy is for kubelet problems. Other failures supply their own remedy.
             "check the Node's conditions with `kubectl describe node`; with a shell on the node: `journalctl -b -u kubelet`",
         )
     }
@@ -114,17 +118,17 @@ fn node_state(
         Err(error) => return unready(error),
     }
     if node.is_ready() {
-        // Check the static pods only while boot counting can still roll back to the previous image. During a
-        // cluster bootstrap, the kubelet may report them up to a minute after they start.
+        // Check the static pods only while boot counting can still roll back to the previous image. The check would
+        // slow a cluster bootstrap, when the kubelet may report the pods up to a minute after they start.
         if spec.control_plane().is_some()
             && [BOOT_COUNTED, COUNTED_IN_CONTAINER].iter().any(|mark| may_exist(host, mark))
             && let Err(reason) = check_required_pods(name, boot_time(host), &api)
         {
             return Attempt::not_yet(reason);
         }
-        let twins = api.nodes().map(|nodes| twins(name, &nodes)).unwrap_or_default();
-        let remark = (!twins.is_empty()).then(|| {
-            format!("warning: this node has the same machine ID or product UUID as {}, which indicates a cloned disk; give each VM a unique machine ID and product UUID", twins.join(", "))
+        let clones = api.nodes().map(|nodes| clones(name, &nodes)).unwrap_or_default();
+        let remark = (!clones.is_empty()).then(|| {
+            format!("warning: this node has the same machine ID or product UUID as {}, which indicates a cloned disk; give each VM a unique machine ID and product UUID", clones.join(", "))
         });
         return Attempt::Ready(remark);
     }
@@ -143,13 +147,14 @@ fn node_state(
 fn lacks_only_a_network(host: &dyn Host, node: &Node) -> bool {
     let message = node.condition("Ready").and_then(|ready| ready.message.as_deref());
     let has_one_fault = message.is_some_and(|message| !message.starts_with('['));
-    let is_pressed = PRESSURES.iter().any(|kind| *kind != "NetworkUnavailable" && node.is(kind));
-    has_one_fault && !is_pressed && has_network(host) == Some(false)
+    let has_pressure = PRESSURES.iter().any(|kind| *kind != "NetworkUnavailable" && node.is(kind));
+    has_one_fault && !has_pressure && has_network(host) == Some(false)
 }
 
 /// Whether the container runtime reports NetworkReady. Returns `None` if the status cannot be read.
 fn has_network(host: &dyn Host) -> Option<bool> {
-    /// RuntimeStatus of the CRI (<https://github.com/kubernetes/cri-api/blob/master/pkg/apis/runtime/v1/api.proto>).
+    /// The output of `crictl info`. Its `status` field is the CRI's RuntimeStatus message
+    /// (<https://github.com/kubernetes/cri-api/blob/master/pkg/apis/runtime/v1/api.proto>).
     #[derive(serde::Deserialize)]
     struct Info {
         status: Status,
@@ -170,8 +175,9 @@ fn has_network(host: &dyn Host) -> Option<bool> {
     Some(conditions.find(|condition| condition.kind == "NetworkReady")?.status)
 }
 
-/// Checks that the controller manager and scheduler pods have started since `boot`. The API server and etcd need no
-/// check, because they have already served a request.
+/// Checks that the controller manager and scheduler pods are running and were started after the boot time, `boot`.
+///
+/// The API server and etcd need no check, because the caller has just read the Node through the API.
 fn check_required_pods(name: &DnsName, boot: Option<i64>, api: &impl Reader) -> Result<(), Reason> {
     for component in REQUIRED_PODS {
         match api.pod(KUBE_SYSTEM, &format!("{component}-{name}")) {
@@ -189,7 +195,7 @@ fn check_required_pods(name: &DnsName, boot: Option<i64>, api: &impl Reader) -> 
     Ok(())
 }
 
-/// Converts an error from reading the Node or its Lease into a reason to wait.
+/// Converts an API error from reading the Node or its Lease into the message to show while waiting for the Node.
 fn unready(error: KubeError, spec: &NodeSpec) -> Reason {
     match error {
         KubeError::Unreachable { address, .. } => Reason::new(
@@ -201,10 +207,10 @@ fn unready(error: KubeError, spec: &NodeSpec) -> Reason {
     }
 }
 
-/// Joins the messages of the Ready condition and of any active pressure conditions.
+/// Returns why the Node is not Ready: the messages of its Ready condition and of any active pressure conditions.
 ///
-/// The Ready message alone can mislead: disk pressure keeps the network add-on's pod from starting, but Ready then
-/// mentions only the network.
+/// The Ready message alone can mislead. For example, if disk pressure keeps the network add-on's pod from starting,
+/// the Ready message mentions only the network.
 fn not_ready_message(node: &Node) -> String {
     let pressing = PRESSURES.into_iter().filter(|pressure| node.is(pressure));
     let conditions = std::iter::once("Ready").chain(pressing).filter_map(|kind| node.condition(kind));
@@ -218,14 +224,16 @@ pub(super) fn renewed_since_boot(host: &dyn Host, lease: &Lease) -> bool {
     lease.spec.renew_time.zip(boot_time(host)).is_some_and(|(renewed, boot)| renewed.is_since(boot))
 }
 
-/// Whether all containers of the pod are running and started since `boot`. This ignores a stale status from before
-/// a power loss.
+/// Whether all containers of the pod are running and were started after the boot time, `boot`.
+///
+/// The start time matters because the API may still show a Running status from before a power loss.
 pub(super) fn runs_since(pod: &Pod, boot: Option<i64>) -> bool {
     boot.is_some_and(|boot| pod.runs_since(boot))
 }
 
-/// The start time of PID 1, in seconds since the Unix epoch. In a system container, this is the container's start
-/// time.
+/// Returns the node's boot time, in seconds since the Unix epoch.
+///
+/// The value is the start time of PID 1, so it is also correct for a node that runs in a system container.
 pub(super) fn boot_time(host: &dyn Host) -> Option<i64> {
     let kernel: i64 = readable_text(host, "/proc/stat")?
         .lines()
@@ -242,7 +250,7 @@ pub(super) fn boot_time(host: &dyn Host) -> Option<i64> {
 
 /// Returns the names of other Nodes that have this Node's machine ID or product UUID, which indicates a cloned
 /// disk.
-fn twins(own: &DnsName, nodes: &[Node]) -> Vec<String> {
+fn clones(own: &DnsName, nodes: &[Node]) -> Vec<String> {
     let Some(this) = nodes.iter().find(|node| node.name() == own.as_str()) else { return Vec::new() };
     let same = |a: &str, b: &str| !a.is_empty() && a.eq_ignore_ascii_case(b);
     let is_clone = |node: &&Node| {
@@ -260,7 +268,7 @@ mod tests {
 
     fn node(status: Value) -> Node {
         let node = json!({ "metadata": { "name": "w1", "uid": "1" }, "status": status });
-        serde_json::from_value(node).expect("a Node")
+        serde_json::from_value(node).expect("the test JSON should be a valid Node")
     }
 
     #[test]
@@ -279,7 +287,7 @@ mod tests {
     fn a_pod_runs_when_its_containers_were_started_after_the_boot() {
         let of_status = |status: Value| -> Pod {
             let pod = json!({ "metadata": { "name": "a", "uid": "1" }, "status": status });
-            serde_json::from_value(pod).expect("a Pod")
+            serde_json::from_value(pod).expect("the test JSON should be a valid Pod")
         };
         let pod = |state: Value| {
             of_status(json!({ "phase": "Running", "containerStatuses": [{ "state": state }] }))

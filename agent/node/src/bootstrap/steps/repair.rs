@@ -26,22 +26,26 @@ use model::paths::{
 use model::pki::{Leaf, issue};
 use model::role::types::KubernetesVersion;
 
-/// The validity period of the kubelet's client certificate. It matches that of certificates signed by the
-/// controller manager (`--cluster-signing-duration`).
-const LIFE: time::Duration = time::Duration::days(365);
+/// The validity period of the kubelet client certificate that this step issues. It equals the controller manager's
+/// default for the certificates that it signs (`--cluster-signing-duration`).
+const KUBELET_CERT_VALIDITY: time::Duration = time::Duration::days(365);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Repair {
-    /// The kubeadm configuration. Without it, kubeadm queries the API. If the API is unreachable, kubeadm then
-    /// assumes stacked etcd even if the cluster uses external etcd.
+    /// The configuration file to pass to kubeadm.
+    ///
+    /// Without this file, kubeadm reads its configuration from the API. If the API is unreachable, kubeadm assumes
+    /// stacked etcd, which is wrong for a cluster with external etcd.
     pub config: FileSpec,
     /// The kubelet's kubeconfig.
     pub kubelet: FileSpec,
-    /// The version of the image's kubeadm.
+    /// The version of the kubeadm binary in this node's image.
     pub kubeadm: KubernetesVersion,
 }
 
-/// Returns the expired certificates that this step renews. Other steps issue the certificates for external etcd.
+/// Returns the expired certificates among those that kubeadm manages and the kubelet's client certificate.
+///
+/// Certificates for external etcd are left out, because other steps issue them.
 fn expired_certs(host: &dyn Host) -> Vec<Entry> {
     let mut list = ended(host);
     list.retain(|entry| entry.renewed_by == Renewer::Kubeadm || entry.path == KUBELET_CERTIFICATE);
@@ -67,8 +71,8 @@ impl Repair {
         renewal::command(Some(&self.config.path))
     }
 
-    /// Writes the kubeadm configuration, calls `run`, then removes the file because it contains the bootstrap
-    /// token.
+    /// Calls `run` while the kubeadm configuration file is on disk. The file is removed afterwards, because it
+    /// contains the bootstrap token.
     fn with_config(
         &self,
         host: &dyn Host,
@@ -79,40 +83,42 @@ impl Repair {
     }
 
     /// Returns the files to regenerate: damaged files, and files that an interrupted run removed.
-    fn lost(&self, cx: &Context<'_>) -> Result<Vec<String>, StepError> {
-        let mut lost = kubeadm_files::torn(cx.host)?;
+    fn files_to_regenerate(&self, cx: &Context<'_>) -> Result<Vec<String>, StepError> {
+        let mut damaged = kubeadm_files::torn(cx.host)?;
         if cx.interrupted {
             let role = cx.spec.control_plane();
-            lost.extend(kubeadm_files::missing(cx.host, role, self.kubeadm)?);
+            damaged.extend(kubeadm_files::missing(cx.host, role, self.kubeadm)?);
             let has_etcd = role.is_some_and(|role| role.etcd.is_none());
-            lost.extend((has_etcd && !exists(cx.host, ETCD_MANIFEST)?).then(|| ETCD_MANIFEST.to_owned()));
+            damaged.extend((has_etcd && !exists(cx.host, ETCD_MANIFEST)?).then(|| ETCD_MANIFEST.to_owned()));
         }
-        Ok(lost)
+        Ok(damaged)
     }
 
-    /// Removes the `lost` files, because kubeadm fails on a file that it cannot parse but tolerates a missing one.
-    fn remove(&self, cx: &mut Context<'_>, lost: &[String]) -> Result<(), StepError> {
+    /// Removes the given damaged files before they are regenerated. kubeadm creates a missing file, but fails on a
+    /// file that it cannot parse.
+    fn remove(&self, cx: &mut Context<'_>, damaged: &[String]) -> Result<(), StepError> {
         let host = cx.host;
-        (cx.working)(&format!("regenerating missing or truncated files: {}", lost.join(", ")));
-        // If etcd has data, it takes its membership from that data. Without data, the manifest that kubeadm
-        // generates would create a second cluster.
-        if lost.iter().any(|path| path == ETCD_MANIFEST) && !exists(host, ETCD_MEMBER)? {
+        (cx.working)(&format!("regenerating missing or truncated files: {}", damaged.join(", ")));
+        // The regenerated manifest is safe only if etcd has data, because etcd then reads its member list from the
+        // data. Without data, etcd would start a second cluster.
+        if damaged.iter().any(|path| path == ETCD_MANIFEST) && !exists(host, ETCD_MEMBER)? {
             return Err(StepError::permanent(
                 format!("{ETCD_MANIFEST} is truncated, and this etcd member's data is missing"),
                 "boot the node from a new disk with its seed to rejoin the cluster",
             ));
         }
-        lost.iter().try_for_each(|path| files::remove(host, path))
+        damaged.iter().try_for_each(|path| files::remove(host, path))
     }
 
-    /// Regenerates the `lost` files. Renew expired certificates first: kubeadm fails if it finds one.
-    fn write(&self, cx: &mut Context<'_>, lost: &[String]) -> Result<(), StepError> {
+    /// Regenerates the given files. The caller must renew expired certificates first, because kubeadm fails on an
+    /// expired certificate.
+    fn write(&self, cx: &mut Context<'_>, damaged: &[String]) -> Result<(), StepError> {
         let (host, spec) = (cx.host, cx.spec);
-        if lost.iter().any(|path| path == KUBELET_CONF) {
+        if damaged.iter().any(|path| path == KUBELET_CONF) {
             files::write(host, &self.kubelet)?;
         }
         before_kubeadm(cx)?;
-        let phases: BTreeSet<_> = lost.iter().filter_map(|path| phase(path.as_ref())).collect();
+        let phases: BTreeSet<_> = damaged.iter().filter_map(|path| phase(path.as_ref())).collect();
         self.with_config(host, || {
             phases.iter().try_for_each(|phase| {
                 let words = ["init", "phase"].iter().chain(phase).filter(|word| !word.is_empty());
@@ -142,24 +148,24 @@ impl Repair {
 /// (<https://kubernetes.io/docs/reference/access-authn-authz/node/>).
 fn issue_kubelet_certificate(cx: &Context<'_>) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    let role = spec.control_plane().expect("only control plane nodes have the CA key");
+    let role = spec.control_plane().expect("the repair step should run only on a control plane node");
     let common_name = format!("system:node:{}", spec.name);
     let leaf = Leaf {
         common_name: &common_name,
         organization: Some("system:nodes"),
         names: &[],
         server: false,
-        life: LIFE,
+        life: KUBELET_CERT_VALIDITY,
     };
     let pair = issue(&spec.authority(role), &leaf, date(host)).map_err(|error| {
         StepError::permanent(
             format!("cannot issue the kubelet's certificate: {error}"),
-            "render the seed again with the cluster's secrets; the CA in this role file is unusable",
+            "the CA in this node's role file is unusable: run `kindling render` with the cluster's secrets.toml, then boot the node with the new seed",
         )
     })?;
     let path = format!("{KUBELET_PKI}/kubelet-client-kindling.pem");
     files::write(host, &FileSpec::secret(&path, pair.in_one().expose()))?;
-    // Certificate rotation in the kubelet replaces a symlink but rejects a regular file (client-go's
+    // Use a symlink, because the kubelet's certificate rotation refuses to replace a regular file (client-go's
     // certificate_store.go).
     host.run(&Command::new("ln", ["-sfn", &path, KUBELET_CERTIFICATE]))?;
     Ok(())
@@ -167,7 +173,8 @@ fn issue_kubelet_certificate(cx: &Context<'_>) -> Result<(), StepError> {
 
 impl Reconcile for Repair {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        // The kubelet may be inactive because its unit's split-brain check blocked the start. If so, report that.
+        // The split-brain check in kubelet.service may have blocked the kubelet's start. Repeat the check to report
+        // its error.
         if !systemd::is_active(cx.host, unit::KUBELET) {
             split_brain::check(cx.host, cx.spec)?;
         }
@@ -177,26 +184,26 @@ impl Reconcile for Repair {
         }
         let torn =
             kubeadm_files::torn(cx.host)?.into_iter().map(|path| format!("{path} is missing or truncated"));
-        let ended = expired_certs(cx.host).into_iter().map(|entry| entry.to_string());
-        Ok(CheckResult::differing(&torn.chain(ended).collect::<Vec<_>>()))
+        let expired = expired_certs(cx.host).into_iter().map(|entry| entry.to_string());
+        Ok(CheckResult::differing(&torn.chain(expired).collect::<Vec<_>>()))
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let host = cx.host;
         renewal::restore_certs(host)?;
-        let lost = self.lost(cx)?;
-        if !lost.is_empty() {
-            self.remove(cx, &lost)?;
+        let damaged = self.files_to_regenerate(cx)?;
+        if !damaged.is_empty() {
+            self.remove(cx, &damaged)?;
         }
-        let ended = expired_certs(host);
-        if let Some(first) = ended.first() {
+        let expired = expired_certs(host);
+        if let Some(first) = expired.first() {
             (cx.working)(&format!("{first}: renewing expired certificates locally"));
         }
-        if ended.iter().any(|entry| entry.renewed_by == Renewer::Kubeadm) {
+        if expired.iter().any(|entry| entry.renewed_by == Renewer::Kubeadm) {
             self.renew(cx)?;
         }
-        if !lost.is_empty() {
-            self.write(cx, &lost)?;
+        if !damaged.is_empty() {
+            self.write(cx, &damaged)?;
         }
         if !kubelet_can_start(host)? {
             issue_kubelet_certificate(cx)?;
@@ -206,7 +213,7 @@ impl Reconcile for Repair {
         static_pods::stop_control_plane(host)?;
         host.run(&systemd::command(Action::Restart, unit::KUBELET).timeout(Duration::from_secs(120)))?;
         renewal::forget(host)?;
-        Ok(Some("regenerated the files locally".into()))
+        Ok(Some("repaired the control plane files and certificates".into()))
     }
 
     fn files(&self) -> Vec<&FileSpec> {

@@ -1,15 +1,17 @@
 //! Removes secrets that the node no longer needs after it has joined.
 //!
-//! The step scrubs the role file, cloud-init's copies of it, and the kubeadm configuration. Booting with the seed
-//! attached restores cloud-init's copies, so the step scrubs them again.
+//! The step removes secrets from the role file and from cloud-init's copies of the role file, and deletes the
+//! kubeadm configuration. Booting with the seed attached recreates cloud-init's copies, so the step scrubs them
+//! again.
 //!
-//! The scrubbed role file is still valid and produces the same plan. A control plane node then reads its keys from
-//! /etc/kubernetes/pki.
+//! The scrubbed role file is still valid and produces the same bootstrap steps. A control plane node then reads its
+//! keys from /etc/kubernetes/pki.
 //!
-//! cloud-init's final stage reads its files after the agent has run, so they are edited instead of deleted. Each
-//! secret is replaced with the same number of `x` characters.
+//! cloud-init's copies are edited instead of deleted, because cloud-init's final stage reads them after the agent
+//! has run. Each secret is replaced with the same number of `x` characters.
 //!
-//! A copy of the scrubbed role file is kept for [`crate::system::identity`].
+//! A copy of the scrubbed role file is saved. [`crate::system::identity`] falls back to that copy if the node later
+//! boots with a seed from another cluster.
 
 use std::path::Path;
 
@@ -70,8 +72,12 @@ fn scrubbed_role_file(host: &dyn Host) -> Result<Option<String>, StepError> {
     Ok((scrubbed != file).then(|| scrubbed.to_toml()))
 }
 
-/// Returns the scrubbed copy of the role file to keep. Returns `None` if the file is missing or invalid, or if
-/// `kindling apply FILE` applied a role file with a different cluster CA.
+/// Returns a copy of the role file without secrets, to be saved at [`ACCEPTED_ROLE_FILE`].
+///
+/// Returns `None` in these cases:
+///
+/// - The file at [`ROLE_FILE`] is missing or invalid.
+/// - Its cluster CA differs from the CA being applied, which can happen with `kindling apply FILE`.
 fn accepted_role_file(cx: &Context<'_>) -> Result<Option<FileSpec>, StepError> {
     let Some(text) = read_text(cx.host, ROLE_FILE)? else { return Ok(None) };
     let Ok((file, _)) = RoleFile::parse(Source::new(ROLE_FILE, text)) else { return Ok(None) };

@@ -1,7 +1,7 @@
 //! Manages a systemd service and its configuration files.
 //!
 //! The configuration is validated before the service starts. A healthy service is left alone unless its files
-//! change. It is then reloaded if that is sufficient, and restarted otherwise.
+//! change. After a change, the service is reloaded, or restarted if a reload cannot apply the change.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,30 +20,35 @@ use model::paths::RUN_FOLDER;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Service {
     pub unit: &'static str,
-    /// The service's files. The first is the main configuration, which `checker` validates. It may refer to the
-    /// others.
+    /// The service's configuration files. The first file is the main configuration, which is validated before use
+    /// and may refer to the remaining files.
     pub files: Vec<FileSpec>,
     /// The daemon's command for validating its configuration. The path of the file is appended as the last
     /// argument.
     pub checker: Option<Vec<&'static str>>,
     /// A command that succeeds if the service is responding.
     pub probe: Option<Vec<&'static str>>,
-    /// A plugin that the probe must report as healthy. The output must have a line with this name as its second
-    /// word and `ok` as its last.
+    /// The name of a plugin that the service's health probe must report as healthy.
+    ///
+    /// The probe's output must contain a line of the form `TYPE NAME ... ok`, as `ctr plugins ls` prints.
     pub part: Option<&'static str>,
     /// Conflicting units to stop and disable. A previous role file may have enabled them.
     pub instead_of: Off,
-    /// A marker file. If it exists, the unit is not started and the file's content is reported as the reason.
+    /// The path of a marker file that blocks the service from starting. If the file exists, its content is reported
+    /// as the reason.
     pub unless: Option<&'static str>,
     /// Stale files to remove. A previous role file may have left them in the service's configuration directories.
     pub leftovers: Vec<Leftover>,
-    /// The configuration sections that need a restart if they change, identified by their first word (see `parts`).
-    /// `None` means that the unit is always restarted, never reloaded.
+    /// The keywords that begin the configuration sections that a reload cannot apply, such as `global_defs`.
+    ///
+    /// A change to one of these sections restarts the unit, and any other change reloads it. If `None`, every
+    /// change restarts the unit.
     pub restarted_for: Option<Vec<&'static str>>,
 }
 
-/// Returns each line of `text` whose first word is in `words`, together with the lines indented below it. Skips
-/// comments and blank lines.
+/// Extracts the configuration sections of `text` that begin with one of the keywords in `words`.
+///
+/// A section is the keyword's line and the lines indented below it. Comments and blank lines are skipped.
 fn parts<'t>(text: &'t str, words: &[&str]) -> Vec<&'t str> {
     let depth = |line: &str| line.len() - line.trim_start().len();
     let mut outer = None;
@@ -59,7 +64,7 @@ fn parts<'t>(text: &'t str, words: &[&str]) -> Vec<&'t str> {
     lines.filter(is_part).collect()
 }
 
-/// Stops and disables each of these units if it is enabled.
+/// A step that stops and disables the listed systemd units. Units that are not enabled are skipped.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Off(pub Vec<&'static str>);
 
@@ -129,15 +134,16 @@ impl Service {
         self
     }
 
-    /// Applies new files with a reload. If one of the configuration sections in `parts` changes, restarts the unit
-    /// instead.
+    /// Makes the service apply configuration changes with a reload instead of a restart.
+    ///
+    /// A change still restarts the service if it is in a section that begins with one of the keywords in `parts`.
     pub fn reloaded_but_for(mut self, parts: &[&'static str]) -> Self {
         self.restarted_for = Some(parts.to_vec());
         self
     }
 
-    /// Requires the probe to report the plugin `part` as healthy. Some services respond even if a plugin failed to
-    /// load.
+    /// Requires the service's health probe to report the named plugin as healthy. Some services respond even if a
+    /// plugin failed to load.
     pub fn with_part(mut self, part: &'static str) -> Self {
         self.part = Some(part);
         self
@@ -191,7 +197,8 @@ impl Service {
         Ok(Action::Restart)
     }
 
-    /// Validates the new configuration with the daemon's checker before it replaces the current one.
+    /// Runs the daemon's validation command on a temporary copy of the new configuration file. The installed file
+    /// is not changed.
     fn check_candidate(&self, host: &dyn Host) -> Result<(), StepError> {
         let (Some(checker), Some(file)) = (&self.checker, self.files.first()) else { return Ok(()) };
         let name = file.path.file_name().unwrap_or_default();
@@ -205,15 +212,15 @@ impl Service {
         result.map(|_| ()).map_err(|error| match error {
             CommandError::Failed { .. } => StepError::permanent(
                 format!("the new configuration for {} failed validation: {error}", self.unit),
-                "report this error: it is a Kindling bug or an unsupported version of the service; the new configuration was not applied",
+                "report this error to the Kindling project: either Kindling has a bug, or it does not support this version of the service. The new configuration was not applied",
             ),
             // The checker did not run to completion, so the configuration may be valid.
             other => other.into(),
         })
     }
 
-    /// Runs the probe and returns the reason for its failure. Returns `None` if the probe succeeds or the service
-    /// has none.
+    /// Runs the service's health probe, and returns an error message if it fails. Returns `None` if the probe
+    /// succeeds or the service has no probe.
     fn probe_failure(&self, host: &dyn Host) -> Option<String> {
         let probe = self.probe.as_ref()?;
         let command = Command::query(probe[0], probe[1..].iter().copied()).timeout(Duration::from_secs(10));
@@ -221,17 +228,17 @@ impl Service {
             Err(error) => Some(format!("{} is not responding: {error}", self.unit)),
             Ok(output) => {
                 let part = self.part?;
-                let is_well = |line: &str| {
+                let is_healthy = |line: &str| {
                     let words: Vec<&str> = line.split_whitespace().collect();
                     words.get(1) == Some(&part) && words.last() == Some(&"ok")
                 };
                 let what = format!("{} is running, but its `{part}` plugin is not loaded", self.unit);
-                (!output.stdout.lines().any(is_well)).then_some(what)
+                (!output.stdout.lines().any(is_healthy)).then_some(what)
             }
         }
     }
 
-    fn wait_for_answer(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
+    fn wait_for_probe(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
         let (host, unit) = (cx.host, self.unit);
         wait(
             host,
@@ -278,7 +285,7 @@ impl Reconcile for Service {
             return Ok(CheckResult::Differs(format!("{} is {state}", self.unit)));
         }
         // Wait instead of probing once, because a service that was frozen recovers without a restart.
-        if let Err(error) = self.wait_for_answer(cx) {
+        if let Err(error) = self.wait_for_probe(cx) {
             return Ok(CheckResult::Differs(error.cause));
         }
         Ok(CheckResult::matches())
@@ -294,8 +301,8 @@ impl Reconcile for Service {
         if let Some(file) = self.files.first() {
             files::write(cx.host, file)?;
         }
-        // A registry's CA is removed before its hosts.toml. If this run is interrupted, the next one needs
-        // hosts.toml to recognize that Kindling wrote the CA.
+        // The order matters: a registry's CA file is removed before its hosts.toml. After an interruption, the next
+        // run needs hosts.toml to recognize that Kindling wrote the CA file.
         for path in self.left_over(cx.host)? {
             files::remove(cx.host, &path)?;
         }
@@ -315,7 +322,7 @@ impl Reconcile for Service {
                 format!("check the log excerpt in the error; for the full log, with a shell on the node: `journalctl -b -u {}`", self.unit),
             )
         })?;
-        self.wait_for_answer(cx)?;
+        self.wait_for_probe(cx)?;
         Ok(None)
     }
 

@@ -9,7 +9,9 @@ use model::paths::LOCALTIME;
 pub struct Timezone(pub String);
 
 impl Reconcile for Timezone {
-    /// Runs `readlink` to get the symlink's target, because the `Host` trait always follows symlinks when it reads.
+    /// Checks that /etc/localtime links to the configured time zone.
+    ///
+    /// The check runs `readlink`, because the `Host` trait has no method that reads a symlink's target.
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let link = cx.host.run(&Command::query("readlink", [LOCALTIME]));
         let target = link.map(|output| output.stdout).unwrap_or_default();
@@ -26,7 +28,7 @@ impl Reconcile for Timezone {
         if zone.contains("..") || !exists(cx.host, &source)? {
             return Err(StepError::permanent(
                 format!("unknown time zone `{zone}`"),
-                "set a valid time zone in cluster.toml, such as Asia/Shanghai, and render again; `timedatectl list-timezones` on a Linux host lists the names",
+                "set a valid time zone in cluster.toml, such as Asia/Shanghai, and render again. To list the valid names, run `timedatectl list-timezones` on a Linux host",
             ));
         }
         cx.host.run(&Command::new("ln", ["-sfn", &source, LOCALTIME]))?;

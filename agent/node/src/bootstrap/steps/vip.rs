@@ -26,25 +26,26 @@ pub struct VipFree {
 
 /// Whether the current VIP owner lists this node as a VRRP peer.
 #[derive(Debug, PartialEq, Eq)]
-enum Standing {
-    Known,
-    Unknown,
-    /// Undetermined, because no node owns the VIP.
-    Unsaid,
+enum PeerStatus {
+    Listed,
+    NotListed,
+    /// No node owns the VIP, so there is no peer list to check.
+    NoVipOwner,
 }
 
 impl VipFree {
-    /// Determines whether the VIP owner lists this node as a peer.
+    /// Determines whether the VIP owner lists this node as a VRRP peer, from the ARP replies and VRRP
+    /// advertisements that this node received.
     ///
-    /// VRRP advertisements are unicast. An owner that sends none to this node would also ignore this node's
-    /// advertisements, and both nodes would claim the VIP.
-    fn standing(&self, heard: &Heard) -> Standing {
-        let speaks = |advert: &Advert| advert.vrid == self.vrid.0 && self.peers.contains(&advert.from);
-        if heard.adverts.iter().any(speaks) {
-            return Standing::Known;
+    /// The owner sends advertisements by unicast, and only to its listed peers. It also ignores advertisements from
+    /// unlisted nodes, so an unlisted node would claim the VIP at the same time as the owner.
+    fn peer_status(&self, heard: &Heard) -> PeerStatus {
+        let is_from_peer = |advert: &Advert| advert.vrid == self.vrid.0 && self.peers.contains(&advert.from);
+        if heard.adverts.iter().any(is_from_peer) {
+            return PeerStatus::Listed;
         }
-        let is_held = heard.owners.iter().any(|(address, _)| *address == self.vip);
-        if is_held { Standing::Unknown } else { Standing::Unsaid }
+        let has_owner = heard.owners.iter().any(|(address, _)| *address == self.vip);
+        if has_owner { PeerStatus::NotListed } else { PeerStatus::NoVipOwner }
     }
 
     /// The addresses to probe with ARP: the VIP and the peers. The peers' MAC addresses show whether the VIP owner
@@ -69,29 +70,29 @@ impl VipFree {
         if !owners.is_empty() {
             return Err(StepError::transient(
                 format!(
-                    "VIP {} is already in use by {} on {}, which is not one of this cluster's VRRP peers",
+                    "VIP {} is already in use by {} on {}; that MAC address does not belong to any of this cluster's VRRP peers",
                     self.vip,
                     owners.join(" and "),
                     self.interface
                 ),
-                "find the host with that MAC address and change its IP address, or set a different `vip` in cluster.toml and render again; the agent retries until the VIP is free",
+                "change the IP address of the host that is using the VIP. If you cannot, set a different `vip` in cluster.toml and render again. The agent retries until the VIP is free",
             ));
         }
-        let speakers: Vec<String> = heard
+        let foreign_senders: Vec<String> = heard
             .adverts
             .iter()
             .filter(|advert| advert.vrid == self.vrid.0 && !self.peers.contains(&advert.from))
             .map(|advert| format!("{} (version {})", advert.from, advert.version))
             .collect();
-        if !speakers.is_empty() {
+        if !foreign_senders.is_empty() {
             return Err(StepError::transient(
                 format!(
                     "another VRRP group on {} is using this cluster's VRID {}: {}",
                     self.interface,
                     self.vrid,
-                    speakers.join(", ")
+                    foreign_senders.join(", ")
                 ),
-                "set a different `vrid` under [vrrp] in cluster.toml and render again, or change the other group's VRID; the agent retries until the conflict is resolved",
+                "set a different `vrid` under [vrrp] in cluster.toml and render again. Alternatively, change the VRID of the conflicting VRRP group. The agent retries until the conflict is resolved",
             ));
         }
         Ok(())
@@ -100,8 +101,8 @@ impl VipFree {
 
 impl Reconcile for VipFree {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        // Skip the check if keepalived is running: it defends a VIP that it has claimed. After a reboot, systemd
-        // starts keepalived before this step.
+        // Skip the check if keepalived is running, because this node may already own the VIP. After a reboot,
+        // systemd starts keepalived before this step.
         let state = systemd::active_state(cx.host, unit::KEEPALIVED);
         if matches!(state.as_str(), "active" | "activating" | "reloading") {
             return Ok(CheckResult::Matches(Some("keepalived is already running".into())));
@@ -114,11 +115,11 @@ impl Reconcile for VipFree {
         })?;
         self.validate(&heard)?;
         let waits = read_text(cx.host, VRRP_WAITS)?;
-        Ok(match (self.standing(&heard), waits) {
-            (Standing::Unknown, None) => {
+        Ok(match (self.peer_status(&heard), waits) {
+            (PeerStatus::NotListed, None) => {
                 CheckResult::Differs("the VIP owner does not list this node as a VRRP peer".into())
             }
-            (Standing::Known, Some(_)) => {
+            (PeerStatus::Listed, Some(_)) => {
                 CheckResult::Differs("the VIP owner now lists this node as a VRRP peer".into())
             }
             (_, Some(why)) => CheckResult::Matches(Some(why.trim().to_owned())),
@@ -126,7 +127,9 @@ impl Reconcile for VipFree {
         })
     }
 
-    /// Toggles the `VRRP_WAITS` marker file, which keeps keepalived from starting.
+    /// Blocks or unblocks the start of keepalived, by creating or removing the [`VRRP_WAITS`] marker file.
+    ///
+    /// keepalived is blocked until the VIP owner lists this node as a VRRP peer.
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let path = Path::new(VRRP_WAITS);
         if exists(cx.host, VRRP_WAITS)? {
@@ -134,9 +137,9 @@ impl Reconcile for VipFree {
             return Ok(Some("the VIP owner now lists this node as a VRRP peer".into()));
         }
         let why = format!(
-            "one of {} owns VIP {} but sends no VRRP advertisements to this node, because its seed was rendered \
-             before this node was added to cluster.toml; this node cannot take over the VIP until the peers have new \
-             seeds: reboot the peers with new seeds one at a time, then reboot this node\n",
+            "one of {} owns VIP {} but sends no VRRP advertisements to this node, so this node cannot take over \
+             the VIP. The owner's seed was rendered before this node was added to cluster.toml. Reboot the listed \
+             nodes with new seeds, one at a time. Then reboot this node\n",
             self.peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
             self.vip
         );
@@ -155,8 +158,8 @@ mod tests {
     const FOREIGN_MAC: MacAddress = MacAddress([0x52, 0x54, 0, 0, 0, 0x66]);
 
     fn validate(owners: &[(Ipv4Addr, MacAddress)], adverts: &[Advert]) -> Result<(), StepError> {
-        let question = VipFree { interface: "eth0".into(), vip: VIP, vrid: Vrid(66), peers: vec![PEER] };
-        question.validate(&Heard { owners: owners.to_vec(), adverts: adverts.to_vec() })
+        let step = VipFree { interface: "eth0".into(), vip: VIP, vrid: Vrid(66), peers: vec![PEER] };
+        step.validate(&Heard { owners: owners.to_vec(), adverts: adverts.to_vec() })
     }
 
     fn advert(last: u8, vrid: u8) -> Advert {
@@ -170,15 +173,15 @@ mod tests {
 
     #[test]
     fn vip_owner_without_us_as_peer_is_detected() {
-        let question = VipFree { interface: "eth0".into(), vip: VIP, vrid: Vrid(66), peers: vec![PEER] };
-        let standing = |owners: &[(Ipv4Addr, MacAddress)], adverts: &[Advert]| {
-            question.standing(&Heard { owners: owners.to_vec(), adverts: adverts.to_vec() })
+        let step = VipFree { interface: "eth0".into(), vip: VIP, vrid: Vrid(66), peers: vec![PEER] };
+        let peer_status = |owners: &[(Ipv4Addr, MacAddress)], adverts: &[Advert]| {
+            step.peer_status(&Heard { owners: owners.to_vec(), adverts: adverts.to_vec() })
         };
         let held = [(VIP, PEERS_MAC), (PEER, PEERS_MAC)];
-        assert_eq!(standing(&held, &[advert(108, 66)]), Standing::Known);
-        assert_eq!(standing(&held, &[advert(108, 67)]), Standing::Unknown);
-        assert_eq!(standing(&held, &[]), Standing::Unknown);
-        assert_eq!(standing(&[(PEER, PEERS_MAC)], &[]), Standing::Unsaid);
+        assert_eq!(peer_status(&held, &[advert(108, 66)]), PeerStatus::Listed);
+        assert_eq!(peer_status(&held, &[advert(108, 67)]), PeerStatus::NotListed);
+        assert_eq!(peer_status(&held, &[]), PeerStatus::NotListed);
+        assert_eq!(peer_status(&[(PEER, PEERS_MAC)], &[]), PeerStatus::NoVipOwner);
     }
 
     #[test]
