@@ -31,7 +31,8 @@ impl Fake {
         match words[..] {
             ["stage", directory] => {
                 let names = self.list(directory.as_ref()).unwrap_or_default();
-                let kernel = names.iter().find(|name| name.ends_with(".efi")).ok_or("the update has no kernel")?;
+                let kernel =
+                    names.iter().find(|name| name.ends_with(".efi")).ok_or("the update has no kernel")?;
                 // Simulate a full disk: the update includes the operator's container images, which are far larger than
                 // kubeadm's.
                 if let Some(name) = names.iter().find_map(|name| name.strip_suffix(".images.tar.gz")) {

@@ -124,7 +124,8 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
     let boot = |those: &[&'a NodeStatus]| Some((*those.iter().find(|m| !m.has(plan))?, Task::Boot));
     let external: Vec<&NodeStatus> = with(RoleName::Etcd).collect();
     let etcd_hosts = if external.is_empty() { &planes } else { &external };
-    let unpatched = etcd_hosts.iter().find(|m| plan.etcd.is_some() && !m.has(plan) && m.done(plan) < Done::Etcd);
+    let unpatched =
+        etcd_hosts.iter().find(|m| plan.etcd.is_some() && !m.has(plan) && m.done(plan) < Done::Etcd);
     let next = boot(&balancers).or(unpatched.map(|member| (*member, Task::Etcd))).or_else(|| boot(&external));
     // Version skew policy: a kubelet must not be newer than any API server that it connects to.
     let next = next.or_else(|| plane(Task::Kubeadm, &|m| plan.changes_kubernetes() && !m.has_new_api(plan)));
@@ -298,7 +299,10 @@ mod tests {
             members.push(NodeStatus { zone: zone.map(str::to_owned), ..member(&format!("w{n}")) });
         }
         let assigned = play(&upgrade_spec(), &mut members, "cp1").join(", ");
-        assert!(assigned.ends_with("w4 Drain, w2 Drain, w5 Drain, w6 Drain, w1 Drain, w3 Drain"), "{assigned}");
+        assert!(
+            assigned.ends_with("w4 Drain, w2 Drain, w5 Drain, w6 Drain, w1 Drain, w3 Drain"),
+            "{assigned}"
+        );
     }
 
     #[test]
@@ -365,14 +369,18 @@ mod tests {
         assert_eq!(next(&upgrade_spec(), &members, "cp1", MAX_TASK_SECS + 1), Next::Actions(Vec::new()));
         set_done(&mut members[6], Done::Staged);
         let assigned = play(&upgrade_spec(), &mut members, "cp1").join(", ");
-        assert!(assigned.starts_with("ha2 Boot, ha1 Boot, etcd1 Boot, etcd2 Boot, cp2 Kubeadm"), "{assigned}");
+        assert!(
+            assigned.starts_with("ha2 Boot, ha1 Boot, etcd1 Boot, etcd2 Boot, cp2 Kubeadm"),
+            "{assigned}"
+        );
     }
 
     #[test]
     fn external_etcd_is_patched_before_its_first_node_reboots() {
         let mut upgrade_spec = upgrade_spec();
         upgrade_spec.plan.etcd = Some("3.6.11-0".into());
-        let assigned = play(&upgrade_spec, &mut ["cp1", "etcd1", "etcd2"].map(member).into(), "cp1").join(", ");
+        let assigned =
+            play(&upgrade_spec, &mut ["cp1", "etcd1", "etcd2"].map(member).into(), "cp1").join(", ");
         let changed = "etcd1 Etcd, etcd2 Etcd, etcd1 Boot, etcd2 Boot, cp1 Kubeadm, cp1 Drain";
         assert_eq!(assigned, format!("etcd1 Stage, etcd2 Stage, cp1 Stage, {changed}"));
     }
@@ -504,7 +512,9 @@ mod tests {
             cordoned_before: false,
         });
         (upgrade_spec.desired_state, upgrade_spec.plan.id) = (DesiredState::Run, "b".into());
-        let Next::Actions(actions) = next(&upgrade_spec, &members, "cp1", 0) else { panic!("expected actions") };
+        let Next::Actions(actions) = next(&upgrade_spec, &members, "cp1", 0) else {
+            panic!("expected actions")
+        };
         assert_eq!(actions, [Action::Complete("w1".into()), Action::Assign("cp1".into(), Task::Stage)]);
     }
 }

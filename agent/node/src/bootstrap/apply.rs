@@ -100,7 +100,8 @@ impl Run<'_> {
     fn save(&mut self) -> Result<(), StepError> {
         self.status.seconds = self.elapsed();
         (self.status.cpu_seconds, self.status.memory_mb) = self.host.usage();
-        let text = serde_json::to_string_pretty(&self.status).expect("the node status should serialize to JSON");
+        let text =
+            serde_json::to_string_pretty(&self.status).expect("the node status should serialize to JSON");
         let path = Path::new(STATUS_FILE);
         self.host.write(path, text.as_bytes(), 0o644).map_err(|error| StepError::file("write", path, &error))
     }

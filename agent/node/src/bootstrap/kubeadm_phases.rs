@@ -185,7 +185,8 @@ fn run_watched(
     }
     let command = Command::new("kubeadm", args).timeout(Duration::from_secs(cx.spec.deadlines.kubeadm));
     let result = cx.host.run_watched(&command, Duration::from_secs(1), meanwhile);
-    let timeout_remedy = "if the node is short of CPU or disk I/O, increase [deadlines] kubeadm in cluster.toml";
+    let timeout_remedy =
+        "if the node is short of CPU or disk I/O, increase [deadlines] kubeadm in cluster.toml";
     let why = result.as_ref().err().map(|_| crash_log::of_control_plane(cx.host)).unwrap_or_default();
     told_of(cx.host, cx.spec, what, &command, result, &why, timeout_remedy)
 }

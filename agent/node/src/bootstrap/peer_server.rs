@@ -175,10 +175,12 @@ mod tests {
     use model::formation::{Ballot, Voter};
     use model::pki;
 
-    static AUTHORITY: LazyLock<Pair> =
-        LazyLock::new(|| pki::authority("kubernetes", OffsetDateTime::now_utc()).expect("the CA should be generated"));
+    static AUTHORITY: LazyLock<Pair> = LazyLock::new(|| {
+        pki::authority("kubernetes", OffsetDateTime::now_utc()).expect("the CA should be generated")
+    });
     static PEER: LazyLock<Credentials> = LazyLock::new(|| {
-        client_certificate(&Linux::default(), &AUTHORITY, "cp1", None).expect("the certificate should be issued")
+        client_certificate(&Linux::default(), &AUTHORITY, "cp1", None)
+            .expect("the certificate should be issued")
     });
 
     fn start_server(traces: Vec<PathBuf>) -> (Arc<PeerServer>, SocketAddr) {
@@ -275,8 +277,10 @@ mod tests {
     #[test]
     fn client_without_a_peer_certificate_is_rejected() {
         let (server, address) = start_server(Vec::new());
-        let other = pki::authority("kubernetes", OffsetDateTime::now_utc()).expect("the CA should be generated");
-        let foreign = client_certificate(&Linux::default(), &other, "cp1", None).expect("the certificate should be issued");
+        let other =
+            pki::authority("kubernetes", OffsetDateTime::now_utc()).expect("the CA should be generated");
+        let foreign = client_certificate(&Linux::default(), &other, "cp1", None)
+            .expect("the certificate should be issued");
         for credentials in [Credentials::Anonymous, foreign] {
             let heard =
                 ask(&Linux::default(), &AUTHORITY.certificate, &credentials, address, &Question::State);
@@ -292,12 +296,15 @@ mod tests {
         let promised = answer(address, &Question::Promise(ballot)).expect("the server should respond");
         assert!(!promised.has_cluster && promised.voter.promised == Some(ballot), "{promised:?}");
         let file = server.votes.lock().expect("the mutex should not be poisoned").clone();
-        let stored: Voter = serde_json::from_slice(&std::fs::read(&file).expect("the vote file should exist")).expect("the vote file should be JSON");
+        let stored: Voter =
+            serde_json::from_slice(&std::fs::read(&file).expect("the vote file should exist"))
+                .expect("the vote file should be JSON");
         assert_eq!(stored, promised.voter);
         // A corrupt vote file must not be treated as "no votes".
         std::fs::write(&file, "{").expect("the vote file should be writable");
         assert_eq!(answer(address, &Question::State), None);
-        std::fs::remove_dir_all(file.parent().expect("the file should have a parent")).expect("the directory should be removed");
+        std::fs::remove_dir_all(file.parent().expect("the file should have a parent"))
+            .expect("the directory should be removed");
     }
 
     #[test]
@@ -319,7 +326,13 @@ mod tests {
         let (server, _) = start_server(Vec::new());
         let now = OffsetDateTime::now_utc();
         let first = server.tls(now).expect("the TLS configuration should build");
-        assert!(Arc::ptr_eq(&first, &server.tls(now + time::Duration::minutes(1)).expect("the TLS configuration should build")));
-        assert!(!Arc::ptr_eq(&first, &server.tls(now - time::Duration::hours(2)).expect("the TLS configuration should build")));
+        assert!(Arc::ptr_eq(
+            &first,
+            &server.tls(now + time::Duration::minutes(1)).expect("the TLS configuration should build")
+        ));
+        assert!(!Arc::ptr_eq(
+            &first,
+            &server.tls(now - time::Duration::hours(2)).expect("the TLS configuration should build")
+        ));
     }
 }

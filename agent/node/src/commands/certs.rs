@@ -93,8 +93,7 @@ impl<'a> Record<'a> {
     }
 }
 
-const ON_WORKSTATION: &str =
-    "run the command on a node. To see the certificate expiry dates from a workstation, run `kindling status --cluster`";
+const ON_WORKSTATION: &str = "run the command on a node. To see the certificate expiry dates from a workstation, run `kindling status --cluster`";
 
 pub fn run(options: &Options) -> CliResult {
     if let Some(Command::Renew(options)) = &options.command {

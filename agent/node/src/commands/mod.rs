@@ -69,7 +69,11 @@ impl Command {
             Self::Watch => {
                 let _lines = Lines::new();
                 crate::vip::watch::run(Path::new(CA_FILE)).map_err(|error| {
-                    CliError::new(Exit::Failed, error.to_string(), "wait for systemd to restart kindling-watcher.service")
+                    CliError::new(
+                        Exit::Failed,
+                        error.to_string(),
+                        "wait for systemd to restart kindling-watcher.service",
+                    )
                 })?;
                 Ok(Exit::Done)
             }

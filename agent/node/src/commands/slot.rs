@@ -113,7 +113,10 @@ fn run(host: &dyn Host, command: Command) -> Result<(), Error> {
         Command::Status { json: false } => slots::list(host, platform()?, &|line| println!("{line}"))?,
         Command::Status { json: true } => {
             let status = Status::read(host, platform()?)?;
-            println!("{}", serde_json::to_string_pretty(&status).expect("the slot status should serialize to JSON"));
+            println!(
+                "{}",
+                serde_json::to_string_pretty(&status).expect("the slot status should serialize to JSON")
+            );
         }
         Command::Update(SourceArg { from }) => {
             if stage(host, &from)? == Outcome::Staged {

@@ -77,7 +77,10 @@ pub fn show(json: bool) -> CliResult {
         require_node(&host, Path::new(ROLE_FILE), ON_WORKSTATION)?;
     }
     if json {
-        println!("{}", serde_json::to_string_pretty(&list).expect("the snapshot list should serialize to JSON"));
+        println!(
+            "{}",
+            serde_json::to_string_pretty(&list).expect("the snapshot list should serialize to JSON")
+        );
     } else if list.is_empty() {
         println!("no snapshots on this node");
     } else {

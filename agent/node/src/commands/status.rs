@@ -29,7 +29,8 @@ pub fn status(json: bool, wait: Option<Duration>) -> CliResult {
                     status.vip = vip_state::moves();
                     println!(
                         "{}",
-                        serde_json::to_string_pretty(&status).expect("the node status should serialize to JSON")
+                        serde_json::to_string_pretty(&status)
+                            .expect("the node status should serialize to JSON")
                     );
                 } else {
                     print!("{status}");

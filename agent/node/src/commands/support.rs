@@ -49,7 +49,11 @@ pub fn require_node(host: &dyn Host, role_file: &Path, remedy: &str) -> Result<(
             remedy,
         )
     } else {
-        CliError::new(Exit::Config, format!("the role file {path} does not exist"), "check the path passed to --role-file")
+        CliError::new(
+            Exit::Config,
+            format!("the role file {path} does not exist"),
+            "check the path passed to --role-file",
+        )
     })
 }
 

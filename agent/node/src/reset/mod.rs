@@ -78,7 +78,9 @@ impl Part {
                 "remove this node's etcd member (requires quorum among the remaining members)".into()
             }
             Self::Snapshot => {
-                format!("take a final etcd snapshot, if etcd is reachable; the snapshots in {SNAPSHOTS} are kept")
+                format!(
+                    "take a final etcd snapshot, if etcd is reachable; the snapshots in {SNAPSHOTS} are kept"
+                )
             }
             Self::Node => format!("delete Node {name} from the cluster"),
             Self::Kubeadm => "stop the kubelet and all containers (kubeadm reset)".into(),

@@ -96,17 +96,24 @@ fn current(state: &str) -> BTreeMap<String, ServerState> {
 
 /// Returns the server to drain: `leaving` (the server that is about to stop), provided that another server is up and
 /// ready. Otherwise returns `None`, because draining the last server would leave clients with no API server.
-fn draining<'a>(current: &BTreeMap<String, ServerState>, leaving: Option<&'a DnsName>) -> Option<&'a DnsName> {
+fn draining<'a>(
+    current: &BTreeMap<String, ServerState>,
+    leaving: Option<&'a DnsName>,
+) -> Option<&'a DnsName> {
     leaving.filter(|leaving| {
-        current
-            .iter()
-            .any(|(name, other)| name.as_str() != leaving.as_str() && other.is_up && other.mode == Mode::Ready)
+        current.iter().any(|(name, other)| {
+            name.as_str() != leaving.as_str() && other.is_up && other.mode == Mode::Ready
+        })
     })
 }
 
 /// Returns the HAProxy runtime API commands that make the `current` backend match `servers` and drain the `leaving`
 /// server. Each string holds the commands for one server.
-fn changes(current: &BTreeMap<String, ServerState>, servers: &List, leaving: Option<&DnsName>) -> Vec<String> {
+fn changes(
+    current: &BTreeMap<String, ServerState>,
+    servers: &List,
+    leaving: Option<&DnsName>,
+) -> Vec<String> {
     let mut commands = Vec::new();
     for (name, address) in servers {
         let server = format!("{BACKEND}/{name}");
@@ -184,8 +191,13 @@ mod tests {
         assert_eq!(changes(&current, &servers(&[("api1", 1), ("api3", 3)]), None), Vec::<String>::new());
         let commands = changes(&current, &servers(&[("api1", 9), ("api2", 2), ("api4", 4)]), None);
         assert_eq!(commands[0], "set server control-planes/api1 addr 10.0.0.9");
-        assert_eq!(commands[1], "enable health control-planes/api2; set server control-planes/api2 state ready");
-        assert!(commands[2].starts_with("add server control-planes/api4 10.0.0.4:6443 check check-ssl verify"));
+        assert_eq!(
+            commands[1],
+            "enable health control-planes/api2; set server control-planes/api2 state ready"
+        );
+        assert!(
+            commands[2].starts_with("add server control-planes/api4 10.0.0.4:6443 check check-ssl verify")
+        );
         assert!(commands[2].contains(" verifyhost api4; "), "{}", commands[2]);
         assert_eq!(commands[3], "set server control-planes/api3 state maint");
         assert_eq!(commands.len(), 4);

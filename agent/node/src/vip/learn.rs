@@ -103,7 +103,9 @@ pub fn run(given: &Servers, ca: &str) {
         }
         logged = error;
         thread::sleep(POLL_INTERVAL.mul_f64(0.5 + host.random()));
-        let Some(address) = servers.values().nth(server_index % servers.len().max(1)).copied() else { continue };
+        let Some(address) = servers.values().nth(server_index % servers.len().max(1)).copied() else {
+            continue;
+        };
         match fetch_control_planes(&mut clients, ca, address) {
             Ok(Some((list, leaves))) => {
                 last_response = Instant::now();

@@ -94,8 +94,9 @@ fn proxy(address: SocketAddr, timeout: Duration) -> Outcome {
         // millisecond. Keep the wait short, so that a frozen proxy is still detected on a busy node where every check
         // is late.
         let (again, start) = (timeout / 6, Instant::now());
-        outcome =
-            evaluate(stream.as_mut().map_or_else(|| request(&mut None, address, again), |s| read_response(s, again)));
+        outcome = evaluate(
+            stream.as_mut().map_or_else(|| request(&mut None, address, again), |s| read_response(s, again)),
+        );
         if outcome == Outcome::TimedOut && start.elapsed() > again * 2 {
             outcome = Outcome::Late;
         }
@@ -133,7 +134,9 @@ fn evaluate(response: io::Result<[u8; 12]>) -> Outcome {
     match response {
         Ok(response) if &response[8..] == b" 200" => Outcome::Healthy,
         Ok(_) => Outcome::NotReady,
-        Err(error) if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock) => Outcome::TimedOut,
+        Err(error) if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock) => {
+            Outcome::TimedOut
+        }
         Err(_) => Outcome::Refused,
     }
 }

@@ -206,7 +206,8 @@ impl State {
     /// Returns a warning if the VIP is flapping, at most once every [`WARNING_INTERVAL_SECS`].
     fn flapping_warning(&mut self, now: f64) -> Option<String> {
         let acquired = self.moves.iter().filter(|one| one.holds && now - one.up < FLAP_WINDOW_SECS).count();
-        if acquired < FLAP_THRESHOLD || self.restless_said.is_some_and(|at| now - at < WARNING_INTERVAL_SECS) {
+        if acquired < FLAP_THRESHOLD || self.restless_said.is_some_and(|at| now - at < WARNING_INTERVAL_SECS)
+        {
             return None;
         }
         self.restless_said = Some(now);
@@ -273,7 +274,8 @@ mod tests {
             (0..200).filter_map(|n| moved(&mut state, 1000.0 + f64::from(n) * 4.0)).collect();
         assert_eq!(warnings.len(), 2, "{warnings:?}");
         assert!(
-            warnings[0].contains("moved to this node 5 times within 60 s") && warnings[0].contains("advert_ms"),
+            warnings[0].contains("moved to this node 5 times within 60 s")
+                && warnings[0].contains("advert_ms"),
             "{warnings:?}"
         );
     }

@@ -108,7 +108,10 @@ mod tests {
     }
 
     fn config_map(key: &str, text: &str) -> ConfigMap {
-        ConfigMap { metadata: Metadata::new(None, "config"), data: [(key.to_owned(), text.to_owned())].into() }
+        ConfigMap {
+            metadata: Metadata::new(None, "config"),
+            data: [(key.to_owned(), text.to_owned())].into(),
+        }
     }
 
     fn configuration(etcd_flag: &str) -> ClusterConfiguration {

@@ -40,10 +40,9 @@ pub fn warnings(
     let mut found = Vec::new();
     if let Some(from) = from.filter(|from| *from != to) {
         for api in removed_apis(&kube.get(paths::METRICS)?, from, to) {
-            found.push(
-                Reason::RemovedApiInUse
-                    .because(format!("Kubernetes {to} no longer serves {api}, but a client still requests this API")),
-            );
+            found.push(Reason::RemovedApiInUse.because(format!(
+                "Kubernetes {to} no longer serves {api}, but a client still requests this API"
+            )));
         }
     }
     for budget in kube.list::<PodDisruptionBudget>(None)? {

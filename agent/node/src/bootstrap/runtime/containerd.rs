@@ -44,7 +44,10 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
 
 pub fn lacking(kubernetes: &Kubernetes, facts: &Facts) -> Option<(&'static str, &'static str)> {
     let Some((major, minor)) = facts.containerd else {
-        return Some(("containerd is missing from the node image or cannot be run", "bake the node image again with `make image`"));
+        return Some((
+            "containerd is missing from the node image or cannot be run",
+            "bake the node image again with `make image`",
+        ));
     };
     let supports_credentials = ContainerdVersion { major, minor } < REGISTRY_AUTH_REMOVED_IN;
     (!supports_credentials && kubernetes.registries.iter().any(|registry| registry.login().is_some())).then_some((

@@ -84,7 +84,8 @@ impl Clock {
             "",
         );
         // If no time server is reachable, as in an air-gapped network, fall back to the hypervisor's clock.
-        let fallback_message = || format!("no NTP server responded within {NTP_TIMEOUT_SECS} s; using the local clock");
+        let fallback_message =
+            || format!("no NTP server responded within {NTP_TIMEOUT_SECS} s; using the local clock");
         Ok(CheckResult::Matches(synced.err().map(|_| fallback_message())))
     }
 }

@@ -45,7 +45,9 @@ impl Reconcile for Dns {
                 Err(error) => CheckResult::Differs(error.to_string()),
             }),
             // A node that joined an existing cluster is not responsible for cluster DNS.
-            Self::Available { .. } if init::recorded_bootstrap(cx.host)?.is_none() => Ok(CheckResult::matches()),
+            Self::Available { .. } if init::recorded_bootstrap(cx.host)?.is_none() => {
+                Ok(CheckResult::matches())
+            }
             Self::Available { network_addon } => Ok(match available(cx, &client, network_addon, false) {
                 Attempt::Ready(remark) => CheckResult::Matches(remark),
                 Attempt::NotYet(reason) | Attempt::Silent(reason) => CheckResult::Differs(reason.text),
@@ -71,7 +73,8 @@ impl Reconcile for Dns {
 
 /// Returns an admin client that tries this node's API server first.
 pub fn own_api_first<'a>(cx: &Context<'a>) -> Result<AdminClient<'a>, StepError> {
-    let role = cx.spec.control_plane().expect("a node that manages cluster DNS should have the control plane role");
+    let role =
+        cx.spec.control_plane().expect("a node that manages cluster DNS should have the control plane role");
     AdminClient::own_first(cx.host, cx.spec, role)
 }
 
@@ -99,7 +102,10 @@ fn resolv_conf(host: &dyn Host) -> Result<String, StepError> {
 /// All nodes share one cluster file, so their resolv.conf is assumed to match this node's. The check runs once, after
 /// `kubeadm init` and before the pod network is installed, so no CoreDNS pod has started yet. After that, the
 /// operator owns the Corefile, and `kubeadm upgrade` preserves any edits to it.
-pub fn disable_forwarding_if_no_upstream(cx: &mut Context<'_>, client: &AdminClient<'_>) -> Result<Option<String>, StepError> {
+pub fn disable_forwarding_if_no_upstream(
+    cx: &mut Context<'_>,
+    client: &AdminClient<'_>,
+) -> Result<Option<String>, StepError> {
     let path = resolv_conf(cx.host)?;
     let text =
         cx.host.read(Path::new(&path)).map_err(|error| StepError::file("read", Path::new(&path), &error))?;

@@ -89,7 +89,8 @@ impl Init {
                 Ok(None)
             }
             EntryMode::Bootstrap(formation) => {
-                let text = serde_json::to_vec(&formation).expect("the list of bootstrapping nodes should serialize to JSON");
+                let text = serde_json::to_vec(&formation)
+                    .expect("the list of bootstrapping nodes should serialize to JSON");
                 let path = Path::new(FORMATION);
                 cx.host.write(path, &text, 0o644).map_err(|e| StepError::file("write", path, &e))?;
                 Ok(Some(formation))
@@ -159,7 +160,10 @@ impl Reconcile for Init {
                 return self.join.act(cx);
             }
         }
-        let role = cx.spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
+        let role = cx
+            .spec
+            .control_plane()
+            .expect("a node that runs kubeadm init should have the control plane role");
         let text = render::kubeadm_form(cx.spec, role, &self.environment, &formation);
         files::write(cx.host, &FileSpec::secret(KUBEADM_FILE, text))?;
         kubeadm_phases::run(cx, "init", Some(&kubeadm_phases::init_of_each()), is_resumed)
@@ -189,7 +193,8 @@ enum EntryMode {
 }
 
 fn control_planes<'a>(host: &'a dyn Host, spec: &'a NodeSpec) -> Result<Voters<'a>, StepError> {
-    let role = spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
+    let role =
+        spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
     let credentials = client_certificate(host, &role.pki.etcd_authority(), spec.name.as_str(), None)?;
     Ok(Voters::new(host, spec, role.peers.iter().copied(), &spec.ca, credentials))
 }
@@ -237,7 +242,8 @@ fn agree(cx: &mut Context<'_>) -> Result<EntryMode, StepError> {
 /// Returns the address of the first API server that responds with a certificate from the cluster CA. Probes the
 /// control plane endpoint, then the other control plane nodes.
 fn find_api_server(host: &dyn Host, spec: &NodeSpec) -> Result<Option<String>, StepError> {
-    let role = spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
+    let role =
+        spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
     // If the endpoint's name does not resolve yet, treat the endpoint as unreachable.
     let mut servers = endpoint_servers(host, spec).unwrap_or_default();
     servers.extend(role.peers.iter().map(|peer| Server::at(&spec.ca, *peer, API_SERVER)));
@@ -257,7 +263,8 @@ fn find_api_server(host: &dyn Host, spec: &NodeSpec) -> Result<Option<String>, S
 /// Whether the API reports that the one-time cluster setup is complete. Returns `false` if the API is unavailable,
 /// as it is until etcd has quorum.
 fn is_set_up(host: &dyn Host, spec: &NodeSpec) -> bool {
-    let role = spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
+    let role =
+        spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
     AdminClient::new(host, spec, role).is_ok_and(|client| matches!(made(&client), Ok(Some(_))))
 }
 
@@ -291,7 +298,8 @@ fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError>
 /// A member that lost its data must not restart with the same member ID. It could help elect a leader that lacks
 /// acknowledged writes, and etcd rejects such a member.
 fn has_lost_etcd(cx: &Context<'_>) -> Result<bool, StepError> {
-    let role = cx.spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
+    let role =
+        cx.spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
     if role.etcd.is_some() || wal::inspect(cx.host)? != Log::Missing {
         return Ok(false);
     }

@@ -26,7 +26,9 @@ impl Reconcile for OneCluster {
     /// are skipped: the last control plane node to start runs this check against all of them.
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let (host, spec) = (cx.host, cx.spec);
-        let role = spec.control_plane().expect("a node that compares the API servers should have the control plane role");
+        let role = spec
+            .control_plane()
+            .expect("a node that compares the API servers should have the control plane role");
         let credentials = administrator(host, spec, role)?;
         let uid = |address: Ipv4Addr| -> Result<String, KubeError> {
             let server = Server::at(&spec.ca, address, API_SERVER);

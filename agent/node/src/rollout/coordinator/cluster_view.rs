@@ -26,7 +26,10 @@ impl ClusterView<'_> {
     ///
     /// Panics if `name` is not in `members`. Pass only names that [`model::upgrade::next()`] returned.
     pub fn member(&self, name: &str) -> &NodeStatus {
-        self.members.iter().find(|member| member.name == name).expect("a node selected for an upgrade action should be in the list of node statuses")
+        self.members
+            .iter()
+            .find(|member| member.name == name)
+            .expect("a node selected for an upgrade action should be in the list of node statuses")
     }
 
     pub fn node(&self, name: &str) -> Option<&Node> {

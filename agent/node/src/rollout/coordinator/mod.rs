@@ -144,7 +144,9 @@ impl Coordinator<'_> {
         let response = response.filter(|text| text.len() <= MAX_STATUS_BYTES);
         let reported = response.and_then(|text| serde_json::from_str::<NodeStatus>(&text).ok());
         let now = match reported.filter(|reported| reported.name == last_status.name) {
-            Some(reported) => NodeStatus { role: last_status.role, assignment: last_status.assignment.clone(), ..reported },
+            Some(reported) => {
+                NodeStatus { role: last_status.role, assignment: last_status.assignment.clone(), ..reported }
+            }
             None => NodeStatus { ready: false, ..last_status.clone() },
         };
         if now != *last_status {
@@ -302,7 +304,13 @@ impl Coordinator<'_> {
         let is_control_plane = view.member(name).role == RoleName::ControlPlane;
         let leaves = is_control_plane && set_leaving(view.client, Some(name)).map_err(retryable)?;
         let transfer = match view.etcd_of(name, self.role) {
-            Some(leader) => LeadershipTransfer::announce(view.client, self.role, leader, self.spec.address(), ANNOUNCEMENT_DELAY)?,
+            Some(leader) => LeadershipTransfer::announce(
+                view.client,
+                self.role,
+                leader,
+                self.spec.address(),
+                ANNOUNCEMENT_DELAY,
+            )?,
             None => None,
         };
         if let Some(transfer) = transfer {

@@ -23,7 +23,12 @@ const START_TIMEOUT_SECS: u64 = 600;
 ///
 /// A member that already has this version or a later one is not changed. If the member does not recover, the previous
 /// manifest is restored.
-pub fn upgrade(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole, tag: &str) -> Result<(), StepError> {
+pub fn upgrade(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    role: &ControlPlaneRole,
+    tag: &str,
+) -> Result<(), StepError> {
     if role.etcd.is_some() {
         // External etcd nodes upgrade their members themselves.
         return Ok(());

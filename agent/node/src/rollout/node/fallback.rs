@@ -47,7 +47,8 @@ fn image(host: &dyn Host) -> Option<String> {
 
 /// Returns the saved kubelet state if it was saved under the image that is running now, otherwise `None`.
 fn load(host: &dyn Host) -> Result<Option<SavedKubeletState>, StepError> {
-    let saved = read_text(host, SLOT_KEPT)?.map(|text| serde_json::from_str::<SavedKubeletState>(&text)).transpose();
+    let saved =
+        read_text(host, SLOT_KEPT)?.map(|text| serde_json::from_str::<SavedKubeletState>(&text)).transpose();
     let saved = saved.map_err(|error| {
         StepError::permanent(
             format!("cannot parse {SLOT_KEPT}: {error}"),
@@ -65,7 +66,8 @@ pub fn save(host: &dyn Host) -> Result<(), StepError> {
     if load(host)?.is_some() {
         return Ok(());
     }
-    let mut saved = SavedKubeletState { image: image(host), kubernetes: recorded_version(host)?, files: BTreeMap::new() };
+    let mut saved =
+        SavedKubeletState { image: image(host), kubernetes: recorded_version(host)?, files: BTreeMap::new() };
     for path in [KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, KUBEADM_FLAGS] {
         saved.files.extend(read_text(host, path)?.map(|text| (path.to_owned(), text)));
     }

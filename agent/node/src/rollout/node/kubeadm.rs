@@ -54,14 +54,16 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
     files::write(host, &FileSpec::public(UPGRADING, "by kubeadm\n"))?;
     // The first control plane node runs `upgrade apply`, which also updates the cluster-wide configuration.
     let subcommand: &[&str] = if applies { &["apply", "--yes"] } else { &["node"] };
-    let attempt = || match run(host, spec, facts, plan.kubernetes, &["kindling-slot", "run", "kubeadm"], subcommand)
-    {
-        Ok(()) => Attempt::Ready(()),
-        Err(error) if HEALTH_CHECKS.iter().chain(&LOST_CONNECTION).any(|text| error.cause.contains(text)) => {
-            Attempt::not_yet(error.cause)
-        }
-        Err(error) => Attempt::Never(error),
-    };
+    let attempt =
+        || match run(host, spec, facts, plan.kubernetes, &["kindling-slot", "run", "kubeadm"], subcommand) {
+            Ok(()) => Attempt::Ready(()),
+            Err(error)
+                if HEALTH_CHECKS.iter().chain(&LOST_CONNECTION).any(|text| error.cause.contains(text)) =>
+            {
+                Attempt::not_yet(error.cause)
+            }
+            Err(error) => Attempt::Never(error),
+        };
     let remedy = "run `kindling status --cluster` and fix the problems that it reports. kubeadm's preflight checks pass only if the cluster can run a pod";
     wait(host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, remedy)?;
     host.sync();

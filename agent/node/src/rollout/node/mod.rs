@@ -159,7 +159,13 @@ impl NodeUpgrader<'_> {
         request: impl Fn(&OneServer<'_>) -> Result<T, KubeError>,
     ) -> Result<T, StepError> {
         let attempt = || Ok::<_, Reason>(request(&as_kubelet(self.host, self.spec)?)?);
-        wait(self.host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, || Attempt::from(attempt()), API_UNAVAILABLE_REMEDY)
+        wait(
+            self.host,
+            RetryPolicy::seconds(API_RETRY_SECS),
+            &mut log_wait,
+            || Attempt::from(attempt()),
+            API_UNAVAILABLE_REMEDY,
+        )
     }
 
     /// Returns whether the new image is staged: it is in the inactive slot, and its kernel is ready to be added to the

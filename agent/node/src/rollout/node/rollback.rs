@@ -83,7 +83,8 @@ pub fn rollback_control_plane(
         }
     }
     let runs_target_image = running(host).is_some_and(|image| image.version == plan.image);
-    let kubeadm: &[&str] = if runs_target_image { &["kubeadm"] } else { &["kindling-slot", "run", "kubeadm"] };
+    let kubeadm: &[&str] =
+        if runs_target_image { &["kubeadm"] } else { &["kindling-slot", "run", "kubeadm"] };
     run(host, spec, facts, version, kubeadm, &["node", "phase", "kubelet-config"])?;
     host.sync();
     record_version(host, version)?;

@@ -98,7 +98,8 @@ impl Snapshotter<'_> {
             bytes: content.total_size,
         };
         self.copy_encryption_keys(&temp_dir.join(KEYS))?;
-        let text = serde_json::to_vec_pretty(&record).expect("the snapshot metadata should serialize to JSON");
+        let text =
+            serde_json::to_vec_pretty(&record).expect("the snapshot metadata should serialize to JSON");
         self.write(&temp_dir.join(RECORD), &text)?;
         Ok(record)
     }
