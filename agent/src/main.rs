@@ -158,7 +158,7 @@ fn run(cli: Cli) -> CliResult {
     match cli.command {
         Command::Workstation(command) => command.run(&cx),
         Command::Snapshot { what: Snapshot::Workstation(command) } => command.run(&cx),
-        Command::Plan(plan) => match plan.target.node_spec(&cx, plan.role_file.named().is_some())? {
+        Command::Plan(plan) => match plan.target.node_spec(&cx, plan.role_file.explicit_path().is_some())? {
             Some(spec) => {
                 let facts = node::bootstrap::assumed_facts::assumed(&spec);
                 node::commands::plan::print_plan(&spec, &facts, plan.short);

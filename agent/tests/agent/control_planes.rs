@@ -49,7 +49,7 @@ fn stop_cluster(host: &Fake) {
 }
 
 fn snapshot(host: &Fake) -> PathBuf {
-    Snapshotter { host, spec: &spec("cp1") }.take().expect("etcd is running").folder
+    Snapshotter { host, spec: &spec("cp1") }.take().expect("etcd is running").directory
 }
 
 /// Checks that a restore is refused while cp4 is powered on, and only then.
@@ -115,7 +115,7 @@ fn stale_etcd_data_is_detected_through_an_added_node() {
 
 fn traffic_shift_stops_api_server(host: &Fake, spec: &NodeSpec) -> bool {
     host.log.take();
-    traffic::without(host, spec, || Ok(())).expect("the work succeeds");
+    traffic::with_traffic_shifted(host, spec, || Ok(())).expect("the work succeeds");
     host.log.take().iter().any(|line| line.starts_with("run crictl stop"))
 }
 

@@ -35,7 +35,7 @@ fn run_and_tell(node: &str, host: &Fake) -> Status {
     guestinfo::running(host);
     assert_eq!(status_told(host), "running");
     let status = run(&spec(node), host);
-    guestinfo::ended(host, &status);
+    guestinfo::finished(host, &status);
     status
 }
 
@@ -53,7 +53,7 @@ fn a_node_that_joined_says_so_and_redacts_its_seed() {
 
         // Nothing is left to redact at the next boot.
         let effects = host.effects();
-        guestinfo::ended(&host, &status);
+        guestinfo::finished(&host, &status);
         assert_eq!(host.effects(), effects + 1, "only the status is told again: {:?}", host.log.borrow());
     }
 }
@@ -64,11 +64,11 @@ fn power_that_is_cut_while_the_seed_is_redacted_leaves_no_secret_to_the_next_boo
     let host = on_vmware("w1");
     // The status is the first effect, the value the second, its encoding the third.
     host.cut_power_at(3, host::fake::Cut::Before);
-    guestinfo::ended(&host, &status);
+    guestinfo::finished(&host, &status);
     assert!(host.was_cut());
     assert_eq!(told(&host, USER_DATA).as_deref(), Some("---"));
     host.boot();
-    guestinfo::ended(&host, &status);
+    guestinfo::finished(&host, &status);
     assert_eq!(told(&host, "guestinfo.userdata.encoding").as_deref(), Some(" "));
 }
 
@@ -100,7 +100,7 @@ fn what_is_told_is_one_short_line() {
         remedy: "three".into(),
         retry: false,
     });
-    guestinfo::ended(&host, &status);
+    guestinfo::finished(&host, &status);
     let text = status_told(&host);
     assert!(text.starts_with("failed: step role-file: one two ää") && text.ends_with("ä..."), "{text}");
     assert!(text.len() <= 1024 && !text.contains(char::is_control), "{}", text.len());
@@ -112,7 +112,7 @@ fn a_vcenter_that_takes_no_report_fails_no_run() {
     let status = run(&spec("w1"), &machine("w1"));
     host.cut_power_at(1, host::fake::Cut::Before);
     guestinfo::running(&host);
-    guestinfo::ended(&host, &status);
+    guestinfo::finished(&host, &status);
     assert_eq!(told(&host, USER_DATA).as_deref(), Some("c2VjcmV0"));
 }
 
@@ -122,7 +122,7 @@ fn other_machines_are_not_asked() {
     host.put("/sys/class/dmi/id/sys_vendor", "QEMU\n");
     guestinfo::running(&host);
     let status = run(&spec("w1"), &host);
-    guestinfo::ended(&host, &status);
+    guestinfo::finished(&host, &status);
     assert_eq!(status.state, State::Done);
     assert!(!host.log.borrow().iter().any(|line| line.contains("vmware-rpctool")));
 }

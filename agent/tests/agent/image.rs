@@ -11,7 +11,7 @@ use node::bootstrap::apply::apply;
 use node::bootstrap::banner;
 use node::bootstrap::plan::plan;
 use node::system::facts::Facts;
-use node::system::images::{import, unpin_earlier};
+use node::system::images::{import, unpin_previous};
 
 fn run(spec: &NodeSpec, host: &Fake, version: &str, root: Option<&str>) -> Status {
     let image = Some(Image { version: version.into(), root_hash: root.map(str::to_owned) });
@@ -74,7 +74,7 @@ fn the_login_banner_names_the_node_its_image_its_state_and_where_to_look() {
     assert!(shown().contains("Kindling: w1 (worker): bootstrap in progress\n"), "{}", shown());
     // No cluster ever answers.
     let status = run(&spec, &host, "1.37.2-old", None);
-    banner::ended(&host, &status);
+    banner::finished(&host, &status);
     assert!(shown().contains("Kindling: w1 (worker): FAILED in step join: the API server at"), "{}", shown());
     assert!(shown().contains("  remedy: ") && shown().contains("image 1.37.2-old\n"), "{}", shown());
 }
@@ -147,7 +147,7 @@ fn an_update_leaves_pinned_what_runs_what_comes_and_the_operators_own() {
     };
     let update = |from: &str, to: &str| {
         host.put(PRELOADED_IMAGES, &format!(r#"[{{"name": "{from}"}}]"#));
-        unpin_earlier(&host).expect("containerd answers");
+        unpin_previous(&host).expect("containerd answers");
         bring(to);
         let images = host.disk.borrow().images.clone().into_iter();
         let pinned = images.filter(|(_, labels)| labels.contains("io.cri-containerd.pinned=pinned"));

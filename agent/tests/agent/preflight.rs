@@ -12,7 +12,7 @@ use model::text::input::Source;
 use node::bootstrap::apply::apply;
 use node::bootstrap::plan::plan;
 use node::bootstrap::preflight;
-use node::bootstrap::steps::preflight::Weight;
+use node::bootstrap::steps::preflight::Severity;
 use node::system::facts::{Disk, Facts};
 
 #[test]
@@ -40,7 +40,7 @@ fn a_machine_of_an_external_etcd_refuses_an_image_whose_etcd_is_too_old_or_missi
         let facts = Facts { etcd: EtcdVersion::read(etcd), ..facts(&spec, &host) };
         let findings = preflight::check(&spec, &facts);
         assert_eq!(findings.iter().map(|f| f.message.as_str()).collect::<Vec<_>>(), [cause]);
-        assert_eq!(findings[0].weight, Weight::Lasting);
+        assert_eq!(findings[0].weight, Severity::Permanent);
         let status = apply(&spec, &facts, &plan(&spec, &facts), &host, &mut Told::default());
         let failure = status.failure.expect("it must fail");
         assert!(
@@ -139,7 +139,7 @@ fn cgroup_v1_is_the_hosts_in_a_system_container_and_refused_elsewhere() {
     let kubeadm = "v1.35.4".parse().ok();
     let updated = Facts { cgroup_v1: true, joined: true, kubeadm, ..facts(&spec, &host) };
     let findings = preflight::check(&spec, &updated);
-    let refusal = findings.iter().find(|finding| finding.weight == Weight::Lasting);
+    let refusal = findings.iter().find(|finding| finding.weight == Severity::Permanent);
     assert!(
         refusal.is_some_and(|finding| finding.message.contains("kubelet v1.35.4 does not support")),
         "{findings:?}"
@@ -255,7 +255,7 @@ fn a_login_that_docker_does_not_bring_is_refused_where_the_images_are_not_baked_
         let found = preflight::check(&spec, &facts);
         let message = found.first().map_or("", |finding| finding.message.as_str());
         assert_eq!(message.split_once(" are not preloaded: ").map_or("", |(_, list)| list), lacks, "{node}");
-        assert!(found.iter().all(|finding| finding.weight == Weight::Lasting), "{found:?}");
+        assert!(found.iter().all(|finding| finding.weight == Severity::Permanent), "{found:?}");
         for later in [Facts { joined: true, ..facts.clone() }, Facts { has_archives: true, ..facts }] {
             assert_eq!(preflight::check(&spec, &later), [], "{node}");
         }

@@ -111,11 +111,11 @@ impl Reader for RecordedUpgrade {
 #[test]
 fn released_upgrade_state_is_read_whole_and_written_unchanged() {
     let state = upgrade::read(&RecordedUpgrade).unwrap().unwrap();
-    let public = upgrade::read_as_anybody(&RecordedUpgrade).unwrap().unwrap();
+    let public = upgrade::read_public(&RecordedUpgrade).unwrap().unwrap();
     assert_eq!(public.upgrade_spec, state.upgrade_spec);
 
     let stored = &parsed(&fixture("121c2fb/upgrade/kube-system.json"))["data"];
-    let hosts = state.machines.iter().flat_map(|host| upgrade::note(host).data);
+    let hosts = state.machines.iter().flat_map(|host| upgrade::set_host_status(host).data);
     let hosts: Vec<_> = hosts
         .filter(|(key, _)| stored.get(key).is_some())
         .map(|(key, value)| (key, value.unwrap()))
@@ -127,7 +127,7 @@ fn released_upgrade_state_is_read_whole_and_written_unchanged() {
 
     let mut compared = Vec::new();
     for node in RecordedUpgrade.read::<List<Node>>("/api/v1/nodes").unwrap().items {
-        let member = upgrade::member(&node);
+        let member = upgrade::node_status(&node);
         for (key, value) in [(ASSIGNMENT, json!(member.assignment)), (REPORT, json!(member.report))] {
             if let Some(stored) = node.metadata.annotations.get(key) {
                 assert_eq!(value, parsed(stored), "{key}");
@@ -141,7 +141,7 @@ fn released_upgrade_state_is_read_whole_and_written_unchanged() {
 #[test]
 fn upgrade_status_keeps_its_released_json_keys() {
     let state = upgrade::read(&RecordedUpgrade).unwrap().unwrap();
-    let members: Vec<_> = RecordedUpgrade.nodes().unwrap().iter().map(upgrade::member).collect();
+    let members: Vec<_> = RecordedUpgrade.nodes().unwrap().iter().map(upgrade::node_status).collect();
     let today = json!(workstation::upgrade::Status::new(&state, &members));
     let released = parsed(&fixture("121c2fb/upgrade/status.json"));
     for key in ["version", "image", "wish", "phase"] {

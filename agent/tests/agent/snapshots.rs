@@ -85,12 +85,12 @@ fn an_administrator_gets_one_more_and_it_is_not_taken_twice() {
     let host = control_plane();
     let spec = spec("cp1");
     let taking = Snapshotter { host: &host, spec: &spec };
-    assert!(!taking.is_wanted());
+    assert!(!taking.is_requested());
     host.cluster.borrow_mut().node_says.insert("annotations kindling/snapshot-wanted".into(), "yes".into());
-    assert!(taking.is_wanted());
+    assert!(taking.is_requested());
     let taken = taking.take().expect("etcd runs").record.taken.to_string();
-    taking.announce().expect("the API answers");
-    assert!(!taking.is_wanted());
+    taking.annotate_node().expect("the API answers");
+    assert!(!taking.is_requested());
     let said = host.cluster.borrow().node_says["annotations kindling/snapshot"].clone();
     assert_eq!(said.as_str(), Some(taken.as_str()));
 }
@@ -126,7 +126,7 @@ fn the_keys_by_which_it_is_encrypted_are_kept_with_it() {
     assert_eq!(files(&host), Vec::<String>::new(), "half of a snapshot stays");
     host.put(keys, "secretbox");
     let taken = taking.take().expect("all is there");
-    let kept = taken.folder.join("encryption.yaml").display().to_string();
+    let kept = taken.directory.join("encryption.yaml").display().to_string();
     assert_eq!(host.text(&kept).as_deref(), Some("secretbox"));
 }
 
@@ -152,7 +152,7 @@ fn a_power_cut_leaves_whole_snapshots_alone() {
         let listed = all(&host).unwrap_or_else(|error| panic!("{why}: {error}"));
         assert!(listed.len() >= 2 || n == total, "{why}: {listed:?}");
         for snapshot in &listed {
-            let data = snapshot.folder.join("etcd.db").display().to_string();
+            let data = snapshot.directory.join("etcd.db").display().to_string();
             assert!(host.text(&data).is_some_and(|text| text.ends_with('\n')), "{why}: {data}");
         }
         assert_eq!(run(&spec("cp1"), &host).state, State::Done, "{why}");
@@ -210,7 +210,7 @@ fn after_a_snapshot() -> (Fake, Snapshot) {
 #[test]
 fn the_cluster_comes_back_as_it_was() {
     let (host, snapshot) = after_a_snapshot();
-    restore(&host, &snapshot.folder).unwrap_or_else(|error| panic!("{error}"));
+    restore(&host, &snapshot.directory).unwrap_or_else(|error| panic!("{error}"));
     assert_restored(&host, "undisturbed");
     assert_eq!(run(&spec("cp1"), &host).state, State::Done);
 }
@@ -220,7 +220,7 @@ fn nothing_is_changed_while_another_control_plane_is_on_or_the_snapshot_is_not_w
     let (host, snapshot) = after_a_snapshot();
     let before = host.disk.borrow().clone();
     host.cluster_is_up.set(true);
-    let error = restore(&host, &snapshot.folder).expect_err("others are on");
+    let error = restore(&host, &snapshot.directory).expect_err("others are on");
     assert!(error.cause.ends_with("is still running on 10.0.0.12, 10.0.0.13") && !error.retry, "{error}");
     host.cluster_is_up.set(false);
     host.put("/root/cut.db", "half of a snapsh");
@@ -235,7 +235,7 @@ fn nothing_is_changed_while_another_control_plane_is_on_or_the_snapshot_is_not_w
 #[test]
 fn a_snapshot_of_a_newer_kubernetes_is_refused() {
     let (host, snapshot) = after_a_snapshot();
-    let restore = Restore { host: &host, spec: &spec("cp1@v1.36.3"), snapshot: &snapshot.folder };
+    let restore = Restore { host: &host, spec: &spec("cp1@v1.36.3"), snapshot: &snapshot.directory };
     let error = restore.run(&mut |_| {}).expect_err("it is newer");
     assert!(error.cause.contains("was taken with Kubernetes v1.37"), "{error}");
     assert_eq!(host.text(ETCD_MEMBER).as_deref(), Some("what came later"));
@@ -279,14 +279,14 @@ fn the_agent_ends_a_restore_that_a_power_cut_interrupted() {
     let total = {
         let host = first.clone();
         let before = host.effects();
-        restore(&host, &snapshot.folder).expect("it is whole");
+        restore(&host, &snapshot.directory).expect("it is whole");
         host.effects() - before
     };
     for (n, cut) in (1..=total).flat_map(|n| [(n, Cut::Before), (n, Cut::Half), (n, Cut::After)]) {
         let host = first.clone();
         host.unsynced.set(Unsynced::Mixed);
         host.cut_power_at(n, cut);
-        let _ = restore(&host, &snapshot.folder);
+        let _ = restore(&host, &snapshot.directory);
         host.boot();
         let why = format!("effect {n}, {cut:?}");
         let began = host.text(RESTORING).is_some() || host.text(ETCD_BEFORE).is_some();

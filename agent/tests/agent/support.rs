@@ -17,7 +17,7 @@ use node::bootstrap::apply::apply;
 use node::bootstrap::plan::plan;
 use node::system::console::Observer;
 use node::system::facts::{Facts, Interface};
-use node::system::status_record::earlier;
+use node::system::status_record::load;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
 use time::{Duration, OffsetDateTime};
 use workstation::cluster_file::Cluster;
@@ -105,7 +105,7 @@ pub fn spec_with(node: &str, proxy: &str) -> NodeSpec {
 }
 
 pub fn facts(spec: &NodeSpec, host: &Fake) -> Facts {
-    let record = earlier(host).ok().flatten();
+    let record = load(host).ok().flatten();
     let interface = Interface {
         name: "eth0".into(),
         mac: None,

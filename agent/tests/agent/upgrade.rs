@@ -239,11 +239,11 @@ fn machine_follows(host: &Fake, name: &str, mut upgrade_spec: UpgradeSpec, task:
     let machine = Machine { role: spec.role_name(), address: spec.address() };
     let assignment =
         Some(Assignment { plan: "a".into(), attempt: 1, task, since: 0, cordoned_before: false });
-    let seen = NodeStatus { assignment, ..NodeStatus::unheard(name, &machine) };
+    let seen = NodeStatus { assignment, ..NodeStatus::unreported(name, &machine) };
     upgrade_spec.plan.machines = [(name.to_owned(), machine)].into();
     host.cluster_is_up.set(true);
     let mut data = upgrade::config_map(&upgrade_spec).data;
-    data.extend(upgrade::note(&seen).data.into_iter().map(|(k, v)| (k, v.expect("a text"))));
+    data.extend(upgrade::set_host_status(&seen).data.into_iter().map(|(k, v)| (k, v.expect("a text"))));
     host.cluster.borrow_mut().upgrade = Some(data);
     follow(host, name, &upgrade_spec)
 }

@@ -127,7 +127,7 @@ fn docker_gets_the_registries_their_cas_and_logins() {
         &["\n[host.\"https://docker.m.daocloud.io\"]\ncapabilities = [\"pull\", \"resolve\"]\n"],
     );
     has(&trust[&harbor], &["-----BEGIN CERTIFICATE-----\nMIIBizCCATGg"]);
-    let logins = runtime::registries::registry_logins(kubernetes).expect("harbor has a login");
+    let logins = runtime::registries::registry_credentials(kubernetes).expect("harbor has a login");
     has(&logins, &["\"harbor.kang.org\": {\n      \"auth\": \"YWRtaW46ZHVtbXkiaGFyYm9y\"\n    }"]);
 }
 

@@ -77,7 +77,7 @@ fn read_in(api: &impl Reader, namespace: &str) -> Result<Option<UpgradeState>, K
     for (name, machine) in &plan.machines {
         let key = machine_key(name);
         let seen = data.contains_key(&key).then(|| parse(&data, &key)).transpose()?;
-        machines.push(seen.unwrap_or_else(|| NodeStatus::unheard(name, machine)));
+        machines.push(seen.unwrap_or_else(|| NodeStatus::unreported(name, machine)));
     }
     Ok(Some(UpgradeState {
         upgrade_spec: UpgradeSpec {
@@ -104,7 +104,7 @@ pub fn read_as_node(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError
 
 /// Reads the copy of the upgrade state in `kube-public`, for hosts without API credentials. Returns `None` if access is
 /// denied or there is no copy.
-pub fn read_as_anybody(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
+pub fn read_public(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
     none_if_denied(read_in(api, KUBE_PUBLIC))
 }
 
@@ -144,7 +144,7 @@ fn machine_key(name: &str) -> String {
 }
 
 /// Builds the patch that records the status of a host without a Node object.
-pub fn note(machine: &NodeStatus) -> Patch {
+pub fn set_host_status(machine: &NodeStatus) -> Patch {
     Patch { data: [(machine_key(&machine.name), Some(text(machine)))].into(), ..Patch::default() }
 }
 
@@ -209,7 +209,7 @@ pub fn set_blocked_since(since: Option<u64>) -> Patch {
 }
 
 /// Builds the patch that records that every API server supports kubelets of this version.
-pub fn take_kubelets(version: KubernetesVersion) -> Patch {
+pub fn set_max_kubelet_version(version: KubernetesVersion) -> Patch {
     change([(KUBELETS, text(&version))])
 }
 
@@ -242,7 +242,7 @@ pub fn set_assignment(
 /// Extracts a node's upgrade status from its Node object, as input for [`model::upgrade::next()`].
 ///
 /// An annotation that cannot be parsed counts as absent, so the step that it describes is repeated.
-pub fn member(node: &Node) -> NodeStatus {
+pub fn node_status(node: &Node) -> NodeStatus {
     fn annotation<T: DeserializeOwned>(node: &Node, key: &str) -> Option<T> {
         serde_json::from_str(node.metadata.annotations.get(key)?).ok()
     }

@@ -207,7 +207,7 @@ pub struct NodeStatus {
 
 impl NodeStatus {
     /// Creates the initial status for a host that has no Node object and has not reported its progress yet.
-    pub fn unheard(name: &str, machine: &Machine) -> Self {
+    pub fn unreported(name: &str, machine: &Machine) -> Self {
         Self {
             name: name.to_owned(),
             role: machine.role,
@@ -222,7 +222,7 @@ impl NodeStatus {
     }
 
     /// Whether the node runs the upgrade plan's target image.
-    pub fn has(&self, plan: &Plan) -> bool {
+    pub fn runs_target_image(&self, plan: &Plan) -> bool {
         self.image.as_ref() == Some(&plan.image)
     }
 
@@ -245,7 +245,7 @@ impl NodeStatus {
     }
 
     /// Whether this is a control plane node whose assigned task stops its API server.
-    pub fn leaves(&self, plan: &Plan) -> bool {
+    pub fn stops_api_server(&self, plan: &Plan) -> bool {
         let stops = |assignment: &Assignment| assignment.task.stops_servers();
         self.role == RoleName::ControlPlane && self.assignment(plan).is_some_and(stops)
     }
@@ -256,12 +256,12 @@ impl NodeStatus {
     pub fn has_new_api(&self, plan: &Plan) -> bool {
         self.role != RoleName::ControlPlane
             || self.done(plan) >= Done::Kubeadm
-            || (self.has(plan) && !plan.downgrades_kubernetes())
+            || (self.runs_target_image(plan) && !plan.downgrades_kubernetes())
     }
 
     /// Whether the node has reached the plan's image and Kubernetes version.
-    pub fn is_through(&self, plan: &Plan) -> bool {
-        self.has(plan) && self.has_new_api(plan)
+    pub fn is_upgraded(&self, plan: &Plan) -> bool {
+        self.runs_target_image(plan) && self.has_new_api(plan)
     }
 
     /// Returns the node's last progress report if it belongs to `plan`, even if it is from an earlier attempt.

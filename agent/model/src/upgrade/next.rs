@@ -52,7 +52,7 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
             Next::Actions(actions)
         };
     }
-    let behind: Vec<&NodeStatus> = members.iter().filter(|member| !member.is_through(plan)).collect();
+    let behind: Vec<&NodeStatus> = members.iter().filter(|member| !member.is_upgraded(plan)).collect();
     if behind.is_empty() && at_work == 0 {
         return Next::Done;
     }
@@ -121,15 +121,17 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
     planes.sort_by_key(|member| member.name == coordinator);
     let plane =
         |task, is_behind: &dyn Fn(&NodeStatus) -> bool| Some((*planes.iter().find(|m| is_behind(m))?, task));
-    let boot = |those: &[&'a NodeStatus]| Some((*those.iter().find(|m| !m.has(plan))?, Task::Boot));
+    let boot =
+        |those: &[&'a NodeStatus]| Some((*those.iter().find(|m| !m.runs_target_image(plan))?, Task::Boot));
     let external: Vec<&NodeStatus> = with(RoleName::Etcd).collect();
     let etcd_hosts = if external.is_empty() { &planes } else { &external };
-    let unpatched =
-        etcd_hosts.iter().find(|m| plan.etcd.is_some() && !m.has(plan) && m.done(plan) < Done::Etcd);
+    let unpatched = etcd_hosts
+        .iter()
+        .find(|m| plan.etcd.is_some() && !m.runs_target_image(plan) && m.done(plan) < Done::Etcd);
     let next = boot(&balancers).or(unpatched.map(|member| (*member, Task::Etcd))).or_else(|| boot(&external));
     // Version skew policy: a kubelet must not be newer than any API server that it connects to.
     let next = next.or_else(|| plane(Task::Kubeadm, &|m| plan.changes_kubernetes() && !m.has_new_api(plan)));
-    let next = next.or_else(|| plane(Task::Drain, &|m| !m.has(plan)));
+    let next = next.or_else(|| plane(Task::Drain, &|m| !m.runs_target_image(plan)));
     next.map(|(member, task)| (member.name.clone(), task))
 }
 
@@ -154,7 +156,7 @@ impl NodeStatus {
             // node must report unprompted: in a rollback, or if its image version is still unknown.
             None => {
                 let is_silent = self.done(plan) < Done::Staged && (plan.is_rollback || self.image.is_none());
-                (is_silent && !self.is_through(plan)).then_some(self.since.max(upgrade_spec.since))
+                (is_silent && !self.is_upgraded(plan)).then_some(self.since.max(upgrade_spec.since))
             }
         };
         since.is_some_and(|since| now.saturating_sub(since) > MAX_TASK_SECS)
@@ -180,7 +182,7 @@ fn action_for_assignment(upgrade_spec: &UpgradeSpec, member: &NodeStatus, now: u
         Task::Stage => member.done(plan) >= Done::Staged,
         Task::Etcd => member.done(plan) >= Done::Etcd && member.ready,
         Task::Kubeadm => member.has_new_api(plan) && member.ready,
-        Task::Boot => member.has(plan) && member.ready,
+        Task::Boot => member.runs_target_image(plan) && member.ready,
     };
     is_done.then(|| Action::Complete(member.name.clone()))
 }
@@ -209,7 +211,7 @@ mod tests {
             _ => RoleName::Worker,
         };
         let machine = Machine { role, address: [10, 0, 0, 1].into() };
-        NodeStatus { ready: true, image: Some("1.36.3-1".into()), ..NodeStatus::unheard(name, &machine) }
+        NodeStatus { ready: true, image: Some("1.36.3-1".into()), ..NodeStatus::unreported(name, &machine) }
     }
 
     fn cluster() -> Vec<NodeStatus> {

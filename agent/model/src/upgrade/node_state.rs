@@ -36,13 +36,13 @@ impl NodeStatus {
             (Some(Task::Kubeadm), _) if plan.downgrades_kubernetes() => NodeState::RollingBackControlPlane,
             (Some(Task::Kubeadm), _) => NodeState::UpgradingControlPlane,
             (Some(Task::Drain), _) => NodeState::Draining,
-            (Some(Task::Boot), _) if self.has(plan) => NodeState::WaitingForReady,
+            (Some(Task::Boot), _) if self.runs_target_image(plan) => NodeState::WaitingForReady,
             // After an automatic rollback the slot is rewritten, which takes longer than the reboot.
             (Some(Task::Boot), _) if self.report(plan).is_some_and(|it| it.failed.is_some()) => {
                 NodeState::RetryingReboot
             }
             (Some(Task::Boot), _) => NodeState::Rebooting,
-            (None, _) if self.is_through(plan) => NodeState::Upgraded,
+            (None, _) if self.is_upgraded(plan) => NodeState::Upgraded,
             (None, Done::Nothing) if !self.role.runs_kubelet() && self.image.is_none() => {
                 NodeState::WaitingForAgent
             }

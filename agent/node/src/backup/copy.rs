@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::system::disk_space::is_in_var;
 use crate::system::files;
 use crate::system::snapshots::list::{COPIED, DATA, KEYS, RECORD, Snapshot, all, all_in};
-use crate::system::snapshots::tools::LONG;
+use crate::system::snapshots::tools::DATABASE_TIMEOUT;
 use host::error::StepError;
 use host::{Command, Host, exists};
 use model::role::{NodeSpec, S3};
@@ -16,7 +16,7 @@ pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
     let settings = &spec.snapshots;
     let mut count = 0;
     for snapshot in all(host)?.iter().rev() {
-        let marker = snapshot.folder.join(COPIED);
+        let marker = snapshot.directory.join(COPIED);
         if settings.target().is_none() || exists(host, &marker)? {
             continue;
         }
@@ -34,7 +34,7 @@ pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
 
 /// Returns the snapshot's path within a destination: `CLUSTER/NODE/TIME`.
 fn relative_path(snapshot: &Snapshot) -> PathBuf {
-    let time = snapshot.folder.file_name().unwrap_or_default();
+    let time = snapshot.directory.file_name().unwrap_or_default();
     Path::new(&snapshot.record.cluster).join(&snapshot.record.node).join(time)
 }
 
@@ -47,7 +47,7 @@ fn each_file(
 ) -> Result<(), StepError> {
     // Copy the metadata file last, because its presence marks the copy as complete.
     for name in [DATA, KEYS, RECORD] {
-        let file = snapshot.folder.join(name);
+        let file = snapshot.directory.join(name);
         if exists(host, &file)? {
             put(&file, &to.join(name).to_string_lossy())?;
         }
@@ -71,8 +71,11 @@ fn to_directory(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -
     }
     let to = Path::new(folder).join(relative_path(snapshot));
     let put = |file: &Path, name: &str| {
-        host.run(&Command::new("install", ["-D", "-m", "600", &file.to_string_lossy(), name]).timeout(LONG))?;
-        host.run(&Command::new("sync", ["--file-system", name]).timeout(LONG))?;
+        host.run(
+            &Command::new("install", ["-D", "-m", "600", &file.to_string_lossy(), name])
+                .timeout(DATABASE_TIMEOUT),
+        )?;
+        host.run(&Command::new("sync", ["--file-system", name]).timeout(DATABASE_TIMEOUT))?;
         Ok(())
     };
     each_file(host, snapshot, &to, put).inspect_err(|_| {
@@ -80,5 +83,5 @@ fn to_directory(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -
         let _ = files::remove(host, &to);
     })?;
     let copies = all_in(host, to.parent().expect("a snapshot's path should have a parent directory"))?;
-    copies.iter().rev().skip(keep as usize).try_for_each(|old| files::remove(host, &old.folder))
+    copies.iter().rev().skip(keep as usize).try_for_each(|old| files::remove(host, &old.directory))
 }

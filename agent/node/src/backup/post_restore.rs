@@ -33,7 +33,7 @@ const NEVER: &str = "never";
 /// 3. Records the restore in the cluster, so that the other nodes detect it.
 ///
 /// `id` is the new etcd cluster ID. Does nothing if that ID is already recorded.
-pub fn settle(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) -> Result<(), StepError> {
+pub fn reconcile_cluster(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) -> Result<(), StepError> {
     let host = client.host();
     if retry_api(host, || restored::read(client).map_err(api_error))?.as_deref() == Some(id) {
         return Ok(());
@@ -45,7 +45,7 @@ pub fn settle(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) -> Result<(),
 
 /// Records on disk that this node's components were started after the etcd restore identified by `id`, so they need no
 /// restart for that restore.
-pub fn seen(host: &dyn Host, id: &str) -> Result<(), StepError> {
+pub fn record_restore_handled(host: &dyn Host, id: &str) -> Result<(), StepError> {
     files::write(host, &FileSpec::public(RESTORE_SEEN, id)).map(|_| ())
 }
 
@@ -64,7 +64,7 @@ impl<'a> PendingRestore<'a> {
         let Some(id) = last_restore_id(host, spec) else { return Ok(None) };
         match read_text(host, RESTORE_SEEN)? {
             // A node without the file is new, so its components started after any restore.
-            None => seen(host, &id).map(|()| None),
+            None => record_restore_handled(host, &id).map(|()| None),
             Some(seen) => Ok((seen != id && id != NEVER).then_some(Self { host, spec, id })),
         }
     }
@@ -82,13 +82,13 @@ impl<'a> PendingRestore<'a> {
             if role.is_some() {
                 // The kubelet restarts the stopped containers.
                 static_pods::stop_control_plane(*host)?;
-                seen(*host, &started)?;
+                record_restore_handled(*host, &started)?;
             }
         }
         if let Some(role) = role {
-            settle(&AdminClient::own_first(*host, spec, role)?, spec, id)?;
+            reconcile_cluster(&AdminClient::own_first(*host, spec, role)?, spec, id)?;
         }
-        seen(*host, id)
+        record_restore_handled(*host, id)
     }
 }
 

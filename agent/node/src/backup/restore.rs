@@ -13,10 +13,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use super::post_restore::{seen, settle};
+use super::post_restore::{reconcile_cluster, record_restore_handled};
 use crate::system::api::{api_error, retry_api};
-use crate::system::snapshots::list::{DATA, Record, record};
-use crate::system::snapshots::tools::{LONG, check};
+use crate::system::snapshots::list::{DATA, Metadata, record};
+use crate::system::snapshots::tools::{DATABASE_TIMEOUT, check};
 use crate::system::systemd::{self, Action};
 use crate::system::{control_planes, files, static_pods};
 use host::api::admin_client::{AdminClient, administrator};
@@ -100,7 +100,7 @@ impl Restore<'_> {
     }
 
     /// Checks that the snapshot belongs to this cluster, and that this node's API server version can read its data.
-    fn check_compatible(&self, data: &str, record: &Record) -> Result<(), StepError> {
+    fn check_compatible(&self, data: &str, record: &Metadata) -> Result<(), StepError> {
         let cluster = &self.spec.cluster;
         if record.cluster != cluster.as_str() {
             return Err(StepError::permanent(
@@ -160,7 +160,7 @@ impl Restore<'_> {
             "--mark-compacted".to_owned(),
         ];
         let begin = ["snapshot", "restore", data].map(str::to_owned);
-        Command::new("etcdutl", begin.into_iter().chain(options)).timeout(LONG)
+        Command::new("etcdutl", begin.into_iter().chain(options)).timeout(DATABASE_TIMEOUT)
     }
 }
 
@@ -295,8 +295,8 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
         waiting(
             "updating the cluster to this node's Kubernetes version and notifying the other nodes of the restore",
         );
-        settle(&client, spec, &id)?;
-        seen(host, &id)?;
+        reconcile_cluster(&client, spec, &id)?;
+        record_restore_handled(host, &id)?;
     }
     // The changes made by systemctl and mv must be on disk before the marker is removed.
     host.sync();

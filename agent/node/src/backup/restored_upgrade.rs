@@ -8,7 +8,7 @@ use crate::system::facts::Facts;
 use crate::system::kubeadm_upgrade::{cluster_version, run};
 use host::api::admin_client::AdminClient;
 use host::api::read::Reader;
-use host::api::upgrade::{abort, member, publish, read, set_assignment, update};
+use host::api::upgrade::{abort, node_status, publish, read, set_assignment, update};
 use host::error::StepError;
 use host::kube::KubeError;
 use model::role::NodeSpec;
@@ -29,7 +29,7 @@ pub fn abort_upgrade(client: &AdminClient<'_>) -> Result<(), KubeError> {
         update(client, &abort())?;
     }
     for node in client.nodes()? {
-        let Some(assignment) = member(&node).assignment else { continue };
+        let Some(assignment) = node_status(&node).assignment else { continue };
         set_assignment(client, node.name(), assignment.has_cordoned().then_some(false), None)?;
     }
     if upgrade_state.machines.is_empty() { Ok(()) } else { publish(client) }

@@ -11,7 +11,7 @@ use super::reconcile::{CheckResult, Context};
 use super::steps::Step;
 use crate::system::console::Observer;
 use crate::system::facts::Facts;
-use crate::system::status_record::earlier;
+use crate::system::status_record::load;
 use host::Host;
 use host::error::StepError;
 use model::paths::STATUS_FILE;
@@ -37,7 +37,7 @@ pub fn apply(
     observer: &mut dyn Observer,
 ) -> Status {
     let (node, role) = (spec.name.to_string(), spec.role_name().to_string());
-    let (before, unreadable) = match earlier(host) {
+    let (before, unreadable) = match load(host) {
         Ok(before) => (before, None),
         Err(error) => (None, Some(error)),
     };

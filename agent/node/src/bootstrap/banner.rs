@@ -20,7 +20,7 @@ pub fn running(host: &dyn Host, spec: &NodeSpec, image: Option<&Image>) {
 
 /// Updates the login banner with the result of the bootstrap run. After a failure, the banner includes the cause and
 /// the remedy.
-pub fn ended(host: &dyn Host, status: &Status) {
+pub fn finished(host: &dyn Host, status: &Status) {
     let role = if status.role.is_empty() { String::new() } else { format!(" ({})", status.role) };
     let state = match (&status.failure, status.state) {
         (Some(failure), _) => format!(

@@ -43,7 +43,7 @@ pub fn running(host: &dyn Host) {
 
 /// Reports the bootstrap result to vCenter. If the bootstrap succeeded, also removes the seed's secrets from guestinfo.
 /// Does nothing outside VMware.
-pub fn ended(host: &dyn Host, status: &Status) {
+pub fn finished(host: &dyn Host, status: &Status) {
     if !is_vmware(host) {
         return;
     }

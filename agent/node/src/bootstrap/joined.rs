@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::steps::preflight::{Finding, Weight};
+use super::steps::preflight::{Finding, Severity};
 use model::cri_socket::socket;
 use model::identity::{Identity, Part};
 use model::role::NodeSpec;
@@ -64,7 +64,7 @@ pub fn changes(spec: &NodeSpec, record: &BTreeMap<String, String>) -> Vec<Findin
         Some(Finding {
             message: format!("{name} has changed from {before} to {value} since this node joined"),
             remedy: REMEDY.to_owned(),
-            weight: Weight::Lasting,
+            weight: Severity::Permanent,
         })
     };
     fixed(spec).into_iter().filter_map(finding).collect()

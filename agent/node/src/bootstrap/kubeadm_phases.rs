@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::crash_log;
 use super::reconcile::Context;
 use crate::bootstrap::steps::certificates;
-use crate::system::kubeadm::told_of;
+use crate::system::kubeadm::log_result_with_detail;
 use crate::system::systemd::{self, Action};
 use host::Command;
 use host::error::StepError;
@@ -87,14 +87,14 @@ const INIT: [&str; 14] = [
 const CLUSTER_WIDE: [&str; 3] = ["upload-config", "bootstrap-token", "addon"];
 
 /// The phases of `kubeadm init` that all control plane nodes of a new cluster run in parallel.
-pub fn init_of_each() -> Part {
+pub fn per_node_init_phases() -> Part {
     let others = ["upload-certs", "show-join-command"];
     Part { name: "init", skipped: CLUSTER_WIDE.into_iter().chain(others).collect::<Vec<_>>().join(",") }
 }
 
 /// Returns the `kubeadm init` phases that create cluster-wide resources. A single control plane node runs them after
-/// the per-node phases ([`init_of_each`]).
-pub fn init_of_one() -> Part {
+/// the per-node phases ([`per_node_init_phases`]).
+pub fn cluster_wide_init_phases() -> Part {
     let others: Vec<&str> = INIT.into_iter().filter(|phase| !CLUSTER_WIDE.contains(phase)).collect();
     Part { name: "init: tokens, DNS, kube-proxy", skipped: others.join(",") }
 }
@@ -188,7 +188,7 @@ fn run_watched(
     let timeout_remedy =
         "if the node is short of CPU or disk I/O, increase [deadlines] kubeadm in cluster.toml";
     let why = result.as_ref().err().map(|_| crash_log::of_control_plane(cx.host)).unwrap_or_default();
-    told_of(cx.host, cx.spec, what, &command, result, &why, timeout_remedy)
+    log_result_with_detail(cx.host, cx.spec, what, &command, result, &why, timeout_remedy)
 }
 
 #[cfg(test)]

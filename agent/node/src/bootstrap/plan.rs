@@ -9,8 +9,8 @@ use super::kubeadm_phases::JoinPhases;
 use super::steps::join::JoinControlPlane;
 use super::steps::{
     Certificates, Clock, Cluster, CriSocket, Dns, EtcdMember, Files, Hostname, Init, Join, Kernel,
-    Kubeconfig, KubeletAccess, NodeImage, Off, OneCluster, Preflight, Publish, Ready, Repair, Reread, Scrub,
-    Service, Step, SwapOff, Timezone, VipFree, step,
+    Kubeconfig, KubeletAccess, NodeImage, Off, OneCluster, Preflight, Publish, Ready, Repair, Scrub, Service,
+    Step, SwapOff, Timezone, UnitFiles, VipFree, step,
 };
 use super::{preflight, runtime};
 use crate::system::facts::Facts;
@@ -48,7 +48,7 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         // Workers get the patches too, because kubeadm fails if the patch directory does not exist.
         let files = [render::emulated::drop_ins(), render::emulated::patient_probes()].concat();
         let what = "reduce context switches and relax probes for emulated CPUs";
-        steps.push(step("emulated", what, Reread { files, unit }));
+        steps.push(step("emulated", what, UnitFiles { files, unit }));
     }
     if spec.kubernetes().is_some() && facts.container.is_none() {
         steps.push(step("swap", "disable swap permanently", SwapOff));
@@ -168,7 +168,7 @@ fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
             let file = FileSpec::secret(HAPROXY_CONFIG, render::haproxy(spec));
             let service = Service::new(unit::HAPROXY, vec![file])
                 .checked_by("haproxy", &["-c", "-q", "-f"])
-                .reloaded_but_for(&["bind"])
+                .reloaded_except_for(&["bind"])
                 .instead_of(&[unit::NGINX]);
             steps.push(step("haproxy", "configure HAProxy to load balance the API servers", service));
         }
@@ -176,7 +176,7 @@ fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
             let file = FileSpec::public(NGINX_CONFIG, render::nginx(spec));
             let service = Service::new(unit::NGINX, vec![file])
                 .checked_by("nginx", &["-t", "-q", "-c"])
-                .reloaded_but_for(&["listen"])
+                .reloaded_except_for(&["listen"])
                 .instead_of(&[unit::HAPROXY]);
             steps.push(step("nginx", "configure nginx to load balance the API servers", service));
         }
@@ -203,7 +203,7 @@ fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         // On reload, keepalived 2.2 and 2.3 drop their own real-time CPU limit (RLIMIT_RTTIME) to zero. Without
         // CAP_SYS_RESOURCE they cannot raise it again, and the kernel kills them seconds later.
         if !facts.no_sys_resource {
-            service = service.reloaded_but_for(&["global_defs"]);
+            service = service.reloaded_except_for(&["global_defs"]);
         }
         steps.push(step("keepalived", format!("configure keepalived for VIP {vip}"), service));
     }

@@ -1,7 +1,7 @@
 //! Runs the preflight checks, which report problems that would stop the bootstrap before anything is changed. The
 //! checks read only the node's spec and the facts gathered from the host.
 
-use super::steps::preflight::{Finding, Weight};
+use super::steps::preflight::{Finding, Severity};
 use super::{joined, runtime};
 use crate::system::facts::Facts;
 use model::ports::{CONTROL_PLANE, ETCD, Listener, NODE};
@@ -31,8 +31,8 @@ pub fn check(spec: &NodeSpec, facts: &Facts) -> Vec<Finding> {
     if let Some(kubernetes) = spec.kubernetes() {
         version(kubernetes, spec.control_plane().is_some(), facts, &mut found);
         disk(kubernetes, facts, &mut found);
-        if let Some((message, remedy)) = runtime::lacking(spec, kubernetes, facts) {
-            add(&mut found, Weight::Lasting, message, remedy);
+        if let Some((message, remedy)) = runtime::unmet_requirement(spec, kubernetes, facts) {
+            add(&mut found, Severity::Permanent, message, remedy);
         }
         cgroup(kubernetes, facts, &mut found);
         addons(kubernetes, facts, &mut found);
@@ -44,7 +44,7 @@ pub fn check(spec: &NodeSpec, facts: &Facts) -> Vec<Finding> {
     found
 }
 
-fn add(found: &mut Vec<Finding>, weight: Weight, message: impl Into<String>, remedy: impl Into<String>) {
+fn add(found: &mut Vec<Finding>, weight: Severity, message: impl Into<String>, remedy: impl Into<String>) {
     found.push(Finding { message: message.into(), remedy: remedy.into(), weight });
 }
 
@@ -63,7 +63,7 @@ fn address(spec: &NodeSpec, facts: &Facts, found: &mut Vec<Finding>) {
         .collect();
     add(
         found,
-        Weight::Passing,
+        Severity::Transient,
         format!(
             "no network interface has this node's address {}; found: {}",
             spec.address(),
@@ -78,7 +78,7 @@ fn machine_id(facts: &Facts, found: &mut Vec<Finding>) {
     if machine_id.len() != 32 || !machine_id.bytes().all(|b| b.is_ascii_hexdigit()) {
         add(
             found,
-            Weight::Lasting,
+            Severity::Permanent,
             "/etc/machine-id is empty or not set",
             "boot an unmodified node image, so that systemd generates a machine ID at first boot (machine-id(5))",
         );
@@ -89,7 +89,7 @@ fn firewalls(facts: &Facts, found: &mut Vec<Finding>) {
     for firewall in &facts.firewalls {
         add(
             found,
-            Weight::Lasting,
+            Severity::Permanent,
             format!("{firewall} is active and would block cluster traffic"),
             "disable the host firewall and use a network firewall instead; Kindling cannot check which traffic the host firewall allows",
         );
@@ -101,7 +101,7 @@ fn size(facts: &Facts, found: &mut Vec<Finding>) {
     if facts.cpus < CONTROL_PLANE_CPUS {
         add(
             found,
-            Weight::Lasting,
+            Severity::Permanent,
             format!(
                 "not enough CPUs: found {}, but a control plane node requires {CONTROL_PLANE_CPUS}",
                 facts.cpus
@@ -112,7 +112,7 @@ fn size(facts: &Facts, found: &mut Vec<Finding>) {
     if facts.memory_mb < CONTROL_PLANE_MEMORY_MB {
         add(
             found,
-            Weight::Lasting,
+            Severity::Permanent,
             format!(
                 "not enough memory: found {} MiB, but a control plane node requires {CONTROL_PLANE_MEMORY_MB} MiB",
                 facts.memory_mb
@@ -128,7 +128,7 @@ fn kernel_of_host(spec: &NodeSpec, facts: &Facts, container: &str, found: &mut V
     if spec.kubernetes().is_some() && !facts.swap.is_empty() {
         add(
             found,
-            Weight::Warning,
+            Severity::Warning,
             format!(
                 "swap is enabled on the host ({}) and cannot be disabled from inside this {container} container",
                 facts.swap.join(", ")
@@ -139,7 +139,7 @@ fn kernel_of_host(spec: &NodeSpec, facts: &Facts, container: &str, found: &mut V
     for module in model::render::modules(spec).into_iter().filter(|module| !facts.modules.contains(*module)) {
         add(
             found,
-            Weight::Lasting,
+            Severity::Permanent,
             format!(
                 "kernel module {module} is not loaded and cannot be loaded from inside this {container} container"
             ),
@@ -151,18 +151,18 @@ fn kernel_of_host(spec: &NodeSpec, facts: &Facts, container: &str, found: &mut V
 /// Checks that the node image's kubeadm version is compatible with the cluster's Kubernetes version. `may_bootstrap` is
 /// true if this node may take part in bootstrapping the cluster.
 fn version(kubernetes: &Kubernetes, may_bootstrap: bool, facts: &Facts, found: &mut Vec<Finding>) {
-    use Weight::*;
+    use Severity::*;
     let wanted = kubernetes.version;
     let Some(kubeadm) = facts.kubeadm else {
         let remedy = "bake the image with KUBERNETES=apt or KUBERNETES=dir";
-        return add(found, Lasting, "kubeadm is missing from the node image or cannot be run", remedy);
+        return add(found, Permanent, "kubeadm is missing from the node image or cannot be run", remedy);
     };
     let is_same_minor = (kubeadm.major, kubeadm.minor) == (wanted.major, wanted.minor);
     let is_next_minor = kubeadm.major == wanted.major && kubeadm.minor.abs_diff(wanted.minor) == 1;
     if kubeadm < OLDEST_KUBERNETES {
         add(
             found,
-            Lasting,
+            Permanent,
             format!(
                 "the node image has kubeadm {kubeadm}, but the minimum supported version is {OLDEST_KUBERNETES}"
             ),
@@ -173,7 +173,7 @@ fn version(kubernetes: &Kubernetes, may_bootstrap: bool, facts: &Facts, found: &
     } else if !is_same_minor {
         add(
             found,
-            Lasting,
+            Permanent,
             format!(
                 "the node image has kubeadm {kubeadm}, but the cluster file specifies Kubernetes {wanted}"
             ),
@@ -217,7 +217,7 @@ fn warn_version_skew(kubeadm: KubernetesVersion, wanted: KubernetesVersion, foun
     let message = format!(
         "version skew: the node image has Kubernetes {kubeadm}, but the cluster runs {wanted}; {remark}"
     );
-    add(found, Weight::Warning, message, remedy);
+    add(found, Severity::Warning, message, remedy);
 }
 
 /// Warns if free disk space is below the kubelet's thresholds for removing images or evicting pods. The check is
@@ -233,14 +233,14 @@ fn disk(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
     let removes = removes.collect::<Vec<_>>().join(" and ");
     add(
         found,
-        Weight::Warning,
+        Severity::Warning,
         format!("low disk space: only {} % is free; the kubelet removes {removes}", disk.free),
         "give the node a larger disk, or free up disk space",
     );
 }
 
 fn cgroup(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
-    use Weight::*;
+    use Severity::*;
     if !facts.cgroup_v1 {
         return;
     }
@@ -259,7 +259,7 @@ fn cgroup(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
     } else if kubelet >= REFUSES_CGROUP_V1 {
         add(
             found,
-            Lasting,
+            Permanent,
             format!("this node uses cgroup v1, which kubelet {kubelet} does not support"),
             "boot with the kernel argument systemd.unified_cgroup_hierarchy=1",
         );
@@ -278,7 +278,7 @@ fn addons(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
         let have = if facts.addons.is_empty() { "none".to_owned() } else { facts.addons.join(", ") };
         add(
             found,
-            Weight::Lasting,
+            Severity::Permanent,
             format!("add-on `{addon}` is missing from the node image; available add-ons: {have}"),
             "remove the missing add-on from `addons` in cluster.toml; if you need the add-on, bake its manifest into the image as /usr/share/kindling/addons/NAME.yaml",
         );
@@ -289,10 +289,12 @@ fn etcd(kubernetes: KubernetesVersion, facts: &Facts, found: &mut Vec<Finding>) 
     let oldest = oldest_etcd(kubernetes);
     let remedy = "bake the node image again, with kubeadm's etcd container image included in IMAGES=; alternatively, put the etcd binary in bin/ under KUBERNETES_DIR before you bake";
     match facts.etcd {
-        None => add(found, Weight::Lasting, "etcd is missing from the node image or cannot be run", remedy),
+        None => {
+            add(found, Severity::Permanent, "etcd is missing from the node image or cannot be run", remedy)
+        }
         Some(version) if version < oldest => add(
             found,
-            Weight::Lasting,
+            Severity::Permanent,
             format!(
                 "the node image has etcd {version}, but kubeadm {kubernetes} requires external etcd {oldest} or later"
             ),
@@ -330,7 +332,7 @@ fn ports(spec: &NodeSpec, facts: &Facts, found: &mut Vec<Finding>) {
         for port in facts.listening.range(ports) {
             add(
                 found,
-                Weight::Lasting,
+                Severity::Permanent,
                 format!("port {port} is already in use, but is required by {component}"),
                 format!(
                     "stop the process that uses the port; if you have a shell on the node, find the process with `ss -tlnp sport = :{port}`"

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::reconcile::Context;
-use crate::system::api::UNREACHED;
+use crate::system::api::ENDPOINT_UNREACHABLE_REMEDY;
 use host::api::admin_client::AdminClient;
 use host::api::endpoint::endpoint_servers;
 use host::api::objects::Node;
@@ -68,7 +68,7 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
             )),
             found => found.into(),
         },
-        UNREACHED,
+        ENDPOINT_UNREACHABLE_REMEDY,
     )?;
     if let (Some(_), Some(client), false) = (node, client, began) {
         (cx.working)(&format!("deleting the stale Node object {}, which this node replaces", spec.name));

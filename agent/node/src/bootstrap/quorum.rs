@@ -105,7 +105,7 @@ impl<'a> Voters<'a> {
     }
 
     /// Queries the peer server of every voting node for the node's disk ID and its current vote.
-    pub fn ask(&self) -> Result<Round, StepError> {
+    pub fn query(&self) -> Result<Round, StepError> {
         self.put(&Question::State, self.may_form.iter().copied()).map_err(refused)
     }
 
@@ -123,7 +123,7 @@ impl<'a> Voters<'a> {
 
     /// Whether a majority has selected this node, with its current disk, as one of the nodes that bootstrap the
     /// cluster.
-    pub fn has_seat(&self, round: &Round) -> bool {
+    pub fn is_participant(&self, round: &Round) -> bool {
         matches!(self.decide(round), Decision::Made(formation) if self.is_in(&formation, round))
     }
 
@@ -138,7 +138,7 @@ impl<'a> Voters<'a> {
     /// Returns `Ready` with the selected nodes once both conditions hold:
     /// - A majority has agreed on a selection that includes this node.
     /// - This node has voted for that selection too.
-    pub fn go_on(&mut self, round: &Round) -> Attempt<Formation> {
+    pub fn advance(&mut self, round: &Round) -> Attempt<Formation> {
         match self.decide(round) {
             Decision::Made(formation) if !self.is_in(&formation, round) => {
                 Attempt::NotYet(self.exists(formation.seats.into_keys()))
@@ -165,7 +165,7 @@ impl<'a> Voters<'a> {
 
     /// Returns a message that lists the nodes that were not selected to bootstrap the cluster, or `None` if all nodes
     /// were selected.
-    pub fn without(&self, formation: &Formation) -> Option<String> {
+    pub fn absent_nodes_message(&self, formation: &Formation) -> Option<String> {
         let absent = self.may_form.iter().copied().filter(|ip| !formation.seats.contains_key(ip));
         let absent = self.names(absent);
         (!absent.is_empty()).then(|| {

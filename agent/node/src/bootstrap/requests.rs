@@ -16,7 +16,7 @@ pub fn admin_client<'a>(cx: &Context<'a>) -> Result<AdminClient<'a>, StepError> 
 ///
 /// The API may be briefly unavailable just after bootstrap, or while the etcd members of other control plane nodes are
 /// added or removed.
-pub fn patiently<T, E: Into<Reason>>(
+pub fn retry_api<T, E: Into<Reason>>(
     cx: &mut Context<'_>,
     remedy: &str,
     request: impl Fn() -> Result<T, E>,

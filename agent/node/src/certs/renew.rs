@@ -14,9 +14,9 @@ use std::time::Duration;
 use time::OffsetDateTime;
 
 use super::restart::Restart;
-use crate::system::api::SILENT;
+use crate::system::api::API_SERVER_DOWN_REMEDY;
 use crate::system::certificates::issue::Certificates;
-use crate::system::certificates::list::{Entry, Renewer, ended, entries};
+use crate::system::certificates::list::{Entry, Renewer, entries, expired};
 use crate::system::certificates::renewal;
 use crate::system::certificates::renewal::restore_certs;
 use crate::system::{control_planes, kubeadm};
@@ -49,9 +49,9 @@ pub struct Renewal<'a> {
     pub host: &'a dyn Host,
     pub spec: &'a NodeSpec,
     /// Renew if less than this percentage of a certificate's validity period remains.
-    pub left: u8,
+    pub remaining_percent: u8,
     /// Whether to renew the control plane certificates even if they are not close to expiry (`--force`).
-    pub now: bool,
+    pub force: bool,
 }
 
 /// Returns the certificates in `list` that Kindling manages and that are due for renewal.
@@ -100,15 +100,15 @@ impl Renewal<'_> {
         }
         let list = entries(self.host);
         let begun = exists(self.host, CERTS_RENEWAL)?;
-        let due = due(&list, date(self.host), self.left);
-        if due.is_empty() && !begun && !self.now {
+        let due = due(&list, date(self.host), self.remaining_percent);
+        if due.is_empty() && !begun && !self.force {
             let first = list.iter().filter(|e| e.renewed_by.is_ours()).find_map(|e| e.ends);
             let first =
                 first.map_or(String::new(), |e| format!("; the next certificate expires on {}", e.date()));
             return Ok(format!("no certificates are due for renewal{first}"));
         }
         let client = AdminClient::new(self.host, self.spec, role)?;
-        let ended = ended(self.host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm);
+        let ended = expired(self.host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm);
         let deadline = if ended.is_some() { EXPIRED_WAIT_SECS } else { self.spec.deadlines.cluster };
         let name = self.spec.name.as_str();
         let lock = lease::acquire(&client, lease::CONTROL_PLANE, name, deadline, waiting);
@@ -129,7 +129,7 @@ impl Renewal<'_> {
             .and_then(|()| self.certificates(&lock, waiting))
             .and_then(|()| restart.run(waiting))
             .map_err(|error| lock.explain(error))?;
-        renewal::forget(self.host)?;
+        renewal::finish(self.host)?;
         lock.release();
         Ok("renewed the certificates and restarted the control plane pods".into())
     }
@@ -163,7 +163,7 @@ impl Renewal<'_> {
         let urgent = first.is_none_or(|ends| ends - date(self.host) < URGENT_VALIDITY);
         let ready = || -> Result<(), Reason> {
             let others = control_planes::current(client, self.spec)
-                .map_err(|error| Reason::from(error).or_remedy(SILENT))?;
+                .map_err(|error| Reason::from(error).or_remedy(API_SERVER_DOWN_REMEDY))?;
             for peer in others {
                 let server = Server::at(&self.spec.ca, peer, API_SERVER);
                 let response = self.host.get(&server, &credentials, READYZ, Duration::from_secs(5));
@@ -193,7 +193,7 @@ impl Renewal<'_> {
 
     /// Generates the new certificates, unless an interrupted run has already done so.
     fn certificates(&self, lock: &Lock<'_>, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
-        if renewal::are_new(self.host)? {
+        if renewal::is_restart_pending(self.host)? {
             return Ok(());
         }
         renewal::renew(self.host, self.spec, || {
@@ -202,7 +202,7 @@ impl Renewal<'_> {
             let command = renewal::command(None);
             // Let kubeadm finish even if the Lease is lost. It changes only this node, and leaves partially written
             // files if it is killed.
-            kubeadm::ended(self.host, self.spec, "certs renew", &command, lock.keep_while(&command))
+            kubeadm::log_result(self.host, self.spec, "certs renew", &command, lock.keep_while(&command))
         })
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::plan::plan_here;
-use super::support::{RoleFileFlag, lock, no_facts};
+use super::support::{RoleFileFlag, facts_error, lock};
 use crate::backup::restore;
 use crate::bootstrap::plan::plan;
 use crate::bootstrap::steps::Action;
@@ -67,7 +67,7 @@ pub fn run(role_file: &Path) -> CliResult {
         log::warn!("{error}");
     }
     // Add jitter after a failure. Otherwise all nodes of an overloaded cluster would retry at the same time.
-    if status_record::earlier(&host).is_ok_and(|s| s.is_some_and(|s| s.state == State::Failed)) {
+    if status_record::load(&host).is_ok_and(|s| s.is_some_and(|s| s.state == State::Failed)) {
         host.sleep(Duration::from_secs_f64(3.0 * host.random()));
     }
     // A seed from another cluster is reported later, by preflight. The code before preflight uses `accepted`, so
@@ -96,7 +96,7 @@ pub fn run(role_file: &Path) -> CliResult {
         let cause = format!("cannot finish the pending snapshot restore: {error}");
         return Err(StepError { cause, ..error }.into());
     }
-    let facts = facts(&spec, &host).map_err(no_facts)?;
+    let facts = facts(&spec, &host).map_err(facts_error)?;
     if let Some(container) = &facts.container {
         log::info!(
             "this node runs in a system container ({container}): kernel modules, swap and global sysctls are managed by the host"
@@ -116,8 +116,8 @@ pub fn run(role_file: &Path) -> CliResult {
         }
     }
     let status = crate::bootstrap::apply::apply(&spec, &facts, &steps, &host, &mut lines);
-    guestinfo::ended(&host, &status);
-    banner::ended(&host, &status);
+    guestinfo::finished(&host, &status);
+    banner::finished(&host, &status);
     Ok(status.exit_code())
 }
 
@@ -180,7 +180,7 @@ fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> Exit {
         return Exit::Config;
     }
     // Keep the history of previous runs in the status file. If the file is unreadable, do not overwrite it.
-    let before = status_record::earlier(host);
+    let before = status_record::load(host);
     let is_known = before.is_ok();
     let mut status = Status::begin(before.ok().flatten(), node, String::new(), host.wall_clock());
     status.state = State::Failed;
@@ -190,7 +190,7 @@ fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> Exit {
     if let (true, Ok(text)) = (is_known, serde_json::to_string_pretty(&status)) {
         let _ = host.write(Path::new(STATUS_FILE), text.as_bytes(), 0o644);
     }
-    guestinfo::ended(host, &status);
-    banner::ended(host, &status);
+    guestinfo::finished(host, &status);
+    banner::finished(host, &status);
     Exit::Config
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use super::support::{RoleFileFlag, require_node, spec_here, wait_for_lock};
+use super::support::{RoleFileFlag, load_spec, require_node, wait_for_lock};
 use crate::certs::renew::{EXPIRED_CERT_REMEDY, Renewal, due};
 use crate::system::certificates::list::{Entry, Renewer, entries};
 use host::date;
@@ -87,7 +87,7 @@ impl<'a> Record<'a> {
             Renewer::Kubelet => "kubelet",
             Renewer::Copy => "copy",
             Renewer::Never => "none",
-            Renewer::Hand => "operator",
+            Renewer::Manual => "operator",
         };
         Self { entry, state, renewer }
     }
@@ -157,7 +157,7 @@ fn renew(options: &RenewOptions) -> CliResult {
     require_node(&host, role_file, ON_WORKSTATION)?;
     // Take the lock first, because a reset may be removing the files that are read next.
     let _lock = (!options.dry_run).then(|| wait_for_lock(&host, "certs renew")).transpose()?;
-    let spec = spec_here(role_file, &host)?;
+    let spec = load_spec(role_file, &host)?;
     if options.dry_run {
         let list = entries(&host);
         let mut due = due(&list, date(&host), options.remaining_percent);
@@ -174,7 +174,12 @@ fn renew(options: &RenewOptions) -> CliResult {
         println!("dry run: {} certificate(s) would be renewed; nothing was changed", due.len());
         return Ok(Exit::Done);
     }
-    let renewal = Renewal { host: &host, spec: &spec, left: options.remaining_percent, now: options.force };
+    let renewal = Renewal {
+        host: &host,
+        spec: &spec,
+        remaining_percent: options.remaining_percent,
+        force: options.force,
+    };
     println!("{}", renewal.run(&mut |line| println!("waiting: {line}"))?);
     Ok(Exit::Done)
 }

@@ -14,7 +14,7 @@ use model::paths::ROLE_FILE;
 pub fn may_start() -> CliResult {
     let host = Linux::default();
     // Skip the check until the node has joined, because a join in progress can look like a removed etcd member.
-    if !status_record::earlier(&host).is_ok_and(|status| status.is_some_and(|status| status.has_joined())) {
+    if !status_record::load(&host).is_ok_and(|status| status.is_some_and(|status| status.has_joined())) {
         return Ok(Exit::Done);
     }
     let Ok((spec, _)) = load_here(Path::new(ROLE_FILE), &host) else { return Ok(Exit::Done) };

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::support::{no_facts, require_node};
+use super::support::{facts_error, require_node};
 use crate::bootstrap::plan::plan;
 use crate::bootstrap::steps::Action;
 use crate::system::facts::Facts;
@@ -49,7 +49,7 @@ pub fn plan_here(role_file: &Path, short: bool) -> CliResult {
     if let Err(error) = identity::check(&host, &spec) {
         eprintln!("kindling: warning: preflight would fail: {error}");
     }
-    let facts = Facts::gather(&spec, &host).map_err(no_facts)?;
+    let facts = Facts::gather(&spec, &host).map_err(facts_error)?;
     print_plan(&emulated::suit(spec, facts.emulated), &facts, short);
     Ok(Exit::Done)
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::support::{lock, preview, require_node, spec_here};
+use super::support::{load_spec, lock, preview, require_node};
 use crate::backup::post_restore::{PendingRestore, apply_again};
 use crate::backup::restore::Restore;
 use host::error::StepError;
@@ -32,7 +32,7 @@ pub fn restore(options: &RestoreOptions) -> CliResult {
     let remedy =
         "copy the snapshot to a control plane node or an external etcd node, and run the command there";
     require_node(&host, &options.role_file, remedy)?;
-    let spec = spec_here(&options.role_file, &host)?;
+    let spec = load_spec(&options.role_file, &host)?;
     let restore = Restore { host: &host, spec: &spec, snapshot: &options.snapshot };
     if options.dry_run || !options.yes {
         return Ok(preview(&restore.plan()?, options.dry_run));

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::support::{RoleFileFlag, require_node, spec_here, wait_for_lock};
+use super::support::{RoleFileFlag, load_spec, require_node, wait_for_lock};
 use crate::backup::copy::copy;
 use crate::system::snapshots::list::all;
 use crate::system::snapshots::member::Member;
@@ -30,7 +30,7 @@ impl Now {
     /// Returns the name of a flag that the user passed and that is valid only on a node: `--role-file` or
     /// `--if-due`. Returns `None` if neither was passed.
     pub fn node_flag(&self) -> Option<&'static str> {
-        self.role_file.named().map(|_| "--role-file").or(self.if_due.then_some("--if-due"))
+        self.role_file.explicit_path().map(|_| "--role-file").or(self.if_due.then_some("--if-due"))
     }
 
     /// Takes a snapshot of the local etcd member, and copies it to the configured targets.
@@ -38,13 +38,13 @@ impl Now {
         let host = Linux::default();
         require_node(&host, self.role_file.path(), ON_WORKSTATION)?;
         let _lock = (!dry_run).then(|| wait_for_lock(&host, "snapshot now")).transpose()?;
-        let spec = spec_here(self.role_file.path(), &host)?;
+        let spec = load_spec(self.role_file.path(), &host)?;
         let snapshotter = Snapshotter { host: &host, spec: &spec };
-        let takes = !self.if_due || snapshotter.is_due()? || snapshotter.is_wanted();
+        let takes = !self.if_due || snapshotter.is_due()? || snapshotter.is_requested();
         if !takes {
             println!("no snapshot is due");
         } else if dry_run {
-            let status = Member::here(&host, &spec)?.status(&host)?;
+            let status = Member::local(&host, &spec)?.status(&host)?;
             println!("would take a snapshot of up to {} MiB", status.bytes.div_ceil(1 << 20));
         } else {
             println!("{}", snapshotter.take()?);
@@ -59,7 +59,7 @@ impl Now {
             println!("copied {count} snapshot(s) to {target}");
         }
         if (takes || matches!(copied, Ok(1..)))
-            && let Err(error) = snapshotter.announce()
+            && let Err(error) = snapshotter.annotate_node()
         {
             eprintln!("kindling: cannot record the snapshot in the cluster: {error}");
         }
@@ -87,7 +87,7 @@ pub fn show(json: bool) -> CliResult {
         let row = |cells: [&str; 5]| cells.map(str::to_owned).to_vec();
         let mut rows = vec![row(["SNAPSHOT", "TAKEN", "REVISION", "MIB", "KUBERNETES"])];
         rows.extend(list.iter().map(|snapshot| {
-            let (folder, record) = (snapshot.folder.display().to_string(), &snapshot.record);
+            let (folder, record) = (snapshot.directory.display().to_string(), &snapshot.record);
             let size = (record.bytes >> 20).to_string();
             row([&folder, &record.taken.to_string(), &record.revision.to_string(), &size, &record.kubernetes])
         }));

@@ -17,7 +17,7 @@ pub fn status(json: bool, wait: Option<Duration>) -> CliResult {
     let host = Linux::default();
     let deadline = wait.unwrap_or_default();
     loop {
-        let status = status_record::earlier(&host)?;
+        let status = status_record::load(&host)?;
         let timed_out = host.now() >= deadline;
         match status {
             Some(mut status)

@@ -27,12 +27,12 @@ pub struct RoleFileFlag {
 
 impl RoleFileFlag {
     /// Returns the role file path that was passed on the command line, if any.
-    pub fn named(&self) -> Option<&Path> {
+    pub fn explicit_path(&self) -> Option<&Path> {
         self.role_file.as_deref().or(self.positional_role_file.as_deref())
     }
 
     pub fn path(&self) -> &Path {
-        self.named().unwrap_or(Path::new(ROLE_FILE))
+        self.explicit_path().unwrap_or(Path::new(ROLE_FILE))
     }
 }
 
@@ -73,13 +73,13 @@ pub fn wait_for_lock(host: &dyn Host, command: &str) -> Result<Flock<File>, Step
 }
 
 /// Loads this node's spec from the role file.
-pub fn spec_here(role_file: &Path, host: &dyn Host) -> Result<NodeSpec, CliError> {
+pub fn load_spec(role_file: &Path, host: &dyn Host) -> Result<NodeSpec, CliError> {
     let (spec, _) = load_here(role_file, host)?;
     Ok(emulated::suit(identity::accepted(host, spec)?, host::emulated::here()))
 }
 
 /// Converts an I/O error from `Facts::gather`, which inspects this node, into a retryable error with a remedy.
-pub fn no_facts(error: std::io::Error) -> StepError {
+pub fn facts_error(error: std::io::Error) -> StepError {
     StepError::transient(
         format!("cannot gather facts about this node: {error}"),
         "check the node's console for kernel errors, then reboot the node",

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::restore::recover_after_restore;
-use super::support::{lock, no_facts, spec_here};
+use super::support::{facts_error, load_spec, lock};
 use crate::rollout::coordinator::Coordinator;
 use crate::rollout::node::{NodeUpgrader, host_report};
-use crate::rollout::state::{PAUSE, upgrade_state};
+use crate::rollout::state::{POLL_INTERVAL, upgrade_state};
 use crate::system::control_planes;
 use crate::system::facts::Facts;
 use crate::system::files;
@@ -32,7 +32,7 @@ const SHUTDOWN_DELAY: Duration = Duration::from_secs(10);
 /// A systemd timer starts this command every minute, so it also returns if no upgrade is running.
 pub fn run_upgrade_agent() -> CliResult {
     let host = Linux::default();
-    let spec = spec_here(ROLE_FILE.as_ref(), &host)?;
+    let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
     let is_node = spec.kubernetes().is_some();
     // Without kubelet.conf, this node has not joined the cluster yet.
     if is_node && !exists(&host, KUBELET_CONF).unwrap_or(false) {
@@ -46,7 +46,7 @@ pub fn run_upgrade_agent() -> CliResult {
     if let Err(error) = control_planes::refresh(&host, &spec) {
         log::debug!("cannot update the list of control plane nodes: {error}");
     }
-    if (Snapshotter { host: &host, spec: &spec }).is_wanted()
+    if (Snapshotter { host: &host, spec: &spec }).is_requested()
         && let Err(error) = host.run(&systemd::command(Action::QueueStart, unit::SNAPSHOT))
     {
         eprintln!("kindling: {error}");
@@ -71,7 +71,7 @@ pub fn run_upgrade_agent() -> CliResult {
     if let Ok((seed, _)) = host::role_file::load(ROLE_FILE.as_ref()) {
         identity::check(&host, &seed)?;
     }
-    let facts = Facts::gather(&spec, &host).map_err(no_facts)?;
+    let facts = Facts::gather(&spec, &host).map_err(facts_error)?;
     if !is_node && let Err(error) = host_report::serve(&spec) {
         return Err(StepError::transient(
             format!("cannot serve this host's upgrade status on port {UPGRADE}: {error}"),
@@ -110,6 +110,6 @@ fn coordinate(spec: &NodeSpec) {
     let host = Linux::default();
     loop {
         Coordinator { host: &host, spec, role }.run();
-        host.sleep(PAUSE);
+        host.sleep(POLL_INTERVAL);
     }
 }

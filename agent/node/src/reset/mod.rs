@@ -293,7 +293,7 @@ impl Reset {
         let skip = "--skip-phases=remove-etcd-member";
         let reset = Command::new("kubeadm", ["reset", "--force", "--cri-socket", socket, skip])
             .timeout(Duration::from_secs(300));
-        kubeadm::ended(host, spec, "reset", &reset, host.run(&reset))?;
+        kubeadm::log_result(host, spec, "reset", &reset, host.run(&reset))?;
         host.run(&systemd::command(Action::DisableAndStop, unit::KUBELET))?;
         Ok(())
     }
@@ -331,7 +331,7 @@ impl Reset {
             }
             Part::Files(paths) => paths.iter().try_for_each(|path| remove(host, path)),
             Part::Seed => {
-                if let Some(remark) = seed_copies::seed(host)? {
+                if let Some(remark) = seed_copies::redact_seed_copies(host)? {
                     report(&remark);
                 }
                 Ok(())

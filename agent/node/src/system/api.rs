@@ -39,9 +39,9 @@ pub fn log_wait(reason: &str) {
 }
 
 /// The advice shown to the operator if this node's API server does not respond.
-pub const SILENT: &str = "run `kindling status --cluster` on the workstation. To see why the API server is not responding, run `crictl ps -a` and read the logs in /var/log/pods (requires a shell on the node)";
+pub const API_SERVER_DOWN_REMEDY: &str = "run `kindling status --cluster` on the workstation. To see why the API server is not responding, run `crictl ps -a` and read the logs in /var/log/pods (requires a shell on the node)";
 /// The advice shown to the operator if the control plane endpoint is unreachable.
-pub const UNREACHED: &str = "check the consoles of the control plane nodes to see what they are waiting for. Also check that this node can reach the endpoint";
+pub const ENDPOINT_UNREACHABLE_REMEDY: &str = "check the consoles of the control plane nodes to see what they are waiting for. Also check that this node can reach the endpoint";
 
 /// Returns the API server and the credentials that the kubelet uses. Fails if the kubelet has no certificate yet.
 pub fn kubelet(host: &dyn Host, spec: &NodeSpec) -> Result<(Server, Credentials), Reason> {

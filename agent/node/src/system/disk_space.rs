@@ -5,9 +5,9 @@ use host::error::StepError;
 use host::{Command, Host};
 
 /// The percentage of /var that must always stay free. etcd exits if a write fails because the disk is full.
-pub const LEAST: u64 = 2;
+pub const MIN_FREE_PERCENT: u64 = 2;
 /// The percentage of free space below which the kubelet evicts pods by default (`nodefs.available`).
-pub const EVICTION: u64 = 10;
+pub const EVICTION_FREE_PERCENT: u64 = 10;
 
 /// The total size and the free space of /var, in bytes.
 pub struct Space {
@@ -28,7 +28,7 @@ impl Space {
     }
 
     /// Fails if writing `bytes` would leave less than `percent` of /var free. `what` describes the data in the error.
-    pub fn has_room(&self, what: &str, bytes: u64, percent: u64) -> Result<(), StepError> {
+    pub fn require_free(&self, what: &str, bytes: u64, percent: u64) -> Result<(), StepError> {
         let needed = bytes + self.all / 100 * percent;
         if self.free >= needed {
             return Ok(());

@@ -57,7 +57,7 @@ pub fn label(host: &dyn Host, name: &str, label: &str) -> Result<(), StepError> 
 /// Otherwise each upgrade would permanently use more of /var.
 ///
 /// The images of the running version stay pinned for a rollback. Images that the operator imported also stay pinned.
-pub fn unpin_earlier(host: &dyn Host) -> Result<(), StepError> {
+pub fn unpin_previous(host: &dyn Host) -> Result<(), StepError> {
     let (stored, wanted) = (stored(host)?, preloaded(host));
     // Without the list of preloaded images, the running version's images cannot be identified.
     if wanted.is_empty() {

@@ -35,16 +35,16 @@ pub fn trace(host: &dyn Host) -> Result<Option<&'static str>, StepError> {
 
 /// Appends a kubeadm command's output to [`KUBEADM_LOG`], and converts a failure into a transient error.
 ///
-/// Use this for a command that does not wait for a control plane component. For a command that does, use [`told_of`],
+/// Use this for a command that does not wait for a control plane component. For a command that does, use [`log_result_with_detail`],
 /// which can add details about the component to the error.
-pub fn ended(
+pub fn log_result(
     host: &dyn Host,
     spec: &NodeSpec,
     name: &str,
     command: &Command,
     result: Result<Output, CommandError>,
 ) -> Result<(), StepError> {
-    told_of(
+    log_result_with_detail(
         host,
         spec,
         name,
@@ -60,7 +60,7 @@ pub fn ended(
 /// - `name` is a short name for the command, such as `init`.
 /// - `detail` is extra text, which follows kubeadm's own message in the error.
 /// - `timeout_remedy` is the advice for the operator if the command timed out.
-pub fn told_of(
+pub fn log_result_with_detail(
     host: &dyn Host,
     spec: &NodeSpec,
     name: &str,

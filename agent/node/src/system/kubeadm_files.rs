@@ -62,7 +62,7 @@ pub const COMPONENTS: [&str; 4] = [
 const INSTANCE_CONFIG_SINCE: u32 = 34;
 
 /// Returns the start and end of the validity period of the certificate in a PEM file or a kubeconfig.
-pub fn life(text: &str) -> Option<(OffsetDateTime, OffsetDateTime)> {
+pub fn validity_period(text: &str) -> Option<(OffsetDateTime, OffsetDateTime)> {
     match kubeconfig::user(text).and_then(|user| user.client_certificate_data) {
         Some(data) => validity(&String::from_utf8(STANDARD.decode(data).ok()?).ok()?),
         // The kubelet's PEM files also contain the key, before or after the certificate.
@@ -72,8 +72,8 @@ pub fn life(text: &str) -> Option<(OffsetDateTime, OffsetDateTime)> {
 
 /// Returns the expiry time of the kubelet's certificate if it has expired. A kubelet that starts with an
 /// expired certificate exits immediately.
-pub fn end_of_kubelet(host: &dyn Host) -> Result<Option<OffsetDateTime>, StepError> {
-    let life = read_text(host, KUBELET_CERTIFICATE)?.and_then(|text| life(&text));
+pub fn kubelet_certificate_expired_at(host: &dyn Host) -> Result<Option<OffsetDateTime>, StepError> {
+    let life = read_text(host, KUBELET_CERTIFICATE)?.and_then(|text| validity_period(&text));
     Ok(life.map(|(_, end)| end).filter(|end| *end <= date(host)))
 }
 
@@ -107,8 +107,8 @@ fn whole_user(kubeconfig: &str) -> Option<User> {
 /// Whether the kubelet has a valid certificate and kubeconfig, or can obtain them through TLS bootstrapping.
 pub fn kubelet_can_start(host: &dyn Host) -> Result<bool, StepError> {
     let is_kubeconfig = |text: &str| whole_user(text).is_some();
-    let has_certificate =
-        has_whole(host, KUBELET_CERTIFICATE, &is_identity)? && end_of_kubelet(host)?.is_none();
+    let has_certificate = has_whole(host, KUBELET_CERTIFICATE, &is_identity)?
+        && kubelet_certificate_expired_at(host)?.is_none();
     if has_certificate && has_whole(host, KUBELET_CONF, &is_kubeconfig)? {
         return Ok(true);
     }
@@ -130,7 +130,7 @@ fn has_whole(
 
 /// Whether the file exists and appears to be completely written, which means that it ends with a newline. A stricter
 /// check is not possible, because an operator may have edited the file.
-pub fn is_there(host: &dyn Host, path: &str) -> Result<bool, StepError> {
+pub fn is_written(host: &dyn Host, path: &str) -> Result<bool, StepError> {
     has_whole(host, path, &|text| text.ends_with('\n'))
 }
 
@@ -156,9 +156,9 @@ fn pair(name: &str) -> [String; 2] {
 /// Removes expired certificates and the files that a power failure left incomplete. Returns the removed paths.
 ///
 /// kubeadm and the kubelet do not replace such files: they either reject them or use them as they are.
-pub fn mend(host: &dyn Host) -> Result<Vec<String>, StepError> {
+pub fn remove_unusable(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let now = date(host);
-    let is_expired = |text: &str| life(text).is_some_and(|(_, end)| end <= now);
+    let is_expired = |text: &str| validity_period(text).is_some_and(|(_, end)| end <= now);
     let mut removed = Vec::new();
     let mut keep = |paths: &[PathBuf], is_whole: &dyn Fn(&str) -> bool| -> Result<(), StepError> {
         if !is_partial(host, paths, is_whole)? {
@@ -175,7 +175,7 @@ pub fn mend(host: &dyn Host) -> Result<Vec<String>, StepError> {
         keep(&pair(&name).map(PathBuf::from), &|text: &str| is_pem(text) && !is_expired(text))?;
     }
     for component in COMPONENTS {
-        keep(&[format!("{MANIFESTS}/{component}.yaml").into()], &manifest::is_whole)?;
+        keep(&[format!("{MANIFESTS}/{component}.yaml").into()], &manifest::is_complete)?;
     }
     keep(&[format!("{PKI}/ca.crt").into()], &is_pem)?;
     keep(&[KUBELET_CERTIFICATE.into()], &|text: &str| is_identity(text) && !is_expired(text))?;
@@ -199,9 +199,9 @@ pub fn mend(host: &dyn Host) -> Result<Vec<String>, StepError> {
 /// Returns the paths of the files from kubeadm or the kubelet that are incomplete or otherwise unusable. Use this on
 /// a node that has joined.
 ///
-/// The checks are more lenient than those that [`mend`] applies before it removes a file, because an operator may
+/// The checks are more lenient than those that [`remove_unusable`] applies before it removes a file, because an operator may
 /// have edited the files.
-pub fn torn(host: &dyn Host) -> Result<Vec<String>, StepError> {
+pub fn unusable(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let mut torn = Vec::new();
     // The path is a symlink, and its target may be missing.
     if !exists(host, KUBELET_CERTIFICATE)? {
@@ -226,7 +226,7 @@ pub fn torn(host: &dyn Host) -> Result<Vec<String>, StepError> {
         check(&[path], &|text| whole_user(text).is_some())?;
     }
     for component in COMPONENTS {
-        check(&[format!("{MANIFESTS}/{component}.yaml")], &manifest::is_whole)?;
+        check(&[format!("{MANIFESTS}/{component}.yaml")], &manifest::is_complete)?;
     }
     for path in [KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG] {
         check(&[path.to_owned()], &is_map)?;
@@ -238,7 +238,7 @@ pub fn torn(host: &dyn Host) -> Result<Vec<String>, StepError> {
 /// Returns the paths of the files that `kubeadm join` should have written but that do not exist. etcd's manifest is
 /// not checked.
 ///
-/// This function treats any existing file as complete, so first call [`mend`] to remove incomplete files.
+/// This function treats any existing file as complete, so first call [`remove_unusable`] to remove incomplete files.
 pub fn missing(
     host: &dyn Host,
     control_plane: Option<&ControlPlaneRole>,
@@ -295,12 +295,17 @@ mod tests {
             for length in (0..text.len() - 1).filter(|length| !unknown.contains(length)) {
                 let host = Fake::new();
                 host.put(path, &text[..length]);
-                assert_eq!(mend(&host).as_deref(), Ok(&[(*path).to_owned()][..]), "{}", &text[..length]);
+                assert_eq!(
+                    remove_unusable(&host).as_deref(),
+                    Ok(&[(*path).to_owned()][..]),
+                    "{}",
+                    &text[..length]
+                );
                 assert_eq!(host.text(path), None);
             }
             let host = Fake::new();
             host.put(path, text);
-            assert_eq!(mend(&host), Ok(Vec::new()), "{path}");
+            assert_eq!(remove_unusable(&host), Ok(Vec::new()), "{path}");
         }
     }
 
@@ -308,7 +313,7 @@ mod tests {
     fn certificate_without_its_key_is_removed() {
         let host = Fake::new();
         host.put("/var/lib/kubelet/pki/kubelet.crt", FILES[0].1);
-        assert_eq!(mend(&host).map(|removed| removed.len()), Ok(2));
+        assert_eq!(remove_unusable(&host).map(|removed| removed.len()), Ok(2));
         assert_eq!(host.text("/var/lib/kubelet/pki/kubelet.crt"), None);
     }
 }

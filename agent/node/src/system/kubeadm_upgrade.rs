@@ -47,7 +47,7 @@ pub fn run(
         }
         ControlFlow::Continue(())
     });
-    kubeadm::ended(host, spec, "upgrade", &command, result)?;
+    kubeadm::log_result(host, spec, "upgrade", &command, result)?;
     kubeconfig::copy(host)?;
     files::remove(host, UPGRADE_CONFIG)
 }

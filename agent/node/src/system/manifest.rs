@@ -39,7 +39,7 @@ struct Container {
     rest: Rest,
 }
 
-pub fn is_whole(manifest: &str) -> bool {
+pub fn is_complete(manifest: &str) -> bool {
     yaml::read::<StaticPod>(manifest).is_ok_and(|pod| pod.status.is_object())
 }
 
@@ -97,10 +97,10 @@ mod tests {
 
     #[test]
     fn truncated_manifest_is_incomplete() {
-        assert!(is_whole(MANIFEST));
+        assert!(is_complete(MANIFEST));
         let end = MANIFEST.len() - "\n".len();
         for length in 0..end {
-            assert!(!is_whole(&MANIFEST[..length]), "{}", &MANIFEST[..length]);
+            assert!(!is_complete(&MANIFEST[..length]), "{}", &MANIFEST[..length]);
         }
     }
 

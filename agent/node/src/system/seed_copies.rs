@@ -27,7 +27,7 @@ const MAX_FILE_BYTES: usize = 4 << 20;
 
 /// Removes the secrets from cloud-init's copies of the seed (the node's first-boot configuration). Returns a warning
 /// for the operator if the seed disk, which also holds the secrets, is still attached.
-pub fn seed(host: &dyn Host) -> Result<Option<String>, StepError> {
+pub fn redact_seed_copies(host: &dyn Host) -> Result<Option<String>, StepError> {
     for (path, redacted) in secret_files(host)? {
         let path = Path::new(&path);
         let mode = host.mode(path).map_err(|e| StepError::file("read", path, &e))?.unwrap_or(0o600);

@@ -11,7 +11,7 @@ use model::status::{RecordError, Status};
 ///
 /// An unreadable status file is an error. Ignoring the file would make an interrupted step look as if it had never
 /// started.
-pub fn earlier(host: &dyn Host) -> Result<Option<Status>, StepError> {
+pub fn load(host: &dyn Host) -> Result<Option<Status>, StepError> {
     let path = Path::new(STATUS_FILE);
     let record = host.read(path).map_err(|error| StepError::file("read", path, &error))?;
     record.map(|record| Status::read(&record)).transpose().map_err(|error| {

@@ -18,8 +18,8 @@ pub struct State {
     #[serde(default)]
     pub moves: Vec<VipMove>,
     /// The time of the last warning about a flapping VIP, in seconds since boot.
-    #[serde(default)]
-    pub restless_said: Option<f64>,
+    #[serde(default, rename = "restless_said")]
+    pub last_flap_warning: Option<f64>,
 }
 
 impl State {

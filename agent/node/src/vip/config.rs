@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use model::role::types::{DnsName, ProxyKind};
 
 /// API server addresses, keyed by node name.
-pub type List = BTreeMap<DnsName, Ipv4Addr>;
+pub type ApiServers = BTreeMap<DnsName, Ipv4Addr>;
 
 /// The VIP watcher's settings: the health check that decides whether this node may own the VIP, and the proxy's
 /// backend servers.
@@ -26,7 +26,8 @@ pub struct Config {
 pub struct Servers {
     pub proxy: ProxyKind,
     /// The API servers listed in the role file.
-    pub given: List,
+    #[serde(rename = "given")]
+    pub configured: ApiServers,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Deserialize)]

@@ -15,7 +15,7 @@ use std::net::Ipv4Addr;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use super::config::List;
+use super::config::ApiServers;
 use model::paths::HAPROXY_SOCKET;
 use model::ports::API_SERVER;
 use model::render::{HAPROXY_BACKEND as BACKEND, haproxy_checks};
@@ -43,7 +43,7 @@ enum Mode {
 /// Updates HAProxy's backend to match `servers`, and drains the `leaving` server.
 ///
 /// Every call reads HAProxy's current state, so the changes are applied again after HAProxy restarts.
-pub fn lead_to(servers: &List, leaving: Option<&DnsName>) -> io::Result<()> {
+pub fn update_backend(servers: &ApiServers, leaving: Option<&DnsName>) -> io::Result<()> {
     let state = send_commands(&format!("show servers state {BACKEND}"))?;
     let current = current(&state);
     for commands in changes(&current, servers, draining(&current, leaving)) {
@@ -111,7 +111,7 @@ fn draining<'a>(
 /// server. Each string holds the commands for one server.
 fn changes(
     current: &BTreeMap<String, ServerState>,
-    servers: &List,
+    servers: &ApiServers,
     leaving: Option<&DnsName>,
 ) -> Vec<String> {
     let mut commands = Vec::new();
@@ -164,7 +164,7 @@ mod tests {
 3 control-planes 3 api3 10.0.0.3 2 0 1 1 1 10 0 3 7 0 0 0 - 6443 - 0 0 - - 0
 ";
 
-    fn servers(entries: &[(&str, u8)]) -> List {
+    fn servers(entries: &[(&str, u8)]) -> ApiServers {
         entries.iter().map(|(n, ip)| (n.parse().unwrap(), Ipv4Addr::new(10, 0, 0, *ip))).collect()
     }
 

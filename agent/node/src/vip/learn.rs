@@ -15,7 +15,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use super::config::{List, Servers};
+use super::config::{ApiServers, Servers};
 use super::{haproxy, nginx};
 use host::api::control_planes;
 use host::kube::{Credentials, Kube, KubeError, Server};
@@ -35,7 +35,7 @@ const FALLBACK_AFTER: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct LearnedServers {
     /// The latest list of control plane nodes that was read from the cluster.
-    named: List,
+    named: ApiServers,
     /// The API servers that have been removed from the cluster's list of control plane nodes.
     removed: BTreeSet<DnsName>,
 }
@@ -44,7 +44,7 @@ impl LearnedServers {
     /// Stores the latest list of control plane nodes, and returns whether it differs from the previous list.
     ///
     /// An empty list is ignored, because a cluster always has a control plane node.
-    pub fn update(&mut self, named: List) -> bool {
+    pub fn update(&mut self, named: ApiServers) -> bool {
         if named.is_empty() || named == self.named {
             return false;
         }
@@ -58,9 +58,9 @@ impl LearnedServers {
     ///
     /// `given` holds the API servers in the role file. `fallback` is set if no API server has responded for
     /// [`FALLBACK_AFTER`]. The result then also includes role file servers that were removed from the cluster.
-    pub fn servers(&self, given: &List, fallback: bool) -> List {
+    pub fn servers(&self, given: &ApiServers, fallback: bool) -> ApiServers {
         let stays = |name: &DnsName| fallback || !self.removed.contains(name);
-        let mut servers: List =
+        let mut servers: ApiServers =
             given.iter().filter(|(name, _)| stays(name)).map(|(n, ip)| (n.clone(), *ip)).collect();
         servers.extend(self.named.iter().map(|(name, ip)| (name.clone(), *ip)));
         servers
@@ -90,10 +90,10 @@ pub fn run(given: &Servers, ca: &str) {
     let mut leaving = None;
     loop {
         let fallback = last_response.elapsed() > FALLBACK_AFTER;
-        let servers = learned.servers(&given.given, fallback);
+        let servers = learned.servers(&given.configured, fallback);
         let done = match given.proxy {
-            ProxyKind::Haproxy => haproxy::lead_to(&servers, leaving.as_ref().filter(|_| !fallback)),
-            ProxyKind::Nginx => nginx::lead_to(&servers, &given.given, &host),
+            ProxyKind::Haproxy => haproxy::update_backend(&servers, leaving.as_ref().filter(|_| !fallback)),
+            ProxyKind::Nginx => nginx::update_backend(&servers, &given.configured, &host),
             ProxyKind::None => Ok(()),
         };
         // Log a repeated error once, not on every iteration.
@@ -132,7 +132,7 @@ fn fetch_control_planes(
     clients: &mut BTreeMap<Ipv4Addr, Kube>,
     ca: &str,
     address: Ipv4Addr,
-) -> Result<Option<(List, Option<DnsName>)>, KubeError> {
+) -> Result<Option<(ApiServers, Option<DnsName>)>, KubeError> {
     let kube = match clients.entry(address) {
         Entry::Occupied(known) => known.into_mut(),
         Entry::Vacant(place) => {
@@ -151,11 +151,11 @@ fn fetch_control_planes(
 mod tests {
     use super::*;
 
-    fn list(entries: &[(&str, u8)]) -> List {
+    fn list(entries: &[(&str, u8)]) -> ApiServers {
         entries.iter().map(|(n, ip)| (n.parse().unwrap(), Ipv4Addr::new(10, 0, 0, *ip))).collect()
     }
 
-    fn names(servers: &List) -> String {
+    fn names(servers: &ApiServers) -> String {
         servers.keys().map(DnsName::as_str).collect::<Vec<_>>().join(" ")
     }
 
@@ -170,7 +170,7 @@ mod tests {
         assert!(learned.update(list(&[("cp2", 2), ("cp4", 4)])));
         assert_eq!(names(&learned.servers(&given, false)), "cp2 cp3 cp4", "cp1 is no longer listed");
         assert!(!learned.update(list(&[("cp2", 2), ("cp4", 4)])));
-        assert!(!learned.update(List::new()), "a cluster always has a control plane node");
+        assert!(!learned.update(ApiServers::new()), "a cluster always has a control plane node");
         assert!(learned.update(list(&[("cp1", 1), ("cp2", 2)])));
         assert_eq!(names(&learned.servers(&given, false)), "cp1 cp2 cp3", "cp1 is back, cp4 left");
     }

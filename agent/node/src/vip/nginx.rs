@@ -7,13 +7,13 @@
 use std::path::Path;
 use std::{fs, io};
 
-use super::config::List;
+use super::config::ApiServers;
 use host::linux::Linux;
 use host::{Command, Host, atomic};
 use model::paths::NGINX_SERVERS;
 use model::render::nginx_server;
 
-pub fn lead_to(servers: &List, given: &List, host: &Linux) -> io::Result<()> {
+pub fn update_backend(servers: &ApiServers, given: &ApiServers, host: &Linux) -> io::Result<()> {
     let later = servers.iter().filter(|(name, ip)| given.get(*name) != Some(*ip));
     let text: String = later.map(|(name, ip)| nginx_server(name, *ip)).collect();
     let before = fs::read_to_string(NGINX_SERVERS).unwrap_or_default();

@@ -206,11 +206,12 @@ impl State {
     /// Returns a warning if the VIP is flapping, at most once every [`WARNING_INTERVAL_SECS`].
     fn flapping_warning(&mut self, now: f64) -> Option<String> {
         let acquired = self.moves.iter().filter(|one| one.holds && now - one.up < FLAP_WINDOW_SECS).count();
-        if acquired < FLAP_THRESHOLD || self.restless_said.is_some_and(|at| now - at < WARNING_INTERVAL_SECS)
+        if acquired < FLAP_THRESHOLD
+            || self.last_flap_warning.is_some_and(|at| now - at < WARNING_INTERVAL_SECS)
         {
             return None;
         }
-        self.restless_said = Some(now);
+        self.last_flap_warning = Some(now);
         Some(format!(
             "kindling-watcher: the VIP is flapping: it moved to this node {acquired} times within {FLAP_WINDOW_SECS} s, and each move dropped all connections to \
              the API | remedy: give the nodes that can own the VIP dedicated CPUs. If they must share CPUs, \

@@ -14,7 +14,7 @@ use node::bootstrap::apply::apply;
 use node::bootstrap::plan::plan;
 use node::system::certificates::issue::Certificates;
 use node::system::facts::Facts;
-use node::system::status_record::earlier;
+use node::system::status_record::load;
 
 const NODES: [&str; 7] = ["cp1", "cp2", "w1", "ha1", "etcd1", "xcp1", "xcp2"];
 /// Those that an older kubeadm joins in another way: 1.32 has the kubelet's certificate before the etcd member, and 1.34
@@ -287,7 +287,7 @@ fn a_record_that_cannot_be_read_ends_the_run_and_stays_as_it_is() {
         [(ErrorKind::PermissionDenied, "run the command as root"), (ErrorKind::Other, "disk errors")]
     {
         host.unreadable.borrow_mut().insert(path.into(), kind);
-        let error = earlier(&host).expect_err("it cannot be read");
+        let error = load(&host).expect_err("it cannot be read");
         assert!(error.cause.starts_with("cannot read /var/lib/kindling/status.json"), "{error:?}");
         assert!(error.retry && error.remedy.contains(remedy), "{error:?}");
         assert_eq!(run(&spec, &host).failure.map(|failure| failure.cause), Some(error.cause));

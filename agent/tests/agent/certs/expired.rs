@@ -33,7 +33,7 @@ fn slept(node: &str) -> Fake {
 
 /// Nothing has ended, and all that uses certificates runs with the new ones.
 fn assert_awake(host: &Fake, why: &str) {
-    let ended: Vec<String> = ended(host).iter().map(ToString::to_string).collect();
+    let ended: Vec<String> = expired(host).iter().map(ToString::to_string).collect();
     assert_eq!(ended, Vec::<String>::new(), "{why}");
     for (path, text) in &*host.renewed.borrow() {
         assert!(host.text(path).as_ref() == Some(text), "{why}: {path} is not the new one");
@@ -81,7 +81,7 @@ fn what_a_power_cut_left_empty_is_made_again_beside_certificates_that_have_ended
     let status = run(&spec("cp1"), &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert!(empty.iter().all(|path| host.text(path).is_some_and(|text| !text.is_empty())));
-    assert!(ended(&host).is_empty() && host.runs_with("kubelet.service").is_some());
+    assert!(expired(&host).is_empty() && host.runs_with("kubelet.service").is_some());
 }
 
 /// Its certificates are Kindling's own.
@@ -91,14 +91,14 @@ fn a_member_of_an_external_etcd_that_slept_a_year_issues_its_certificates_again(
     assert_eq!(run(&spec, &host).state, State::Done);
     host.sleep(std::time::Duration::from_secs(400 * 86_400));
     host.boot();
-    let before: Vec<String> = ended(&host).iter().map(ToString::to_string).collect();
+    let before: Vec<String> = expired(&host).iter().map(ToString::to_string).collect();
     assert!(
         before.len() == 3 && before.iter().all(|line| line.contains(" expired on 2031-03-")),
         "{before:?}"
     );
     let status = run(&spec, &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
-    assert!(ended(&host).is_empty());
+    assert!(expired(&host).is_empty());
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn no_certificate_is_renewed_by_a_clock_that_is_set_right_soon() {
     host.no_time_server.set(true);
     let in_two_years = 1_900_000_000 + 2 * 365 * 86_400;
     host.wrong_clock.set(Some((in_two_years, host.now() + std::time::Duration::from_secs(20))));
-    assert!(!ended(&host).is_empty());
+    assert!(!expired(&host).is_empty());
     let status = run(&spec("cp1"), &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert!(!host.log.borrow().iter().any(|line| line.contains("certs renew")));
@@ -196,7 +196,7 @@ fn a_worker_whose_certificate_ended_asks_for_a_fresh_seed_and_joins_again_with_i
                 }
                 assert_eq!(status.state, State::Done, "{why}, {end:?}: {:?}", status.failure);
                 assert!(
-                    ended(&host).is_empty() && host.runs_with("kubelet.service").is_some(),
+                    expired(&host).is_empty() && host.runs_with("kubelet.service").is_some(),
                     "{why}, {end:?}"
                 );
                 assert_eq!(host.text(BOOTSTRAP_CONF), None, "{why}, {end:?}: the token stays");

@@ -18,7 +18,7 @@ use model::role::NodeSpec;
 use model::status::State;
 use model::text::input::Source;
 use node::certs::renew::{Renewal, due};
-use node::system::certificates::list::{Renewer, ended, entries};
+use node::system::certificates::list::{Renewer, entries, expired};
 use node::system::certificates::renewal::restore_certs;
 use time::Duration;
 
@@ -88,7 +88,8 @@ fn again(host: &Fake) -> Fake {
 
 fn renew_telling(host: &Fake, told: &mut Vec<String>) -> Result<String, StepError> {
     let spec = spec("cp1");
-    Renewal { host, spec: &spec, left: 33, now: false }.run(&mut |line| told.push(line.to_owned()))
+    Renewal { host, spec: &spec, remaining_percent: 33, force: false }
+        .run(&mut |line| told.push(line.to_owned()))
 }
 
 fn renew(host: &Fake) -> Result<String, StepError> {
@@ -371,7 +372,7 @@ fn each_certificate_is_told_with_who_renews_it_the_first_to_end_first() {
     assert!(list.is_sorted_by_key(|e| e.ends));
     let of = |path: &str| list.iter().find(|e| e.path == path).map(|e| e.renewed_by);
     assert_eq!(of("/etc/kubernetes/pki/apiserver.crt"), Some(Renewer::Kubeadm));
-    assert_eq!(of("/etc/kubernetes/pki/ca.crt"), Some(Renewer::Hand));
+    assert_eq!(of("/etc/kubernetes/pki/ca.crt"), Some(Renewer::Manual));
     assert_eq!(of("/root/.kube/config"), Some(Renewer::Copy));
     // Seven pairs, three kubeconfigs and root's.
     assert_eq!(due(&list, date(&host), 33).len(), 11);

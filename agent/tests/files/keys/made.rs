@@ -9,7 +9,7 @@ use model::role::types::Secret;
 use model::text::input::Source;
 use node::bootstrap::plan::plan;
 use node::bootstrap::steps::Action;
-use node::bootstrap::steps::preflight::Weight;
+use node::bootstrap::steps::preflight::Severity;
 use node::system::facts::{Facts, Interface};
 use workstation::cluster_file::Cluster;
 use workstation::secrets::Secrets;
@@ -93,7 +93,7 @@ impl Made {
         };
         for step in plan(&spec, &facts(&spec, containerd)) {
             if let Action::Preflight(findings) = &step.action
-                && let Some(finding) = findings.0.iter().find(|finding| finding.weight != Weight::Warning)
+                && let Some(finding) = findings.0.iter().find(|finding| finding.weight != Severity::Warning)
             {
                 return Err(finding.message.clone());
             }

@@ -23,7 +23,7 @@ use model::role::NodeSpec;
 use model::role::etcd_version::EtcdVersion;
 use model::status::{ConsoleLine, State, Status, StepState};
 use node::bootstrap::apply::apply;
-use node::bootstrap::etcd::health::{ASK, identity};
+use node::bootstrap::etcd::health::{REQUEST_TIMEOUT, identity};
 use node::bootstrap::peer_server as waiting_room;
 use node::bootstrap::plan::plan;
 use node::system::certificates::issue::Certificates;
@@ -254,7 +254,7 @@ fn three_members_form_survive_and_take_a_rebuilt_one_back() {
             }
         }
         let own = identity(&cp, client).unwrap();
-        let healthy = || Etcd::with(&cp, ca, own.clone(), ASK).is_healthy(address("etcd1"));
+        let healthy = || Etcd::with(&cp, ca, own.clone(), REQUEST_TIMEOUT).is_healthy(address("etcd1"));
         assert!(world.inside("cp1", healthy).unwrap());
 
         kubeadm_takes_it(&world, &control_plane, &cp);
@@ -449,7 +449,8 @@ fn members_that_lost_their_power_before_they_recorded_anything_start_over() {
             let answers = || {
                 let own = identity(&disks[0], MEMBERS_CLIENT).unwrap();
                 let ca = &world.secrets.etcd_ca.certificate;
-                let healthy = || Etcd::with(&disks[0], ca, own.clone(), ASK).is_healthy(specs[0].address());
+                let healthy =
+                    || Etcd::with(&disks[0], ca, own.clone(), REQUEST_TIMEOUT).is_healthy(specs[0].address());
                 matches!(world.inside("etcd1", healthy), Ok(true))
             };
             if waits {

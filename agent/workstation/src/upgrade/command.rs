@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 use super::cri_socket;
 use super::describe::describe;
 use super::fits::KUBELET_CONFIG;
-use super::plan::{Before, RolloutOptions, from, upgrade_spec};
+use super::plan::{ClusterState, RolloutOptions, from, upgrade_spec};
 use super::prechecks::refusals;
 use super::session::{Session, confirm, unconfirmed};
 use super::source::{Image, inspect};
@@ -157,7 +157,7 @@ impl Options {
         let kubeadm = cluster_configuration::find(kube).map_err(refused)?;
         let last = read(kube).map_err(refused)?;
         let kubelet = kube.find_config_map(KUBE_SYSTEM, KUBELET_CONFIG).map_err(refused)?;
-        let before = Before {
+        let before = ClusterState {
             nodes: &nodes,
             kubeadm: kubeadm.as_ref().and_then(ClusterConfiguration::of),
             kubelet: kubelet.as_ref(),
@@ -189,7 +189,12 @@ impl Options {
     }
 
     /// Prints the plan, the failed pre-checks and the warnings. Returns whether the upgrade may start.
-    fn show(&self, session: &Session<'_>, before: &Before<'_>, image: &Image) -> Result<bool, StepError> {
+    fn show(
+        &self,
+        session: &Session<'_>,
+        before: &ClusterState<'_>,
+        image: &Image,
+    ) -> Result<bool, StepError> {
         let plan = describe(before, image, self.workers.into());
         session.print(&plan.to_string());
         let refusals = refusals(before, image);

@@ -4,9 +4,9 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::plan::{Before, etcd, from, machines};
+use super::plan::{ClusterState, etcd, from, machines};
 use super::source::Image;
-use host::api::upgrade::member;
+use host::api::upgrade::node_status;
 use model::role::types::RoleName;
 
 #[derive(Debug, Clone, Copy, Serialize)]
@@ -34,9 +34,9 @@ pub struct Description {
     pub minutes: usize,
 }
 
-pub fn describe(before: &Before<'_>, image: &Image, workers_at_once: usize) -> Description {
+pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize) -> Description {
     let members =
-        before.nodes.iter().map(member).filter(|member| member.image.as_ref() != Some(&image.version));
+        before.nodes.iter().map(node_status).filter(|member| member.image.as_ref() != Some(&image.version));
     let hosts = machines(before).into_iter().map(|(name, machine)| (name, machine.role));
     let all: Vec<_> = members.map(|member| (member.name, member.role)).chain(hosts).collect();
     let [planes, workers, balancers, external_etcd] =

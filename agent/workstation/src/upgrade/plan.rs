@@ -8,14 +8,14 @@ use super::source::Image;
 use crate::cluster_file::Cluster;
 use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::objects::{ConfigMap, Node};
-use host::api::upgrade::{UpgradeState, member};
+use host::api::upgrade::{UpgradeState, node_status};
 use model::role::etcd_version::etcd_before;
 use model::role::types::{KubernetesVersion, RoleName, Timestamp};
 use model::upgrade::{DesiredState, Done, Machine, NodeStatus, Plan, Source, Task, UpgradeSpec};
 use model::window::Window;
 
 /// The state of the cluster before the upgrade, which is the input of the pre-checks and the plan.
-pub struct Before<'a> {
+pub struct ClusterState<'a> {
     pub nodes: &'a [Node],
     pub kubeadm: Option<ClusterConfiguration>,
     /// The ConfigMap that holds the cluster's kubelet configuration ([`super::fits::KUBELET_CONFIG`]), if it exists.
@@ -39,14 +39,14 @@ pub struct RolloutOptions {
 /// Returns the Kubernetes version in the `kubeadm-config` ConfigMap.
 ///
 /// This is the newest version in the cluster, because kubeadm updates it when the first control plane node is upgraded.
-pub fn newest(before: &Before<'_>) -> Option<KubernetesVersion> {
+pub fn newest(before: &ClusterState<'_>) -> Option<KubernetesVersion> {
     before.kubeadm.as_ref()?.version()
 }
 
 /// Returns the version that the upgrade starts from: the oldest Kubernetes version in the cluster.
 ///
 /// After an aborted upgrade, some kubelets may be older than the version in the `kubeadm-config` ConfigMap.
-pub fn from(before: &Before<'_>) -> Option<KubernetesVersion> {
+pub fn from(before: &ClusterState<'_>) -> Option<KubernetesVersion> {
     let of_kubelet = |node: &Node| KubernetesVersion::of_program(&node.status.node_info.kubelet_version);
     before.nodes.iter().filter_map(of_kubelet).chain([newest(before)?]).min()
 }
@@ -56,7 +56,7 @@ pub fn from(before: &Before<'_>) -> Option<KubernetesVersion> {
 /// Returns `None` in either of these cases:
 /// - etcd needs no patch upgrade.
 /// - etcd is external, and its nodes are not part of the upgrade.
-pub fn etcd(before: &Before<'_>, image: &Image) -> Option<String> {
+pub fn etcd(before: &ClusterState<'_>, image: &Image) -> Option<String> {
     let kubeadm = before.kubeadm.as_ref()?;
     let version = etcd_before(from(before)?, image.kubernetes)?;
     let takes_part = machines(before).values().any(|machine| machine.role == RoleName::Etcd);
@@ -64,7 +64,7 @@ pub fn etcd(before: &Before<'_>, image: &Image) -> Option<String> {
 }
 
 /// Returns the hosts that have no Node object (load balancers and external etcd nodes), keyed by name.
-pub fn machines(before: &Before<'_>) -> BTreeMap<String, Machine> {
+pub fn machines(before: &ClusterState<'_>) -> BTreeMap<String, Machine> {
     let all = before.cluster.iter().flat_map(|cluster| &cluster.nodes);
     let hosts = all.filter(|machine| !machine.role.runs_kubelet());
     hosts.map(|it| (it.name.to_string(), Machine { role: it.role, address: it.address.ip() })).collect()
@@ -72,7 +72,7 @@ pub fn machines(before: &Before<'_>) -> BTreeMap<String, Machine> {
 
 /// Builds the spec of a new upgrade, ready to be written to the cluster.
 pub fn upgrade_spec(
-    before: &Before<'_>,
+    before: &ClusterState<'_>,
     image: &Image,
     url: String,
     options: RolloutOptions,
@@ -95,7 +95,7 @@ pub fn upgrade_spec(
 
 /// Returns the image version that all nodes run, or `None` if their versions differ or are unknown.
 fn image_of(nodes: &[Node]) -> Option<String> {
-    let mut images = nodes.iter().map(|node| member(node).image);
+    let mut images = nodes.iter().map(|node| node_status(node).image);
     let first = images.next()??;
     images.all(|image| image.as_ref() == Some(&first)).then_some(first)
 }
@@ -103,9 +103,12 @@ fn image_of(nodes: &[Node]) -> Option<String> {
 /// Finds a node that must download the image when the upgrade is resumed.
 ///
 /// Such a node never staged the image, was rolled back automatically, or discarded the image after an abort.
-pub fn must_fetch<'a>(upgrade_state: &UpgradeState, members: &'a [NodeStatus]) -> Option<&'a NodeStatus> {
+pub fn node_needing_download<'a>(
+    upgrade_state: &UpgradeState,
+    members: &'a [NodeStatus],
+) -> Option<&'a NodeStatus> {
     let (upgrade_spec, plan) = (&upgrade_state.upgrade_spec, &upgrade_state.upgrade_spec.plan);
-    members.iter().filter(|member| !plan.is_rollback && !member.has(plan)).find(|member| {
+    members.iter().filter(|member| !plan.is_rollback && !member.runs_target_image(plan)).find(|member| {
         let boots = member.assignment(plan).is_some_and(|assignment| assignment.task == Task::Boot);
         let fell_back = boots && member.failed(upgrade_spec).is_some();
         member.done(plan) < Done::Staged || fell_back || upgrade_spec.desired_state == DesiredState::Abort

@@ -1,13 +1,13 @@
 //! Runs the pre-checks that can refuse an upgrade before anything changes.
 
 use super::fits;
-use super::plan::{Before, from, newest};
+use super::plan::{ClusterState, from, newest};
 use super::refusal::{Reason, Refusal};
 use super::source::Image;
 use model::upgrade::Phase;
 
 /// Runs all pre-checks and returns the failures.
-pub fn refusals(before: &Before<'_>, image: &Image) -> Vec<Refusal> {
+pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
     let mut found = Vec::new();
     if let Some(last) = before.last.filter(|last| last.phase == Phase::Running) {
         found.push(Refusal::new(

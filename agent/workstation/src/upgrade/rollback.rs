@@ -33,7 +33,7 @@ pub fn plan_rollback(
     // A task that failed partway may have left partial changes.
     let changed = |member: &NodeStatus| {
         let begun = member.assignment(plan).is_some_and(|assignment| assignment.task != Task::Stage);
-        member.has(plan) || member.done(plan) > Done::Staged || begun
+        member.runs_target_image(plan) || member.done(plan) > Done::Staged || begun
     };
     if !members.iter().any(changed) {
         return Ok(None);
@@ -82,6 +82,6 @@ fn rollback_blocker(plan: &Plan, members: &[NodeStatus]) -> Option<String> {
         ));
     }
     let changes_etcd = etcd_minor(plan.from) != etcd_minor(plan.kubernetes);
-    (changes_etcd && all(RoleName::Etcd, &|member| member.has(plan)))
+    (changes_etcd && all(RoleName::Etcd, &|member| member.runs_target_image(plan)))
         .then(|| format!("cannot roll back: all etcd members already run image {}, and a fully upgraded etcd cluster cannot be downgraded", plan.image))
 }

@@ -1,6 +1,6 @@
 //! Implements the `kindling upgrade` subcommands and prints their output.
 
-use super::plan::{must_fetch, seconds};
+use super::plan::{node_needing_download, seconds};
 use super::rollback::plan_rollback;
 use super::source::{Image, ImageLocation, inspect};
 use super::status::Status;
@@ -121,9 +121,10 @@ impl Session<'_> {
                 plan.source.url = self.offer(&image, &nodes, listen)?;
                 self.patch(&move_source(&plan))?;
             }
-        } else if let Some(member) =
-            must_fetch(&upgrade_state, &watch::members(self.kube, &upgrade_state).map_err(refused)?)
-        {
+        } else if let Some(member) = node_needing_download(
+            &upgrade_state,
+            &watch::members(self.kube, &upgrade_state).map_err(refused)?,
+        ) {
             inspect(&plan.source.url, sums).map_err(|error| {
                 StepError::permanent(
                     format!(

@@ -1,6 +1,6 @@
 //! Tests of planning, pre-checks and rollback, which share their fixtures.
 
-use super::plan::{Before, RolloutOptions, must_fetch, upgrade_spec};
+use super::plan::{ClusterState, RolloutOptions, node_needing_download, upgrade_spec};
 use super::prechecks::refusals;
 use super::refusal::Reason;
 use super::rollback::plan_rollback;
@@ -24,7 +24,11 @@ fn stopped(to: &str, changed: usize) -> (UpgradeState, Vec<NodeStatus>) {
         let done = if n < changed { Done::Kubeadm } else { Done::Staged };
         let report = Report { plan: "a".into(), attempt: 1, done, failed: None };
         let machine = Machine { role, address: [10, 0, 0, 1].into() };
-        NodeStatus { image: Some("old".into()), report: Some(report), ..NodeStatus::unheard(name, &machine) }
+        NodeStatus {
+            image: Some("old".into()),
+            report: Some(report),
+            ..NodeStatus::unreported(name, &machine)
+        }
     });
     let members = members.collect();
     let upgrade_state = UpgradeState {
@@ -66,7 +70,7 @@ fn new_upgrade_completes_an_aborted_one() {
     let node = r#"{"metadata": {"name": "cp2", "uid": "1"}, "status": {"nodeInfo": {"kubeletVersion": "v1.36.3"},
         "conditions": [{"type": "Ready", "status": "True"}]}}"#;
     let kept = r#"{"metadata": {"name": "kubeadm-config", "uid": "2"}, "data": {"ClusterConfiguration": "kubernetesVersion: v1.37.2"}}"#;
-    let before = Before {
+    let before = ClusterState {
         nodes: &[serde_json::from_str(node).expect("a Node")],
         kubeadm: ClusterConfiguration::of(&serde_json::from_str(kept).expect("a ConfigMap")),
         kubelet: None,
@@ -90,13 +94,13 @@ fn new_upgrade_completes_an_aborted_one() {
 #[test]
 fn resume_needs_the_source_if_a_node_rolled_back_or_never_staged() {
     let (upgrade_state, mut members) = stopped("v1.37.2", 3);
-    assert_eq!(must_fetch(&upgrade_state, &members), None);
+    assert_eq!(node_needing_download(&upgrade_state, &members), None);
     members[3].report = None;
-    assert_eq!(must_fetch(&upgrade_state, &members), Some(&members[3]));
+    assert_eq!(node_needing_download(&upgrade_state, &members), Some(&members[3]));
     members[0].assignment =
         Some(Assignment { plan: "a".into(), attempt: 1, task: Task::Boot, since: 0, cordoned_before: false });
     members[0].report.as_mut().expect("it has one").failed = Some("it was left again".into());
-    assert_eq!(must_fetch(&upgrade_state, &members), Some(&members[0]));
+    assert_eq!(node_needing_download(&upgrade_state, &members), Some(&members[0]));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::status::Status;
 use host::api::read::Reader;
-use host::api::upgrade::{UpgradeState, member, read};
+use host::api::upgrade::{UpgradeState, node_status, read};
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
 use model::text::output::plain;
@@ -21,7 +21,7 @@ const MAX_API_OUTAGE: Duration = Duration::from_secs(900);
 /// Returns the upgrade status of every Node, and of the load balancers and external etcd nodes in the upgrade plan.
 pub fn members(kube: &Kube, upgrade_state: &UpgradeState) -> Result<Vec<NodeStatus>, KubeError> {
     let nodes = kube.nodes()?;
-    Ok(nodes.iter().map(member).chain(upgrade_state.machines.iter().cloned()).collect())
+    Ok(nodes.iter().map(node_status).chain(upgrade_state.machines.iter().cloned()).collect())
 }
 
 /// Prints each node's status changes until the upgrade finishes or stops, and returns the final status.

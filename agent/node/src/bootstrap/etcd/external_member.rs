@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use super::health::{ASK, identity};
+use super::health::{REQUEST_TIMEOUT, identity};
 use crate::bootstrap::quorum::{Voters, refused};
 use crate::bootstrap::reconcile::Context;
 use host::api::etcd::{Etcd, Member, member_at};
@@ -34,8 +34,10 @@ pub fn enter(cx: &mut Context<'_>) -> Result<Entry, StepError> {
     let identity = |name: &str| identity(host, &format!("{ETCD_PKI}/{name}"));
     let (peer, client) = (identity("peer")?, identity("client")?);
     let voters = Voters::new(host, spec, role.members.values().copied(), &role.ca, client.clone());
-    let (as_peer, as_client) =
-        (Etcd::with(host, &role.ca, peer, ASK), Etcd::with(host, &role.ca, client, ASK));
+    let (as_peer, as_client) = (
+        Etcd::with(host, &role.ca, peer, REQUEST_TIMEOUT),
+        Etcd::with(host, &role.ca, client, REQUEST_TIMEOUT),
+    );
     let retry_policy = voters.retry_policy();
     let mut joiner = Joiner { spec, role, voters, as_peer, as_client, removed: None };
     let entry = wait(
@@ -46,7 +48,7 @@ pub fn enter(cx: &mut Context<'_>) -> Result<Entry, StepError> {
         "bring the other etcd hosts back online; a membership change requires quorum",
     )?;
     if let Entry::New(formation) = &entry
-        && let Some(remark) = joiner.voters.without(formation)
+        && let Some(remark) = joiner.voters.absent_nodes_message(formation)
     {
         (cx.working)(&remark);
     }
@@ -117,10 +119,10 @@ impl Joiner<'_> {
             }
             Some(error) => return Attempt::Never(refused(error)),
         }
-        match self.voters.ask() {
+        match self.voters.query() {
             // The members that started earlier may need this node for quorum, so it must not wait for them.
-            Ok(round) if lists.is_empty() || self.voters.has_seat(&round) => {
-                self.voters.go_on(&round).map(Entry::New)
+            Ok(round) if lists.is_empty() || self.voters.is_participant(&round) => {
+                self.voters.advance(&round).map(Entry::New)
             }
             Ok(_) => self.change_members(&lists),
             Err(error) => Attempt::Never(error),

@@ -13,7 +13,7 @@ use model::role::etcd_version::EtcdVersion;
 use model::role::types::{Certificate, DnsName, Secret};
 
 /// The timeout of one etcd request.
-pub const ASK: Duration = Duration::from_secs(5);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads an etcd client certificate from `<path>.crt` and its key from `<path>.key`. Returns both as credentials in one
 /// PEM string.
@@ -74,7 +74,7 @@ impl Healthy {
             Ok(credentials) => credentials,
             Err(reason) => return Attempt::NotYet(reason),
         };
-        let etcd = Etcd::with(host, &self.ca, credentials, ASK);
+        let etcd = Etcd::with(host, &self.ca, credentials, REQUEST_TIMEOUT);
         let mut unhealthy: Vec<(Ipv4Addr, Reason)> = Vec::new();
         for (name, ip) in &self.members {
             let fault = match fault(&etcd, *ip) {

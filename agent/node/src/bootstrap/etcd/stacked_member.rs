@@ -75,7 +75,7 @@ fn acquire<'a>(cx: &mut Context<'_>, client: &'a AdminClient<'a>) -> Result<Lock
 }
 
 fn manifest_is_complete(host: &dyn Host) -> Result<bool, StepError> {
-    Ok(read_text(host, ETCD_MANIFEST)?.is_some_and(|text| manifest::is_whole(&text)))
+    Ok(read_text(host, ETCD_MANIFEST)?.is_some_and(|text| manifest::is_complete(&text)))
 }
 
 /// Queries the other control plane nodes for the etcd member list. Returns the address of the first node that responds,
@@ -189,7 +189,7 @@ fn write_manifest(cx: &mut Context<'_>, join: &JoinEtcd, members: &[Member]) -> 
     files::write(host, &join.config)?;
     let path = join.config.path.display().to_string();
     let command = Command::new("kubeadm", ["init", "phase", "etcd", "local", "--config", &path]);
-    let written = kubeadm::ended(host, spec, "init phase etcd local", &command, host.run(&command));
+    let written = kubeadm::log_result(host, spec, "init phase etcd local", &command, host.run(&command));
     // Remove the file even if kubeadm failed, because it contains the bootstrap token.
     written.and(files::remove(host, &join.config.path))?;
     let text = read_text(host, ETCD_MANIFEST)?.unwrap_or_default();

@@ -30,8 +30,8 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
     files.extend(proxy);
     // containerd keeps running if its CRI plugin fails to load, for example if inotify instances are exhausted.
     let service = Service::new(unit::CONTAINERD, files)
-        .answering("ctr", &["plugins", "ls"])
-        .with_part("cri")
+        .probed_by("ctr", &["plugins", "ls"])
+        .requiring_plugin("cri")
         .instead_of(unit::ALL_OF_DOCKER)
         .instead_of(&[unit::CRIO])
         .without(Leftover::Registries(CERTS_D.0))
@@ -42,7 +42,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
     vec![step("containerd", title, service)]
 }
 
-pub fn lacking(kubernetes: &Kubernetes, facts: &Facts) -> Option<(&'static str, &'static str)> {
+pub fn unmet_requirement(kubernetes: &Kubernetes, facts: &Facts) -> Option<(&'static str, &'static str)> {
     let Some((major, minor)) = facts.containerd else {
         return Some((
             "containerd is missing from the node image or cannot be run",

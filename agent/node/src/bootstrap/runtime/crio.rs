@@ -35,7 +35,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
     vec![step("crio", "configure CRI-O with systemd cgroups and registries", service)]
 }
 
-pub fn lacking(facts: &Facts) -> Option<(&'static str, &'static str)> {
+pub fn unmet_requirement(facts: &Facts) -> Option<(&'static str, &'static str)> {
     (!facts.crio).then_some((
         "CRI-O is missing from the node image",
         "bake the node image with CRI-O: run `make image` with `PACKAGES=` set to the CRI-O package name or .deb file. You can also supply the .deb file in debs/ of the Kubernetes directory. If you do not need CRI-O, set `runtime = \"containerd\"` in cluster.toml",

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::containerd;
 use super::registries::{is_docker_hub, logins_file, marked_ca, pretty};
-use crate::bootstrap::steps::{Reread, Service, Step, step};
+use crate::bootstrap::steps::{Service, Step, UnitFiles, step};
 use crate::system::facts::Facts;
 use crate::system::leftovers::Leftover;
 use model::file_spec::FileSpec;
@@ -28,7 +28,7 @@ const CERTS_D: containerd::CertsDir = containerd::CertsDir(DOCKER_REGISTRIES);
 pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<FileSpec>) -> Vec<Step> {
     let containerd_service =
         Service::new(unit::CONTAINERD, vec![FileSpec::public(CONTAINERD_CONFIG, containerd_no_cri())])
-            .answering("ctr", &["version"])
+            .probed_by("ctr", &["version"])
             .instead_of(&[unit::CRIO]);
     let mut files = vec![FileSpec::public(DOCKER_CONFIG, config(kubernetes, facts.keeps_oom_scores()))];
     files.extend(trust(kubernetes).into_iter().map(|(path, text)| FileSpec::public(path, text)));
@@ -36,7 +36,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
     files.extend(logins_file(kubernetes));
     files.extend(proxy);
     let docker = Service::new(unit::DOCKER, files)
-        .answering("docker", &["version"])
+        .probed_by("docker", &["version"])
         .without(Leftover::Registries(CERTS_D.0))
         .without(Leftover::File(REGISTRY_LOGINS))
         .without(Leftover::File(RUNTIME_PROXY));
@@ -57,7 +57,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
 /// rollback.
 fn kubelet(version: KubernetesVersion) -> Step {
     let text = format!("{WRITTEN_BY}KUBELET_EXTRA_ARGS={}\n", kubelet_flags(version));
-    let action = Reread { files: vec![FileSpec::public(KUBELET_FLAGS, text)], unit: unit::KUBELET };
+    let action = UnitFiles { files: vec![FileSpec::public(KUBELET_FLAGS, text)], unit: unit::KUBELET };
     step("kubelet-flags", "set kubelet flags for exec and attach with cri-dockerd", action)
 }
 
@@ -70,7 +70,7 @@ fn kubelet_flags(version: KubernetesVersion) -> &'static str {
     if version.minor >= 36 { "--feature-gates=ExtendWebSocketsToKubelet=false" } else { "" }
 }
 
-pub fn lacking(facts: &Facts) -> Option<(&'static str, &'static str)> {
+pub fn unmet_requirement(facts: &Facts) -> Option<(&'static str, &'static str)> {
     if !facts.docker {
         return Some((
             "Docker is missing from the node image",

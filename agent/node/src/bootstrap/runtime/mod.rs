@@ -54,11 +54,15 @@ pub fn steps(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Vec<Ste
 }
 
 /// Returns a message and a remedy if the node image lacks something that the selected runtime needs.
-pub fn lacking(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Option<(String, String)> {
+pub fn unmet_requirement(
+    spec: &NodeSpec,
+    kubernetes: &Kubernetes,
+    facts: &Facts,
+) -> Option<(String, String)> {
     let runtime_problem = match kubernetes.runtime {
-        RuntimeName::Containerd => containerd::lacking(kubernetes, facts),
-        RuntimeName::Docker => docker::lacking(facts),
-        RuntimeName::Crio => crio::lacking(facts),
+        RuntimeName::Containerd => containerd::unmet_requirement(kubernetes, facts),
+        RuntimeName::Docker => docker::unmet_requirement(facts),
+        RuntimeName::Crio => crio::unmet_requirement(facts),
     };
     let images = || match kubernetes.runtime {
         RuntimeName::Docker => docker::missing_images(spec, kubernetes, facts),

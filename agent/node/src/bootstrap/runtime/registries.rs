@@ -12,7 +12,7 @@ use model::role::{Kubernetes, Registry};
 
 /// Renders the registry credentials in Docker's format ([`REGISTRY_LOGINS`], containers-auth.json(5)). The result
 /// contains passwords. Returns `None` if no registry has credentials.
-pub fn registry_logins(kubernetes: &Kubernetes) -> Option<String> {
+pub fn registry_credentials(kubernetes: &Kubernetes) -> Option<String> {
     let mut logins = serde_json::Map::new();
     for registry in &kubernetes.registries {
         if let Some((username, password)) = registry.login() {
@@ -30,7 +30,7 @@ pub fn registry_logins(kubernetes: &Kubernetes) -> Option<String> {
 /// Do not use this file with containerd, which sends the kubelet's credentials to every host that it tries, including
 /// mirrors. The registry's password would leak to its mirrors, and a mirror's own credentials would not be used.
 pub fn logins_file(kubernetes: &Kubernetes) -> Option<FileSpec> {
-    registry_logins(kubernetes).map(|text| FileSpec::secret(REGISTRY_LOGINS, text))
+    registry_credentials(kubernetes).map(|text| FileSpec::secret(REGISTRY_LOGINS, text))
 }
 
 /// Returns the path and content of the CA file for a registry or mirror, or `None` if it has no CA. The file is

@@ -9,12 +9,12 @@ use model::file_spec::FileSpec;
 impl Reconcile for Certificates {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let mut list = Vec::new();
-        if self.lacks_folder(cx.host)? {
-            list.extend(self.folder.map(|(path, _)| path.to_owned()));
+        if self.lacks_directory(cx.host)? {
+            list.extend(self.directory.map(|(path, _)| path.to_owned()));
         }
         list.extend(files::differing(cx.host, &self.files)?);
         for leaf in &self.leaves {
-            if let Some(reason) = self.flaw(cx.host, leaf)? {
+            if let Some(reason) = self.reissue_reason(cx.host, leaf)? {
                 list.push(format!("{} {reason}", leaf.certificate().display()));
             }
         }

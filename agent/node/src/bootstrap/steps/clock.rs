@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 use time::macros::format_description;
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::system::certificates::list::ended;
+use crate::system::certificates::list::expired;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, date};
@@ -68,7 +68,7 @@ impl Clock {
         // appears to have expired: a wrong clock must not trigger a renewal.
         let needs_ntp = match cx.completed {
             false => self.servers,
-            true => !self.shares_host_clock && !ended(host).is_empty(),
+            true => !self.shares_host_clock && !expired(host).is_empty(),
         };
         if !needs_ntp {
             return Ok(CheckResult::matches());

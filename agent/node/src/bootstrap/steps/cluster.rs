@@ -8,8 +8,8 @@ use super::{dns, init};
 use crate::bootstrap::addons::Addons;
 use crate::bootstrap::kubeadm_phases;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::bootstrap::requests::patiently;
-use crate::system::api::SILENT;
+use crate::bootstrap::requests::retry_api;
+use crate::system::api::API_SERVER_DOWN_REMEDY;
 use crate::system::files;
 use host::api::admin_client::AdminClient;
 use host::api::formation::{made, note_made};
@@ -34,18 +34,18 @@ impl Cluster {
         lock: &Lock<'_>,
         formation: &Formation,
     ) -> Result<Option<String>, StepError> {
-        if let Some(made) = patiently(cx, SILENT, || made(client))? {
+        if let Some(made) = retry_api(cx, API_SERVER_DOWN_REMEDY, || made(client))? {
             return Ok(Some(format!("already created by {}", made.by)));
         }
         files::write(cx.host, &self.config)?;
         lock.fence(|meanwhile| {
-            kubeadm_phases::run_part(cx, "init", &kubeadm_phases::init_of_one(), meanwhile)
+            kubeadm_phases::run_part(cx, "init", &kubeadm_phases::cluster_wide_init_phases(), meanwhile)
         })??;
         let remark = dns::disable_forwarding_if_no_upstream(cx, client)?;
         self.addons.apply(cx, Some(lock))?;
         lock.check()?;
         let name = &cx.spec.name;
-        patiently(cx, SILENT, || note_made(client, name, formation))?;
+        retry_api(cx, API_SERVER_DOWN_REMEDY, || note_made(client, name, formation))?;
         Ok(remark)
     }
 }
@@ -60,7 +60,7 @@ impl Reconcile for Cluster {
             return Ok(CheckResult::matches());
         }
         let client = dns::own_api_first(cx)?;
-        Ok(match patiently(cx, SILENT, || made(&client))? {
+        Ok(match retry_api(cx, API_SERVER_DOWN_REMEDY, || made(&client))? {
             Some(made) => CheckResult::Matches(Some(format!("already created by {}", made.by))),
             None => CheckResult::Differs("the cluster-wide resources have not been created yet".into()),
         })
@@ -85,7 +85,7 @@ impl Reconcile for Cluster {
     }
 
     fn commands(&self) -> Vec<String> {
-        let skipped = kubeadm_phases::init_of_one().skipped;
+        let skipped = kubeadm_phases::cluster_wide_init_phases().skipped;
         let init = format!("kubeadm init --config {KUBEADM_FILE} --skip-phases={skipped}");
         [vec![init], self.addons.commands()].concat()
     }

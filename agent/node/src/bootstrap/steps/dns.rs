@@ -5,8 +5,8 @@ use std::path::Path;
 use super::init;
 use super::ready::{boot_time, renewed_since_boot, runs_since};
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::bootstrap::requests::patiently;
-use crate::system::api::SILENT;
+use crate::bootstrap::requests::retry_api;
+use crate::system::api::API_SERVER_DOWN_REMEDY;
 use crate::system::cluster_dns::{
     MAX_POLL_INTERVAL, RESYNC_PERIOD, evaluate_spread, resync_pods, spread_pods,
 };
@@ -113,7 +113,7 @@ pub fn disable_forwarding_if_no_upstream(
     if text.is_none_or(|text| has_upstream(&String::from_utf8_lossy(&text))) {
         return Ok(None);
     }
-    let changed = patiently(cx, SILENT, || {
+    let changed = retry_api(cx, API_SERVER_DOWN_REMEDY, || {
         let Some(config_map) = client.find_config_map(KUBE_SYSTEM, dns::NAME)? else { return Ok(false) };
         let Some(text) = corefile(&config_map).and_then(without_upstream) else { return Ok(false) };
         // Send the resourceVersion, so that a concurrent change causes a 409 instead of being overwritten.
@@ -154,7 +154,8 @@ fn available(
         Some(node) => has_heartbeat(node),
         None => false,
     };
-    let api_unreachable = |error: KubeError| Attempt::NotYet(Reason::from(error).or_remedy(SILENT));
+    let api_unreachable =
+        |error: KubeError| Attempt::NotYet(Reason::from(error).or_remedy(API_SERVER_DOWN_REMEDY));
     let why = match Answers::ask(client) {
         Ok(answers) => match answers.judge(counts) {
             dns::Dns::Available => return Attempt::Ready(None),

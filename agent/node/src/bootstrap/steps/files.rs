@@ -11,7 +11,7 @@ use model::file_spec::FileSpec;
 
 /// The timeout for `systemctl restart`. It is longer than containerd's five-minute start timeout, so that systemd
 /// times out first.
-pub const RESTARTED_WITHIN: Duration = Duration::from_secs(330);
+pub const RESTART_TIMEOUT: Duration = Duration::from_secs(330);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Files(pub Vec<FileSpec>);
@@ -33,20 +33,20 @@ impl Reconcile for Files {
 
 /// Writes additional files for a unit, such as drop-ins, and restarts the unit if it is running.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Reread {
+pub struct UnitFiles {
     pub files: Vec<FileSpec>,
     pub unit: &'static str,
 }
 
-impl Reread {
+impl UnitFiles {
     /// Returns the commands that reload systemd and restart the unit. A stopped unit stays stopped.
     fn restart_commands(&self) -> [Command; 2] {
-        let restart = systemd::command(Action::RestartIfRunning, self.unit).timeout(RESTARTED_WITHIN);
+        let restart = systemd::command(Action::RestartIfRunning, self.unit).timeout(RESTART_TIMEOUT);
         [systemd::daemon_reload(), restart]
     }
 }
 
-impl Reconcile for Reread {
+impl Reconcile for UnitFiles {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         // An interrupted run may have written the files without reloading systemd.
         if cx.interrupted {

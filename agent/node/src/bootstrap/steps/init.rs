@@ -101,7 +101,7 @@ impl Init {
     /// Removes the incomplete files of an interrupted `kubeadm init` and rewrites the PKI files, so that kubeadm
     /// can run again.
     fn prepare_rerun(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
-        let mut removed = kubeadm_files::mend(cx.host)?;
+        let mut removed = kubeadm_files::remove_unusable(cx.host)?;
         removed.extend(remove_blank_log(cx.host)?);
         files::write_all(cx.host, &self.pki)?;
         let what = if removed.is_empty() {
@@ -122,7 +122,7 @@ impl Reconcile for Init {
             ));
         }
         for path in [ADMIN_CONF, KUBELET_CONF, API_SERVER_MANIFEST] {
-            if !kubeadm_files::is_there(cx.host, path)? {
+            if !kubeadm_files::is_written(cx.host, path)? {
                 return Err(StepError::permanent(
                     format!(
                         "this control plane node is already initialized, but {path} is missing or truncated"
@@ -166,7 +166,7 @@ impl Reconcile for Init {
             .expect("a node that runs kubeadm init should have the control plane role");
         let text = render::kubeadm_form(cx.spec, role, &self.environment, &formation);
         files::write(cx.host, &FileSpec::secret(KUBEADM_FILE, text))?;
-        kubeadm_phases::run(cx, "init", Some(&kubeadm_phases::init_of_each()), is_resumed)
+        kubeadm_phases::run(cx, "init", Some(&kubeadm_phases::per_node_init_phases()), is_resumed)
             .map_err(|error| abandoned_error(cx, &formation).unwrap_or(error))?;
         // kubeadm does not sync its files, and later runs assume that they are complete.
         cx.host.sync();
@@ -179,7 +179,7 @@ impl Reconcile for Init {
     }
 
     fn commands(&self) -> Vec<String> {
-        let skipped = kubeadm_phases::init_of_each().skipped;
+        let skipped = kubeadm_phases::per_node_init_phases().skipped;
         vec![format!("kubeadm init --config {KUBEADM_FILE} --skip-phases={skipped}")]
     }
 }
@@ -206,12 +206,12 @@ fn agree(cx: &mut Context<'_>) -> Result<EntryMode, StepError> {
     let mut voters = control_planes(host, spec)?;
     let retry_policy = voters.retry_policy();
     let attempt = || {
-        let round = voters.ask();
+        let round = voters.query();
         match find_api_server(host, spec) {
             Ok(Some(server)) => {
                 // A responding API server does not prove that the bootstrap is complete. The other nodes may still
                 // be waiting for this one.
-                let has_seat = round.as_ref().is_ok_and(|round| voters.has_seat(round));
+                let has_seat = round.as_ref().is_ok_and(|round| voters.is_participant(round));
                 if !has_seat || is_set_up(host, spec) {
                     return Attempt::Ready(EntryMode::Join(server));
                 }
@@ -220,7 +220,7 @@ fn agree(cx: &mut Context<'_>) -> Result<EntryMode, StepError> {
             Err(error) => return Attempt::Never(error),
         }
         match round {
-            Ok(round) => voters.go_on(&round).map(EntryMode::Bootstrap),
+            Ok(round) => voters.advance(&round).map(EntryMode::Bootstrap),
             Err(error) => Attempt::Never(error),
         }
     };
@@ -232,7 +232,7 @@ fn agree(cx: &mut Context<'_>) -> Result<EntryMode, StepError> {
         "bring the other control plane nodes back online and check their consoles. If their data is permanently lost, boot them from new disks",
     )?;
     if let EntryMode::Bootstrap(formation) = &mode
-        && let Some(remark) = voters.without(formation)
+        && let Some(remark) = voters.absent_nodes_message(formation)
     {
         (cx.working)(&remark);
     }
@@ -283,7 +283,7 @@ fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError>
         ),
         _ => {
             let voters = control_planes(cx.host, cx.spec).ok()?;
-            let replaced = voters.replaced(formation, &voters.ask().ok()?)?;
+            let replaced = voters.replaced(formation, &voters.query().ok()?)?;
             format!(
                 "the cluster bootstrap that this node started cannot complete: the disk was replaced on {replaced}"
             )

@@ -112,7 +112,7 @@ impl Join {
     /// control plane node, it is everything before the etcd member is added.
     fn prepare(&self, cx: &mut Context<'_>, began: bool) -> Result<(), StepError> {
         if began {
-            kubeadm_files::mend(cx.host)?;
+            kubeadm_files::remove_unusable(cx.host)?;
             if let Some(control_plane) = &self.control_plane {
                 files::write_all(cx.host, &control_plane.pki)?;
             }
@@ -180,7 +180,7 @@ impl Reconcile for Join {
         }
         // On a control plane node, the earlier `Repair` step regenerates damaged files.
         if self.control_plane.is_some() {
-            return match kubeadm_files::is_there(cx.host, KUBELET_CONF)? {
+            return match kubeadm_files::is_written(cx.host, KUBELET_CONF)? {
                 true => Ok(CheckResult::matches()),
                 false => Err(StepError::permanent(
                     format!("this node has already joined, but {KUBELET_CONF} is missing"),
@@ -248,13 +248,13 @@ impl Reconcile for Join {
 /// Returns the reason why a joined worker must join again, or `None` if its kubelet can start. For example, the
 /// kubelet's certificate expires if the node is powered off for a year.
 fn needs_another_join(host: &dyn Host) -> Result<Option<String>, StepError> {
-    if let Some(end) = kubeadm_files::end_of_kubelet(host)? {
+    if let Some(end) = kubeadm_files::kubelet_certificate_expired_at(host)? {
         return Ok(Some(format!("the kubelet's certificate expired on {}", end.date())));
     }
     if !exists(host, KUBELET_CONF)? {
         return Ok(Some(format!("{KUBELET_CONF} is missing")));
     }
-    let damaged = kubeadm_files::torn(host)?;
+    let damaged = kubeadm_files::unusable(host)?;
     Ok(damaged.first().map(|path| format!("{path} is missing or truncated")))
 }
 
@@ -294,7 +294,7 @@ fn bootstrap(cx: &mut Context<'_>, file: &FileSpec, wait: &Part) -> Result<(), S
         (cx.working)(
             "restoring the kubelet's bootstrap kubeconfig, which was lost before the kubelet obtained its certificate",
         );
-        kubeadm_files::mend(cx.host)?;
+        kubeadm_files::remove_unusable(cx.host)?;
         files::write(cx.host, file)?;
         cx.host.run(&systemd::command(Action::Restart, unit::KUBELET).timeout(Duration::from_secs(120)))?;
     }

@@ -9,7 +9,7 @@
 //! (<https://github.com/kubernetes/kubeadm/issues/3310>).
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::bootstrap::requests::{admin_client, patiently};
+use crate::bootstrap::requests::{admin_client, retry_api};
 use host::api::admin_client::AdminClient;
 use host::api::objects::{ClusterRoleBinding, Metadata, Reference};
 use host::api::read::Reader;
@@ -41,7 +41,7 @@ impl KubeletAccess {
 impl Reconcile for KubeletAccess {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let client = admin_client(cx)?;
-        Ok(if patiently(cx, REMEDY, || client.exists::<ClusterRoleBinding>(None, NAME))? {
+        Ok(if retry_api(cx, REMEDY, || client.exists::<ClusterRoleBinding>(None, NAME))? {
             CheckResult::matches()
         } else {
             CheckResult::Differs(format!("ClusterRoleBinding {NAME} does not exist"))
@@ -50,7 +50,7 @@ impl Reconcile for KubeletAccess {
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let client = admin_client(cx)?;
-        patiently(cx, REMEDY, || create_binding(&client))?;
+        retry_api(cx, REMEDY, || create_binding(&client))?;
         Ok(None)
     }
 }

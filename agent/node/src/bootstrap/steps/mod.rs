@@ -92,7 +92,7 @@ actions! {
     timezone::Timezone,
     clock::Clock,
     files::Files,
-    files::Reread,
+    files::UnitFiles,
     kernel::Kernel,
     kernel::SwapOff,
     service::Service,

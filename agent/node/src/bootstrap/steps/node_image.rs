@@ -1,7 +1,7 @@
 //! Labels the Node with the version of its node image, and annotates it with the image's dm-verity root hash.
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::bootstrap::requests::patiently;
+use crate::bootstrap::requests::retry_api;
 use crate::system::api::as_kubelet;
 use host::api::objects::{MetadataPatch, Node, Patch};
 use host::api::read::Reader;
@@ -15,14 +15,14 @@ const REMEDY: &str = "check that this node can reach the endpoint of the control
 /// Reads this node's Node object with the kubelet's credentials.
 pub(super) fn own_node(cx: &mut Context<'_>) -> Result<Node, StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    patiently(cx, REMEDY, || Ok::<_, Reason>(as_kubelet(host, spec)?.node(spec.name.as_str())?))
+    retry_api(cx, REMEDY, || Ok::<_, Reason>(as_kubelet(host, spec)?.node(spec.name.as_str())?))
 }
 
 /// Patches this node's Node object with the kubelet's credentials. A kubelet may modify only its own Node
 /// (<https://kubernetes.io/docs/reference/access-authn-authz/admission-controllers/#noderestriction>).
 pub(super) fn patch_own_node(cx: &mut Context<'_>, patch: &Patch) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    patiently(cx, REMEDY, || Ok::<_, Reason>(as_kubelet(host, spec)?.patch_node(spec.name.as_str(), patch)?))
+    retry_api(cx, REMEDY, || Ok::<_, Reason>(as_kubelet(host, spec)?.patch_node(spec.name.as_str(), patch)?))
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -8,8 +8,8 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::bootstrap::requests::patiently;
-use crate::system::api::SILENT;
+use crate::bootstrap::requests::retry_api;
+use crate::system::api::API_SERVER_DOWN_REMEDY;
 use host::api::admin_client::administrator;
 use host::api::objects::Namespace;
 use host::api::paths::KUBE_SYSTEM;
@@ -36,7 +36,7 @@ impl Reconcile for OneCluster {
             let api = OneServer { host, server, credentials, timeout: Duration::from_secs(5) };
             Ok(api.object::<Namespace>(None, KUBE_SYSTEM)?.metadata.uid)
         };
-        let own = patiently(cx, SILENT, || uid(spec.address()))?;
+        let own = retry_api(cx, API_SERVER_DOWN_REMEDY, || uid(spec.address()))?;
         let mut clusters: BTreeMap<String, Vec<String>> = BTreeMap::new();
         clusters.entry(own).or_default().push(spec.address().to_string());
         for peer in &role.peers {

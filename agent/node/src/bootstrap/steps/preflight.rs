@@ -8,17 +8,17 @@ use host::error::StepError;
 pub struct Finding {
     pub message: String,
     pub remedy: String,
-    pub weight: Weight,
+    pub weight: Severity,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Weight {
+pub enum Severity {
     /// A problem that is reported but does not fail the preflight step.
     Warning,
     /// A transient error, which may clear without intervention. The step is retried.
-    Passing,
+    Transient,
     /// A permanent error, which an operator must fix.
-    Lasting,
+    Permanent,
 }
 
 /// The step that reports the preflight warnings and errors. It holds the problems that
@@ -31,7 +31,7 @@ impl Reconcile for Preflight {
         // Report an identity mismatch alone. If the seed belongs to another cluster, the remedies of the other
         // findings would mislead.
         identity::check(cx.host, cx.spec)?;
-        let (warnings, errors): (Vec<_>, Vec<_>) = self.0.iter().partition(|f| f.weight == Weight::Warning);
+        let (warnings, errors): (Vec<_>, Vec<_>) = self.0.iter().partition(|f| f.weight == Severity::Warning);
         for warning in &warnings {
             (cx.working)(&format!("warning: {}", warning.message));
         }
@@ -49,7 +49,7 @@ impl Reconcile for Preflight {
         Err(StepError {
             cause: list(|f| &f.message),
             remedy: list(|f| &f.remedy),
-            retry: errors.iter().all(|f| f.weight == Weight::Passing),
+            retry: errors.iter().all(|f| f.weight == Severity::Transient),
         })
     }
 

@@ -2,7 +2,7 @@
 //! [`host::api::control_planes`]).
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::bootstrap::requests::{admin_client, patiently};
+use crate::bootstrap::requests::{admin_client, retry_api};
 use host::api::control_planes;
 use host::error::StepError;
 
@@ -15,7 +15,7 @@ impl Reconcile for Publish {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let (name, address) = (cx.spec.name.clone(), cx.spec.address());
         let client = admin_client(cx)?;
-        let list = patiently(cx, REMEDY, || control_planes::list(&client))?;
+        let list = retry_api(cx, REMEDY, || control_planes::list(&client))?;
         Ok(if list.get(&name) == Some(&address) {
             CheckResult::matches()
         } else {
@@ -26,7 +26,7 @@ impl Reconcile for Publish {
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let (name, address) = (cx.spec.name.clone(), cx.spec.address());
         let client = admin_client(cx)?;
-        patiently(cx, REMEDY, || control_planes::set(&client, &name, Some(address)))?;
+        retry_api(cx, REMEDY, || control_planes::set(&client, &name, Some(address)))?;
         Ok(None)
     }
 }

@@ -6,7 +6,7 @@
 
 use crate::bootstrap::etcd::health::Healthy;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::system::api::{SILENT, UNREACHED, as_kubelet};
+use crate::system::api::{API_SERVER_DOWN_REMEDY, ENDPOINT_UNREACHABLE_REMEDY, as_kubelet};
 use crate::system::systemd;
 use host::api::objects::{Lease, Node, PRESSURES, Pod};
 use host::api::paths::KUBE_SYSTEM;
@@ -200,7 +200,7 @@ fn unready(error: KubeError, spec: &NodeSpec) -> Reason {
     match error {
         KubeError::Unreachable { address, .. } => Reason::new(
             format!("the API server at {address} is unreachable"),
-            if spec.control_plane().is_some() { SILENT } else { UNREACHED },
+            if spec.control_plane().is_some() { API_SERVER_DOWN_REMEDY } else { ENDPOINT_UNREACHABLE_REMEDY },
         ),
         KubeError::Status { status: 404, .. } => "the kubelet has not registered its Node yet".into(),
         other => other.into(),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::certificates::before_kubeadm;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::system::certificates::list::{Entry, Renewer, ended};
+use crate::system::certificates::list::{Entry, Renewer, expired};
 use crate::system::certificates::renewal;
 use crate::system::kubeadm_files::kubelet_can_start;
 use crate::system::systemd::{self, Action};
@@ -47,7 +47,7 @@ pub struct Repair {
 ///
 /// Certificates for external etcd are left out, because other steps issue them.
 fn expired_certs(host: &dyn Host) -> Vec<Entry> {
-    let mut list = ended(host);
+    let mut list = expired(host);
     list.retain(|entry| entry.renewed_by == Renewer::Kubeadm || entry.path == KUBELET_CERTIFICATE);
     list
 }
@@ -84,7 +84,7 @@ impl Repair {
 
     /// Returns the files to regenerate: damaged files, and files that an interrupted run removed.
     fn files_to_regenerate(&self, cx: &Context<'_>) -> Result<Vec<String>, StepError> {
-        let mut damaged = kubeadm_files::torn(cx.host)?;
+        let mut damaged = kubeadm_files::unusable(cx.host)?;
         if cx.interrupted {
             let role = cx.spec.control_plane();
             damaged.extend(kubeadm_files::missing(cx.host, role, self.kubeadm)?);
@@ -124,7 +124,7 @@ impl Repair {
                 let words = ["init", "phase"].iter().chain(phase).filter(|word| !word.is_empty());
                 let config = format!("--config={}", self.config.path.display());
                 let command = Command::new("kubeadm", words.copied().chain([config.as_str()]));
-                kubeadm::ended(host, spec, "init phase", &command, host.run(&command))
+                kubeadm::log_result(host, spec, "init phase", &command, host.run(&command))
             })
         })
     }
@@ -132,7 +132,9 @@ impl Repair {
     fn renew(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
         let (host, spec, command) = (cx.host, cx.spec, self.renewal());
         renewal::renew(host, spec, || {
-            self.with_config(host, || kubeadm::ended(host, spec, "certs renew", &command, host.run(&command)))
+            self.with_config(host, || {
+                kubeadm::log_result(host, spec, "certs renew", &command, host.run(&command))
+            })
         })?;
         match expired_certs(host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm) {
             Some(entry) => Err(StepError::permanent(
@@ -182,8 +184,9 @@ impl Reconcile for Repair {
         if cx.interrupted {
             return Ok(CheckResult::Differs("a previous run was interrupted during this step".into()));
         }
-        let torn =
-            kubeadm_files::torn(cx.host)?.into_iter().map(|path| format!("{path} is missing or truncated"));
+        let torn = kubeadm_files::unusable(cx.host)?
+            .into_iter()
+            .map(|path| format!("{path} is missing or truncated"));
         let expired = expired_certs(cx.host).into_iter().map(|entry| entry.to_string());
         Ok(CheckResult::differing(&torn.chain(expired).collect::<Vec<_>>()))
     }
@@ -212,7 +215,7 @@ impl Reconcile for Repair {
         // The running static pods still use the old files. Stop them, and the kubelet restarts them.
         static_pods::stop_control_plane(host)?;
         host.run(&systemd::command(Action::Restart, unit::KUBELET).timeout(Duration::from_secs(120)))?;
-        renewal::forget(host)?;
+        renewal::finish(host)?;
         Ok(Some("repaired the control plane files and certificates".into()))
     }
 

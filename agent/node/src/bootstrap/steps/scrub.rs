@@ -17,7 +17,7 @@ use std::path::Path;
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::files;
-use crate::system::seed_copies::{CLOUD_INIT_SENSITIVE, secret_files, seed};
+use crate::system::seed_copies::{CLOUD_INIT_SENSITIVE, redact_seed_copies, secret_files};
 use host::error::StepError;
 use host::{Host, may_exist, read_text};
 use model::file_spec::FileSpec;
@@ -45,7 +45,7 @@ impl Reconcile for Scrub {
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let host = cx.host;
-        let remark = seed(host)?;
+        let remark = redact_seed_copies(host)?;
         for path in removable(host) {
             files::remove(host, path)?;
         }

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::files::RESTARTED_WITHIN;
+use super::files::RESTART_TIMEOUT;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::files;
 use crate::system::leftovers::Leftover;
@@ -76,7 +76,7 @@ impl Reconcile for Off {
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         for unit in self.0.iter().filter(|unit| systemd::is_enabled(cx.host, unit)) {
-            cx.host.run(&systemd::command(Action::DisableAndStop, unit).timeout(RESTARTED_WITHIN))?;
+            cx.host.run(&systemd::command(Action::DisableAndStop, unit).timeout(RESTART_TIMEOUT))?;
         }
         Ok(None)
     }
@@ -106,7 +106,7 @@ impl Service {
         self
     }
 
-    pub fn answering(mut self, program: &'static str, args: &[&'static str]) -> Self {
+    pub fn probed_by(mut self, program: &'static str, args: &[&'static str]) -> Self {
         self.probe = Some([&[program], args].concat());
         self
     }
@@ -137,14 +137,14 @@ impl Service {
     /// Makes the service apply configuration changes with a reload instead of a restart.
     ///
     /// A change still restarts the service if it is in a section that begins with one of the keywords in `parts`.
-    pub fn reloaded_but_for(mut self, parts: &[&'static str]) -> Self {
+    pub fn reloaded_except_for(mut self, parts: &[&'static str]) -> Self {
         self.restarted_for = Some(parts.to_vec());
         self
     }
 
     /// Requires the service's health probe to report the named plugin as healthy. Some services respond even if a
     /// plugin failed to load.
-    pub fn with_part(mut self, part: &'static str) -> Self {
+    pub fn requiring_plugin(mut self, part: &'static str) -> Self {
         self.part = Some(part);
         self
     }
@@ -158,7 +158,7 @@ impl Service {
             host,
             RetryPolicy {
                 longest: Duration::from_secs(1),
-                ..RetryPolicy::seconds(RESTARTED_WITHIN.as_secs())
+                ..RetryPolicy::seconds(RESTART_TIMEOUT.as_secs())
             },
             cx.waiting,
             || match state() {
@@ -311,7 +311,7 @@ impl Reconcile for Service {
             cx.host.run(&systemd::command(Action::Enable, self.unit))?;
         }
         // `systemctl restart` also starts a stopped unit.
-        cx.host.run(&systemd::command(action, self.unit).timeout(RESTARTED_WITHIN)).map_err(|error| {
+        cx.host.run(&systemd::command(action, self.unit).timeout(RESTART_TIMEOUT)).map_err(|error| {
             let log = cx
                 .host
                 .run(&Command::query("journalctl", ["-b", "-o", "cat", "-n", "8", "-u", self.unit]))

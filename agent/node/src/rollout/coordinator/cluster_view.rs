@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use host::api::admin_client::AdminClient;
 use host::api::lease::Lock;
 use host::api::objects::Node;
-use host::api::upgrade::{UpgradeState, note, set_assignment, update};
+use host::api::upgrade::{UpgradeState, set_assignment, set_host_status, update};
 use host::error::StepError;
 use host::kube::KubeError;
 use model::role::ControlPlaneRole;
@@ -61,7 +61,7 @@ impl ClusterView<'_> {
         let member = self.member(name);
         if !member.role.runs_kubelet() {
             let updated = NodeStatus { assignment: assignment.cloned(), ..member.clone() };
-            return update(self.client, &note(&updated)).map_err(retryable);
+            return update(self.client, &set_host_status(&updated)).map_err(retryable);
         }
         set_assignment(self.client, name, unschedulable, assignment).map_err(retryable)
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::coordinator::cluster_view::{ClusterView, retryable};
 use super::coordinator::health_gate::HealthGate;
 use super::etcd_leader::LeadershipTransfer;
-use super::state::PAUSE;
+use super::state::POLL_INTERVAL;
 use crate::system::api::log_wait;
 use crate::system::cluster_dns::rebalance;
 use crate::system::drain;
@@ -22,7 +22,8 @@ use host::api::lease;
 use host::api::lease::Lock;
 use host::api::read::Reader;
 use host::api::upgrade::{
-    UpgradeState, member, note, publish, read, set_blocked_since, set_status, take_kubelets, update,
+    UpgradeState, node_status, publish, read, set_blocked_since, set_host_status, set_max_kubelet_version,
+    set_status, update,
 };
 use host::error::StepError;
 use host::kube::KubeError;
@@ -70,7 +71,7 @@ impl Coordinator<'_> {
                 // Errors are expected while another node holds the Lease or the API is briefly unreachable.
                 Err(error) => log::debug!("{error}"),
             }
-            self.host.sleep(PAUSE);
+            self.host.sleep(POLL_INTERVAL);
         }
     }
 
@@ -96,7 +97,7 @@ impl Coordinator<'_> {
             }
             // If the renewal fails, assume that another node holds the Lease.
             lock.keep()?;
-            self.host.sleep(PAUSE);
+            self.host.sleep(POLL_INTERVAL);
         };
         lock.release();
         Ok(end)
@@ -116,7 +117,7 @@ impl Coordinator<'_> {
             .iter()
             .map(|last_status| self.poll_host(client, &upgrade_state.upgrade_spec.plan, last_status));
         let machines = machines.collect::<Result<Vec<_>, _>>().map_err(retryable)?;
-        let members = nodes.iter().map(member).chain(machines).collect();
+        let members = nodes.iter().map(node_status).chain(machines).collect();
         let end = self.act(&ClusterView { client, lock, upgrade_state: &upgrade_state, nodes, members })?;
         if !upgrade_state.machines.is_empty() {
             publish(client).map_err(retryable)?;
@@ -150,7 +151,7 @@ impl Coordinator<'_> {
             None => NodeStatus { ready: false, ..last_status.clone() },
         };
         if now != *last_status {
-            update(client, &note(&now))?;
+            update(client, &set_host_status(&now))?;
         }
         Ok(now)
     }
@@ -161,9 +162,9 @@ impl Coordinator<'_> {
         let plan = &upgrade_spec.plan;
         if upgrade_state.kubelets != plan.kubernetes && members.iter().all(|member| member.has_new_api(plan))
         {
-            update(*client, &take_kubelets(plan.kubernetes)).map_err(retryable)?;
+            update(*client, &set_max_kubelet_version(plan.kubernetes)).map_err(retryable)?;
         }
-        if !members.iter().any(|member| member.leaves(plan)) {
+        if !members.iter().any(|member| member.stops_api_server(plan)) {
             set_leaving(client, None).map_err(retryable)?;
         }
         let actions = match next(upgrade_spec, members, self.spec.name.as_str(), self.host.wall_clock()) {

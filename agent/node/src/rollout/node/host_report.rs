@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::system::image::running;
-use crate::system::status_record::earlier;
+use crate::system::status_record::load;
 use crate::system::vip_state;
 use host::error::StepError;
 use host::linux::Linux;
@@ -31,7 +31,7 @@ pub fn local_status(host: &dyn Host, spec: &NodeSpec, assignment: Option<Assignm
         name: spec.name.to_string(),
         role: spec.role_name(),
         // The agent reaches `State::Done` only after it has seen the host's services running.
-        ready: earlier(host).is_ok_and(|status| status.is_some_and(|status| status.state == State::Done)),
+        ready: load(host).is_ok_and(|status| status.is_some_and(|status| status.state == State::Done)),
         has_vip: vip_state::has_vip(),
         zone: None,
         image: running(host).map(|image| image.version),

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::manifests;
 use crate::system::api::{API_RETRY_SECS, api_error, log_wait, retry_api};
-use crate::system::disk_space::{LEAST, Space, size_of};
+use crate::system::disk_space::{MIN_FREE_PERCENT, Space, size_of};
 use crate::system::facts::Facts;
 use crate::system::files;
 use crate::system::kubeadm_upgrade::{cluster_version, run};
@@ -75,7 +75,7 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
 /// Fails if kubeadm's backup of the etcd data would fill /var.
 pub fn check_disk_space(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let bytes = if spec.has_etcd() { size_of(host, ETCD_DATA)? } else { 0 };
-    Space::of_var(host)?.has_room("kubeadm's backups", bytes, LEAST)
+    Space::of_var(host)?.require_free("kubeadm's backups", bytes, MIN_FREE_PERCENT)
 }
 
 /// Removes kubeadm's backups of the etcd data, which kubeadm never deletes.

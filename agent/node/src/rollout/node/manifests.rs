@@ -48,7 +48,7 @@ pub fn version(host: &dyn Host) -> Result<Option<KubernetesVersion>, StepError> 
 }
 
 pub fn read_backup(host: &dyn Host, component: &str) -> Result<Option<String>, StepError> {
-    Ok(read_text(host, path_in(MANIFESTS_KEPT, component))?.filter(|text| manifest::is_whole(text)))
+    Ok(read_text(host, path_in(MANIFESTS_KEPT, component))?.filter(|text| manifest::is_complete(text)))
 }
 
 /// Restores from the backup any static pod manifest that an interrupted upgrade left missing or incomplete.
@@ -62,7 +62,7 @@ pub fn restore_manifests(host: &dyn Host) -> Result<(), StepError> {
     }
     for component in COMPONENTS {
         let path = live_path(component);
-        if read_text(host, &path)?.is_some_and(|text| manifest::is_whole(&text)) {
+        if read_text(host, &path)?.is_some_and(|text| manifest::is_complete(&text)) {
             continue;
         }
         if let Some(text) = read_backup(host, component)? {

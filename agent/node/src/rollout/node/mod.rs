@@ -17,7 +17,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::etcd_leader;
-use super::state::{PAUSE, upgrade_state};
+use super::state::{POLL_INTERVAL, upgrade_state};
 use crate::system::api::{API_RETRY_SECS, API_UNAVAILABLE_REMEDY, as_kubelet, log_wait};
 use crate::system::facts::Facts;
 use crate::system::image::running;
@@ -25,7 +25,7 @@ use crate::system::snapshots::take::Snapshotter;
 use crate::system::static_pods::stop_control_plane;
 use crate::system::systemd::{self, Action};
 use host::api::read::{OneServer, Reader};
-use host::api::upgrade::{annotate, member};
+use host::api::upgrade::{annotate, node_status};
 use host::api::write::Writer;
 use host::error::StepError;
 use host::kube::KubeError;
@@ -62,7 +62,7 @@ impl NodeUpgrader<'_> {
                 // The kubelet's API server may be the one that is being upgraded, so keep polling.
                 None => {}
             }
-            self.host.sleep(PAUSE.mul_f64(0.5 + self.host.random()));
+            self.host.sleep(POLL_INTERVAL.mul_f64(0.5 + self.host.random()));
         }
     }
 
@@ -76,7 +76,7 @@ impl NodeUpgrader<'_> {
         }
         // Use the local role and image version, because the Node's labels may not be up to date yet.
         let member = NodeStatus { role: self.spec.role_name(), image, ..self.member()? };
-        if member.is_through(plan) || member.failed(upgrade_spec).is_some() {
+        if member.is_upgraded(plan) || member.failed(upgrade_spec).is_some() {
             return Ok(false);
         }
         let done = member.done(plan);
@@ -144,7 +144,7 @@ impl NodeUpgrader<'_> {
     /// Returns this node's upgrade status, including the task that is assigned to it.
     fn member(&self) -> Result<NodeStatus, StepError> {
         if self.spec.kubernetes().is_some() {
-            return Ok(member(&self.retry_as_kubelet(|api| api.node(self.spec.name.as_str()))?));
+            return Ok(node_status(&self.retry_as_kubelet(|api| api.node(self.spec.name.as_str()))?));
         }
         let upgrade_state =
             upgrade_state(self.host, self.spec).into_iter().flat_map(|upgrade_state| upgrade_state.machines);
@@ -211,7 +211,7 @@ impl NodeUpgrader<'_> {
         self.with_node_lock(|| snapshotter.take().map(|_| ()))?;
         // Record the snapshot on the Node now. The snapshot timer will not record it, because the timer will find that
         // no snapshot is due.
-        if let Err(error) = snapshotter.announce() {
+        if let Err(error) = snapshotter.annotate_node() {
             log::warn!("cannot record the snapshot in the Node's annotations: {error}");
         }
         Ok(())
@@ -238,7 +238,9 @@ impl NodeUpgrader<'_> {
     fn etcd(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
         match (self.spec.control_plane(), &upgrade_spec.plan.etcd) {
             (Some(role), Some(tag)) => self.with_node_lock(|| {
-                traffic::without(self.host, self.spec, || etcd::upgrade(self.host, self.spec, role, tag))
+                traffic::with_traffic_shifted(self.host, self.spec, || {
+                    etcd::upgrade(self.host, self.spec, role, tag)
+                })
             }),
             _ => self.with_node_lock(|| etcd_service::upgrade(self.host, self.spec, &upgrade_spec.plan)),
         }
@@ -255,7 +257,7 @@ impl NodeUpgrader<'_> {
             if !upgrade_spec.plan.downgrades_kubernetes() {
                 kubeadm::check_disk_space(self.host, self.spec)?;
             }
-            traffic::without(self.host, self.spec, || {
+            traffic::with_traffic_shifted(self.host, self.spec, || {
                 change(self.host, self.spec, self.facts, &upgrade_spec.plan)
             })
         })

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::etcd_service;
 use crate::system::api::log_wait;
-use crate::system::disk_space::{EVICTION, Space};
+use crate::system::disk_space::{EVICTION_FREE_PERCENT, Space};
 use crate::system::runtime::uses_containerd_store;
 use crate::system::{files, images};
 use host::error::StepError;
@@ -39,9 +39,9 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     // An earlier attempt may have left partial files.
     clear(host, plan)?;
     if spec.kubernetes().is_some_and(|it| uses_containerd_store(it.runtime)) {
-        images::unpin_earlier(host)?;
+        images::unpin_previous(host)?;
     }
-    Space::of_var(host)?.has_room("the image", STAGING_BYTES, EVICTION)?;
+    Space::of_var(host)?.require_free("the image", STAGING_BYTES, EVICTION_FREE_PERCENT)?;
     let staged = fetch_all(host, &plan.source)
         .and_then(|()| etcd_service::stage(host, spec, plan))
         .and_then(|()| unpack(host));
@@ -65,8 +65,9 @@ fn unpack(host: &dyn Host) -> Result<(), StepError> {
     let every = if host::emulated::here() { EMULATED_SYNC_INTERVAL } else { SYNC_INTERVAL };
     let ran = host.run_watched(&command, every, &mut || {
         host.sync();
-        space_check = Space::of_var(host)
-            .and_then(|space| space.has_room("the next part of the image", MARGIN_BYTES, EVICTION));
+        space_check = Space::of_var(host).and_then(|space| {
+            space.require_free("the next part of the image", MARGIN_BYTES, EVICTION_FREE_PERCENT)
+        });
         if space_check.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
     space_check?;
@@ -98,7 +99,7 @@ fn fetch_all(host: &dyn Host, source: &Source) -> Result<(), StepError> {
 
 fn fetch_file(host: &dyn Host, source: &Source, name: &str, digest: &str) -> Result<(), StepError> {
     let url = format!("{}/{name}", source.url.trim_end_matches('/'));
-    let max_bytes = Space::of_var(host)?.spare(EVICTION);
+    let max_bytes = Space::of_var(host)?.spare(EVICTION_FREE_PERCENT);
     wait(
         host,
         RetryPolicy::seconds(DOWNLOAD_RETRY_SECS),

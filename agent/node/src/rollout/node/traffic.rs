@@ -33,7 +33,7 @@ pub fn leave(host: &dyn Host, spec: &NodeSpec) {
 /// Moves API traffic off this node, then runs `work`, which restarts its API server or etcd member.
 ///
 /// The coordinator has already told the proxies to stop routing new connections to this node.
-pub fn without(
+pub fn with_traffic_shifted(
     host: &dyn Host,
     spec: &NodeSpec,
     work: impl FnOnce() -> Result<(), StepError>,

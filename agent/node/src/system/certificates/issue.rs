@@ -25,7 +25,7 @@ pub const ETCD_LEAVES: [&str; 3] = ["server", "peer", "client"];
 pub struct Certificates {
     pub ca: Pair,
     /// The certificate directory to create and the group that may read its files, or `None` if no directory is needed.
-    pub folder: Option<(&'static str, &'static str)>,
+    pub directory: Option<(&'static str, &'static str)>,
     /// Additional files to write with the certificates: either the CA certificate or nothing.
     pub files: Vec<FileSpec>,
     pub leaves: Vec<LeafFile>,
@@ -81,7 +81,7 @@ impl Certificates {
         let [server, peer, client] = ETCD_LEAVES;
         Some(Self {
             ca: role.authority(),
-            folder: Some((ETCD_PKI, "etcd")),
+            directory: Some((ETCD_PKI, "etcd")),
             files: vec![FileSpec::public(at("ca.crt"), &*role.ca)],
             leaves: vec![
                 leaf(server, spec.name.as_str(), &names, 0o640),
@@ -99,7 +99,7 @@ impl Certificates {
         role.etcd.as_ref()?;
         Some(Self {
             ca: role.pki.etcd_authority(),
-            folder: None,
+            directory: None,
             files: Vec::new(),
             leaves: vec![LeafFile {
                 path: ETCD_CLIENT_PAIR.into(),
@@ -113,7 +113,7 @@ impl Certificates {
     /// Issues each certificate that is missing, invalid or due for renewal. Returns the names of the issued
     /// certificates.
     pub fn ensure(&self, host: &dyn Host) -> Result<Vec<String>, StepError> {
-        if let (Some((path, group)), true) = (self.folder, self.lacks_folder(host)?) {
+        if let (Some((path, group)), true) = (self.directory, self.lacks_directory(host)?) {
             let mode = format!("{SETGID_DIR_MODE:o}");
             host.run(&Command::new("install", ["-d", "-m", &mode, "-o", "root", "-g", group, path]))?;
         }
@@ -122,7 +122,7 @@ impl Certificates {
         }
         let mut issued = Vec::new();
         for leaf in &self.leaves {
-            if self.flaw(host, leaf)?.is_none() {
+            if self.reissue_reason(host, leaf)?.is_none() {
                 continue;
             }
             let now = date(host);
@@ -151,13 +151,17 @@ impl Certificates {
         Ok(issued)
     }
 
-    pub(crate) fn lacks_folder(&self, host: &dyn Host) -> Result<bool, StepError> {
-        let Some((path, _)) = self.folder else { return Ok(false) };
+    pub(crate) fn lacks_directory(&self, host: &dyn Host) -> Result<bool, StepError> {
+        let Some((path, _)) = self.directory else { return Ok(false) };
         let mode = host.mode(path.as_ref()).map_err(|e| StepError::file("read", path.as_ref(), &e))?;
         Ok(mode != Some(SETGID_DIR_MODE))
     }
 
-    pub(crate) fn flaw(&self, host: &dyn Host, leaf: &LeafFile) -> Result<Option<String>, StepError> {
+    pub(crate) fn reissue_reason(
+        &self,
+        host: &dyn Host,
+        leaf: &LeafFile,
+    ) -> Result<Option<String>, StepError> {
         let (Some(certificate), Some(key)) =
             (read_text(host, leaf.certificate())?, read_text(host, leaf.key())?)
         else {

@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::issue::ETCD_LEAVES;
-use crate::system::kubeadm_files::{AUTHORITIES, CONFS, LEAVES, conf, life};
+use crate::system::kubeadm_files::{AUTHORITIES, CONFS, LEAVES, conf, validity_period};
 use host::{Host, date, may_exist, read_text};
 use model::paths::{
     CA_FILE, ETCD_CLIENT_PAIR, ETCD_PKI, KUBELET_CERTIFICATE, KUBELET_PKI, PKI, ROOT_KUBECONFIG,
@@ -29,7 +29,7 @@ pub enum Renewer {
     /// The certificate is never renewed, because no client verifies it.
     Never,
     /// An operator must renew the certificate manually. This applies to CAs, which are valid for ten years.
-    Hand,
+    Manual,
 }
 
 impl Renewer {
@@ -42,7 +42,7 @@ impl Renewer {
             Self::Never => {
                 "not renewed, because no client verifies this certificate; to get a new one, delete the file and restart the kubelet"
             }
-            Self::Hand => "an operator, manually (a CA is valid for ten years)",
+            Self::Manual => "an operator, manually (a CA is valid for ten years)",
         }
     }
 
@@ -91,14 +91,14 @@ fn files(host: &dyn Host) -> Vec<(String, Renewer)> {
     let certificate = |pair: &str| format!("{pair}.crt");
     let below = |directory: &str, name: &str| certificate(&format!("{directory}/{name}"));
     let mut files = vec![
-        (CA_FILE.to_owned(), Hand),
+        (CA_FILE.to_owned(), Manual),
         (ROOT_KUBECONFIG.to_owned(), Copy),
         (KUBELET_CERTIFICATE.to_owned(), Kubelet),
         (format!("{KUBELET_PKI}/kubelet-server-current.pem"), Kubelet),
         (below(KUBELET_PKI, "kubelet"), Never),
-        (below(ETCD_PKI, "ca"), Hand),
+        (below(ETCD_PKI, "ca"), Manual),
     ];
-    files.extend(AUTHORITIES.map(|name| (below(PKI, name), Hand)));
+    files.extend(AUTHORITIES.map(|name| (below(PKI, name), Manual)));
     files.extend(ETCD_LEAVES.map(|name| (below(ETCD_PKI, name), Kindling)));
     files.extend(CONFS.map(|name| (conf(name), Kubeadm)));
     // kubeadm issues the API server's etcd client certificate only if etcd is local.
@@ -117,7 +117,7 @@ pub fn entries(host: &dyn Host) -> Vec<Entry> {
     for (path, renewed_by) in files(host) {
         // An unreadable file is listed as a file that is not a certificate.
         let Some(text) = read_text(host, &path).unwrap_or_else(|_| Some(String::new())) else { continue };
-        let validity = life(&text);
+        let validity = validity_period(&text);
         let (starts, ends) = (validity.map(|l| l.0), validity.map(|l| l.1));
         // A file that is not a certificate has no expiry date, so it sorts first.
         list.push(Entry { path, starts, ends, renewed_by });
@@ -127,8 +127,8 @@ pub fn entries(host: &dyn Host) -> Vec<Entry> {
 }
 
 /// Returns this node's expired certificates, except those that are never renewed automatically (such as CAs).
-pub fn ended(host: &dyn Host) -> Vec<Entry> {
+pub fn expired(host: &dyn Host) -> Vec<Entry> {
     let now = date(host);
-    let is_renewed = |e: &Entry| !matches!(e.renewed_by, Never | Hand);
+    let is_renewed = |e: &Entry| !matches!(e.renewed_by, Never | Manual);
     entries(host).into_iter().filter(|e| is_renewed(e) && e.ends.is_some_and(|ends| ends <= now)).collect()
 }

@@ -20,7 +20,7 @@ const RESTARTING: &str = "restarting\n";
 
 /// Whether a renewal has written the new certificates but has not finished. In that state, the control plane
 /// components may still need a restart to load the certificates.
-pub fn are_new(host: &dyn Host) -> Result<bool, StepError> {
+pub fn is_restart_pending(host: &dyn Host) -> Result<bool, StepError> {
     Ok(read_text(host, CERTS_RENEWAL)?.as_deref() == Some(RESTARTING))
 }
 
@@ -86,7 +86,7 @@ fn complete(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
 
 /// Ends a renewal by removing the backup of the old certificates and the file that records its progress. Call this
 /// after all components have loaded the new certificates.
-pub fn forget(host: &dyn Host) -> Result<(), StepError> {
+pub fn finish(host: &dyn Host) -> Result<(), StepError> {
     // Remove the old keys first. If the marker file survives a crash, the next run repeats the restarts and
     // this cleanup.
     [CERTS_BEFORE, CERTS_RENEWAL].into_iter().try_for_each(|path| {

@@ -10,7 +10,7 @@ use host::error::StepError;
 use host::{Host, read_text};
 use model::paths::{SNAPSHOT_BEGUN, SNAPSHOTS};
 
-/// The format version of the snapshot metadata ([`Record`]).
+/// The format version of the snapshot metadata ([`Metadata`]).
 pub const VERSION: u32 = 1;
 
 /// The etcd database file in a snapshot directory.
@@ -24,7 +24,7 @@ pub const COPIED: &str = "copied";
 
 /// The metadata of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
+pub struct Metadata {
     pub version: u32,
     pub cluster: String,
     /// The node whose etcd member the snapshot was taken from.
@@ -40,15 +40,16 @@ pub struct Record {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Snapshot {
-    pub folder: PathBuf,
+    #[serde(rename = "folder")]
+    pub directory: PathBuf,
     #[serde(flatten)]
-    pub record: Record,
+    pub record: Metadata,
 }
 
 impl fmt::Display for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Record { cluster, node, taken, etcd, revision, .. } = &self.record;
-        let data = self.folder.join(DATA);
+        let Metadata { cluster, node, taken, etcd, revision, .. } = &self.record;
+        let data = self.directory.join(DATA);
         write!(
             f,
             "{}: cluster {cluster}, taken at {taken}, revision {revision}, etcd {etcd} on {node}",
@@ -68,7 +69,7 @@ pub fn all_in(host: &dyn Host, directory: &Path) -> Result<Vec<Snapshot>, StepEr
     let mut all = Vec::new();
     let is_done = |folder: &PathBuf| folder != Path::new(SNAPSHOT_BEGUN);
     for folder in names.iter().map(|name| directory.join(name)).filter(is_done) {
-        all.extend(record(host, &folder)?.map(|record| Snapshot { folder, record }));
+        all.extend(record(host, &folder)?.map(|record| Snapshot { directory: folder, record }));
     }
     all.sort_by_key(|snapshot| snapshot.record.taken);
     Ok(all)
@@ -76,9 +77,9 @@ pub fn all_in(host: &dyn Host, directory: &Path) -> Result<Vec<Snapshot>, StepEr
 
 /// Reads the metadata file in a snapshot directory. Returns `None` if the file is missing, is invalid or has an
 /// unsupported format version.
-pub fn record(host: &dyn Host, folder: &Path) -> Result<Option<Record>, StepError> {
+pub fn record(host: &dyn Host, folder: &Path) -> Result<Option<Metadata>, StepError> {
     let text = read_text(host, folder.join(RECORD))?;
     Ok(text
         .and_then(|text| serde_json::from_str(&text).ok())
-        .filter(|record: &Record| record.version == VERSION))
+        .filter(|record: &Metadata| record.version == VERSION))
 }

@@ -3,7 +3,7 @@
 
 use serde::Deserialize;
 
-use super::tools::{LONG, ask};
+use super::tools::{DATABASE_TIMEOUT, run_json};
 use host::error::StepError;
 use host::{Command, Host, exists};
 use model::paths::{ETCD_CLIENT_PAIR, ETCD_MANIFEST, ETCD_PKI, PKI};
@@ -23,7 +23,7 @@ pub struct Status {
 }
 
 impl Member {
-    pub fn here(host: &dyn Host, spec: &NodeSpec) -> Result<Self, StepError> {
+    pub fn local(host: &dyn Host, spec: &NodeSpec) -> Result<Self, StepError> {
         let (ca, pair) = if spec.etcd().is_some() {
             (format!("{ETCD_PKI}/ca.crt"), format!("{ETCD_PKI}/client"))
         } else if exists(host, ETCD_MANIFEST)? {
@@ -66,12 +66,12 @@ impl Member {
         // --command-timeout is not in `options`, because it would also limit the duration of a snapshot.
         let args = self.etcdctl(&["--command-timeout=30s", "endpoint", "status", "--write-out=json"]);
         let [Response { status: StatusFields { version, db_size } }]: [Response; 1] =
-            ask(host, Command::query("etcdctl", args))?;
+            run_json(host, Command::query("etcdctl", args))?;
         Ok(Status { version, bytes: db_size })
     }
 
     /// Returns the command that saves a snapshot of the etcd member's database to `path`.
     pub fn save(&self, path: &str) -> Command {
-        Command::new("etcdctl", self.etcdctl(&["snapshot", "save", path])).timeout(LONG)
+        Command::new("etcdctl", self.etcdctl(&["snapshot", "save", path])).timeout(DATABASE_TIMEOUT)
     }
 }

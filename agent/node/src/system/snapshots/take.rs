@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::list::{COPIED, DATA, KEYS, RECORD, Record, Snapshot, VERSION, all, record};
+use super::list::{COPIED, DATA, KEYS, Metadata, RECORD, Snapshot, VERSION, all, record};
 use super::member::Member;
 use super::tools::check;
 use crate::system::api::as_kubelet;
-use crate::system::disk_space::{LEAST, Space};
+use crate::system::disk_space::{MIN_FREE_PERCENT, Space};
 use crate::system::files;
 use crate::system::image::running;
 use host::api::admin_client::AdminClient;
@@ -41,7 +41,7 @@ impl Snapshotter<'_> {
     }
 
     /// Whether an administrator has requested a snapshot by annotating this Node. False if the API is unreachable.
-    pub fn is_wanted(&self) -> bool {
+    pub fn is_requested(&self) -> bool {
         self.spec.control_plane().is_some_and(|role| role.etcd.is_none()) && {
             let api = as_kubelet(self.host, self.spec);
             let node = api.ok().and_then(|api| api.node(self.spec.name.as_str()).ok());
@@ -53,7 +53,7 @@ impl Snapshotter<'_> {
     /// configured number (`[snapshots] keep`) remain.
     pub fn take(&self) -> Result<Snapshot, StepError> {
         let host = self.host;
-        let member = Member::here(host, self.spec)?;
+        let member = Member::local(host, self.spec)?;
         let status = member.status(host)?;
         self.remove_incomplete()?;
         self.free_disk_space(status.bytes)?;
@@ -69,12 +69,12 @@ impl Snapshotter<'_> {
         host.run(&Command::new("mv", ["--no-target-directory", SNAPSHOT_BEGUN, &to]))?;
         host.sync();
         while self.remove_oldest(self.spec.snapshots.keep as usize)? {}
-        Ok(Snapshot { folder, record })
+        Ok(Snapshot { directory: folder, record })
     }
 
     /// Writes the etcd database, the encryption keys and the metadata file into the snapshot's temporary directory,
     /// [`SNAPSHOT_BEGUN`]. Returns the metadata. `etcd_version` is stored in the metadata.
-    fn write_contents(&self, member: &Member, etcd_version: String) -> Result<Record, StepError> {
+    fn write_contents(&self, member: &Member, etcd_version: String) -> Result<Metadata, StepError> {
         let (host, spec) = (self.host, self.spec);
         let temp_dir = Path::new(SNAPSHOT_BEGUN);
         let data = temp_dir.join(DATA).display().to_string();
@@ -83,7 +83,7 @@ impl Snapshotter<'_> {
         let version = spec.kubernetes().map(|kubernetes| kubernetes.version);
         // An upgrade does not update the role file of a node without a kubelet, so prefer its image's version.
         let of_image = || running(host)?.version.split('-').next()?.parse().ok();
-        let record = Record {
+        let record = Metadata {
             version: VERSION,
             cluster: spec.cluster.to_string(),
             node: spec.name.to_string(),
@@ -110,12 +110,12 @@ impl Snapshotter<'_> {
     /// - when the newest snapshot that has been copied off the node was taken
     ///
     /// Also removes the annotation that requests a snapshot.
-    pub fn announce(&self) -> Result<(), StepError> {
+    pub fn annotate_node(&self) -> Result<(), StepError> {
         let Some(role) = self.spec.control_plane() else { return Ok(()) };
         let mut annotations = BTreeMap::from([(SNAPSHOT_WANTED.to_owned(), None)]);
         for snapshot in all(self.host)? {
             let taken = Some(snapshot.record.taken.to_string());
-            if exists(self.host, snapshot.folder.join(COPIED))? {
+            if exists(self.host, snapshot.directory.join(COPIED))? {
                 annotations.insert(COPIED_ANNOTATION.to_owned(), taken.clone());
             }
             annotations.insert(SNAPSHOT_ANNOTATION.to_owned(), taken);
@@ -163,13 +163,13 @@ impl Snapshotter<'_> {
     ///
     /// The goal is that [`TARGET_FREE_PERCENT`] of /var stays free after the new snapshot is written. Missing that
     /// goal is not an error, because the new snapshot matters more. The function fails if less than the hard minimum,
-    /// [`LEAST`] percent, would stay free.
+    /// [`MIN_FREE_PERCENT`] percent, would stay free.
     fn free_disk_space(&self, bytes: u64) -> Result<(), StepError> {
         loop {
             let space = Space::of_var(self.host)?;
-            let has_room = |percent| space.has_room("a snapshot", bytes, percent);
+            let has_room = |percent| space.require_free("a snapshot", bytes, percent);
             if has_room(TARGET_FREE_PERCENT).is_ok() || !self.remove_oldest(1)? {
-                return has_room(LEAST).map_err(|error| {
+                return has_room(MIN_FREE_PERCENT).map_err(|error| {
                     let remedy = format!("{}; to reduce the snapshot size, defragment etcd", error.remedy);
                     StepError { remedy, ..error }
                 });
@@ -182,7 +182,7 @@ impl Snapshotter<'_> {
         let host = self.host;
         let all = all(host)?;
         let Some(oldest) = all.first().filter(|_| all.len() > keep) else { return Ok(false) };
-        files::remove(host, &oldest.folder)?;
+        files::remove(host, &oldest.directory)?;
         Ok(true)
     }
 

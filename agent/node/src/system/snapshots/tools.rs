@@ -9,30 +9,33 @@ use host::error::StepError;
 use host::{Command, Host};
 
 /// The timeout for a command that reads or writes the entire etcd database, which is at most 8 GiB.
-pub const LONG: Duration = Duration::from_secs(1800);
+pub const DATABASE_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// The output of `etcdutl snapshot status` for a valid snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Content {
+pub struct SnapshotStatus {
     pub revision: u64,
     pub total_key: u64,
     pub total_size: u64,
 }
 
 /// Verifies a snapshot with `etcdutl snapshot status`, which reads the entire database.
-pub fn check(host: &dyn Host, path: &str) -> Result<Content, StepError> {
-    ask(host, Command::query("etcdutl", ["snapshot", "status", path, "--write-out=json"]).timeout(LONG))
-        .map_err(|error| {
-            StepError::permanent(
-                format!("{path} is not a valid etcd snapshot: {error}"),
-                "choose another snapshot; `kindling snapshot list` lists the snapshots on this node",
-            )
-        })
+pub fn check(host: &dyn Host, path: &str) -> Result<SnapshotStatus, StepError> {
+    run_json(
+        host,
+        Command::query("etcdutl", ["snapshot", "status", path, "--write-out=json"]).timeout(DATABASE_TIMEOUT),
+    )
+    .map_err(|error| {
+        StepError::permanent(
+            format!("{path} is not a valid etcd snapshot: {error}"),
+            "choose another snapshot; `kindling snapshot list` lists the snapshots on this node",
+        )
+    })
 }
 
 /// Runs `command` and parses its output as JSON.
-pub fn ask<T: DeserializeOwned>(host: &dyn Host, command: Command) -> Result<T, StepError> {
+pub fn run_json<T: DeserializeOwned>(host: &dyn Host, command: Command) -> Result<T, StepError> {
     let output = host.run(&command)?;
     serde_json::from_str(&output.stdout).map_err(|error| {
         StepError::permanent(
