@@ -15,8 +15,10 @@ use model::role::NodeSpec;
 
 /// How long to wait for the CoreDNS pods to spread. The cluster works even if they stay on one node.
 const SPREAD_TIMEOUT_SECS: u64 = 120;
-/// How long a bootstrap keeps annotating unready CoreDNS pods, which makes the kubelet retry them without its usual
-/// backoff. A pod that is still not ready after this time has a fault that a retry cannot fix.
+/// How long to keep resyncing unready CoreDNS pods during a bootstrap.
+///
+/// A resync updates an annotation on the pod, so that the kubelet retries the pod without its usual backoff. A pod that
+/// is still not ready after this time has a fault that a retry cannot fix.
 pub const RESYNC_PERIOD: Duration = Duration::from_secs(30);
 /// The maximum interval between checks of whether cluster DNS is ready. It is short because a bootstrap finishes as
 /// soon as DNS is ready.
@@ -33,8 +35,8 @@ pub fn evaluate_spread(client: &AdminClient<'_>) -> Result<(Answers, Spread), Ku
 ///
 /// Each call evicts at most one pod. It uses the Eviction API, which respects PodDisruptionBudgets.
 ///
-/// Every control plane node calls this after it joins, so calls can be concurrent. One pod always keeps
-/// running, because all callers select the same pod by UID, and evict it only while all pods are ready.
+/// Every control plane node calls this function after joining, so calls can be concurrent. Concurrent calls cannot
+/// evict all pods: every caller selects the same pod by UID, and evicts it only while all CoreDNS pods are ready.
 pub fn spread_pods(
     client: &AdminClient<'_>,
     spec: &NodeSpec,
@@ -89,8 +91,8 @@ pub fn spread_pods(
     }
 }
 
-/// Spreads the CoreDNS pods again after a rolling drain. In a small cluster, the last drains leave all of
-/// them on one node.
+/// Spreads the CoreDNS pods again after the nodes have been drained one at a time. In a small cluster, those drains
+/// leave all CoreDNS pods on one node.
 pub fn rebalance(spec: &NodeSpec, client: &AdminClient<'_>) {
     let outcome = spread_pods(client, spec, false, &mut |what| log::info!("waiting: {what}"));
     log::info!("cluster DNS: {outcome}");
@@ -100,6 +102,6 @@ pub fn resync_pods(host: &dyn Host, client: &AdminClient<'_>, answers: &Answers)
     let nonce = format!("{}-{}", host.hostname(), host.now().as_millis());
     // A failure is harmless: it only delays the start of CoreDNS.
     if let Err(error) = dns::resync_unready_pods(client, answers, &nonce) {
-        log::debug!("cannot resync the CoreDNS pods: {error}");
+        log::debug!("cannot annotate the unready CoreDNS pods to speed up their start: {error}");
     }
 }

@@ -6,8 +6,8 @@
 //!   caller must not depend on the API. Its result may include nodes that never joined or were removed, and may lack
 //!   a node that joined after the last [`refresh`].
 //!
-//! The vote on which node initializes the cluster does not use this module. All voters must count the same nodes, so
-//! the vote uses only the role file.
+//! During cluster bootstrap, the control plane nodes elect the node that runs `kubeadm init`. That election uses only
+//! the role file, not this module, because every voter must have the same list of nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -32,8 +32,11 @@ use model::role::{NodeSpec, Role};
 
 /// Returns the addresses of the other control plane nodes, according to the API.
 ///
-/// A node counts if it is in the `kindling-endpoints` ConfigMap, or if its Node has the control plane label. A peer
-/// from the role file counts as soon as it has a Node, because kubeadm adds the label later.
+/// A node is included if any of these is true:
+/// - The `kindling-endpoints` ConfigMap lists the node.
+/// - Its Node object has the control plane label.
+/// - Its Node object exists, and the role file lists the node as a control plane peer. This covers a joining node that
+///   kubeadm has not labelled yet.
 pub fn current(api: &impl Reader, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, KubeError> {
     let nodes = api.nodes()?;
     let registered = nodes.iter().filter_map(|node| {
@@ -92,8 +95,8 @@ pub fn etcd_peers(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, Ste
 }
 
 fn try_known(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, StepError> {
-    /// The API server addresses, by name, that are cached in [`LEARNED_SERVERS`] if this node runs a proxy for the
-    /// API.
+    /// The content of [`LEARNED_SERVERS`]: a cache of API server addresses, keyed by name. The file exists only if this
+    /// node runs a proxy for the Kubernetes API.
     #[derive(Default, Deserialize)]
     struct Backends {
         named: BTreeMap<String, Ipv4Addr>,

@@ -96,8 +96,10 @@ fn cordon_and_select(client: &AdminClient<'_>, name: &str) -> Result<Vec<String>
 
 /// Returns a message that lists the node's attached volumes, or `None` if the drain need not wait for any to detach.
 ///
-/// The drain waits while the node has more attached volumes than the `staying` pods (static and DaemonSet pods) have
-/// volume claims. A volume that is still attached to a rebooting node prevents its pod from starting on another node.
+/// An evicted pod cannot start on another node while its volume is still attached to this node, which will reboot.
+///
+/// `staying` lists the pods that are not evicted (static and DaemonSet pods). Each of their volume claims accounts for
+/// one attached volume. The drain waits if more volumes than that are attached.
 fn attached(node: &Node, staying: &[&Pod]) -> Option<String> {
     let volumes: Vec<&str> = node.status.volumes_attached.iter().map(|volume| volume.name.as_str()).collect();
     (volumes.len() > staying.iter().map(|pod| pod.claims()).sum())

@@ -46,7 +46,8 @@ pub struct Facts {
     /// Kernel modules that are loaded or built in.
     pub modules: BTreeSet<String>,
     pub cgroup_v1: bool,
-    /// The type of system container as systemd reports it, or `None` on a VM or bare metal.
+    /// The type of container that this node runs in, as systemd reports it (such as `systemd-nspawn`). `None` on a VM
+    /// or bare metal.
     pub container: Option<String>,
     /// Whether the CPU is emulated (QEMU without KVM).
     pub emulated: bool,
@@ -81,7 +82,8 @@ pub struct Facts {
     pub joined: bool,
     /// The role file settings that this node had when it joined the cluster, as saved in [`Status::joined`].
     pub joined_with: BTreeMap<String, String>,
-    /// Whether Kindling has started to change this node. If so, the load balancer's ports are expected to be in use.
+    /// Whether Kindling has started any bootstrap step after preflight. If so, Kindling's load balancer may already be
+    /// running on this node, so its ports are expected to be in use.
     pub kindling_began: bool,
 }
 
@@ -104,8 +106,8 @@ pub struct Interface {
 }
 
 impl Facts {
-    /// Whether the node is a system container without CAP_SYS_RESOURCE. If so, the container runtime must not
-    /// change OOM scores or grant that capability to a pod.
+    /// Whether the node is itself a container (such as systemd-nspawn) that lacks CAP_SYS_RESOURCE. If so, the node's
+    /// container runtime must not change OOM scores or grant that capability to a pod.
     pub fn keeps_oom_scores(&self) -> bool {
         self.container.is_some() && self.no_sys_resource
     }

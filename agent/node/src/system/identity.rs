@@ -26,11 +26,11 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     Err(StepError::permanent(cause, REMEDY))
 }
 
-/// Returns `spec` unless it belongs to a different cluster than this node. In that case, returns the role file that
-/// was last applied, or fails if that file is unusable.
+/// Returns the spec that this node should use, which is normally `spec`.
 ///
-/// This keeps etcd snapshots, certificate renewal and the etcd split-brain guard working while a wrong seed is
-/// attached.
+/// If `spec` belongs to another cluster, falls back to the role file that was last applied, and fails if that file is
+/// unusable. The fallback keeps etcd snapshots, certificate renewal and the etcd split-brain check working while the
+/// wrong seed is attached.
 pub fn accepted(host: &dyn Host, spec: NodeSpec) -> Result<NodeSpec, StepError> {
     let Err(refusal) = check(host, &spec) else { return Ok(spec) };
     let Some(text) = read_text(host, ACCEPTED_ROLE_FILE)? else { return Err(refusal) };

@@ -56,7 +56,8 @@ pub fn label(host: &dyn Host, name: &str, label: &str) -> Result<(), StepError> 
 /// Unpins the container images of previous node images, so that the kubelet can garbage-collect them.
 /// Otherwise each upgrade would permanently use more of /var.
 ///
-/// The images of the running version stay pinned for a rollback. Images that the operator imported also stay pinned.
+/// This function runs before an upgrade stages a new node image. The container images of the running node image stay
+/// pinned, because a rollback of that upgrade needs them. Images that the operator imported also stay pinned.
 pub fn unpin_previous(host: &dyn Host) -> Result<(), StepError> {
     let (stored, wanted) = (stored(host)?, preloaded(host));
     // Without the list of preloaded images, the running version's images cannot be identified.
@@ -124,11 +125,13 @@ struct Descriptor {
     annotations: BTreeMap<String, String>,
 }
 
-/// Returns the value for `ctr images import --base-name`: the image name in an OCI archive, without its tag. Returns
-/// `None` if the archive has no full image name, or already has containerd's own name annotation.
+/// Returns the image name in an OCI archive, without its tag, for use with `ctr images import --base-name`.
 ///
-/// Without this option, containerd treats the archive's `org.opencontainers.image.ref.name` annotation as only a tag
+/// The name comes from the archive's `org.opencontainers.image.ref.name` annotation. Without `--base-name`, containerd
+/// treats that annotation as a tag, not as a full image name
 /// (<https://github.com/opencontainers/image-spec/blob/main/annotations.md>).
+///
+/// Returns `None` if the archive has no full image name, or already has an `io.containerd.image.name` annotation.
 fn base_name(host: &dyn Host, path: &str) -> Option<String> {
     let index =
         host.run(&Command::query("tar", ["--extract", "--to-stdout", "--file", path, "index.json"])).ok()?;

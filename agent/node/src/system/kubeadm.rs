@@ -1,4 +1,5 @@
-//! Logs kubeadm's output, converts its failures into errors, and collects the host settings for its configuration.
+//! Logs kubeadm's output and converts its failures into errors. Also collects the host settings that are needed to
+//! render kubeadm's configuration file.
 
 use std::path::Path;
 
@@ -20,7 +21,7 @@ pub fn environment(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> r
     }
 }
 
-/// The maximum number of bytes of earlier output that kubeadm's log file keeps when new output is appended.
+/// Before new output is appended, kubeadm's log file is trimmed to this size by dropping the oldest output.
 const MAX_OLD_LOG_BYTES: usize = 256 << 10;
 
 /// Returns the first path in [`KUBEADM_TRACES`] that exists. Such a path shows that kubeadm has run on this node.
@@ -35,8 +36,8 @@ pub fn trace(host: &dyn Host) -> Result<Option<&'static str>, StepError> {
 
 /// Appends a kubeadm command's output to [`KUBEADM_LOG`], and converts a failure into a transient error.
 ///
-/// Use this for a command that does not wait for a control plane component. For a command that does, use [`log_result_with_detail`],
-/// which can add details about the component to the error.
+/// If the command waits for a control plane component, use [`log_result_with_detail`] instead. That function can add
+/// details about the component to the error.
 pub fn log_result(
     host: &dyn Host,
     spec: &NodeSpec,

@@ -155,7 +155,7 @@ fn pair(name: &str) -> [String; 2] {
 
 /// Removes expired certificates and the files that a power failure left incomplete. Returns the removed paths.
 ///
-/// kubeadm and the kubelet do not replace such files: they either reject them or use them as they are.
+/// kubeadm and the kubelet recreate a missing file, but not a bad one. They either reject a bad file or use it as is.
 pub fn remove_unusable(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let now = date(host);
     let is_expired = |text: &str| validity_period(text).is_some_and(|(_, end)| end <= now);
@@ -196,11 +196,10 @@ pub fn remove_unusable(host: &dyn Host) -> Result<Vec<String>, StepError> {
     Ok(removed)
 }
 
-/// Returns the paths of the files from kubeadm or the kubelet that are incomplete or otherwise unusable. Use this on
-/// a node that has joined.
+/// Returns the paths of kubeadm and kubelet files that are incomplete or otherwise unusable. Call this function on a
+/// node that has already joined the cluster.
 ///
-/// The checks are more lenient than those that [`remove_unusable`] applies before it removes a file, because an operator may
-/// have edited the files.
+/// An operator may have edited the files on such a node, so the checks are more lenient than in [`remove_unusable`].
 pub fn unusable(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let mut torn = Vec::new();
     // The path is a symlink, and its target may be missing.

@@ -12,8 +12,9 @@ use model::render::is_written_by_us;
 pub enum Leftover {
     /// A directory that has `HOST/hosts.toml` and `HOST/ca.crt` for each container registry.
     ///
-    /// A `ca.crt` is treated as written by Kindling if it starts with Kindling's header comment, or if the
-    /// `hosts.toml` next to it is obsolete.
+    /// A `ca.crt` that the role file no longer specifies is obsolete in either of these cases:
+    /// - The file starts with Kindling's header comment.
+    /// - The `hosts.toml` in the same directory is obsolete.
     Registries(&'static str),
     /// The path of a single file that may be obsolete.
     File(&'static str),

@@ -18,8 +18,8 @@ type Rest = BTreeMap<String, Value>;
 #[derive(Serialize, Deserialize)]
 struct StaticPod {
     spec: Spec,
-    /// The pod's `status`, used to detect a truncated manifest: it is the last key in the file. A power failure can
-    /// truncate the file, because kubeadm does not sync it.
+    /// The last key in the manifest, so a missing `status` shows that the file is truncated. A power failure can
+    /// truncate the file, because kubeadm does not sync it to disk.
     status: Value,
     #[serde(flatten)]
     rest: Rest,

@@ -18,8 +18,8 @@ use model::role::NodeSpec;
 const RENEWING: &str = "renewing\n";
 const RESTARTING: &str = "restarting\n";
 
-/// Whether a renewal has written the new certificates but has not finished. In that state, the control plane
-/// components may still need a restart to load the certificates.
+/// Whether the control plane components may still need a restart to load renewed certificates. This is true from
+/// the time [`renew`] succeeds until [`finish`] is called.
 pub fn is_restart_pending(host: &dyn Host) -> Result<bool, StepError> {
     Ok(read_text(host, CERTS_RENEWAL)?.as_deref() == Some(RESTARTING))
 }
@@ -77,7 +77,7 @@ fn complete(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
         return Err(StepError::transient(
             format!("{} contains no valid certificate after `kubeadm certs renew`", bad.path),
             format!(
-                "wait for the next run to retry the renewal; the previous files are restored automatically from {CERTS_BEFORE}"
+                "wait for Kindling to retry the renewal; the previous files are restored automatically from {CERTS_BEFORE}"
             ),
         ));
     }
@@ -97,8 +97,8 @@ pub fn finish(host: &dyn Host) -> Result<(), StepError> {
 /// Restores the previous certificate files if a renewal was interrupted, for example by a power failure. Returns
 /// `true` if it found an interrupted renewal.
 ///
-/// Partly written files can prevent etcd and the API server from starting, and both must run for the renewal to be
-/// retried.
+/// The files must be restored before the renewal is retried. The retry needs etcd and the API server, which may not
+/// start with partly written files.
 pub fn restore_certs(host: &dyn Host) -> Result<bool, StepError> {
     if !is_renewing(host)? {
         return Ok(false);
