@@ -3,8 +3,8 @@
 use model::paths::unit;
 use model::role::types::RuntimeName;
 
-/// Returns the systemd units that the container runtime needs but that are disabled in the node image. Each unit is
-/// listed before its dependencies.
+/// Returns the container runtime's systemd units that the node image does not enable by default. A unit comes before
+/// the units that it depends on.
 pub fn units(runtime: RuntimeName) -> &'static [&'static str] {
     match runtime {
         RuntimeName::Containerd => &[],

@@ -11,8 +11,8 @@ use super::files;
 use host::error::StepError;
 use host::{Host, exists};
 
-/// cloud-init's state directory, which holds a copy of the seed on some hypervisors. Its `instance` entry is
-/// a symlink to a directory in `instances`.
+/// cloud-init's state directory. On some hypervisors, cloud-init stores a copy of the seed here. The search for secrets
+/// skips `/var/lib/cloud/instance`, which is only a symlink into `/var/lib/cloud/instances`.
 const CLOUD_INIT: &str = "/var/lib/cloud";
 /// cloud-init's merged configuration, which can contain secrets. The file is on tmpfs, so it does not survive a
 /// reboot.
@@ -34,7 +34,7 @@ pub fn redact_seed_copies(host: &dyn Host) -> Result<Option<String>, StepError> 
         host.write(path, &redacted, mode).map_err(|e| StepError::file("write", path, &e))?;
     }
     files::remove(host, CLOUD_INIT_SENSITIVE)?;
-    let warning = "the seed disk still contains the secrets that were removed from this node: detach the disk, unless you need it to rebuild the node";
+    let warning = "the seed disk (the cloud-init disk) still contains the secrets that were removed from this node: detach the disk, unless you need it to rebuild the node";
     Ok(exists(host, SEED_DISK)?.then(|| warning.to_owned()))
 }
 
@@ -101,8 +101,8 @@ fn redact_at_depth(bytes: &[u8], depth: usize) -> Option<Vec<u8>> {
     (text != bytes).then_some(text)
 }
 
-/// Returns the position of the first occurrence of `needle` in `text`, at or after `from`. Uses the faster string
-/// search if the searched bytes and `needle` are valid UTF-8.
+/// Returns the position of the first occurrence of `needle` in `text`, at or after `from`. If the input is valid UTF-8,
+/// uses `str::find`, which is faster than comparing bytes at each position.
 fn find(text: &[u8], needle: &[u8], from: usize) -> Option<usize> {
     let rest = text.get(from..)?;
     let at = match (std::str::from_utf8(rest), std::str::from_utf8(needle)) {
@@ -115,9 +115,11 @@ fn find(text: &[u8], needle: &[u8], from: usize) -> Option<usize> {
 /// How many nested layers of base64 are decoded. A hypervisor may pass the seed in base64, and the files in
 /// the seed are base64-encoded too.
 const MAX_BASE64_DEPTH: usize = 3;
-/// The length of the shortest base64 string that is searched for secrets. A shorter string cannot hold a role file.
+/// Base64 strings shorter than this are not searched for secrets. They are too short to hold a role file (the node's
+/// configuration and secrets).
 const MIN_BASE64_CHARS: usize = 200;
-/// The minimum length of every line but the last in wrapped base64. MIME wraps at 76 characters, and PEM at 64.
+/// A line of base64 can continue on the next line only if it has at least this many characters. MIME wraps base64 at 76
+/// characters, and PEM at 64.
 const MIN_WRAPPED_LINE_CHARS: usize = 60;
 
 /// Redacts the secrets inside base64 strings, in place.
@@ -144,7 +146,8 @@ fn redact_base64(text: &mut [u8], depth: usize) {
     }
 }
 
-/// Finds the base64 strings in `text`. Returns the byte ranges of each string's lines.
+/// Finds the base64 strings in `text`. A string can be wrapped over several lines, so each string is returned as a list
+/// of byte ranges, one for each line.
 fn encoded(text: &[u8]) -> Vec<Vec<Range<usize>>> {
     let is_base64 = |b: &u8| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'/');
     let mut found: Vec<Vec<Range<usize>>> = Vec::new();

@@ -1,11 +1,11 @@
 //! Prevents an etcd member from starting if it is no longer part of the cluster.
 //!
-//! A node can be powered off while the cluster is restored from a snapshot, or while its etcd member is removed. The
-//! node's disk then still has the old cluster's data. In a cluster of three, two such nodes have quorum. They would
-//! run the old cluster alongside the current cluster, with the same names and the same CA.
+//! A node that is powered off can miss a restore from a snapshot, or the removal of its own etcd member. The node's
+//! disk then holds stale etcd data. If two nodes of a three-node cluster start with stale data, they have quorum. They
+//! would run the old cluster alongside the current cluster, with the same names and the same CA (split brain).
 //!
-//! The kubelet and etcd units therefore run this check before each start. If the check fails, the agent reports the
-//! remedy.
+//! The kubelet and etcd systemd units therefore run [`check`] before each start. If the check fails, the agent tells
+//! the operator how to recover the node.
 
 use super::control_planes;
 use host::api::etcd::{Etcd, member_at};
@@ -33,7 +33,7 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     match lists.into_iter().find(|(_, members)| member_at(members, spec.address()).is_none()) {
         Some((peer, _)) => Err(StepError::permanent(
             format!("this node has stale etcd data: etcd on {peer} does not list this node as a member"),
-            "replace this node's disk, which holds outdated cluster state, with a new disk; then boot the node with its seed to rejoin the cluster",
+            "replace this node's disk with a new disk. Then boot the node with its seed (its cloud-init data), so that it rejoins the cluster",
         )),
         None => Ok(()),
     }

@@ -31,7 +31,8 @@ fn list_containers(host: &dyn Host, component: &str, list: &[&str]) -> Result<Ve
     Ok(output.stdout.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Stops the control plane containers in reverse dependency order. If the kubelet is running, it restarts them.
+/// Stops the control plane containers, each before the components that it depends on. If the kubelet is running, it
+/// restarts the containers.
 pub fn stop_control_plane(host: &dyn Host) -> Result<(), StepError> {
     COMPONENTS.iter().rev().try_for_each(|component| stop_component(host, component, GRACE_PERIOD))
 }

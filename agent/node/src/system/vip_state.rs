@@ -1,4 +1,5 @@
-//! Saves and loads the VIP watcher's state. Other processes read it to find out whether this node owns the VIP.
+//! Saves and loads the state of the VIP watcher, the process that checks this node's health and adjusts its VRRP
+//! priority. Other processes read this state to find out whether this node owns the VIP.
 
 use std::path::Path;
 use std::{fs, io};

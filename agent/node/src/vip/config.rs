@@ -1,4 +1,5 @@
-//! Defines the VIP watcher's configuration file, which the agent renders with `model::render::watched`.
+//! Defines the configuration file of the VIP watcher (see [`crate::vip`]). The agent generates the file with the
+//! function `model::render::watched`.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -13,7 +14,7 @@ pub type ApiServers = BTreeMap<DnsName, Ipv4Addr>;
 #[derive(Debug, Clone, PartialEq, Eq, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The health check that decides whether this node may own the VIP. `None` if this node is the only candidate.
+    /// The health check that decides whether this node may own the VIP. `None` if no other node can own the VIP.
     pub check: Option<Check>,
     pub address: Option<SocketAddr>,
     /// The local proxy and the API servers that it forwards to. `None` if this node runs no proxy.
@@ -25,7 +26,8 @@ pub struct Config {
 #[serde(deny_unknown_fields)]
 pub struct Servers {
     pub proxy: ProxyKind,
-    /// The API servers listed in the role file.
+    /// The API servers listed in this node's configuration (the role file). Does not include API servers that the
+    /// watcher discovers later.
     #[serde(rename = "given")]
     pub configured: ApiServers,
 }

@@ -40,9 +40,10 @@ enum Mode {
     Maintenance,
 }
 
-/// Updates HAProxy's backend to match `servers`, and drains the `leaving` server.
+/// Updates HAProxy's backend to match `servers`. Drains `leaving`, the server that is about to stop.
 ///
-/// Every call reads HAProxy's current state, so the changes are applied again after HAProxy restarts.
+/// HAProxy loses these changes when it restarts. Every call reads HAProxy's current state, so the next call applies the
+/// changes again.
 pub fn update_backend(servers: &ApiServers, leaving: Option<&DnsName>) -> io::Result<()> {
     let state = send_commands(&format!("show servers state {BACKEND}"))?;
     let current = current(&state);
@@ -72,9 +73,9 @@ fn send_commands(commands: &str) -> io::Result<String> {
 ///
 /// Columns 4 to 7 are the server's name, address, operational state and administrative state.
 fn current(state: &str) -> BTreeMap<String, ServerState> {
-    /// The bit of HAProxy's `srv_admin_state` that shows that a runtime API command put the server into maintenance.
+    /// This bit of HAProxy's `srv_admin_state` is set if a runtime API command put the server into maintenance mode.
     const FORCED_MAINTENANCE: u32 = 1;
-    /// The bit of HAProxy's `srv_admin_state` that shows that a runtime API command put the server into drain mode.
+    /// This bit of HAProxy's `srv_admin_state` is set if a runtime API command put the server into drain mode.
     const FORCED_DRAIN: u32 = 8;
     const RUNNING: &str = "2";
     let server = |line: &str| {

@@ -24,8 +24,8 @@ pub struct Tries {
 }
 
 impl Entry {
-    /// Parses a file name of the form `kindling_VERSION[+LEFT[-DONE]].efi`, where `LEFT` and `DONE` count boot
-    /// attempts. Returns `None` for any other name.
+    /// Parses a file name of the form `kindling_VERSION[+LEFT[-DONE]].efi`. `LEFT` is the number of remaining boot
+    /// attempts, and `DONE` is the number of attempts made. Returns `None` for any other name.
     fn parse(path: &Path) -> Option<Self> {
         let stem = version::in_name(files::name(path), ".efi")?;
         let counted = stem.rsplit_once('+').and_then(|(version, counter)| {
@@ -36,8 +36,8 @@ impl Entry {
         Some(Self { version: version.to_owned(), path: path.to_owned(), tries })
     }
 
-    /// Returns the path that this entry would have with no boot attempts left. The boot loader selects such an entry
-    /// only as a last resort.
+    /// Returns the path to which this entry must be renamed to set its remaining boot attempts to zero. The boot loader
+    /// then selects the entry only as a last resort.
     pub fn exhausted_path(&self) -> PathBuf {
         self.path.with_file_name(format!("{}{}+0-3.efi", version::PREFIX, self.version))
     }

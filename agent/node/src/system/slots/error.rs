@@ -33,9 +33,9 @@ pub enum Error {
     InvalidUrl,
     #[error("an unsigned update over plain HTTP cannot be authenticated")]
     UnsignedOverHttp,
-    #[error("the keyring {KEYRING} has no key by which the update could be verified")]
+    #[error("cannot verify the update's signature: the keyring {KEYRING} is missing or empty")]
     NoKeyring,
-    #[error("{KEYRING} is ASCII-armored, which gpg cannot use as a keyring")]
+    #[error("the keyring {KEYRING} is ASCII-armored, but gpg needs a binary keyring")]
     ArmoredKeyring,
     #[error(
         "{0} has no complete update, or the download or verification failed (see the systemd-sysupdate output above); both slots are unchanged"
@@ -44,10 +44,10 @@ pub enum Error {
     #[error("version {offered} is older than the running version {running}; both slots are unchanged")]
     OlderVersion { offered: String, running: String },
     #[error(
-        "cannot update: the current boot is not marked as good yet, and an update would overwrite the rollback image"
+        "cannot update: the current boot is not marked as good yet, so the previous image in the inactive slot is still needed for a rollback"
     )]
     BootNotConfirmed,
-    #[error("cannot import the container images of the new version; both slots are unchanged: {0}")]
+    #[error("cannot import the container images of the new version (both slots are unchanged): {0}")]
     ImageImport(StepError),
 
     #[error("/usr/lib/os-release has no IMAGE_VERSION")]
@@ -93,7 +93,7 @@ impl Error {
     pub fn remedy(&self) -> &str {
         match self {
             Self::InvalidSigned => {
-                "unset SIGNED to verify the update's signature. To trust only the server's TLS certificate, set SIGNED=no"
+                "to verify the update's signature, set SIGNED=yes or leave SIGNED unset. To trust only the server's TLS certificate, set SIGNED=no"
             }
             Self::InvalidDirectory => "rename the update directory",
             Self::NoChecksums(_) | Self::InvalidChecksums { .. } | Self::NoUpdate(_) | Self::InvalidUrl => {
@@ -102,7 +102,7 @@ impl Error {
             Self::ChecksumMismatch(_) => "copy the update to this node again",
             Self::CredentialsInUrl => "download the update to this node, then pass the local path",
             Self::UnsignedOverHttp => {
-                "use an https:// URL. If you must use HTTP, sign the update and unset SIGNED"
+                "use an https:// URL. If you must use HTTP, sign the update and remove SIGNED=no from the environment"
             }
             Self::NoKeyring => {
                 "write your public key to the keyring file with `gpg --export`. To skip the signature check, set SIGNED=no"

@@ -1,4 +1,4 @@
-//! Mounts the inactive slot read-only, and runs its programs on the running system.
+//! Mounts the inactive A/B slot read-only, and runs programs from that slot without booting it.
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};

@@ -1,8 +1,11 @@
-//! Implements `kindling-slot`, which updates the inactive A/B root slot, inspects the slots, and runs programs from
-//! the inactive slot.
+//! Implements `kindling-slot`, the command that updates and inspects a node's A/B slots.
 //!
-//! An update has two phases: [`stage`] writes the inactive slot, and [`arm`] creates its boot loader entry. Both
-//! phases run systemd-sysupdate with the transfer definitions in /usr/lib/kindling/sysupdate.
+//! A node has two slots, each of which holds a root file system. The node runs from the active slot, and updates are
+//! written to the inactive slot. `kindling-slot` can also run programs from the inactive slot.
+//!
+//! An update has two phases: [`stage`] writes the inactive slot, and [`arm`] creates the boot loader entry for that
+//! slot. Both phases run systemd-sysupdate with the transfer definitions (sysupdate.d(5)) in
+//! /usr/lib/kindling/sysupdate.
 
 mod checksums;
 mod container_images;

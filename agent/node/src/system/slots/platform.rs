@@ -61,7 +61,7 @@ impl Platform {
         }
     }
 
-    /// Returns the templates for the systemd-sysupdate transfers that write a slot on this platform.
+    /// Selects the templates of the systemd-sysupdate transfer definitions that write a slot on this platform.
     pub(super) fn templates(self) -> &'static [Templates] {
         match self {
             Self::Disk => &[("system", ".conf")],
@@ -69,8 +69,8 @@ impl Platform {
         }
     }
 
-    /// Lists the root file systems: partitions on a disk, or image files in an nspawn container. A container's
-    /// original root file system is not an image file, so it is not listed.
+    /// Lists the root file systems: partitions on a disk, or image files in an nspawn container. The list omits the
+    /// root file system that a container was created with, because that root is not stored in an image file.
     pub(super) fn roots(self, host: &dyn Host) -> Result<Vec<Root>> {
         let root = |version: Option<&str>, path: &Path| Root {
             version: version.map(str::to_owned),

@@ -1,8 +1,10 @@
-//! Runs slow commands, and commands that write data, in the foreground and in this process's process group.
+//! Runs commands in the foreground, in the process group of `kindling-slot`.
 //!
-//! [`Host::run`] is unsuitable for these commands, because it captures their progress output and starts a new process
-//! group. Ctrl-C kills the process group of `kindling-slot`, as does the agent when /var runs low on space. A command
-//! outside that group would keep writing.
+//! Use this module instead of [`Host::run`] for commands that are slow or that write data:
+//!
+//! - [`Host::run`] captures a command's output, which would hide its progress.
+//! - [`Host::run`] starts a new process group, so the command would keep writing after the process group of
+//!   `kindling-slot` is killed. Ctrl-C kills that group. The agent also kills it if /var runs low on space.
 
 use std::process::{self, Stdio};
 use std::sync::mpsc;
@@ -15,8 +17,8 @@ use nix::unistd::Pid;
 use super::error::{Error, Result};
 use host::{Command, CommandError, Host, Output};
 
-/// The timeout for a command that downloads, unpacks or flushes gigabytes of data. If the agent runs `kindling-slot`,
-/// the agent's own, shorter timeout applies too.
+/// The timeout for a command that downloads, unpacks or flushes gigabytes of data. When the agent runs `kindling-slot`,
+/// the agent also enforces a shorter timeout on the whole run.
 pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 /// The timeout for a foreground command that transfers little data. It is long enough for an emulated CPU.
 pub const TOOL_TIMEOUT: Duration = Duration::from_secs(600);
@@ -26,7 +28,7 @@ pub fn run(command: &Command) -> Result<()> {
     run_with(command, Stdio::inherit()).map(drop)
 }
 
-/// Runs a command and returns its standard output. Its standard error goes to that of this process.
+/// Runs a command and returns its standard output. The command's standard error is passed through, not captured.
 pub fn output(command: &Command) -> Result<String> {
     run_with(command, Stdio::piped())
 }

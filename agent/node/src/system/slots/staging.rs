@@ -16,8 +16,8 @@ use model::paths::STAGED;
 #[must_use]
 pub enum Outcome {
     Staged,
-    /// The update has the version that is already running, so nothing was changed. The caller must not call [`arm`],
-    /// which would select a previously staged version for the next boot.
+    /// The node already runs the version in the update, so nothing was changed. Do not call [`arm`] after this outcome:
+    /// if another version was staged earlier, the node would boot that version next.
     AlreadyRunning(String),
 }
 
@@ -51,8 +51,9 @@ pub fn stage(host: &dyn Host, platform: Platform, source: &Source, report: &dyn 
 
 /// Empties the inactive slot, and removes the boot loader entries of all versions except `running`.
 ///
-/// systemd-sysupdate identifies versions by partition label. If the old label stayed, writing the same version again
-/// would fail in systemd 255. Later systemd releases would keep the existing root file system, even if it is damaged.
+/// The slot must be emptied in case the update has the same version as the slot's old contents. systemd-sysupdate would
+/// find that version in the partition label. systemd 255 would then fail. Later releases would keep the existing root
+/// file system, even if it is damaged.
 fn empty_inactive_slot(
     host: &dyn Host,
     platform: Platform,

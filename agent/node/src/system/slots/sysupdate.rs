@@ -14,7 +14,8 @@ use model::paths::RUN_FOLDER;
 const SYSUPDATE: &str = "/usr/lib/systemd/systemd-sysupdate";
 const TEMPLATES: &str = "/usr/lib/kindling/sysupdate";
 
-/// Selects template files by a subdirectory of [`TEMPLATES`] and a file name suffix, in that order.
+/// A `(subdirectory, suffix)` pair. Selects the template files in that subdirectory of [`TEMPLATES`] whose names end
+/// with the suffix.
 pub type Templates = (&'static str, &'static str);
 
 /// A directory of systemd-sysupdate transfer definitions. systemd-sysupdate installs all transfers in a directory
@@ -22,7 +23,8 @@ pub type Templates = (&'static str, &'static str);
 pub struct Definitions(PathBuf);
 
 impl Definitions {
-    /// Renders the transfer definitions that write the root file system and stage the kernel.
+    /// Renders the transfer definitions that write the root file system to the inactive slot, and copy the kernel to
+    /// the staging directory.
     pub fn system(host: &dyn Host, templates: &[Templates], source: &Source) -> Result<Self> {
         Self::render(host, "system", templates, &|template| with_source(template, source))
     }

@@ -1,4 +1,5 @@
-//! Lists the etcd snapshots on this node. Each snapshot is a directory that gets its final name once it is complete.
+//! Lists the etcd snapshots on this node. Each snapshot is a directory, which has a temporary name until the snapshot
+//! is complete.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ pub const DATA: &str = "etcd.db";
 /// decrypt the data in the snapshot.
 pub const KEYS: &str = "encryption.yaml";
 pub const RECORD: &str = "record.json";
-/// The file whose presence in a snapshot directory shows that the snapshot has been copied off this node.
+/// A marker file in a snapshot directory. It exists if the snapshot has been copied off this node.
 pub const COPIED: &str = "copied";
 
 /// The metadata of a snapshot.

@@ -31,8 +31,11 @@ pub struct Snapshotter<'a> {
 }
 
 impl Snapshotter<'_> {
-    /// Whether a periodic snapshot is due: either no snapshot exists, or the newest is at least `every_hours` old.
-    /// The age check has a tolerance of 30 minutes, because the timer runs only hourly.
+    /// Whether a periodic snapshot is due: either no snapshot exists, or the newest is at least `every_hours` old (a
+    /// setting in `[snapshots]`).
+    ///
+    /// A snapshot becomes due 30 minutes early. The timer runs only hourly, so a run that just misses the due time
+    /// would otherwise delay the snapshot by an hour.
     pub fn is_due(&self) -> Result<bool, StepError> {
         let Some(newest) = all(self.host)?.pop() else { return Ok(true) };
         let age = (date(self.host) - newest.record.taken.0).whole_minutes();
@@ -72,8 +75,8 @@ impl Snapshotter<'_> {
         Ok(Snapshot { directory: folder, record })
     }
 
-    /// Writes the etcd database, the encryption keys and the metadata file into the snapshot's temporary directory,
-    /// [`SNAPSHOT_BEGUN`]. Returns the metadata. `etcd_version` is stored in the metadata.
+    /// Writes the etcd database, the encryption keys and the metadata file into the temporary directory
+    /// [`SNAPSHOT_BEGUN`]. Returns the metadata, which includes `etcd_version`.
     fn write_contents(&self, member: &Member, etcd_version: String) -> Result<Metadata, StepError> {
         let (host, spec) = (self.host, self.spec);
         let temp_dir = Path::new(SNAPSHOT_BEGUN);
@@ -104,12 +107,11 @@ impl Snapshotter<'_> {
         Ok(record)
     }
 
-    /// Records two times as annotations on this control plane Node, for `kindling status --cluster`:
+    /// Updates this control plane Node's snapshot annotations, which `kindling status --cluster` reads:
     ///
-    /// - when the newest snapshot was taken
-    /// - when the newest snapshot that has been copied off the node was taken
-    ///
-    /// Also removes the annotation that requests a snapshot.
+    /// - Records the creation time of the newest snapshot.
+    /// - Records the creation time of the newest snapshot that has a copy outside this node.
+    /// - Removes the annotation that requests a snapshot.
     pub fn annotate_node(&self) -> Result<(), StepError> {
         let Some(role) = self.spec.control_plane() else { return Ok(()) };
         let mut annotations = BTreeMap::from([(SNAPSHOT_WANTED.to_owned(), None)]);
@@ -158,12 +160,11 @@ impl Snapshotter<'_> {
         self.write(to, &keys)
     }
 
-    /// Frees disk space for a new snapshot of size `bytes` by removing the oldest snapshots. The newest snapshot is
-    /// never removed.
+    /// Frees disk space for a new snapshot of size `bytes`. Removes the oldest snapshots until [`TARGET_FREE_PERCENT`]
+    /// percent of /var would stay free after the new snapshot is written. Never removes the newest existing snapshot.
     ///
-    /// The goal is that [`TARGET_FREE_PERCENT`] of /var stays free after the new snapshot is written. Missing that
-    /// goal is not an error, because the new snapshot matters more. The function fails if less than the hard minimum,
-    /// [`MIN_FREE_PERCENT`] percent, would stay free.
+    /// Fails if less than [`MIN_FREE_PERCENT`] percent would stay free. Missing only the target is not an error,
+    /// because a new snapshot matters more than the free space.
     fn free_disk_space(&self, bytes: u64) -> Result<(), StepError> {
         loop {
             let space = Space::of_var(self.host)?;
