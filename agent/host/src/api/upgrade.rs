@@ -5,12 +5,15 @@
 //! agents read them.
 //!
 //! Load balancers and external etcd nodes have no Node object, so their status is also stored in the ConfigMap. These
-//! hosts have no API credentials either, so they anonymously read a copy of the ConfigMap in `kube-public`, as they do
-//! for [`super::control_planes`]. During an upgrade they report their progress on a dedicated port. The progress report
-//! needs no authentication, for two reasons:
+//! hosts have no API credentials either. They read a copy of the ConfigMap in `kube-public` anonymously, in the same
+//! way as they read the list of control plane nodes ([`super::control_planes`]).
 //!
-//! - Anyone who can respond at a load balancer's address could also take the VIP.
-//! - The coordinator checks the etcd members with certificates before it assigns a task to the next member.
+//! During an upgrade, these hosts serve their progress reports on a dedicated port. The reports are not authenticated,
+//! because a forged report gains an attacker little:
+//!
+//! - Load balancers: an attacker who can respond at a load balancer's address can already take over the VIP.
+//! - External etcd nodes: the upgrade coordinator does not rely on the report alone. It checks the etcd members over
+//!   authenticated TLS before it assigns a task to the next member.
 
 use std::collections::BTreeMap;
 
@@ -53,10 +56,11 @@ pub struct UpgradeState {
     pub kubelets: KubernetesVersion,
     /// The last known status of each host in the plan that has no Node object.
     pub machines: Vec<NodeStatus>,
-    /// The time at which all API servers are to be paused for an etcd leadership transfer, in seconds since the epoch.
+    /// The scheduled time for briefly pausing all API servers (SIGSTOP), in seconds since the epoch. The pause keeps
+    /// writes from being dropped while etcd leadership is transferred.
     pub pause_at: Option<f64>,
-    /// The time since which failing health checks have kept the next task from being assigned, in seconds since the
-    /// epoch.
+    /// When failing health checks started to block the next task, in seconds since the epoch. `None` if the upgrade is
+    /// not blocked.
     pub blocked_since: Option<u64>,
 }
 
@@ -193,7 +197,8 @@ pub fn set_status(phase: Phase, message: &str) -> Patch {
     change([(PHASE, text(&phase)), (MESSAGE, message.to_owned())])
 }
 
-/// Builds the patch that marks the upgrade as aborted and done, without waiting for assigned tasks.
+/// Builds the patch that aborts the upgrade immediately. The patch also sets the phase to `Done`, so the upgrade does
+/// not wait for nodes to finish their assigned tasks.
 pub fn abort() -> Patch {
     change([
         (DESIRED_STATE, text(&DesiredState::Abort)),
@@ -202,18 +207,19 @@ pub fn abort() -> Patch {
     ])
 }
 
-/// Builds the patch that records since when failing health checks have blocked the upgrade
-/// ([`UpgradeState::blocked_since`]). `None` clears the time.
+/// Builds the patch that sets [`UpgradeState::blocked_since`], the time when failing health checks started to block the
+/// upgrade. `None` clears the time.
 pub fn set_blocked_since(since: Option<u64>) -> Patch {
     change([(BLOCKED_SINCE, text(&since))])
 }
 
-/// Builds the patch that records that every API server supports kubelets of this version.
+/// Builds the patch that records `version` as the newest kubelet version that every API server supports.
 pub fn set_max_kubelet_version(version: KubernetesVersion) -> Patch {
     change([(KUBELETS, text(&version))])
 }
 
-/// Builds the patch that schedules a pause of all API servers for `at`, in seconds since the epoch.
+/// Builds the patch that schedules a brief pause of all API servers ([`UpgradeState::pause_at`]). `at` is in seconds
+/// since the epoch.
 pub fn schedule_pause(at: f64) -> Patch {
     change([(PAUSE_AT, text(&at))])
 }

@@ -40,12 +40,13 @@ pub struct Plan {
     /// The cluster's Kubernetes version before the upgrade.
     pub from: KubernetesVersion,
     pub source: Source,
-    /// The maximum number of workers that are upgraded at the same time. They must all be in one zone.
+    /// The maximum number of workers that are upgraded at the same time. Workers in different zones are never upgraded
+    /// at the same time.
     pub workers: usize,
     /// The drain timeout of each node, in minutes.
     pub drain: u64,
-    /// The etcd image tag that every etcd member must run before Kubernetes is upgraded. `None` if etcd does not need a
-    /// patch upgrade first.
+    /// The etcd patch release (an image tag) that every etcd member must be upgraded to before Kubernetes is upgraded.
+    /// etcd requires a minimum patch release before some minor version upgrades. `None` if this step is not needed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd: Option<String>,
     /// The maintenance windows in which a node may start its upgrade. An empty list allows any time.
@@ -186,8 +187,8 @@ pub struct Report {
 pub struct NodeStatus {
     pub name: String,
     pub role: RoleName,
-    /// Whether the Node is Ready. For a host without a Node object, this is true if the host's agent has found the
-    /// host's services running.
+    /// Whether the Node is Ready. A host without a Node object is ready if its Kindling agent reports that the host's
+    /// services are running.
     pub ready: bool,
     /// Whether this host is known to own the VIP.
     #[serde(default)]
@@ -252,7 +253,8 @@ impl NodeStatus {
 
     /// Whether the node's API server runs the plan's Kubernetes version. Always true for a node without an API server.
     ///
-    /// A node that runs the plan's image is assumed to run that Kubernetes version too, unless the plan is a downgrade.
+    /// A node that runs the target image is assumed to run the target Kubernetes version too. This assumption does not
+    /// apply to a Kubernetes downgrade: the node must then report [`Done::Kubeadm`].
     pub fn has_new_api(&self, plan: &Plan) -> bool {
         self.role != RoleName::ControlPlane
             || self.done(plan) >= Done::Kubeadm

@@ -3,8 +3,10 @@
 use super::{DesiredState, Done, NodeStatus, Plan, Task, UpgradeSpec};
 use crate::role::types::RoleName;
 
-/// The time a node has to finish a task before the upgrade stops. It allows for three boot attempts of 30 minutes each,
-/// plus a margin.
+/// The timeout for one task on one node. If it expires, the upgrade stops.
+///
+/// A node tries to boot a new image up to three times, and each attempt can take 30 minutes. The timeout covers all
+/// three attempts, plus a margin.
 const MAX_TASK_SECS: u64 = 2 * 3600;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,8 +34,8 @@ pub enum Next {
 
 /// Decides what the coordinator does next. `now` is in seconds since the epoch.
 ///
-/// `coordinator` is the name of the coordinating node. It is upgraded last among the control plane nodes, because its
-/// upgrade forces another node to take over.
+/// `coordinator` is the name of the coordinating node. That node is the last control plane node to be upgraded, because
+/// another node has to take over as coordinator during its upgrade.
 pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &str, now: u64) -> Next {
     let plan = &upgrade_spec.plan;
     let fault = members
@@ -81,10 +83,11 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
     Next::Actions(actions)
 }
 
-/// Selects the nodes that download the image to their inactive slot (staging) next, and returns their assignments.
+/// Selects the next nodes to stage the image, and returns their assignments. To stage an image is to download it to the
+/// inactive A/B slot.
 ///
-/// Staging competes with etcd for disk I/O. Therefore, while a control plane node or an external etcd node is staging,
-/// no other node is. Workers and load balancers stage in parallel, up to [`Plan::workers`] at a time.
+/// Staging competes with etcd for disk I/O, so control plane nodes and external etcd nodes stage one at a time. No
+/// other node stages meanwhile. Workers and load balancers stage in parallel, up to [`Plan::workers`] at a time.
 fn staging_actions(plan: &Plan, behind: &[&NodeStatus], at_work: usize) -> Vec<Action> {
     if plan.is_rollback {
         // A rollback downloads nothing. Each node checks on its own that it still has the previous image.
@@ -136,8 +139,8 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
 }
 
 impl NodeStatus {
-    /// Returns the reason why this node stops the upgrade: an error that it reported, or a timeout. Returns `None` if
-    /// there is neither.
+    /// Returns this node's upgrade failure: either the error that the node reported, or a timeout message. Returns
+    /// `None` if the node has not failed.
     fn fault(&self, upgrade_spec: &UpgradeSpec, now: u64) -> Option<String> {
         let lost = || format!("timed out after {} minutes: {}", MAX_TASK_SECS / 60, self.state(upgrade_spec));
         self.failed(upgrade_spec).map(str::to_owned).or_else(|| self.timed_out(upgrade_spec, now).then(lost))

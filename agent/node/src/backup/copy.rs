@@ -66,7 +66,7 @@ fn to_directory(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -
             format!(
                 "cannot copy snapshots to {folder}: the directory does not exist, or is on the same file system as /var"
             ),
-            "set `[snapshots] folder` to an existing directory on a separately mounted file system. If it is already set, check whether the mount failed; with a shell on the node: `systemctl --failed`",
+            "set `[snapshots] folder` to an existing directory on a separately mounted file system. If the setting is correct, check for a failed mount (with a shell on the node: `systemctl --failed`)",
         ));
     }
     let to = Path::new(folder).join(relative_path(snapshot));

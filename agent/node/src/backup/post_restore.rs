@@ -1,13 +1,17 @@
 //! Reconciles the cluster with its nodes after an etcd restore. A restore reverts etcd's data, but not the state of the
 //! nodes.
 //!
-//! The Kubernetes version recorded in the cluster is set to the version that the control plane nodes run. If the
-//! snapshot was taken during an upgrade, that upgrade is aborted. These components are restarted, because they still
-//! hold state in memory that is newer than the snapshot:
+//! This module:
 //!
-//! - API servers (<https://github.com/kubernetes/kubernetes/issues/118501>).
-//! - Kubelets, which keep running pods that no longer exist in the API
-//!   (<https://github.com/kubernetes/kubernetes/issues/131115>) and register their Node only at startup.
+//! - Sets the Kubernetes version recorded in the cluster to the version that the control plane nodes run.
+//! - Aborts any upgrade that was in progress when the snapshot was taken.
+//! - Restarts the API servers and kubelets.
+//!
+//! The restarts are needed because these components hold state in memory that is newer than the snapshot:
+//!
+//! - API servers keep stale caches (<https://github.com/kubernetes/kubernetes/issues/118501>).
+//! - Kubelets keep running pods that no longer exist in the API
+//!   (<https://github.com/kubernetes/kubernetes/issues/131115>). They also register their Node only at startup.
 
 use super::restored_upgrade::{abort_upgrade, reconcile_version};
 use crate::system::api::{api_error, as_kubelet, retry_api};
@@ -43,8 +47,8 @@ pub fn reconcile_cluster(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) ->
     retry_api(host, || restored::note(client, id).map_err(api_error))
 }
 
-/// Records on disk that this node's components were started after the etcd restore identified by `id`, so they need no
-/// restart for that restore.
+/// Records on disk that this node has handled the etcd restore `id`, so that its components are not restarted again for
+/// the same restore.
 pub fn record_restore_handled(host: &dyn Host, id: &str) -> Result<(), StepError> {
     files::write(host, &FileSpec::public(RESTORE_SEEN, id)).map(|_| ())
 }
@@ -57,9 +61,11 @@ pub struct PendingRestore<'a> {
 }
 
 impl<'a> PendingRestore<'a> {
-    /// Queries the cluster once for a restore that this node has not handled.
+    /// Checks once whether the cluster has had an etcd restore for which this node has not yet restarted its
+    /// components.
     ///
-    /// If the cluster is unreachable, nothing is recorded, so a later check still detects the restore.
+    /// Returns `None` if the cluster is unreachable. No restore is marked as handled in that case, so a later check can
+    /// still detect the restore.
     pub fn detect(host: &'a dyn Host, spec: &'a NodeSpec) -> Result<Option<Self>, StepError> {
         let Some(id) = last_restore_id(host, spec) else { return Ok(None) };
         match read_text(host, RESTORE_SEEN)? {
@@ -95,7 +101,8 @@ impl<'a> PendingRestore<'a> {
 /// Restarts the Kindling agent so that it reapplies this Node's labels. The etcd restore reverted the labels to their
 /// values in the snapshot.
 ///
-/// The caller must not hold the node lock.
+/// The caller must first release the node lock, which keeps two `kindling` commands from changing the node at the same
+/// time. The restarted agent needs that lock.
 pub fn apply_again(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     if spec.kubernetes().is_some() {
         host.run(&systemd::command(Action::QueueRestart, unit::AGENT))?;

@@ -1,8 +1,9 @@
 //! Restores etcd from a snapshot after quorum or data loss (`kindling restore`).
 //!
-//! One member starts a new etcd cluster from the snapshot, and the other nodes join it with empty disks. Clients have
-//! seen newer revisions than the snapshot contains. The restore therefore bumps the revision and marks all earlier
-//! revisions as compacted, which forces every watcher to list again
+//! One member starts a new etcd cluster from the snapshot, and the other nodes join that cluster with empty disks.
+//!
+//! etcd clients may have cached revisions that are newer than the snapshot. The restore therefore bumps the revision
+//! and marks all earlier revisions as compacted. This forces every watcher to list again
 //! (<https://etcd.io/docs/v3.6/op-guide/recovery/#restoring-with-revision-bump>).
 //!
 //! The new data directory is created alongside the old directory, and the old data is kept. When the new directory is
@@ -42,8 +43,10 @@ const UNIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// A restore bumps the revision to the Unix time multiplied by this rate. A later restore therefore always gets higher
 /// revisions than an earlier restore.
 const MAX_REVISIONS_PER_SEC: u64 = 10_000;
-/// The amount by which a restore raises etcd's revision if the snapshot has already reached the target revision
-/// computed from the clock. The etcd documentation suggests this value.
+/// The revision bump to use if no bump can be derived from the clock. The etcd documentation suggests this value.
+///
+/// A restore normally raises the revision to the Unix time multiplied by [`MAX_REVISIONS_PER_SEC`]. The fallback
+/// applies if the snapshot's revision is already that high.
 const FALLBACK_REVISION_BUMP: u64 = 1_000_000_000;
 
 pub struct Restore<'a> {
@@ -73,7 +76,7 @@ impl Restore<'_> {
 
     /// Runs the pre-checks. Returns a description of what the restore would do, and the snapshot's etcd revision.
     ///
-    /// One function computes both values, because each requires reading the whole snapshot.
+    /// The values are returned together so that the whole snapshot does not have to be read once for each value.
     fn examine(&self) -> Result<(String, u64), StepError> {
         let (host, spec) = (self.host, self.spec);
         let topology = EtcdTopology::of(spec)?;
@@ -293,7 +296,7 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
         let etcd = Etcd::of_control_plane(host, role)?;
         let id = retry_api(host, || etcd.cluster_id(spec.address()).map_err(api_error))?;
         waiting(
-            "updating the cluster to this node's Kubernetes version and notifying the other nodes of the restore",
+            "updating the cluster's recorded Kubernetes version to match this node, and notifying the other nodes of the restore",
         );
         reconcile_cluster(&client, spec, &id)?;
         record_restore_handled(host, &id)?;

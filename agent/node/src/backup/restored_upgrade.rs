@@ -1,7 +1,8 @@
 //! Updates the cluster's upgrade state and Kubernetes version after an etcd restore, so that they match the nodes.
 //!
-//! A snapshot records the version that the cluster ran when it was taken. The snapshot taken before an upgrade also
-//! contains the upgrade plan.
+//! A restore brings back the Kubernetes version that was recorded when the snapshot was taken, but the nodes may have
+//! been upgraded since. The snapshot that is taken before an upgrade also contains the upgrade plan, so restoring that
+//! snapshot would start the upgrade again.
 
 use crate::system::api::retry_api;
 use crate::system::facts::Facts;
@@ -35,10 +36,10 @@ pub fn abort_upgrade(client: &AdminClient<'_>) -> Result<(), KubeError> {
     if upgrade_state.machines.is_empty() { Ok(()) } else { publish(client) }
 }
 
-/// Upgrades kubeadm's add-ons and in-cluster configuration to this control plane node's Kubernetes version.
+/// Upgrades kube-proxy, CoreDNS and the kubeadm and kubelet ConfigMaps to this control plane node's Kubernetes version.
 ///
-/// A joining node runs the Kubernetes version specified in that configuration. The version must match the node image,
-/// which includes the container images of only one Kubernetes version.
+/// A joining node uses the Kubernetes version in the kubeadm-config ConfigMap. That version must match the node image,
+/// because a node image includes the container images of only one Kubernetes version.
 pub fn reconcile_version(client: &AdminClient<'_>, spec: &NodeSpec) -> Result<(), StepError> {
     let host = client.host();
     let own = spec.kubernetes().expect("a control plane node should have Kubernetes settings").version;

@@ -20,7 +20,8 @@ pub struct Addons {
     pub names: Vec<String>,
 }
 
-/// Returns the path at which an add-on's manifest is saved for `kubectl apply`, with the cluster's settings filled in.
+/// Returns the path of an add-on's rendered manifest, which has the cluster's settings filled in. `kubectl apply` reads
+/// this file.
 fn manifest(name: &str) -> String {
     format!("{APPLIED_ADDONS}/{name}.yaml")
 }

@@ -57,7 +57,8 @@ pub fn apply(
     run.finish(result)
 }
 
-/// Fails the run before its first step, without overwriting the status file.
+/// Marks the bootstrap run as failed before any step has started. Used if the existing status file cannot be loaded;
+/// that file is left unchanged.
 fn refuse(mut status: Status, error: StepError, observer: &mut dyn Observer) -> Status {
     let StepError { cause, remedy, retry } = error;
     let event = Event::Failed { cause: cause.clone(), remedy: remedy.clone() };

@@ -1,7 +1,7 @@
 //! Checks that this node's kubeadm version is compatible with the cluster.
 //!
-//! The check is needed because kubeadm starts its default etcd version without comparing it to the version that the
-//! other etcd members run.
+//! The check is needed because each kubeadm version has its own default etcd version. kubeadm starts that etcd version
+//! without checking which version the other etcd members run.
 
 use super::reconcile::Context;
 use crate::system::control_planes;
@@ -52,8 +52,9 @@ fn refusal(kubeadm: KubernetesVersion, cluster: KubernetesVersion, control_plane
 /// Checks that this node's kubeadm version is compatible with the cluster, before kubeadm writes the etcd manifest.
 /// Also fails if the cluster's version cannot be determined.
 ///
-/// The Kubernetes API may be unavailable because etcd needs this node's member for quorum. In that case, the check
-/// compares the etcd version that kubeadm would start with the version that another member runs.
+/// The cluster's version is normally read from the Kubernetes API. The API may be down, because etcd may have no quorum
+/// until this node's member starts. In that case, the check compares etcd minor versions instead: kubeadm's default
+/// must match the version that another member runs.
 pub fn may_write_etcd(
     cx: &mut Context<'_>,
     client: &AdminClient<'_>,

@@ -23,7 +23,7 @@ pub fn of_unit(host: &dyn Host, unit: &str) -> String {
 }
 
 /// Returns the name and last logged error of a control plane component that crashed recently, as text to append to an
-/// error message. If several crashed, the first in dependency order is reported.
+/// error message. If several crashed, reports the first in `COMPONENTS`, because the later components depend on it.
 ///
 /// Returns an empty string if no component crashed recently. An older crash is not the cause of the current failure.
 pub fn of_control_plane(host: &dyn Host) -> String {

@@ -23,8 +23,8 @@ pub enum Entry {
     Existing(BTreeMap<DnsName, Ipv4Addr>),
 }
 
-/// Decides whether this node's etcd member bootstraps a new cluster or joins a running cluster. To join, it also adds
-/// the member to that cluster.
+/// Decides whether this node's etcd member bootstraps a new cluster or joins a running cluster. If the member joins,
+/// this function also adds it to the running cluster's member list.
 ///
 /// After a disk replacement, the cluster may still list this node's previous member. That member is removed first. The
 /// removal needs quorum, happens at most once, and never affects another node's member.
@@ -68,8 +68,8 @@ enum Change {
     Remove(u64),
     /// This node's previous member was removed, but the member list does not show the removal yet.
     Removing,
-    /// Another host is using this node's address: after this node's previous member was removed, a new member started
-    /// at that address.
+    /// Another host is using this node's address. This node removed its previous member, but a different member has
+    /// since started at the same address.
     DuplicateHost,
 }
 
@@ -83,7 +83,7 @@ fn change(list: &[Member], own: Ipv4Addr, removed: Option<u64>) -> Change {
     }
 }
 
-/// Whether `list` shows this node as one of the etcd cluster's initial members, and that member has never started.
+/// Whether `list` shows that this node is an initial member of the etcd cluster and has never started etcd.
 fn is_awaited(list: &[Member], own: Ipv4Addr) -> bool {
     member_at(list, own).is_some_and(|own| !own.started && !own.name.is_empty())
 }
@@ -98,8 +98,8 @@ struct Joiner<'a> {
     spec: &'a NodeSpec,
     role: &'a EtcdRole,
     voters: Voters<'a>,
-    /// The etcd client that authenticates with the peer certificate, to read member lists. Membership changes go
-    /// through `as_client`, because etcd accepts them only from clients.
+    /// The etcd client for reading member lists, which authenticates with the peer certificate. Membership changes use
+    /// `as_client` instead, because etcd accepts those requests only from clients, not from peers.
     as_peer: Etcd<'a>,
     as_client: Etcd<'a>,
     removed: Option<u64>,
@@ -177,7 +177,8 @@ impl Joiner<'_> {
     }
 }
 
-/// Returns the names and addresses of this node and of every etcd member that is in both the role file and `list`.
+/// Returns the names and addresses of this node and of the etcd members in `list`. Members that are missing from the
+/// role file (this node's configuration) are left out.
 ///
 /// The names come from the role file, because a member that has not started has no name in `list`.
 fn named(list: &[Member], spec: &NodeSpec, role: &EtcdRole) -> BTreeMap<DnsName, Ipv4Addr> {
