@@ -1,6 +1,7 @@
-//! Decides from consecutive health check results whether this node is healthy enough to own the VIP.
+//! Decides whether this node is healthy enough to own the VIP, based on consecutive health check results.
 //!
-//! The more clearly a result shows a failure, the fewer such results it takes to mark the node unhealthy.
+//! Each kind of failure has its own threshold. A clear failure, such as a refused connection, marks the node unhealthy
+//! after fewer checks than a doubtful one, such as a timeout while this process was starved of CPU.
 
 use std::time::Duration;
 
@@ -40,7 +41,9 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Returns how many consecutive timeouts (`TimedOut` or `Late`) are always enough to mark the node unhealthy.
+    /// Returns the number of consecutive timeouts after which the node is certain to be marked unhealthy.
+    ///
+    /// The timeouts may be any mix of [`Outcome::TimedOut`] and [`Outcome::Late`].
     pub fn max_timeouts(&self) -> u32 {
         self.timed_out.max(self.late)
     }
@@ -80,7 +83,10 @@ impl Rules {
 pub struct Health {
     rules: Rules,
     pub healthy: bool,
-    /// How close the node is to switching between healthy and unhealthy, from 0 to 1. The state switches at 1.
+    /// Progress towards the next change of `healthy`, from 0 to 1.
+    ///
+    /// Each result that contradicts the current state adds `1 / threshold`, and the state changes at 1. A result that
+    /// confirms the current state resets the progress to 0.
     progress: f64,
     /// Whether the node has never been healthy. Such a node becomes healthy after a single successful check, because
     /// `kubeadm init` on a new cluster is waiting for the VIP.

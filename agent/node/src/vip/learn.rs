@@ -1,12 +1,12 @@
-//! Keeps the local proxy's backends in sync with the cluster's API servers.
+//! Keeps the local proxy's backends in sync with the cluster's API servers, without restarting the proxy.
 //!
-//! The backends are the API servers in the role file, plus any API servers that joined the cluster later. The watcher
-//! polls the cluster's list of control plane nodes ([`host::api::control_planes`]) and saves the latest list on disk.
-//! Changes are applied without restarting the proxy.
+//! The initial backends are the API servers in the role file (this node's Kindling configuration). The watcher polls
+//! the cluster's list of control plane nodes ([`host::api::control_planes`]), saves the list on disk, and applies it:
 //!
-//! A server from the role file is dropped only if it was once in the cluster's list and has since been removed. A
-//! server that is unreachable or has not joined yet is kept. HAProxy sends no new connections to a server that is about
-//! to stop.
+//! - An API server that joined the cluster later is added.
+//! - An API server from the role file is removed only if it was once in the list and is no longer there. It is kept if
+//!   it is unreachable or has not joined yet.
+//! - If the list marks an API server as about to stop, HAProxy sends no new connections to that server.
 
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -27,9 +27,8 @@ use model::role::types::{DnsName, ProxyKind};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long all API servers may be unreachable before the proxy falls back to every server in the role file.
-///
-/// The fallback includes servers that were removed from the cluster.
+/// If no API server responds for this long, the proxy falls back to using all API servers in the role file, including
+/// those that were removed from the cluster.
 const FALLBACK_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

@@ -1,8 +1,10 @@
 //! Adds newly joined API servers to nginx's upstream, by writing them to an include file and reloading nginx
 //! gracefully.
 //!
-//! An API server that is listed in the role file stays in the upstream until the role file changes, even if it has left
-//! the cluster. nginx runs no active health checks.
+//! Compared with HAProxy, nginx has two limitations:
+//!
+//! - An API server in the role file stays in the upstream until the role file changes, even if it has left the cluster.
+//! - nginx runs no active health checks.
 
 use std::path::Path;
 use std::{fs, io};

@@ -14,8 +14,8 @@ use host::api::read::Reader;
 use host::kube::{Credentials, Kube, KubeError, Server};
 use model::render::HEALTH_PATH;
 
-/// The longest wake-up delay that counts as normal. A longer delay means that this process was paused or starved of
-/// CPU.
+/// How late a sleep or a timeout may end and still count as on time. A longer delay means that this process was paused
+/// or starved of CPU.
 const MAX_WAKE_DELAY: Duration = Duration::from_millis(20);
 
 /// The shortest socket timeout to use, because a timeout of 0 would disable the timeout.

@@ -75,9 +75,10 @@ pub fn run(ca_file: &Path) -> io::Result<()> {
     decide(&receive, rules)
 }
 
-/// Sends systemd watchdog notifications forever, while a background thread updates the proxy's backends.
+/// Sends systemd watchdog notifications forever, and runs no health checks.
 ///
-/// This replaces the health check loop if no other node can own the VIP, because failover is then impossible.
+/// Used if this is the only node that can own the VIP: failover is impossible, so health checks would have no effect.
+/// A background thread still updates the proxy's backends.
 fn run_watchdog_only() -> ! {
     let systemd = Systemd::new();
     systemd.notify("READY=1");
@@ -222,8 +223,8 @@ impl State {
 
 /// Writes `weight` to keepalived's track file, unless the file already contains that value.
 ///
-/// The file is read on every call because keepalived may have overwritten it. keepalived 2.2.8 does so at every start
-/// if its configuration sets `init_file`, which previous Kindling versions did.
+/// Every call reads the file, because keepalived may have overwritten it. keepalived 2.2.8 overwrites the file at
+/// startup if keepalived.conf contains `init_file`. Previous Kindling versions set that option.
 ///
 /// The file is not truncated before the write, so keepalived never reads an empty file.
 fn ensure_weight(weight: i32) -> io::Result<()> {

@@ -3,12 +3,15 @@
 //! An unhealthy node gets a penalty, and the VIP owner (MASTER) gets a bonus. The bonus lets the owner keep the VIP
 //! when a node with a higher base priority returns.
 //!
-//! The bonus decreases the longer a node has been MASTER. This matters if a MASTER is paused, for example by a live
-//! migration or an overloaded hypervisor, and resumes as MASTER with its old weight. The node that took over in the
-//! meantime has a larger bonus and keeps the VIP, so the VIP moves only once.
+//! The bonus shrinks over time, so that a new MASTER outranks an old one. This prevents a second move of the VIP in the
+//! following case:
 //!
-//! One race remains. A new MASTER writes its bonus a few milliseconds after it takes over. If the paused node resumes
-//! within that time, it briefly takes the VIP back. Any delay in writing the bonus makes this more likely.
+//! 1. MASTER A is paused, for example by a live migration or an overloaded hypervisor.
+//! 2. Node B takes over the VIP and gets the largest bonus.
+//! 3. A resumes, still as MASTER, with its old and smaller bonus. B therefore keeps the VIP.
+//!
+//! One race remains. B writes its bonus a few milliseconds after it takes over. If A resumes within that time, A
+//! briefly takes the VIP back. Any delay in writing the bonus makes this more likely.
 
 use std::time::Duration;
 
@@ -16,8 +19,9 @@ use model::render::PENALTY;
 
 /// The priority bonus of the VIP owner, by how long it has owned the VIP.
 ///
-/// An entry `(seconds, bonus)` applies until the node has owned the VIP for `seconds`. Adjacent bonuses differ by more
-/// than any two nodes' base priorities do, so the bonus always outweighs the base priority.
+/// An entry `(seconds, bonus)` applies until the node has owned the VIP for `seconds`. The step from one bonus to the
+/// next is larger than any difference between base priorities. The node with the larger bonus therefore wins,
+/// whatever its base priority.
 const BONUS: [(f64, i32); 6] = [(1.5, 70), (5.0, 60), (15.0, 50), (60.0, 40), (300.0, 30), (1200.0, 20)];
 const MIN_BONUS: i32 = 10;
 

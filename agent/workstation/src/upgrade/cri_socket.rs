@@ -1,8 +1,8 @@
-//! Adds kubeadm's CRI socket annotation to Nodes that lack it. Kindling release 121c2fb did not set it on some control
-//! plane nodes.
+//! Adds kubeadm's CRI socket annotation to Nodes that lack it, because `kubeadm upgrade` fails without the annotation.
 //!
-//! `kubeadm upgrade` fails without the annotation. The workstation must add it, because the agent that runs `kubeadm
-//! upgrade` is still the previous release.
+//! Kindling release 121c2fb left the annotation unset on some control plane nodes. The agent on such a node cannot add
+//! it: the node still runs the previous Kindling release when `kubeadm upgrade` starts. The workstation therefore adds
+//! the annotation before the upgrade.
 
 use host::api::objects::{Node, Patch};
 use host::api::read::Reader;

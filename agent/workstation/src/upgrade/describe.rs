@@ -73,7 +73,7 @@ pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize
     );
     if let Some(tag) = &etcd {
         let what = format!(
-            "upgrade the etcd members to {tag} or later, one at a time (required before the next etcd minor version)"
+            "upgrade the etcd members to {tag} or later, one at a time (etcd requires this patch before a minor upgrade)"
         );
         add(Action::UpgradeEtcd, if external_etcd.is_empty() { &planes } else { &external_etcd }, &what);
     }

@@ -14,7 +14,7 @@ use model::role::types::{KubernetesVersion, RoleName, Timestamp};
 use model::upgrade::{DesiredState, Done, Machine, NodeStatus, Plan, Source, Task, UpgradeSpec};
 use model::window::Window;
 
-/// The state of the cluster before the upgrade, which is the input of the pre-checks and the plan.
+/// The state of the cluster before the upgrade. The pre-checks and the upgrade plan are computed from this state.
 pub struct ClusterState<'a> {
     pub nodes: &'a [Node],
     pub kubeadm: Option<ClusterConfiguration>,
@@ -51,7 +51,10 @@ pub fn from(before: &ClusterState<'_>) -> Option<KubernetesVersion> {
     before.nodes.iter().filter_map(of_kubelet).chain([newest(before)?]).min()
 }
 
-/// Returns the image tag of the etcd patch release that all etcd members need before Kubernetes is upgraded.
+/// Returns the etcd version, as a container image tag, that all members must reach before Kubernetes is upgraded.
+///
+/// The new Kubernetes version may bring a new etcd minor version, and etcd supports that upgrade only from a recent
+/// patch release.
 ///
 /// Returns `None` in either of these cases:
 /// - etcd needs no patch upgrade.
@@ -102,7 +105,10 @@ fn image_of(nodes: &[Node]) -> Option<String> {
 
 /// Finds a node that must download the image when the upgrade is resumed.
 ///
-/// Such a node never staged the image, was rolled back automatically, or discarded the image after an abort.
+/// A node that does not run the new image yet must download it in any of these cases:
+/// - The node has not staged the image (written it to the inactive partition).
+/// - The node failed to boot the image and was rolled back automatically.
+/// - The upgrade was aborted, so the node discarded the image.
 pub fn node_needing_download<'a>(
     upgrade_state: &UpgradeState,
     members: &'a [NodeStatus],

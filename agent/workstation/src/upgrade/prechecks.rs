@@ -41,7 +41,7 @@ pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
                 "the cluster runs {newest}, but the image contains {}: Kubernetes does not support downgrades",
                 image.kubernetes
             ),
-            "bake an image with the cluster's current Kubernetes version or the next version. To return the cluster to an earlier state instead, restore an etcd snapshot with `kindling restore`",
+            "bake an image with the cluster's current Kubernetes version or a newer one, at most one minor version ahead. To return the cluster to an earlier state instead, restore an etcd snapshot with `kindling restore`",
         )),
         Some((from, _)) if image.kubernetes.minor > from.minor + 1 => found.push(Refusal::new(Reason::SkipsMinorVersion,
             format!("upgrading from {from} to {} would skip a minor version", image.kubernetes),

@@ -69,7 +69,7 @@ fn select_addresses(
     let ip = source_address()?;
     if ip.is_loopback() {
         return Err(StepError::permanent(
-            "the nodes cannot download the image from this workstation, which connects to the cluster through a forwarded port",
+            "the nodes cannot download the image from this workstation: it reaches the cluster through a forwarded port, so the nodes cannot connect back to it",
             "publish the directory on a web server that the nodes can reach, and pass its URL",
         ));
     }
@@ -90,7 +90,7 @@ fn listen_error(address: SocketAddr, error: &io::Error) -> StepError {
             format!("pass another port to --listen. If you need port {}, stop the process that uses it", address.port())
         }
         io::ErrorKind::PermissionDenied => "pass a port above 1023 to --listen".to_owned(),
-        _ => "pass one of this workstation's IP addresses to --listen. To listen on all addresses, pass 0.0.0.0".to_owned(),
+        _ => "pass one of this workstation's IP addresses to --listen. To listen on all addresses, pass 0.0.0.0:PORT".to_owned(),
     };
     StepError::permanent(format!("cannot listen on {address} to serve the image: {error}"), remedy)
 }

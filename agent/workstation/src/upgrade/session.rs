@@ -54,7 +54,10 @@ impl Session<'_> {
         };
         let node = nodes.iter().find_map(Node::address);
         let node = node.ok_or_else(|| {
-            StepError::permanent("no Node has an internal IPv4 address", "check `kubectl get nodes -o wide`")
+            StepError::permanent(
+                "cannot serve the image: no Node has an internal IPv4 address",
+                "check the INTERNAL-IP column of `kubectl get nodes -o wide`",
+            )
         })?;
         let url = serve::serve(path, files.clone(), node.into(), listen)?;
         self.print(&format!(
@@ -82,10 +85,10 @@ impl Session<'_> {
         if self.json { self.accepted() } else { Ok(Exit::Done) }
     }
 
-    /// Prints the upgrade status and returns the success exit code, even if the upgrade is still running or has
-    /// stopped.
+    /// Prints the upgrade status and returns [`Exit::Done`], whatever state the upgrade is in.
     ///
-    /// Commands such as `pause` use this, because their exit code reports only that the request was accepted.
+    /// Used by subcommands such as `pause`. Their exit code reports only that the request was accepted, not how the
+    /// upgrade is going.
     fn accepted(&self) -> Result<Exit, StepError> {
         self.status().map(|_| Exit::Done)
     }
@@ -103,8 +106,8 @@ impl Session<'_> {
 
     /// Resumes a paused or stopped upgrade.
     ///
-    /// If `source` is given, this also watches the upgrade until it finishes or stops. The process must keep running
-    /// because the nodes may be downloading the image from it.
+    /// If `source` is given, the command then watches the upgrade until it finishes or stops. It cannot exit earlier,
+    /// because it may be serving the image to the nodes.
     pub fn resume(
         &self,
         source: Option<&str>,

@@ -9,8 +9,8 @@ use model::upgrade::UpgradeSpec;
 
 /// The RBAC group that kubeadm's bootstrap tokens belong to.
 ///
-/// This group needs access to the upgrade plan, because a joining node reads the plan to decide whether to wait for the
-/// upgrade.
+/// A joining node authenticates with such a token. The node must be able to read the upgrade plan, to decide whether to
+/// wait for a running upgrade before it joins.
 const BOOTSTRAP_GROUP: &str = "system:bootstrappers:kubeadm:default-node-token";
 
 /// Writes the RBAC rules that let nodes read the plan, then the plan itself.

@@ -49,7 +49,7 @@ pub fn warnings(
         if budget.status.expected_pods > 0 && budget.status.disruptions_allowed == 0 {
             let name = budget.metadata.full_name();
             found.push(Reason::BlockingDisruptionBudget.because(format!(
-                "PodDisruptionBudget {name} currently allows no disruptions: the upgrade would stop when draining a node that runs a pod covered by this budget"
+                "PodDisruptionBudget {name} currently allows no disruptions: its pods cannot be evicted, so the upgrade would stop when it drains their nodes"
             )));
         }
     }
@@ -57,7 +57,7 @@ pub fn warnings(
     match kube.list::<Pod>(None) {
         Ok(pods) => found.extend(pods.iter().filter_map(without_controller)),
         Err(error) => found.push(Reason::PodsNotChecked.because(format!(
-            "cannot check for pods without a controller, which are lost when their node is drained: {error}"
+            "cannot check for pods without a controller (a drain deletes such pods permanently): {error}"
         ))),
     }
     Ok(found)

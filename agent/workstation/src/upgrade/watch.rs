@@ -36,7 +36,9 @@ pub fn watch(kube: &Kube, json: bool) -> Result<Status, KubeError> {
     loop {
         let status = read(kube).and_then(|upgrade_state| match upgrade_state {
             Some(upgrade_state) => Ok(Status::new(&upgrade_state, &members(kube, &upgrade_state)?)),
-            None => Err(KubeError::Client("the upgrade state no longer exists in the cluster".into())),
+            None => Err(KubeError::Client(
+                "no upgrade to watch: the ConfigMap kube-system/kindling-upgrade does not exist".into(),
+            )),
         });
         match status {
             Ok(status) => {
