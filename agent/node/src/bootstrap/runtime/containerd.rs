@@ -64,15 +64,15 @@ pub struct ContainerdVersion {
 
 /// The first containerd version that is expected to drop registry credentials (`registry.configs`) from config.toml.
 ///
-/// The version comes from pkg/deprecation/deprecation.go in containerd 2.4. Every release up to 2.4 postponed the
+/// containerd 2.4 announces this version in pkg/deprecation/deprecation.go. So far, each release has postponed the
 /// removal.
 const REGISTRY_AUTH_REMOVED_IN: ContainerdVersion = ContainerdVersion { major: 2, minor: 7 };
 
 /// The config.toml setting that makes containerd sync a pulled layer to disk before it marks the layer complete.
 /// Without it, a power loss can leave an image with empty files.
 ///
-/// containerd supports the setting from 1.7.14, and older versions ignore it. As a side effect, containerd 2.1 and
-/// later pull images with the code of 2.0 instead of the newer transfer service.
+/// containerd supports the setting from 1.7.14, and older versions ignore it. The setting has a side effect in
+/// containerd 2.1 and later: image pulls bypass the transfer service and work as they did in 2.0.
 const SYNC_ON_PULL: &str = "image_pull_with_sync_fs = true";
 
 const CERTS_D: CertsDir = CertsDir(CONTAINERD_REGISTRIES);
@@ -86,7 +86,7 @@ fn server_of(host: &str) -> &str {
 /// The file contains the registry passwords, each scoped to its own host. They must be here, because neither the
 /// kubelet nor kubeadm passes credentials to containerd.
 ///
-/// Set `restrict_oom_score_adj` in a system container that may not lower a process's OOM score.
+/// Set `restrict_oom_score_adj` if the node is a system container that is not allowed to lower a process's OOM score.
 pub fn config(
     kubernetes: &Kubernetes,
     version: ContainerdVersion,
@@ -166,10 +166,10 @@ pub fn config(
     text
 }
 
-/// Returns the path and content of a registry's hosts.toml, and of its CA file if it has a CA. Neither file is
-/// secret.
+/// Returns a registry's files as (path, content) pairs: hosts.toml, and the CA file if the registry has a CA. Neither
+/// file is secret.
 ///
-/// `all` lists every registry in the cluster file. The TLS settings of the mirrors are looked up there.
+/// `all` is the `[[registries]]` list of cluster.toml, which also holds the TLS settings of the registry's mirrors.
 pub fn registry_hosts(registry: &Registry, all: &[Registry]) -> Vec<(PathBuf, String)> {
     let mut files = vec![CERTS_D.hosts(registry, all)];
     files.extend(registry.ca.as_ref().map(|ca| (CERTS_D.ca_path(registry), ca.to_string())));

@@ -38,16 +38,18 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
 pub fn unmet_requirement(facts: &Facts) -> Option<(&'static str, &'static str)> {
     (!facts.crio).then_some((
         "CRI-O is missing from the node image",
-        "bake the node image with CRI-O: run `make image` with `PACKAGES=` set to the CRI-O package name or .deb file. You can also supply the .deb file in debs/ of the Kubernetes directory. If you do not need CRI-O, set `runtime = \"containerd\"` in cluster.toml",
+        "bake the node image with CRI-O: run `make image` with `PACKAGES=` set to the CRI-O package name or .deb file. If you bake with `KUBERNETES=dir`, you can put the .deb file in $KUBERNETES_DIR/debs/ instead. If you do not need CRI-O, set `runtime = \"containerd\"` in cluster.toml",
     ))
 }
 
 /// Renders CRI-O's configuration: the systemd cgroup driver, kubeadm's sandbox image and the standard CNI directories.
 ///
-/// If a registry has credentials, the configuration also points CRI-O at the credentials file. CRI-O needs that file
-/// for mirrors and for kubeadm's pulls, because the kubelet passes only the credentials of an image's own registry.
+/// If a registry has credentials, the configuration also points CRI-O at the credentials file. CRI-O needs that file in
+/// two cases:
+/// - Pulls from a mirror: the kubelet passes only the credentials of the registry in the image name.
+/// - Pulls by kubeadm, which passes no credentials.
 ///
-/// Set `keeps_oom_scores` in a system container that may not lower a process's OOM score.
+/// Set `keeps_oom_scores` if the node is a system container that is not allowed to lower a process's OOM score.
 pub fn config(kubernetes: &Kubernetes, pause: &str, keeps_oom_scores: bool) -> String {
     let runtime = if keeps_oom_scores {
         format!(

@@ -52,9 +52,9 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
 
 /// Returns the step that sets the kubelet flags for cri-dockerd on this node.
 ///
-/// These settings depend on the kubelet version, so they cannot go in the cluster-wide KubeletConfiguration. Kubelets
-/// of other versions read that configuration too: on a joining node, or on this node after an image update or a
-/// rollback.
+/// The flags depend on the kubelet version, so they cannot go in the cluster-wide KubeletConfiguration. A kubelet of
+/// another version may read that configuration: for example, on a joining node, or on this node after an image update
+/// or a rollback.
 fn kubelet(version: KubernetesVersion) -> Step {
     let text = format!("{WRITTEN_BY}KUBELET_EXTRA_ARGS={}\n", kubelet_flags(version));
     let action = UnitFiles { files: vec![FileSpec::public(KUBELET_FLAGS, text)], unit: unit::KUBELET };
@@ -85,8 +85,8 @@ pub fn unmet_requirement(facts: &Facts) -> Option<(&'static str, &'static str)> 
 
 /// Returns a message and a remedy if required images are not preloaded and their registry needs credentials.
 ///
-/// kubeadm pulls its images without credentials, and cri-dockerd does the same for the sandbox image. The kubelet pulls
-/// all other images, with credentials.
+/// With Docker, such images cannot be pulled: kubeadm pulls its images without credentials, and cri-dockerd pulls the
+/// sandbox image without credentials. Other images need no preloading, because the kubelet pulls them with credentials.
 pub fn missing_images(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Option<(String, String)> {
     let host = host_of(kubernetes.images.image_repository.as_deref()?);
     let needs_credentials = |registry: &Registry| registry.host == host && registry.login().is_some();
@@ -123,15 +123,16 @@ fn environment(pause: &str) -> String {
 
 /// Renders /etc/docker/daemon.json (dockerd(8), "daemon configuration file").
 ///
-/// Docker's mirror support has three limits, and validation rejects a cluster file that exceeds them:
+/// Docker's mirror support has three limits, which the validation of cluster.toml enforces:
 /// - Only Docker Hub can have mirrors.
 /// - A mirror URL cannot have a path, or Docker fails to start.
 /// - Docker sends no credentials to mirrors.
 ///
-/// Docker's bridge and firewall rules are disabled. Pods get their network from CNI, and Docker's DROP policy for
-/// forwarded packets would block traffic between pods on different nodes.
+/// The configuration disables Docker's bridge and firewall rules. The bridge is not needed, because pods get their
+/// network from CNI. The firewall rules drop forwarded packets, which would block traffic between pods on different
+/// nodes.
 ///
-/// Set `keeps_oom_scores` in a system container that may not lower a process's OOM score.
+/// Set `keeps_oom_scores` if the node is a system container that is not allowed to lower a process's OOM score.
 pub fn config(kubernetes: &Kubernetes, keeps_oom_scores: bool) -> String {
     let mirrors: Vec<String> =
         hub(kubernetes).flat_map(|hub| &hub.mirrors).map(|url| with_port(url)).collect();
@@ -178,8 +179,9 @@ fn with_port(mirror: &str) -> String {
 
 /// Returns the CA files and the hosts.toml that Docker needs to trust registries and mirrors.
 ///
-/// Docker looks up a CA by the host that it connects to. From Docker 28, it verifies a mirror with docker.io's CA
-/// unless hosts.toml specifies a CA for that mirror (moby's daemon/hosts.go). Older versions ignore hosts.toml.
+/// Docker looks up a CA by the host that it connects to. Docker 28 and later make an exception for mirrors: they verify
+/// a mirror with docker.io's CA, unless hosts.toml specifies the mirror's CA (moby's daemon/hosts.go). Older versions
+/// ignore hosts.toml.
 pub fn trust(kubernetes: &Kubernetes) -> Vec<(PathBuf, String)> {
     let all = &kubernetes.registries;
     let with_mirrors = hub(kubernetes).filter(|hub| !hub.mirrors.is_empty());

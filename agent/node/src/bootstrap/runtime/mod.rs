@@ -1,7 +1,7 @@
 //! Plans the setup of the container runtime.
 //!
-//! Each runtime has a module with its configuration, its services and its preflight check. One node image contains all
-//! runtimes. The role file selects one, and the others do not run.
+//! Each runtime has a module with its configuration, its services and its preflight check. A node image can contain all
+//! of the runtimes. Only the runtime selected by `runtime` in cluster.toml runs.
 
 pub mod containerd;
 pub mod crio;

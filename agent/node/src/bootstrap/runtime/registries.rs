@@ -27,8 +27,8 @@ pub fn registry_credentials(kubernetes: &Kubernetes) -> Option<String> {
 
 /// Returns the credentials file that the kubelet reads and passes to the runtime.
 ///
-/// Do not use this file with containerd, which sends the kubelet's credentials to every host that it tries, including
-/// mirrors. The registry's password would leak to its mirrors, and a mirror's own credentials would not be used.
+/// Do not use this file with containerd. containerd sends the credentials from the kubelet to every host that it tries,
+/// including mirrors. A mirror would therefore receive the registry's password instead of the mirror's own credentials.
 pub fn logins_file(kubernetes: &Kubernetes) -> Option<FileSpec> {
     registry_credentials(kubernetes).map(|text| FileSpec::secret(REGISTRY_LOGINS, text))
 }
@@ -36,8 +36,8 @@ pub fn logins_file(kubernetes: &Kubernetes) -> Option<FileSpec> {
 /// Returns the path and content of the CA file for a registry or mirror, or `None` if it has no CA. The file is
 /// `HOST/ca.crt` in `certs_dir`, where the runtime looks for the CAs of each host.
 ///
-/// The first line, which PEM parsers ignore, marks the file as written by Kindling. This lets the agent remove the file
-/// once the role file no longer lists the CA.
+/// The file starts with a comment that marks it as written by Kindling; PEM parsers ignore that line. The marker lets
+/// the agent remove the file once the CA is no longer in the node's configuration.
 pub fn marked_ca(certs_dir: &str, registry: &Registry) -> Option<(PathBuf, String)> {
     let ca = registry.ca.as_ref()?;
     Some((Path::new(certs_dir).join(&registry.host).join("ca.crt"), format!("{WRITTEN_BY}{ca}")))

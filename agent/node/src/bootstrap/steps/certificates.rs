@@ -26,8 +26,8 @@ impl Reconcile for Certificates {
         Ok((!issued.is_empty()).then(|| format!("issued {}", issued.join(", "))))
     }
 
-    /// Returns an `(issue) PATH` line for each certificate, for the printed plan. The agent issues the certificates
-    /// itself, so there is no real command to show.
+    /// Returns the lines that the printed bootstrap plan shows for this step: `(issue) PATH` for each certificate. The
+    /// agent issues the certificates itself, so there is no real command to show.
     fn commands(&self) -> Vec<String> {
         self.leaves.iter().map(|leaf| format!("(issue) {}", leaf.certificate().display())).collect()
     }

@@ -95,13 +95,15 @@ fn resolv_conf(host: &dyn Host) -> Result<String, StepError> {
 /// Removes the `forward` plugin from the Corefile if this node has no upstream DNS server. Returns a message for
 /// the operator if it changed the Corefile.
 ///
-/// kubeadm's Corefile forwards to the node's resolv.conf, and CoreDNS exits if that file lists no server
-/// ("plugin/forward: no valid upstream addresses found"). This function reads resolv.conf instead of the cluster
-/// file's `dns` setting, because a server can also come from a router advertisement or a manual edit.
+/// kubeadm's Corefile forwards queries to the servers in the node's resolv.conf. CoreDNS exits if that file lists no
+/// server ("plugin/forward: no valid upstream addresses found").
 ///
-/// All nodes share one cluster file, so their resolv.conf is assumed to match this node's. The check runs once, after
-/// `kubeadm init` and before the pod network is installed, so no CoreDNS pod has started yet. After that, the
-/// operator owns the Corefile, and `kubeadm upgrade` preserves any edits to it.
+/// This function reads resolv.conf, not the `dns` setting in cluster.toml, because a server can also come from a router
+/// advertisement or a manual edit. It assumes that all nodes have the same resolv.conf, because they are configured
+/// from the same cluster.toml.
+///
+/// The function runs once, after `kubeadm init` and before the pod network is installed, so no CoreDNS pod has started
+/// yet. After that, the Corefile is the operator's to edit, and `kubeadm upgrade` preserves the edits.
 pub fn disable_forwarding_if_no_upstream(
     cx: &mut Context<'_>,
     client: &AdminClient<'_>,
@@ -187,8 +189,8 @@ fn available(
 
 /// Waits until cluster DNS is available. On the first boot, the step fails if DNS does not become available in time.
 ///
-/// On later boots, a failure is only a warning. The cause may lie outside this node, and an operator's mistake must
-/// not roll this node back to the previous image.
+/// On later boots, unavailable DNS is only a warning, because a failed step can roll this node back to the previous
+/// image. A cause outside this node, such as an operator's mistake, must not trigger that rollback.
 fn wait_available(
     cx: &mut Context<'_>,
     client: &AdminClient<'_>,

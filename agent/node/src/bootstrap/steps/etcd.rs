@@ -3,10 +3,10 @@
 //! For a new etcd cluster, the etcd nodes first agree on which of them are the initial members (see
 //! [`crate::bootstrap::quorum`]). Those members then start with the same member list and a unique cluster token.
 //!
-//! A member whose disk was replaced has lost the writes that it acknowledged. If it rejoined with its old member ID,
-//! it could help elect a leader that lacks those writes. A node without data therefore queries the other members
-//! first. If they list the node as a started member, it removes that member and joins as a new member
-//! (<https://etcd.io/docs/v3.5/op-guide/runtime-configuration/>).
+//! A member whose disk was replaced has lost the writes that it acknowledged. If it rejoined with its old member ID, it
+//! could help elect a leader that lacks those writes. A node without data therefore first requests the member list from
+//! the other members. If the list shows this node as a started member, the node removes its old entry and joins as a
+//! new member (<https://etcd.io/docs/v3.5/op-guide/runtime-configuration/>).
 
 use std::path::Path;
 use std::time::Duration;
@@ -32,8 +32,8 @@ use model::role::{EtcdRole, NodeSpec};
 pub struct EtcdMember {
     /// The etcd configuration for a member that already has data.
     ///
-    /// The initial member list in this configuration omits this member, so etcd refuses to start if its data is lost.
-    /// The agent then decides how the member rejoins.
+    /// This configuration deliberately omits this member from the initial member list. If the data is lost, etcd
+    /// therefore refuses to start, and the agent decides how the member rejoins.
     pub config: FileSpec,
     pub version: EtcdVersion,
 }
@@ -150,7 +150,7 @@ fn refuse_foreign(host: &dyn Host, data: bool) -> Result<(), StepError> {
             format!(
                 "{ETCD_MEMBER} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
             ),
-            "boot the node from a new disk. If the current disk holds this cluster's data, do not delete that disk",
+            "boot the node from a new disk. Keep the current disk if it holds this cluster's data",
         ));
     }
     Ok(())

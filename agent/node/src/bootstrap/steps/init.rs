@@ -1,9 +1,11 @@
 //! Runs `kubeadm init` in parallel on the control plane nodes of a new cluster.
 //!
-//! All nodes receive the same CAs in advance, so two clusters created by accident would trust each other. `kubeadm
-//! init` therefore runs only after the control plane nodes have agreed on which of them bootstrap the cluster (see
-//! [`crate::bootstrap::quorum`]). The etcd members of those nodes start with the same member list and a unique
-//! cluster token, and serve requests as soon as they have quorum.
+//! The nodes must not create two clusters by accident: all nodes receive the same CAs in advance, so the two clusters
+//! would trust each other. Before `kubeadm init` runs, the control plane nodes therefore agree on which of them
+//! bootstrap the cluster (see [`crate::bootstrap::quorum`]).
+//!
+//! The etcd members of the chosen nodes start with the same member list and a unique cluster token. They serve requests
+//! as soon as they have quorum.
 
 use std::path::Path;
 use std::time::Duration;
@@ -49,15 +51,17 @@ pub struct Init {
     pub pki: Vec<FileSpec>,
 }
 
-/// Reads the agreed list of nodes that bootstrap the cluster, which each of those nodes saves at [`FORMATION`] before
-/// `kubeadm init`. Returns `None` if the file does not exist, as on a node that joined an existing cluster.
+/// Reads the list of nodes that were chosen to bootstrap the cluster. Each chosen node saves this list at [`FORMATION`]
+/// before it runs `kubeadm init`.
+///
+/// Returns `None` if the file does not exist, for example on a node that joined an existing cluster.
 pub fn recorded_bootstrap(host: &dyn Host) -> Result<Option<Formation>, StepError> {
     let path = Path::new(FORMATION);
     let text = host.read(path).map_err(|error| StepError::file("read", path, &error))?;
     text.map(|text| serde_json::from_slice(&text)).transpose().map_err(|error| {
         StepError::permanent(
             format!("cannot parse {FORMATION}: {error}"),
-            "boot the node from a new disk with its seed to join the cluster",
+            "to join the cluster, boot the node from a new disk with the node's seed",
         )
     })
 }
@@ -76,7 +80,7 @@ impl Init {
                 format!(
                     "{trace} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
                 ),
-                "boot the node from a new disk. If the current disk holds this cluster's data, do not delete that disk, and do not initialize a new cluster",
+                "boot the node from a new disk. If the current disk holds this cluster's data, keep that disk and do not initialize a new cluster",
             ));
         }
         if cx.spec.control_plane().is_some_and(|role| role.joins) {
@@ -127,7 +131,7 @@ impl Reconcile for Init {
                     format!(
                         "this control plane node is already initialized, but {path} is missing or truncated"
                     ),
-                    "boot the node from a new disk with its seed to rejoin the cluster. If you have a backup of the file, you can restore the file instead",
+                    "boot the node from a new disk with its seed, so that the node rejoins the cluster. Alternatively, restore the file from a backup",
                 ));
             }
         }
@@ -278,7 +282,7 @@ fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError>
     let cause = match made(&client) {
         Ok(Some(made)) if made.token == formation.token => return None,
         Ok(Some(made)) => format!(
-            "{} bootstrapped the cluster without this node, and this node's disk holds a different, partially bootstrapped cluster",
+            "{} bootstrapped the cluster without this node; this node's disk holds a separate cluster whose bootstrap never completed",
             made.by
         ),
         _ => {
@@ -292,11 +296,11 @@ fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError>
     Some(StepError::permanent(cause, "boot this node from a new disk with its seed"))
 }
 
-/// Whether this node has lost its etcd data: the data is missing, but another control plane node lists this node's
-/// etcd member as started.
+/// Whether this node has lost its etcd data: the data is missing, but another control plane node lists this node's etcd
+/// member as started.
 ///
-/// A member that lost its data must not restart with the same member ID. It could help elect a leader that lacks
-/// acknowledged writes, and etcd rejects such a member.
+/// A member that lost its data must not restart with the same member ID, because it could help elect a leader that
+/// lacks acknowledged writes. etcd itself rejects such a member.
 fn has_lost_etcd(cx: &Context<'_>) -> Result<bool, StepError> {
     let role =
         cx.spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");

@@ -1,8 +1,11 @@
 //! Joins a node to an existing cluster with `kubeadm join`.
 //!
-//! The step waits until the bootstrap token can read the cluster configuration. It then joins, and verifies the API
-//! server with the CA from the node's seed. No manual approval is needed. All nodes join in parallel, except that
-//! control plane nodes add their etcd members one at a time (see [`stacked_member`]).
+//! The step waits until the API server lets the bootstrap token read the cluster configuration, then runs
+//! `kubeadm join`. kubeadm verifies the API server with the cluster CA from the node's seed (its boot-time
+//! configuration). No manual approval is needed.
+//!
+//! All nodes join in parallel, except that control plane nodes add their etcd members one at a time (see
+//! [`stacked_member`]).
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -49,8 +52,8 @@ fn set_stage(host: &dyn Host, stage: Stage) -> Result<(), StepError> {
     host.write(path, word.as_bytes(), 0o644).map_err(|e| StepError::file("write", path, &e))
 }
 
-/// Records on disk that a join has started. Without this file, the join step would refuse to run, because it would
-/// treat the existing Kubernetes files as another cluster's.
+/// Writes the marker file that records that a join has started. Without the marker, the join step would assume that the
+/// existing Kubernetes files belong to another cluster, and would refuse to run.
 pub fn begin(host: &dyn Host) -> Result<(), StepError> {
     set_stage(host, Stage::Begun)
 }
@@ -75,10 +78,10 @@ pub struct JoinControlPlane {
 }
 
 impl Join {
-    /// Runs the phases of a control plane join that follow `prepare`, starting with the phase that adds the etcd
+    /// Runs the rest of a control plane join after [`Self::prepare`], starting with the phase that adds the etcd
     /// member.
     ///
-    /// With external etcd, `prepare` runs the whole join, so this function has work only if an earlier run was
+    /// With external etcd, `prepare` runs the whole join. This function then does nothing, unless an earlier run was
     /// interrupted.
     fn finish_control_plane(
         &self,
@@ -166,7 +169,7 @@ impl Join {
                     "the kubelet has its certificate, but the Node is not registered yet: {error}"
                 )),
             },
-            "check that this node can reach the endpoint of the control plane. With a shell on the node, read the kubelet log: `journalctl -b -u kubelet`",
+            "check that this node can reach the control plane endpoint. With a shell on the node, read the kubelet log: `journalctl -b -u kubelet`",
         )
     }
 }
@@ -204,7 +207,7 @@ impl Reconcile for Join {
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         if cx.completed {
             // Resetting the stage makes `prepare` remove unusable files and the files that refer to them.
-            (cx.working)("rejoining the cluster with this seed's bootstrap token");
+            (cx.working)("rejoining the cluster with the seed's bootstrap token");
             set_stage(cx.host, Stage::Begun)?;
         }
         let before = stage(cx.host)?;
@@ -245,8 +248,8 @@ impl Reconcile for Join {
     }
 }
 
-/// Returns the reason why a joined worker must join again, or `None` if its kubelet can start. For example, the
-/// kubelet's certificate expires if the node is powered off for a year.
+/// Returns the reason why a worker that has already joined must join again, or `None` if its kubelet can start. One
+/// such reason is an expired kubelet certificate, for example after the node was powered off for a year.
 fn needs_another_join(host: &dyn Host) -> Result<Option<String>, StepError> {
     if let Some(end) = kubeadm_files::kubelet_certificate_expired_at(host)? {
         return Ok(Some(format!("the kubelet's certificate expired on {}", end.date())));
@@ -284,11 +287,11 @@ fn retry_phase(
 
 /// Waits for the kubelet to obtain its client certificate.
 ///
-/// First restores the bootstrap kubeconfig if the kubelet cannot start without it. kubeadm removes that file even if
-/// its own wait for the kubelet times out.
+/// If the kubelet needs the bootstrap kubeconfig to start, restores that file first. The file can be missing because
+/// kubeadm removes it even if kubeadm times out waiting for the kubelet.
 ///
-/// The agent writes the file itself. kubeadm would query the API, which may be down if etcd needs this node's member
-/// for quorum.
+/// The agent writes the file directly, because kubeadm would need the API to recreate it. The API may be down if etcd
+/// needs this node's member for quorum.
 fn bootstrap(cx: &mut Context<'_>, file: &FileSpec, wait: &Part) -> Result<(), StepError> {
     if !kubeadm_files::kubelet_can_start(cx.host)? {
         (cx.working)(

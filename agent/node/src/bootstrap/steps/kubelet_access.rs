@@ -27,8 +27,8 @@ const REMEDY: &str = "check the API server's access to the kubelets with `kubect
 pub struct KubeletAccess;
 
 impl KubeletAccess {
-    /// Whether this kubeadm version needs the ClusterRoleBinding. It does if it omits the privileged group from the
-    /// client certificate that the API server presents to kubelets.
+    /// Whether this kubeadm version needs the ClusterRoleBinding. The binding is needed if kubeadm omits the privileged
+    /// group from the client certificate that the API server presents to kubelets.
     pub fn is_needed(kubeadm: KubernetesVersion) -> bool {
         match kubeadm.minor {
             35 => kubeadm.patch >= 5,

@@ -22,8 +22,8 @@ use model::ports::API_SERVER;
 pub struct OneCluster;
 
 impl Reconcile for OneCluster {
-    /// Checks that all reachable API servers report the same UID for the `kube-system` namespace. Unreachable servers
-    /// are skipped: the last control plane node to start runs this check against all of them.
+    /// Checks that all reachable API servers report the same UID for the `kube-system` namespace. Skipping unreachable
+    /// servers is safe, because the control plane node that starts last runs this check against all of the servers.
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let (host, spec) = (cx.host, cx.spec);
         let role = spec
