@@ -66,8 +66,8 @@ pub fn lock(command: &str) -> Result<Flock<File>, StepError> {
 
 /// Takes the node lock, and waits if another command holds it.
 ///
-/// Commands started by systemd timers use this instead of [`lock`]. Overdue timers all fire at once, and a certificate
-/// renewal that failed to get the lock would not be retried until the next day.
+/// Commands started by systemd timers use this instead of [`lock`], because overdue timers all fire at once and compete
+/// for the lock. Without the wait, a certificate renewal could fail and would not be retried until the next day.
 pub fn wait_for_lock(host: &dyn Host, command: &str) -> Result<Flock<File>, StepError> {
     await_lock(host, Path::new(LOCK), command, &mut |line| eprintln!("waiting: {line}"))
 }
@@ -86,9 +86,10 @@ pub fn facts_error(error: std::io::Error) -> StepError {
     )
 }
 
-/// Prints `plan`, the description of what a destructive command would do, and returns the exit code.
+/// Prints `plan`, which describes what a destructive command would do.
 ///
-/// With `--dry-run`, the exit code is success. Otherwise it is a usage error, because the operator omitted `--yes`.
+/// Returns the success exit code if `dry_run` is set. Otherwise returns the exit code for a usage error, because the
+/// operator passed neither `--dry-run` nor `--yes`.
 pub fn preview(plan: &str, dry_run: bool) -> Exit {
     if dry_run {
         println!("{plan}{DRY_RUN}");

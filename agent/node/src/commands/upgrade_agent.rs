@@ -27,9 +27,10 @@ use model::upgrade::{DesiredState, Phase};
 /// to notify load balancers and external etcd nodes that the upgrade has finished.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(10);
 
-/// Performs this node's tasks in a running upgrade, and returns when the upgrade ends or the node reboots.
+/// Performs this node's upgrade tasks. Returns when the upgrade finishes or stops, or when the node reboots.
 ///
-/// A systemd timer starts this command every minute, so it also returns if no upgrade is running.
+/// A systemd timer starts this command every minute. If no upgrade is running, the command exits without waiting for
+/// one.
 pub fn run_upgrade_agent() -> CliResult {
     let host = Linux::default();
     let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
@@ -99,11 +100,11 @@ pub fn run_upgrade_agent() -> CliResult {
     }
 }
 
-/// Runs the coordinator on a control plane node until the process exits.
+/// Runs the upgrade coordinator in a loop until the process exits. Does nothing unless this is a control plane node.
 ///
-/// The coordinator is restarted whenever it returns. If an upgrade stops and quickly resumes, the node upgrader thread
+/// The loop is needed if an upgrade stops and quickly resumes. The coordinator returns at the stop, but the main thread
 /// may miss the stop and keep the process running. The systemd timer does not start a unit that is still running, so
-/// nothing else would restart the coordinator.
+/// only this loop can restart the coordinator.
 fn coordinate(spec: &NodeSpec) {
     let Some(role) = spec.control_plane() else { return };
     // Create a separate `Host`, because a `Host` is not shared between threads.

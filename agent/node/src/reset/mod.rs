@@ -1,8 +1,11 @@
 //! Removes this node from its cluster and deletes the files that Kindling wrote on it (`kindling reset`).
 //!
-//! The reset first updates the cluster, then cleans up the node, and removes the role file last. An interrupted reset
-//! can therefore be repeated. On the node, keys and passwords are deleted before other files. If the image has a
-//! default version of a file, that version is restored.
+//! The reset has three phases:
+//!
+//! 1. Remove the node from the cluster.
+//! 2. Clean up the node. Keys and passwords are deleted before other files. If the image has a default version of a
+//!    file, that version is restored.
+//! 3. Remove the role file. A reset needs this file, so removing it last allows an interrupted reset to be repeated.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -28,8 +31,8 @@ use model::pki::Pair;
 use model::render::is_written_by_us;
 use model::role::{NodeSpec, Role};
 
-/// The services that run on the image even if the node has no role file. Kindling reconfigures or stops them, so a
-/// reset restarts them with their default configuration.
+/// The services that the image runs by default, even without a role file. Kindling reconfigures or stops them when it
+/// sets up a node, so a reset restarts them with their default configuration.
 const IMAGE_SERVICES: [&str; 2] = [unit::CONTAINERD, unit::CHRONY];
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(180);
 const CLUSTER_REMEDY: &str =
@@ -79,7 +82,7 @@ impl Part {
             }
             Self::Snapshot => {
                 format!(
-                    "take a final etcd snapshot, if etcd is reachable; the snapshots in {SNAPSHOTS} are kept"
+                    "take a final etcd snapshot, if etcd is reachable (the reset keeps the snapshots in {SNAPSHOTS})"
                 )
             }
             Self::Node => format!("delete Node {name} from the cluster"),
@@ -195,8 +198,8 @@ fn files(spec: &NodeSpec, host: &dyn Host) -> Result<Files, StepError> {
     Ok(files)
 }
 
-/// Returns the paths to delete under `directory`: first the container registry configuration files that Kindling wrote,
-/// then the directories that contain only those files.
+/// Returns the container registry configuration files that Kindling wrote under `directory`, followed by the
+/// directories that are empty once those files are deleted.
 fn registries(host: &dyn Host, directory: &'static str) -> Result<Vec<String>, StepError> {
     let ours = Leftover::Registries(directory).found(host, &[])?;
     let directories: BTreeSet<&Path> = ours.iter().filter_map(|path| path.parent()).collect();
@@ -273,8 +276,8 @@ impl Reset {
 
     /// Deletes this node's Node object, and retries for up to 60 seconds.
     ///
-    /// Requests can fail at first, because the control plane endpoint may still route to this node's API server, whose
-    /// etcd member was just removed.
+    /// The first requests can fail on a control plane node. Its etcd member was just removed, so its API server no
+    /// longer works, but the control plane endpoint may still route requests there.
     fn delete_node(
         &self,
         spec: &NodeSpec,

@@ -1,9 +1,9 @@
 //! Transfers etcd leadership to another member before an upgrade stops the leader.
 //!
-//! During the transfer, a write that a follower forwards to the old leader is silently dropped (`ErrProposalDropped` in
-//! <https://github.com/etcd-io/raft/blob/main/raft.go>). The client gets an error only after seven seconds. To prevent
-//! such writes, all API servers are paused (SIGSTOP) for 0.6 seconds around the transfer. Their clients see only that
-//! short delay.
+//! During a transfer, the old leader silently drops the writes that followers forward to it (`ErrProposalDropped` in
+//! <https://github.com/etcd-io/raft/blob/main/raft.go>). The client of a dropped write waits seven seconds and then
+//! gets an error. To avoid dropped writes, all API servers are paused (SIGSTOP) for 0.6 seconds around the transfer.
+//! API clients see only that short delay.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -21,8 +21,7 @@ use model::role::{ControlPlaneRole, NodeSpec};
 
 /// How long the API servers are paused for an etcd leadership transfer. The transfer happens halfway through the pause.
 const API_PAUSE: Duration = Duration::from_millis(600);
-/// The longest time that a node waits for a scheduled API server pause. A pause that is further in the future is
-/// ignored.
+/// How far in the future an API server pause may be scheduled. A node ignores a pause that is further away.
 const MAX_NOTICE_SECS: f64 = 30.0;
 
 /// A scheduled transfer of etcd leadership from the member at `leader` to the member with the ID `next`.
@@ -35,10 +34,12 @@ pub struct LeadershipTransfer<'a> {
 }
 
 impl<'a> LeadershipTransfer<'a> {
-    /// Schedules an etcd leadership transfer, and announces its time to all control plane nodes. `notice` is the delay
-    /// from now.
+    /// Schedules an etcd leadership transfer, and announces its time to all control plane nodes.
     ///
-    /// The member at the address `next` is preferred as the new leader. Returns `None` in two cases:
+    /// `notice` is how long from now the API servers pause for the transfer. `next` is the address of the preferred new
+    /// leader.
+    ///
+    /// Returns `None` in two cases:
     ///
     /// - The member at the address `leader` is not the current leader.
     /// - There is no other voting member.

@@ -41,7 +41,7 @@ pub fn log_wait(reason: &str) {
 /// The advice shown to the operator if this node's API server does not respond.
 pub const API_SERVER_DOWN_REMEDY: &str = "run `kindling status --cluster` on the workstation. To see why the API server is not responding, run `crictl ps -a` and read the logs in /var/log/pods (requires a shell on the node)";
 /// The advice shown to the operator if the control plane endpoint is unreachable.
-pub const ENDPOINT_UNREACHABLE_REMEDY: &str = "check the consoles of the control plane nodes to see what they are waiting for. Also check that this node can reach the endpoint";
+pub const ENDPOINT_UNREACHABLE_REMEDY: &str = "check the consoles of the control plane nodes to see what they are waiting for. Also check that this node can reach the endpoint of the control plane";
 
 /// Returns the API server and the credentials that the kubelet uses. Fails if the kubelet has no certificate yet.
 pub fn kubelet(host: &dyn Host, spec: &NodeSpec) -> Result<(Server, Credentials), Reason> {
@@ -51,7 +51,7 @@ pub fn kubelet(host: &dyn Host, spec: &NodeSpec) -> Result<(Server, Credentials)
     Ok((server(host, spec)?, Credentials::Certificate(Secret::new(identity))))
 }
 
-/// Returns a client for a single API server that authenticates with the kubelet's certificate.
+/// Returns an API client that authenticates with the kubelet's certificate and connects to a single API server.
 pub fn as_kubelet<'a>(host: &'a dyn Host, spec: &NodeSpec) -> Result<OneServer<'a>, Reason> {
     let (server, credentials) = kubelet(host, spec)?;
     Ok(OneServer { host, server, credentials, timeout: Duration::from_secs(10) })
@@ -66,5 +66,5 @@ fn server(host: &dyn Host, spec: &NodeSpec) -> Result<Server, Reason> {
     endpoint_servers(host, spec)?
         .into_iter()
         .next()
-        .ok_or_else(|| "the endpoint's host name does not resolve to an address".into())
+        .ok_or_else(|| "the host name of the control plane endpoint does not resolve to an address".into())
 }

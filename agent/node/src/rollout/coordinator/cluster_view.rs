@@ -24,7 +24,8 @@ pub struct ClusterView<'a> {
 impl ClusterView<'_> {
     /// Returns the upgrade status of the node `name`.
     ///
-    /// Panics if `name` is not in `members`. Pass only names that [`model::upgrade::next()`] returned.
+    /// Panics if `name` is not in `members`. The node names in the actions from [`model::upgrade::next()`] are always
+    /// in `members`.
     pub fn member(&self, name: &str) -> &NodeStatus {
         self.members
             .iter()
@@ -50,8 +51,8 @@ impl ClusterView<'_> {
 
     /// Sets the upgrade task assignment of the node `name`, or removes it if `assignment` is `None`.
     ///
-    /// `unschedulable` cordons or uncordons the Node in the same request. It is ignored for a host without a Node
-    /// object.
+    /// If `unschedulable` is set, the same request cordons (`true`) or uncordons (`false`) the Node. Load balancers and
+    /// external etcd nodes have no Node object, so `unschedulable` is ignored for them.
     pub fn patch(
         &self,
         name: &str,

@@ -55,14 +55,15 @@ impl HealthGate<'_> {
         Ok(())
     }
 
-    /// Checks that the controller manager and the scheduler each have a leader, so that evicted pods are replaced.
+    /// Checks that the controller manager and the scheduler each have a leader. Both are needed to replace the pods
+    /// that a drain evicts.
     ///
     /// After a restart, neither component does any work until it acquires its leader election Lease.
     pub fn check_component_leaders(&self) -> Result<(), Reason> {
         for name in [Component::ControllerManager, Component::Scheduler].map(Component::name) {
             if lease::is_leaderless(self.client, name)? {
                 return Err(format!(
-                    "{name} has no leader: its Lease has not been renewed recently (or the clock on the Lease holder's node is behind)"
+                    "{name} has no leader: either its Lease has not been renewed recently, or the clock is behind on the node that holds the Lease"
                 )
                 .into());
             }

@@ -1,7 +1,7 @@
 //! Coordinates an upgrade: assigns tasks to nodes and removes the assignments when the tasks are complete.
 //!
-//! The coordinator is the control plane node that holds the upgrade Lease. All its state is stored in the cluster, so
-//! another control plane node can take over at any point.
+//! The coordinator is the control plane node that holds the coordinator Lease. All its state is stored in the cluster,
+//! so another control plane node can take over at any point.
 
 pub mod cluster_view;
 pub mod health_gate;
@@ -36,9 +36,10 @@ use model::upgrade::{Action, Assignment, Next, NodeStatus, Phase, Plan, Task, Up
 
 /// How long to wait for the coordinator Lease before checking again whether the upgrade is still running.
 const LEASE_WAIT_SECS: u64 = 60;
-/// How long the coordinator waits after it announces an API server shutdown or an etcd leadership transfer.
+/// The delay between announcing an API server shutdown or an etcd leadership transfer and carrying it out.
 ///
-/// The proxies and the control plane nodes poll for announcements every three seconds, and must see them in time.
+/// The API server proxies and the control plane nodes poll the cluster for these announcements every three seconds. The
+/// delay gives all of them time to see the announcement.
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(8);
 /// How long failing health checks may delay the next node's upgrade. After this time, the upgrade stops.
 const MAX_BLOCKED_MINUTES: u64 = 30;
@@ -299,7 +300,7 @@ impl Coordinator<'_> {
         view.patch(name, cordon, Some(&Assignment { plan, attempt, task, since, cordoned_before }))
     }
 
-    /// Makes the proxies route new connections away from the API server on the node `name`. If that node is the etcd
+    /// Tells the API server proxies to stop routing new connections to the node `name`. If that node runs the etcd
     /// leader, also transfers leadership to another member.
     fn shift_traffic_from(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
         let is_control_plane = view.member(name).role == RoleName::ControlPlane;
@@ -340,7 +341,7 @@ impl Coordinator<'_> {
             // Another node may have failed during the drain. Rebooting this node too would cost etcd its quorum.
             && let Err(reason) = self.check_health(view, Task::Boot)
         {
-            ("reboot is still blocked", reason.text)
+            ("health checks still block the reboot", reason.text)
         } else {
             self.start_task(view, name, None, Task::Boot, assignment.cordoned_before)?;
             return Ok(DrainProgress::Drained);

@@ -1,6 +1,6 @@
 //! Upgrades a stacked etcd member to a newer patch version.
 //!
-//! etcd requires a minimum patch version before it can be upgraded to the next minor version.
+//! etcd supports an upgrade to the next minor version only from a sufficiently recent patch version.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use model::paths::ETCD_MANIFEST;
 use model::role::etcd_version::EtcdVersion;
 use model::role::{ControlPlaneRole, NodeSpec};
 
-/// How long the etcd member has to restart, including a possible image pull.
+/// How long to wait for the etcd member to restart, including a possible image pull.
 const START_TIMEOUT_SECS: u64 = 600;
 
 /// Switches this node's etcd member to the image tag `tag`, and waits until the member is healthy again.

@@ -1,15 +1,17 @@
-//! Upgrades the member on an external etcd node to the patch version that etcd requires before its next minor version.
+//! Upgrades the etcd member on an external etcd node to a newer patch version.
 //!
-//! These nodes run etcd as a systemd service, not in a container. For stacked etcd, see [`super::etcd`].
+//! etcd supports an upgrade to the next minor version only from a sufficiently recent patch version. External etcd
+//! nodes run etcd as a systemd service, not in a container. For stacked etcd, see [`super::etcd`].
 //!
-//! The downloaded update contains the etcd binary of that patch version (the patch binary). It is installed in
-//! [`ETCD_PATCHES`], in a file named after the running image's version. etcd.service mounts that file over the image's
-//! own etcd binary. As a result:
+//! The downloaded update contains an etcd binary of the required patch version, called the patch binary here. The patch
+//! binary is installed in [`ETCD_PATCHES`], with the version of the running OS image as its file name. If that
+//! directory has a file for the running image, etcd.service mounts the file over the image's own etcd binary. As a
+//! result:
 //!
-//! - The new image runs its own etcd binary, because no file is named after its version.
+//! - The new image runs its own etcd binary, because the directory has no file for that image.
 //! - After an automatic rollback, the previous image runs the patch binary again.
-//! - If the patch binary is too old for the cluster by then, it is replaced with the etcd binary from the inactive
-//!   slot.
+//! - If the patch binary is too old for the cluster after the rollback, [`ensure_etcd_version`] replaces it with the
+//!   etcd binary from the inactive slot.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -51,7 +53,7 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
                 "etcd {version} must be upgraded to {wanted} before its next minor version, but the update does not contain etcd_{wanted}"
             ),
             format!(
-                "run `kindling upgrade abort`, then bake the update again on a host that can pull the container image etcd:{wanted}-0"
+                "run `kindling upgrade abort`, then bake the update again (`make image UPDATE=1`) on a host that can pull the container image etcd:{wanted}-0"
             ),
         ));
     }
@@ -83,9 +85,11 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), Step
 
 /// After a rollback, installs the inactive slot's etcd binary if the current binary is too old for the cluster.
 ///
-/// Once all members have run a new minor version, etcd raises its cluster version and an older binary exits at startup.
-/// This function runs before each start of etcd. If no other member responds, the cluster version is unknown and
-/// nothing is changed.
+/// Once all members have run a new minor version, etcd raises its cluster version. From then on, a binary of an older
+/// minor version exits at startup.
+///
+/// This function runs before each start of etcd, and requests the cluster version from the other members. If none
+/// responds, nothing is changed.
 pub fn ensure_etcd_version(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let Some(role) = spec.etcd() else { return Ok(()) };
     if !exists(host, UPGRADE_BOOTED)? {

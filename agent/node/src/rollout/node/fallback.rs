@@ -1,8 +1,8 @@
 //! Saves the kubelet's configuration before an upgrade, and restores it if the node boots the previous image again.
 //!
-//! Both A/B image slots share /var, and a kubelet exits if it finds flags or checkpoints from another version
-//! (<https://github.com/kubernetes/kubernetes/issues/139069>). Without the restore, a node would have no working
-//! kubelet in either image after an automatic rollback.
+//! Both A/B image slots share /var, where the kubelet's flags and checkpoints are stored. A kubelet exits if those
+//! files were written for another version (<https://github.com/kubernetes/kubernetes/issues/139069>). Without the
+//! restore, an automatic rollback would replace a failing new image with a previous image whose kubelet cannot start.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,7 +20,8 @@ use model::paths::{KUBEADM_FLAGS, KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, SLOT_
 use model::role::types::KubernetesVersion;
 
 /// The kubelet's checkpoint files for pod resources, stored in the same directory as its configuration.
-/// Deleting them is safe because the node was drained and the kubelet recreates them.
+///
+/// A rollback deletes these files. This is safe because the node was drained and the kubelet recreates them.
 const CHECKPOINTS: [&str; 7] = [
     "actuated_pods_state",
     "allocated_pods_state",
@@ -45,7 +46,7 @@ fn image(host: &dyn Host) -> Option<String> {
     running(host).map(|image| image.version)
 }
 
-/// Returns the saved kubelet state if it was saved under the image that is running now, otherwise `None`.
+/// Returns the saved kubelet state, or `None` if there is none or if it belongs to an image other than the running one.
 fn load(host: &dyn Host) -> Result<Option<SavedKubeletState>, StepError> {
     let saved =
         read_text(host, SLOT_KEPT)?.map(|text| serde_json::from_str::<SavedKubeletState>(&text)).transpose();

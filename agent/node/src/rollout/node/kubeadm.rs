@@ -1,4 +1,4 @@
-//! Runs the new image's `kubeadm upgrade` on this node.
+//! Runs `kubeadm upgrade` on this node, using the kubeadm binary from the new image.
 //!
 //! kubeadm updates the kubelet's configuration and, on a control plane node, the manifests and certificates.
 
@@ -25,8 +25,8 @@ use model::upgrade::Plan;
 /// The kubeadm preflight errors that are retried. These checks fail for a while after etcd or the node restarts,
 /// because the controller manager and the scheduler are still waiting for their Leases.
 const HEALTH_CHECKS: [&str; 2] = ["[ERROR CreateJob]", "[ERROR ControlPlaneNodesReady]"];
-/// The Go error messages for a broken connection, which occur for example when the VIP moves. kubeadm does not retry
-/// every request, so it is run again if it fails with one of these messages.
+/// The errors that kubeadm prints if its connection breaks, for example when the VIP moves to another node. kubeadm
+/// does not retry every request, so Kindling runs kubeadm again after one of these errors.
 const LOST_CONNECTION: [&str; 2] = ["connection reset by peer", "http2: client connection lost"];
 
 /// Runs the new image's `kubeadm upgrade` on this node, and records the new Kubernetes version in the role file. Safe
@@ -102,10 +102,10 @@ pub fn recorded_version(host: &dyn Host) -> Result<KubernetesVersion, StepError>
     Ok(role_file(host)?.kubernetes)
 }
 
-/// Records the Kubernetes version in the role file and in its accepted copy.
+/// Records the Kubernetes version in the role file and in [`ACCEPTED_ROLE_FILE`], the copy of the last role file that
+/// the agent applied.
 ///
-/// The accepted copy is the last role file that the agent applied. The agent checks that the image matches the recorded
-/// version, and uses that version to regenerate kubeadm's files.
+/// The agent uses the recorded version to check that the node runs a matching image, and to regenerate kubeadm's files.
 pub fn record_version(host: &dyn Host, version: KubernetesVersion) -> Result<(), StepError> {
     let file = RoleFile { kubernetes: version, ..role_file(host)? };
     files::write(host, &FileSpec::secret(ROLE_FILE, file.to_toml()))?;

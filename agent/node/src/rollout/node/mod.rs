@@ -1,6 +1,9 @@
-//! Performs the upgrade tasks that the coordinator assigns to this node.
+//! Performs the upgrade tasks that the coordinator assigns to this node:
 //!
-//! The tasks are to stage the new image in the inactive slot, patch etcd, run kubeadm and reboot into the new image.
+//! 1. Stage the new image: download it and write it to the inactive slot (A/B partition).
+//! 2. Upgrade etcd to a newer patch version.
+//! 3. Run `kubeadm upgrade`.
+//! 4. Reboot into the new image.
 
 pub mod etcd;
 pub mod etcd_service;
@@ -174,9 +177,10 @@ impl NodeUpgrader<'_> {
         exists(self.host, format!("{STAGED}/kindling_{}.efi", upgrade_spec.plan.image))
     }
 
-    /// Returns whether this node has already rebooted into the new image in the current upgrade attempt.
+    /// Returns whether this node was rolled back automatically in the current upgrade attempt.
     ///
-    /// The caller has found the previous image running, so `true` means that the node was rolled back automatically.
+    /// Checks only whether the node has already rebooted into the new image, so the result is meaningful only while the
+    /// previous image is running.
     fn was_rolled_back(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
         Ok(read_text(self.host, UPGRADE_BOOTED)?.is_some_and(|text| text == boot_marker(upgrade_spec)))
     }
@@ -198,7 +202,7 @@ impl NodeUpgrader<'_> {
                 "the update at {} does not contain the expected image {}",
                 upgrade_spec.plan.source.url, upgrade_spec.plan.image
             ),
-            "run `kindling upgrade SOURCE` again to upgrade to the image that the source contains now",
+            "the update may have been replaced since the upgrade started. To upgrade to the image that it contains now, run `kindling upgrade SOURCE` again",
         ))
     }
 
@@ -305,7 +309,7 @@ impl NodeUpgrader<'_> {
 
 /// Returns the text that is written to [`UPGRADE_BOOTED`] before an upgrade reboot: the plan ID and the attempt number.
 ///
-/// If the previous image later finds this text in the file, the node was rolled back automatically.
+/// If the file contains this text while the node is running the previous image, the node was rolled back automatically.
 fn boot_marker(upgrade_spec: &UpgradeSpec) -> String {
     format!("{} {}\n", upgrade_spec.plan.id, upgrade_spec.attempt)
 }

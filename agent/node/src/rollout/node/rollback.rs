@@ -93,8 +93,8 @@ pub fn rollback_control_plane(
 
 /// Fails if the etcd version in the backed-up manifest is too old to start with the cluster's data.
 ///
-/// kubeadm upgrades etcd first. Even a failed run on the last control plane node may therefore have raised etcd's
-/// cluster version.
+/// etcd raises its cluster version once all members have run a new minor version. This can happen even if `kubeadm
+/// upgrade` fails on the last control plane node, because kubeadm upgrades etcd before the other components.
 fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Result<(), StepError> {
     let backup = manifests::read_backup(host, Component::Etcd.name())?;
     let Some(old) = backup.and_then(|text| manifest::etcd_version(&text)) else { return Ok(()) };

@@ -22,9 +22,11 @@ use model::upgrade::{Plan, Source};
 const SUMS: &str = "SHA256SUMS";
 /// How long a failed download is retried.
 const DOWNLOAD_RETRY_SECS: u64 = 600;
-/// The disk space needed to download, unpack and import an image that includes kubeadm's container images.
+/// The disk space needed to download and unpack an OS image, and to import the kubeadm container images that it
+/// includes.
 const STAGING_BYTES: u64 = 3 << 30;
-/// The free space in /var that is reserved for data written between two disk space checks while the image is unpacked.
+/// The extra free space that /var must have while the image is unpacked. This margin covers the data that is written
+/// between two disk space checks.
 const MARGIN_BYTES: u64 = 512 << 20;
 /// The interval between disk syncs while the image is unpacked. Without regular syncs, the kernel would buffer up to
 /// 10% of memory in dirty pages. etcd fsyncs every write, and would stall until those pages are flushed.
@@ -55,10 +57,10 @@ fn clear(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
     archives.chain([FETCHED.into(), UNPACKED.into()]).try_for_each(|path| files::remove(host, path))
 }
 
-/// Runs `kindling-slot stage`, and kills it if /var runs low on space.
+/// Runs `kindling-slot stage` to unpack the image, and kills the command if /var runs low on space.
 ///
-/// A check in advance is not enough: the operator may have added container images, whose size is not known until they
-/// are unpacked.
+/// Checking the free space only in advance is not enough. The operator may have added container images to the OS image,
+/// and their size is not known until they are unpacked.
 fn unpack(host: &dyn Host) -> Result<(), StepError> {
     let command = Command::new("kindling-slot", ["stage", FETCHED]).timeout(Duration::from_secs(3600));
     let mut space_check = Ok(());

@@ -20,9 +20,9 @@ const VIP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// open watches.
 const API_GRACE: Duration = Duration::from_secs(5);
 
-/// Hands the VIP to another node, then stops this node's proxy so that its clients reconnect.
+/// Moves the VIP to another node, then stops this node's API server proxy so that its clients reconnect.
 ///
-/// This node keeps serving the VIP until the handover.
+/// The proxy keeps serving requests while the VIP moves.
 pub fn leave(host: &dyn Host, spec: &NodeSpec) {
     release_vip(host, spec);
     if spec.proxy().is_some() {

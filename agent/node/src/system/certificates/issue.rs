@@ -1,4 +1,5 @@
-//! Issues the certificates that kubeadm does not manage, from a CA in the node's role file.
+//! Issues the certificates that kubeadm does not manage. They are signed by a CA that is stored in the node's role
+//! file.
 
 use std::path::PathBuf;
 
@@ -26,7 +27,8 @@ pub struct Certificates {
     pub ca: Pair,
     /// The certificate directory to create and the group that may read its files, or `None` if no directory is needed.
     pub directory: Option<(&'static str, &'static str)>,
-    /// Additional files to write with the certificates: either the CA certificate or nothing.
+    /// Additional files to write with the certificates: the CA certificate on an external etcd node, and none on other
+    /// nodes.
     pub files: Vec<FileSpec>,
     pub leaves: Vec<LeafFile>,
 }
@@ -136,7 +138,7 @@ impl Certificates {
             let pair = issue(&self.ca, &leaf.leaf(VALIDITY.min(left)), now).map_err(|error| {
                 StepError::permanent(
                     format!("cannot issue {}: {error}", leaf.certificate().display()),
-                    "the CA in the role file is unusable: to replace it, render the seed again with the cluster's secrets",
+                    "the CA in the role file is unusable: run `kindling render` with the cluster's secrets.toml, then boot the node with the new seed",
                 )
             })?;
             // If power fails between the two writes, the new key does not match the old certificate. The next
