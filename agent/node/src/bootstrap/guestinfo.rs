@@ -2,9 +2,12 @@
 //!
 //! `govc vm.info -e` and `deploy.sh status` can read the report without network or console access to the node.
 //!
-//! This module also redacts the seed's user data once the node has joined, because every process in the guest can read
-//! guestinfo. Like cloud-init's `redact_keys`, it sets the user data to `---` and the encoding key to a space. The
-//! seed's metadata is kept. Without the metadata, cloud-init would treat the next boot as the first boot of a new
+//! vSphere also delivers the node's seed (its cloud-init user data and metadata) through guestinfo. The user data
+//! contains secrets, and every process in the guest can read guestinfo. This module therefore redacts the user data
+//! once the node has joined. Like cloud-init's `redact_keys`, it sets `guestinfo.userdata` to `---` and
+//! `guestinfo.userdata.encoding` to a space.
+//!
+//! The metadata is kept. Without the metadata, cloud-init would treat the next boot as the first boot of a new
 //! instance.
 
 use std::time::Duration;
@@ -92,8 +95,8 @@ fn summary(status: &Status) -> String {
 
 /// Overwrites the seed's user data in guestinfo to remove its secrets.
 ///
-/// Like cloud-init, this function overwrites the user data first and the encoding key second. A power loss between the
-/// two writes therefore leaves no secret behind.
+/// Like cloud-init, this function overwrites `guestinfo.userdata` before `guestinfo.userdata.encoding`. If power fails
+/// between the two writes, the secrets are already gone.
 fn redact(host: &dyn Host) -> Result<(), CommandError> {
     let query = Command { query: true, ..rpctool(format!("info-get {USER_DATA_ENCODING}")) };
     // Without an encoding there is nothing to redact, because `kindling render` never writes plain-text user data.

@@ -11,11 +11,11 @@ use model::role::NodeSpec;
 
 /// The remedy for a setting that was changed after the node joined.
 ///
-/// The operator must restore the previous value before running `kindling reset`, because that command reads the role
-/// file. With the changed value, the reset would remove a different Node from the cluster.
+/// The operator must restore the previous value before running `kindling reset`. That command reads the role file to
+/// identify the Node to remove, so a changed value could make it remove the wrong Node.
 const REMEDY: &str = "restore the previous value in cluster.toml, render this node's seed again and boot with that seed. \
-                      If you still need the new value, run `kindling reset` after that boot. \
-                      Then boot the node from a new disk, with a seed that has the new value";
+                      To change the setting afterwards, reinstall the node: run `kindling reset`, \
+                      then boot from a new disk with a seed that has the new value";
 
 /// A setting that cannot change after the node has joined the cluster.
 struct Fixed {

@@ -27,7 +27,8 @@ DirAvailable--var-lib-etcd";
 /// The ports that kubeadm's preflight checks require to be free.
 const CHECKED_PORTS: [u16; 6] = [API_SERVER, KUBELET, CONTROLLER_MANAGER, SCHEDULER, ETCD_CLIENT, ETCD_PEER];
 
-/// Runs `kubeadm init` or `kubeadm join` with Kindling's configuration. If `part` is given, only its phases run.
+/// Runs `kubeadm init` or `kubeadm join` with Kindling's configuration. `part` selects the phases to run. If `part` is
+/// `None`, all phases run.
 ///
 /// Set `again` if kubeadm has run on this node before. kubeadm then ignores the preflight errors about files and open
 /// ports left by the earlier run.
@@ -111,10 +112,10 @@ const JOIN: [&str; 8] = [
     "wait-control-plane",
 ];
 
-/// A subset of a kubeadm command's phases, selected by skipping all others.
+/// A subset of a kubeadm command's phases. kubeadm runs the subset when all other phases are passed to `--skip-phases`.
 ///
-/// `kubeadm join phase NAME` would be simpler, but it cannot run hidden phases: `etcd-join` before 1.34.3 and
-/// `kubelet-wait-bootstrap` before 1.35.
+/// `kubeadm join phase NAME` would be simpler, but that command cannot run the phases that kubeadm marks as hidden.
+/// `etcd-join` is hidden before kubeadm 1.34.3, and `kubelet-wait-bootstrap` is hidden before 1.35.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Part {
     pub name: &'static str,
@@ -138,8 +139,10 @@ pub struct JoinPhases {
     pub first: Part,
     /// The phase that adds this node's etcd member.
     pub etcd: Part,
-    /// The phase that waits for the kubelet's client certificate. From kubeadm 1.33, issuing the certificate needs the
-    /// local etcd member. `None` for older versions, which get the certificate in the `kubelet-start` phase.
+    /// The phase that waits for the kubelet's client certificate. With kubeadm 1.33 or later, the kubelet requests the
+    /// certificate from the local API server, so the local etcd member must be running first.
+    ///
+    /// `None` for older versions, in which the `kubelet-start` phase gets the certificate.
     pub kubelet: Option<Part>,
     /// The phase that labels and taints the Node as a control plane node.
     pub mark: Part,

@@ -35,8 +35,8 @@ const TIMEOUT: Duration = formation::TIMEOUT;
 /// connection. Connections from hosts that are not peers are closed first.
 const MAX_CONNECTIONS: usize = 64;
 const MAX_BODY_BYTES: usize = 56 << 10;
-/// The maximum difference between the current time and the server certificate's issue time. Beyond this difference, the
-/// certificate is reissued, because the clock may have been corrected in the meantime.
+/// How far the current time may be from the server certificate's issue time before the certificate is reissued. A
+/// larger difference can mean that the clock was corrected, which may have made the certificate invalid.
 const MAX_CLOCK_CHANGE: time::Duration = time::Duration::minutes(10);
 
 /// Starts the peer server in background threads, which run until the process exits. Does nothing on workers and load
@@ -70,8 +70,8 @@ pub fn open(spec: &NodeSpec, root: &Path) -> io::Result<()> {
 /// The peer server's state, shared by all connections.
 struct PeerServer {
     authority: Pair,
-    /// The etcd CA certificate, used to verify client certificates. Only nodes that hold the etcd CA key can therefore
-    /// query the server.
+    /// The etcd CA certificate, used to verify client certificates. A node needs the etcd CA key to issue its own
+    /// client certificate, so only nodes with that key can query the server.
     clients: Certificate,
     name: DnsName,
     address: Ipv4Addr,
@@ -124,8 +124,8 @@ impl PeerServer {
 
     /// Handles a peer's request for this node's state, Paxos promise or vote.
     ///
-    /// Peers treat any error status as "no valid response" ([`formation::Heard::Mute`]). An error therefore never
-    /// counts as a vote, or as proof that this node's disk is new.
+    /// Peers treat any HTTP error status as "no valid response" ([`formation::Heard::Mute`]). An error therefore never
+    /// counts as a vote, or as proof that this node has no cluster data.
     fn handle(&self, request: &Request) -> io::Result<Response> {
         match serde_json::from_slice(&request.body) {
             Ok(question) => self.vote(&question).map(Response::ok),
@@ -133,8 +133,8 @@ impl PeerServer {
         }
     }
 
-    /// Whether this node's seed or disk shows that a cluster exists. Returns an error if the disk cannot be read, so
-    /// that peers do not mistake an unreadable disk for a new disk.
+    /// Whether this node's seed or disk shows that a cluster exists. Returns an error if the disk cannot be read.
+    /// Returning `false` in that case would wrongly tell the peers that the disk has no cluster data.
     fn has_cluster(&self) -> io::Result<bool> {
         if self.joins {
             return Ok(true);

@@ -192,7 +192,7 @@ fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
             let service = Service::new(unit::WATCHER, vec![FileSpec::public(WATCHER_FILE, text)]);
             steps.push(step(
                 "watcher",
-                "start the watcher for VIP failover and API server discovery",
+                "start the service that handles VIP failover and discovers API servers",
                 service,
             ));
         }

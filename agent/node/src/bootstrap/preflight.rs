@@ -154,7 +154,7 @@ fn version(kubernetes: &Kubernetes, may_bootstrap: bool, facts: &Facts, found: &
     use Severity::*;
     let wanted = kubernetes.version;
     let Some(kubeadm) = facts.kubeadm else {
-        let remedy = "bake the image with KUBERNETES=apt or KUBERNETES=dir";
+        let remedy = "bake the node image again with the option KUBERNETES=apt or KUBERNETES=dir";
         return add(found, Permanent, "kubeadm is missing from the node image or cannot be run", remedy);
     };
     let is_same_minor = (kubeadm.major, kubeadm.minor) == (wanted.major, wanted.minor);
@@ -200,8 +200,9 @@ fn version(kubernetes: &Kubernetes, may_bootstrap: bool, facts: &Facts, found: &
 /// Warns that a joined node's image is one Kubernetes minor version newer or older than the cluster. This skew occurs
 /// after an image update or a rollback.
 ///
-/// `wanted` is the version in the role file, which remains the cluster's version until an upgrade changes it. The skew
-/// is only a warning, because the agent neither joins the cluster nor writes manifests on such a node.
+/// `wanted` is the cluster's version, as recorded in the role file. Only a cluster upgrade changes that version. The
+/// skew is not an error, because the node has already joined and the agent writes no static pod manifests while the
+/// versions differ.
 fn warn_version_skew(kubeadm: KubernetesVersion, wanted: KubernetesVersion, found: &mut Vec<Finding>) {
     let (remark, remedy) = if kubeadm > wanted {
         (
@@ -210,7 +211,7 @@ fn warn_version_skew(kubeadm: KubernetesVersion, wanted: KubernetesVersion, foun
         )
     } else {
         (
-            "this node's kubelet is compatible with the newer API servers, but its older kubeadm must not write manifests",
+            "the kubelet still works with the newer API servers, but this node's kubeadm is too old and must not write manifests for static pods",
             "as soon as possible, boot this node from an image that has the cluster's Kubernetes version",
         )
     };
@@ -229,7 +230,9 @@ fn disk(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
     if needs.iter().all(|(_, percent)| percent.is_none_or(|percent| disk.free >= percent)) {
         return;
     }
-    let removes = needs.iter().filter_map(|(what, percent)| Some(format!("{what} below {} %", (*percent)?)));
+    let removes = needs
+        .iter()
+        .filter_map(|(what, percent)| Some(format!("{what} if less than {} % is free", (*percent)?)));
     let removes = removes.collect::<Vec<_>>().join(" and ");
     add(
         found,
@@ -287,7 +290,7 @@ fn addons(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
 
 fn etcd(kubernetes: KubernetesVersion, facts: &Facts, found: &mut Vec<Finding>) {
     let oldest = oldest_etcd(kubernetes);
-    let remedy = "bake the node image again, with kubeadm's etcd container image included in IMAGES=; alternatively, put the etcd binary in bin/ under KUBERNETES_DIR before you bake";
+    let remedy = "bake the node image again with etcd: either add the etcd container image that kubeadm uses to the IMAGES option, or put the etcd binary in KUBERNETES_DIR/bin/";
     match facts.etcd {
         None => {
             add(found, Severity::Permanent, "etcd is missing from the node image or cannot be run", remedy)

@@ -22,8 +22,8 @@ use model::role::types::Secret;
 /// unresponsive Node as NotReady after 40 s (`node-monitor-grace-period`), and this timeout is three times as long.
 const NOT_READY_TIMEOUT_SECS: u64 = 120;
 
-/// Waits until no Ready Node has this node's name. If a NotReady Node remains, a control plane node deletes it. A
-/// worker has no permission to delete Nodes.
+/// Waits until the Node with this node's name is NotReady or does not exist. If this node is a control plane node, the
+/// function then deletes the NotReady Node. A worker leaves the Node in place, because workers may not delete Nodes.
 ///
 /// Set `began` if this node started to join in an earlier run. The existing Node then belongs to this node and is not
 /// deleted.
@@ -53,7 +53,7 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
         })
     };
     let is_ready = if began {
-        format!("Node {} is still reported as Ready although its kubelet has stopped", spec.name)
+        format!("Node {} is still Ready from an interrupted join; it must become NotReady first", spec.name)
     } else {
         format!("another host is already registered as Node {} and is Ready", spec.name)
     };

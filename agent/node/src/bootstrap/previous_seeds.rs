@@ -1,8 +1,10 @@
-//! Lets cloud-init reapply a seed that this node has booted with before.
+//! Lets cloud-init reapply a seed (the node's cloud-init data) that this node has booted with before.
 //!
-//! cloud-init writes the role file only once for each instance ID, and identical seeds have the same ID. Suppose that
-//! the agent rejects a new seed and the operator reverts to the previous seed. Without this module, cloud-init would
-//! skip the previous seed as already applied and leave the rejected role file in place.
+//! The seed contains the role file, which is the agent's configuration. cloud-init writes that file only once for each
+//! instance ID, and identical seeds have the same ID.
+//!
+//! This matters if the agent rejects a new seed and the operator reverts to the previous seed. Without this module,
+//! cloud-init would skip the previous seed as already applied and leave the rejected role file in place.
 
 use std::path::Path;
 

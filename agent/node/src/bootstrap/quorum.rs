@@ -1,13 +1,14 @@
 //! Decides whether to bootstrap a new cluster, and which nodes take part.
 //!
-//! The candidates are the control plane nodes, or the external etcd nodes. They agree by a Paxos vote before the first
-//! etcd member starts. The outcome is a [`Formation`]: the list of nodes that bootstrap the cluster together. The nodes
-//! bootstrap only if both conditions hold:
-//! - A majority of all candidates have new disks, without cluster data.
+//! The candidates are the nodes that run etcd: the control plane nodes, or the external etcd nodes. Before the first
+//! etcd member starts, the candidates use Paxos to agree on a [`Formation`]: the list of nodes that bootstrap the
+//! cluster together. The nodes bootstrap only if both conditions hold:
+//! - A majority of all candidates have new disks. A disk is new if it holds no cluster data.
 //! - No node reports an existing cluster.
 //!
-//! If an existing etcd cluster can still reach quorum, too few candidates have new disks to form a majority. An
-//! unreachable node, a blocked port or a slow boot therefore never leads to a second cluster.
+//! An existing etcd cluster needs its data on a majority of its members. While that data exists, too few candidates
+//! have new disks to bootstrap another cluster. An unreachable node, a blocked port or a slow boot therefore never
+//! leads to a second cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -25,16 +26,17 @@ use model::role::NodeSpec;
 /// How long to wait for absent peers once enough nodes are present to bootstrap the cluster. A peer that starts later
 /// must join the running cluster, which is slower than taking part in the bootstrap.
 const ABSENT_PEER_GRACE: Duration = Duration::from_secs(10);
-/// The delay between one node's Paxos proposal and the next node's proposal. Nodes propose in IP address order, because
-/// simultaneous proposals would block each other. The delay grows with each round, because the disks that store the
-/// votes may be slow.
+/// The base delay between the Paxos proposals of two nodes. Simultaneous proposals would block each other, so the nodes
+/// propose one at a time, in IP address order. The delay is multiplied by the round number (at most 10), to give nodes
+/// with slow disks more time to store their votes.
 const PROPOSAL_STAGGER: Duration = Duration::from_secs(3);
 
-/// The number of initial Paxos rounds in which a new proposal needs a promise from every responding node. In later
-/// rounds, a node whose promise does not arrive in time is left out of the bootstrap.
+/// The number of Paxos rounds that try to include every reachable node in the bootstrap. In these first rounds, the
+/// proposer starts another round if a reachable node's promise is missing. In later rounds, the proposer continues
+/// without that node.
 const UNANIMOUS_ROUNDS: u64 = 5;
 
-/// This node's view of the nodes that may bootstrap a cluster together.
+/// The nodes that vote on bootstrapping a cluster, and the state that this node needs to run the vote.
 pub struct Voters<'a> {
     host: &'a dyn Host,
     spec: &'a NodeSpec,
@@ -77,8 +79,8 @@ fn disks(answers: &Answers) -> BTreeMap<Ipv4Addr, &str> {
 
 /// Returns the vote in a node's response, or `None` if there is no vote or the vote is obsolete.
 ///
-/// A vote selects the nodes that bootstrap the cluster. It is obsolete if so many of those nodes have replaced their
-/// disks that their etcd cluster can never reach quorum.
+/// A vote lists the nodes that bootstrap the cluster. A listed node loses its etcd data if its disk is replaced. The
+/// vote is obsolete once too few of the original disks remain for etcd to reach quorum.
 fn vote_of<'a>(answer: &'a Answer, answers: &Answers) -> Option<&'a Vote> {
     answer.voter.vote.as_ref().filter(|vote| !vote.formation.is_lost(&disks(answers)))
 }
@@ -121,8 +123,8 @@ impl<'a> Voters<'a> {
         Ok(round)
     }
 
-    /// Whether a majority has selected this node, with its current disk, as one of the nodes that bootstrap the
-    /// cluster.
+    /// Whether a majority has selected this node to take part in the bootstrap. Returns `false` if this node's disk was
+    /// replaced after the vote.
     pub fn is_participant(&self, round: &Round) -> bool {
         matches!(self.decide(round), Decision::Made(formation) if self.is_in(&formation, round))
     }
@@ -170,13 +172,13 @@ impl<'a> Voters<'a> {
         let absent = self.names(absent);
         (!absent.is_empty()).then(|| {
             format!(
-                "bootstrapping the cluster without {absent} (no response yet), because a majority of the nodes have new disks with no cluster data"
+                "bootstrapping the cluster without {absent} (no response yet); this is safe, because a majority of the nodes report that they have no cluster data"
             )
         })
     }
 
-    /// Returns the names of the nodes whose disks were replaced after they were selected to bootstrap the cluster.
-    /// Returns `None` if enough of the original disks remain for etcd to reach quorum.
+    /// Checks whether disk replacements have left the nodes in `formation` permanently unable to reach etcd quorum. If
+    /// so, returns the names of the nodes whose disks were replaced after the vote. Otherwise returns `None`.
     pub fn replaced(&self, formation: &Formation, round: &Round) -> Option<String> {
         let disks = disks(&round.answers);
         let replaced =
@@ -349,7 +351,7 @@ pub fn refused(error: KubeError) -> StepError {
         ),
         KubeError::Untrusted { address, reason } => StepError::transient(
             format!("the host at {address} does not belong to this cluster: {reason}"),
-            "if two clusters share an address, choose a different VIP; if the seeds were rendered with different secrets, boot all nodes with seeds from the same `kindling render` run",
+            "if another cluster uses this address as its VIP, choose a different VIP for this cluster; if the seeds were rendered with different secrets, boot all nodes with seeds from the same `kindling render` run",
         ),
         error => StepError::permanent(error.to_string(), "render the seeds again with `kindling render`"),
     }

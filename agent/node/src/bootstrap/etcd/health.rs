@@ -67,8 +67,9 @@ pub struct Healthy {
 impl Healthy {
     /// Checks the health and version of each etcd member once. Fails permanently if a member is too old for kubeadm.
     ///
-    /// kubeadm has its own etcd version check, which fails unless every member responds. Kindling reduces that check to
-    /// a warning, because a node must be able to bootstrap when only a quorum responds.
+    /// This check replaces kubeadm's `ExternalEtcdVersion` preflight check, which fails unless every member responds.
+    /// Kindling tells kubeadm to ignore that failure, because a node must be able to bootstrap while only a quorum of
+    /// the members responds.
     pub fn state(&self, host: &dyn Host) -> Attempt<Option<String>> {
         let credentials = match identity(host, &self.identity) {
             Ok(credentials) => credentials,

@@ -91,7 +91,7 @@ fn members(host: &dyn Host, etcd: &Etcd<'_>, spec: &NodeSpec) -> Result<(Ipv4Add
         }
     }
     if reasons.is_empty() {
-        return Err("no other control plane node is known".into());
+        return Err("cannot list the etcd members: no other control plane node is known".into());
     }
     Err(Reason::all(&reasons).reworded(|all| format!("no etcd member is responding: {all}")))
 }
@@ -103,8 +103,8 @@ fn own_member(host: &dyn Host, etcd: &Etcd<'_>, spec: &NodeSpec) -> Option<(Ipv4
     Some((peer, member_at(&members, spec.address())?.clone()))
 }
 
-/// Returns the etcd member list if this node is a listed member and has etcd data on disk. In that case the caller must
-/// start the existing member instead of removing it.
+/// Returns the etcd member list if this node is in the list and has etcd data on disk. The caller must then restart
+/// this node's existing member, and must not replace it with a new member.
 fn has_data(cx: &mut Context<'_>, etcd: &Etcd<'_>) -> Result<Option<Vec<Member>>, StepError> {
     let (host, spec) = (cx.host, cx.spec);
     if !exists(host, ETCD_MEMBER)? {
@@ -178,10 +178,10 @@ fn wait_for_other_members(
     )
 }
 
-/// Recreates the static pod manifest of this node's existing etcd member, with `members` as the cluster's members.
+/// Recreates the static pod manifest of this node's existing etcd member. `members` is the current etcd member list.
 ///
-/// `kubeadm join` cannot recreate the manifest. It reads the member list from the API server, and the API server needs
-/// this etcd member to be running.
+/// `kubeadm join` cannot recreate the manifest: kubeadm reads the member list from the API server, which does not work
+/// until this etcd member is running.
 fn write_manifest(cx: &mut Context<'_>, join: &JoinEtcd, members: &[Member]) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
     // Stop the kubelet first. If it saw the manifest without the other members, it would start a new etcd cluster.
@@ -266,8 +266,9 @@ fn promote_learner(
 
 /// Handles an etcd member that did not start in time, and returns the error to report.
 ///
-/// If the member has never started and the other members have quorum, the member is removed so that the next attempt
-/// can add it again. After [`MAX_REMOVALS`] removals, the member is left in place and the error is permanent.
+/// If the member has never started and the other members have quorum, this function removes the member so that the next
+/// attempt can add it again. If the member was already removed [`MAX_REMOVALS`] times, the function keeps the member
+/// and returns a permanent error.
 fn abort_join(
     cx: &mut Context<'_>,
     etcd: &Etcd<'_>,

@@ -1,8 +1,9 @@
 //! Inspects etcd's write-ahead log (WAL) to find out whether etcd ever stored anything on this disk.
 //!
-//! etcd creates the WAL header atomically. It writes the first entries, including its own membership, a few tenths of a
-//! second later. After a power loss in between, etcd restarts as a member that expects to learn the membership from its
-//! peers. The first member of a cluster then waits forever with "no leader at term 0" (etcd 3.7.0).
+//! etcd creates the WAL header atomically, and writes the first entries a few tenths of a second later. Those entries
+//! record the cluster membership. If power fails between the two writes, etcd restarts without a member list and waits
+//! for its peers to send the list. The first member of a cluster has no peer that could do so, and waits forever with
+//! "no leader at term 0" (etcd 3.7.0).
 //!
 //! A WAL with only a header holds no entry, vote or term, so it is equivalent to a missing WAL.
 
@@ -51,8 +52,8 @@ fn read(host: &dyn Host) -> io::Result<Log> {
 
 /// Whether a WAL that begins with `start` has a complete header and no other records.
 ///
-/// Each record is preceded by an 8-byte frame. The low seven bytes hold the record's length. The low three bits of the
-/// high byte hold the number of padding bytes after the record. etcd fills the rest of the file with zeros.
+/// Each record is preceded by a 64-bit little-endian length field. Bits 0 to 55 hold the record's length. Bits 56 to 58
+/// hold the number of padding bytes after the record. etcd fills the rest of the file with zeros.
 fn is_blank(start: &[u8]) -> bool {
     let mut rest = start;
     let mut seen = Vec::new();
