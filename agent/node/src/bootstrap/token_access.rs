@@ -26,7 +26,7 @@ pub fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Res
     let kubernetes = spec.kubernetes().expect("a joining node should have a Kubernetes role");
     if spec.scrubbed {
         return Err(StepError::permanent(
-            "cannot join: the record of this node's earlier join is missing, so the node must join again. It has no bootstrap token, because the token was removed from its role file after the first join",
+            "cannot join: the record of this node's earlier join is missing. The node needs a bootstrap token to join again, but its token was removed from the role file after the earlier join",
             format!(
                 "run `kindling render --node {}` on the workstation, then boot this node with the new seed",
                 spec.name
@@ -73,7 +73,7 @@ pub fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Res
             }
             if silent { Attempt::Silent(reason) } else { Attempt::NotYet(reason) }
         },
-        "check the consoles of the control plane nodes, and check that this node can reach the endpoint of the Kubernetes API",
+        "check the consoles of the control plane nodes, and check that this node can reach the control plane endpoint",
     )
 }
 
@@ -86,11 +86,11 @@ const NO_TOKENS_YET: &str =
 /// therefore does not exist in the cluster.
 const UNKNOWN_TOKEN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Checks whether a failed `kubeadm join` phase was caused by a rejected bootstrap token. If so, returns an error
+/// Checks whether a `kubeadm join` phase failed because the bootstrap token was rejected. If so, returns an error
 /// that explains the rejection, because kubeadm reports only that access was denied. Otherwise returns `error`.
 ///
-/// The token cannot be checked before the phase runs, because the API may be unavailable until this node's etcd
-/// member is running.
+/// The token is checked only after a failure. Before the phase runs, the API may be unavailable, because etcd may
+/// need this node's member for quorum.
 pub fn diagnose_token_error(cx: &Context<'_>, error: StepError) -> StepError {
     let (host, spec) = (cx.host, cx.spec);
     let Some(kubernetes) = spec.kubernetes() else { return error };
@@ -116,7 +116,8 @@ fn read_config(host: &dyn Host, server: &Server, token: &BootstrapToken) -> Resu
 
 /// Returns why a worker must wait before it joins during a cluster upgrade, or `None` if it can join now.
 ///
-/// The worker must wait while any API server runs an older minor version than the worker's kubelet version, `own`.
+/// `own` is the worker's kubelet version. A kubelet must not be newer than the API servers, so the worker waits
+/// while any API server runs an older minor version.
 fn skew_blocker(
     host: &dyn Host,
     server: &Server,
@@ -186,11 +187,12 @@ impl UnknownToken {
         Self { cause, remedy: fresh_seed(spec), expired }
     }
 
-    /// Decides whether to keep waiting after `server` rejected the bootstrap token.
+    /// Decides whether to keep waiting after `server` rejected the bootstrap token. Returns the message to show
+    /// while waiting, or an error to stop waiting.
     ///
-    /// Returns an error once the token has been rejected for [`UNKNOWN_TOKEN_TIMEOUT`] although the cluster's
-    /// tokens exist. Until then, returns the message to show while waiting. `since` stores the start of that period
-    /// between calls.
+    /// A rejection is normal until kubeadm has created the cluster's tokens. Once the tokens exist, the wait
+    /// continues for at most [`UNKNOWN_TOKEN_TIMEOUT`]. The caller keeps `since` between calls: it records when
+    /// that timeout started.
     fn evaluate(
         self,
         host: &dyn Host,

@@ -1,6 +1,7 @@
 //! Renews the certificates of a control plane node or an external etcd node.
 //!
-//! Control plane nodes renew one at a time: a node's API server is ready again before the next node starts.
+//! Control plane nodes renew their certificates one at a time. The next node starts its renewal only after the
+//! previous node's API server is ready again.
 //!
 //! A renewal runs kubeadm and then restarts the control plane components. Both steps are safe to repeat. If power
 //! is lost while kubeadm runs, the next renewal restores the old files and runs kubeadm again. If power is lost
@@ -34,15 +35,16 @@ use model::ports::API_SERVER;
 use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::Phase;
 
-/// How long to wait for the control plane Lease if a certificate has already expired.
+/// How long to wait for the Lease [`lease::CONTROL_PLANE`] if a certificate has already expired. That Lease lets
+/// only one control plane node restart its components at a time.
 ///
-/// The wait is short because this process holds the node lock meanwhile. That blocks `kindling apply`, which can
-/// renew expired certificates without an API server.
+/// The wait is short because it blocks `kindling apply`: both commands take the same lock file on this node. Unlike
+/// this command, `kindling apply` can renew expired certificates without an API server.
 const EXPIRED_WAIT_SECS: u64 = 60;
-pub const EXPIRED_CERT_REMEDY: &str = "reboot the node or run `systemctl restart kindling`. The agent then renews expired certificates without contacting the cluster. On a worker, the agent instead reports what you need to do";
+pub const EXPIRED_CERT_REMEDY: &str = "reboot the node or run `systemctl restart kindling`. The agent then renews expired certificates without contacting the cluster. A worker cannot renew its certificates this way, so its agent prints the recovery steps instead";
 
-/// The remaining validity below which a renewal is urgent. An urgent renewal proceeds even if the API servers on
-/// other control plane nodes do not become ready.
+/// A renewal is urgent if a certificate expires within this time. An urgent renewal proceeds even if the API
+/// servers on other control plane nodes do not become ready.
 const URGENT_VALIDITY: time::Duration = time::Duration::days(7);
 
 pub struct Renewal<'a> {
@@ -179,7 +181,7 @@ impl Renewal<'_> {
             RetryPolicy::seconds(300),
             waiting,
             || lock.keep().map_or_else(Attempt::Never, |()| ready().into()),
-            "recover the control plane node whose API server is not ready. If you cannot, remove that node from the cluster. The renewal stops waiting for it when a certificate is less than 7 days from expiry",
+            "recover the control plane node whose API server is not ready. If you cannot, remove that node from the cluster. Once a certificate is less than 7 days from expiry, the renewal proceeds even if that API server is not ready",
         );
         match waited {
             Err(error) if urgent => {

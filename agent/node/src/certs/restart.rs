@@ -1,8 +1,8 @@
 //! Restarts this node's control plane components so that they load their new certificates.
 //!
-//! A stopped container restarts within seconds, but its pod becomes Ready only after the first startup probe, which
-//! kubeadm's manifests delay by 10 to 20 s. etcd and the API server are therefore probed directly, and pod readiness is
-//! checked only at the end.
+//! A stopped container restarts within seconds, but its pod becomes Ready only after the first startup probe.
+//! kubeadm's manifests delay that probe by 10 to 20 s. To avoid the delay, this module probes etcd and the API
+//! server directly. It checks pod readiness only after the last restart.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ pub struct Restart<'a> {
 impl Restart<'_> {
     /// Restarts this node's control plane components, and waits until all their pods are Ready.
     ///
-    /// The order is etcd, then the API server, then the controller manager and scheduler. Each stage starts after
+    /// The order is etcd, then the API server, then the controller manager and scheduler. Each restart waits until
     /// the previous component responds again.
     ///
     /// A component is restarted by stopping its container. The static pod manifests are not edited, because
@@ -77,7 +77,8 @@ impl Restart<'_> {
         self.wait(waiting, || components.iter().try_for_each(|component| self.is_ready(component, &old)))
     }
 
-    /// Returns the container IDs of all `components`, by calling `of` for each component. Fails if any query fails.
+    /// Calls the function `of` for each of the `components`, and returns all container IDs in one list. Fails if
+    /// any call fails.
     fn list(&self, components: &[&str], of: Containers) -> Result<Vec<String>, StepError> {
         let lists = components.iter().map(|component| of(self.host, component));
         Ok(lists.collect::<Result<Vec<_>, _>>()?.concat())

@@ -21,7 +21,7 @@ use model::text::{duration, table};
 pub struct Options {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Exit with 1 if a certificate expires within this time
+    /// Exit with code 1 if a certificate expires within this time
     #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = duration::parse)]
     expires_within: Duration,
     /// The older form of `--expires-within`, in days. It is kept for compatibility with earlier releases.
@@ -69,7 +69,8 @@ struct Record<'a> {
     #[serde(flatten)]
     entry: &'a Entry,
     state: State,
-    /// What renews the certificate, as a fixed keyword for scripts, such as `kubeadm`, `kubelet` or `operator`.
+    /// A keyword that identifies what renews the certificate, such as `kubeadm`, `kubelet` or `operator`. The
+    /// keywords are stable, so scripts can match them.
     renewer: &'static str,
 }
 

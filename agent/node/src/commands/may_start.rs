@@ -9,8 +9,8 @@ use host::role_file::load_here;
 use model::error::{CliResult, Exit};
 use model::paths::ROLE_FILE;
 
-/// Decides whether systemd may start the kubelet or etcd on this node. An error blocks the start. If the check is
-/// inconclusive, the start is allowed.
+/// Decides whether systemd may start the kubelet or etcd on this node. Returns an error to block the start. If the
+/// check cannot be completed, the start is allowed.
 pub fn may_start() -> CliResult {
     let host = Linux::default();
     // Skip the check until the node has joined, because a join in progress can look like a removed etcd member.

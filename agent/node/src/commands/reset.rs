@@ -26,7 +26,7 @@ pub struct Options {
     /// Reset only this node, without contacting the cluster
     #[arg(long)]
     force: bool,
-    /// An admin kubeconfig, which a worker needs to drain and delete its Node
+    /// An admin kubeconfig; needed on a worker to drain and delete the Node
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
     #[command(flatten)]

@@ -14,7 +14,7 @@ use model::role::NodeSpec;
 #[derive(Debug, clap::Args)]
 #[group(id = "restore-options")]
 pub struct RestoreOptions {
-    /// A snapshot from `kindling snapshot list`, or a file from `kindling snapshot fetch` or `etcdctl snapshot save`
+    /// A path shown by `kindling snapshot list`, or a file from `kindling snapshot fetch` or `etcdctl snapshot save`
     snapshot: PathBuf,
     /// Confirm the restore; without this flag, the steps are only printed
     #[arg(long)]
@@ -42,7 +42,7 @@ pub fn restore(options: &RestoreOptions) -> CliResult {
     drop(lock);
     apply_again(&host, &spec)?;
     println!(
-        "cluster {} is restored, with {} as its only etcd member. Boot the other nodes that ran etcd with new disks, so that they rejoin",
+        "cluster {} is restored, with {} as its only etcd member. To make the other former etcd members rejoin, boot each of those nodes with a new disk",
         spec.cluster, spec.name
     );
     Ok(Exit::Done)

@@ -19,17 +19,18 @@ pub const NAME: &str = "kindling-slot";
 const NOTES: &str = "\
 `update` and `stage` refuse a version older than the running version. They do nothing if the version is already running.
 
-An update from a URL must be signed: its SHA256SUMS.gpg must be valid for a key in /etc/systemd/import-pubring.gpg.
-Set SIGNED=no to skip the signature and trust the server's certificate alone. This requires https://.
+An update from a URL must have a signature (SHA256SUMS.gpg) from a key in /etc/systemd/import-pubring.gpg.
+To skip the signature check, set the environment variable SIGNED=no. Only the server's TLS certificate is then
+verified, so the URL must start with https://.
 
 Exit codes:
   0      success
   1      failure
   2      invalid command line
   128+N  signal N killed a command that writes the slot
-`run` exits with the code of its program.";
+`run` returns the exit code of PROGRAM.";
 
-/// Update, inspect and run programs from the inactive root slot
+/// Manage the inactive slot: the A/B root partition that this node did not boot from
 #[derive(Parser)]
 #[command(name = NAME, bin_name = NAME, after_help = NOTES, disable_help_subcommand = true)]
 enum Command {
@@ -39,9 +40,9 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Run `stage`, then `arm`; the new version is rolled back if the node is not Ready within three boots
+    /// Install a new version for the next boot; it is rolled back if the node is not Ready within three boots
     Update(SourceArg),
-    /// Write the newest image version in the FROM directory to the inactive slot, without making it bootable
+    /// Copy the newest image from the directory FROM to the inactive slot, without making it bootable
     Stage(SourceArg),
     /// Select the staged version for the next boot
     Arm,
@@ -51,7 +52,7 @@ enum Command {
     Back(VersionArg),
     /// Mount the inactive slot read-only with dm-verity, and print the mount point
     Mount,
-    /// Run a program from the inactive slot on the running system
+    /// Run a program from the inactive slot, without rebooting into that slot
     #[command(after_help = "Example:\n  kindling-slot run kubeadm upgrade apply v1.37.2")]
     Run {
         /// A program in the slot's /usr/bin, and its arguments

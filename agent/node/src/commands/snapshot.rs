@@ -19,7 +19,7 @@ const ON_WORKSTATION: &str =
 #[derive(Debug, clap::Args)]
 #[group(id = "snapshot-now")]
 pub struct Now {
-    /// On a node: take a snapshot only if `snapshots.every_hours` have passed since the last one
+    /// On a node: take a snapshot only if one is due according to `snapshots.every_hours`
     #[arg(long)]
     if_due: bool,
     #[command(flatten)]
@@ -27,8 +27,8 @@ pub struct Now {
 }
 
 impl Now {
-    /// Returns the name of a flag that the user passed and that is valid only on a node: `--role-file` or
-    /// `--if-due`. Returns `None` if neither was passed.
+    /// Returns `--role-file` or `--if-due` if the user passed that flag, or `None` if the user passed neither.
+    /// These two flags are valid only on a node.
     pub fn node_flag(&self) -> Option<&'static str> {
         self.role_file.explicit_path().map(|_| "--role-file").or(self.if_due.then_some("--if-due"))
     }
@@ -61,7 +61,7 @@ impl Now {
         if (takes || matches!(copied, Ok(1..)))
             && let Err(error) = snapshotter.annotate_node()
         {
-            eprintln!("kindling: cannot record the snapshot in the cluster: {error}");
+            eprintln!("kindling: cannot record the snapshot in the Node's annotations: {error}");
         }
         copied?;
         Ok(Exit::Done)

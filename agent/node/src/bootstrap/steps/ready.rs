@@ -20,7 +20,8 @@ use model::role::NodeSpec;
 use model::role::components::Component;
 use model::role::types::DnsName;
 
-/// The static pods that are checked separately, because a Node can be Ready while they are not running.
+/// The static pods to check in addition to the Node's Ready condition. A Node can be Ready even if these pods are
+/// not running.
 const REQUIRED_PODS: [&str; 2] = [Component::ControllerManager.name(), Component::Scheduler.name()];
 
 #[derive(Debug, Clone, PartialEq)]
@@ -134,7 +135,7 @@ fn node_state(
     }
     if !network_addon && lacks_only_a_network(host, &node) {
         return Attempt::Ready(Some(
-            "the Node stays NotReady until you install a pod network add-on (addons = [])".into(),
+            "the Node stays NotReady until you install a pod network add-on (cluster.toml sets `addons = []`)".into(),
         ));
     }
     Attempt::not_yet(format!("the Node is not Ready: {}", not_ready_message(&node)))
@@ -142,8 +143,9 @@ fn node_state(
 
 /// Whether a missing pod network is the only reason why the Node is not Ready.
 ///
-/// The kubelet reports the same reason, KubeletNotReady, for every fault, so the network status comes from the
-/// container runtime. If there are several faults, the kubelet's message lists them in square brackets.
+/// The Ready condition's reason does not identify the fault, because it is KubeletNotReady for every fault. This
+/// function therefore queries the container runtime for the network status. It rules out other faults by checking
+/// the condition's message, which starts with `[` if the kubelet lists several faults.
 fn lacks_only_a_network(host: &dyn Host, node: &Node) -> bool {
     let message = node.condition("Ready").and_then(|ready| ready.message.as_deref());
     let has_one_fault = message.is_some_and(|message| !message.starts_with('['));
@@ -218,8 +220,10 @@ fn not_ready_message(node: &Node) -> String {
     if all.is_empty() { "no Ready condition has been reported yet".into() } else { all.join("; ") }
 }
 
-/// Whether the Lease was renewed since this node booted. The result is approximate for another node's Lease,
-/// because that node's clock may differ slightly.
+/// Whether `lease` was renewed after this node booted.
+///
+/// If the Lease belongs to another node, the result is approximate, because the two nodes' clocks may differ
+/// slightly.
 pub(super) fn renewed_since_boot(host: &dyn Host, lease: &Lease) -> bool {
     lease.spec.renew_time.zip(boot_time(host)).is_some_and(|(renewed, boot)| renewed.is_since(boot))
 }

@@ -1,9 +1,10 @@
-//! Repairs the files that a joined control plane node needs to start.
+//! Repairs the files that a control plane node needs in order to start after it has joined the cluster.
 //!
 //! The step renews certificates that expired while the node was powered off, and regenerates files that a power
-//! loss truncated. Without these files, the API may be unavailable and the kubelet may not start. The repair
-//! therefore uses only the CA keys on this node. It does not need the cluster or coordinate with other control
-//! plane nodes.
+//! loss truncated.
+//!
+//! Until these files are repaired, the Kubernetes API may be unavailable and the kubelet may not start. The step
+//! therefore works offline, with the CA keys on this node. It does not coordinate with other control plane nodes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -26,8 +27,8 @@ use model::paths::{
 use model::pki::{Leaf, issue};
 use model::role::types::KubernetesVersion;
 
-/// The validity period of the kubelet client certificate that this step issues. It equals the controller manager's
-/// default for the certificates that it signs (`--cluster-signing-duration`).
+/// The validity period of the kubelet client certificate that this step issues. The controller manager normally
+/// signs this certificate, so the value matches the default of its `--cluster-signing-duration` flag.
 const KUBELET_CERT_VALIDITY: time::Duration = time::Duration::days(365);
 
 #[derive(Debug, Clone, PartialEq)]
@@ -43,7 +44,8 @@ pub struct Repair {
     pub kubeadm: KubernetesVersion,
 }
 
-/// Returns the expired certificates among those that kubeadm manages and the kubelet's client certificate.
+/// Returns the expired certificates that this step renews: kubeadm's certificates and the kubelet's client
+/// certificate.
 ///
 /// Certificates for external etcd are left out, because other steps issue them.
 fn expired_certs(host: &dyn Host) -> Vec<Entry> {
@@ -71,8 +73,8 @@ impl Repair {
         renewal::command(Some(&self.config.path))
     }
 
-    /// Calls `run` while the kubeadm configuration file is on disk. The file is removed afterwards, because it
-    /// contains the bootstrap token.
+    /// Writes the kubeadm configuration file, calls `run`, then removes the file. The file must not stay on disk,
+    /// because it contains the bootstrap token.
     fn with_config(
         &self,
         host: &dyn Host,

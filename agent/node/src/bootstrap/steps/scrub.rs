@@ -1,17 +1,16 @@
 //! Removes secrets that the node no longer needs after it has joined.
 //!
-//! The step removes secrets from the role file and from cloud-init's copies of the role file, and deletes the
-//! kubeadm configuration. Booting with the seed attached recreates cloud-init's copies, so the step scrubs them
-//! again.
+//! The step does the following:
 //!
-//! The scrubbed role file is still valid and produces the same bootstrap steps. A control plane node then reads its
-//! keys from /etc/kubernetes/pki.
+//! 1. It overwrites each secret in cloud-init's copies of the role file with the same number of `x` characters. The
+//!    copies cannot be deleted, because cloud-init's final stage reads them after the agent has run.
+//! 2. It deletes the kubeadm configuration.
+//! 3. It removes the secrets from the role file. The file stays valid and produces the same bootstrap steps. From
+//!    then on, a control plane node reads its keys from /etc/kubernetes/pki.
+//! 4. It saves a copy of the role file without secrets. [`crate::system::identity`] falls back to that copy if the
+//!    node later boots with a seed from another cluster.
 //!
-//! cloud-init's copies are edited instead of deleted, because cloud-init's final stage reads them after the agent
-//! has run. Each secret is replaced with the same number of `x` characters.
-//!
-//! A copy of the scrubbed role file is saved. [`crate::system::identity`] falls back to that copy if the node later
-//! boots with a seed from another cluster.
+//! If the node boots with its seed still attached, cloud-init recreates its copies, and the step runs again.
 
 use std::path::Path;
 
@@ -77,7 +76,8 @@ fn scrubbed_role_file(host: &dyn Host) -> Result<Option<String>, StepError> {
 /// Returns `None` in these cases:
 ///
 /// - The file at [`ROLE_FILE`] is missing or invalid.
-/// - Its cluster CA differs from the CA being applied, which can happen with `kindling apply FILE`.
+/// - The file at [`ROLE_FILE`] has a different cluster CA than the role file that is being applied. This can happen
+///   if the operator passes another role file to `kindling apply`.
 fn accepted_role_file(cx: &Context<'_>) -> Result<Option<FileSpec>, StepError> {
     let Some(text) = read_text(cx.host, ROLE_FILE)? else { return Ok(None) };
     let Ok((file, _)) = RoleFile::parse(Source::new(ROLE_FILE, text)) else { return Ok(None) };

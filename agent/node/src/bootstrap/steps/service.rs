@@ -39,10 +39,10 @@ pub struct Service {
     pub unless: Option<&'static str>,
     /// Stale files to remove. A previous role file may have left them in the service's configuration directories.
     pub leftovers: Vec<Leftover>,
-    /// The keywords that begin the configuration sections that a reload cannot apply, such as `global_defs`.
+    /// The configuration sections whose changes need a restart. Each section is identified by its first keyword,
+    /// such as keepalived's `global_defs`.
     ///
-    /// A change to one of these sections restarts the unit, and any other change reloads it. If `None`, every
-    /// change restarts the unit.
+    /// A change outside these sections only reloads the unit. If `None`, every change restarts the unit.
     pub restarted_for: Option<Vec<&'static str>>,
 }
 
@@ -136,7 +136,8 @@ impl Service {
 
     /// Makes the service apply configuration changes with a reload instead of a restart.
     ///
-    /// A change still restarts the service if it is in a section that begins with one of the keywords in `parts`.
+    /// `parts` lists the exceptions: the first keyword of each configuration section whose changes still need a
+    /// restart.
     pub fn reloaded_except_for(mut self, parts: &[&'static str]) -> Self {
         self.restarted_for = Some(parts.to_vec());
         self
@@ -149,8 +150,8 @@ impl Service {
         self
     }
 
-    /// Waits until the unit has finished starting or reloading, and returns its state. During boot, systemd may
-    /// start the unit while the agent is running.
+    /// Waits until the unit has finished starting or reloading, and returns its state. The wait is needed during
+    /// boot, when systemd may be starting the unit at the same time as the agent runs.
     fn settled_state(&self, cx: &mut Context<'_>) -> String {
         let (host, unit) = (cx.host, self.unit);
         let state = || systemd::active_state(host, unit);
@@ -173,10 +174,10 @@ impl Service {
         settled.unwrap_or_else(|_| "still starting".to_owned())
     }
 
-    /// Decides whether to reload or restart the unit. Call this before writing the new files, because it compares
-    /// them with the files on disk.
+    /// Decides whether to reload or restart the unit. Call this function before writing the new configuration,
+    /// because it compares the new configuration with the file on disk.
     ///
-    /// A reload is preferred: a proxy keeps its connections, and keepalived keeps the VIP.
+    /// A reload is preferred, because it lets a proxy keep its connections and lets keepalived keep the VIP.
     fn activation(&self, cx: &mut Context<'_>) -> Result<Action, StepError> {
         let (Some(words), Some(file)) = (&self.restarted_for, self.files.first()) else {
             return Ok(Action::Restart);
@@ -212,7 +213,7 @@ impl Service {
         result.map(|_| ()).map_err(|error| match error {
             CommandError::Failed { .. } => StepError::permanent(
                 format!("the new configuration for {} failed validation: {error}", self.unit),
-                "report this error to the Kindling project: either Kindling has a bug, or it does not support this version of the service. The new configuration was not applied",
+                "report this error to the Kindling project. Kindling generated the configuration, so it either has a bug or does not support this version of the service. The new configuration was not applied",
             ),
             // The checker did not run to completion, so the configuration may be valid.
             other => other.into(),

@@ -34,11 +34,14 @@ enum PeerStatus {
 }
 
 impl VipFree {
-    /// Determines whether the VIP owner lists this node as a VRRP peer, from the ARP replies and VRRP
+    /// Determines whether the VIP owner lists this node as a VRRP peer. `heard` contains the ARP replies and VRRP
     /// advertisements that this node received.
     ///
-    /// The owner sends advertisements by unicast, and only to its listed peers. It also ignores advertisements from
-    /// unlisted nodes, so an unlisted node would claim the VIP at the same time as the owner.
+    /// The owner sends advertisements by unicast, and only to its listed peers. Receiving one therefore shows that
+    /// this node is listed.
+    ///
+    /// The owner also ignores advertisements from unlisted nodes. If an unlisted node started keepalived, both
+    /// nodes would claim the VIP.
     fn peer_status(&self, heard: &Heard) -> PeerStatus {
         let is_from_peer = |advert: &Advert| advert.vrid == self.vrid.0 && self.peers.contains(&advert.from);
         if heard.adverts.iter().any(is_from_peer) {
@@ -48,8 +51,8 @@ impl VipFree {
         if has_owner { PeerStatus::NotListed } else { PeerStatus::NoVipOwner }
     }
 
-    /// The addresses to probe with ARP: the VIP and the peers. The peers' MAC addresses show whether the VIP owner
-    /// is a peer.
+    /// The addresses to probe with ARP: the VIP and the peers' addresses. If the VIP resolves to the same MAC
+    /// address as a peer, that peer owns the VIP.
     pub fn addresses(&self) -> Vec<Ipv4Addr> {
         [self.vip].into_iter().chain(self.peers.iter().copied()).collect()
     }
@@ -75,7 +78,7 @@ impl VipFree {
                     owners.join(" and "),
                     self.interface
                 ),
-                "change the IP address of the host that is using the VIP. If you cannot, set a different `vip` in cluster.toml and render again. The agent retries until the VIP is free",
+                "change the IP address of the host that is using the VIP. If you cannot, set a different `vip` in cluster.toml and run `kindling render` again. The agent retries until the VIP is free",
             ));
         }
         let foreign_senders: Vec<String> = heard
@@ -92,7 +95,7 @@ impl VipFree {
                     self.vrid,
                     foreign_senders.join(", ")
                 ),
-                "set a different `vrid` under [vrrp] in cluster.toml and render again. Alternatively, change the VRID of the conflicting VRRP group. The agent retries until the conflict is resolved",
+                "set a different `vrid` under [vrrp] in cluster.toml and run `kindling render` again. Alternatively, change the VRID of the conflicting VRRP group. The agent retries until the conflict is resolved",
             ));
         }
         Ok(())
@@ -137,9 +140,9 @@ impl Reconcile for VipFree {
             return Ok(Some("the VIP owner now lists this node as a VRRP peer".into()));
         }
         let why = format!(
-            "one of {} owns VIP {} but sends no VRRP advertisements to this node, so this node cannot take over \
-             the VIP. The owner's seed was rendered before this node was added to cluster.toml. Reboot the listed \
-             nodes with new seeds, one at a time. Then reboot this node\n",
+            "one of the VRRP peers ({}) owns VIP {} but sends no VRRP advertisements to this node, so this node \
+             cannot take over the VIP. That peer's seed was rendered before this node was added to cluster.toml. \
+             Reboot the peers with new seeds, one at a time. Then reboot this node\n",
             self.peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
             self.vip
         );
