@@ -243,7 +243,7 @@ fn a_fault_beside_the_network_that_the_operator_brings_is_not_passed_over() {
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert_eq!(
         record(&status, "ready").detail.as_deref(),
-        Some("the Node stays NotReady until you install a pod network add-on (addons = [])")
+        Some("the Node stays NotReady until you install a pod network add-on (cluster.toml sets `addons = []`)")
     );
 }
 

@@ -202,7 +202,7 @@ fn a_disk_is_too_full_by_the_thresholds_that_its_kubelet_has() {
             14,
             "",
             Some(
-                "low disk space: only 14 % is free; the kubelet removes images below 15 % and pods below 10 %",
+                "low disk space: only 14 % is free; the kubelet removes images if less than 15 % is free and pods if less than 10 % is free",
             ),
         ),
         (15, "", None),
@@ -210,7 +210,7 @@ fn a_disk_is_too_full_by_the_thresholds_that_its_kubelet_has() {
         (
             20,
             "evictionHard = { \"imagefs.available\" = \"25%\" }",
-            Some("low disk space: only 20 % is free; the kubelet removes images below 25 %"),
+            Some("low disk space: only 20 % is free; the kubelet removes images if less than 25 % is free"),
         ),
     ] {
         let text = role_text("w1") + "[kubelet]\n" + settings;

@@ -166,7 +166,8 @@ fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
 fn bad_role_file(host: &dyn Host, lines: &mut Lines, report: &Report) -> Exit {
     let cause = report.to_string();
     let remedy =
-        "run `kindling render` again and boot the node with the new seed; nothing was changed on this node".to_owned();
+        "run `kindling render` again and boot the node with the new seed; nothing was changed on this node"
+            .to_owned();
     let node = host.hostname();
     let line = ConsoleLine {
         n: 0,
