@@ -13,15 +13,16 @@ use host::kube::KubeError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use model::role::NodeSpec;
 
-/// How long to wait for the CoreDNS pods to spread. The cluster works even if they stay on one node.
+/// How long to wait for the CoreDNS pods to run on more than one node. A timeout is not an error, because the cluster
+/// also works with all CoreDNS pods on one node.
 const SPREAD_TIMEOUT_SECS: u64 = 120;
-/// How long to keep resyncing unready CoreDNS pods during a bootstrap.
+/// How long Kindling keeps updating an annotation on unready CoreDNS pods during a bootstrap.
 ///
-/// A resync updates an annotation on the pod, so that the kubelet retries the pod without its usual backoff. A pod that
-/// is still not ready after this time has a fault that a retry cannot fix.
+/// Each update (a "resync") makes the kubelet try to start the pod again without its usual backoff. If a pod is still
+/// not ready after this time, it has a fault that more attempts cannot fix.
 pub const RESYNC_PERIOD: Duration = Duration::from_secs(30);
-/// The maximum interval between checks of whether cluster DNS is ready. It is short because a bootstrap finishes as
-/// soon as DNS is ready.
+/// The maximum interval between two readiness checks of cluster DNS. The interval is short because DNS is the last
+/// thing that a bootstrap waits for, so a late check delays the end of the bootstrap.
 pub const MAX_POLL_INTERVAL: Duration = Duration::from_millis(700);
 
 pub fn evaluate_spread(client: &AdminClient<'_>) -> Result<(Answers, Spread), KubeError> {
@@ -30,10 +31,11 @@ pub fn evaluate_spread(client: &AdminClient<'_>) -> Result<(Answers, Spread), Ku
     Ok((answers, spread))
 }
 
-/// Evicts one CoreDNS pod if all of them run on one node, so that the scheduler places its replacement on another node.
-/// Returns a description of the outcome. A failure is only a warning, and does not stop the node's bootstrap.
+/// If all CoreDNS pods run on one node, evicts one pod so that the scheduler can place its replacement on another node.
+/// Returns a description of the outcome. A failure is returned as a warning text, and does not stop the node's
+/// bootstrap.
 ///
-/// Each call evicts at most one pod. It uses the Eviction API, which respects PodDisruptionBudgets.
+/// Each call evicts at most one pod. The eviction uses the Eviction API, which respects PodDisruptionBudgets.
 ///
 /// Every control plane node calls this function after joining, so calls can be concurrent. Concurrent calls cannot
 /// evict all pods: every caller selects the same pod by UID, and evicts it only while all CoreDNS pods are ready.
@@ -69,7 +71,7 @@ pub fn spread_pods(
             )),
             Spread::Together { node, pod, uid } => match client.evict(KUBE_SYSTEM, &pod, &uid) {
                 Ok(()) => {
-                    let message = format!("moving a CoreDNS pod from {node} to another node");
+                    let message = format!("the CoreDNS pod evicted from {node} has no replacement yet");
                     moved = Some(node);
                     Attempt::not_yet(message)
                 }
@@ -91,8 +93,8 @@ pub fn spread_pods(
     }
 }
 
-/// Spreads the CoreDNS pods again after the nodes have been drained one at a time. In a small cluster, those drains
-/// leave all CoreDNS pods on one node.
+/// Spreads the CoreDNS pods across nodes again after a rolling upgrade. The upgrade drains one node at a time, which in
+/// a small cluster leaves all CoreDNS pods on one node.
 pub fn rebalance(spec: &NodeSpec, client: &AdminClient<'_>) {
     let outcome = spread_pods(client, spec, false, &mut |what| log::info!("waiting: {what}"));
     log::info!("cluster DNS: {outcome}");

@@ -23,8 +23,8 @@ pub const STEP_FAILED: &str = "bdc6c305dc46442fa41fb20ec30bf55b";
 pub const NODE_DONE: &str = "fc72d3bad76b4e9491018f6abc842c69";
 pub const NODE_FAILED: &str = "9d3cf02cb51540b8b1c33e642b8505b8";
 
-/// Prints the agent's progress lines. In a systemd service, they go to the journal and the console. Otherwise they go
-/// to standard output.
+/// Prints the agent's progress lines. If the agent runs as a systemd service, the lines go to the journal and the
+/// console. Otherwise they go to standard output.
 pub struct Lines {
     journal: bool,
 }
@@ -36,7 +36,8 @@ impl Lines {
     }
 }
 
-/// Installs the journal logger if this process runs in a systemd service, and returns whether it is installed.
+/// Installs a logger that writes to the journal, if this process runs in a systemd service. Returns whether that logger
+/// is installed.
 fn logs_to_journal() -> bool {
     static INSTALLED: OnceLock<bool> = OnceLock::new();
     *INSTALLED.get_or_init(|| {

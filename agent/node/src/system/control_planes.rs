@@ -2,12 +2,12 @@
 //!
 //! There are two sources:
 //! - [`current`] queries the Kubernetes API, which is authoritative.
-//! - [`known`] combines the role file with the addresses cached on this node. Use it if the API is down, or if the
-//!   caller must not depend on the API. Its result may include nodes that never joined or were removed, and may lack
-//!   a node that joined after the last [`refresh`].
+//! - [`known`] reads the role file and the addresses that [`refresh`] saved on disk. Use [`known`] if the API is down,
+//!   or if the caller must not depend on the API. The result may include nodes that never joined or were removed, and
+//!   may lack a node that joined after the last [`refresh`].
 //!
 //! During cluster bootstrap, the control plane nodes elect the node that runs `kubeadm init`. That election uses only
-//! the role file, not this module, because every voter must have the same list of nodes.
+//! the role file, not this module, because all control plane nodes must use the same list of nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -46,28 +46,32 @@ pub fn current(api: &impl Reader, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, Kube
     Ok(others(spec, addresses))
 }
 
-/// Returns the addresses of the other control plane nodes without contacting the cluster: first the peers in the role
-/// file, then the addresses cached on this node.
+/// Returns the addresses of the other control plane nodes without contacting the cluster. The addresses in the role
+/// file come first. They are followed by the addresses that earlier API queries saved in [`CONTROL_PLANES`] and
+/// [`LEARNED_SERVERS`].
 ///
-/// If a cache file is unreadable, logs a warning and returns only the peers in the role file.
+/// If either of those two files is unreadable, logs a warning and returns only the addresses in the role file.
 pub fn known(host: &dyn Host, spec: &NodeSpec) -> Vec<Ipv4Addr> {
     try_known(host, spec).unwrap_or_else(|error| {
-        log::warn!("{error}; using the control plane nodes in the role file");
+        log::warn!("{error}; using only the control plane nodes that the role file lists");
         role_file_peers(spec).to_vec()
     })
 }
 
-/// Returns the addresses of the other control plane nodes, from the API if it responds. Otherwise they come from the
-/// role file and this node's cache. The list is empty unless this is a control plane node.
+/// Returns the addresses of the other control plane nodes from the Kubernetes API. If the query fails, falls back to
+/// [`known`], which reads the role file and the addresses that earlier queries saved on disk.
+///
+/// Returns an empty list if this node is not a control plane node.
 pub fn current_or_known(host: &dyn Host, spec: &NodeSpec) -> Vec<Ipv4Addr> {
     let Some(role) = spec.control_plane() else { return Vec::new() };
     let client = AdminClient::own_first(host, spec, role).ok();
     client.and_then(|client| current(&client, spec).ok()).unwrap_or_else(|| known(host, spec))
 }
 
-/// Queries the API for the addresses of the other control plane nodes, and caches them on disk for [`known`].
+/// Queries the Kubernetes API for the addresses of the other control plane nodes, and saves them in [`CONTROL_PLANES`]
+/// for [`known`] to read. If the query fails, that file is not changed.
 ///
-/// Does nothing unless this is a control plane node. On failure, the previous cache is kept.
+/// Does nothing if this node is not a control plane node.
 pub fn refresh(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let Some(role) = spec.control_plane() else { return Ok(()) };
     let addresses = current(&AdminClient::own_first(host, spec, role)?, spec).map_err(api_error)?;
@@ -79,11 +83,12 @@ pub fn refresh(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
 /// Kubernetes API.
 ///
 /// The result combines:
-/// - with stacked etcd, the control plane nodes in the role file and in this node's cache;
-/// - with external etcd, the members in the role file;
-/// - the member list from the local etcd member, which responds even without quorum.
+/// - with stacked etcd, the control plane nodes in the role file, and the control plane addresses that earlier API
+///   queries saved on disk;
+/// - with external etcd, the etcd members in the role file;
+/// - in both cases, the member list from the local etcd member, which responds even without quorum.
 ///
-/// Fails if the cache of control plane nodes is unreadable.
+/// Fails if a file of saved addresses ([`CONTROL_PLANES`] or [`LEARNED_SERVERS`]) is unreadable.
 pub fn etcd_peers(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, StepError> {
     let (ca, listed) = match &spec.role {
         Role::ControlPlane(role) => (role.pki.etcd_authority(), try_known(host, spec)?),
@@ -95,8 +100,8 @@ pub fn etcd_peers(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, Ste
 }
 
 fn try_known(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, StepError> {
-    /// The content of [`LEARNED_SERVERS`]: a cache of API server addresses, keyed by name. The file exists only if this
-    /// node runs a proxy for the Kubernetes API.
+    /// The content of [`LEARNED_SERVERS`]: the addresses of API servers, keyed by node name. The file exists only if
+    /// this node runs an API server proxy (HAProxy or nginx).
     #[derive(Default, Deserialize)]
     struct Backends {
         named: BTreeMap<String, Ipv4Addr>,
@@ -110,7 +115,7 @@ fn try_known(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, StepErro
 fn read_json<T: DeserializeOwned + Default>(host: &dyn Host, path: &str) -> Result<T, StepError> {
     let Some(text) = read_text(host, path)? else { return Ok(T::default()) };
     serde_json::from_str(&text).map_err(|error| StepError {
-        remedy: "delete the file and retry. The file is only a cache of control plane addresses".into(),
+        remedy: "delete the file named in the error (requires a shell on the node), then retry. The file is only a cache of control plane addresses".into(),
         ..StepError::file("parse", Path::new(path), &io::Error::from(error))
     })
 }

@@ -27,7 +27,8 @@ impl Space {
         self.free.saturating_sub(self.all / 100 * percent)
     }
 
-    /// Fails if writing `bytes` would leave less than `percent` of /var free. `what` describes the data in the error.
+    /// Fails if writing `bytes` bytes would leave less than `percent` percent of /var free. `what` is a description of
+    /// the data to be written, for use in the error message.
     pub fn require_free(&self, what: &str, bytes: u64, percent: u64) -> Result<(), StepError> {
         let needed = bytes + self.all / 100 * percent;
         if self.free >= needed {
@@ -61,7 +62,7 @@ fn numbers<const N: usize>(host: &dyn Host, command: &Command) -> Result<[u64; N
     numbers.try_into().map_err(|_| {
         StepError::permanent(
             format!("cannot parse the output of `{command}`: {}", output.trim()),
-            "with a shell on the node: run the command shown in the error and check its output",
+            "run the command shown in the error and check its output (requires a shell on the node)",
         )
     })
 }

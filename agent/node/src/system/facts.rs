@@ -59,8 +59,8 @@ pub struct Facts {
     pub pause_image: Option<String>,
     /// The container images that are baked into the node image.
     pub baked_images: Vec<String>,
-    /// Whether an operator has put container image archives on this node. Which images they contain is unknown until
-    /// they are imported.
+    /// Whether an operator has put container image archives on this node. The images in an archive are not known until
+    /// the archive is imported.
     pub has_archives: bool,
     /// Whether dockerd is installed in the node image.
     pub docker: bool,
@@ -73,17 +73,18 @@ pub struct Facts {
     pub etcd: Option<EtcdVersion>,
     /// The names of the add-ons whose manifests are in the node image.
     pub addons: Vec<String>,
-    /// The names of the active firewalls.
+    /// The names of the active firewalls that deny traffic by default, such as firewalld or ufw.
     pub firewalls: Vec<String>,
     /// Whether kubeadm has already run on this node, even partly. If so, the Kubernetes ports are expected to be in
     /// use.
     pub kubeadm_began: bool,
     /// Whether `kubeadm init` or `kubeadm join` has completed on this node.
     pub joined: bool,
-    /// The role file settings that this node had when it joined the cluster, as saved in [`Status::joined`].
+    /// The role file settings that must not change after this node joins the cluster, with their values at the time of
+    /// the join. They are read from [`Status::joined`].
     pub joined_with: BTreeMap<String, String>,
-    /// Whether Kindling has started any bootstrap step after preflight. If so, Kindling's load balancer may already be
-    /// running on this node, so its ports are expected to be in use.
+    /// Whether Kindling has started any bootstrap step after preflight. If so, the API server proxy (HAProxy or nginx)
+    /// may already be running on this node, and the proxy's ports are expected to be in use.
     pub kindling_began: bool,
 }
 
@@ -107,7 +108,7 @@ pub struct Interface {
 
 impl Facts {
     /// Whether the node is itself a container (such as systemd-nspawn) that lacks CAP_SYS_RESOURCE. If so, the node's
-    /// container runtime must not change OOM scores or grant that capability to a pod.
+    /// container runtime must not change OOM scores, and must not grant CAP_SYS_RESOURCE to a pod.
     pub fn keeps_oom_scores(&self) -> bool {
         self.container.is_some() && self.no_sys_resource
     }

@@ -1,6 +1,7 @@
-//! Protects a node that has joined a cluster from a seed that belongs to a different cluster.
+//! Prevents a node that has joined one cluster from applying a seed that belongs to a different cluster.
 //!
-//! Such a seed is refused. Background tasks then use the role file that was last applied.
+//! The agent refuses such a seed. Background tasks, such as etcd snapshots and certificate renewal, continue with the
+//! role file that was last applied.
 
 use host::error::StepError;
 use host::role_file::restore_keys;
@@ -11,10 +12,11 @@ use model::role::NodeSpec;
 use model::status::{Status, step_id};
 use model::text::input::Source;
 
-const REMEDY: &str = "nothing was changed. To keep this node in its current cluster: (1) restore that cluster's \
-                      secrets.toml from a backup, or with `kindling secrets recover`; (2) run `kindling render`; \
-                      (3) boot the node with the new seed. To move the node to the other cluster instead, boot \
-                      it from an empty disk";
+const REMEDY: &str = "to keep this node in its current cluster: (1) restore that cluster's secrets.toml from a \
+                      backup, or recreate it with `kindling secrets recover`; (2) run `kindling render`; (3) boot \
+                      the node with the new seed. To move the node to the other cluster instead, replace the \
+                      node's disk with a fresh copy of the image, and boot it with the refused seed. Nothing was \
+                      changed on this node";
 
 /// Fails if this node has joined a cluster and `spec` belongs to a different cluster.
 pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
@@ -22,15 +24,15 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
         return Ok(());
     };
     let cause =
-        format!("the seed belongs to another cluster: its {part} is {theirs}, but this node has {ours}");
+        format!("the seed belongs to another cluster: its {part} is {theirs}, but this node's is {ours}");
     Err(StepError::permanent(cause, REMEDY))
 }
 
-/// Returns the spec that this node should use, which is normally `spec`.
+/// Returns the node configuration that this node should use. This is normally `spec`.
 ///
-/// If `spec` belongs to another cluster, falls back to the role file that was last applied, and fails if that file is
-/// unusable. The fallback keeps etcd snapshots, certificate renewal and the etcd split-brain check working while the
-/// wrong seed is attached.
+/// If `spec` belongs to another cluster, returns the configuration from the role file that was last applied, or fails
+/// if that file is unusable. This fallback keeps etcd snapshots, certificate renewal and etcd split-brain detection
+/// working while the wrong seed is attached.
 pub fn accepted(host: &dyn Host, spec: NodeSpec) -> Result<NodeSpec, StepError> {
     let Err(refusal) = check(host, &spec) else { return Ok(spec) };
     let Some(text) = read_text(host, ACCEPTED_ROLE_FILE)? else { return Err(refusal) };
@@ -44,8 +46,8 @@ pub fn accepted(host: &dyn Host, spec: NodeSpec) -> Result<NodeSpec, StepError> 
     Ok(previous)
 }
 
-/// Returns the identity of the cluster that this node has joined: the fingerprints of its CAs and its service account
-/// key. The identity is empty if the node has not joined.
+/// Returns the identity of the cluster that this node has joined: the fingerprints of the cluster's CAs and service
+/// account key. The identity is empty if the node has not joined.
 fn of_node(host: &dyn Host) -> Result<Identity, StepError> {
     let status = read(host, STATUS_FILE)?.and_then(|text| Status::read(text.as_bytes()).ok());
     let mut identity = Identity::default();
@@ -92,7 +94,7 @@ fn has_joined(host: &dyn Host, status: Option<&Status>) -> Result<bool, StepErro
     Ok(!is_joining && (exists(host, KUBELET_CONF)? || exists(host, ETCD_MEMBER)?))
 }
 
-/// Reads a file as text, replacing the invalid UTF-8 that a power failure can leave.
+/// Reads a file as text. Invalid UTF-8, which a power failure can leave in a file, is replaced with U+FFFD.
 fn read(host: &dyn Host, path: &str) -> Result<Option<String>, StepError> {
     let bytes = host.read(path.as_ref()).map_err(|error| StepError::file("read", path.as_ref(), &error))?;
     Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))

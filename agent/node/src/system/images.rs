@@ -1,6 +1,7 @@
 //! Imports container images into containerd, and pins them to protect them from the kubelet's garbage collection.
 //!
-//! New archives are imported in the background, so that they do not delay the node becoming Ready.
+//! Image archives (.tar files) that are added to the node are imported in the background, so that the node can become
+//! Ready without waiting for the import.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,8 +15,8 @@ use model::paths::{ARCHIVES, IMPORTED_ARCHIVES, PRELOADED_IMAGES};
 pub const PIN: &str = "io.cri-containerd.pinned=pinned";
 /// The label argument that unpins an image: ctr removes a label whose value is empty.
 const NO_PIN: &str = "io.cri-containerd.pinned=";
-/// The containerd label that marks a container image as shipped with a node image, either baked in or delivered by an
-/// update.
+/// The containerd label for container images that belong to a node image. Such an image is either baked into the node
+/// image or delivered with a node image update.
 const SYSTEM_LABEL: &str = "kindling/system=true";
 /// The file name prefix of the container image archives that are delivered with a node image update.
 const UPDATE_ARCHIVE_PREFIX: &str = "kindling_";
@@ -113,7 +114,7 @@ pub fn new_archives(host: &dyn Host) -> Result<Vec<String>, StepError> {
     Ok(names.into_iter().filter(|n| n.ends_with(".tar") && !imported.lines().any(|l| l == n)).collect())
 }
 
-/// The index of an OCI archive.
+/// The `index.json` file of an OCI image archive.
 #[derive(serde::Deserialize)]
 struct Index {
     manifests: Vec<Descriptor>,
@@ -144,10 +145,11 @@ fn base_name(host: &dyn Host, path: &str) -> Option<String> {
     name.contains('/').then(|| name.to_owned())
 }
 
-/// Imports each container image archive in [`ARCHIVES`] that has not been imported yet, and returns their file names.
+/// Imports each container image archive in [`ARCHIVES`] that has not been imported yet. Returns the file names of the
+/// imported archives.
 ///
-/// Archives that are added during the import are included. If an archive fails, the remaining archives are still
-/// imported. A systemd unit runs this function in the background.
+/// Archives that are added while this function runs are imported too. If one import fails, the remaining archives are
+/// still imported. A systemd unit runs this function in the background.
 pub fn import(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     let next = |tried: &[String]| -> Result<Option<String>, StepError> {
@@ -166,7 +168,7 @@ pub fn import(host: &dyn Host) -> Result<Vec<String>, StepError> {
     }
     Err(StepError::transient(
         failed.join("; "),
-        "create the archive again with `docker save` or `ctr images export`, and copy it to the node",
+        "recreate each image archive named in the error with `docker save` or `ctr images export`, and copy it to the node",
     ))
 }
 

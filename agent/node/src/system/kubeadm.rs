@@ -36,8 +36,8 @@ pub fn trace(host: &dyn Host) -> Result<Option<&'static str>, StepError> {
 
 /// Appends a kubeadm command's output to [`KUBEADM_LOG`], and converts a failure into a transient error.
 ///
-/// If the command waits for a control plane component, use [`log_result_with_detail`] instead. That function can add
-/// details about the component to the error.
+/// For a kubeadm command that waits for a control plane component to start, use [`log_result_with_detail`] instead.
+/// That function lets the caller add the component's state to the error message.
 pub fn log_result(
     host: &dyn Host,
     spec: &NodeSpec,
@@ -52,7 +52,7 @@ pub fn log_result(
         command,
         result,
         "",
-        "check whether the node is starved of CPU or disk I/O. If so, find the processes responsible",
+        "check whether the node is starved of CPU or disk I/O. If so, find the processes that cause the load",
     )
 }
 
@@ -87,15 +87,18 @@ pub fn log_result_with_detail(
     result.map(|_| ()).map_err(|error| {
         let remedy = match &error {
             CommandError::Start { .. } => "bake the node image again with `make image`: the binary named in the error is missing from the image".to_owned(),
-            CommandError::Timeout { .. } => format!("{timeout_remedy}. For details, with a shell on the node: read kubeadm's output in {KUBEADM_LOG}"),
-            _ => format!("fix the cause that kubeadm reports. For details, with a shell on the node: read its output in {KUBEADM_LOG}, then check the kubelet with `journalctl -b -u kubelet` and `crictl ps -a`"),
+            CommandError::Timeout { .. } => format!("{timeout_remedy}. For details, read kubeadm's output in {KUBEADM_LOG} (requires a shell on the node)"),
+            _ => format!("fix the cause that kubeadm reports. For details, read kubeadm's output in {KUBEADM_LOG}, then run `journalctl -b -u kubelet` and `crictl ps -a` (requires a shell on the node)"),
         };
         StepError::transient(describe_failure(&error, name, detail), remedy)
     })
 }
 
-/// Formats the error message for a failed kubeadm command. The message has kubeadm's own error first, then `detail`
-/// (such as which component crashed), then the command's `name` and exit status.
+/// Formats the error message for a failed kubeadm command. The message has these parts, in order:
+///
+/// 1. The error that kubeadm printed.
+/// 2. `detail`, which is extra text from the caller, such as which control plane component crashed.
+/// 3. The command's short name (`name`) and exit status.
 pub fn describe_failure(error: &CommandError, name: &str, detail: &str) -> String {
     match error {
         CommandError::Failed { status, output, .. } => match error_summary(output) {

@@ -41,7 +41,7 @@ pub const LEAVES: &[&str] = &[
 ];
 
 /// The base names of the kubeconfigs in which kubeadm embeds a client certificate. The kubelet's kubeconfigs are not
-/// listed, because they embed none.
+/// listed, because they have no embedded client certificate.
 pub const CONFS: [&str; 4] = ["admin", "super-admin", "controller-manager", "scheduler"];
 
 /// Returns the path of the kubeconfig with the base name `name`, such as /etc/kubernetes/admin.conf for `admin`.
@@ -49,7 +49,7 @@ pub fn conf(name: &str) -> String {
     format!("{KUBERNETES}/{name}.conf")
 }
 
-/// The control plane's static pods, in dependency order: each needs the ones listed before it.
+/// The names of the control plane's static pods, in dependency order: a pod depends only on pods earlier in the list.
 pub const COMPONENTS: [&str; 4] = [
     Component::Etcd.name(),
     Component::ApiServer.name(),
@@ -70,8 +70,8 @@ pub fn validity_period(text: &str) -> Option<(OffsetDateTime, OffsetDateTime)> {
     }
 }
 
-/// Returns the expiry time of the kubelet's certificate if it has expired. A kubelet that starts with an
-/// expired certificate exits immediately.
+/// Returns the time at which the kubelet's client certificate expired, or `None` if there is no expired certificate. A
+/// kubelet that starts with an expired client certificate exits immediately.
 pub fn kubelet_certificate_expired_at(host: &dyn Host) -> Result<Option<OffsetDateTime>, StepError> {
     let life = read_text(host, KUBELET_CERTIFICATE)?.and_then(|text| validity_period(&text));
     Ok(life.map(|(_, end)| end).filter(|end| *end <= date(host)))
@@ -91,15 +91,16 @@ fn is_document(text: &str) -> bool {
     text.ends_with('\n') && yaml::read::<BTreeMap<String, IgnoredAny>>(text).is_ok()
 }
 
-/// Whether an environment file is complete: kubeadm ends it with a closing quote and a newline.
+/// Whether the text of the kubelet's environment file (kubeadm-flags.env) is complete. kubeadm ends that file with a
+/// closing quote and a newline.
 fn is_environment(text: &str) -> bool {
     text.ends_with("\"\n")
 }
 
 /// Returns the user entry (the credentials) of a kubeconfig, or `None` if the file is incomplete.
 ///
-/// kubeadm and the kubelet write the credentials last. Truncated credentials can still be valid YAML, so only the
-/// final newline shows that they are complete.
+/// kubeadm and the kubelet write the credentials at the end of the file. A file that is truncated within the
+/// credentials can still be valid YAML, so the file counts as complete only if it ends with a newline.
 fn whole_user(kubeconfig: &str) -> Option<User> {
     kubeconfig::user(kubeconfig).filter(|user| kubeconfig.ends_with('\n') && user.has_credentials())
 }
@@ -128,8 +129,8 @@ fn has_whole(
     Ok(bytes.is_some_and(|bytes| std::str::from_utf8(&bytes).is_ok_and(is_whole)))
 }
 
-/// Whether the file exists and appears to be completely written, which means that it ends with a newline. A stricter
-/// check is not possible, because an operator may have edited the file.
+/// Whether the file exists and ends with a newline, which suggests that it was written completely. The content is not
+/// checked more strictly, because an operator may have edited the file.
 pub fn is_written(host: &dyn Host, path: &str) -> Result<bool, StepError> {
     has_whole(host, path, &|text| text.ends_with('\n'))
 }
@@ -155,7 +156,8 @@ fn pair(name: &str) -> [String; 2] {
 
 /// Removes expired certificates and the files that a power failure left incomplete. Returns the removed paths.
 ///
-/// kubeadm and the kubelet recreate a missing file, but not a bad one. They either reject a bad file or use it as is.
+/// kubeadm and the kubelet recreate a file only if it is missing. If an expired or incomplete file exists, they either
+/// reject it or use it as is.
 pub fn remove_unusable(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let now = date(host);
     let is_expired = |text: &str| validity_period(text).is_some_and(|(_, end)| end <= now);
@@ -196,10 +198,10 @@ pub fn remove_unusable(host: &dyn Host) -> Result<Vec<String>, StepError> {
     Ok(removed)
 }
 
-/// Returns the paths of kubeadm and kubelet files that are incomplete or otherwise unusable. Call this function on a
+/// Returns the paths of kubeadm and kubelet files that are incomplete or otherwise unusable. This function is for a
 /// node that has already joined the cluster.
 ///
-/// An operator may have edited the files on such a node, so the checks are more lenient than in [`remove_unusable`].
+/// An operator may have edited the files since the join, so the checks are more lenient than in [`remove_unusable`].
 pub fn unusable(host: &dyn Host) -> Result<Vec<String>, StepError> {
     let mut torn = Vec::new();
     // The path is a symlink, and its target may be missing.

@@ -18,10 +18,10 @@ use model::render;
 use model::role::NodeSpec;
 use model::role::types::KubernetesVersion;
 
-/// Runs `kubeadm upgrade` on this node for Kubernetes version `to`.
+/// Runs `kubeadm upgrade` on this node. `to` is the target Kubernetes version.
 ///
-/// - `program` is the command line that starts the kubeadm binary of that version.
-/// - `what` holds the arguments that follow `upgrade`, starting with the subcommand.
+/// - `program` is the command line that starts the target version's kubeadm binary.
+/// - `what` is the list of arguments after `kubeadm upgrade`, starting with the subcommand.
 pub fn run(
     host: &dyn Host,
     spec: &NodeSpec,

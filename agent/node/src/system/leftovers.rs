@@ -10,10 +10,11 @@ use model::render::is_written_by_us;
 /// A location to search for obsolete files: files that Kindling wrote and that the role file no longer specifies.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Leftover {
-    /// A directory that has `HOST/hosts.toml` and `HOST/ca.crt` for each container registry.
+    /// A directory that has `HOST/hosts.toml` and `HOST/ca.crt` for each container registry, where `HOST` is the
+    /// registry's host name.
     ///
     /// A `ca.crt` that the role file no longer specifies is obsolete in either of these cases:
-    /// - The file starts with Kindling's header comment.
+    /// - The `ca.crt` starts with the comment that marks a file as written by Kindling.
     /// - The `hosts.toml` in the same directory is obsolete.
     Registries(&'static str),
     /// The path of a single file that may be obsolete.

@@ -1,4 +1,4 @@
-//! Provides the node lock, which allows only one command at a time to change a node.
+//! Provides the node lock: a file lock that allows only one `kindling` command at a time to change this node.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Write};

@@ -18,8 +18,8 @@ type Rest = BTreeMap<String, Value>;
 #[derive(Serialize, Deserialize)]
 struct StaticPod {
     spec: Spec,
-    /// The last key in the manifest, so a missing `status` shows that the file is truncated. A power failure can
-    /// truncate the file, because kubeadm does not sync it to disk.
+    /// kubeadm writes `status` as the last key of the manifest, so a manifest without `status` is truncated. A power
+    /// failure can truncate the file, because kubeadm does not sync it to disk.
     status: Value,
     #[serde(flatten)]
     rest: Rest,
@@ -43,8 +43,11 @@ pub fn is_complete(manifest: &str) -> bool {
     yaml::read::<StaticPod>(manifest).is_ok_and(|pod| pod.status.is_object())
 }
 
-/// Converts an etcd manifest that would start a new cluster into a manifest that joins the existing cluster of
-/// `members`. `own` and `address` are this node's name and address.
+/// Converts an etcd static pod manifest that would start a new etcd cluster into one that joins an existing etcd
+/// cluster.
+///
+/// `members` lists the members of the existing cluster. `own` is this node's name, and `address` is this node's
+/// address.
 pub fn of_existing_cluster(
     manifest: &str,
     own: &DnsName,
@@ -72,8 +75,8 @@ pub fn of_existing_cluster(
     Ok(document_of(serde_json::to_value(pod).expect("the pod should serialize to JSON")))
 }
 
-/// Replaces the image tag in an etcd manifest with `tag`. Returns the etcd version of the old tag, and the new
-/// manifest.
+/// Replaces the image tag in etcd's static pod manifest with `tag`. Returns the etcd version from before the change,
+/// together with the changed manifest.
 pub fn with_etcd(manifest: &str, tag: &str) -> Option<(EtcdVersion, String)> {
     let mut pod: StaticPod = yaml::read(manifest).ok()?;
     let image = pod.spec.containers.first_mut()?.rest.get_mut("image")?;

@@ -19,14 +19,15 @@ use model::paths::{
 pub enum Renewer {
     /// The certificate is renewed by `kubeadm certs renew`, which `kindling certs renew` runs.
     Kubeadm,
-    /// Kindling issues the certificate from the CA in the role file. Both `kindling certs renew` and each agent run
-    /// can reissue it.
+    /// Kindling issues the certificate, and signs it with the etcd CA from the role file. Both `kindling certs renew`
+    /// and `kindling apply` can reissue the certificate.
     Kindling,
     /// The kubelet rotates the certificate automatically.
     Kubelet,
-    /// The file is a copy of admin.conf, and is copied again when admin.conf is renewed.
+    /// The file is root's kubeconfig, a copy of admin.conf. Kindling copies admin.conf again after each renewal.
     Copy,
-    /// The certificate is never renewed, because no client verifies it.
+    /// The certificate is never renewed, because no client verifies it. This applies to the kubelet's self-signed
+    /// serving certificate.
     Never,
     /// An operator must renew the certificate manually. This applies to CAs, which are valid for ten years.
     Manual,

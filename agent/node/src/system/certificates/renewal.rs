@@ -28,19 +28,21 @@ fn is_renewing(host: &dyn Host) -> Result<bool, StepError> {
     Ok(read_text(host, CERTS_RENEWAL)?.as_deref() == Some(RENEWING))
 }
 
-/// Returns the kubeadm command that renews all certificates of a control plane node. Without a
-/// `configuration` file, kubeadm reads its configuration from the API.
+/// Returns the kubeadm command that renews all certificates of a control plane node.
+///
+/// `configuration` is the path of a kubeadm configuration file. If it is `None`, kubeadm reads its configuration from
+/// the Kubernetes API.
 pub fn command(configuration: Option<&Path>) -> Command {
     let mut args = ["certs", "renew", "all"].map(str::to_owned).to_vec();
     args.extend(configuration.map(|path| format!("--config={}", path.display())));
     Command::new("kubeadm", args).timeout(Duration::from_secs(300))
 }
 
-/// Backs up the certificate files, then renews them. The `kubeadm` callback must run the command that [`command`]
-/// returns.
+/// Backs up the certificate files, then renews the certificates. The `kubeadm` callback must run `kubeadm certs renew`,
+/// as built by [`command`].
 ///
-/// If the renewal fails, the backup is restored, so that a component that starts before the next attempt finds usable
-/// files.
+/// If the renewal fails, the backup is restored. A control plane component that starts before the next attempt then
+/// still finds usable files.
 pub fn renew(
     host: &dyn Host,
     spec: &NodeSpec,
@@ -61,10 +63,12 @@ pub fn renew(
     renewed
 }
 
-/// Finishes the file changes after `kubeadm certs renew` has run.
+/// Performs the steps of a renewal that follow `kubeadm certs renew`:
 ///
-/// Updates the files that kubeadm does not manage: root's kubeconfig and the client certificate for an external etcd.
-/// Then verifies kubeadm's certificates, and records that the components need a restart.
+/// 1. Updates the files that kubeadm does not manage: root's kubeconfig, and the API server's client certificate for an
+///    external etcd.
+/// 2. Checks that each file that kubeadm renewed contains a certificate.
+/// 3. Records that the control plane components need a restart.
 fn complete(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     if let Some(certificates) = Certificates::of_etcd_client(spec) {
         certificates.ensure(host)?;
@@ -84,8 +88,8 @@ fn complete(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     write(host, CERTS_RENEWAL.as_ref(), RESTARTING, 0o600)
 }
 
-/// Ends a renewal by removing the backup of the old certificates and the file that records its progress. Call this
-/// after all components have loaded the new certificates.
+/// Ends a renewal by removing the backup of the old certificates and the renewal's progress file. Call this function
+/// after all control plane components have loaded the new certificates.
 pub fn finish(host: &dyn Host) -> Result<(), StepError> {
     // Remove the old keys first. If the marker file survives a crash, the next run repeats the restarts and
     // this cleanup.
