@@ -5,15 +5,15 @@
 //! agents read them.
 //!
 //! Load balancers and external etcd nodes have no Node object, so their status is also stored in the ConfigMap. These
-//! hosts have no API credentials either. They read a copy of the ConfigMap in `kube-public` anonymously, in the same
-//! way as they read the list of control plane nodes ([`super::control_planes`]).
+//! hosts also have no Kubernetes API credentials, so they read a copy of the ConfigMap in `kube-public` anonymously, in
+//! the same way as they read the list of control plane nodes ([`super::control_planes`]).
 //!
 //! During an upgrade, these hosts serve their progress reports on a dedicated port. The reports are not authenticated,
 //! because a forged report gains an attacker little:
 //!
 //! - Load balancers: an attacker who can respond at a load balancer's address can already take over the VIP.
-//! - External etcd nodes: the upgrade coordinator does not rely on the report alone. It checks the etcd members over
-//!   authenticated TLS before it assigns a task to the next member.
+//! - External etcd nodes: the upgrade coordinator does not rely on the report alone. The coordinator checks the etcd
+//!   members over authenticated TLS before it assigns a task to the next member.
 
 use std::collections::BTreeMap;
 
@@ -52,21 +52,22 @@ pub struct UpgradeState {
     pub phase: Phase,
     /// What the upgrade is waiting for, or why it stopped.
     pub message: String,
-    /// The newest kubelet version that every API server supports.
+    /// The newest version that a kubelet may run now. A kubelet must not be newer than any API server.
     pub kubelets: KubernetesVersion,
     /// The last known status of each host in the plan that has no Node object.
     pub machines: Vec<NodeStatus>,
-    /// The scheduled time for briefly pausing all API servers (SIGSTOP), in seconds since the epoch. The pause keeps
-    /// writes from being dropped while etcd leadership is transferred.
+    /// When all API servers are to be paused briefly (SIGSTOP) for an etcd leadership transfer, in seconds since the
+    /// epoch. Without the pause, etcd would drop writes during the transfer.
     pub pause_at: Option<f64>,
-    /// When failing health checks started to block the next task, in seconds since the epoch. `None` if the upgrade is
-    /// not blocked.
+    /// The time since which the upgrade has been blocked by failing cluster health checks, in seconds since the epoch.
+    /// `None` if the upgrade is not blocked.
     pub blocked_since: Option<u64>,
 }
 
 /// Reads the upgrade state; `None` if the cluster has never had an upgrade.
 ///
-/// A value that cannot be parsed is an error, because another version of Kindling may have written it.
+/// Returns an error if a value in the ConfigMap cannot be parsed. Such a value must not be ignored, because another
+/// version of Kindling may have written it.
 pub fn read(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
     read_in(api, KUBE_SYSTEM)
 }
@@ -101,7 +102,8 @@ fn read_in(api: &impl Reader, namespace: &str) -> Result<Option<UpgradeState>, K
 
 /// Reads the upgrade state with a node's credentials. Unlike [`read`], returns `None` if access is denied.
 ///
-/// Denial is expected before the cluster's first upgrade, which creates the RBAC rule that lets nodes read the state.
+/// Access is denied until the cluster's first upgrade, because that upgrade creates the RBAC rule that lets nodes read
+/// the state.
 pub fn read_as_node(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
     none_if_denied(read(api))
 }
@@ -176,7 +178,8 @@ pub fn config_map(upgrade_spec: &UpgradeSpec) -> ConfigMap {
     ConfigMap { metadata: Metadata::new(Some(KUBE_SYSTEM), NAME), data }
 }
 
-/// Builds the patch that pauses, resumes or aborts the upgrade. It also resets the phase to `Running`.
+/// Builds the patch that pauses, resumes or aborts the upgrade. In all three cases, the patch also resets the upgrade's
+/// [`Phase`] to `Running`.
 pub fn set_desired_state(upgrade_spec: &UpgradeSpec) -> Patch {
     change([
         (DESIRED_STATE, text(&upgrade_spec.desired_state)),
@@ -247,7 +250,8 @@ pub fn set_assignment(
 
 /// Extracts a node's upgrade status from its Node object, as input for [`model::upgrade::next()`].
 ///
-/// An annotation that cannot be parsed counts as absent, so the step that it describes is repeated.
+/// If the Node's assignment or report annotation cannot be parsed, that annotation is treated as absent. The node then
+/// repeats the affected upgrade step.
 pub fn node_status(node: &Node) -> NodeStatus {
     fn annotation<T: DeserializeOwned>(node: &Node, key: &str) -> Option<T> {
         serde_json::from_str(node.metadata.annotations.get(key)?).ok()

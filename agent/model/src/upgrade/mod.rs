@@ -1,9 +1,9 @@
 //! Defines the upgrade of a running cluster to another image: the plan, node assignments and node reports.
 //!
 //! Each node first writes the new image to its inactive A/B slot (staging). The nodes then reboot into that image in a
-//! rolling upgrade. One control plane node, the coordinator, assigns each task and removes the assignment when the task
-//! is complete. All state is stored in the cluster, and [`next()`] decides from that state alone. Another control plane
-//! node can therefore take over as coordinator at any time.
+//! rolling upgrade. One control plane node, the coordinator, assigns tasks such as staging or rebooting to the nodes,
+//! and removes each assignment when its task is complete. All state is stored in the cluster, and [`next()`] decides
+//! from that state alone. Another control plane node can therefore take over as coordinator at any time.
 //!
 //! The serialized names `kindling/turn`, `turn` and `goesBack` must not be renamed, because released agents read them.
 
@@ -27,7 +27,7 @@ pub const ASSIGNMENT: &str = "kindling/turn";
 /// The Node annotation in which a node reports its own upgrade progress, as a [`Report`].
 pub const REPORT: &str = "kindling/upgrade";
 
-/// The upgrade that the operator requested. Only the source URL can change after the upgrade has started.
+/// The upgrade that the operator requested. After the upgrade has started, only the image's download URL can change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Plan {
@@ -45,14 +45,16 @@ pub struct Plan {
     pub workers: usize,
     /// The drain timeout of each node, in minutes.
     pub drain: u64,
-    /// The etcd patch release (an image tag) that every etcd member must be upgraded to before Kubernetes is upgraded.
-    /// etcd requires a minimum patch release before some minor version upgrades. `None` if this step is not needed.
+    /// The etcd patch release (a container image tag) that every etcd member must run before Kubernetes is upgraded.
+    /// `None` if etcd needs no patch upgrade first.
+    ///
+    /// Some upgrades to a new etcd minor version are supported only from a minimum patch release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd: Option<String>,
     /// The maintenance windows in which a node may start its upgrade. An empty list allows any time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub windows: Vec<Window>,
-    /// The image version that the nodes ran before the upgrade; `None` if they ran different versions.
+    /// The image version that the nodes ran before the upgrade; `None` if they did not all run the same version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
     /// Whether this plan rolls back to the previous image. That image is still in each node's inactive slot, so nothing
@@ -74,7 +76,8 @@ pub struct Machine {
 /// The location from which nodes download the image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
-    /// The URL of the directory with the update files, which `make image UPDATE=1` builds.
+    /// The URL of the directory from which nodes download the new image's files. `make image UPDATE=1` builds those
+    /// files.
     pub url: String,
     /// The SHA-256 digest, in hexadecimal, of the SHA256SUMS file at `url`. Every download is verified against that
     /// file.
@@ -101,7 +104,7 @@ pub struct UpgradeSpec {
     /// The attempt number, which increases each time the operator resumes the upgrade. Tasks that failed in an earlier
     /// attempt are retried.
     pub attempt: u32,
-    /// When this attempt started, in seconds since the epoch.
+    /// When the current upgrade attempt started, in seconds since the epoch.
     pub since: u64,
 }
 
@@ -147,7 +150,8 @@ pub struct Assignment {
     pub task: Task,
     /// When the task was assigned, in seconds since the epoch.
     pub since: u64,
-    /// Whether the node was already cordoned before its drain. If so, the upgrade leaves it cordoned.
+    /// Whether the node was already cordoned before the upgrade drained it. If so, the upgrade does not uncordon the
+    /// node.
     #[serde(default)]
     pub cordoned_before: bool,
 }
@@ -182,7 +186,8 @@ pub struct Report {
     pub failed: Option<String>,
 }
 
-/// The upgrade status of one node, read from its Node object. A host without a Node object reports its status directly.
+/// The upgrade status of one node, read from its Node object. A load balancer or external etcd node has no Node object,
+/// and reports its status directly to the upgrade coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     pub name: String,
@@ -196,7 +201,7 @@ pub struct NodeStatus {
     /// The Node's `topology.kubernetes.io/zone` label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// The version of the running image.
+    /// The version of the image that the node runs; `None` if unknown.
     pub image: Option<String>,
     /// When the node joined the cluster, in seconds since the epoch; 0 if unknown.
     #[serde(default)]
@@ -253,8 +258,8 @@ impl NodeStatus {
 
     /// Whether the node's API server runs the plan's Kubernetes version. Always true for a node without an API server.
     ///
-    /// A node that runs the target image is assumed to run the target Kubernetes version too. This assumption does not
-    /// apply to a Kubernetes downgrade: the node must then report [`Done::Kubeadm`].
+    /// A node that runs the target image is assumed to run the target Kubernetes version too. The exception is a
+    /// Kubernetes downgrade: the result is then true only after the node reports [`Done::Kubeadm`].
     pub fn has_new_api(&self, plan: &Plan) -> bool {
         self.role != RoleName::ControlPlane
             || self.done(plan) >= Done::Kubeadm
@@ -266,7 +271,8 @@ impl NodeStatus {
         self.runs_target_image(plan) && self.has_new_api(plan)
     }
 
-    /// Returns the node's last progress report if it belongs to `plan`, even if it is from an earlier attempt.
+    /// Returns the node's last progress report if the report belongs to `plan`. The report may be from an earlier
+    /// attempt, before the operator last resumed the upgrade.
     fn report(&self, plan: &Plan) -> Option<&Report> {
         self.report.as_ref().filter(|report| report.plan == plan.id)
     }

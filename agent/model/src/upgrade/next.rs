@@ -3,7 +3,7 @@
 use super::{DesiredState, Done, NodeStatus, Plan, Task, UpgradeSpec};
 use crate::role::types::RoleName;
 
-/// The timeout for one task on one node. If it expires, the upgrade stops.
+/// The timeout for one upgrade task on one node. If the timeout expires, the upgrade stops.
 ///
 /// A node tries to boot a new image up to three times, and each attempt can take 30 minutes. The timeout covers all
 /// three attempts, plus a margin.
@@ -34,8 +34,8 @@ pub enum Next {
 
 /// Decides what the coordinator does next. `now` is in seconds since the epoch.
 ///
-/// `coordinator` is the name of the coordinating node. That node is the last control plane node to be upgraded, because
-/// another node has to take over as coordinator during its upgrade.
+/// `coordinator` is the name of the coordinating node. The coordinator is upgraded after the other control plane nodes,
+/// because upgrading it forces another node to take over as coordinator.
 pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &str, now: u64) -> Next {
     let plan = &upgrade_spec.plan;
     let fault = members
@@ -86,8 +86,9 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
 /// Selects the next nodes to stage the image, and returns their assignments. To stage an image is to download it to the
 /// inactive A/B slot.
 ///
-/// Staging competes with etcd for disk I/O, so control plane nodes and external etcd nodes stage one at a time. No
-/// other node stages meanwhile. Workers and load balancers stage in parallel, up to [`Plan::workers`] at a time.
+/// Staging competes with etcd for disk I/O, so control plane nodes and external etcd nodes stage one at a time. While
+/// one of them is staging, no other node stages. Workers and load balancers stage in parallel, up to [`Plan::workers`]
+/// at a time.
 fn staging_actions(plan: &Plan, behind: &[&NodeStatus], at_work: usize) -> Vec<Action> {
     if plan.is_rollback {
         // A rollback downloads nothing. Each node checks on its own that it still has the previous image.
@@ -166,7 +167,7 @@ impl NodeStatus {
     }
 }
 
-/// Returns the action that the node's current assignment requires, if any.
+/// Returns the action that the coordinator must take for the task currently assigned to `member`, if any.
 fn action_for_assignment(upgrade_spec: &UpgradeSpec, member: &NodeStatus, now: u64) -> Option<Action> {
     let plan = &upgrade_spec.plan;
     let assignment = member.assignment.as_ref()?;

@@ -68,7 +68,7 @@ impl NodeStatus {
             NodeState::Draining => "draining",
             NodeState::Rebooting => "rebooting into the new image",
             NodeState::RetryingReboot => {
-                "retrying the reboot into the new image, which may have to be downloaded again"
+                "retrying the reboot into the new image, possibly after downloading the image again"
             }
             NodeState::WaitingForReady => "running the new image, not Ready yet",
             NodeState::Upgraded => "upgraded",

@@ -1,4 +1,5 @@
-//! Copies this node's snapshots to an S3 bucket or a mounted directory, so that they survive the loss of its disk.
+//! Copies this node's etcd snapshots to an S3 bucket, a mounted directory or both, so that the snapshots survive the
+//! loss of the node's disk.
 
 use std::path::{Path, PathBuf};
 
@@ -10,8 +11,8 @@ use host::error::StepError;
 use host::{Command, Host, exists};
 use model::role::{NodeSpec, S3};
 
-/// Copies this node's etcd snapshots to the configured S3 bucket and directory, newest first. Skips snapshots that were
-/// already copied. Returns the number of snapshots copied.
+/// Copies this node's etcd snapshots, newest first, to each configured destination: an S3 bucket, a mounted directory
+/// or both. Skips snapshots that were already copied. Returns the number of snapshots copied.
 pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
     let settings = &spec.snapshots;
     let mut count = 0;
@@ -32,13 +33,14 @@ pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
     Ok(count)
 }
 
-/// Returns the snapshot's path within a destination: `CLUSTER/NODE/TIME`.
+/// Returns the snapshot's path relative to the destination bucket or directory: `CLUSTER/NODE/TIME`.
 fn relative_path(snapshot: &Snapshot) -> PathBuf {
     let time = snapshot.directory.file_name().unwrap_or_default();
     Path::new(&snapshot.record.cluster).join(&snapshot.record.node).join(time)
 }
 
-/// Calls `put` for each file of the snapshot, with the source path and the destination path under `to`.
+/// Calls `put(source, destination)` for each file of the snapshot. The destination is the file's path in the directory
+/// `to`.
 fn each_file(
     host: &dyn Host,
     snapshot: &Snapshot,
@@ -66,7 +68,7 @@ fn to_directory(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -
             format!(
                 "cannot copy snapshots to {folder}: the directory does not exist, or is on the same file system as /var"
             ),
-            "set `[snapshots] folder` to an existing directory on a separately mounted file system. If the setting is correct, check for a failed mount (with a shell on the node: `systemctl --failed`)",
+            "check that `[snapshots] folder` is an existing directory on a different file system from /var. If the setting is correct, run `systemctl --failed` to look for a failed mount (requires a shell on the node)",
         ));
     }
     let to = Path::new(folder).join(relative_path(snapshot));

@@ -1,5 +1,5 @@
-//! Reconciles the cluster with its nodes after an etcd restore. A restore reverts etcd's data, but not the state of the
-//! nodes.
+//! After an etcd restore, makes etcd's data consistent with the nodes again. A restore reverts etcd's data, but does
+//! not revert the nodes.
 //!
 //! This module:
 //!
@@ -11,7 +11,8 @@
 //!
 //! - API servers keep stale caches (<https://github.com/kubernetes/kubernetes/issues/118501>).
 //! - Kubelets keep running pods that no longer exist in the API
-//!   (<https://github.com/kubernetes/kubernetes/issues/131115>). They also register their Node only at startup.
+//!   (<https://github.com/kubernetes/kubernetes/issues/131115>). A kubelet also registers its Node only at startup, so
+//!   a Node that is missing from the snapshot stays missing until its kubelet restarts.
 
 use super::restored_upgrade::{abort_upgrade, reconcile_version};
 use crate::system::api::{api_error, as_kubelet, retry_api};
@@ -36,7 +37,8 @@ const NEVER: &str = "never";
 /// 2. Updates the cluster's Kubernetes version to match this node.
 /// 3. Records the restore in the cluster, so that the other nodes detect it.
 ///
-/// `id` is the new etcd cluster ID. Does nothing if that ID is already recorded.
+/// `id` identifies the restore: it is the etcd cluster ID after the restore. Does nothing if that ID is already
+/// recorded in the cluster.
 pub fn reconcile_cluster(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) -> Result<(), StepError> {
     let host = client.host();
     if retry_api(host, || restored::read(client).map_err(api_error))?.as_deref() == Some(id) {
@@ -47,13 +49,14 @@ pub fn reconcile_cluster(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) ->
     retry_api(host, || restored::note(client, id).map_err(api_error))
 }
 
-/// Records on disk that this node has handled the etcd restore `id`, so that its components are not restarted again for
-/// the same restore.
+/// Records on disk that this node has handled the etcd restore `id`, so that the node does not restart its kubelet or
+/// control plane again for the same restore.
 pub fn record_restore_handled(host: &dyn Host, id: &str) -> Result<(), StepError> {
     files::write(host, &FileSpec::public(RESTORE_SEEN, id)).map(|_| ())
 }
 
-/// An etcd restore that ran on another node. This node still has to restart its components because of that restore.
+/// An etcd restore that ran on another node. This node still has to restart its kubelet, and possibly its control
+/// plane, to discard state from before the restore.
 pub struct PendingRestore<'a> {
     host: &'a dyn Host,
     spec: &'a NodeSpec,
@@ -61,8 +64,7 @@ pub struct PendingRestore<'a> {
 }
 
 impl<'a> PendingRestore<'a> {
-    /// Checks once whether the cluster has had an etcd restore for which this node has not yet restarted its
-    /// components.
+    /// Returns the cluster's latest etcd restore if this node has not handled that restore yet. Does not wait or retry.
     ///
     /// Returns `None` if the cluster is unreachable. No restore is marked as handled in that case, so a later check can
     /// still detect the restore.
@@ -75,7 +77,10 @@ impl<'a> PendingRestore<'a> {
         }
     }
 
-    /// Restarts the components that hold state from before the restore. Safe to repeat.
+    /// Restarts the kubelet, which holds state from before the etcd restore. Safe to repeat.
+    ///
+    /// On a control plane node that uses external etcd, also restarts the control plane components and calls
+    /// [`reconcile_cluster`].
     pub fn restart_components(&self) -> Result<(), StepError> {
         let Self { host, spec, id } = self;
         let role = with_external_etcd(spec);

@@ -1,4 +1,5 @@
-//! Updates the cluster's upgrade state and Kubernetes version after an etcd restore, so that they match the nodes.
+//! Updates the cluster's upgrade state and Kubernetes version after an etcd restore, so that both match what the nodes
+//! actually run.
 //!
 //! A restore brings back the Kubernetes version that was recorded when the snapshot was taken, but the nodes may have
 //! been upgraded since. The snapshot that is taken before an upgrade also contains the upgrade plan, so restoring that
@@ -24,7 +25,7 @@ pub fn abort_upgrade(client: &AdminClient<'_>) -> Result<(), KubeError> {
     let Some(upgrade_state) = read(client)? else { return Ok(()) };
     if upgrade_state.phase != Phase::Done {
         log::info!(
-            "aborting the unfinished upgrade to {} that is recorded in the snapshot",
+            "aborting the upgrade to image {}, which was in progress when the restored snapshot was taken",
             upgrade_state.upgrade_spec.plan.image
         );
         update(client, &abort())?;

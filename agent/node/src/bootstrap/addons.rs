@@ -39,7 +39,7 @@ impl Addons {
                 let text = read_text(host, &path)?.ok_or_else(|| {
                     StepError::permanent(
                         format!("add-on manifest {} is missing from the node image", path.display()),
-                        "rebuild the node image with this manifest. If the add-on is not needed, remove it from `addons` instead",
+                        "if you need the add-on, rebuild the node image with this manifest. Otherwise, remove the add-on from `addons` in cluster.toml",
                     )
                 })?;
                 Ok(FileSpec::public(manifest(name), render::substitute(&text, kubernetes)))
@@ -50,8 +50,8 @@ impl Addons {
     /// Checks whether the add-on manifests in the node image differ from the manifests that this node last applied.
     /// They can differ after an image upgrade.
     ///
-    /// Changes that users made in the cluster are ignored. If this node has never applied the add-ons, the check
-    /// reports no difference, because another node manages them.
+    /// Changes that users made in the cluster are ignored. If this node has never applied the add-ons, another node
+    /// manages them, so the check reports no difference.
     pub fn check_again(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let manifests = self.manifests(cx.host, cx.spec.kubernetes().expect(KUBERNETES_NODES_ONLY))?;
         let mut is_applied = false;
@@ -69,8 +69,8 @@ impl Addons {
 
     /// Applies all add-on manifests with kubectl.
     ///
-    /// During cluster bootstrap, `lock` is the bootstrap Lease. If this node loses the Lease, the function stops with
-    /// an error.
+    /// During cluster bootstrap, `lock` is the Lease that lets only one control plane node create the cluster-wide
+    /// resources. If this node loses the Lease, the function stops with an error.
     pub fn apply(&self, cx: &mut Context<'_>, lock: Option<&Lock<'_>>) -> Result<(), StepError> {
         let manifests = self.manifests(cx.host, cx.spec.kubernetes().expect(KUBERNETES_NODES_ONLY))?;
         manifests.iter().try_for_each(|file| apply(cx, file, lock))
@@ -102,7 +102,7 @@ fn apply(cx: &mut Context<'_>, file: &FileSpec, lock: Option<&Lock<'_>>) -> Resu
         cx.waiting,
         || run().map_or_else(Attempt::Never, |ran| ran.map(|_| ()).map_err(|error| error.to_string()).into()),
         &format!(
-            "apply the add-on manifest manually to see the API server's error; with a shell on the node: `kubectl apply -f {path}`"
+            "to see the API server's error, run `kubectl apply -f {path}` (requires a shell on the node)"
         ),
     )
 }

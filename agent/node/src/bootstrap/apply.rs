@@ -24,7 +24,7 @@ struct Run<'a> {
     observer: &'a mut dyn Observer,
     status: Status,
     start: Duration,
-    /// Hides secrets in command output, which is recorded in the status and shown on the console.
+    /// Redacts secrets from command output before that output is saved in the node status or shown on the console.
     mask: Mask,
 }
 
@@ -217,7 +217,7 @@ impl Run<'_> {
         })
     }
 
-    /// Records and shows a step's progress message.
+    /// Records the progress message `what` of step `n` in the node status, and prints the message on the console.
     fn on_line(&mut self, n: usize, what: &str, event: fn(String) -> Event) {
         let what = self.mask.hide(what);
         self.status.steps[n].detail = Some(what.clone());

@@ -1,5 +1,5 @@
-//! Provides placeholder host facts (CPUs, memory, installed software) for planning a node's bootstrap on the
-//! workstation, where the real node cannot be inspected.
+//! Provides placeholder host facts (CPUs, memory, installed software) for a node. They are used to plan the node's
+//! bootstrap on the operator's workstation, which cannot inspect the real node.
 
 use crate::system::facts::{Facts, Interface};
 use model::role::NodeSpec;

@@ -35,7 +35,8 @@ pub fn finished(host: &dyn Host, status: &Status) {
     show(host, &format!("{}{role}: {state}", status.node), status.image.as_ref());
 }
 
-/// Writes the banner files. A failure is only logged, because the journal has the same information.
+/// Writes the login banner files. A write error is only logged, because the banner's information is also in the
+/// journal.
 fn show(host: &dyn Host, state: &str, image: Option<&Image>) {
     let text = text(state, image);
     for path in BANNER_FILES {
@@ -52,6 +53,6 @@ fn show(host: &dyn Host, state: &str, image: Option<&Image>) {
 fn text(state: &str, image: Option<&Image>) -> String {
     let image = image.map(|image| format!("  image {}\n", image.version)).unwrap_or_default();
     format!(
-        "\nKindling: {state}\n{image}  with a shell on the node: `kindling status` for all steps, `journalctl -u kindling -u kubelet` for logs\n\n"
+        "\nKindling: {state}\n{image}  run `kindling status` to list the bootstrap steps, or `journalctl -u kindling -u kubelet` to read the logs (requires a shell on the node)\n\n"
     )
 }

@@ -34,7 +34,7 @@ fn refusal(kubeadm: KubernetesVersion, cluster: KubernetesVersion, control_plane
     let newer = (kubeadm.major, kubeadm.minor) > (cluster.major, cluster.minor);
     let older = (kubeadm.major, kubeadm.minor) < (cluster.major, cluster.minor);
     let why = if control_plane && (newer || older) {
-        "this node would start etcd and control plane components of a different version"
+        "this node's etcd and control plane components would not match the cluster's versions"
     } else if newer {
         "this node's kubelet would be newer than the API servers"
     } else {
@@ -43,7 +43,7 @@ fn refusal(kubeadm: KubernetesVersion, cluster: KubernetesVersion, control_plane
     Some(StepError::permanent(
         format!("the cluster runs Kubernetes {cluster}, but the node image has {kubeadm}: {why}"),
         format!(
-            "boot this node with a Kubernetes v{}.{} image. If you want to keep a newer node image, first upgrade the cluster with `kindling upgrade`",
+            "if this node's image is newer than the cluster and you want to keep that image, upgrade the cluster with `kindling upgrade` first. Otherwise, boot this node with a Kubernetes v{}.{} image",
             cluster.major, cluster.minor
         ),
     ))
@@ -53,8 +53,8 @@ fn refusal(kubeadm: KubernetesVersion, cluster: KubernetesVersion, control_plane
 /// Also fails if the cluster's version cannot be determined.
 ///
 /// The cluster's version is normally read from the Kubernetes API. The API may be down, because etcd may have no quorum
-/// until this node's member starts. In that case, the check compares etcd minor versions instead: kubeadm's default
-/// must match the version that another member runs.
+/// until this node's member starts. If the API is down, the check compares etcd versions instead: the etcd that kubeadm
+/// would start must have the same minor version as another running etcd member.
 pub fn may_write_etcd(
     cx: &mut Context<'_>,
     client: &AdminClient<'_>,

@@ -11,7 +11,8 @@ use host::{Command, Host, date, readable_text};
 /// The directory of container logs, laid out as NAMESPACE_POD_UID/CONTAINER/ATTEMPT.log. ATTEMPT increases with each
 /// restart of the container.
 const LOGS: &str = "/var/log/pods";
-/// Crashes older than this are ignored. The kubelet restarts a crash-looping container at least every five minutes.
+/// Container crashes older than this are ignored. A container that is still crash-looping has a more recent crash,
+/// because the kubelet restarts it at least every five minutes.
 const MAX_CRASH_AGE_SECS: i64 = 600;
 /// Log lines are truncated to this length, because a line may contain a whole API object.
 const MAX_LINE_CHARS: usize = 400;
@@ -23,7 +24,8 @@ pub fn of_unit(host: &dyn Host, unit: &str) -> String {
 }
 
 /// Returns the name and last logged error of a control plane component that crashed recently, as text to append to an
-/// error message. If several crashed, reports the first in `COMPONENTS`, because the later components depend on it.
+/// error message. If several components crashed, reports the one that is listed first in `COMPONENTS`. That list is in
+/// dependency order, so this crash may have caused the others.
 ///
 /// Returns an empty string if no component crashed recently. An older crash is not the cause of the current failure.
 pub fn of_control_plane(host: &dyn Host) -> String {

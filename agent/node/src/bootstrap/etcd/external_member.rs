@@ -17,9 +17,11 @@ use model::role::types::DnsName;
 use model::role::{EtcdRole, NodeSpec};
 
 pub enum Entry {
-    /// Start as an initial member of a new etcd cluster. Holds the member list and token that the nodes agreed on.
+    /// Start as an initial member of a new etcd cluster. The value holds the member list and the initial cluster token
+    /// that the etcd nodes agreed on.
     New(Formation),
-    /// Join the running cluster that has these members. This node has already been added to its member list.
+    /// Join a running etcd cluster, which has already added this node as a member. The value holds the name and address
+    /// of each member.
     Existing(BTreeMap<DnsName, Ipv4Addr>),
 }
 
@@ -45,7 +47,7 @@ pub fn enter(cx: &mut Context<'_>) -> Result<Entry, StepError> {
         retry_policy,
         cx.waiting,
         || joiner.attempt(),
-        "bring the other etcd hosts back online; a membership change requires quorum",
+        "bring the other etcd hosts back online: etcd needs quorum to add or remove a member",
     )?;
     if let Entry::New(formation) = &entry
         && let Some(remark) = joiner.voters.absent_nodes_message(formation)
@@ -64,12 +66,13 @@ enum Change {
     /// No change is needed: this node is already listed as an unstarted member.
     Done,
     Add,
-    /// Remove this node's previous member, whose data is lost.
+    /// Remove the etcd member that this node ran before it lost its data. The value is that member's ID.
     Remove(u64),
-    /// This node's previous member was removed, but the member list does not show the removal yet.
+    /// This node's previous etcd member (from before the node lost its data) was removed, but the member list does not
+    /// show the removal yet.
     Removing,
-    /// Another host is using this node's address. This node removed its previous member, but a different member has
-    /// since started at the same address.
+    /// Another host is using this node's address: after this node removed its previous etcd member, a different member
+    /// started at the same address.
     DuplicateHost,
 }
 
@@ -129,7 +132,7 @@ impl Joiner<'_> {
         }
     }
 
-    /// Queries the other etcd nodes for their member lists, which works without quorum.
+    /// Queries the other etcd nodes for their member lists. These queries work even if etcd has no quorum.
     ///
     /// Returns the lists received and the last error, if any. An unreachable node does not count as an error.
     fn lists(&self) -> (Vec<List>, Option<KubeError>) {
@@ -156,13 +159,15 @@ impl Joiner<'_> {
         match change(list, self.spec.address(), self.removed) {
             Change::Done => Attempt::Ready(Entry::Existing(named(list, self.spec, self.role))),
             Change::Add => match self.as_client.add(*ip, self.spec.address()) {
-                Ok(()) => Attempt::not_yet("added this host as a new etcd member"),
+                Ok(()) => Attempt::not_yet("this host was just added to etcd, but is not listed yet"),
                 Err(error) => Attempt::NotYet(not_changed(error)),
             },
             Change::Remove(id) => match self.as_client.forget(*ip, id) {
                 Ok(()) => {
                     self.removed = Some(id);
-                    Attempt::not_yet("removed this host's previous etcd member, whose data is lost")
+                    Attempt::not_yet(
+                        "this host has not rejoined etcd yet: its old member lost its data and was removed",
+                    )
                 }
                 Err(error) => Attempt::NotYet(not_changed(error)),
             },
@@ -171,14 +176,14 @@ impl Joiner<'_> {
             }
             Change::DuplicateHost => Attempt::Never(StepError::permanent(
                 format!("another host is already running as etcd member {}", self.spec.name),
-                "two hosts were booted with the same node configuration (seed): power off one of them",
+                "power off one of the two hosts: both were booted with the same seed",
             )),
         }
     }
 }
 
-/// Returns the names and addresses of this node and of the etcd members in `list`. Members that are missing from the
-/// role file (this node's configuration) are left out.
+/// Returns the names and addresses of this node and of the etcd members in `list`. Members that this node's role file
+/// does not list are left out.
 ///
 /// The names come from the role file, because a member that has not started has no name in `list`.
 fn named(list: &[Member], spec: &NodeSpec, role: &EtcdRole) -> BTreeMap<DnsName, Ipv4Addr> {
@@ -192,8 +197,8 @@ fn named(list: &[Member], spec: &NodeSpec, role: &EtcdRole) -> BTreeMap<DnsName,
     members
 }
 
-/// Converts etcd's rejection of a membership change into a message for the operator. The message stays the same across
-/// retries, so that it is reported only once.
+/// Converts etcd's rejection of a membership change into a message for the operator. The text must not vary between
+/// retries, because the console prints a wait message again whenever its text changes.
 fn not_changed(error: KubeError) -> Reason {
     match error {
         // etcd requires all running members to have been connected for five seconds.
