@@ -1,13 +1,14 @@
 //! Decides whether this node is healthy enough to own the VIP, based on consecutive health check results.
 //!
-//! Each kind of failure has its own threshold. A clear failure, such as a refused connection, marks the node unhealthy
-//! after fewer checks than a doubtful one, such as a timeout while this process was starved of CPU.
+//! Each kind of failure has its own threshold. A few refused connections are enough to mark the node unhealthy. More
+//! failures are needed if the checked server may not be at fault, for example if checks time out while the checking
+//! process is starved of CPU.
 
 use std::time::Duration;
 
 use super::config::Check;
 
-/// The outcome of one health check of the local proxy or API server.
+/// The outcome of one health check of this node's API server or API server proxy (HAProxy or nginx).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     Healthy,
@@ -15,23 +16,25 @@ pub enum Outcome {
     Refused,
     /// The check timed out.
     TimedOut,
-    /// The server reported that it is not ready, or its certificate is not signed by the cluster CA.
+    /// The checked server reported that it is not ready, or its certificate is not signed by the cluster CA.
     NotReady,
-    /// The check timed out while this process was paused or starved of CPU, so the server may not be at fault.
+    /// The check timed out while the checking process was paused or starved of CPU, so the checked server may not be at
+    /// fault.
     Late,
 }
 
 /// The settings of a health check: its interval, its timeouts and its thresholds.
 ///
-/// Each threshold is the number of consecutive results of one kind that changes the node's health state.
+/// A threshold is the number of consecutive checks with the same [`Outcome`] that it takes to mark the node healthy or
+/// unhealthy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rules {
     pub interval: Duration,
     pub timeout: Duration,
     /// The longer timeout that API server checks use after [`Rules::max_timeouts`] consecutive timeouts.
     ///
-    /// The node is already marked unhealthy by then, so a longer wait does not delay failover. A short timeout would
-    /// keep aborting slow TLS handshakes, and each retry would add load to the server.
+    /// The node is already marked unhealthy by then, so a longer wait does not delay VIP failover. With the normal
+    /// timeout, the checks would keep aborting slow TLS handshakes, and each retry would add load to the API server.
     pub extended_timeout: Duration,
     refused: u32,
     timed_out: u32,
@@ -78,23 +81,25 @@ impl Rules {
     }
 }
 
-/// Tracks whether this node is healthy, and how close the recent check results are to changing that state.
+/// Tracks whether this node is healthy, based on the results of consecutive health checks.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Health {
     rules: Rules,
     pub healthy: bool,
     /// Progress towards the next change of `healthy`, from 0 to 1.
     ///
-    /// Each result that contradicts the current state adds `1 / threshold`, and the state changes at 1. A result that
-    /// confirms the current state resets the progress to 0.
+    /// A check result that contradicts `healthy` adds `1 / threshold`, using the threshold in [`Rules`] for that kind
+    /// of result. When the progress reaches 1, `healthy` flips. A result that agrees with `healthy` resets the progress
+    /// to 0.
     progress: f64,
-    /// Whether the node has never been healthy. Such a node becomes healthy after a single successful check, because
-    /// `kubeadm init` on a new cluster is waiting for the VIP.
+    /// Whether the node has never been healthy. Such a node becomes healthy after a single successful check, so that it
+    /// takes the VIP quickly: on a new cluster, `kubeadm init` cannot continue until the VIP responds.
     never_healthy: bool,
 }
 
 impl Health {
-    /// Creates a health tracker. `before` is the health state that a previous watcher process saved, if any.
+    /// Creates a health tracker. `before` is the health state that the VIP watcher ([`crate::vip`]) saved before it
+    /// restarted, if any.
     ///
     /// Without a saved state, the node starts as unhealthy.
     pub fn new(rules: Rules, before: Option<bool>) -> Self {

@@ -1,11 +1,12 @@
-//! Keeps the local proxy's backends in sync with the cluster's API servers, without restarting the proxy.
+//! Keeps the backends of this node's API server proxy (HAProxy or nginx) in sync with the cluster's API servers,
+//! without restarting the proxy.
 //!
-//! The initial backends are the API servers in the role file (this node's Kindling configuration). The watcher polls
-//! the cluster's list of control plane nodes ([`host::api::control_planes`]), saves the list on disk, and applies it:
+//! The initial backends are the API servers in the role file. The cluster lists its control plane nodes in a ConfigMap
+//! ([`host::api::control_planes`]). This module polls that list, saves it on disk, and updates the backends:
 //!
-//! - An API server that joined the cluster later is added.
-//! - An API server from the role file is removed only if it was once in the list and is no longer there. It is kept if
-//!   it is unreachable or has not joined yet.
+//! - An API server that is in the list but not in the role file is added.
+//! - An API server from the role file is removed only if it was once in the list and is no longer there. A server that
+//!   is merely unreachable, or has not joined the cluster yet, is kept.
 //! - If the list marks an API server as about to stop, HAProxy sends no new connections to that server.
 
 use std::collections::BTreeSet;
@@ -27,8 +28,8 @@ use model::role::types::{DnsName, ProxyKind};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// If no API server responds for this long, the proxy falls back to using all API servers in the role file, including
-/// those that were removed from the cluster.
+/// If no API server responds for this long, every API server in the role file becomes a proxy backend again, even one
+/// that was removed from the cluster.
 const FALLBACK_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -53,10 +54,10 @@ impl LearnedServers {
         true
     }
 
-    /// Returns the API servers that the proxy should forward to.
+    /// Returns the API servers that this node's API server proxy should forward to.
     ///
-    /// `given` holds the API servers in the role file. `fallback` is set if no API server has responded for
-    /// [`FALLBACK_AFTER`]. The result then also includes role file servers that were removed from the cluster.
+    /// `given` holds the API servers in the role file. Those that were removed from the cluster are left out, unless
+    /// `fallback` is set. The caller sets `fallback` if no API server has responded for [`FALLBACK_AFTER`].
     pub fn servers(&self, given: &ApiServers, fallback: bool) -> ApiServers {
         let stays = |name: &DnsName| fallback || !self.removed.contains(name);
         let mut servers: ApiServers =
@@ -76,9 +77,10 @@ impl LearnedServers {
     }
 }
 
-/// Polls the cluster's list of control plane nodes and updates the proxy's backends, in an endless loop.
+/// Polls the cluster's list of control plane nodes and updates the backends of this node's API server proxy, in an
+/// endless loop.
 ///
-/// Errors must never terminate the process, because this process also manages the VIP.
+/// An error in this loop must never terminate the process, because the same process also controls VIP failover.
 pub fn run(given: &Servers, ca: &str) {
     let host = Linux::default();
     let mut learned = LearnedServers::load();

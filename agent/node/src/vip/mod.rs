@@ -1,10 +1,12 @@
-//! Implements the watcher, a process that checks this node's health many times a second and adjusts its VRRP priority.
+//! Implements the VIP watcher, a process that checks this node's health many times a second and adjusts the node's VRRP
+//! priority.
 //!
-//! keepalived's own check scripts are too slow: they run at most once a second, so a dead or frozen proxy would cause a
-//! two-second outage of the VIP. The watcher replaces them:
+//! keepalived's own check scripts run at most once a second. With those scripts, the VIP would be unreachable for two
+//! seconds whenever the API server proxy (HAProxy or nginx) on the VIP owner crashes or hangs. The watcher replaces the
+//! scripts, and works in three steps:
 //!
-//! 1. [`health`] evaluates the check results. It does no I/O.
-//! 2. [`weight`] computes the weight, a number that keepalived adds to its priority. It does no I/O either.
+//! 1. [`health`] decides from the check results whether the node is healthy. It does no I/O.
+//! 2. [`weight`] computes the weight, a number that keepalived adds to the node's VRRP priority. It does no I/O either.
 //! 3. The watcher writes the weight to a file that keepalived monitors with inotify (`track_file` in
 //!    keepalived.conf(5)).
 //!

@@ -1,4 +1,4 @@
-//! Runs a health check against the local proxy or API server.
+//! Runs a health check against this node's API server or API server proxy (HAProxy or nginx).
 
 use std::io;
 use std::io::{ErrorKind, Read, Write};
@@ -14,8 +14,8 @@ use host::api::read::Reader;
 use host::kube::{Credentials, Kube, KubeError, Server};
 use model::render::HEALTH_PATH;
 
-/// How late a sleep or a timeout may end and still count as on time. A longer delay means that this process was paused
-/// or starved of CPU.
+/// The longest time by which a sleep or a timeout may overrun. A longer overrun means that this process was paused or
+/// starved of CPU.
 const MAX_WAKE_DELAY: Duration = Duration::from_millis(20);
 
 /// The shortest socket timeout to use, because a timeout of 0 would disable the timeout.
@@ -84,7 +84,8 @@ impl Probe {
     }
 }
 
-/// Checks the proxy with an HTTP/1.0 request over loopback. Only the start of the status line is read.
+/// Checks this node's API server proxy with an HTTP/1.0 request over loopback. The response is read only up to its
+/// status code.
 fn proxy(address: SocketAddr, timeout: Duration) -> Outcome {
     let start = Instant::now();
     let mut stream = None;
@@ -104,7 +105,8 @@ fn proxy(address: SocketAddr, timeout: Duration) -> Outcome {
     outcome
 }
 
-/// Sends the health request to the proxy and returns the first 12 bytes of the response.
+/// Sends a health check request to the API server proxy at `address`. Returns the first 12 bytes of the response, such
+/// as `HTTP/1.0 200`.
 ///
 /// The connection is stored in `stream`, so that the caller can keep waiting for the response after a timeout.
 fn request(stream: &mut Option<TcpStream>, address: SocketAddr, timeout: Duration) -> io::Result<[u8; 12]> {

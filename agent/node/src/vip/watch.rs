@@ -1,7 +1,8 @@
-//! Runs the watcher process, which adjusts this node's VRRP priority according to its health.
+//! Runs the VIP watcher, a process that adjusts this node's VRRP priority according to the node's health.
 //!
-//! Background threads check this node's health, read keepalived's state changes and poll the list of API servers. The
-//! main thread writes the weight, a number that keepalived adds to its priority.
+//! Background threads check this node's health, read keepalived's state changes and poll the cluster's list of API
+//! servers. The main thread computes the weight, a number that keepalived adds to the node's VRRP priority, and writes
+//! it to keepalived's track file.
 
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader, Write};
@@ -28,9 +29,9 @@ use host::linux::Linux;
 use model::paths::{FIFO, VIP_LEAVES, WATCHER_FILE, WATCHER_FOLDER, WEIGHT_FILE};
 use model::status::{VipMove, vip_line};
 
-/// The maximum number of VIP moves (to or from this node) that the watcher's state file keeps.
+/// The maximum number of VIP moves (to or from this node) that are recorded in the saved [`State`].
 const MAX_MOVES: usize = 64;
-/// The VIP is flapping if this node acquires it this many times within [`FLAP_WINDOW_SECS`].
+/// The VIP counts as flapping if it moves to this node this many times within [`FLAP_WINDOW_SECS`].
 ///
 /// Flapping indicates a problem with the nodes or their network, and every move drops all API connections.
 const FLAP_THRESHOLD: usize = 5;
@@ -48,7 +49,7 @@ enum Event {
     Master(bool),
 }
 
-/// Runs the watcher until the process is killed. `ca_file` is the cluster's CA certificate.
+/// Runs the VIP watcher until the process is killed. `ca_file` is the path of the cluster's CA certificate.
 pub fn run(ca_file: &Path) -> io::Result<()> {
     let other = |error: String| io::Error::other(error);
     let config = fs::read_to_string(WATCHER_FILE)?;
@@ -77,8 +78,8 @@ pub fn run(ca_file: &Path) -> io::Result<()> {
 
 /// Sends systemd watchdog notifications forever, and runs no health checks.
 ///
-/// Used if this is the only node that can own the VIP: failover is impossible, so health checks would have no effect.
-/// A background thread still updates the proxy's backends.
+/// Used if this is the only node that can own the VIP: failover is impossible, so health checks would have no effect. A
+/// background thread still updates the backends of the API server proxy (HAProxy or nginx).
 fn run_watchdog_only() -> ! {
     let systemd = Systemd::new();
     systemd.notify("READY=1");
@@ -104,7 +105,8 @@ fn listen(send: &Sender<Event>) {
     }
 }
 
-/// Sends keepalived's state changes from the FIFO to the main thread. Returns when the FIFO is removed or replaced.
+/// Reads state changes from keepalived's notification FIFO and sends them to the main thread. Returns when the FIFO is
+/// removed or replaced.
 fn read_fifo(send: &Sender<Event>) -> io::Result<()> {
     // Create the FIFO here, because keepalived deletes a FIFO that it created itself when it exits.
     if !fs::metadata(FIFO).is_ok_and(|m| m.file_type().is_fifo()) {
@@ -169,7 +171,7 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
             Ok(Event::Master(holds)) => state.become_master(holds),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => {
-                return Err(io::Error::other("a watcher thread exited unexpectedly"));
+                return Err(io::Error::other("a background thread of the VIP watcher exited unexpectedly"));
             }
         }
         if now() - checked < (rules.extended_timeout + WATCHDOG_GRACE).as_secs_f64() {
@@ -215,7 +217,7 @@ impl State {
         self.last_flap_warning = Some(now);
         Some(format!(
             "kindling-watcher: the VIP is flapping: it moved to this node {acquired} times within {FLAP_WINDOW_SECS} s, and each move dropped all connections to \
-             the API | remedy: give the nodes that can own the VIP dedicated CPUs. If they must share CPUs, \
+             the API | remedy: assign dedicated CPUs to each node that can own the VIP. If the nodes must share CPUs, \
              increase advert_ms under [vrrp] in cluster.toml, then run `kindling render` again"
         ))
     }
@@ -223,8 +225,8 @@ impl State {
 
 /// Writes `weight` to keepalived's track file, unless the file already contains that value.
 ///
-/// Every call reads the file, because keepalived may have overwritten it. keepalived 2.2.8 overwrites the file at
-/// startup if keepalived.conf contains `init_file`. Previous Kindling versions set that option.
+/// Every call reads the file, because keepalived may have overwritten it. keepalived 2.2.8 does so at startup if
+/// keepalived.conf contains the `init_file` option, which previous Kindling versions set.
 ///
 /// The file is not truncated before the write, so keepalived never reads an empty file.
 fn ensure_weight(weight: i32) -> io::Result<()> {

@@ -3,21 +3,22 @@
 //! An unhealthy node gets a penalty, and the VIP owner (MASTER) gets a bonus. The bonus lets the owner keep the VIP
 //! when a node with a higher base priority returns.
 //!
-//! The bonus shrinks over time, so that a new MASTER outranks an old one. This prevents a second move of the VIP in the
-//! following case:
+//! The bonus shrinks the longer a node owns the VIP, so that a new MASTER outranks an old one. In the following case,
+//! the VIP therefore moves only once instead of twice:
 //!
 //! 1. MASTER A is paused, for example by a live migration or an overloaded hypervisor.
 //! 2. Node B takes over the VIP and gets the largest bonus.
 //! 3. A resumes, still as MASTER, with its old and smaller bonus. B therefore keeps the VIP.
 //!
-//! One race remains. B writes its bonus a few milliseconds after it takes over. If A resumes within that time, A
-//! briefly takes the VIP back. Any delay in writing the bonus makes this more likely.
+//! A race is still possible in step 2, because B gets its bonus a few milliseconds after it takes over the VIP. If A
+//! resumes within that time, A briefly takes the VIP back. Any delay in passing B's new weight to keepalived makes this
+//! race more likely.
 
 use std::time::Duration;
 
 use model::render::PENALTY;
 
-/// The priority bonus of the VIP owner, by how long it has owned the VIP.
+/// The bonus that is added to the VIP owner's VRRP priority, depending on how long that node has owned the VIP.
 ///
 /// An entry `(seconds, bonus)` applies until the node has owned the VIP for `seconds`. The step from one bonus to the
 /// next is larger than any difference between base priorities. The node with the larger bonus therefore wins,

@@ -37,7 +37,7 @@ pub struct Options {
     subcommand: Option<Subcommand>,
     /// The image to upgrade to: the path or URL of the `update` directory that `make image UPDATE=1` wrote
     source: Option<String>,
-    /// The SHA-256 of the source's SHA256SUMS file; required for an http:// URL
+    /// The SHA-256 of the SHA256SUMS file in the `update` directory; required for an http:// URL
     #[arg(long, value_name = "SHA256")]
     sums: Option<String>,
     /// Run the pre-checks and print the plan; change nothing
@@ -63,7 +63,7 @@ pub struct Options {
     nodes_only: bool,
     #[command(flatten)]
     serve: Serve,
-    /// Print the plan and each status as one line of JSON; all other text goes to standard error
+    /// Print the plan and each status update as JSON, one object per line; all other text goes to standard error
     #[arg(long, global = true)]
     json: bool,
     #[command(flatten)]
@@ -72,7 +72,7 @@ pub struct Options {
 
 #[derive(Debug, clap::Args)]
 struct Serve {
-    /// Serve a local image directory to the nodes on this address and port [default: a random port]
+    /// The address and port on which to serve a local `update` directory to the nodes [default: a random port]
     #[arg(long, value_name = "ADDRESS:PORT", requires = "source")]
     listen: Option<SocketAddr>,
 }
@@ -138,7 +138,7 @@ impl Options {
             return Err(CliError::new(
                 Exit::Usage,
                 "no image source specified",
-                "run `kindling upgrade SOURCE`; see `kindling upgrade --help`",
+                "run `kindling upgrade SOURCE`, where SOURCE is the path or URL of the new image's `update` directory. For details, run `kindling upgrade --help`",
             ));
         };
         let (kube, cluster) = connect(&self.access)?;
@@ -188,7 +188,7 @@ impl Options {
         self.drain.unwrap_or(self.drain_timeout.as_secs().div_ceil(60))
     }
 
-    /// Prints the plan, the failed pre-checks and the warnings. Returns whether the upgrade may start.
+    /// Prints the upgrade plan, the failed pre-checks and the warnings. Returns whether all pre-checks passed.
     fn show(
         &self,
         session: &Session<'_>,

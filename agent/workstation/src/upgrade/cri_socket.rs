@@ -1,8 +1,8 @@
 //! Adds kubeadm's CRI socket annotation to Nodes that lack it, because `kubeadm upgrade` fails without the annotation.
 //!
-//! Kindling release 121c2fb left the annotation unset on some control plane nodes. The agent on such a node cannot add
-//! it: the node still runs the previous Kindling release when `kubeadm upgrade` starts. The workstation therefore adds
-//! the annotation before the upgrade.
+//! Kindling release 121c2fb left the annotation unset on some control plane nodes. A fix in the node agent would come
+//! too late, because a node still runs the previous release's agent when `kubeadm upgrade` starts. The `kindling
+//! upgrade` command therefore adds the annotation from the workstation, before the upgrade starts.
 
 use host::api::objects::{Node, Patch};
 use host::api::read::Reader;

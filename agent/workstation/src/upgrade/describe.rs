@@ -54,7 +54,7 @@ pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize
     let mut steps = vec![Step {
         action: Action::Download,
         nodes: all.iter().map(|(name, _)| name.clone()).collect(),
-        message: "download the image on every node (etcd members one at a time); nothing else changes yet"
+        message: "download the image on every node (one at a time on nodes that run etcd); this step changes nothing else"
             .into(),
     }];
     let mut add = |action, nodes: &[String], what: &str| {
@@ -73,7 +73,7 @@ pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize
     );
     if let Some(tag) = &etcd {
         let what = format!(
-            "upgrade the etcd members to {tag} or later, one at a time (etcd requires this patch before a minor upgrade)"
+            "upgrade the etcd members to {tag} or later, one at a time (etcd requires this patch release before its next minor version)"
         );
         add(Action::UpgradeEtcd, if external_etcd.is_empty() { &planes } else { &external_etcd }, &what);
     }
@@ -97,7 +97,7 @@ pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize
     add(
         Action::UpgradeWorkers,
         &workers,
-        &format!("upgrade the workers, zone by zone and {workers_at_once} at a time"),
+        &format!("upgrade the workers zone by zone, {workers_at_once} at a time"),
     );
 
     let (changes, patches) = (usize::from(changes_kubernetes), usize::from(etcd.is_some()));

@@ -17,8 +17,8 @@ pub const KUBELET_CONFIG: &str = "kubelet-config";
 const COMPONENTS: [Component; 4] =
     [Component::ApiServer, Component::ControllerManager, Component::Scheduler, Component::Etcd];
 
-/// Returns a refusal for each control plane flag or feature gate that works in Kubernetes version `from`, but would
-/// stop its component from starting in version `to`.
+/// Returns a failed pre-check ([`Refusal`]) for each control plane flag or feature gate that works in Kubernetes
+/// version `from`, but would prevent its component from starting in version `to`.
 pub fn flags(config: &ClusterConfiguration, from: KubernetesVersion, to: KubernetesVersion) -> Vec<Refusal> {
     let mut found = Vec::new();
     for component in COMPONENTS {
@@ -41,8 +41,8 @@ pub fn flags(config: &ClusterConfiguration, from: KubernetesVersion, to: Kuberne
     found
 }
 
-/// Returns a refusal for each kubelet feature gate that works in Kubernetes version `from`, but would stop the kubelet
-/// from starting in version `to`.
+/// Returns a failed pre-check ([`Refusal`]) for each kubelet feature gate that works in Kubernetes version `from`, but
+/// would prevent the kubelet from starting in version `to`.
 pub fn kubelet_gates(config: &ConfigMap, from: KubernetesVersion, to: KubernetesVersion) -> Vec<Refusal> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
@@ -65,7 +65,7 @@ pub fn kubelet_gates(config: &ConfigMap, from: KubernetesVersion, to: Kubernetes
             findings.into_iter().find(|(.., stops)| *stops)
         };
         if let Some((message, ..)) = stops(to).filter(|_| stops(from).is_none()) {
-            let remedy = "remove the feature gate from `featureGates` with `kubectl -n kube-system edit configmap kubelet-config`";
+            let remedy = "run `kubectl -n kube-system edit configmap kubelet-config` and remove the feature gate from `featureGates`";
             found.push(Refusal::new(
                 Reason::UnsupportedFeatureGate,
                 format!("kubelet configuration: {message}"),

@@ -22,8 +22,8 @@ pub struct ClusterState<'a> {
     pub kubelet: Option<&'a ConfigMap>,
     /// The state of the cluster's most recent upgrade, if there has been one.
     pub last: Option<&'a UpgradeState>,
-    /// The parsed `cluster.toml`. Only this file lists the load balancers and external etcd nodes, because they have no
-    /// Node object.
+    /// The parsed `cluster.toml`. Load balancers and external etcd nodes have no Node object, so they are listed only
+    /// in this file.
     pub cluster: Option<&'a Cluster>,
 }
 
@@ -38,7 +38,8 @@ pub struct RolloutOptions {
 
 /// Returns the Kubernetes version in the `kubeadm-config` ConfigMap.
 ///
-/// This is the newest version in the cluster, because kubeadm updates it when the first control plane node is upgraded.
+/// No node runs a newer version, because kubeadm updates the ConfigMap as soon as the first control plane node is
+/// upgraded.
 pub fn newest(before: &ClusterState<'_>) -> Option<KubernetesVersion> {
     before.kubeadm.as_ref()?.version()
 }
@@ -51,10 +52,10 @@ pub fn from(before: &ClusterState<'_>) -> Option<KubernetesVersion> {
     before.nodes.iter().filter_map(of_kubelet).chain([newest(before)?]).min()
 }
 
-/// Returns the etcd version, as a container image tag, that all members must reach before Kubernetes is upgraded.
+/// Returns the etcd version, as a container image tag, that all etcd members must run before Kubernetes is upgraded.
 ///
-/// The new Kubernetes version may bring a new etcd minor version, and etcd supports that upgrade only from a recent
-/// patch release.
+/// The new Kubernetes version may use the next minor version of etcd. etcd can be upgraded to its next minor version
+/// only from a recent patch release of its current minor version.
 ///
 /// Returns `None` in either of these cases:
 /// - etcd needs no patch upgrade.

@@ -1,4 +1,5 @@
-//! Runs the pre-checks that can refuse an upgrade before anything changes.
+//! Runs the pre-checks of an upgrade. If any pre-check fails, the upgrade does not start and the cluster is not
+//! changed.
 
 use super::fits;
 use super::plan::{ClusterState, from, newest};
@@ -34,14 +35,14 @@ pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
     match from(before).zip(newest(before)) {
         None => found.push(Refusal::new(Reason::UnknownVersion,
             "the kubeadm-config ConfigMap does not specify a Kubernetes version",
-            "run `kindling status --cluster` for instructions to recreate the ConfigMap",
+            "run `kindling status --cluster`, which prints instructions to recreate the ConfigMap",
         )),
         Some((_, newest)) if image.kubernetes < newest => found.push(Refusal::new(Reason::Downgrade,
             format!(
                 "the cluster runs {newest}, but the image contains {}: Kubernetes does not support downgrades",
                 image.kubernetes
             ),
-            "bake an image with the cluster's current Kubernetes version or a newer one, at most one minor version ahead. To return the cluster to an earlier state instead, restore an etcd snapshot with `kindling restore`",
+            "to upgrade, bake an image whose Kubernetes version is the same as the cluster's or up to one minor version newer. To return the cluster to an earlier state instead, restore an etcd snapshot with `kindling restore`",
         )),
         Some((from, _)) if image.kubernetes.minor > from.minor + 1 => found.push(Refusal::new(Reason::SkipsMinorVersion,
             format!("upgrading from {from} to {} would skip a minor version", image.kubernetes),

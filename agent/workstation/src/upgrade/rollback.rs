@@ -1,4 +1,4 @@
-//! Plans the rollback of an upgrade, and decides whether one is still possible.
+//! Decides whether an upgrade can still be rolled back, and plans the rollback.
 
 use super::plan::seconds;
 use host::api::upgrade::UpgradeState;
@@ -10,8 +10,8 @@ use time::OffsetDateTime;
 
 /// Builds the upgrade spec that returns all nodes to the previous image.
 ///
-/// Returns `None` if the upgrade has not changed any node yet. Fails if a node still has a task in progress, or if a
-/// rollback is not possible.
+/// Returns `None` if the upgrade has not changed any node yet. Fails if a node is still running an upgrade task, such
+/// as a drain or a reboot, or if a rollback is not possible.
 pub fn plan_rollback(
     upgrade_state: &UpgradeState,
     members: &[NodeStatus],
@@ -41,7 +41,7 @@ pub fn plan_rollback(
     if let Some(why) = rollback_blocker(plan, members) {
         return Err(StepError::permanent(
             why,
-            "continue the upgrade with `kindling upgrade resume`. If you need the previous version, restore a pre-upgrade etcd snapshot with `kindling restore`",
+            "if you need the previous version, restore a pre-upgrade etcd snapshot with `kindling restore`. Otherwise, continue the upgrade with `kindling upgrade resume`",
         ));
     }
     let Some(image) = plan.before.clone() else {
@@ -63,7 +63,8 @@ pub fn plan_rollback(
     Ok(Some(UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: seconds(now) }))
 }
 
-/// Returns the reason why a minor upgrade can no longer be rolled back, if any.
+/// Returns the reason why an upgrade to a new Kubernetes minor version can no longer be rolled back. Returns `None` if
+/// nothing blocks the rollback.
 ///
 /// Once all API servers or all etcd members run the new version, they may write data that the previous version cannot
 /// read.

@@ -14,12 +14,15 @@ use host::server::{self, Method, Options, Request, Response, StatusCode};
 
 /// The time limit for receiving a request, and the idle timeout of a download.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The maximum number of concurrent connections to the image server. A node that is refused retries later.
+/// The maximum number of concurrent connections to this workstation's image server. If the server drops a node's
+/// connection because of this limit, the node retries later.
 ///
-/// Each download uses two file descriptors, and a process is commonly limited to 1024.
+/// Each download uses two file descriptors, and a process is commonly limited to 1024 file descriptors.
 const MAX_CONNECTIONS: usize = 256;
 
 /// Serves `files` from `directory` until this process exits, and returns the base URL.
+///
+/// `node` is the IP address of any cluster node. `listen` selects the server's address:
 ///
 /// | `listen` | the server listens on | the URL contains |
 /// |---|---|---|
@@ -35,7 +38,7 @@ pub fn serve(
     let failed = |error: io::Error| {
         StepError::transient(
             format!("cannot serve {}: {error}", directory.display()),
-            "publish the directory on a web server, and pass its URL",
+            "publish the `update` directory on a web server, and pass the directory's URL instead of its path",
         )
     };
     let (address, url_ip) = select_addresses(listen, || source_address(node).map_err(failed))?;
@@ -69,14 +72,14 @@ fn select_addresses(
     let ip = source_address()?;
     if ip.is_loopback() {
         return Err(StepError::permanent(
-            "the nodes cannot download the image from this workstation: it reaches the cluster through a forwarded port, so the nodes cannot connect back to it",
-            "publish the directory on a web server that the nodes can reach, and pass its URL",
+            "the nodes cannot download the image from this workstation: the workstation reaches the cluster through a forwarded port, which allows no connections in the other direction",
+            "publish the `update` directory on a web server that the nodes can reach, and pass the directory's URL instead of its path",
         ));
     }
     Ok((listen.unwrap_or(SocketAddr::new(ip, 0)), ip))
 }
 
-/// Returns the local address that routes to `node`.
+/// Returns the local IP address that this workstation uses to reach `node`.
 fn source_address(node: IpAddr) -> io::Result<IpAddr> {
     // Connecting a UDP socket sends no packet. It only makes the kernel choose the source address.
     let socket = UdpSocket::bind("0.0.0.0:0")?;
@@ -87,10 +90,10 @@ fn source_address(node: IpAddr) -> io::Result<IpAddr> {
 fn listen_error(address: SocketAddr, error: &io::Error) -> StepError {
     let remedy = match error.kind() {
         io::ErrorKind::AddrInUse => {
-            format!("pass another port to --listen. If you need port {}, stop the process that uses it", address.port())
+            format!("if you need port {}, stop the process that uses it. Otherwise, pass another port to --listen", address.port())
         }
         io::ErrorKind::PermissionDenied => "pass a port above 1023 to --listen".to_owned(),
-        _ => "pass one of this workstation's IP addresses to --listen. To listen on all addresses, pass 0.0.0.0:PORT".to_owned(),
+        _ => "pass one of this workstation's IP addresses to --listen, or pass 0.0.0.0:PORT to listen on all addresses".to_owned(),
     };
     StepError::permanent(format!("cannot listen on {address} to serve the image: {error}"), remedy)
 }

@@ -10,7 +10,7 @@ use model::role::types::KubernetesVersion;
 const SUMS: &str = "SHA256SUMS";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The target image's metadata, derived from the source's SHA256SUMS file.
+/// The metadata of the image to upgrade to, derived from the SHA256SUMS file in the image's `update` directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Image {
     /// The image version, such as `1.37.2-261224.0146-449d57b`.
@@ -37,7 +37,7 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     if source.starts_with("http://") && sums.is_none() {
         return Err(StepError::permanent(
             format!("cannot verify {source}: plain HTTP does not authenticate the server"),
-            "use an https:// URL. If you must use HTTP, run `sha256sum update/SHA256SUMS` on the host that baked the image, then pass the digest with --sums",
+            "if the server supports HTTPS, use an https:// URL. Otherwise, run `sha256sum update/SHA256SUMS` on the host that baked the image, then pass the digest with --sums",
         ));
     }
     let list = if is_url {
@@ -47,7 +47,7 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
         host::input_file::read_text(&path).map_err(|error| {
             StepError::permanent(
                 format!("cannot read {}: {error}", path.display()),
-                "pass the `update` directory that `make image UPDATE=1` wrote, or its URL",
+                "pass the path or URL of the `update` directory that `make image UPDATE=1` wrote",
             )
         })?
     };
@@ -63,7 +63,7 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     let version = version(&files).ok_or_else(|| {
         StepError::permanent(
             format!("{source} contains no kindling_VERSION.efi file"),
-            "pass the `update` directory that `make image UPDATE=1` wrote, or its URL",
+            "pass the path or URL of the `update` directory that `make image UPDATE=1` wrote",
         )
     })?;
     let kubernetes = version.split('-').next().unwrap_or_default().parse().map_err(|error| {

@@ -14,7 +14,7 @@ use model::upgrade::{DesiredState, NodeState, NodeStatus, Phase, Task};
 enum State {
     Running,
     Paused,
-    /// The operator has aborted the upgrade, and the nodes are finishing their tasks.
+    /// The operator has aborted the upgrade, but nodes are still finishing the upgrade tasks that they had started.
     Aborting,
     Aborted,
     Stopped,
@@ -30,7 +30,8 @@ enum Reason {
     KubeadmFailed,
     DrainFailed,
     BootFailed,
-    /// A task, a drain or the health checks timed out, and no node reported an error.
+    /// No node reported an error, but the upgrade timed out while waiting for a node's upgrade task, a drain or the
+    /// cluster health checks.
     TimedOut,
 }
 

@@ -9,11 +9,11 @@ use model::upgrade::UpgradeSpec;
 
 /// The RBAC group that kubeadm's bootstrap tokens belong to.
 ///
-/// A joining node authenticates with such a token. The node must be able to read the upgrade plan, to decide whether to
-/// wait for a running upgrade before it joins.
+/// A joining node authenticates with such a token. The node reads the upgrade plan to decide whether it must wait for a
+/// running upgrade to finish before it joins.
 const BOOTSTRAP_GROUP: &str = "system:bootstrappers:kubeadm:default-node-token";
 
-/// Writes the RBAC rules that let nodes read the plan, then the plan itself.
+/// Creates the RBAC rules that let nodes read the upgrade plan, then writes the plan to its ConfigMap.
 pub fn write(kube: &Kube, upgrade_spec: &UpgradeSpec) -> Result<(), KubeError> {
     let groups = ["system:nodes", BOOTSTRAP_GROUP].map(|group| Reference::to("Group", group));
     let (role, binding) = readers(KUBE_SYSTEM, NAME, groups.into());

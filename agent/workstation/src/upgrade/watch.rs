@@ -18,7 +18,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// during that restart.
 const MAX_API_OUTAGE: Duration = Duration::from_secs(900);
 
-/// Returns the upgrade status of every Node, and of the load balancers and external etcd nodes in the upgrade plan.
+/// Returns the upgrade status of every Kubernetes Node. The result also includes the load balancers and external etcd
+/// nodes that are part of the upgrade.
 pub fn members(kube: &Kube, upgrade_state: &UpgradeState) -> Result<Vec<NodeStatus>, KubeError> {
     let nodes = kube.nodes()?;
     Ok(nodes.iter().map(node_status).chain(upgrade_state.machines.iter().cloned()).collect())
