@@ -12,7 +12,7 @@ use model::status::State;
 
 /// Prints the agent's status on this node.
 ///
-/// If `wait` is set, first waits until the agent finishes or fails permanently. `wait` is the timeout.
+/// If `wait` is set, first waits up to that long for the agent to finish setting up the node or to fail permanently.
 pub fn status(json: bool, wait: Option<Duration>) -> CliResult {
     let host = Linux::default();
     let deadline = wait.unwrap_or_default();

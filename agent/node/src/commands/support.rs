@@ -1,4 +1,5 @@
-//! Helpers that the node commands share: the `--role-file` flag, loading the role file, and taking the node lock.
+//! Helpers that the node commands share: the `--role-file` flag, loading the role file, and taking the node lock (a
+//! file lock that lets only one command change the node at a time).
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -57,17 +58,19 @@ pub fn require_node(host: &dyn Host, role_file: &Path, remedy: &str) -> Result<(
     })
 }
 
-/// Takes the node lock on behalf of the `kindling` subcommand `command`. Fails at once if the lock is already held.
+/// Takes the node lock, a file lock that lets only one command change the node at a time. Fails at once if the lock is
+/// already held. `command` is the name of the `kindling` subcommand that requests the lock.
 ///
-/// Every command that changes the node holds this lock, for example an agent run, a certificate renewal or a reset.
+/// Every command that changes the node holds this lock, for example the node bootstrap, a certificate renewal or a
+/// reset.
 pub fn lock(command: &str) -> Result<Flock<File>, StepError> {
     lock_at(Path::new(LOCK), command)
 }
 
-/// Takes the node lock, and waits if another command holds it.
+/// Takes the node lock like [`lock`], but waits if another command holds the lock.
 ///
-/// Commands started by systemd timers use this instead of [`lock`], because overdue timers all fire at once and compete
-/// for the lock. Without the wait, a certificate renewal could fail and would not be retried until the next day.
+/// Commands started by systemd timers use this function, because overdue timers all fire at once and compete for the
+/// lock. Without the wait, a certificate renewal could fail and would not be retried until the next day.
 pub fn wait_for_lock(host: &dyn Host, command: &str) -> Result<Flock<File>, StepError> {
     await_lock(host, Path::new(LOCK), command, &mut |line| eprintln!("waiting: {line}"))
 }
@@ -88,8 +91,8 @@ pub fn facts_error(error: std::io::Error) -> StepError {
 
 /// Prints `plan`, which describes what a destructive command would do.
 ///
-/// Returns the success exit code if `dry_run` is set. Otherwise returns the exit code for a usage error, because the
-/// operator passed neither `--dry-run` nor `--yes`.
+/// Call this only if the operator did not pass `--yes`. Returns the success exit code if `dry_run` is set, and the exit
+/// code for a usage error otherwise.
 pub fn preview(plan: &str, dry_run: bool) -> Exit {
     if dry_run {
         println!("{plan}{DRY_RUN}");

@@ -23,14 +23,15 @@ use model::ports::UPGRADE;
 use model::role::NodeSpec;
 use model::upgrade::{DesiredState, Phase};
 
-/// How long the upgrade agent waits before it exits. The coordinator thread needs this time to release its Lease, and
-/// to notify load balancers and external etcd nodes that the upgrade has finished.
+/// How long the upgrade agent waits before it exits. On a control plane node, a background thread coordinates the
+/// upgrade. That thread needs this time to release its Lease, and to notify load balancers and external etcd nodes that
+/// the upgrade has finished.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(10);
 
-/// Performs this node's upgrade tasks. Returns when the upgrade finishes or stops, or when the node reboots.
+/// Performs this node's upgrade tasks. Returns when the upgrade finishes or is stopped, or when the node starts to
+/// reboot.
 ///
-/// A systemd timer starts this command every minute. If no upgrade is running, the command exits without waiting for
-/// one.
+/// A systemd timer starts this command every minute. If no upgrade is in progress, the command exits immediately.
 pub fn run_upgrade_agent() -> CliResult {
     let host = Linux::default();
     let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
@@ -77,7 +78,7 @@ pub fn run_upgrade_agent() -> CliResult {
         return Err(StepError::transient(
             format!("cannot serve this host's upgrade status on port {UPGRADE}: {error}"),
             format!(
-                "wait for the automatic retry. If the error persists, find the process that uses the port (with a shell on the host: `ss -tlnp sport = :{UPGRADE}`)"
+                "wait for the automatic retry. If the error persists, run `ss -tlnp sport = :{UPGRADE}` to find the process that uses the port (requires a shell on the host)"
             ),
         ).into());
     }
@@ -102,9 +103,9 @@ pub fn run_upgrade_agent() -> CliResult {
 
 /// Runs the upgrade coordinator in a loop until the process exits. Does nothing unless this is a control plane node.
 ///
-/// The loop is needed if an upgrade stops and quickly resumes. The coordinator returns at the stop, but the main thread
-/// may miss the stop and keep the process running. The systemd timer does not start a unit that is still running, so
-/// only this loop can restart the coordinator.
+/// The loop is needed if an upgrade is stopped and then quickly resumed. [`Coordinator::run`] returns when the upgrade
+/// stops. The main thread may not notice such a short stop, so the process keeps running. The systemd timer does not
+/// start a unit that is still running, so only this loop can restart the coordinator.
 fn coordinate(spec: &NodeSpec) {
     let Some(role) = spec.control_plane() else { return };
     // Create a separate `Host`, because a `Host` is not shared between threads.

@@ -3,7 +3,7 @@
 //! The reset has three phases:
 //!
 //! 1. Remove the node from the cluster.
-//! 2. Clean up the node. Keys and passwords are deleted before other files. If the image has a default version of a
+//! 2. Clean up the node. Keys and passwords are deleted before other files. If the OS image has a default version of a
 //!    file, that version is restored.
 //! 3. Remove the role file. A reset needs this file, so removing it last allows an interrupted reset to be repeated.
 
@@ -31,8 +31,8 @@ use model::pki::Pair;
 use model::render::is_written_by_us;
 use model::role::{NodeSpec, Role};
 
-/// The services that the image runs by default, even without a role file. Kindling reconfigures or stops them when it
-/// sets up a node, so a reset restarts them with their default configuration.
+/// The services that the OS image runs by default, even without a role file. Kindling reconfigures or stops these
+/// services when it sets up a node, so a reset restarts them with their default configuration.
 const IMAGE_SERVICES: [&str; 2] = [unit::CONTAINERD, unit::CHRONY];
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(180);
 const CLUSTER_REMEDY: &str =
@@ -40,23 +40,24 @@ const CLUSTER_REMEDY: &str =
 
 #[derive(Debug, Clone)]
 pub struct Reset {
-    /// Reset only this node, without contacting the cluster. Use this if the cluster no longer exists, or if the Node
-    /// and the etcd member have already been removed.
+    /// Reset this node locally, without contacting the cluster. Set this option if the cluster no longer exists, or if
+    /// this node's Node object and etcd member have already been removed.
     pub force: bool,
-    /// An admin kubeconfig. A worker needs one because its kubelet credentials cannot delete its Node.
+    /// The path of an admin kubeconfig. Required on a worker, because the kubelet's credentials cannot delete the
+    /// worker's Node object.
     pub kubeconfig: Option<PathBuf>,
     pub role_file: PathBuf,
 }
 
-/// One step of a reset. The preview and the reset itself use the same list of steps.
+/// One step of a reset. `kindling reset --dry-run` prints the same list of steps that a real reset runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Part {
     Drain,
     /// Removes this node from the list of API servers that the load balancers read.
     Withdraw,
     EtcdMember,
-    /// Takes a final etcd snapshot in a forced reset. `--force` skips the quorum check, so this node may be the
-    /// cluster's last etcd member.
+    /// Takes a final etcd snapshot, only in a reset with `--force`. Such a reset skips the etcd quorum check, so it may
+    /// delete the data of the cluster's last etcd member.
     Snapshot,
     Node,
     Kubeadm,
@@ -76,13 +77,13 @@ impl Part {
         let name = &spec.name;
         match self {
             Self::Drain => format!("drain node {name} (evict its pods)"),
-            Self::Withdraw => "remove this API server from the load balancer backends".into(),
+            Self::Withdraw => "remove this node's API server from the load balancer backends".into(),
             Self::EtcdMember => {
                 "remove this node's etcd member (requires quorum among the remaining members)".into()
             }
             Self::Snapshot => {
                 format!(
-                    "take a final etcd snapshot, if etcd is reachable (the reset keeps the snapshots in {SNAPSHOTS})"
+                    "take a final etcd snapshot, if etcd is reachable (the reset does not delete the snapshots in {SNAPSHOTS})"
                 )
             }
             Self::Node => format!("delete Node {name} from the cluster"),
@@ -210,7 +211,7 @@ fn registries(host: &dyn Host, directory: &'static str) -> Result<Vec<String>, S
     Ok(ours.iter().map(PathBuf::as_path).chain(directories).map(|path| path.display().to_string()).collect())
 }
 
-/// Returns the location of the image's default version of `path`.
+/// Returns the path at which the OS image stores its default version of the file `path`.
 fn factory(path: &str) -> String {
     format!("{FACTORY}{path}")
 }
@@ -274,10 +275,10 @@ impl Reset {
         Ok(AdminClient::with(host, servers, credentials))
     }
 
-    /// Deletes this node's Node object, and retries for up to 60 seconds.
+    /// Deletes this node's Node object. Retries a failed request for up to 60 seconds.
     ///
-    /// The first requests can fail on a control plane node. Its etcd member was just removed, so its API server no
-    /// longer works, but the control plane endpoint may still route requests there.
+    /// The first requests can fail if this is a control plane node. The node's etcd member was just removed, so the
+    /// local API server no longer works. The control plane endpoint may still route requests to that API server.
     fn delete_node(
         &self,
         spec: &NodeSpec,
@@ -364,7 +365,7 @@ fn restore_defaults(host: &dyn Host, path: &str) -> Result<(), StepError> {
 
 /// Enables containerd and chrony and queues their restart, without waiting for them to start.
 ///
-/// A service that fails to start must not prevent the removal of the role file.
+/// Waiting would let a service that fails to start block the last step of the reset, which removes the role file.
 fn restart_image_services(host: &dyn Host) -> Result<(), StepError> {
     for unit in IMAGE_SERVICES {
         // `systemctl enable` also makes systemd reload its unit files.

@@ -21,7 +21,8 @@ use model::role::{ControlPlaneRole, NodeSpec};
 
 /// How long the API servers are paused for an etcd leadership transfer. The transfer happens halfway through the pause.
 const API_PAUSE: Duration = Duration::from_millis(600);
-/// How far in the future an API server pause may be scheduled. A node ignores a pause that is further away.
+/// The maximum time between now and a scheduled API server pause (SIGSTOP) for an etcd leadership transfer. A node
+/// ignores a pause that is scheduled later than this.
 const MAX_NOTICE_SECS: f64 = 30.0;
 
 /// A scheduled transfer of etcd leadership from the member at `leader` to the member with the ID `next`.
@@ -36,8 +37,8 @@ pub struct LeadershipTransfer<'a> {
 impl<'a> LeadershipTransfer<'a> {
     /// Schedules an etcd leadership transfer, and announces its time to all control plane nodes.
     ///
-    /// `notice` is how long from now the API servers pause for the transfer. `next` is the address of the preferred new
-    /// leader.
+    /// All API servers are paused (SIGSTOP) during the transfer. `notice` is the delay from now until that pause
+    /// starts. `next` is the address of the preferred new leader.
     ///
     /// Returns `None` in two cases:
     ///
@@ -87,7 +88,7 @@ impl<'a> LeadershipTransfer<'a> {
 
 /// Briefly pauses this node's API server if an etcd leadership transfer is about to happen.
 ///
-/// Blocks until the scheduled time of the pause.
+/// If a pause is scheduled, this function blocks until the pause is over.
 pub fn pause_apiserver(host: &dyn Host, spec: &NodeSpec, upgrade_state: &UpgradeState) {
     let is_near = |at: &f64| (0.0..MAX_NOTICE_SECS).contains(&(at - host.clock().at));
     let Some(at) = upgrade_state.pause_at.filter(is_near).filter(|_| spec.control_plane().is_some()) else {

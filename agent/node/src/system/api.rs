@@ -20,7 +20,7 @@ pub fn api_error(error: KubeError) -> StepError {
 /// How long to retry an API request, in seconds.
 pub const API_RETRY_SECS: u64 = 600;
 /// The advice shown to the operator if the Kubernetes API is still unavailable after [`API_RETRY_SECS`].
-pub const API_UNAVAILABLE_REMEDY: &str = "run `kindling status --cluster` on the workstation to find the failing API server or load balancer. If all are healthy, check this node's network";
+pub const API_UNAVAILABLE_REMEDY: &str = "run `kindling status --cluster` on the workstation to find the failing API server or load balancer. If all API servers and load balancers are healthy, check this node's network";
 
 /// Calls `request`, and retries it after transient errors for up to [`API_RETRY_SECS`]. The API can be unavailable
 /// while control plane nodes restart.
@@ -33,7 +33,7 @@ pub fn retry_api<T>(host: &dyn Host, request: impl Fn() -> Result<T, StepError>)
     wait(host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, API_UNAVAILABLE_REMEDY)
 }
 
-/// Logs the reason for a wait to the journal.
+/// Logs `waiting: <reason>` to the journal. `reason` describes the condition that is not met yet.
 pub fn log_wait(reason: &str) {
     log::info!("waiting: {reason}");
 }
@@ -41,9 +41,10 @@ pub fn log_wait(reason: &str) {
 /// The advice shown to the operator if this node's API server does not respond.
 pub const API_SERVER_DOWN_REMEDY: &str = "run `kindling status --cluster` on the workstation. To see why the API server is not responding, run `crictl ps -a` and read the logs in /var/log/pods (requires a shell on the node)";
 /// The advice shown to the operator if the control plane endpoint is unreachable.
-pub const ENDPOINT_UNREACHABLE_REMEDY: &str = "check the consoles of the control plane nodes to see what they are waiting for. Also check that this node can reach the endpoint of the control plane";
+pub const ENDPOINT_UNREACHABLE_REMEDY: &str = "check the consoles of the control plane nodes to see what they are waiting for. Also check that this node can reach the control plane endpoint";
 
-/// Returns the API server and the credentials that the kubelet uses. Fails if the kubelet has no certificate yet.
+/// Returns the kubelet's connection settings: the API server to connect to, and the kubelet's client credentials. Fails
+/// if the kubelet has no certificate yet.
 pub fn kubelet(host: &dyn Host, spec: &NodeSpec) -> Result<(Server, Credentials), Reason> {
     let identity = read_text(host, KUBELET_CERTIFICATE)
         .map_err(|error| Reason::new(error.cause, error.remedy))?

@@ -24,8 +24,8 @@ pub struct ClusterView<'a> {
 impl ClusterView<'_> {
     /// Returns the upgrade status of the node `name`.
     ///
-    /// Panics if `name` is not in `members`. The node names in the actions from [`model::upgrade::next()`] are always
-    /// in `members`.
+    /// Panics if `name` is not in `members`. This cannot happen if `name` comes from an action that
+    /// [`model::upgrade::next()`] returned.
     pub fn member(&self, name: &str) -> &NodeStatus {
         self.members
             .iter()
@@ -49,10 +49,10 @@ impl ClusterView<'_> {
         self.member(name).assignment.as_ref().expect("the node should have an assigned upgrade task")
     }
 
-    /// Sets the upgrade task assignment of the node `name`, or removes it if `assignment` is `None`.
+    /// Assigns an upgrade task to the node `name`, or clears the node's task if `assignment` is `None`.
     ///
-    /// If `unschedulable` is set, the same request cordons (`true`) or uncordons (`false`) the Node. Load balancers and
-    /// external etcd nodes have no Node object, so `unschedulable` is ignored for them.
+    /// If `unschedulable` is set, also cordons (`true`) or uncordons (`false`) the Node in the same API request. Load
+    /// balancers and external etcd nodes have no Node object, so `unschedulable` is ignored for them.
     pub fn patch(
         &self,
         name: &str,

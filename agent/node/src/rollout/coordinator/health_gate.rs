@@ -26,7 +26,7 @@ pub struct HealthGate<'a> {
 impl HealthGate<'_> {
     /// Checks that the cluster is healthy enough to take a node out of service:
     ///
-    /// - Every node that is not a worker is ready.
+    /// - All control plane nodes, load balancers and external etcd nodes in `members` are ready.
     /// - All API servers and etcd members are healthy.
     /// - No control plane restart or etcd membership change is in progress.
     ///
@@ -63,7 +63,7 @@ impl HealthGate<'_> {
         for name in [Component::ControllerManager, Component::Scheduler].map(Component::name) {
             if lease::is_leaderless(self.client, name)? {
                 return Err(format!(
-                    "{name} has no leader: either its Lease has not been renewed recently, or the clock is behind on the node that holds the Lease"
+                    "{name} has no leader: its leader election Lease has not been renewed recently, or the Lease holder's clock is behind"
                 )
                 .into());
             }

@@ -1,6 +1,6 @@
 //! Upgrades a stacked etcd member to a newer patch version.
 //!
-//! etcd supports an upgrade to the next minor version only from a sufficiently recent patch version.
+//! This step prepares for a minor upgrade of etcd, which etcd supports only from a sufficiently recent patch version.
 
 use std::time::Duration;
 
@@ -21,8 +21,8 @@ const START_TIMEOUT_SECS: u64 = 600;
 
 /// Switches this node's etcd member to the image tag `tag`, and waits until the member is healthy again.
 ///
-/// A member that already has this version or a later one is not changed. If the member does not recover, the previous
-/// manifest is restored.
+/// The member is not changed if it already runs the version in `tag` or a later version. If the member does not become
+/// healthy after the change, its previous static pod manifest is restored.
 pub fn upgrade(
     host: &dyn Host,
     spec: &NodeSpec,
@@ -69,16 +69,16 @@ pub fn wait_until_healthy(
     let attempt = || {
         let version = etcd.version(address).map_err(|error| format!("etcd is not responding: {error}"))?;
         if !accepts(version) {
-            return Err(format!("etcd is still running version {version}"));
+            return Err(format!("etcd has not restarted with the target version yet: it is still running version {version}"));
         }
         etcd.answers(address).map(|()| version).map_err(|error| format!("etcd has no quorum: {error}"))
     };
     let retry_policy =
         RetryPolicy { first: Duration::from_secs(1), ..RetryPolicy::seconds(START_TIMEOUT_SECS) };
     let remedy = match spec.etcd() {
-        Some(_) => "check the etcd logs (with a shell on the node: `journalctl -u etcd`)",
+        Some(_) => "run `journalctl -u etcd` to read the etcd logs (requires a shell on the node)",
         None => {
-            "check that the etcd container image is in the registry or on the node. If it is, read the etcd logs (with a shell on the node: `crictl images`, `crictl logs`)"
+            "check that the etcd container image is in the registry, or that `crictl images` lists it. If the image is available, run `crictl logs` to read the etcd logs (`crictl` requires a shell on the node)"
         }
     };
     wait(host, retry_policy, &mut log_wait, || Attempt::from(attempt()), remedy)

@@ -1,12 +1,12 @@
 //! Upgrades the etcd member on an external etcd node to a newer patch version.
 //!
-//! etcd supports an upgrade to the next minor version only from a sufficiently recent patch version. External etcd
-//! nodes run etcd as a systemd service, not in a container. For stacked etcd, see [`super::etcd`].
+//! This step prepares for a minor upgrade of etcd, which etcd supports only from a sufficiently recent patch version.
+//! External etcd nodes run etcd as a systemd service, not in a container. For stacked etcd, see [`super::etcd`].
 //!
-//! The downloaded update contains an etcd binary of the required patch version, called the patch binary here. The patch
-//! binary is installed in [`ETCD_PATCHES`], with the version of the running OS image as its file name. If that
-//! directory has a file for the running image, etcd.service mounts the file over the image's own etcd binary. As a
-//! result:
+//! The OS image update that the node downloads includes a separate etcd binary of the required patch version (the
+//! "patch binary"). The patch binary is installed in [`ETCD_PATCHES`], in a file named after the version of the running
+//! OS image. If that directory has a file for the running image, etcd.service mounts the file over the image's own etcd
+//! binary. As a result:
 //!
 //! - The new image runs its own etcd binary, because the directory has no file for that image.
 //! - After an automatic rollback, the previous image runs the patch binary again.
@@ -31,8 +31,8 @@ use model::upgrade::Plan;
 /// The file name in [`ETCD_PATCHES`] of a downloaded etcd binary that is not in use yet.
 const STAGED: &str = "staged";
 
-/// Saves the etcd binary from the downloaded update, if this node's etcd member is older than the patch version that
-/// the upgrade plan requires.
+/// Copies the etcd binary from the downloaded OS image update to [`ETCD_PATCHES`], for [`upgrade`] to install later.
+/// The copy is skipped if this node's etcd member already runs at least the patch version that `plan` requires.
 ///
 /// Fails if the binary is needed but missing from the update.
 pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
@@ -50,10 +50,10 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     if !exists(host, &binary)? {
         return Err(StepError::permanent(
             format!(
-                "etcd {version} must be upgraded to {wanted} before its next minor version, but the update does not contain etcd_{wanted}"
+                "etcd {version} must be upgraded to patch version {wanted} before its next minor version, but the update does not contain etcd_{wanted} (the etcd binary of that patch version)"
             ),
             format!(
-                "run `kindling upgrade abort`, then bake the update again (`make image UPDATE=1`) on a host that can pull the container image etcd:{wanted}-0"
+                "run `kindling upgrade abort`, then run `make image UPDATE=1` to bake the image update again. Bake it on a host that can pull the container image etcd:{wanted}-0"
             ),
         ));
     }
@@ -63,7 +63,7 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
 /// Restarts this node's etcd member with the newer etcd binary that [`stage`] saved, and waits until the member is
 /// healthy again.
 ///
-/// If the member does not recover, it is restarted with the image's own binary.
+/// If the member does not become healthy, it is restarted with the etcd binary of the running OS image.
 pub fn upgrade(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     let Some((role, wanted)) = spec.etcd().zip(wanted(plan)) else { return Ok(()) };
     let etcd = Etcd::new(host, &role.authority())?;
@@ -83,13 +83,14 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), Step
     files::remove(host, staged)
 }
 
-/// After a rollback, installs the inactive slot's etcd binary if the current binary is too old for the cluster.
+/// After an OS image rollback, switches to the etcd binary from the inactive slot (the newer image) if the binary in
+/// use is too old for the etcd cluster.
 ///
 /// Once all members have run a new minor version, etcd raises its cluster version. From then on, a binary of an older
 /// minor version exits at startup.
 ///
-/// This function runs before each start of etcd, and requests the cluster version from the other members. If none
-/// responds, nothing is changed.
+/// This function runs before each start of etcd, and requests the cluster version from the other etcd members. If no
+/// member responds, the binary is not changed.
 pub fn ensure_etcd_version(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let Some(role) = spec.etcd() else { return Ok(()) };
     if !exists(host, UPGRADE_BOOTED)? {
@@ -113,7 +114,7 @@ pub fn ensure_etcd_version(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepE
                 "the other etcd members run version 3.{}, but the etcd binaries in both image slots of this node are older",
                 cluster_version.minor
             ),
-            "replace this node's disk with a fresh copy of the cluster's current image. Then boot the node with its seed, so that it rejoins the cluster",
+            "replace this node's disk with a fresh copy of the cluster's current image. Then boot the node with the same seed, so that the node rejoins the cluster",
         ));
     }
     let copy = Path::new(ETCD_PATCHES).join("of-other-slot");

@@ -1,8 +1,8 @@
 //! Saves the kubelet's configuration before an upgrade, and restores it if the node boots the previous image again.
 //!
 //! Both A/B image slots share /var, where the kubelet's flags and checkpoints are stored. A kubelet exits if those
-//! files were written for another version (<https://github.com/kubernetes/kubernetes/issues/139069>). Without the
-//! restore, an automatic rollback would replace a failing new image with a previous image whose kubelet cannot start.
+//! files were written for another Kubernetes version (<https://github.com/kubernetes/kubernetes/issues/139069>). If the
+//! configuration were not restored, the previous image's kubelet could not start after an automatic rollback.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,7 +19,8 @@ use model::file_spec::FileSpec;
 use model::paths::{KUBEADM_FLAGS, KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, SLOT_KEPT, unit};
 use model::role::types::KubernetesVersion;
 
-/// The kubelet's checkpoint files for pod resources, stored in the same directory as its configuration.
+/// The names of the kubelet's checkpoint files for pod resources. The files are in the same directory as the kubelet's
+/// configuration file.
 ///
 /// A rollback deletes these files. This is safe because the node was drained and the kubelet recreates them.
 const CHECKPOINTS: [&str; 7] = [
@@ -46,7 +47,8 @@ fn image(host: &dyn Host) -> Option<String> {
     running(host).map(|image| image.version)
 }
 
-/// Returns the saved kubelet state, or `None` if there is none or if it belongs to an image other than the running one.
+/// Returns the kubelet state that [`save`] stored before an upgrade reboot. Returns `None` if no state is stored, or if
+/// the state was saved while a different OS image was running.
 fn load(host: &dyn Host) -> Result<Option<SavedKubeletState>, StepError> {
     let saved =
         read_text(host, SLOT_KEPT)?.map(|text| serde_json::from_str::<SavedKubeletState>(&text)).transpose();

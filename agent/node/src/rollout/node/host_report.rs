@@ -1,6 +1,7 @@
 //! Reports the upgrade progress of a load balancer or external etcd node over HTTP.
 //!
-//! These hosts have no Node object and no API credentials, so the coordinator polls them on a dedicated port.
+//! These hosts have no Node object and no API credentials, so the control plane node that coordinates the upgrade polls
+//! them on a dedicated port.
 
 use std::collections::BTreeSet;
 use std::io;

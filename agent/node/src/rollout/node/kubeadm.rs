@@ -22,11 +22,12 @@ use model::role::{NodeSpec, RoleFile};
 use model::text::input::Source;
 use model::upgrade::Plan;
 
-/// The kubeadm preflight errors that are retried. These checks fail for a while after etcd or the node restarts,
-/// because the controller manager and the scheduler are still waiting for their Leases.
+/// The preflight errors after which Kindling runs kubeadm again. These preflight checks fail for a while after etcd or
+/// the node restarts, because the controller manager and the scheduler are still waiting for their leader election
+/// Leases.
 const HEALTH_CHECKS: [&str; 2] = ["[ERROR CreateJob]", "[ERROR ControlPlaneNodesReady]"];
-/// The errors that kubeadm prints if its connection breaks, for example when the VIP moves to another node. kubeadm
-/// does not retry every request, so Kindling runs kubeadm again after one of these errors.
+/// The errors that kubeadm prints if its connection to the API server breaks, for example when the VIP moves to another
+/// node. kubeadm does not retry every request, so Kindling runs kubeadm again after one of these errors.
 const LOST_CONNECTION: [&str; 2] = ["connection reset by peer", "http2: client connection lost"];
 
 /// Runs the new image's `kubeadm upgrade` on this node, and records the new Kubernetes version in the role file. Safe
@@ -64,7 +65,7 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
             }
             Err(error) => Attempt::Never(error),
         };
-    let remedy = "run `kindling status --cluster` and fix the problems that it reports. kubeadm's preflight checks pass only if the cluster can run a pod";
+    let remedy = "run `kindling status --cluster` and fix the problems that it reports. Also check that the cluster can run a new pod, because kubeadm's preflight checks start one";
     wait(host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, remedy)?;
     host.sync();
     remove_etcd_backups(host)?;
@@ -105,7 +106,8 @@ pub fn recorded_version(host: &dyn Host) -> Result<KubernetesVersion, StepError>
 /// Records the Kubernetes version in the role file and in [`ACCEPTED_ROLE_FILE`], the copy of the last role file that
 /// the agent applied.
 ///
-/// The agent uses the recorded version to check that the node runs a matching image, and to regenerate kubeadm's files.
+/// The agent uses the recorded version to check that the running OS image has the same Kubernetes version, and to
+/// regenerate kubeadm's files.
 pub fn record_version(host: &dyn Host, version: KubernetesVersion) -> Result<(), StepError> {
     let file = RoleFile { kubernetes: version, ..role_file(host)? };
     files::write(host, &FileSpec::secret(ROLE_FILE, file.to_toml()))?;

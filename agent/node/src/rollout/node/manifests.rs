@@ -12,8 +12,8 @@ use model::file_spec::FileSpec;
 use model::paths::{MANIFESTS, MANIFESTS_KEPT, UPGRADING};
 use model::role::types::KubernetesVersion;
 
-/// The name of the file that holds the Kubernetes version of the manifest backup. The file is written last, so its
-/// presence shows that the backup is complete.
+/// The name of a file in the backup of the static pod manifests. The file contains the Kubernetes version of those
+/// manifests. It is written last, so its presence shows that the backup is complete.
 const VERSION: &str = "version";
 
 fn path_in(directory: &str, component: &str) -> PathBuf {
@@ -51,7 +51,8 @@ pub fn read_backup(host: &dyn Host, component: &str) -> Result<Option<String>, S
     Ok(read_text(host, path_in(MANIFESTS_KEPT, component))?.filter(|text| manifest::is_complete(text)))
 }
 
-/// Restores from the backup any static pod manifest that an interrupted upgrade left missing or incomplete.
+/// Restores each static pod manifest that an interrupted upgrade left missing or incomplete, using the copy that
+/// [`back_up`] saved.
 ///
 /// kubeadm moves the old manifest away before it installs the new manifest, so a power cut can leave the node with no
 /// manifest. Without its API server manifest, this node could not read its upgrade task, and kubeadm would treat the

@@ -1,4 +1,5 @@
-//! Performs the upgrade tasks that the coordinator assigns to this node:
+//! Performs this node's upgrade tasks. The upgrade coordinator, which runs on one control plane node, assigns these
+//! tasks:
 //!
 //! 1. Stage the new image: download it and write it to the inactive slot (A/B partition).
 //! 2. Upgrade etcd to a newer patch version.
@@ -42,12 +43,14 @@ pub struct NodeUpgrader<'a> {
     pub host: &'a dyn Host,
     pub spec: &'a NodeSpec,
     pub facts: &'a Facts,
-    /// Tries to acquire the node lock. Returns the lock guard, or `None` if another command holds the lock.
+    /// Tries to acquire the node lock, which lets only one `kindling` command change the node at a time. Returns the
+    /// lock guard, or `None` if another command holds the lock.
     pub try_node_lock: &'a dyn Fn() -> Option<Box<dyn Any>>,
 }
 
 impl NodeUpgrader<'_> {
-    /// Polls for tasks until the upgrade finishes or stops, or until this node reboots.
+    /// Polls for upgrade tasks and performs them, until the upgrade finishes or is stopped, or until this node starts
+    /// to reboot.
     ///
     /// Returns whether this node is rebooting.
     pub fn run(&self) -> bool {
@@ -90,7 +93,7 @@ impl NodeUpgrader<'_> {
                     "this node did not become Ready in three boots of image {}, and was rolled back automatically",
                     plan.image
                 ),
-                "check the node's console for the cause (with a shell on the node: `journalctl -b -1 -u kindling`)",
+                "check the node's console for the cause. To read the log of the last failed boot, run `journalctl -b -1 -u kindling` (requires a shell on the node)",
             )),
             _ if has_image && done < Done::Staged => Ok(Some(Done::Staged)),
             _ if plan.is_rollback && done < Done::Staged => {
@@ -119,8 +122,8 @@ impl NodeUpgrader<'_> {
         }
     }
 
-    /// Logs `error` and reports it as this node's upgrade failure, so that the coordinator can show why the node
-    /// stopped.
+    /// Logs `error` and records it in this node's upgrade status, so that the upgrade coordinator can show why this
+    /// node's upgrade failed.
     ///
     /// Returns `Ok(false)`, which means that the node is not rebooting.
     fn fail(&self, upgrade_spec: &UpgradeSpec, done: Done, error: &StepError) -> Result<bool, StepError> {
@@ -171,16 +174,16 @@ impl NodeUpgrader<'_> {
         )
     }
 
-    /// Returns whether the new image is staged: it is in the inactive slot, and its kernel is ready to be added to the
-    /// boot loader.
+    /// Returns whether the new image is staged. A staged image has been written to the inactive slot, but its kernel
+    /// still has to be added to the boot loader.
     fn is_staged(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
         exists(self.host, format!("{STAGED}/kindling_{}.efi", upgrade_spec.plan.image))
     }
 
     /// Returns whether this node was rolled back automatically in the current upgrade attempt.
     ///
-    /// Checks only whether the node has already rebooted into the new image, so the result is meaningful only while the
-    /// previous image is running.
+    /// Call this only while the previous image is running. The function checks only whether this attempt has already
+    /// rebooted the node, so it also returns `true` after a successful boot of the new image.
     fn was_rolled_back(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
         Ok(read_text(self.host, UPGRADE_BOOTED)?.is_some_and(|text| text == boot_marker(upgrade_spec)))
     }
@@ -199,10 +202,10 @@ impl NodeUpgrader<'_> {
         }
         Err(StepError::permanent(
             format!(
-                "the update at {} does not contain the expected image {}",
+                "the image update at {} does not contain the expected image {}",
                 upgrade_spec.plan.source.url, upgrade_spec.plan.image
             ),
-            "the update may have been replaced since the upgrade started. To upgrade to the image that it contains now, run `kindling upgrade SOURCE` again",
+            "check whether the files at that URL were replaced after the upgrade started. To upgrade to the image that is there now, run `kindling upgrade SOURCE` again",
         ))
     }
 
@@ -221,7 +224,8 @@ impl NodeUpgrader<'_> {
         Ok(())
     }
 
-    /// Runs `work` while holding the node lock. Waits for the lock, because a certificate renewal may be in progress.
+    /// Runs `work` while holding the node lock, so that no other `kindling` command changes the node. Waits if another
+    /// command, such as a certificate renewal, holds the lock.
     fn with_node_lock(&self, work: impl FnOnce() -> Result<(), StepError>) -> Result<(), StepError> {
         let retry_policy = RetryPolicy::seconds(API_RETRY_SECS);
         let _lock = wait(
@@ -234,7 +238,7 @@ impl NodeUpgrader<'_> {
                     Attempt::Ready,
                 )
             },
-            "wait for the command that holds the node lock to finish, then run `kindling upgrade resume`. To identify that command, read the logs (with a shell on the node: `journalctl -u kindling -u kindling-certs`)",
+            "wait for the command that holds the node lock to finish, then run `kindling upgrade resume`. To identify that command, run `journalctl -u kindling -u kindling-certs` (requires a shell on the node)",
         )?;
         work()
     }

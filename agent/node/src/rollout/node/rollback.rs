@@ -36,7 +36,7 @@ const START_TIMEOUT_SECS: u64 = 600;
 
 /// Restores the cluster configuration and this node's control plane to their state before `kubeadm upgrade`.
 ///
-/// Safe to repeat. The node itself is not changed if kubeadm has not run on it.
+/// Safe to repeat. If `kubeadm upgrade` has not run on this node, only the cluster configuration is restored.
 pub fn rollback_control_plane(
     host: &dyn Host,
     spec: &NodeSpec,
@@ -93,8 +93,9 @@ pub fn rollback_control_plane(
 
 /// Fails if the etcd version in the backed-up manifest is too old to start with the cluster's data.
 ///
-/// etcd raises its cluster version once all members have run a new minor version. This can happen even if `kubeadm
-/// upgrade` fails on the last control plane node, because kubeadm upgrades etcd before the other components.
+/// Once all members have run a new minor version, etcd raises its cluster version, and older minor versions can no
+/// longer start. The cluster version can be raised even if `kubeadm upgrade` fails on the last control plane node,
+/// because kubeadm upgrades etcd before the other components.
 fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Result<(), StepError> {
     let backup = manifests::read_backup(host, Component::Etcd.name())?;
     let Some(old) = backup.and_then(|text| manifest::etcd_version(&text)) else { return Ok(()) };
@@ -112,7 +113,7 @@ fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Resu
 fn cannot_roll_back(cause: String) -> StepError {
     StepError::permanent(
         cause,
-        "run `kindling upgrade SOURCE` to complete the upgrade. If you need the previous version instead, restore an etcd snapshot from before the upgrade (with a shell on the node: `kindling restore`)",
+        "to complete the upgrade, run `kindling upgrade SOURCE`. To return to the previous version instead, run `kindling restore` with an etcd snapshot from before the upgrade (requires a shell on the node)",
     )
 }
 
@@ -133,11 +134,11 @@ fn wait_for_api_server(
         let not_ready = |error: KubeError| format!("the API server is not ready: {error}");
         let git_version = api.version().map_err(not_ready)?;
         if KubernetesVersion::of_program(&git_version) != Some(wanted) {
-            return Err(format!("the API server is still running version {git_version}"));
+            return Err(format!("the API server has not restarted with version {wanted} yet: it is still running version {git_version}"));
         }
         api.check_ready().map_err(not_ready)
     };
     let remedy =
-        "check why the API server does not start (with a shell on the node: `crictl ps -a`, `crictl logs`)";
+        "run `crictl ps -a` and `crictl logs` to find out why the API server does not start (requires a shell on the node)";
     wait(host, RetryPolicy::seconds(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), remedy)
 }

@@ -1,7 +1,7 @@
 //! Downloads the new image and writes it to the inactive slot, without filling /var.
 //!
-//! The download server does not need to be trusted. The upgrade plan contains the digest of SHA256SUMS, which in turn
-//! contains the digest of every file.
+//! The download server does not need to be trusted, because every file is verified. The upgrade plan, which is stored
+//! in the cluster, contains the digest of the file SHA256SUMS. That file lists the digest of every other file.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -28,11 +28,11 @@ const STAGING_BYTES: u64 = 3 << 30;
 /// The extra free space that /var must have while the image is unpacked. This margin covers the data that is written
 /// between two disk space checks.
 const MARGIN_BYTES: u64 = 512 << 20;
-/// The interval between disk syncs while the image is unpacked. Without regular syncs, the kernel would buffer up to
-/// 10% of memory in dirty pages. etcd fsyncs every write, and would stall until those pages are flushed.
+/// The interval between disk syncs while the OS image is unpacked. Without regular syncs, dirty pages could fill up to
+/// 10% of memory. etcd fsyncs every write, and would stall until the kernel had flushed those pages.
 const SYNC_INTERVAL: Duration = Duration::from_millis(100);
-/// The interval between disk syncs and disk space checks on a node with an emulated CPU. Such a node writes slowly, and
-/// frequent checks would take CPU time from its control plane.
+/// Replaces [`SYNC_INTERVAL`] on a node with an emulated CPU. Such a node writes slowly, and frequent disk syncs and
+/// disk space checks would take CPU time from the node's control plane components.
 const EMULATED_SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Downloads the new image and writes it to the inactive slot with `kindling-slot`. Temporary files are removed, even

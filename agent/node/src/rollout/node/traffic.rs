@@ -1,4 +1,4 @@
-//! Moves API traffic off this node before its API server, etcd member or proxy stops.
+//! Moves API traffic off this node before its API server, etcd member or API server proxy (HAProxy or nginx) stops.
 
 use std::time::Duration;
 
@@ -16,11 +16,12 @@ use model::role::components::Component;
 /// How long to wait for another healthy node to take over the VIP.
 const VIP_FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 const VIP_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a stopping API server may take to finish in-flight requests. Without this limit, it would wait a minute for
-/// open watches.
+/// How long a stopping API server may take to finish in-flight requests. Without this limit, the API server would wait
+/// a minute for open watches to close.
 const API_GRACE: Duration = Duration::from_secs(5);
 
-/// Moves the VIP to another node, then stops this node's API server proxy so that its clients reconnect.
+/// Moves the VIP to another node. Then stops this node's API server proxy (HAProxy or nginx), so that the proxy's
+/// clients reconnect through another node.
 ///
 /// The proxy keeps serving requests while the VIP moves.
 pub fn leave(host: &dyn Host, spec: &NodeSpec) {
@@ -30,9 +31,10 @@ pub fn leave(host: &dyn Host, spec: &NodeSpec) {
     }
 }
 
-/// Moves API traffic off this node, then runs `work`, which restarts its API server or etcd member.
+/// Moves API traffic off this node, then runs `work`, which restarts this node's API server or etcd member.
 ///
-/// The coordinator has already told the proxies to stop routing new connections to this node.
+/// Before this call, the upgrade coordinator has told all API server proxies (HAProxy or nginx) to stop routing new
+/// connections to this node.
 pub fn with_traffic_shifted(
     host: &dyn Host,
     spec: &NodeSpec,

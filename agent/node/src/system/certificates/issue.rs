@@ -94,8 +94,8 @@ impl Certificates {
         })
     }
 
-    /// Returns the API server's client certificate for an external etcd. kubeadm issues this certificate only
-    /// for a local etcd.
+    /// Returns the client certificate that the API server uses to connect to an external etcd, or `None` if this node
+    /// needs no such certificate. Kindling issues it because kubeadm does so only for stacked etcd.
     pub fn of_etcd_client(spec: &NodeSpec) -> Option<Self> {
         let role = spec.control_plane()?;
         role.etcd.as_ref()?;
