@@ -51,8 +51,8 @@ pub fn unmet_requirement(kubernetes: &Kubernetes, facts: &Facts) -> Option<(&'st
     };
     let supports_credentials = ContainerdVersion { major, minor } < REGISTRY_AUTH_REMOVED_IN;
     (!supports_credentials && kubernetes.registries.iter().any(|registry| registry.login().is_some())).then_some((
-        "the node image's containerd does not support registry credentials in its configuration file (supported up to 2.6)",
-        "bake the node image with containerd 2.6 or older. To keep this containerd version instead, remove `username` from [[registries]] in cluster.toml and give the pods `imagePullSecrets`",
+        "the containerd version in the node image does not support registry credentials in its configuration file; only containerd 2.6 and older support them",
+        "if you can downgrade containerd, bake the node image with containerd 2.6 or older. Otherwise, remove `username` from [[registries]] in cluster.toml and give the pods `imagePullSecrets`",
     ))
 }
 
@@ -62,17 +62,18 @@ pub struct ContainerdVersion {
     pub minor: u32,
 }
 
-/// The first containerd version that is expected to drop registry credentials (`registry.configs`) from config.toml.
+/// The first containerd version that is expected to drop support for registry credentials (`registry.configs`) in
+/// config.toml.
 ///
-/// containerd 2.4 announces this version in pkg/deprecation/deprecation.go. So far, each release has postponed the
-/// removal.
+/// The version number comes from the deprecation notice in containerd 2.4 (pkg/deprecation/deprecation.go). So far,
+/// each containerd release has postponed the removal.
 const REGISTRY_AUTH_REMOVED_IN: ContainerdVersion = ContainerdVersion { major: 2, minor: 7 };
 
 /// The config.toml setting that makes containerd sync a pulled layer to disk before it marks the layer complete.
 /// Without it, a power loss can leave an image with empty files.
 ///
-/// containerd supports the setting from 1.7.14, and older versions ignore it. The setting has a side effect in
-/// containerd 2.1 and later: image pulls bypass the transfer service and work as they did in 2.0.
+/// containerd supports the setting from 1.7.14, and older versions ignore it. In containerd 2.1 and later, the setting
+/// has a side effect: the CRI plugin pulls images itself, as in 2.0, instead of using containerd's transfer service.
 const SYNC_ON_PULL: &str = "image_pull_with_sync_fs = true";
 
 const CERTS_D: CertsDir = CertsDir(CONTAINERD_REGISTRIES);
@@ -83,8 +84,8 @@ fn server_of(host: &str) -> &str {
 
 /// Renders containerd's config.toml, in format version 2 for containerd 1.x and version 3 for 2.x.
 ///
-/// The file contains the registry passwords, each scoped to its own host. They must be here, because neither the
-/// kubelet nor kubeadm passes credentials to containerd.
+/// The file contains the registry passwords, each scoped to one registry host. containerd has no other source for the
+/// passwords, because neither the kubelet nor kubeadm passes them to containerd.
 ///
 /// Set `restrict_oom_score_adj` if the node is a system container that is not allowed to lower a process's OOM score.
 pub fn config(
@@ -169,7 +170,8 @@ pub fn config(
 /// Returns a registry's files as (path, content) pairs: hosts.toml, and the CA file if the registry has a CA. Neither
 /// file is secret.
 ///
-/// `all` is the `[[registries]]` list of cluster.toml, which also holds the TLS settings of the registry's mirrors.
+/// `all` is the whole `[[registries]]` list of cluster.toml. The function looks up the TLS settings of each mirror in
+/// that list.
 pub fn registry_hosts(registry: &Registry, all: &[Registry]) -> Vec<(PathBuf, String)> {
     let mut files = vec![CERTS_D.hosts(registry, all)];
     files.extend(registry.ca.as_ref().map(|ca| (CERTS_D.ca_path(registry), ca.to_string())));
@@ -230,8 +232,8 @@ impl CertsDir {
     }
 }
 
-/// Whether the mirror's URL already includes the API path, like a Harbor proxy project's `https://HOST/v2/PROJECT`.
-/// Without `override_path`, containerd would append a second `/v2`.
+/// Whether a mirror URL already includes the registry API path `/v2`, as in `https://HOST/v2/PROJECT` for a Harbor
+/// proxy project. Such a mirror needs `override_path` in hosts.toml, or containerd would append a second `/v2`.
 fn has_api_path(mirror: &str) -> bool {
     path_of(mirror).strip_prefix("v2/").is_some_and(|project| !project.is_empty())
 }

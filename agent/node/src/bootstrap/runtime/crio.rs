@@ -38,16 +38,17 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
 pub fn unmet_requirement(facts: &Facts) -> Option<(&'static str, &'static str)> {
     (!facts.crio).then_some((
         "CRI-O is missing from the node image",
-        "bake the node image with CRI-O: run `make image` with `PACKAGES=` set to the CRI-O package name or .deb file. If you bake with `KUBERNETES=dir`, you can put the .deb file in $KUBERNETES_DIR/debs/ instead. If you do not need CRI-O, set `runtime = \"containerd\"` in cluster.toml",
+        "if you do not need CRI-O, set `runtime = \"containerd\"` in cluster.toml. Otherwise, run `make image` with `PACKAGES=` set to the CRI-O package name or .deb file. If you bake with `KUBERNETES=dir`, you can put the .deb file in $KUBERNETES_DIR/debs/ instead of setting `PACKAGES=`",
     ))
 }
 
 /// Renders CRI-O's configuration: the systemd cgroup driver, kubeadm's sandbox image and the standard CNI directories.
 ///
-/// If a registry has credentials, the configuration also points CRI-O at the credentials file. CRI-O needs that file in
-/// two cases:
-/// - Pulls from a mirror: the kubelet passes only the credentials of the registry in the image name.
-/// - Pulls by kubeadm, which passes no credentials.
+/// If a registry has credentials, the configuration also points CRI-O at the kubelet's registry credentials file
+/// ([`REGISTRY_LOGINS`]). CRI-O must read that file itself in two cases:
+/// - The image is pulled from a mirror. The kubelet passes only the credentials of the registry in the image name, not
+///   those of the mirror.
+/// - kubeadm requests the pull. kubeadm passes no credentials.
 ///
 /// Set `keeps_oom_scores` if the node is a system container that is not allowed to lower a process's OOM score.
 pub fn config(kubernetes: &Kubernetes, pause: &str, keeps_oom_scores: bool) -> String {

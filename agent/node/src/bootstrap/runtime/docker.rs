@@ -2,7 +2,8 @@
 //! kubelet to dockerd.
 //!
 //! Docker keeps its images in containerd's image store (<https://docs.docker.com/engine/storage/containerd/>), in the
-//! same namespace as containerd's CRI plugin. The preloaded images are therefore stored once and serve both runtimes.
+//! same containerd namespace that containerd's CRI plugin uses. The container images that are preloaded in the node
+//! image are therefore stored once, and both Docker and containerd can use them.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -43,7 +44,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
     let file = FileSpec::public(CRI_DOCKERD_FILE, environment(pause));
     let shim = Service::new(unit::CRI_DOCKERD, vec![file]);
     vec![
-        step("containerd", "configure containerd for Docker only", containerd_service),
+        step("containerd", "configure containerd as Docker's backend, without CRI", containerd_service),
         step("docker", "configure Docker with systemd cgroups and registries", docker),
         step("cri-dockerd", "configure cri-dockerd to connect the kubelet to Docker", shim),
         kubelet(facts.kubeadm.unwrap_or(kubernetes.version)),
@@ -52,9 +53,9 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
 
 /// Returns the step that sets the kubelet flags for cri-dockerd on this node.
 ///
-/// The flags depend on the kubelet version, so they cannot go in the cluster-wide KubeletConfiguration. A kubelet of
-/// another version may read that configuration: for example, on a joining node, or on this node after an image update
-/// or a rollback.
+/// The flags depend on the kubelet version, so they cannot go in the cluster-wide KubeletConfiguration, which kubelets
+/// of different versions may read. For example, a joining node may have a different kubelet version, and this node's
+/// version may change with an image update or a rollback.
 fn kubelet(version: KubernetesVersion) -> Step {
     let text = format!("{WRITTEN_BY}KUBELET_EXTRA_ARGS={}\n", kubelet_flags(version));
     let action = UnitFiles { files: vec![FileSpec::public(KUBELET_FLAGS, text)], unit: unit::KUBELET };
@@ -64,8 +65,9 @@ fn kubelet(version: KubernetesVersion) -> Step {
 /// Returns the kubelet flag that disables the `ExtendWebSocketsToKubelet` feature gate, or an empty string before
 /// Kubernetes 1.36.
 ///
-/// cri-dockerd returns exec and attach URLs without a scheme, and that feature wrongly treats them as HTTPS
-/// (Mirantis/cri-dockerd#569). An older kubelet does not recognize the feature gate and would fail to start.
+/// cri-dockerd returns exec and attach URLs without a scheme. If the feature gate is enabled, the kubelet wrongly
+/// treats those URLs as HTTPS (Mirantis/cri-dockerd#569). A kubelet older than 1.36 does not recognize the feature gate
+/// and would fail to start with the flag.
 fn kubelet_flags(version: KubernetesVersion) -> &'static str {
     if version.minor >= 36 { "--feature-gates=ExtendWebSocketsToKubelet=false" } else { "" }
 }
@@ -74,16 +76,17 @@ pub fn unmet_requirement(facts: &Facts) -> Option<(&'static str, &'static str)> 
     if !facts.docker {
         return Some((
             "Docker is missing from the node image",
-            "bake Docker into the node image. If you do not need Docker, set `runtime = \"containerd\"` in cluster.toml",
+            "if you do not need Docker, set `runtime = \"containerd\"` in cluster.toml. Otherwise, bake Docker into the node image",
         ));
     }
     (!facts.cri_dockerd).then_some((
-        "cri-dockerd is missing from the node image; the kubelet requires it to use Docker",
-        "run `make image` with `CRI_DOCKERD=` set to the cri-dockerd binary, .deb file or release archive (https://github.com/Mirantis/cri-dockerd). If you do not need Docker, set `runtime = \"containerd\"` in cluster.toml",
+        "cri-dockerd is missing from the node image; the kubelet cannot use Docker without cri-dockerd",
+        "if you do not need Docker, set `runtime = \"containerd\"` in cluster.toml. Otherwise, run `make image` with `CRI_DOCKERD=` set to the cri-dockerd binary, .deb file or release archive (https://github.com/Mirantis/cri-dockerd)",
     ))
 }
 
-/// Returns a message and a remedy if required images are not preloaded and their registry needs credentials.
+/// Returns a message and a remedy if kubeadm's container images or the sandbox image are not preloaded, and their
+/// registry requires credentials.
 ///
 /// With Docker, such images cannot be pulled: kubeadm pulls its images without credentials, and cri-dockerd pulls the
 /// sandbox image without credentials. Other images need no preloading, because the kubelet pulls them with credentials.
@@ -106,7 +109,7 @@ pub fn missing_images(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -
                 "Docker pulls from {host} without credentials until the kubelet is running, but that registry requires credentials. These required container images are not preloaded: {}",
                 missing.join(", ")
             ),
-            "bake the listed container images into the node image, under exactly the listed names. If you do not need Docker, set `runtime = \"containerd\"` in cluster.toml".into(),
+            "if you do not need Docker, set `runtime = \"containerd\"` in cluster.toml. Otherwise, bake the listed container images into the node image, under exactly the listed names".into(),
         )
     })
 }
@@ -168,8 +171,9 @@ fn hub(kubernetes: &Kubernetes) -> impl Iterator<Item = &Registry> {
     kubernetes.registries.iter().filter(|registry| is_docker_hub(&registry.host))
 }
 
-/// Adds port 80 to an http:// mirror URL that has no port. Docker tries HTTPS first, and uses plain HTTP only if the
-/// port is explicit and the host is listed as insecure (buildkit's util/resolver/resolver.go).
+/// Adds port 80 to an http:// mirror URL that has no port. Docker tries HTTPS first even for an http:// URL. It falls
+/// back to plain HTTP only if the URL has an explicit port and the host is listed in `insecure-registries` (buildkit's
+/// util/resolver/resolver.go).
 fn with_port(mirror: &str) -> String {
     match mirror.strip_prefix("http://") {
         Some(host) if !host.contains(':') => format!("{mirror}:80"),
@@ -179,9 +183,9 @@ fn with_port(mirror: &str) -> String {
 
 /// Returns the CA files and the hosts.toml that Docker needs to trust registries and mirrors.
 ///
-/// Docker looks up a CA by the host that it connects to. Docker 28 and later make an exception for mirrors: they verify
-/// a mirror with docker.io's CA, unless hosts.toml specifies the mirror's CA (moby's daemon/hosts.go). Older versions
-/// ignore hosts.toml.
+/// Docker normally verifies each host with the CA file for that host. Docker 28 and later instead verify a mirror with
+/// the CA file for docker.io, unless hosts.toml specifies the mirror's CA (moby's daemon/hosts.go). Older Docker
+/// versions ignore hosts.toml.
 pub fn trust(kubernetes: &Kubernetes) -> Vec<(PathBuf, String)> {
     let all = &kubernetes.registries;
     let with_mirrors = hub(kubernetes).filter(|hub| !hub.mirrors.is_empty());

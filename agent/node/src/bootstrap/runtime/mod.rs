@@ -1,7 +1,7 @@
 //! Plans the setup of the container runtime.
 //!
-//! Each runtime has a module with its configuration, its services and its preflight check. A node image can contain all
-//! of the runtimes. Only the runtime selected by `runtime` in cluster.toml runs.
+//! Each runtime (containerd, CRI-O and Docker) has a module with its configuration, its services and its preflight
+//! check. A node image can contain all three, but the node runs only the one that `runtime` in cluster.toml selects.
 
 pub mod containerd;
 pub mod crio;

@@ -10,8 +10,8 @@ use model::render::{WRITTEN_BY, WRITTEN_BY_KEY};
 use model::role::shared::{basic, host_of};
 use model::role::{Kubernetes, Registry};
 
-/// Renders the registry credentials in Docker's format ([`REGISTRY_LOGINS`], containers-auth.json(5)). The result
-/// contains passwords. Returns `None` if no registry has credentials.
+/// Renders the content of [`REGISTRY_LOGINS`]: the registry credentials, in the format of Docker's config.json
+/// (containers-auth.json(5)). The result contains passwords. Returns `None` if no registry has credentials.
 pub fn registry_credentials(kubernetes: &Kubernetes) -> Option<String> {
     let mut logins = serde_json::Map::new();
     for registry in &kubernetes.registries {
@@ -25,7 +25,8 @@ pub fn registry_credentials(kubernetes: &Kubernetes) -> Option<String> {
     (!logins.is_empty()).then(|| pretty(&json!({ "auths": logins, WRITTEN_BY_KEY.0: WRITTEN_BY_KEY.1 })))
 }
 
-/// Returns the credentials file that the kubelet reads and passes to the runtime.
+/// Returns the registry credentials file for the kubelet. The kubelet passes credentials from this file to the
+/// container runtime with each image pull.
 ///
 /// Do not use this file with containerd. containerd sends the credentials from the kubelet to every host that it tries,
 /// including mirrors. A mirror would therefore receive the registry's password instead of the mirror's own credentials.
@@ -43,7 +44,7 @@ pub fn marked_ca(certs_dir: &str, registry: &Registry) -> Option<(PathBuf, Strin
     Some((Path::new(certs_dir).join(&registry.host).join("ca.crt"), format!("{WRITTEN_BY}{ca}")))
 }
 
-/// Finds the `[[registries]]` entry whose host is the host of the URL `mirror`.
+/// Finds the `[[registries]]` entry in cluster.toml for the host in the URL `mirror`.
 ///
 /// Only that entry applies to the mirror. A mirror never inherits the CA, the credentials or the TLS verification
 /// setting of the registry that it mirrors.

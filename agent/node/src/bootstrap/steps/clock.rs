@@ -16,15 +16,15 @@ use model::role::NodeSpec;
 /// How long to wait for a wrong clock to be corrected. After this timeout, the step fails and systemd restarts the
 /// agent, which tries again.
 const CLOCK_SET_TIMEOUT_SECS: u64 = 300;
-/// How long to wait for a time server. chrony's initial burst of four requests takes about 8 s (chrony.conf(5),
-/// `iburst`).
+/// How long to wait for an NTP server to respond. The timeout allows for chrony's initial burst of four requests, which
+/// takes about 8 s (chrony.conf(5), `iburst`).
 const NTP_TIMEOUT_SECS: u64 = 30;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Clock {
-    /// The validity period of the cluster CA. A time outside this period must be wrong.
+    /// The validity period of the cluster CA. If the system time is outside this period, the clock is considered wrong.
     ca_validity: Option<(OffsetDateTime, OffsetDateTime)>,
-    /// Whether chrony is configured with NTP servers listed in the cluster file.
+    /// Whether chrony is configured with NTP servers from `[network] ntp` in cluster.toml.
     servers: bool,
     /// Whether the node is a system container, which shares its host's clock and cannot set it.
     shares_host_clock: bool,
@@ -35,8 +35,8 @@ impl Clock {
         Self { ca_validity: validity(&spec.ca), servers, shares_host_clock }
     }
 
-    /// Waits until the clock is within the CA's validity period. A certificate issued with a wrong clock becomes
-    /// invalid once the clock is corrected.
+    /// Waits until the system time is within the cluster CA's validity period. The wait is needed because a certificate
+    /// that is issued while the clock is wrong becomes invalid once the clock is corrected.
     fn wait_until_plausible(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
         let Some((from, until)) = self.ca_validity else { return Ok(()) };
         let host = cx.host;

@@ -1,4 +1,4 @@
-//! Annotates a control plane Node with its CRI socket, which `kubeadm upgrade` needs before Kubernetes 1.34.
+//! Annotates a control plane Node with its CRI socket. Before Kubernetes 1.34, `kubeadm upgrade` needs this annotation.
 //!
 //! `kubeadm init` adds the annotation in its upload-config phase. Only one of the nodes that bootstrap the cluster
 //! runs that phase, so the other nodes need this step.

@@ -78,8 +78,9 @@ pub fn own_api_first<'a>(cx: &Context<'a>) -> Result<AdminClient<'a>, StepError>
     AdminClient::own_first(cx.host, cx.spec, role)
 }
 
-/// Returns the path of the resolv.conf that the kubelet passes to the CoreDNS pods (`dnsPolicy: Default`). If
-/// systemd-resolved is running, kubeadm configures the kubelet to use systemd-resolved's file.
+/// Returns the path of the resolv.conf that the kubelet passes to the CoreDNS pods (`dnsPolicy: Default`). The path is
+/// not always /etc/resolv.conf: if systemd-resolved is running, kubeadm configures the kubelet to use
+/// systemd-resolved's own resolv.conf.
 fn resolv_conf(host: &dyn Host) -> Result<String, StepError> {
     #[derive(serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
@@ -98,9 +99,9 @@ fn resolv_conf(host: &dyn Host) -> Result<String, StepError> {
 /// kubeadm's Corefile forwards queries to the servers in the node's resolv.conf. CoreDNS exits if that file lists no
 /// server ("plugin/forward: no valid upstream addresses found").
 ///
-/// This function reads resolv.conf, not the `dns` setting in cluster.toml, because a server can also come from a router
-/// advertisement or a manual edit. It assumes that all nodes have the same resolv.conf, because they are configured
-/// from the same cluster.toml.
+/// This function reads resolv.conf, not the `dns` setting in cluster.toml, because a DNS server can also come from a
+/// router advertisement or a manual edit. The function reads only this node's resolv.conf. It assumes that the other
+/// nodes have the same file, because all nodes are configured from the same cluster.toml.
 ///
 /// The function runs once, after `kubeadm init` and before the pod network is installed, so no CoreDNS pod has started
 /// yet. After that, the Corefile is the operator's to edit, and `kubeadm upgrade` preserves the edits.
@@ -178,7 +179,7 @@ fn available(
             Ok(Some(node)) if node.is_ready() => {}
             Ok(_) => {
                 let remark =
-                    "cluster DNS is unavailable until you install a pod network add-on (addons = [])";
+                    "cluster DNS is unavailable until you install a pod network add-on (cluster.toml sets `addons = []`)";
                 return Attempt::Ready(Some(remark.into()));
             }
             Err(error) => return api_unreachable(error),

@@ -3,10 +3,11 @@
 //! For a new etcd cluster, the etcd nodes first agree on which of them are the initial members (see
 //! [`crate::bootstrap::quorum`]). Those members then start with the same member list and a unique cluster token.
 //!
-//! A member whose disk was replaced has lost the writes that it acknowledged. If it rejoined with its old member ID, it
-//! could help elect a leader that lacks those writes. A node without data therefore first requests the member list from
-//! the other members. If the list shows this node as a started member, the node removes its old entry and joins as a
-//! new member (<https://etcd.io/docs/v3.5/op-guide/runtime-configuration/>).
+//! A member whose disk was replaced has lost the writes that it acknowledged. If that member rejoined with its old
+//! member ID, it could help elect a leader that lacks those writes. A node without etcd data therefore first requests
+//! the member list from the other members. If the list shows that the node's member has started before, the node
+//! removes that member from the etcd cluster and joins as a new member
+//! (<https://etcd.io/docs/v3.5/op-guide/runtime-configuration/>).
 
 use std::path::Path;
 use std::time::Duration;
@@ -32,8 +33,9 @@ use model::role::{EtcdRole, NodeSpec};
 pub struct EtcdMember {
     /// The etcd configuration for a member that already has data.
     ///
-    /// This configuration deliberately omits this member from the initial member list. If the data is lost, etcd
-    /// therefore refuses to start, and the agent decides how the member rejoins.
+    /// The initial member list (`initial-cluster`) deliberately omits this node's member. etcd reads the list only if
+    /// it has no data. If the data is lost, etcd therefore refuses to start, and the agent decides how the member
+    /// rejoins.
     pub config: FileSpec,
     pub version: EtcdVersion,
 }
@@ -150,13 +152,14 @@ fn refuse_foreign(host: &dyn Host, data: bool) -> Result<(), StepError> {
             format!(
                 "{ETCD_MEMBER} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
             ),
-            "boot the node from a new disk. Keep the current disk if it holds this cluster's data",
+            "if the disk holds this cluster's data, keep the disk. Otherwise, replace the node's disk with a fresh copy of the node image, and boot the node with the same seed",
         ));
     }
     Ok(())
 }
 
-/// Returns the unit's ActiveState. An unknown state or a failure to run systemctl counts as "inactive".
+/// Returns the systemd `ActiveState` of the etcd unit. An unknown state or a failure to run systemctl counts as
+/// "inactive".
 fn state(host: &dyn Host) -> String {
     match systemd::active_state(host, UNIT).as_str() {
         state @ ("active" | "activating" | "reloading" | "deactivating" | "failed") => state.to_owned(),
@@ -193,7 +196,7 @@ fn start(cx: &mut Context<'_>) -> Result<(), StepError> {
             Ok(false) => Attempt::not_yet(format!("{UNIT} has not written to its write-ahead log yet")),
             Err(error) => Attempt::Never(error),
         },
-        &format!("check the log excerpt in the error; for the full log, with a shell on the host: `journalctl -b -u {UNIT}`"),
+        &format!("check the log excerpt in the error; for the full log, run `journalctl -b -u {UNIT}` (requires a shell on the node)"),
     )
     .map_err(|error| StepError { cause: error.cause + &crash_log::of_unit(host, UNIT), ..error })
 }

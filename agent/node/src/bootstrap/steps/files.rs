@@ -1,4 +1,5 @@
-//! Defines the bootstrap steps that write files with fixed content, and optionally restart the unit that reads them.
+//! Defines two bootstrap steps that write files with fixed content. [`Files`] only writes the files. [`UnitFiles`] also
+//! restarts the systemd unit that reads them.
 
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ impl Reconcile for Files {
     }
 }
 
-/// Writes additional files for a unit, such as drop-ins, and restarts the unit if it is running.
+/// Writes configuration files for a systemd unit, such as drop-ins, and restarts the unit if it is running.
 #[derive(Debug, Clone, PartialEq)]
 pub struct UnitFiles {
     pub files: Vec<FileSpec>,

@@ -1,4 +1,5 @@
-//! Pins the preloaded container images and starts the import of new image archives.
+//! Pins the preloaded container images, and starts importing any new image archives (.tar files) that the operator put
+//! in /var/lib/kindling/images.
 
 use std::path::Path;
 
@@ -14,8 +15,8 @@ fn is_importing(host: &dyn Host) -> bool {
     systemd::is_active(host, IMPORT)
 }
 
-/// The step that pins the preloaded container images, which protects them from garbage collection. It also starts a
-/// background import of new image archives, and does not wait for the import.
+/// The step that pins the preloaded container images to protect them from garbage collection. The step also starts a
+/// background import of any container image archives that have not been imported yet. It does not wait for the import.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Images;
 
@@ -35,7 +36,7 @@ impl Reconcile for Images {
                 format!("importing {archives} in the background")
             } else {
                 format!(
-                    "warning: failed to import {archives}; reboot to retry; with a shell on the node: `journalctl -u {IMPORT}`"
+                    "warning: failed to import {archives}; reboot to retry; to see the cause, run `journalctl -u {IMPORT}` (requires a shell on the node)"
                 )
             })));
         }

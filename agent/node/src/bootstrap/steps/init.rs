@@ -1,11 +1,11 @@
 //! Runs `kubeadm init` in parallel on the control plane nodes of a new cluster.
 //!
-//! The nodes must not create two clusters by accident: all nodes receive the same CAs in advance, so the two clusters
-//! would trust each other. Before `kubeadm init` runs, the control plane nodes therefore agree on which of them
-//! bootstrap the cluster (see [`crate::bootstrap::quorum`]).
+//! The nodes must not create two separate clusters by accident. Two such clusters would trust each other, because all
+//! nodes receive the same CAs in advance. Before `kubeadm init` runs, the control plane nodes therefore agree on which
+//! of them bootstrap the cluster (see [`crate::bootstrap::quorum`]).
 //!
-//! The etcd members of the chosen nodes start with the same member list and a unique cluster token. They serve requests
-//! as soon as they have quorum.
+//! The etcd members on those nodes all start with the same member list and the same etcd cluster token, which is unique
+//! to this bootstrap. The members serve requests as soon as they have quorum.
 
 use std::path::Path;
 use std::time::Duration;
@@ -51,8 +51,8 @@ pub struct Init {
     pub pki: Vec<FileSpec>,
 }
 
-/// Reads the list of nodes that were chosen to bootstrap the cluster. Each chosen node saves this list at [`FORMATION`]
-/// before it runs `kubeadm init`.
+/// Reads the list of control plane nodes that agreed to bootstrap the cluster together. Each node in the list saves the
+/// list at [`FORMATION`] before it runs `kubeadm init`.
 ///
 /// Returns `None` if the file does not exist, for example on a node that joined an existing cluster.
 pub fn recorded_bootstrap(host: &dyn Host) -> Result<Option<Formation>, StepError> {
@@ -61,7 +61,7 @@ pub fn recorded_bootstrap(host: &dyn Host) -> Result<Option<Formation>, StepErro
     text.map(|text| serde_json::from_slice(&text)).transpose().map_err(|error| {
         StepError::permanent(
             format!("cannot parse {FORMATION}: {error}"),
-            "to join the cluster, boot the node from a new disk with the node's seed",
+            "replace the node's disk with a fresh copy of the node image, and boot the node with the same seed. The node then joins the cluster",
         )
     })
 }
@@ -69,8 +69,8 @@ pub fn recorded_bootstrap(host: &dyn Host) -> Result<Option<Formation>, StepErro
 impl Init {
     /// Decides whether this node bootstraps a new cluster or joins an existing cluster.
     ///
-    /// If the node bootstraps, saves and returns the agreed list of bootstrapping nodes. If it must join, returns
-    /// `None`.
+    /// If this node bootstraps, the function saves and returns the list of control plane nodes that agreed to bootstrap
+    /// the cluster together. If this node must join, the function returns `None`.
     fn enter(&self, cx: &mut Context<'_>) -> Result<Option<Formation>, StepError> {
         if let Some(formation) = recorded_bootstrap(cx.host)? {
             return Ok(Some(formation));
@@ -80,7 +80,7 @@ impl Init {
                 format!(
                     "{trace} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
                 ),
-                "boot the node from a new disk. If the current disk holds this cluster's data, keep that disk and do not initialize a new cluster",
+                "if the disk holds this cluster's data, keep the disk and do not initialize a new cluster. Otherwise, replace the node's disk with a fresh copy of the node image, and boot the node with the same seed",
             ));
         }
         if cx.spec.control_plane().is_some_and(|role| role.joins) {
@@ -131,7 +131,7 @@ impl Reconcile for Init {
                     format!(
                         "this control plane node is already initialized, but {path} is missing or truncated"
                     ),
-                    "boot the node from a new disk with its seed, so that the node rejoins the cluster. Alternatively, restore the file from a backup",
+                    "replace the node's disk with a fresh copy of the node image, and boot the node with the same seed. The node then rejoins the cluster. Alternatively, restore the file from a backup",
                 ));
             }
         }
@@ -188,8 +188,8 @@ impl Reconcile for Init {
     }
 }
 
-/// How a control plane node with a new disk enters the cluster: it joins an existing cluster or bootstraps a new
-/// cluster.
+/// How a control plane node that has no cluster data yet becomes part of a cluster: the node either joins an existing
+/// cluster or bootstraps a new cluster.
 enum EntryMode {
     /// Join the existing cluster. Holds the address of the API server that responded.
     Join(String),
@@ -233,7 +233,7 @@ fn agree(cx: &mut Context<'_>) -> Result<EntryMode, StepError> {
         retry_policy,
         cx.waiting,
         attempt,
-        "bring the other control plane nodes back online and check their consoles. If their data is permanently lost, boot them from new disks",
+        "if the other control plane nodes have permanently lost their data, replace their disks with fresh copies of the node image. Otherwise, bring the other control plane nodes back online and check their consoles",
     )?;
     if let EntryMode::Bootstrap(formation) = &mode
         && let Some(remark) = voters.absent_nodes_message(formation)
@@ -264,17 +264,18 @@ fn find_api_server(host: &dyn Host, spec: &NodeSpec) -> Result<Option<String>, S
     Ok(None)
 }
 
-/// Whether the API reports that the one-time cluster setup is complete. Returns `false` if the API is unavailable,
-/// as it is until etcd has quorum.
+/// Whether the Kubernetes API reports that the one-time cluster setup (see [`super::cluster`]) is complete. Returns
+/// `false` if the API is unavailable, for example because etcd has no quorum yet.
 fn is_set_up(host: &dyn Host, spec: &NodeSpec) -> bool {
     let role =
         spec.control_plane().expect("a node that runs kubeadm init should have the control plane role");
     AdminClient::new(host, spec, role).is_ok_and(|client| matches!(made(&client), Ok(Some(_))))
 }
 
-/// Returns an error if the cluster bootstrap that this node started can never complete. There are two causes:
-/// - The other nodes bootstrapped the cluster without this node.
-/// - Too many of the other bootstrapping nodes had their disks replaced.
+/// Returns an error if the cluster bootstrap that this node started can never complete. There are two possible causes:
+/// - The other control plane nodes bootstrapped the cluster without this node.
+/// - The nodes that started the bootstrap can no longer reach etcd quorum, because too many of their disks were
+///   replaced.
 fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError> {
     // External etcd holds a single cluster, regardless of which nodes bootstrap it.
     let role = cx.spec.control_plane().filter(|role| role.etcd.is_none())?;
@@ -293,7 +294,10 @@ fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError>
             )
         }
     };
-    Some(StepError::permanent(cause, "boot this node from a new disk with its seed"))
+    Some(StepError::permanent(
+        cause,
+        "give this node a new disk with a fresh copy of the node image, and boot the node with the same seed",
+    ))
 }
 
 /// Whether this node has lost its etcd data: the data is missing, but another control plane node lists this node's etcd

@@ -1,8 +1,8 @@
 //! Joins a node to an existing cluster with `kubeadm join`.
 //!
-//! The step waits until the API server lets the bootstrap token read the cluster configuration, then runs
-//! `kubeadm join`. kubeadm verifies the API server with the cluster CA from the node's seed (its boot-time
-//! configuration). No manual approval is needed.
+//! The step waits until the node can read the cluster configuration from the API server with its bootstrap token, then
+//! runs `kubeadm join`. kubeadm verifies the API server's certificate against the cluster CA in the node's seed. An
+//! operator does not need to approve the join.
 //!
 //! All nodes join in parallel, except that control plane nodes add their etcd members one at a time (see
 //! [`stacked_member`]).
@@ -28,7 +28,7 @@ use model::role::types::KubernetesVersion;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
-    /// kubeadm may have started, so its files may be incomplete.
+    /// The join has begun. kubeadm may already have written files, and those files may be incomplete.
     Begun,
     /// The certificates, manifests and kubelet files are written and synced to disk.
     Prepared,
@@ -73,7 +73,8 @@ pub struct Join {
 pub struct JoinControlPlane {
     pub pki: Vec<FileSpec>,
     pub phases: JoinPhases,
-    /// This node's stacked etcd member. `None` with external etcd, in which case all nodes can join in parallel.
+    /// The settings for adding this node's stacked etcd member. `None` if the cluster uses external etcd, in which case
+    /// all nodes can join in parallel.
     pub etcd: Option<JoinEtcd>,
 }
 
@@ -81,8 +82,8 @@ impl Join {
     /// Runs the rest of a control plane join after [`Self::prepare`], starting with the phase that adds the etcd
     /// member.
     ///
-    /// With external etcd, `prepare` runs the whole join. This function then does nothing, unless an earlier run was
-    /// interrupted.
+    /// With external etcd, `prepare` runs the whole join. In that case, this function only marks the Node as a control
+    /// plane node, and only if an earlier join attempt was interrupted.
     fn finish_control_plane(
         &self,
         cx: &mut Context<'_>,
@@ -140,10 +141,11 @@ impl Join {
         Ok(())
     }
 
-    /// Completes an interrupted join after the kubelet has obtained its certificate.
+    /// Completes a join that was interrupted after the kubelet obtained its client certificate.
     ///
-    /// Removes the bootstrap kubeconfig and annotates the Node with the CRI socket, which `kubeadm upgrade` reads.
-    /// Rerunning kubeadm does not work here: it refuses to join if a Ready Node has the same name.
+    /// Removes the bootstrap kubeconfig and adds the CRI socket annotation, which `kubeadm upgrade` reads, to the Node.
+    /// The agent does this itself, because `kubeadm join` refuses to run again if a Ready Node with this node's name
+    /// exists.
     fn finish_kubelet(&self, cx: &mut Context<'_>) -> Result<(), StepError> {
         if exists(cx.host, BOOTSTRAP_CONF)? {
             files::remove(cx.host, BOOTSTRAP_CONF)?;
@@ -166,10 +168,10 @@ impl Join {
             || match host.run(&command) {
                 Ok(_) => Attempt::Ready(()),
                 Err(error) => Attempt::not_yet(format!(
-                    "the kubelet has its certificate, but the Node is not registered yet: {error}"
+                    "the kubelet has not registered the Node yet, although it has a client certificate: {error}"
                 )),
             },
-            "check that this node can reach the control plane endpoint. With a shell on the node, read the kubelet log: `journalctl -b -u kubelet`",
+            "check that this node can reach the control plane endpoint. To read the kubelet log, run `journalctl -b -u kubelet` (requires a shell on the node)",
         )
     }
 }
@@ -187,7 +189,7 @@ impl Reconcile for Join {
                 true => Ok(CheckResult::matches()),
                 false => Err(StepError::permanent(
                     format!("this node has already joined, but {KUBELET_CONF} is missing"),
-                    "boot the node from a new disk with its seed to rejoin the cluster",
+                    "replace the node's disk with a fresh copy of the node image, and boot the node with the same seed. The node then rejoins the cluster",
                 )),
             };
         }
@@ -216,7 +218,7 @@ impl Reconcile for Join {
                 format!(
                     "{trace} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
                 ),
-                "boot the node from a new disk",
+                "replace the node's disk with a fresh copy of the node image, and boot the node with the same seed",
             ));
         }
         if before.is_some() {
@@ -248,8 +250,8 @@ impl Reconcile for Join {
     }
 }
 
-/// Returns the reason why a worker that has already joined must join again, or `None` if its kubelet can start. One
-/// such reason is an expired kubelet certificate, for example after the node was powered off for a year.
+/// Returns the reason why a worker that has already joined must join again, or `None` if the kubelet's certificate and
+/// files are still usable. For example, the kubelet certificate expires if the node is powered off for a year.
 fn needs_another_join(host: &dyn Host) -> Result<Option<String>, StepError> {
     if let Some(end) = kubeadm_files::kubelet_certificate_expired_at(host)? {
         return Ok(Some(format!("the kubelet's certificate expired on {}", end.date())));
@@ -265,7 +267,7 @@ fn run_part(cx: &mut Context<'_>, part: &Part) -> Result<(), StepError> {
     kubeadm_phases::run_part(cx, "join", part, &mut || ControlFlow::Continue(()))
 }
 
-/// Retries `run` until it succeeds or the kubeadm timeout expires.
+/// Retries `run` until it succeeds or the timeout from `[deadlines] kubeadm` in cluster.toml expires.
 ///
 /// The `kubeadm join` phases that run after an etcd member is added need retries, because adding the member makes the
 /// API briefly unavailable.
@@ -287,11 +289,11 @@ fn retry_phase(
 
 /// Waits for the kubelet to obtain its client certificate.
 ///
-/// If the kubelet needs the bootstrap kubeconfig to start, restores that file first. The file can be missing because
-/// kubeadm removes it even if kubeadm times out waiting for the kubelet.
+/// If the kubelet cannot start without the bootstrap kubeconfig, this function first restores that file. The file can
+/// be missing because kubeadm always removes it, even after a timeout while waiting for the kubelet.
 ///
-/// The agent writes the file directly, because kubeadm would need the API to recreate it. The API may be down if etcd
-/// needs this node's member for quorum.
+/// The agent writes the file itself, because kubeadm would need the Kubernetes API to recreate it. The API may be down
+/// at this point: etcd may need this node's member for quorum, and that member runs only if the kubelet does.
 fn bootstrap(cx: &mut Context<'_>, file: &FileSpec, wait: &Part) -> Result<(), StepError> {
     if !kubeadm_files::kubelet_can_start(cx.host)? {
         (cx.working)(

@@ -17,8 +17,8 @@ pub struct Kernel {
     pub sysctls: Vec<(String, String)>,
     /// The configuration files that persist the modules and sysctls across reboots.
     pub files: Vec<FileSpec>,
-    /// Whether the node is a system container. A container uses the host's modules, which preflight has already
-    /// checked.
+    /// Whether the node is a system container. Such a node uses the kernel modules of the container's host. The
+    /// preflight step has already checked those modules.
     pub container: bool,
 }
 
@@ -82,7 +82,7 @@ impl Reconcile for Kernel {
                 let remedy = if self.container {
                     "start the node's container with a writable /proc/sys. If that is not possible, set the sysctl on the container's host"
                 } else {
-                    "check that the kernel supports this sysctl. With a shell on the node, `sysctl -a` lists the supported keys"
+                    "check that the kernel supports this sysctl. To list the supported keys, run `sysctl -a` (requires a shell on the node)"
                 };
                 let retry =
                     !matches!(error.kind(), NotFound | ReadOnlyFilesystem | PermissionDenied | InvalidInput);

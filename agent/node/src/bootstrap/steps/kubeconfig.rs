@@ -24,7 +24,7 @@ impl Reconcile for Kubeconfig {
         if !exists(cx.host, ADMIN_CONF)? {
             return Err(StepError::transient(
                 format!("{ADMIN_CONF} is missing"),
-                "with a shell on the node, recreate the admin kubeconfig: `kubeadm init phase kubeconfig admin`",
+                "run `kubeadm init phase kubeconfig admin` to recreate the admin kubeconfig (requires a shell on the node)",
             ));
         }
         copy(cx.host).map(|()| None)

@@ -4,8 +4,8 @@
 //! presents to kubelets. A ClusterRoleBinding grants access to the certificate's user name instead. `kubeadm init`
 //! and `kubeadm upgrade apply` create that binding, but `kubeadm join` does not.
 //!
-//! The binding is therefore missing if a newer control plane node joins a cluster that runs an earlier patch release.
-//! Without this step, that node's API server could not access any kubelet
+//! The binding is therefore missing if a control plane node with such a kubeadm version joins a cluster that runs an
+//! earlier patch release. Without this step, that node's API server could not access any kubelet
 //! (<https://github.com/kubernetes/kubeadm/issues/3310>).
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
@@ -18,17 +18,18 @@ use host::error::StepError;
 use host::kube::KubeError;
 use model::role::types::KubernetesVersion;
 
-/// The name of the ClusterRoleBinding that lets the API server access the kubelets. It matches kubeadm's name, so
-/// that a later `kubeadm upgrade` finds the binding.
+/// The name of the ClusterRoleBinding that lets the API server access the kubelets. kubeadm uses the same name, so a
+/// later `kubeadm upgrade` finds the binding.
 const NAME: &str = "kubeadm:apiserver-kubelet-client";
-const REMEDY: &str = "check the API server's access to the kubelets with `kubectl get clusterrolebinding kubeadm:apiserver-kubelet-client`";
+const REMEDY: &str = "run `kubectl get clusterrolebinding kubeadm:apiserver-kubelet-client` to check that the binding exists; the API server needs it to access the kubelets";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct KubeletAccess;
 
 impl KubeletAccess {
-    /// Whether this kubeadm version needs the ClusterRoleBinding. The binding is needed if kubeadm omits the privileged
-    /// group from the client certificate that the API server presents to kubelets.
+    /// Whether the API server needs a ClusterRoleBinding to access the kubelets if the node is set up with this kubeadm
+    /// version. Newer kubeadm versions require the binding, because they put no privileged group in the client
+    /// certificate that the API server presents to kubelets.
     pub fn is_needed(kubeadm: KubernetesVersion) -> bool {
         match kubeadm.minor {
             35 => kubeadm.patch >= 5,

@@ -10,7 +10,7 @@ use host::error::StepError;
 use host::retry::Reason;
 use model::image::{Image, ROOT_ANNOTATION, VERSION_LABEL};
 
-const REMEDY: &str = "check that this node can reach the control plane endpoint. With a shell on the node, read the kubelet log: `journalctl -b -u kubelet`";
+const REMEDY: &str = "check that this node can reach the control plane endpoint. To read the kubelet log, run `journalctl -b -u kubelet` (requires a shell on the node)";
 
 /// Reads this node's Node object with the kubelet's credentials.
 pub(super) fn own_node(cx: &mut Context<'_>) -> Result<Node, StepError> {

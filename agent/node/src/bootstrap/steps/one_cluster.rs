@@ -1,7 +1,7 @@
 //! Verifies that all API servers belong to the same cluster.
 //!
-//! All nodes receive the same CA in advance, so two clusters created by accident trust each other. Only the UID of
-//! the `kube-system` namespace distinguishes them.
+//! All nodes receive the same CA in advance. If the nodes accidentally create two clusters, those clusters therefore
+//! trust each other. Only the UID of the `kube-system` namespace distinguishes the two clusters.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -55,7 +55,7 @@ impl Reconcile for OneCluster {
                     "split brain: the API servers belong to different clusters that share one CA: {}",
                     list.join("; ")
                 ),
-                "choose the cluster to keep. Then boot each control plane node of the other cluster from a new disk with its seed, so that it joins the cluster you kept",
+                "choose the cluster to keep. On each control plane node of the other cluster, replace the disk with a fresh copy of the node image, and boot the node with the same seed as before. Those nodes then join the cluster that you kept",
             ));
         }
         let checked = clusters.values().map(Vec::len).sum::<usize>();
