@@ -3,7 +3,7 @@
 use model::paths::unit;
 use model::role::types::RuntimeName;
 
-/// Returns the container runtime's systemd units that the node image does not enable by default. A unit comes before
+/// Returns the systemd units of `runtime` that are disabled by default in the node image. Each unit is listed before
 /// the units that it depends on.
 pub fn units(runtime: RuntimeName) -> &'static [&'static str] {
     match runtime {
@@ -13,8 +13,8 @@ pub fn units(runtime: RuntimeName) -> &'static [&'static str] {
     }
 }
 
-/// Whether the runtime uses containerd's image store, which holds the preloaded images. CRI-O has a separate
-/// store and pulls its images.
+/// Whether `runtime` uses containerd's image store, which holds the container images that are preloaded on the node.
+/// CRI-O has a separate store, so it pulls every image from a registry.
 pub fn uses_containerd_store(runtime: RuntimeName) -> bool {
     match runtime {
         RuntimeName::Containerd | RuntimeName::Docker => true,

@@ -11,8 +11,9 @@ use super::files;
 use host::error::StepError;
 use host::{Host, exists};
 
-/// cloud-init's state directory. On some hypervisors, cloud-init stores a copy of the seed here. The search for secrets
-/// skips `/var/lib/cloud/instance`, which is only a symlink into `/var/lib/cloud/instances`.
+/// cloud-init's state directory. On some hypervisors, cloud-init stores a copy of the seed here, so [`secret_files`]
+/// scans this directory for secrets. The scan skips `/var/lib/cloud/instance`, which is only a symlink into
+/// `/var/lib/cloud/instances`.
 const CLOUD_INIT: &str = "/var/lib/cloud";
 /// cloud-init's merged configuration, which can contain secrets. The file is on tmpfs, so it does not survive a
 /// reboot.
@@ -22,11 +23,12 @@ const CLOUD_INIT_MERGED: &str = "/run/cloud-init/combined-cloud-config.json";
 pub const CLOUD_INIT_SENSITIVE: &str = "/run/cloud-init/instance-data-sensitive.json";
 const SEED_DISK: &str = "/dev/disk/by-label/CIDATA";
 const MAX_DIRECTORY_DEPTH: usize = 8;
-/// The size of the largest file that is searched for secrets. cloud-init writes no larger files.
+/// Files larger than this many bytes are not scanned for secrets. cloud-init does not write files that large.
 const MAX_FILE_BYTES: usize = 4 << 20;
 
-/// Removes the secrets from cloud-init's copies of the seed (the node's first-boot configuration). Returns a warning
-/// for the operator if the seed disk, which also holds the secrets, is still attached.
+/// Removes the secrets from cloud-init's copies of the seed (the node's first-boot configuration). The disk that
+/// delivered the seed (label `CIDATA`) keeps its secrets. If that disk is still attached, returns a warning for the
+/// operator.
 pub fn redact_seed_copies(host: &dyn Host) -> Result<Option<String>, StepError> {
     for (path, redacted) in secret_files(host)? {
         let path = Path::new(&path);
@@ -34,7 +36,7 @@ pub fn redact_seed_copies(host: &dyn Host) -> Result<Option<String>, StepError> 
         host.write(path, &redacted, mode).map_err(|e| StepError::file("write", path, &e))?;
     }
     files::remove(host, CLOUD_INIT_SENSITIVE)?;
-    let warning = "the seed disk (the cloud-init disk) still contains the secrets that were removed from this node: detach the disk, unless you need it to rebuild the node";
+    let warning = "the secrets were removed from this node, but the attached seed disk (the cloud-init disk) still contains them. If you do not need the seed disk to rebuild the node, detach it";
     Ok(exists(host, SEED_DISK)?.then(|| warning.to_owned()))
 }
 
@@ -77,8 +79,8 @@ fn walk(host: &dyn Host, directory: &Path, depth: usize, paths: &mut Vec<PathBuf
 /// Returns a copy of `bytes` in which private keys, bootstrap token secrets and passwords are overwritten with `x`.
 /// Returns `None` if there is nothing to redact.
 ///
-/// The length does not change, so cloud-init's Python pickle files stay valid. Quotes and line breaks are preserved,
-/// even if escaped.
+/// The copy has the same length as `bytes`, because cloud-init's Python pickle files store the length of each string.
+/// Quotes and line breaks are never overwritten, even in escaped form (`\"`, `\n`).
 fn redact(bytes: &[u8]) -> Option<Vec<u8>> {
     redact_at_depth(bytes, 0)
 }
@@ -112,14 +114,14 @@ fn find(text: &[u8], needle: &[u8], from: usize) -> Option<usize> {
     at.map(|at| from + at)
 }
 
-/// How many nested layers of base64 are decoded. A hypervisor may pass the seed in base64, and the files in
-/// the seed are base64-encoded too.
+/// The maximum number of nested base64 layers that are decoded to find secrets. Layers can nest because a hypervisor
+/// may pass the whole seed in base64, and the files inside the seed are also base64-encoded.
 const MAX_BASE64_DEPTH: usize = 3;
 /// Base64 strings shorter than this are not searched for secrets. They are too short to hold a role file (the node's
 /// configuration and secrets).
 const MIN_BASE64_CHARS: usize = 200;
-/// A line of base64 can continue on the next line only if it has at least this many characters. MIME wraps base64 at 76
-/// characters, and PEM at 64.
+/// The minimum length of a line in a wrapped base64 string. A shorter line is treated as the string's last line. For
+/// comparison, MIME wraps base64 at 76 characters, and PEM at 64.
 const MIN_WRAPPED_LINE_CHARS: usize = 60;
 
 /// Redacts the secrets inside base64 strings, in place.
@@ -197,7 +199,8 @@ fn redact_private_keys(text: &mut [u8]) {
     }
 }
 
-/// Redacts the secret part of a bootstrap token. The token ID is public, so it is kept.
+/// Overwrites the secret part of the bootstrap token (`ID.SECRET`) that begins at `start`. The ID is public, so it is
+/// kept.
 fn redact_token(text: &mut [u8], start: usize) {
     let Some(token) = text.get_mut(start..start + 23) else { return };
     let good = |part: &[u8]| part.iter().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit());

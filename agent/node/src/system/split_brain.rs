@@ -1,8 +1,9 @@
 //! Prevents an etcd member from starting if it is no longer part of the cluster.
 //!
-//! A node that is powered off can miss a restore from a snapshot, or the removal of its own etcd member. The node's
-//! disk then holds stale etcd data. If two nodes of a three-node cluster start with stale data, they have quorum. They
-//! would run the old cluster alongside the current cluster, with the same names and the same CA (split brain).
+//! While a node is powered off, the cluster may be restored from a snapshot, or the node's etcd member may be removed.
+//! In both cases, the node's disk is left with stale etcd data. If two nodes of a three-node cluster start with stale
+//! data, they form an etcd quorum. They would run the old cluster alongside the current cluster, with the same names
+//! and the same CA (split brain).
 //!
 //! The kubelet and etcd systemd units therefore run [`check`] before each start. If the check fails, the agent tells
 //! the operator how to recover the node.
@@ -14,8 +15,8 @@ use host::{Host, exists};
 use model::paths::ETCD_MEMBER;
 use model::role::{NodeSpec, Role};
 
-/// Fails if this node has etcd data, but a reachable peer does not list this node as an etcd member.
-/// Unreachable peers are ignored, because the whole cluster may have been powered off.
+/// Fails if this node has etcd data, but is missing from the member list of another node's etcd. Nodes whose etcd is
+/// unreachable are ignored, so that the cluster can start after all of its nodes were powered off.
 pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let (ca, others) = match &spec.role {
         Role::ControlPlane(role) if role.etcd.is_none() => {
@@ -33,7 +34,7 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     match lists.into_iter().find(|(_, members)| member_at(members, spec.address()).is_none()) {
         Some((peer, _)) => Err(StepError::permanent(
             format!("this node has stale etcd data: etcd on {peer} does not list this node as a member"),
-            "replace this node's disk with a new disk. Then boot the node with its seed (its cloud-init data), so that it rejoins the cluster",
+            "to rejoin the cluster, replace this node's disk with a fresh copy of the image, and boot the node with the same seed (cloud-init data)",
         )),
         None => Ok(()),
     }

@@ -31,8 +31,8 @@ fn list_containers(host: &dyn Host, component: &str, list: &[&str]) -> Result<Ve
     Ok(output.stdout.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Stops the control plane containers, each before the components that it depends on. If the kubelet is running, it
-/// restarts the containers.
+/// Stops the control plane containers in reverse dependency order, with etcd last. A running kubelet then restarts the
+/// containers.
 pub fn stop_control_plane(host: &dyn Host) -> Result<(), StepError> {
     COMPONENTS.iter().rev().try_for_each(|component| stop_component(host, component, GRACE_PERIOD))
 }
@@ -53,11 +53,12 @@ pub fn stop_containers(containers: &[String], grace_period: Duration) -> Command
     Command::new("crictl", stop).timeout(grace_period * 2)
 }
 
-/// Stops the local API server so that etcd restarts sooner after a change to etcd's manifest. The kubelet then
-/// restarts the API server.
+/// Stops the local API server so that etcd restarts sooner after a change to etcd's manifest. The kubelet then restarts
+/// the API server.
 ///
-/// Before the kubelet starts the new etcd pod, it asks the local API server to delete the old mirror pod. Because
-/// etcd is down, that request hangs for 30 seconds. If the API server is stopped, the request fails immediately.
+/// Before the kubelet starts the new etcd pod, the kubelet sends the local API server a request to delete etcd's old
+/// mirror pod. A running API server blocks that request for 30 seconds, because etcd is down. With the API server
+/// stopped, the request fails immediately, and the kubelet starts etcd without that delay.
 pub fn restart_api_server(host: &dyn Host, spec: &NodeSpec) {
     let address = SocketAddr::from((spec.address(), API_SERVER));
     // Skip an API server that is already down, because each stop increases the kubelet's restart backoff. A

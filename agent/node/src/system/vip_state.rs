@@ -1,5 +1,5 @@
-//! Saves and loads the state of the VIP watcher, the process that checks this node's health and adjusts its VRRP
-//! priority. Other processes read this state to find out whether this node owns the VIP.
+//! Saves and loads the state of the VIP watcher. The watcher is the process that checks this node's health and adjusts
+//! the node's VRRP priority. Other processes read the saved state to find out whether this node owns the VIP.
 
 use std::path::Path;
 use std::{fs, io};
@@ -8,12 +8,13 @@ use host::atomic;
 use model::paths::WATCHER_STATE;
 use model::status::VipMove;
 
-/// The state that the VIP watcher saves so that it survives a restart of the watcher.
+/// The VIP watcher's state. The watcher saves this state to a file, and reloads the file after a restart.
 #[derive(Debug, Clone, Default, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct State {
-    /// Whether this node is healthy. `None` until the node is healthy for the first time.
+    /// Whether this node passes the VIP watcher's health check. `None` until the check passes for the first time.
     pub healthy: Option<bool>,
-    /// The time at which this node became VRRP master, in seconds since boot.
+    /// The time at which this node became VRRP master (the VIP owner), in seconds since boot. `None` if this node is
+    /// not the master.
     pub master_since: Option<f64>,
     /// The recent events in which this node acquired or released the VIP, for `kindling status --json`.
     #[serde(default)]
@@ -24,8 +25,8 @@ pub struct State {
 }
 
 impl State {
-    /// Loads the VIP watcher's saved state. If the file is missing or unreadable, returns the default state, which
-    /// matches keepalived's initial state.
+    /// Loads the VIP watcher's saved state. If the file is missing or unreadable, returns the default state, in which
+    /// this node does not own the VIP. keepalived starts in the same state.
     pub fn load() -> Self {
         fs::read(WATCHER_STATE).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }

@@ -9,25 +9,26 @@ use model::role::types::{DnsName, ProxyKind};
 /// API server addresses, keyed by node name.
 pub type ApiServers = BTreeMap<DnsName, Ipv4Addr>;
 
-/// The VIP watcher's settings: the health check that decides whether this node may own the VIP, and the proxy's
-/// backend servers.
+/// The VIP watcher's settings. They define the health check that decides whether this node may own the VIP, and the
+/// backend servers of this node's API server proxy (HAProxy or nginx).
 #[derive(Debug, Clone, PartialEq, Eq, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The health check that decides whether this node may own the VIP. `None` if no other node can own the VIP.
+    /// The health check that decides whether this node may own the VIP. `None` if this node has no VRRP peers, because
+    /// no other node could then take over the VIP.
     pub check: Option<Check>,
     pub address: Option<SocketAddr>,
-    /// The local proxy and the API servers that it forwards to. `None` if this node runs no proxy.
+    /// This node's API server proxy (HAProxy or nginx) and its backend servers. `None` if this node runs no such proxy.
     pub servers: Option<Servers>,
 }
 
-/// The proxy type and the API servers that the proxy forwards to.
+/// The type of this node's API server proxy (HAProxy or nginx), and the API servers that the proxy forwards to.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Servers {
     pub proxy: ProxyKind,
-    /// The API servers listed in this node's configuration (the role file). Does not include API servers that the
-    /// watcher discovers later.
+    /// The API servers listed in this node's role file. Does not include API servers that the VIP watcher later
+    /// discovers in the cluster.
     #[serde(rename = "given")]
     pub configured: ApiServers,
 }
@@ -35,7 +36,7 @@ pub struct Servers {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Check {
-    /// Probes the local proxy's health endpoint over plain HTTP.
+    /// Probes the health endpoint of this node's API server proxy (HAProxy or nginx) over plain HTTP.
     Proxy,
     /// Probes the local API server's /readyz endpoint, and verifies the server's certificate against the cluster CA.
     ApiServer,

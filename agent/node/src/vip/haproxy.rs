@@ -1,10 +1,11 @@
-//! Updates HAProxy's backend servers through its runtime API, without a restart or reload.
+//! Updates HAProxy's backend servers (the API servers) through HAProxy's runtime API, without a restart or reload.
 //!
-//! - A server that is missing from the backend is added, with the same health checks as the configured servers.
-//! - A server that left the cluster is put into maintenance mode.
-//! - A server that is about to stop is drained: it gets no new connections, and closes its existing ones between
-//!   requests. Its health check is disabled meanwhile, because `/readyz` fails as soon as shutdown begins and HAProxy
-//!   would then abort the requests in flight.
+//! - An API server that is missing from the backend is added, with the same health checks as the servers in HAProxy's
+//!   configuration file.
+//! - An API server that left the cluster is put into maintenance mode.
+//! - An API server that is about to stop is drained: it gets no new connections, and closes its existing connections
+//!   between requests. HAProxy's health check for that server is disabled during the drain. Otherwise, `/readyz` would
+//!   fail as soon as the shutdown begins, and HAProxy would abort the requests in flight.
 //!
 //! See <https://docs.haproxy.org/2.6/management.html>, section 9.3.
 
@@ -32,7 +33,7 @@ struct ServerState {
     is_up: bool,
 }
 
-/// A server's administrative state, as set through the runtime API.
+/// A backend server's administrative state, as set through HAProxy's runtime API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
     Ready,
@@ -40,10 +41,10 @@ enum Mode {
     Maintenance,
 }
 
-/// Updates HAProxy's backend to match `servers`. Drains `leaving`, the server that is about to stop.
+/// Updates HAProxy's backend to match `servers`. Drains `leaving`, the API server that is about to stop.
 ///
-/// HAProxy loses these changes when it restarts. Every call reads HAProxy's current state, so the next call applies the
-/// changes again.
+/// HAProxy loses these changes when it restarts. The next call to this function reapplies them, because every call
+/// compares `servers` with HAProxy's current state.
 pub fn update_backend(servers: &ApiServers, leaving: Option<&DnsName>) -> io::Result<()> {
     let state = send_commands(&format!("show servers state {BACKEND}"))?;
     let current = current(&state);
@@ -95,8 +96,9 @@ fn current(state: &str) -> BTreeMap<String, ServerState> {
     state.lines().filter(|line| !line.starts_with('#')).filter_map(server).collect()
 }
 
-/// Returns the server to drain: `leaving` (the server that is about to stop), provided that another server is up and
-/// ready. Otherwise returns `None`, because draining the last server would leave clients with no API server.
+/// Decides whether to drain `leaving`, the API server that is about to stop. Returns `leaving` if another backend
+/// server is healthy and accepts new connections. Otherwise returns `None`, because draining the last usable server
+/// would leave clients with no API server.
 fn draining<'a>(
     current: &BTreeMap<String, ServerState>,
     leaving: Option<&'a DnsName>,

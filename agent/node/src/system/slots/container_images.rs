@@ -1,5 +1,5 @@
-//! Imports the container images of an update into containerd before the node reboots, so that the new kubelet finds
-//! them when it first starts. The image archives are deleted after the import.
+//! Imports the container images of an update into containerd before the node reboots. The images are then already
+//! present when the updated kubelet first starts. The image archives are deleted after the import.
 
 use std::path::Path;
 

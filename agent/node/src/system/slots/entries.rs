@@ -1,5 +1,6 @@
-//! Lists and parses the boot loader entries. Each image version has one entry: a kernel file whose name includes the
-//! boot counter (<https://uapi-group.org/specifications/specs/boot_loader_specification/#boot-counting>).
+//! Lists and parses the boot loader entries. Each version of the node image has one entry, which is a kernel file.
+//! Until the version has booted successfully, the file's name includes a counter of boot attempts
+//! (<https://uapi-group.org/specifications/specs/boot_loader_specification/#boot-counting>).
 
 use std::path::{Path, PathBuf};
 
@@ -12,8 +13,8 @@ use super::{files, version};
 pub struct Entry {
     pub version: String,
     pub path: PathBuf,
-    /// The boot counter: how many boot attempts are left and how many were made. `None` once a boot of this version
-    /// has been marked as good.
+    /// The number of remaining boot attempts and the number of attempts made. `None` after this version has booted
+    /// successfully (was marked as good).
     pub tries: Option<Tries>,
 }
 
@@ -36,8 +37,8 @@ impl Entry {
         Some(Self { version: version.to_owned(), path: path.to_owned(), tries })
     }
 
-    /// Returns the path to which this entry must be renamed to set its remaining boot attempts to zero. The boot loader
-    /// then selects the entry only as a last resort.
+    /// Returns this entry's path with the remaining boot attempts in the file name set to zero. After the entry is
+    /// renamed to that path, the boot loader selects the entry only as a last resort.
     pub fn exhausted_path(&self) -> PathBuf {
         self.path.with_file_name(format!("{}{}+0-3.efi", version::PREFIX, self.version))
     }

@@ -38,13 +38,13 @@ pub enum Error {
     #[error("the keyring {KEYRING} is ASCII-armored, but gpg needs a binary keyring")]
     ArmoredKeyring,
     #[error(
-        "{0} has no complete update, or the download or verification failed (see the systemd-sysupdate output above); both slots are unchanged"
+        "{0} has no complete update, or the update could not be downloaded or verified (see the systemd-sysupdate output above); both slots are unchanged"
     )]
     NoUpdate(String),
     #[error("version {offered} is older than the running version {running}; both slots are unchanged")]
     OlderVersion { offered: String, running: String },
     #[error(
-        "cannot update: the current boot is not marked as good yet, so the previous image in the inactive slot is still needed for a rollback"
+        "cannot update: the current boot is not marked as good yet, and the update would overwrite the previous image, which is needed for an automatic rollback"
     )]
     BootNotConfirmed,
     #[error("cannot import the container images of the new version (both slots are unchanged): {0}")]
@@ -105,9 +105,9 @@ impl Error {
                 "use an https:// URL. If you must use HTTP, sign the update and remove SIGNED=no from the environment"
             }
             Self::NoKeyring => {
-                "write your public key to the keyring file with `gpg --export`. To skip the signature check, set SIGNED=no"
+                "run `gpg --export` for the key that signed the update, and save the output as the keyring file. Alternatively, set SIGNED=no to skip the signature check"
             }
-            Self::ArmoredKeyring => "write the keyring with `gpg --export`, without --armor",
+            Self::ArmoredKeyring => "recreate the keyring with `gpg --export`, without --armor",
             Self::OlderVersion { .. } => {
                 "to return to the previous image, run `kindling upgrade rollback`. To build an image with \
                  a newer version, pass REFRESH=1 to `make image`"
@@ -119,7 +119,7 @@ impl Error {
             }
             Self::EntryNotCreated(_) | Self::NoVerityPartition(_) => "stage the version again",
             Self::NoEntry(_) | Self::NotInSlot(_) => {
-                "boot the node from a new disk that has the image of the requested version"
+                "replace the node's disk with a fresh copy of the image of that version, and boot the node with the same seed"
             }
             Self::NoRunningVersion
             | Self::NoRootPartitions
@@ -129,7 +129,7 @@ impl Error {
                 "run this command on a node that runs an image built with `make image`"
             }
             Self::MountInContainer => {
-                "use `kindling-slot run`, which mounts the inactive slot only while a program runs"
+                "use `kindling-slot run PROGRAM`, which mounts the inactive slot only while PROGRAM runs"
             }
             Self::Mount { .. } => "run this command as root, in a container that `kindling up` started",
             Self::Exec { .. } => "pass the name of a program in the inactive slot's /usr/bin",
@@ -141,7 +141,7 @@ impl Error {
         }
     }
 
-    /// Returns the signal that killed an external command, or `None` if this error has another cause.
+    /// If a signal killed the command in an [`Error::Tool`], returns the signal number. Otherwise returns `None`.
     pub fn signal(&self) -> Option<i32> {
         match self {
             Self::Tool { status, .. } => status.signal(),

@@ -29,8 +29,8 @@ pub fn list(directory: &Path) -> Result<Vec<PathBuf>> {
     read().map_err(|cause| error("read", directory, &cause))
 }
 
-/// Returns the file name of `path`. A name that is not UTF-8 is returned as an empty string, so it is never mistaken
-/// for an update file.
+/// Returns the file name of `path`, or an empty string if the name is not valid UTF-8. An empty string never matches
+/// the name of a file in an update.
 pub fn name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }

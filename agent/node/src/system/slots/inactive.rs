@@ -66,8 +66,8 @@ fn mount_partition(host: &dyn Host) -> Result<()> {
     Ok(())
 }
 
-/// Mounts the file that holds the inactive root file system of an nspawn container. The mount is in a new mount
-/// namespace, so it disappears when this process exits.
+/// Mounts the inactive slot of a node that is an nspawn container. On such a node, the slot is an image file. The mount
+/// is in a new mount namespace, so the mount disappears when this process exits.
 fn mount_file_privately(host: &dyn Host) -> Result<()> {
     let roots = Platform::Container.inactive_roots(host, &version::running(host)?)?;
     let newest = roots.iter().max_by(|a, b| version::compare(files::name(&a.path), files::name(&b.path)));
@@ -84,7 +84,7 @@ fn mount_file_privately(host: &dyn Host) -> Result<()> {
     nix::mount::umount("/dev").map_err(failed("unmount devtmpfs"))
 }
 
-/// Unmounts the inactive slot and closes its dm-verity volume. Skips each step that is already done.
+/// Unmounts the inactive slot if it is mounted, and closes the slot's dm-verity volume if it is open.
 pub fn unmount(host: &dyn Host) -> Result<()> {
     if is_mounted(host)? {
         host.run(&Command::new("umount", [mount_point()]))?;

@@ -1,4 +1,4 @@
-//! Finds the root and dm-verity partitions of the boot disk with lsblk.
+//! Uses lsblk to find the root partitions and dm-verity partitions on the boot disk.
 
 use serde::Deserialize;
 
@@ -68,8 +68,8 @@ fn lsblk(host: &dyn Host, args: &[&str]) -> Result<Vec<Device>> {
 }
 
 impl Partitions {
-    /// Lists the slot partitions on the disk that holds the running root file system. Other disks are ignored,
-    /// because they may have partitions of the same types.
+    /// Lists the partitions of both A/B slots on the disk that holds the running root file system. Other disks are
+    /// ignored, so that their root or dm-verity partitions are not mistaken for this node's slots.
     pub fn of_boot_disk(host: &dyn Host) -> Result<Self> {
         let below_root = lsblk(host, &["--inverse", "--output=PATH,TYPE", "/dev/mapper/root"])?;
         let disk = below_root.iter().find(|device| device.kind.as_deref() == Some("disk"));
@@ -95,7 +95,8 @@ impl Partitions {
         Ok(Self { roots, verities: of_type(VERITY_TYPE) })
     }
 
-    /// Returns the dm-verity parameters of the inactive slot, which holds a version other than `running`.
+    /// Returns the dm-verity parameters of the inactive slot. The inactive slot is the slot whose image version differs
+    /// from `running`.
     pub fn inactive(&self, running: &str) -> Result<VerityVolume<'_>> {
         let root = self.roots.iter().find(|root| root.version().is_some_and(|version| version != running));
         let root = root.ok_or(Error::EmptySlot)?;

@@ -1,4 +1,5 @@
-//! Handles the differences in A/B slots between a node that boots from a disk and a node in an nspawn container.
+//! Handles the differences between the two kinds of node that have A/B slots: nodes that boot from a disk, and nodes
+//! that are nspawn containers.
 
 use std::path::{Path, PathBuf};
 
@@ -19,7 +20,7 @@ pub enum Platform {
     /// the slot to boot.
     Disk,
     /// The node is an nspawn container, with no disk or boot loader. Each update's root file system is stored in a
-    /// file, and `kindling up` on the host selects the root file system to boot.
+    /// file. `kindling up`, which runs on the container's host, selects the root file system to boot.
     Container,
 }
 
@@ -49,7 +50,8 @@ impl Platform {
         }
     }
 
-    /// Whether boot counting is still active, which means that the running version has not been marked as good yet.
+    /// Whether boot attempts are still being counted for an automatic rollback. Counting stops when a boot of the
+    /// running version is marked as good.
     pub(super) fn is_counting_boots(self, host: &dyn Host) -> Result<bool> {
         match self {
             Self::Disk => {
@@ -61,7 +63,8 @@ impl Platform {
         }
     }
 
-    /// Selects the templates of the systemd-sysupdate transfer definitions that write a slot on this platform.
+    /// Returns the templates to use for writing a slot on this platform. Each template is rendered into a transfer
+    /// definition, a configuration file for systemd-sysupdate (sysupdate.d(5)).
     pub(super) fn templates(self) -> &'static [Templates] {
         match self {
             Self::Disk => &[("system", ".conf")],
@@ -69,8 +72,8 @@ impl Platform {
         }
     }
 
-    /// Lists the root file systems: partitions on a disk, or image files in an nspawn container. The list omits the
-    /// root file system that a container was created with, because that root is not stored in an image file.
+    /// Lists this node's root file systems: partitions on a disk, or image files in an nspawn container. For a
+    /// container, the list omits the original root file system, which is not stored in an image file.
     pub(super) fn roots(self, host: &dyn Host) -> Result<Vec<Root>> {
         let root = |version: Option<&str>, path: &Path| Root {
             version: version.map(str::to_owned),
@@ -99,8 +102,8 @@ impl Platform {
         Ok(roots)
     }
 
-    /// Whether the root file system of `version` still exists. The caller must have checked that `version` has a boot
-    /// loader entry.
+    /// Whether the root file system of `version` still exists. In an nspawn container the result is always true, so the
+    /// caller must first check that `version` has a boot loader entry.
     pub(super) fn has_root(self, host: &dyn Host, version: &str) -> Result<bool> {
         match self {
             Self::Disk => Ok(self.roots(host)?.iter().any(|root| root.version.as_deref() == Some(version))),

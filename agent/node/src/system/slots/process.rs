@@ -1,10 +1,10 @@
 //! Runs commands in the foreground, in the process group of `kindling-slot`.
 //!
-//! Use this module instead of [`Host::run`] for commands that are slow or that write data:
+//! For commands that are slow or that write data, use this module instead of [`Host::run`], for two reasons:
 //!
-//! - [`Host::run`] captures a command's output, which would hide its progress.
-//! - [`Host::run`] starts a new process group, so the command would keep writing after the process group of
-//!   `kindling-slot` is killed. Ctrl-C kills that group. The agent also kills it if /var runs low on space.
+//! - [`Host::run`] captures a command's output, which would hide the command's progress.
+//! - [`Host::run`] starts a command in a new process group. The command would therefore keep writing after the process
+//!   group of `kindling-slot` is killed, either by Ctrl-C or by the agent when /var runs low on space.
 
 use std::process::{self, Stdio};
 use std::sync::mpsc;
@@ -17,10 +17,11 @@ use nix::unistd::Pid;
 use super::error::{Error, Result};
 use host::{Command, CommandError, Host, Output};
 
-/// The timeout for a command that downloads, unpacks or flushes gigabytes of data. When the agent runs `kindling-slot`,
-/// the agent also enforces a shorter timeout on the whole run.
+/// The timeout for a command that downloads, unpacks or flushes gigabytes of data. If the agent started
+/// `kindling-slot`, a second, shorter timeout applies to the whole `kindling-slot` process.
 pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
-/// The timeout for a foreground command that transfers little data. It is long enough for an emulated CPU.
+/// The timeout for a foreground command that transfers little data. The value allows for slow nodes, such as a VM with
+/// an emulated CPU.
 pub const TOOL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Runs a command with the standard output and standard error of this process.
@@ -61,8 +62,8 @@ pub fn sync() -> Result<()> {
     run(&Command::new::<&str>("sync", []).timeout(TRANSFER_TIMEOUT))
 }
 
-/// Runs a command whose exit code means yes or no. Returns the output if the command succeeds, and `None` if it exits
-/// with a non-zero code. Fails if the command cannot be started or times out.
+/// Runs a command that reports a yes-or-no result through its exit code. Returns the output if the exit code is 0, and
+/// `None` for any other exit code. Fails if the command cannot be started or times out.
 pub fn query(host: &dyn Host, command: &Command) -> Result<Option<Output>> {
     match host.run(command) {
         Ok(output) => Ok(Some(output)),

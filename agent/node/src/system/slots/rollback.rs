@@ -16,8 +16,8 @@ pub fn check_available(host: &dyn Host, platform: Platform, version: &str) -> Re
     Ok(())
 }
 
-/// Makes `version` the next version to boot, by setting the running version's remaining boot attempts to zero. Does
-/// nothing if `version` is already running.
+/// Makes the node boot `version` next. To do so, sets the running version's remaining boot attempts to zero, so that
+/// the boot loader skips the running version. Does nothing if `version` is already running.
 pub fn roll_back(host: &dyn Host, platform: Platform, version: &str) -> Result<()> {
     let running = version::running(host)?;
     if running == version {

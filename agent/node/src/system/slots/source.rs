@@ -68,7 +68,7 @@ impl Source {
     }
 }
 
-/// Whether `path` can be written unchanged on one line of a systemd-sysupdate transfer definition. The parser drops
+/// Whether `path` can be written unchanged on one line of a systemd-sysupdate configuration file. systemd drops
 /// trailing spaces, and treats a trailing backslash as a line continuation (systemd.syntax(7)).
 fn fits_on_a_line(path: &str) -> bool {
     !path.contains(char::is_control) && !path.ends_with([' ', '\\'])

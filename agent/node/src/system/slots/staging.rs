@@ -16,8 +16,8 @@ use model::paths::STAGED;
 #[must_use]
 pub enum Outcome {
     Staged,
-    /// The node already runs the version in the update, so nothing was changed. Do not call [`arm`] after this outcome:
-    /// if another version was staged earlier, the node would boot that version next.
+    /// The node already runs the update's version, so nothing was changed. Do not call [`arm`] after this outcome: an
+    /// earlier call may have staged a different version, and [`arm`] would make the node boot that version.
     AlreadyRunning(String),
 }
 
@@ -51,9 +51,9 @@ pub fn stage(host: &dyn Host, platform: Platform, source: &Source, report: &dyn 
 
 /// Empties the inactive slot, and removes the boot loader entries of all versions except `running`.
 ///
-/// The slot must be emptied in case the update has the same version as the slot's old contents. systemd-sysupdate would
-/// find that version in the partition label. systemd 255 would then fail. Later releases would keep the existing root
-/// file system, even if it is damaged.
+/// Emptying is necessary because the slot may already hold the update's version. systemd-sysupdate would then see that
+/// version in the partition label and would not rewrite the slot. In systemd 255, the update would fail. In later
+/// systemd releases, the slot would keep its old root file system, even a damaged one.
 fn empty_inactive_slot(
     host: &dyn Host,
     platform: Platform,
@@ -75,8 +75,8 @@ fn empty_inactive_slot(
     platform.free_inactive_roots(host, system, running)
 }
 
-/// Returns the version that is staged and waiting for a boot loader entry, if any. The version is read from the file
-/// name of the staged kernel.
+/// Returns the version that is staged but has no boot loader entry yet, if any. The version is read from the name of
+/// the kernel file that [`stage`] saved in [`STAGED`].
 pub fn staged_version(host: &dyn Host) -> Result<Option<String>> {
     if !exists(host, STAGED)? {
         return Ok(None);
@@ -86,8 +86,8 @@ pub fn staged_version(host: &dyn Host) -> Result<Option<String>> {
     Ok(versions.max_by(|a, b| version::compare(a, b)).map(str::to_owned))
 }
 
-/// Creates the boot loader entry for the staged version, so that the node boots that version next. Does not rely on
-/// files in /run, because the node may have rebooted since [`stage`] ran.
+/// Creates the boot loader entry for the staged version, so that the node boots that version next. The node may have
+/// rebooted since [`stage`] ran, so this function uses none of the files that [`stage`] left in /run.
 pub fn arm(host: &dyn Host, platform: Platform) -> Result<()> {
     let directory = platform.entries_directory(host)?;
     let version = staged_version(host)?.ok_or(Error::NotStaged)?;

@@ -20,8 +20,8 @@ pub struct Status {
     schema_version: u32,
     platform: Platform,
     running: String,
-    /// Whether boot counting is still active, which means that the running version has not been marked as good yet.
-    /// No update can be staged while this is true.
+    /// Whether boot attempts are still being counted for an automatic rollback. Counting stops when a boot of the
+    /// running version is marked as good. No update can be staged until then.
     counting_boots: bool,
     /// The version that has been written to the inactive slot and is waiting for `kindling-slot arm` to create its
     /// boot loader entry.

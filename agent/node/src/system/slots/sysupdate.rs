@@ -1,4 +1,6 @@
-//! Renders the transfer definitions (sysupdate.d(5)) from the image's templates, and runs systemd-sysupdate with them.
+//! Renders transfer definitions from the templates in the node image, and runs systemd-sysupdate with those
+//! definitions. A transfer definition is a configuration file that tells systemd-sysupdate what to copy and where to
+//! install it (sysupdate.d(5)).
 
 use std::path::{Path, PathBuf};
 
@@ -14,17 +16,16 @@ use model::paths::RUN_FOLDER;
 const SYSUPDATE: &str = "/usr/lib/systemd/systemd-sysupdate";
 const TEMPLATES: &str = "/usr/lib/kindling/sysupdate";
 
-/// A `(subdirectory, suffix)` pair. Selects the template files in that subdirectory of [`TEMPLATES`] whose names end
-/// with the suffix.
+/// A `(subdirectory, suffix)` pair that selects the template files matching `subdirectory/*suffix` under [`TEMPLATES`].
 pub type Templates = (&'static str, &'static str);
 
-/// A directory of systemd-sysupdate transfer definitions. systemd-sysupdate installs all transfers in a directory
-/// together, as one version.
+/// A directory of transfer definitions (sysupdate.d(5)). systemd-sysupdate treats all definitions in one directory as
+/// parts of a single update, and installs the same version of every part.
 pub struct Definitions(PathBuf);
 
 impl Definitions {
-    /// Renders the transfer definitions that write the root file system to the inactive slot, and copy the kernel to
-    /// the staging directory.
+    /// Renders the transfer definitions that stage an update. They write the root file system to the inactive slot, and
+    /// copy the kernel to the directory [`model::paths::STAGED`].
     pub fn system(host: &dyn Host, templates: &[Templates], source: &Source) -> Result<Self> {
         Self::render(host, "system", templates, &|template| with_source(template, source))
     }
@@ -81,11 +82,12 @@ impl Definitions {
         Ok(())
     }
 
-    /// Returns the newest version for which the update source has all files. Returns `None` if no version is
-    /// complete, or if the download or verification fails. For a signed URL, this also verifies the signature.
+    /// Returns the newest version for which the update source has all files. Returns `None` if no version is complete,
+    /// or if the download or verification fails. If the source is a URL that requires a signature, verification
+    /// includes that signature.
     ///
-    /// The check uses a copy of the definitions with an empty directory as the target, so the result does not depend
-    /// on the contents of the slots.
+    /// The result does not depend on what the slots contain, because systemd-sysupdate runs with a copy of the
+    /// definitions whose target is an empty directory.
     pub fn offered_version(&self, host: &dyn Host) -> Result<Option<String>> {
         let probe = Self::create(host, "probe")?;
         let empty = probe.0.join("empty");

@@ -28,8 +28,8 @@ pub fn is_newer(host: &dyn Host, version: &str, other: &str) -> Result<bool> {
     Ok(process::query(host, &compare)?.is_some())
 }
 
-/// Compares two versions, treating each sequence of digits as a number (so 1.10 is newer than 1.9). Used to select
-/// the newest file in a directory.
+/// Compares two versions, treating each sequence of digits as a number (so 1.10 is newer than 1.9). Callers use this
+/// order to find the file with the highest version in a directory.
 pub fn compare(a: &str, b: &str) -> Ordering {
     fn key(version: &str) -> impl Iterator<Item = (usize, &[u8])> {
         version.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit()).map(|run| {

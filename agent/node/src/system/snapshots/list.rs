@@ -16,8 +16,8 @@ pub const VERSION: u32 = 1;
 
 /// The etcd database file in a snapshot directory.
 pub const DATA: &str = "etcd.db";
-/// The file in a snapshot directory that holds the API server's encryption configuration. Its keys are needed to
-/// decrypt the data in the snapshot.
+/// The file in a snapshot directory that holds the API server's encryption configuration. The encryption keys in this
+/// file are needed to decrypt the data in the snapshot.
 pub const KEYS: &str = "encryption.yaml";
 pub const RECORD: &str = "record.json";
 /// A marker file in a snapshot directory. It exists if the snapshot has been copied off this node.

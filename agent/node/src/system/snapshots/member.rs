@@ -1,5 +1,5 @@
-//! Runs etcdctl against the local etcd member: a static pod on a control plane node, or a service on an
-//! external etcd node.
+//! Runs etcdctl against the local etcd member. The member runs as a static pod on a control plane node, or as a systemd
+//! service on an external etcd node.
 
 use serde::Deserialize;
 
@@ -31,7 +31,7 @@ impl Member {
         } else {
             return Err(StepError::permanent(
                 format!("{} does not run an etcd member", spec.name),
-                "run the command on a control plane node that has joined the cluster. If etcd is external, run the command on an etcd node",
+                "if etcd is external, run the command on an etcd node. Otherwise, run the command on a control plane node that has joined the cluster",
             ));
         };
         Ok(Self {

@@ -1,4 +1,4 @@
-//! Takes and lists the etcd snapshots on a node. Backups, upgrades and resets all take snapshots.
+//! Takes and lists the etcd snapshots on a node. The backup, upgrade and reset code all use this module.
 
 pub mod list;
 pub mod member;

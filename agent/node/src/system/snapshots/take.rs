@@ -21,8 +21,8 @@ use model::role::NodeSpec;
 use model::role::shared::{COPIED_ANNOTATION, SNAPSHOT_ANNOTATION, SNAPSHOT_WANTED};
 use model::role::types::Timestamp;
 
-/// Old snapshots are removed to keep this percentage of /var free. Below 15%, the kubelet removes images and
-/// evicts pods.
+/// The percentage of /var that should stay free. Old snapshots are removed to reach this target, because the kubelet
+/// removes container images and evicts pods if less than 15% is free.
 const TARGET_FREE_PERCENT: u64 = 15;
 
 pub struct Snapshotter<'a> {
@@ -31,11 +31,11 @@ pub struct Snapshotter<'a> {
 }
 
 impl Snapshotter<'_> {
-    /// Whether a periodic snapshot is due: either no snapshot exists, or the newest is at least `every_hours` old (a
-    /// setting in `[snapshots]`).
+    /// Whether a periodic snapshot is due. A snapshot is due if none exists, or if the newest snapshot has reached the
+    /// age set in `[snapshots] every_hours`.
     ///
-    /// A snapshot becomes due 30 minutes early. The timer runs only hourly, so a run that just misses the due time
-    /// would otherwise delay the snapshot by an hour.
+    /// The age check has a tolerance of 30 minutes, because the systemd timer for snapshots fires only once an hour.
+    /// Without the tolerance, a timer that fires just before the due time would delay the snapshot by an hour.
     pub fn is_due(&self) -> Result<bool, StepError> {
         let Some(newest) = all(self.host)?.pop() else { return Ok(true) };
         let age = (date(self.host) - newest.record.taken.0).whole_minutes();
@@ -43,7 +43,8 @@ impl Snapshotter<'_> {
         Ok(age < 0 || age + 30 >= i64::from(self.spec.snapshots.every_hours) * 60)
     }
 
-    /// Whether an administrator has requested a snapshot by annotating this Node. False if the API is unreachable.
+    /// Whether an administrator has requested a snapshot by setting the annotation [`SNAPSHOT_WANTED`] on this node's
+    /// Node object. Returns false if the Kubernetes API is unreachable.
     pub fn is_requested(&self) -> bool {
         self.spec.control_plane().is_some_and(|role| role.etcd.is_none()) && {
             let api = as_kubelet(self.host, self.spec);
@@ -107,11 +108,12 @@ impl Snapshotter<'_> {
         Ok(record)
     }
 
-    /// Updates this control plane Node's snapshot annotations, which `kindling status --cluster` reads:
+    /// Updates the snapshot annotations on this control plane node's Node object. `kindling status --cluster` reads
+    /// these annotations. This function:
     ///
     /// - Records the creation time of the newest snapshot.
     /// - Records the creation time of the newest snapshot that has a copy outside this node.
-    /// - Removes the annotation that requests a snapshot.
+    /// - Removes the annotation with which an administrator requests a snapshot.
     pub fn annotate_node(&self) -> Result<(), StepError> {
         let Some(role) = self.spec.control_plane() else { return Ok(()) };
         let mut annotations = BTreeMap::from([(SNAPSHOT_WANTED.to_owned(), None)]);
@@ -140,8 +142,8 @@ impl Snapshotter<'_> {
         Ok(())
     }
 
-    /// Saves the API server's encryption configuration, if any. Without it, the snapshot cannot be decrypted
-    /// once the keys have been replaced.
+    /// Copies the API server's encryption configuration file, if there is one, to the path `to`. After a key rotation,
+    /// the snapshot can be decrypted only with the old keys in this copy.
     fn copy_encryption_keys(&self, to: &Path) -> Result<(), StepError> {
         let role = self.spec.control_plane();
         let Some(file) =
@@ -154,7 +156,7 @@ impl Snapshotter<'_> {
         let keys = keys.ok_or_else(|| {
             StepError::permanent(
                 format!("encryption configuration {} does not exist, and the snapshot cannot be decrypted without it", file.display()),
-                "restore the encryption configuration file. If the cluster does not use encryption at rest, remove `encryption-provider-config` from [api_server_args]",
+                "if the cluster uses encryption at rest, restore the encryption configuration file. If not, remove `encryption-provider-config` from [api_server_args]",
             )
         })?;
         self.write(to, &keys)
@@ -163,8 +165,8 @@ impl Snapshotter<'_> {
     /// Frees disk space for a new snapshot of size `bytes`. Removes the oldest snapshots until [`TARGET_FREE_PERCENT`]
     /// percent of /var would stay free after the new snapshot is written. Never removes the newest existing snapshot.
     ///
-    /// Fails if less than [`MIN_FREE_PERCENT`] percent would stay free. Missing only the target is not an error,
-    /// because a new snapshot matters more than the free space.
+    /// Fails only if less than [`MIN_FREE_PERCENT`] percent would stay free. Above that minimum, taking the new
+    /// snapshot matters more than reaching [`TARGET_FREE_PERCENT`].
     fn free_disk_space(&self, bytes: u64) -> Result<(), StepError> {
         loop {
             let space = Space::of_var(self.host)?;
@@ -178,7 +180,7 @@ impl Snapshotter<'_> {
         }
     }
 
-    /// Removes the oldest snapshot if there are more than `keep`. Returns whether a snapshot was removed.
+    /// Removes the oldest snapshot if this node has more than `keep` snapshots. Returns whether a snapshot was removed.
     fn remove_oldest(&self, keep: usize) -> Result<bool, StepError> {
         let host = self.host;
         let all = all(host)?;
