@@ -20,13 +20,14 @@ use model::upgrade::Phase;
 /// Waits until this node can read the `kubeadm-config` ConfigMap with its bootstrap token.
 ///
 /// A successful read shows that the API is reachable, the token is valid and the cluster configuration exists.
-/// Polling `/readyz` is not enough, because it succeeds before the token and the ConfigMap exist.
+/// Polling `/readyz` is not enough, because that endpoint reports success before kubeadm has created the token and the
+/// ConfigMap.
 pub fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let kubernetes = spec.kubernetes().expect("a joining node should have a Kubernetes role");
     if spec.scrubbed {
         return Err(StepError::permanent(
-            "cannot join: the record of this node's earlier join is missing. The node needs a bootstrap token to join again, but its token was removed from the role file after the earlier join",
+            "cannot join: the record of this node's earlier join is missing. Joining again requires a bootstrap token, but the agent removed the token from the role file when the node first joined",
             format!(
                 "run `kindling render --node {}` on the workstation, then boot this node with the new seed",
                 spec.name
@@ -80,17 +81,18 @@ pub fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Res
 const NO_TOKENS_YET: &str =
     "check the consoles of the control plane nodes to see why the bootstrap tokens have not been created yet";
 
-/// How long to retry a rejected bootstrap token once the `cluster-info` ConfigMap exists.
+/// How long to keep retrying a rejected bootstrap token after the `cluster-info` ConfigMap has appeared.
 ///
-/// kubeadm creates the bootstrap tokens before `cluster-info`. A token that is still rejected after this time
-/// therefore does not exist in the cluster.
+/// `kubeadm init` creates all bootstrap tokens before it creates `cluster-info`. If the API server still rejects a
+/// token when this timeout expires, the token does not exist in the cluster.
 const UNKNOWN_TOKEN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Checks whether a `kubeadm join` phase failed because the bootstrap token was rejected. If so, returns an error
-/// that explains the rejection, because kubeadm reports only that access was denied. Otherwise returns `error`.
+/// Improves the `error` of a failed `kubeadm join` phase if the cause is a rejected bootstrap token. kubeadm reports
+/// only that access was denied, so this function returns an error that explains the rejection. For any other cause, it
+/// returns `error` unchanged.
 ///
-/// The token is checked only after a failure. Before the phase runs, the API may be unavailable, because etcd may
-/// need this node's member for quorum.
+/// The token cannot be checked before the phase runs, because the Kubernetes API may be unavailable until then: etcd
+/// may have no quorum until the phase starts this node's etcd member.
 pub fn diagnose_token_error(cx: &Context<'_>, error: StepError) -> StepError {
     let (host, spec) = (cx.host, cx.spec);
     let Some(kubernetes) = spec.kubernetes() else { return error };
@@ -114,10 +116,11 @@ fn read_config(host: &dyn Host, server: &Server, token: &BootstrapToken) -> Resu
     cluster_configuration::read(&by_token(host, server, token))
 }
 
-/// Returns why a worker must wait before it joins during a cluster upgrade, or `None` if it can join now.
+/// Checks whether a cluster upgrade prevents this worker from joining. Returns the reason to wait, or `None` if the
+/// worker can join now.
 ///
-/// `own` is the worker's kubelet version. A kubelet must not be newer than the API servers, so the worker waits
-/// while any API server runs an older minor version.
+/// `own` is the worker's kubelet version. A kubelet must not be newer than the API servers, so the worker waits while
+/// any API server runs an older minor version than `own`.
 fn skew_blocker(
     host: &dyn Host,
     server: &Server,
@@ -138,11 +141,11 @@ fn skew_blocker(
     })
 }
 
-/// Whether kubeadm has created the bootstrap tokens. The test is whether the `cluster-info` ConfigMap exists,
-/// because kubeadm creates it after the tokens.
+/// Whether `kubeadm init` has created the bootstrap tokens. This function checks for the `cluster-info` ConfigMap,
+/// which kubeadm creates after the tokens.
 ///
-/// HTTP 403 counts as "not created": the API denies the request until kubeadm adds the RBAC rule for anonymous
-/// access. Returns `None` if the API request fails for any other reason.
+/// HTTP 403 gives `Some(false)`, because the API server denies this anonymous request until kubeadm adds the RBAC rule
+/// that allows it. Returns `None` if the request fails for any other reason.
 fn has_tokens(host: &dyn Host, server: &Server) -> Option<bool> {
     let (server, credentials) = (server.clone(), Credentials::Anonymous);
     let api = OneServer { host, server, credentials, timeout: Duration::from_secs(10) };
@@ -190,9 +193,9 @@ impl UnknownToken {
     /// Decides whether to keep waiting after `server` rejected the bootstrap token. Returns the message to show
     /// while waiting, or an error to stop waiting.
     ///
-    /// A rejection is normal until kubeadm has created the cluster's tokens. Once the tokens exist, the wait
-    /// continues for at most [`UNKNOWN_TOKEN_TIMEOUT`]. The caller keeps `since` between calls: it records when
-    /// that timeout started.
+    /// A rejection is normal until `kubeadm init` has created the bootstrap tokens. Once the tokens exist, the wait
+    /// continues for at most [`UNKNOWN_TOKEN_TIMEOUT`]. This function stores the start time of that timeout in `since`,
+    /// so pass the same variable on every call.
     fn evaluate(
         self,
         host: &dyn Host,
@@ -230,7 +233,7 @@ impl From<UnknownToken> for StepError {
 }
 
 /// Converts an API error into the message to show while waiting for the cluster. Each kind of error has a fixed
-/// message, so that a long wait does not log a new line every second.
+/// message, because every change of the message is logged, and a long wait would otherwise log a line every second.
 fn explain(error: KubeError, endpoint: &str) -> Reason {
     let text = match &error {
         KubeError::Unreachable { .. } => format!("the API server at {endpoint} is not reachable yet"),

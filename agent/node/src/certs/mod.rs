@@ -1,6 +1,7 @@
 //! Implements `kindling certs renew`, which renews the node certificates that are not rotated by Kubernetes itself.
 //!
-//! kindling-certs.timer runs the command. [`crate::system::certificates`] lists and issues the certificates.
+//! The systemd timer kindling-certs.timer runs the command periodically. The code that lists and issues certificates is
+//! in [`crate::system::certificates`].
 
 pub mod renew;
 pub mod restart;

@@ -35,13 +35,13 @@ use model::ports::API_SERVER;
 use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::Phase;
 
-/// How long to wait for the Lease [`lease::CONTROL_PLANE`] if a certificate has already expired. That Lease lets
-/// only one control plane node restart its components at a time.
+/// How long `kindling certs renew` waits for the Lease [`lease::CONTROL_PLANE`] if a certificate has already expired.
+/// That Lease ensures that only one control plane node restarts its components at a time.
 ///
-/// The wait is short because it blocks `kindling apply`: both commands take the same lock file on this node. Unlike
-/// this command, `kindling apply` can renew expired certificates without an API server.
+/// The wait is short so that `kindling apply` can run soon. Only `kindling apply` can renew expired certificates
+/// without an API server, and it cannot start while `kindling certs renew` holds this node's lock file.
 const EXPIRED_WAIT_SECS: u64 = 60;
-pub const EXPIRED_CERT_REMEDY: &str = "reboot the node or run `systemctl restart kindling`. The agent then renews expired certificates without contacting the cluster. A worker cannot renew its certificates this way, so its agent prints the recovery steps instead";
+pub const EXPIRED_CERT_REMEDY: &str = "reboot the node or run `systemctl restart kindling` (requires a shell on the node). On a worker, the agent then prints the recovery steps. On any other node, the agent renews the expired certificates without contacting the cluster";
 
 /// A renewal is urgent if a certificate expires within this time. An urgent renewal proceeds even if the API
 /// servers on other control plane nodes do not become ready.
@@ -50,7 +50,7 @@ const URGENT_VALIDITY: time::Duration = time::Duration::days(7);
 pub struct Renewal<'a> {
     pub host: &'a dyn Host,
     pub spec: &'a NodeSpec,
-    /// Renew if less than this percentage of a certificate's validity period remains.
+    /// A certificate is renewed if less than this percentage of its validity period remains.
     pub remaining_percent: u8,
     /// Whether to renew the control plane certificates even if they are not close to expiry (`--force`).
     pub force: bool,
@@ -81,7 +81,7 @@ impl Renewal<'_> {
                     "cannot renew certificates: this node's date ({}) is outside the validity period of the cluster CA",
                     now.date()
                 ),
-                "run `chronyc tracking` to see why the clock is not synchronized; the renewal is retried tomorrow",
+                "correct this node's clock. To see why the clock is not synchronized, run `chronyc tracking` (requires a shell on the node). The renewal is retried tomorrow",
             ));
         }
         if let Some(certificates) = Certificates::of_etcd_member(self.spec) {
@@ -94,7 +94,7 @@ impl Renewal<'_> {
         }
         let Some(role) = self.spec.control_plane() else {
             return Ok(
-                "Kindling renews no certificates on this node; a kubelet rotates its own certificates".into(),
+                "this node has no certificates for Kindling to renew; on a worker, the kubelet rotates its own certificates".into(),
             );
         };
         if restore_certs(self.host)? {
@@ -150,8 +150,9 @@ impl Renewal<'_> {
 
     /// Waits until the API servers of all other control plane nodes are ready.
     ///
-    /// Those nodes must keep the cluster available while this node restarts its API server and etcd member. If a
-    /// certificate expires within [`URGENT_VALIDITY`], a timeout is only logged and the renewal continues.
+    /// The other control plane nodes must keep the cluster available while this node restarts its API server and etcd
+    /// member. If the wait times out, the renewal fails, unless a certificate expires within [`URGENT_VALIDITY`]. In
+    /// that case, the timeout is logged and the renewal continues.
     fn wait_for_other_api_servers(
         &self,
         role: &ControlPlaneRole,
@@ -181,7 +182,7 @@ impl Renewal<'_> {
             RetryPolicy::seconds(300),
             waiting,
             || lock.keep().map_or_else(Attempt::Never, |()| ready().into()),
-            "recover the control plane node whose API server is not ready. If you cannot, remove that node from the cluster. Once a certificate is less than 7 days from expiry, the renewal proceeds even if that API server is not ready",
+            "either recover the control plane node whose API server is not ready, or remove that node from the cluster. Otherwise, the renewal is postponed until a certificate is less than 7 days from expiry",
         );
         match waited {
             Err(error) if urgent => {
@@ -193,7 +194,7 @@ impl Renewal<'_> {
         }
     }
 
-    /// Generates the new certificates, unless an interrupted run has already done so.
+    /// Runs `kubeadm certs renew`. Does nothing if an interrupted renewal has already written the new certificates.
     fn certificates(&self, lock: &Lock<'_>, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
         if renewal::is_restart_pending(self.host)? {
             return Ok(());

@@ -1,8 +1,8 @@
 //! Restarts this node's control plane components so that they load their new certificates.
 //!
-//! A stopped container restarts within seconds, but its pod becomes Ready only after the first startup probe.
-//! kubeadm's manifests delay that probe by 10 to 20 s. To avoid the delay, this module probes etcd and the API
-//! server directly. It checks pod readiness only after the last restart.
+//! The kubelet restarts a stopped container within seconds, but the pod becomes Ready only after its first startup
+//! probe. kubeadm's manifests delay that probe by 10 to 20 s. To avoid this delay between restarts, the module queries
+//! etcd and the API server directly. It waits for the pods to be Ready only after the last restart.
 
 use std::time::Duration;
 
@@ -23,12 +23,13 @@ use model::role::{ControlPlaneRole, NodeSpec};
 
 const ETCD: &str = Component::Etcd.name();
 const API: &str = Component::ApiServer.name();
-/// The components that depend on the API server but not on each other.
+/// The control plane components that are clients of the API server. They do not depend on each other, so they are
+/// restarted together.
 const CLIENTS: [&str; 2] = [Component::ControllerManager.name(), Component::Scheduler.name()];
 /// How long a control plane container may take to exit before it is killed. The value is the kubelet's default.
 const STOP_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-/// A function that lists the containers of one component.
+/// A function that returns the container IDs of one control plane component, given the component's name.
 type Containers = fn(&dyn Host, &str) -> Result<Vec<String>, StepError>;
 
 pub struct Restart<'a> {
@@ -45,8 +46,9 @@ impl Restart<'_> {
     /// The order is etcd, then the API server, then the controller manager and scheduler. Each restart waits until
     /// the previous component responds again.
     ///
-    /// A component is restarted by stopping its container. The static pod manifests are not edited, because
-    /// `kubeadm upgrade` would later restart any component whose manifest differs from kubeadm's version.
+    /// To restart a component, this function stops its container, and the kubelet starts a new container. Editing the
+    /// static pod manifest would also cause a restart. However, `kubeadm upgrade` would later restart the component
+    /// again, because the manifest would differ from the manifest that kubeadm generates.
     pub fn run(&self, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
         let own = self.spec.address();
         let mut components = vec![API, CLIENTS[0], CLIENTS[1]];
@@ -77,8 +79,8 @@ impl Restart<'_> {
         self.wait(waiting, || components.iter().try_for_each(|component| self.is_ready(component, &old)))
     }
 
-    /// Calls the function `of` for each of the `components`, and returns all container IDs in one list. Fails if
-    /// any call fails.
+    /// Returns the container IDs of all `components` in one list. `of` is the function that looks up the IDs of one
+    /// component. Fails if any lookup fails.
     fn list(&self, components: &[&str], of: Containers) -> Result<Vec<String>, StepError> {
         let lists = components.iter().map(|component| of(self.host, component));
         Ok(lists.collect::<Result<Vec<_>, _>>()?.concat())
@@ -87,9 +89,9 @@ impl Restart<'_> {
     /// Stops the containers of `components` that still use the old certificates. `old` lists the IDs of the
     /// containers that existed before the restart began.
     ///
-    /// Newer containers are left running. For example, the controller manager restarts automatically while the API
-    /// server is down. Its new container already has the new certificates, and stopping it would trigger the
-    /// kubelet's restart backoff.
+    /// A container that is not in `old` is left running, because it has already loaded the new certificates. Stopping
+    /// it would only trigger the kubelet's restart backoff. For example, the controller manager can have such a
+    /// container, because it restarts automatically while the API server is down.
     fn stop(
         &self,
         components: &[&str],
@@ -118,7 +120,7 @@ impl Restart<'_> {
             waiting,
             || self.lock.keep().map_or_else(Attempt::Never, |()| attempt().into()),
             &format!(
-                "find the cause with `crictl ps -a`, `crictl logs` and `journalctl -u kubelet`; the previous certificate files are in {CERTS_BEFORE}"
+                "run `crictl ps -a`, `crictl logs` and `journalctl -u kubelet` to find the cause (requires a shell on the node). A backup of the previous certificate files is in {CERTS_BEFORE}"
             ),
         )
     }

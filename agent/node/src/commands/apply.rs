@@ -30,7 +30,7 @@ use model::text::input::Report;
 pub struct Options {
     #[command(flatten)]
     role_file: RoleFileFlag,
-    /// Print the steps and files, like `kindling plan --short`; change nothing
+    /// Print the bootstrap steps and the files that they write, like `kindling plan --short`; change nothing
     #[arg(long)]
     dry_run: bool,
 }
@@ -78,7 +78,7 @@ pub fn run(role_file: &Path) -> CliResult {
         && let Err(error) = peer_server::open(spec, Path::new("/"))
     {
         log::warn!(
-            "cannot start the peer server on port {}, so other nodes cannot check whether this node already belongs to a cluster: {error}",
+            "cannot start the peer server on port {}: {error}. Other nodes query that server to check whether this node already belongs to a cluster",
             model::ports::WAITING_ROOM
         );
     }
@@ -99,7 +99,7 @@ pub fn run(role_file: &Path) -> CliResult {
     let facts = facts(&spec, &host).map_err(facts_error)?;
     if let Some(container) = &facts.container {
         log::info!(
-            "this node runs in a system container ({container}): kernel modules, swap and global sysctls are managed by the host"
+            "this node runs in a system container ({container}): kernel modules, swap and global sysctls are managed by the container's host"
         );
     }
     if facts.emulated {
@@ -121,8 +121,8 @@ pub fn run(role_file: &Path) -> CliResult {
     Ok(status.exit_code())
 }
 
-/// Flushes to disk the files that cloud-init wrote from the seed, so that they survive a power failure. cloud-init
-/// writes them only once and does not flush them.
+/// Flushes the files that cloud-init wrote from the seed to disk, so that they survive a power failure. cloud-init does
+/// not flush these files, and does not write them again on the next boot.
 fn sync_seed(host: &dyn Host) -> Result<(), StepError> {
     if exists(host, SEED)? && !exists(host, SEED_IS_READ)? {
         host.sync();
@@ -132,8 +132,8 @@ fn sync_seed(host: &dyn Host) -> Result<(), StepError> {
     Ok(())
 }
 
-/// Collects the host information that planning needs. Waits up to a minute for the node's IP address to appear on a
-/// network interface.
+/// Collects the information about this host that is needed to plan the bootstrap steps. Waits up to a minute for the
+/// node's IP address to appear on a network interface.
 fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
     let mut last = Facts::gather(spec, host)?;
     if last.interface_of(spec.address()).is_none() {

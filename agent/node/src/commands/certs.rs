@@ -46,7 +46,7 @@ struct RenewOptions {
     /// Renew the control plane's certificates even if none expires soon
     #[arg(long, alias = "now")]
     force: bool,
-    /// List the certificates that are due; change nothing
+    /// List the certificates that would be renewed; change nothing
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -59,7 +59,7 @@ enum State {
     Valid,
     ExpiresSoon,
     Expired,
-    /// The file is not a certificate.
+    /// The file cannot be parsed as a certificate.
     Invalid,
 }
 
@@ -69,8 +69,8 @@ struct Record<'a> {
     #[serde(flatten)]
     entry: &'a Entry,
     state: State,
-    /// A keyword that identifies what renews the certificate, such as `kubeadm`, `kubelet` or `operator`. The
-    /// keywords are stable, so scripts can match them.
+    /// Who or what is responsible for renewing the certificate, as a keyword such as `kubeadm`, `kubelet` or
+    /// `operator`. The keywords are stable, so scripts can match them.
     renewer: &'static str,
 }
 
@@ -143,7 +143,7 @@ fn show(soon: time::Duration, json: bool) -> CliResult {
     let remedy = if records.iter().any(|record| record.state == State::Expired) {
         EXPIRED_CERT_REMEDY
     } else {
-        "run `kindling certs renew` to renew now; check `journalctl -u kindling-certs` to see why automatic renewal did not happen"
+        "run `kindling certs renew` to renew the certificates now. To see why they were not renewed automatically, run `journalctl -u kindling-certs`"
     };
     Err(CliError::new(Exit::Failed, records.iter().map(describe).collect::<Vec<_>>().join("\n  "), remedy))
 }

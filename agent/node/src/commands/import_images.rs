@@ -1,4 +1,5 @@
-//! Implements `kindling import-images`, which imports new container image archives.
+//! Implements `kindling import-images`, which imports container image archives into containerd. Archives that were
+//! already imported are skipped.
 
 use crate::system::images;
 use host::error::StepError;

@@ -1,4 +1,5 @@
-//! Implements `kindling may-start`, the check that runs before the kubelet or etcd starts.
+//! Implements `kindling may-start`, which systemd runs before it starts the kubelet or etcd. The command fails if
+//! starting is unsafe, for example if this node's etcd member was removed from the cluster.
 
 use std::path::Path;
 
@@ -23,7 +24,7 @@ pub fn may_start() -> CliResult {
     match split_brain::check(&host, &spec).and_then(|()| etcd_service::ensure_etcd_version(&host, &spec)) {
         Err(error) if !error.retry => Err(error.into()),
         Err(error) => {
-            eprintln!("kindling: {error}; starting the unit anyway");
+            eprintln!("kindling: cannot complete the pre-start check: {error}; the service is allowed to start anyway");
             Ok(Exit::Done)
         }
         Ok(()) => Ok(Exit::Done),

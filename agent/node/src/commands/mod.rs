@@ -39,7 +39,7 @@ pub enum Command {
         after_help = "Examples:\n  kindling restore /var/tmp/backup.db --dry-run\n  kindling restore /var/tmp/backup.db --yes"
     )]
     Restore(restore::RestoreOptions),
-    /// Import container image archives (run by the agent)
+    /// Import container image archives into containerd (run by `kindling apply`)
     #[command(hide = true)]
     ImportImages,
     /// Fail if this node must not start its kubelet or etcd member (run by kubelet.service and etcd.service)

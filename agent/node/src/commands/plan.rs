@@ -12,8 +12,8 @@ use host::role_file::load_here;
 use model::error::{CliResult, Exit};
 use model::role::{NodeSpec, emulated};
 
-/// Prints every step with its commands and files. For a file with secrets, prints the line count instead of
-/// the content.
+/// Prints every bootstrap step, with the commands that it runs and the files that it writes. If a file contains
+/// secrets, prints the file's line count instead of its content.
 pub fn print_plan(spec: &NodeSpec, facts: &Facts, short: bool) {
     println!("{} ({}) of cluster {}", spec.name, spec.role_name(), spec.cluster);
     for (n, step) in plan(spec, facts).iter().enumerate() {
@@ -47,7 +47,7 @@ pub fn plan_here(role_file: &Path, short: bool) -> CliResult {
     require_node(&host, role_file, "on a workstation, run `kindling plan --node NAME`")?;
     let (spec, _) = load_here(role_file, &host)?;
     if let Err(error) = identity::check(&host, &spec) {
-        eprintln!("kindling: warning: preflight would fail: {error}");
+        eprintln!("kindling: warning: the preflight checks would fail: {error}");
     }
     let facts = Facts::gather(&spec, &host).map_err(facts_error)?;
     print_plan(&emulated::suit(spec, facts.emulated), &facts, short);

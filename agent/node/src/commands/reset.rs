@@ -17,16 +17,16 @@ use model::role::emulated;
 #[derive(Debug, clap::Args)]
 #[group(id = "reset-options")]
 pub struct Options {
-    /// Confirm the reset; without this flag, the steps are only printed
+    /// Confirm the reset; without this flag, the command only prints what it would do
     #[arg(long)]
     yes: bool,
-    /// Print the steps; change nothing
+    /// Print what the reset would do; change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Reset only this node, without contacting the cluster
+    /// Reset this node without contacting the cluster; its Node object and etcd membership are not removed
     #[arg(long)]
     force: bool,
-    /// An admin kubeconfig; needed on a worker to drain and delete the Node
+    /// An admin kubeconfig; on a worker, the reset needs it to drain the node and delete the Node object
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
     #[command(flatten)]
@@ -42,7 +42,7 @@ impl Options {
         if let Some(path) = &reset.kubeconfig {
             if !host::exists(&host, path)? {
                 let cause = format!("the kubeconfig {} does not exist", path.display());
-                return Err(CliError::new(Exit::Config, cause, "check the path"));
+                return Err(CliError::new(Exit::Config, cause, "check the path passed to --kubeconfig"));
             }
             if reset.force {
                 eprintln!(

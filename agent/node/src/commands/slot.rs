@@ -17,7 +17,8 @@ use model::error::{CliError, CliResult, Exit};
 pub const NAME: &str = "kindling-slot";
 
 const NOTES: &str = "\
-`update` and `stage` refuse a version older than the running version. They do nothing if the version is already running.
+`update` and `stage` refuse an image that is older than the running image.
+They do nothing if the image has the same version as the running image.
 
 An update from a URL must have a signature (SHA256SUMS.gpg) from a key in /etc/systemd/import-pubring.gpg.
 To skip the signature check, set the environment variable SIGNED=no. Only the server's TLS certificate is then
@@ -40,7 +41,7 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Install a new version for the next boot; it is rolled back if the node is not Ready within three boots
+    /// Stage a new image and select it for the next boot; the node rolls back if it is not Ready within three boots
     Update(SourceArg),
     /// Copy the newest image from the directory FROM to the inactive slot, without making it bootable
     Stage(SourceArg),
@@ -48,14 +49,14 @@ enum Command {
     Arm,
     /// Check that a slot contains VERSION and that the boot loader has an entry for it
     Has(VersionArg),
-    /// Roll back: select VERSION for the next boot instead of the running version
+    /// Roll back to VERSION on the next boot
     Back(VersionArg),
     /// Mount the inactive slot read-only with dm-verity, and print the mount point
     Mount,
     /// Run a program from the inactive slot, without rebooting into that slot
     #[command(after_help = "Example:\n  kindling-slot run kubeadm upgrade apply v1.37.2")]
     Run {
-        /// A program in the slot's /usr/bin, and its arguments
+        /// The name of a program in the inactive slot's /usr/bin, followed by the program's arguments
         // The program and its arguments share one list, so that clap interprets nothing after the program's name,
         // not even `--help` or `--`.
         #[arg(value_name = "PROGRAM", required = true, trailing_var_arg = true)]

@@ -14,7 +14,7 @@ use model::text::output::DRY_RUN;
 use model::text::table;
 
 const ON_WORKSTATION: &str =
-    "run the command in the directory that contains cluster.toml, or pass --kubeconfig";
+    "on a workstation, run the command in the directory that contains cluster.toml, or pass --kubeconfig";
 
 #[derive(Debug, clap::Args)]
 #[group(id = "snapshot-now")]
@@ -27,13 +27,14 @@ pub struct Now {
 }
 
 impl Now {
-    /// Returns `--role-file` or `--if-due` if the user passed that flag, or `None` if the user passed neither.
-    /// These two flags are valid only on a node.
+    /// Returns the name of a flag that the user passed and that is valid only on a node: `--role-file` or `--if-due`.
+    /// Returns `None` if the user passed neither flag.
     pub fn node_flag(&self) -> Option<&'static str> {
         self.role_file.explicit_path().map(|_| "--role-file").or(self.if_due.then_some("--if-due"))
     }
 
-    /// Takes a snapshot of the local etcd member, and copies it to the configured targets.
+    /// Takes a snapshot of this node's etcd member. Then copies the snapshot to each configured destination: an S3
+    /// bucket, a backup directory or both.
     pub fn run(&self, dry_run: bool) -> CliResult {
         let host = Linux::default();
         require_node(&host, self.role_file.path(), ON_WORKSTATION)?;

@@ -1,5 +1,7 @@
-//! Adds a Ready control plane node to the list of API servers that the load balancers read (see
-//! [`host::api::control_planes`]).
+//! Adds this control plane node to the `kube-public/kindling-endpoints` ConfigMap once the node is Ready.
+//!
+//! The API server proxies (HAProxy or nginx) read that ConfigMap to find the API servers. See
+//! [`host::api::control_planes`].
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::{admin_client, retry_api};

@@ -20,8 +20,8 @@ use model::role::NodeSpec;
 use model::role::components::Component;
 use model::role::types::DnsName;
 
-/// The static pods to check in addition to the Node's Ready condition. A Node can be Ready even if these pods are
-/// not running.
+/// The static pods that must be running before a control plane node with a new image counts as ready. They are checked
+/// separately, because a Node can be Ready even if these pods are not running.
 const REQUIRED_PODS: [&str; 2] = [Component::ControllerManager.name(), Component::Scheduler.name()];
 
 #[derive(Debug, Clone, PartialEq)]
@@ -50,7 +50,7 @@ impl Ready {
                         return Attempt::NotYet(Reason::new(
                             format!("{unit} is not running"),
                             format!(
-                                "check the host's console for errors; with a shell on the host: `systemctl status {unit}`"
+                                "check this host's console for errors. For details, run `systemctl status {unit}` (requires a shell on the host)"
                             ),
                         ));
                     }
@@ -88,7 +88,7 @@ impl Reconcile for Ready {
                 self.state(&mut Context { host, spec, completed, interrupted, waiting, working })
             },
             // This default remedy is for kubelet problems. Other failures supply their own remedy.
-            "check the Node's conditions with `kubectl describe node`; with a shell on the node: `journalctl -b -u kubelet`",
+            "check the Node's conditions with `kubectl describe node`. To read the kubelet's log, run `journalctl -b -u kubelet` (requires a shell on the node)",
         )
     }
 
@@ -143,9 +143,12 @@ fn node_state(
 
 /// Whether a missing pod network is the only reason why the Node is not Ready.
 ///
-/// The Ready condition's reason does not identify the fault, because it is KubeletNotReady for every fault. This
-/// function therefore queries the container runtime for the network status. It rules out other faults by checking
-/// the condition's message, which starts with `[` if the kubelet lists several faults.
+/// The Ready condition's `reason` field is KubeletNotReady for every fault, so it cannot identify a network fault.
+/// Instead, this function requires all of the following:
+///
+/// - The Ready condition's message lists only one fault. The kubelet starts a list of several faults with `[`.
+/// - The Node has no memory, disk or PID pressure.
+/// - The container runtime reports that the network is not ready.
 fn lacks_only_a_network(host: &dyn Host, node: &Node) -> bool {
     let message = node.condition("Ready").and_then(|ready| ready.message.as_deref());
     let has_one_fault = message.is_some_and(|message| !message.starts_with('['));
@@ -177,7 +180,8 @@ fn has_network(host: &dyn Host) -> Option<bool> {
     Some(conditions.find(|condition| condition.kind == "NetworkReady")?.status)
 }
 
-/// Checks that the controller manager and scheduler pods are running and were started after the boot time, `boot`.
+/// Checks that the controller manager and scheduler pods are running and were started after the node booted. `boot` is
+/// the result of [`boot_time`].
 ///
 /// The API server and etcd need no check, because the caller has just read the Node through the API.
 fn check_required_pods(name: &DnsName, boot: Option<i64>, api: &impl Reader) -> Result<(), Reason> {
@@ -197,7 +201,7 @@ fn check_required_pods(name: &DnsName, boot: Option<i64>, api: &impl Reader) -> 
     Ok(())
 }
 
-/// Converts an API error from reading the Node or its Lease into the message to show while waiting for the Node.
+/// Returns the message to show while waiting, after a request for this node's Node object or Lease failed with `error`.
 fn unready(error: KubeError, spec: &NodeSpec) -> Reason {
     match error {
         KubeError::Unreachable { address, .. } => Reason::new(
@@ -228,7 +232,8 @@ pub(super) fn renewed_since_boot(host: &dyn Host, lease: &Lease) -> bool {
     lease.spec.renew_time.zip(boot_time(host)).is_some_and(|(renewed, boot)| renewed.is_since(boot))
 }
 
-/// Whether all containers of the pod are running and were started after the boot time, `boot`.
+/// Whether all containers of `pod` are running and were started after the node booted. `boot` is the result of
+/// [`boot_time`].
 ///
 /// The start time matters because the API may still show a Running status from before a power loss.
 pub(super) fn runs_since(pod: &Pod, boot: Option<i64>) -> bool {
@@ -237,7 +242,8 @@ pub(super) fn runs_since(pod: &Pod, boot: Option<i64>) -> bool {
 
 /// Returns the node's boot time, in seconds since the Unix epoch.
 ///
-/// The value is the start time of PID 1, so it is also correct for a node that runs in a system container.
+/// The value is the start time of PID 1, not of the kernel. A node that runs in a system container shares its host's
+/// kernel, which started earlier.
 pub(super) fn boot_time(host: &dyn Host) -> Option<i64> {
     let kernel: i64 = readable_text(host, "/proc/stat")?
         .lines()
@@ -252,8 +258,8 @@ pub(super) fn boot_time(host: &dyn Host) -> Option<i64> {
     Some(kernel + ticks / 100)
 }
 
-/// Returns the names of other Nodes that have this Node's machine ID or product UUID, which indicates a cloned
-/// disk.
+/// Returns the names of other Nodes that have the same machine ID or product UUID as the Node `own`. A duplicate ID
+/// indicates a cloned disk.
 fn clones(own: &DnsName, nodes: &[Node]) -> Vec<String> {
     let Some(this) = nodes.iter().find(|node| node.name() == own.as_str()) else { return Vec::new() };
     let same = |a: &str, b: &str| !a.is_empty() && a.eq_ignore_ascii_case(b);

@@ -1,4 +1,4 @@
-//! Repairs the files that a control plane node needs in order to start after it has joined the cluster.
+//! Repairs the certificates and configuration files of a control plane node that has already joined the cluster.
 //!
 //! The step renews certificates that expired while the node was powered off, and regenerates files that a power
 //! loss truncated.
@@ -27,8 +27,9 @@ use model::paths::{
 use model::pki::{Leaf, issue};
 use model::role::types::KubernetesVersion;
 
-/// The validity period of the kubelet client certificate that this step issues. The controller manager normally
-/// signs this certificate, so the value matches the default of its `--cluster-signing-duration` flag.
+/// The validity period of the kubelet client certificate that the repair step issues. The value matches the default of
+/// the controller manager's `--cluster-signing-duration` flag, because the controller manager normally signs this
+/// certificate.
 const KUBELET_CERT_VALIDITY: time::Duration = time::Duration::days(365);
 
 #[derive(Debug, Clone, PartialEq)]
@@ -44,8 +45,8 @@ pub struct Repair {
     pub kubeadm: KubernetesVersion,
 }
 
-/// Returns the expired certificates that this step renews: kubeadm's certificates and the kubelet's client
-/// certificate.
+/// Returns the expired certificates that the repair step renews. The step covers the certificates that kubeadm manages
+/// and the kubelet's client certificate.
 ///
 /// Certificates for external etcd are left out, because other steps issue them.
 fn expired_certs(host: &dyn Host) -> Vec<Entry> {
@@ -84,7 +85,8 @@ impl Repair {
         run().and(files::remove(host, &self.config.path))
     }
 
-    /// Returns the files to regenerate: damaged files, and files that an interrupted run removed.
+    /// Returns the kubeadm files to regenerate. These are the damaged files and, if the previous run of this step was
+    /// interrupted, the files that it removed but did not regenerate.
     fn files_to_regenerate(&self, cx: &Context<'_>) -> Result<Vec<String>, StepError> {
         let mut damaged = kubeadm_files::unusable(cx.host)?;
         if cx.interrupted {
@@ -96,8 +98,8 @@ impl Repair {
         Ok(damaged)
     }
 
-    /// Removes the given damaged files before they are regenerated. kubeadm creates a missing file, but fails on a
-    /// file that it cannot parse.
+    /// Removes the `damaged` files so that kubeadm can regenerate them. kubeadm recreates a missing file, but fails if
+    /// an existing file cannot be parsed.
     fn remove(&self, cx: &mut Context<'_>, damaged: &[String]) -> Result<(), StepError> {
         let host = cx.host;
         (cx.working)(&format!("regenerating missing or truncated files: {}", damaged.join(", ")));
@@ -106,7 +108,7 @@ impl Repair {
         if damaged.iter().any(|path| path == ETCD_MANIFEST) && !exists(host, ETCD_MEMBER)? {
             return Err(StepError::permanent(
                 format!("{ETCD_MANIFEST} is truncated, and this etcd member's data is missing"),
-                "boot the node from a new disk with its seed to rejoin the cluster",
+                "replace the node's disk with a fresh copy of the image, and boot the node with the same seed. The node then rejoins the cluster",
             ));
         }
         damaged.iter().try_for_each(|path| files::remove(host, path))
@@ -141,15 +143,15 @@ impl Repair {
         match expired_certs(host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm) {
             Some(entry) => Err(StepError::permanent(
                 format!("kubeadm did not renew a certificate: {entry}"),
-                format!("check kubeadm's output for the cause; with a shell on the node: read {KUBEADM_LOG}"),
+                format!("read kubeadm's output in {KUBEADM_LOG} (requires a shell on the node)"),
             )),
             None => Ok(()),
         }
     }
 }
 
-/// Issues the kubelet's client certificate, with the same subject as one signed by the controller manager
-/// (<https://kubernetes.io/docs/reference/access-authn-authz/node/>).
+/// Issues a client certificate for the kubelet, signed with the cluster CA. The subject is the same as in a kubelet
+/// certificate that the controller manager signs (<https://kubernetes.io/docs/reference/access-authn-authz/node/>).
 fn issue_kubelet_certificate(cx: &Context<'_>) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let role = spec.control_plane().expect("the repair step should run only on a control plane node");
@@ -164,7 +166,7 @@ fn issue_kubelet_certificate(cx: &Context<'_>) -> Result<(), StepError> {
     let pair = issue(&spec.authority(role), &leaf, date(host)).map_err(|error| {
         StepError::permanent(
             format!("cannot issue the kubelet's certificate: {error}"),
-            "the CA in this node's role file is unusable: run `kindling render` with the cluster's secrets.toml, then boot the node with the new seed",
+            "run `kindling render` with the cluster's secrets.toml, then boot the node with the new seed. The CA in the node's current role file is unusable",
         )
     })?;
     let path = format!("{KUBELET_PKI}/kubelet-client-kindling.pem");

@@ -2,15 +2,16 @@
 //!
 //! The step does the following:
 //!
-//! 1. It overwrites each secret in cloud-init's copies of the role file with the same number of `x` characters. The
-//!    copies cannot be deleted, because cloud-init's final stage reads them after the agent has run.
-//! 2. It deletes the kubeadm configuration.
-//! 3. It removes the secrets from the role file. The file stays valid and produces the same bootstrap steps. From
-//!    then on, a control plane node reads its keys from /etc/kubernetes/pki.
-//! 4. It saves a copy of the role file without secrets. [`crate::system::identity`] falls back to that copy if the
-//!    node later boots with a seed from another cluster.
+//! 1. It redacts the copies of the role file that cloud-init keeps: each secret is overwritten with the same number of
+//!    `x` characters. These copies cannot be deleted, because cloud-init's final stage reads them after the agent has
+//!    run.
+//! 2. It deletes the kubeadm configuration file.
+//! 3. It removes the secrets from the role file. The file stays valid and produces the same bootstrap steps. From then
+//!    on, a control plane node reads its private keys from /etc/kubernetes/pki.
+//! 4. It saves a backup of the scrubbed role file. If the node later boots with a seed from another cluster,
+//!    [`crate::system::identity`] uses the backup instead of that seed's role file.
 //!
-//! If the node boots with its seed still attached, cloud-init recreates its copies, and the step runs again.
+//! If the node reboots with the seed still attached, cloud-init copies the role file again, and this step runs again.
 
 use std::path::Path;
 

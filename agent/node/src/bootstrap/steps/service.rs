@@ -20,29 +20,31 @@ use model::paths::RUN_FOLDER;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Service {
     pub unit: &'static str,
-    /// The service's configuration files. The first file is the main configuration, which is validated before use
-    /// and may refer to the remaining files.
+    /// The service's configuration files. The first file is the main configuration file, and may refer to the other
+    /// files. Only the first file is passed to the validation command, `checker`.
     pub files: Vec<FileSpec>,
-    /// The daemon's command for validating its configuration. The path of the file is appended as the last
-    /// argument.
+    /// The command that validates the service's main configuration file. The path of the file to validate is appended
+    /// as the last argument.
     pub checker: Option<Vec<&'static str>>,
     /// A command that succeeds if the service is responding.
     pub probe: Option<Vec<&'static str>>,
-    /// The name of a plugin that the service's health probe must report as healthy.
+    /// The name of a plugin that the `probe` command must report as healthy, such as containerd's `cri` plugin.
     ///
     /// The probe's output must contain a line of the form `TYPE NAME ... ok`, as `ctr plugins ls` prints.
     pub part: Option<&'static str>,
-    /// Conflicting units to stop and disable. A previous role file may have enabled them.
+    /// The systemd units that conflict with this service, and are therefore stopped and disabled. The agent may have
+    /// enabled them when it applied a previous role file.
     pub instead_of: Off,
-    /// The path of a marker file that blocks the service from starting. If the file exists, its content is reported
-    /// as the reason.
+    /// The path of a marker file. While that file exists, this step does not start the service, and reports the file's
+    /// content as the reason.
     pub unless: Option<&'static str>,
-    /// Stale files to remove. A previous role file may have left them in the service's configuration directories.
+    /// Stale files to remove from the service's configuration directories. The agent may have written them when it
+    /// applied a previous role file.
     pub leftovers: Vec<Leftover>,
-    /// The configuration sections whose changes need a restart. Each section is identified by its first keyword,
-    /// such as keepalived's `global_defs`.
+    /// The sections of the main configuration file that a reload cannot apply, so that changing them restarts the
+    /// service. Each section is identified by its first keyword, such as keepalived's `global_defs`.
     ///
-    /// A change outside these sections only reloads the unit. If `None`, every change restarts the unit.
+    /// Any other change only reloads the service. If this field is `None`, every change restarts the service.
     pub restarted_for: Option<Vec<&'static str>>,
 }
 
@@ -136,22 +138,22 @@ impl Service {
 
     /// Makes the service apply configuration changes with a reload instead of a restart.
     ///
-    /// `parts` lists the exceptions: the first keyword of each configuration section whose changes still need a
-    /// restart.
+    /// A change to a section listed in `parts` still restarts the service. Each entry is the first keyword of a
+    /// configuration section, such as keepalived's `global_defs`.
     pub fn reloaded_except_for(mut self, parts: &[&'static str]) -> Self {
         self.restarted_for = Some(parts.to_vec());
         self
     }
 
-    /// Requires the service's health probe to report the named plugin as healthy. Some services respond even if a
-    /// plugin failed to load.
+    /// Requires the service's health probe to report the plugin named `part` as healthy. A response alone is not
+    /// enough, because a service such as containerd responds even if a plugin failed to load.
     pub fn requiring_plugin(mut self, part: &'static str) -> Self {
         self.part = Some(part);
         self
     }
 
-    /// Waits until the unit has finished starting or reloading, and returns its state. The wait is needed during
-    /// boot, when systemd may be starting the unit at the same time as the agent runs.
+    /// Waits until the service's unit has finished starting or reloading, and returns the unit's state, such as
+    /// `active`. During boot, systemd may still be starting the unit when the agent checks it.
     fn settled_state(&self, cx: &mut Context<'_>) -> String {
         let (host, unit) = (cx.host, self.unit);
         let state = || systemd::active_state(host, unit);
@@ -174,10 +176,10 @@ impl Service {
         settled.unwrap_or_else(|_| "still starting".to_owned())
     }
 
-    /// Decides whether to reload or restart the unit. Call this function before writing the new configuration,
-    /// because it compares the new configuration with the file on disk.
+    /// Decides whether to reload or restart the service. The decision compares the new configuration with the file on
+    /// disk, so call this function before overwriting that file.
     ///
-    /// A reload is preferred, because it lets a proxy keep its connections and lets keepalived keep the VIP.
+    /// A reload is preferred: HAProxy and nginx then keep their open connections, and keepalived keeps the VIP.
     fn activation(&self, cx: &mut Context<'_>) -> Result<Action, StepError> {
         let (Some(words), Some(file)) = (&self.restarted_for, self.files.first()) else {
             return Ok(Action::Restart);
@@ -198,8 +200,8 @@ impl Service {
         Ok(Action::Restart)
     }
 
-    /// Runs the daemon's validation command on a temporary copy of the new configuration file. The installed file
-    /// is not changed.
+    /// Validates the new main configuration file by running the `checker` command on a temporary copy. The file that
+    /// the service currently uses is not changed.
     fn check_candidate(&self, host: &dyn Host) -> Result<(), StepError> {
         let (Some(checker), Some(file)) = (&self.checker, self.files.first()) else { return Ok(()) };
         let name = file.path.file_name().unwrap_or_default();
@@ -213,7 +215,7 @@ impl Service {
         result.map(|_| ()).map_err(|error| match error {
             CommandError::Failed { .. } => StepError::permanent(
                 format!("the new configuration for {} failed validation: {error}", self.unit),
-                "report this error to the Kindling project. Kindling generated the configuration, so it either has a bug or does not support this version of the service. The new configuration was not applied",
+                "report this error to the Kindling project. Either Kindling generated an invalid configuration, or Kindling does not support this version of the service. The new configuration was not applied",
             ),
             // The checker did not run to completion, so the configuration may be valid.
             other => other.into(),
@@ -247,7 +249,7 @@ impl Service {
             cx.waiting,
             || self.probe_failure(host).map_or(Attempt::Ready(()), Attempt::not_yet),
             &format!(
-                "check the node's console for errors; with a shell on the node: `journalctl -b -u {unit}`"
+                "check the node's console for errors. To read the service's log, run `journalctl -b -u {unit}` (requires a shell on the node)"
             ),
         )
     }
@@ -320,7 +322,7 @@ impl Reconcile for Service {
                 .unwrap_or_default();
             StepError::transient(
                 format!("{error}\n{log}"),
-                format!("check the log excerpt in the error; for the full log, with a shell on the node: `journalctl -b -u {}`", self.unit),
+                format!("check the log excerpt in the error message. To read the full log, run `journalctl -b -u {}` (requires a shell on the node)", self.unit),
             )
         })?;
         self.wait_for_probe(cx)?;

@@ -20,7 +20,7 @@ pub struct VipFree {
     pub interface: String,
     pub vip: Ipv4Addr,
     pub vrid: Vrid,
-    /// The other nodes that may own the VIP.
+    /// The addresses of this node's VRRP peers: the other nodes that are configured to share the VIP.
     pub peers: Vec<Ipv4Addr>,
 }
 
@@ -37,11 +37,11 @@ impl VipFree {
     /// Determines whether the VIP owner lists this node as a VRRP peer. `heard` contains the ARP replies and VRRP
     /// advertisements that this node received.
     ///
-    /// The owner sends advertisements by unicast, and only to its listed peers. Receiving one therefore shows that
-    /// this node is listed.
+    /// The VIP owner sends its advertisements by unicast, and only to the peers in its keepalived configuration. If
+    /// this node received an advertisement, the owner therefore lists this node.
     ///
-    /// The owner also ignores advertisements from unlisted nodes. If an unlisted node started keepalived, both
-    /// nodes would claim the VIP.
+    /// A node that is not listed must not start keepalived. That node and the VIP owner would both claim the VIP,
+    /// because the owner ignores advertisements from unlisted nodes.
     fn peer_status(&self, heard: &Heard) -> PeerStatus {
         let is_from_peer = |advert: &Advert| advert.vrid == self.vrid.0 && self.peers.contains(&advert.from);
         if heard.adverts.iter().any(is_from_peer) {
@@ -51,8 +51,8 @@ impl VipFree {
         if has_owner { PeerStatus::NotListed } else { PeerStatus::NoVipOwner }
     }
 
-    /// The addresses to probe with ARP: the VIP and the peers' addresses. If the VIP resolves to the same MAC
-    /// address as a peer, that peer owns the VIP.
+    /// The addresses to probe with ARP: the VIP and the address of each VRRP peer. If the VIP and a peer's address
+    /// resolve to the same MAC address, that peer owns the VIP.
     pub fn addresses(&self) -> Vec<Ipv4Addr> {
         [self.vip].into_iter().chain(self.peers.iter().copied()).collect()
     }
@@ -78,7 +78,7 @@ impl VipFree {
                     owners.join(" and "),
                     self.interface
                 ),
-                "change the IP address of the host that is using the VIP. If you cannot, set a different `vip` in cluster.toml and run `kindling render` again. The agent retries until the VIP is free",
+                "either change the IP address of the host that is using the VIP, or set a different `vip` in cluster.toml, run `kindling render` and boot the nodes with the new seeds. The agent retries until the VIP is free",
             ));
         }
         let foreign_senders: Vec<String> = heard
@@ -112,7 +112,7 @@ impl Reconcile for VipFree {
         }
         let heard = cx.host.ask_link(&self.interface, &self.addresses()).map_err(|error| {
             StepError::transient(
-                format!("cannot probe {} for the owner of VIP {}: {error}", self.interface, self.vip),
+                format!("cannot probe the network on interface {} to find the owner of VIP {}: {error}", self.interface, self.vip),
                 "check that the network link is up and that the agent runs as root",
             )
         })?;
@@ -141,8 +141,9 @@ impl Reconcile for VipFree {
         }
         let why = format!(
             "one of the VRRP peers ({}) owns VIP {} but sends no VRRP advertisements to this node, so this node \
-             cannot take over the VIP. That peer's seed was rendered before this node was added to cluster.toml. \
-             Reboot the peers with new seeds, one at a time. Then reboot this node\n",
+             cannot take over the VIP. The owner's seed was rendered before this node was added to cluster.toml. \
+             Run `kindling render`, and reboot the VRRP peers with their new seeds, one at a time. Then reboot \
+             this node\n",
             self.peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
             self.vip
         );
