@@ -1,10 +1,11 @@
-//! Reports a vSphere node's bootstrap status and failure cause to vCenter through guestinfo.
+//! Reports a vSphere node's bootstrap status and failure cause to vCenter through the VM's guestinfo variables.
 //!
-//! `govc vm.info -e` and `deploy.sh status` can read the report without network or console access to the node.
+//! `govc vm.info -e` and `deploy.sh status` can read the status without network or console access to the node.
+//! (`deploy.sh` is the vSphere deployment script that is rendered with the seeds.)
 //!
 //! vSphere also delivers the node's seed (its cloud-init user data and metadata) through guestinfo. The user data
 //! contains secrets, and every process in the guest can read guestinfo. This module therefore redacts the user data
-//! once the node has joined. Like cloud-init's `redact_keys`, it sets `guestinfo.userdata` to `---` and
+//! once the node has joined. Like cloud-init's `redact_keys`, this module sets `guestinfo.userdata` to `---` and
 //! `guestinfo.userdata.encoding` to a space.
 //!
 //! The metadata is kept. Without the metadata, cloud-init would treat the next boot as the first boot of a new

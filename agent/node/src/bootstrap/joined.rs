@@ -11,11 +11,11 @@ use model::role::NodeSpec;
 
 /// The remedy for a setting that was changed after the node joined.
 ///
-/// The operator must restore the previous value before running `kindling reset`. That command reads the role file to
-/// identify the Node to remove, so a changed value could make it remove the wrong Node.
+/// The operator must restore the previous value before running `kindling reset`. The reset reads the role file to
+/// identify the Node to remove. With a changed value, the reset could remove the wrong Node.
 const REMEDY: &str = "restore the previous value in cluster.toml, render this node's seed again and boot with that seed. \
-                      To change the setting afterwards, reinstall the node: run `kindling reset`, \
-                      then boot from a new disk with a seed that has the new value";
+                      If you still need the new value, run `kindling reset` after that boot (requires a shell on the node). \
+                      Then replace the node's disk with a fresh copy of the image, and boot with a seed that has the new value";
 
 /// A setting that cannot change after the node has joined the cluster.
 struct Fixed {
@@ -26,7 +26,8 @@ struct Fixed {
     value: String,
 }
 
-/// Returns the settings that cannot change after the join. Versions, add-ons, peers and VIP settings may change.
+/// Returns the settings that cannot change after the node has joined. Versions, add-ons, the list of other nodes and
+/// VIP settings may change, so they are not included.
 fn fixed(spec: &NodeSpec) -> Vec<Fixed> {
     let fixed = |key, name, value| Fixed { key, name, value };
     let mut all = vec![
@@ -40,15 +41,17 @@ fn fixed(spec: &NodeSpec) -> Vec<Fixed> {
             fixed("pods", "the pod CIDR", networking.pods.to_string()),
             fixed("services", "the service CIDR", networking.services.to_string()),
             fixed("dns_domain", "the cluster's DNS domain", networking.dns_domain.to_string()),
-            fixed("endpoint", "the endpoint", spec.control_plane_endpoint()),
+            fixed("endpoint", "the control plane endpoint", spec.control_plane_endpoint()),
             fixed("runtime_socket", "the container runtime's socket", socket(kubernetes.runtime).to_owned()),
         ]);
     }
     all
 }
 
-/// Returns the values to store on disk when a node joins: the settings that cannot change afterwards, and the
-/// fingerprints that identify the node's cluster. `crate::system::identity` compares the fingerprints on later runs.
+/// Returns the values to store on disk when a node joins:
+/// - The settings that cannot change afterwards.
+/// - The fingerprints that identify the node's cluster. On later runs, `crate::system::identity` uses the stored
+///   fingerprints to detect a role file from a different cluster.
 pub fn record(spec: &NodeSpec) -> BTreeMap<String, String> {
     let identity = Identity::of_spec(spec);
     let fingerprint = |part: Part| Some((part.keys()[0].to_owned(), identity.get(part)?.to_owned()));

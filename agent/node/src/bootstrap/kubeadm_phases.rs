@@ -14,8 +14,8 @@ use model::paths::{KUBEADM_FILE, unit};
 use model::ports::{API_SERVER, CONTROLLER_MANAGER, ETCD_CLIENT, ETCD_PEER, KUBELET, SCHEDULER};
 use model::role::types::KubernetesVersion;
 
-/// The kubeadm preflight checks that fail on files left by an interrupted run. They are safe to ignore, because
-/// kubeadm's phases rewrite those files.
+/// The kubeadm preflight checks that fail if an interrupted kubeadm run left files behind. These failures are safe to
+/// ignore, because kubeadm rewrites the files.
 const LEFTOVER_FILE_CHECKS: &str = "FileAvailable--etc-kubernetes-manifests-kube-apiserver.yaml,\
 FileAvailable--etc-kubernetes-manifests-kube-controller-manager.yaml,\
 FileAvailable--etc-kubernetes-manifests-kube-scheduler.yaml,\
@@ -87,14 +87,15 @@ const INIT: [&str; 14] = [
 /// The `kubeadm init` phases that create cluster-wide resources. These phases run only once per cluster.
 const CLUSTER_WIDE: [&str; 3] = ["upload-config", "bootstrap-token", "addon"];
 
-/// The phases of `kubeadm init` that all control plane nodes of a new cluster run in parallel.
+/// Returns the `kubeadm init` phases that every control plane node of a new cluster runs. The nodes run these phases at
+/// the same time.
 pub fn per_node_init_phases() -> Part {
     let others = ["upload-certs", "show-join-command"];
     Part { name: "init", skipped: CLUSTER_WIDE.into_iter().chain(others).collect::<Vec<_>>().join(",") }
 }
 
-/// Returns the `kubeadm init` phases that create cluster-wide resources. A single control plane node runs them after
-/// the per-node phases ([`per_node_init_phases`]).
+/// Returns the `kubeadm init` phases that create cluster-wide resources. Only one control plane node runs these phases,
+/// after it has run [`per_node_init_phases`].
 pub fn cluster_wide_init_phases() -> Part {
     let others: Vec<&str> = INIT.into_iter().filter(|phase| !CLUSTER_WIDE.contains(phase)).collect();
     Part { name: "init: tokens, DNS, kube-proxy", skipped: others.join(",") }
@@ -112,14 +113,15 @@ const JOIN: [&str; 8] = [
     "wait-control-plane",
 ];
 
-/// A subset of a kubeadm command's phases. kubeadm runs the subset when all other phases are passed to `--skip-phases`.
+/// A subset of the phases of `kubeadm init` or `kubeadm join`. To run the subset, the agent passes all other phases to
+/// `--skip-phases`.
 ///
 /// `kubeadm join phase NAME` would be simpler, but that command cannot run the phases that kubeadm marks as hidden.
 /// `etcd-join` is hidden before kubeadm 1.34.3, and `kubelet-wait-bootstrap` is hidden before 1.35.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Part {
     pub name: &'static str,
-    /// The value of `--skip-phases`.
+    /// The comma-separated phases that are not in this subset, to pass to `--skip-phases`.
     pub skipped: String,
 }
 
@@ -189,7 +191,7 @@ fn run_watched(
     let command = Command::new("kubeadm", args).timeout(Duration::from_secs(cx.spec.deadlines.kubeadm));
     let result = cx.host.run_watched(&command, Duration::from_secs(1), meanwhile);
     let timeout_remedy =
-        "if the node is short of CPU or disk I/O, increase [deadlines] kubeadm in cluster.toml";
+        "if the node is short of CPU or disk I/O, increase the timeout `[deadlines] kubeadm` in cluster.toml";
     let why = result.as_ref().err().map(|_| crash_log::of_control_plane(cx.host)).unwrap_or_default();
     log_result_with_detail(cx.host, cx.spec, what, &command, result, &why, timeout_remedy)
 }

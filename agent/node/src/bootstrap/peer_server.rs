@@ -1,12 +1,12 @@
-//! Runs the peer server, which tells other nodes whether this node knows of an existing cluster. The server also casts
-//! this node's vote on bootstrapping a new cluster.
+//! Runs the peer server, a small HTTPS server that tells other nodes whether this node has evidence of an existing
+//! cluster. The server also casts this node's vote when the nodes decide whether to bootstrap a new cluster.
 //!
 //! The server runs on control plane nodes and external etcd nodes for as long as the agent runs. [`model::formation`]
 //! defines the protocol.
 //!
-//! If all nodes are powered on at once, no API server responds yet, even if a cluster exists. An unreachable API server
-//! therefore does not prove that there is no cluster. The nodes query each other's peer servers instead, which respond
-//! within a second of the agent's start.
+//! Just after all nodes are powered on, no API server responds, even if a cluster exists. An unreachable API server
+//! therefore does not prove that there is no cluster. The nodes query each other's peer servers instead. A peer server
+//! responds within a second after the agent starts.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -32,15 +32,19 @@ use model::role::{NodeSpec, Role};
 /// The time limit for a connection, from accepting it to the end of the response.
 const TIMEOUT: Duration = formation::TIMEOUT;
 /// The maximum number of concurrent connections. At the limit, the server closes the oldest connection to accept a new
-/// connection. Connections from hosts that are not peers are closed first.
+/// connection. The server first closes connections from unknown addresses, and only then connections from the nodes
+/// that may bootstrap the cluster.
 const MAX_CONNECTIONS: usize = 64;
 const MAX_BODY_BYTES: usize = 56 << 10;
-/// How far the current time may be from the server certificate's issue time before the certificate is reissued. A
-/// larger difference can mean that the clock was corrected, which may have made the certificate invalid.
+/// The server reissues its TLS certificate if the current time differs from the certificate's issue time by this much
+/// or more. Such a difference can mean that the clock was corrected, and the certificate may be invalid at the new
+/// time.
 const MAX_CLOCK_CHANGE: time::Duration = time::Duration::minutes(10);
 
-/// Starts the peer server in background threads, which run until the process exits. Does nothing on workers and load
-/// balancers. The node's files are read and written under `root`.
+/// Starts the peer server, which other nodes query before they bootstrap a cluster. The server runs in background
+/// threads until the process exits. Does nothing on workers and load balancers.
+///
+/// `root` is the directory that the server treats as `/` when it reads and writes files.
 pub fn open(spec: &NodeSpec, root: &Path) -> io::Result<()> {
     let (authority, clients, traces, joins, peers): (_, _, _, _, Vec<Ipv4Addr>) = match &spec.role {
         Role::ControlPlane(role) => {
@@ -70,8 +74,8 @@ pub fn open(spec: &NodeSpec, root: &Path) -> io::Result<()> {
 /// The peer server's state, shared by all connections.
 struct PeerServer {
     authority: Pair,
-    /// The etcd CA certificate, used to verify client certificates. A node needs the etcd CA key to issue its own
-    /// client certificate, so only nodes with that key can query the server.
+    /// The etcd CA certificate, used to verify client certificates. Each node issues its own client certificate with
+    /// the etcd CA key, so only nodes that have the CA key can query this server.
     clients: Certificate,
     name: DnsName,
     address: Ipv4Addr,
@@ -79,12 +83,13 @@ struct PeerServer {
     traces: Vec<PathBuf>,
     /// Whether the cluster was already running when this node's seed was rendered.
     joins: bool,
-    /// The path of the file that stores this node's Paxos promise and vote. The mutex ensures that only one request at
-    /// a time uses the file.
+    /// The path of the file that stores this node's Paxos promise and vote on bootstrapping a cluster. The mutex
+    /// ensures that only one request at a time uses the file.
     votes: Mutex<PathBuf>,
     /// The addresses of the nodes that may bootstrap the cluster, including this node.
     may_form: BTreeSet<Ipv4Addr>,
-    /// The issue time of the server certificate, and the cached TLS configuration that contains it.
+    /// The time at which the server certificate was issued, and the cached TLS configuration that contains the
+    /// certificate.
     tls: Mutex<Option<(OffsetDateTime, Arc<ServerConfig>)>>,
 }
 
@@ -122,10 +127,11 @@ impl PeerServer {
         Ok(config)
     }
 
-    /// Handles a peer's request for this node's state, Paxos promise or vote.
+    /// Handles a request from a node that is deciding whether to bootstrap a cluster. The request asks for this node's
+    /// current state, for a Paxos promise, or for a Paxos vote.
     ///
-    /// Peers treat any HTTP error status as "no valid response" ([`formation::Heard::Mute`]). An error therefore never
-    /// counts as a vote, or as proof that this node has no cluster data.
+    /// The requesting node treats any HTTP error status as "no valid response" ([`formation::Heard::Mute`]). An error
+    /// therefore never counts as a vote, or as proof that this node has no cluster data.
     fn handle(&self, request: &Request) -> io::Result<Response> {
         match serde_json::from_slice(&request.body) {
             Ok(question) => self.vote(&question).map(Response::ok),
@@ -133,8 +139,8 @@ impl PeerServer {
         }
     }
 
-    /// Whether this node's seed or disk shows that a cluster exists. Returns an error if the disk cannot be read.
-    /// Returning `false` in that case would wrongly tell the peers that the disk has no cluster data.
+    /// Whether this node's seed or disk shows that a cluster exists. If the disk cannot be read, returns an error,
+    /// because `false` would tell the other nodes that the disk has no cluster data.
     fn has_cluster(&self) -> io::Result<bool> {
         if self.joins {
             return Ok(true);

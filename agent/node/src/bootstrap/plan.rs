@@ -34,7 +34,7 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         step("hostname", format!("set the host name to {}", spec.name), Hostname(spec.name.clone())),
         step(
             "hosts",
-            "add all nodes and the endpoint to /etc/hosts",
+            "add all nodes and the control plane endpoint to /etc/hosts",
             Files(vec![FileSpec::public(HOSTS, render::hosts(spec))]),
         ),
     ];
@@ -47,7 +47,7 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         let unit = unit::CONTAINERD;
         // Workers get the patches too, because kubeadm fails if the patch directory does not exist.
         let files = [render::emulated::drop_ins(), render::emulated::patient_probes()].concat();
-        let what = "reduce context switches and relax probes for emulated CPUs";
+        let what = "tune for emulated CPUs: reduce context switches and relax health probes";
         steps.push(step("emulated", what, UnitFiles { files, unit }));
     }
     if spec.kubernetes().is_some() && facts.container.is_none() {
@@ -93,12 +93,12 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
             }
             steps.extend(external_etcd(spec));
             steps.extend(form_or_join(spec, role, facts));
-            steps.push(step("kubeconfig", "write the kubeconfig for root", Kubeconfig));
+            steps.push(step("kubeconfig", "write a kubeconfig for the root user", Kubeconfig));
         }
     }
     steps.push(ready(spec));
     if let (Some(_), Some(image)) = (spec.kubernetes(), &facts.image) {
-        steps.push(step("image", "label the Node with its image version", NodeImage(image.clone())));
+        steps.push(step("image", "label the Node with the node image version", NodeImage(image.clone())));
     }
     if let Some(role) = spec.control_plane() {
         let kubeadm = facts.kubeadm.unwrap_or(role.kubernetes.version);
@@ -154,13 +154,13 @@ fn kernel(spec: &NodeSpec, facts: &Facts) -> Kernel {
     }
 }
 
-/// Returns the steps that configure the API proxy (HAProxy or nginx) and keepalived, if this node serves the control
-/// plane endpoint.
+/// Returns the steps that configure the API server proxy (HAProxy or nginx) and keepalived, if this node serves the
+/// control plane endpoint.
 ///
-/// Two kinds of configuration change cause a restart instead of a reload:
+/// After a configuration change, these services are normally reloaded. Two kinds of change cause a restart instead:
 /// - The proxy restarts if its listen address changes, because a reload would not report a failure to bind.
-/// - keepalived restarts if `global_defs` changes, because it reads some of those settings only at startup
-///   (keepalived.conf(5)).
+/// - keepalived restarts if its `global_defs` section changes, because keepalived reads some of those settings only at
+///   startup (keepalived.conf(5)).
 fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
     let mut steps = Vec::new();
     match spec.proxy().map(|_| spec.endpoint.proxy) {
@@ -276,9 +276,9 @@ fn repair(spec: &NodeSpec, role: &ControlPlaneRole, facts: &Facts) -> Step {
 }
 
 /// Returns the two steps that make a control plane node part of a cluster:
-/// - `init` bootstraps a new cluster, or joins the cluster if it already exists. Any control plane node may take part
-///   in the bootstrap.
-/// - `cluster` creates the cluster-wide resources, such as tokens, DNS and add-ons.
+/// - The `init` step bootstraps a new cluster, or joins the cluster if one already exists. Any control plane node may
+///   take part in bootstrapping a new cluster.
+/// - The `cluster` step creates the cluster-wide resources, such as bootstrap tokens, CoreDNS and add-ons.
 fn form_or_join(spec: &NodeSpec, role: &ControlPlaneRole, facts: &Facts) -> [Step; 2] {
     let environment = environment(spec, &role.kubernetes, facts);
     let config = FileSpec::secret(KUBEADM_FILE, render::kubeadm_init(spec, role, &environment));
@@ -338,7 +338,11 @@ fn ready(spec: &NodeSpec) -> Step {
             let watcher = render::watched(spec).map(|_| unit::WATCHER);
             let proxy = spec.proxy().map(|_| unit::proxy(spec.endpoint.proxy));
             let services = proxy.into_iter().chain([unit::KEEPALIVED]).chain(watcher).collect();
-            step(step_id::READY, "wait for the proxy and keepalived to be running", Ready::Services(services))
+            step(
+                step_id::READY,
+                "wait for the API server proxy and keepalived to be running",
+                Ready::Services(services),
+            )
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Runs the preflight checks, which report problems that would stop the bootstrap before anything is changed. The
-//! checks read only the node's spec and the facts gathered from the host.
+//! Runs the preflight checks. Before the agent changes anything, these checks report problems that would stop the
+//! bootstrap. The checks read only the node's spec and the facts gathered from the host.
 
 use super::steps::preflight::{Finding, Severity};
 use super::{joined, runtime};
@@ -91,7 +91,7 @@ fn firewalls(facts: &Facts, found: &mut Vec<Finding>) {
             found,
             Severity::Permanent,
             format!("{firewall} is active and would block cluster traffic"),
-            "disable the host firewall and use a network firewall instead; Kindling cannot check which traffic the host firewall allows",
+            "disable the firewall on this node, because Kindling cannot check which traffic its rules allow. To filter traffic, use a network firewall instead",
         );
     }
 }
@@ -122,8 +122,8 @@ fn size(facts: &Facts, found: &mut Vec<Finding>) {
     }
 }
 
-/// Checks swap and kernel modules on a node that runs in a system container. The agent cannot disable swap or load
-/// modules from inside the container, so the operator must do that on the container's host.
+/// Checks swap and kernel modules on a node that runs in a system container, such as systemd-nspawn. The agent cannot
+/// disable swap or load modules from inside the container, so the operator must do both on the container's host.
 fn kernel_of_host(spec: &NodeSpec, facts: &Facts, container: &str, found: &mut Vec<Finding>) {
     if spec.kubernetes().is_some() && !facts.swap.is_empty() {
         add(
@@ -133,7 +133,7 @@ fn kernel_of_host(spec: &NodeSpec, facts: &Facts, container: &str, found: &mut V
                 "swap is enabled on the host ({}) and cannot be disabled from inside this {container} container",
                 facts.swap.join(", ")
             ),
-            "run `swapoff -a` on the host",
+            "run `swapoff -a` on the container's host",
         );
     }
     for module in model::render::modules(spec).into_iter().filter(|module| !facts.modules.contains(*module)) {
@@ -149,7 +149,7 @@ fn kernel_of_host(spec: &NodeSpec, facts: &Facts, container: &str, found: &mut V
 }
 
 /// Checks that the node image's kubeadm version is compatible with the cluster's Kubernetes version. `may_bootstrap` is
-/// true if this node may take part in bootstrapping the cluster.
+/// true on control plane nodes, because they may bootstrap a new cluster.
 fn version(kubernetes: &Kubernetes, may_bootstrap: bool, facts: &Facts, found: &mut Vec<Finding>) {
     use Severity::*;
     let wanted = kubernetes.version;
@@ -178,7 +178,7 @@ fn version(kubernetes: &Kubernetes, may_bootstrap: bool, facts: &Facts, found: &
                 "the node image has kubeadm {kubeadm}, but the cluster file specifies Kubernetes {wanted}"
             ),
             format!(
-                "set `kubernetes = \"{kubeadm}\"` in cluster.toml and render again; if you need Kubernetes {wanted}, bake an image with that version instead"
+                "if you need Kubernetes {wanted}, bake a node image with that version. Otherwise, set `kubernetes = \"{kubeadm}\"` in cluster.toml, then render again with `kindling render`"
             ),
         );
     } else if may_bootstrap && !facts.joined && kubeadm != wanted {
@@ -197,17 +197,18 @@ fn version(kubernetes: &Kubernetes, may_bootstrap: bool, facts: &Facts, found: &
     }
 }
 
-/// Warns that a joined node's image is one Kubernetes minor version newer or older than the cluster. This skew occurs
-/// after an image update or a rollback.
+/// Warns that this node has already joined, but its image is one Kubernetes minor version newer or older than the
+/// cluster. This skew occurs after an image update or a rollback.
 ///
-/// `wanted` is the cluster's version, as recorded in the role file. Only a cluster upgrade changes that version. The
-/// skew is not an error, because the node has already joined and the agent writes no static pod manifests while the
-/// versions differ.
+/// `wanted` is the cluster's version, as recorded in the role file. Only a cluster upgrade changes that version.
+///
+/// The skew is only a warning, for two reasons: the node does not need to join again, and the agent writes no static
+/// pod manifests while the versions differ.
 fn warn_version_skew(kubeadm: KubernetesVersion, wanted: KubernetesVersion, found: &mut Vec<Finding>) {
     let (remark, remedy) = if kubeadm > wanted {
         (
             "the kubelet may be newer than the API servers, and pods may fail on this node",
-            "boot the previous image, then upgrade the whole cluster with `kindling upgrade`",
+            "boot this node from its previous image, then upgrade the whole cluster with `kindling upgrade`",
         )
     } else {
         (
@@ -221,8 +222,10 @@ fn warn_version_skew(kubeadm: KubernetesVersion, wanted: KubernetesVersion, foun
     add(found, Severity::Warning, message, remedy);
 }
 
-/// Warns if free disk space is below the kubelet's thresholds for removing images or evicting pods. The check is
-/// skipped in a system container, which shares its host's disk and has different thresholds (see render/kubeadm.rs).
+/// Warns if free disk space is below the kubelet's thresholds for removing container images or evicting pods.
+///
+/// The check is skipped if the node runs in a system container, such as systemd-nspawn. Such a node shares its host's
+/// disk, and its kubelet has different thresholds (see render/kubeadm.rs).
 fn disk(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
     let (Some(disk), None) = (facts.disk, &facts.container) else { return };
     let needs = kubernetes.kubelet.patched(&kubernetes.node.kubelet).disk_needs(disk.bytes);
@@ -255,7 +258,7 @@ fn cgroup(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
             found,
             Warning,
             format!(
-                "the host uses cgroup v1, which cannot be changed from inside this {container} container"
+                "the host of this {container} container uses cgroup v1, which cannot be changed from inside the container"
             ),
             "boot the container's host with the kernel argument systemd.unified_cgroup_hierarchy=1",
         );
@@ -271,7 +274,7 @@ fn cgroup(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
             found,
             Warning,
             "this node uses cgroup v1, which kubelet v1.35 and later do not support",
-            "boot with the kernel argument systemd.unified_cgroup_hierarchy=1 before you upgrade",
+            "before you upgrade Kubernetes, boot with the kernel argument systemd.unified_cgroup_hierarchy=1",
         );
     }
 }
@@ -283,14 +286,14 @@ fn addons(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
             found,
             Severity::Permanent,
             format!("add-on `{addon}` is missing from the node image; available add-ons: {have}"),
-            "remove the missing add-on from `addons` in cluster.toml; if you need the add-on, bake its manifest into the image as /usr/share/kindling/addons/NAME.yaml",
+            "if you need the add-on, bake its manifest into the node image as /usr/share/kindling/addons/NAME.yaml. Otherwise, remove the add-on from `addons` in cluster.toml",
         );
     }
 }
 
 fn etcd(kubernetes: KubernetesVersion, facts: &Facts, found: &mut Vec<Finding>) {
     let oldest = oldest_etcd(kubernetes);
-    let remedy = "bake the node image again with etcd: either add the etcd container image that kubeadm uses to the IMAGES option, or put the etcd binary in KUBERNETES_DIR/bin/";
+    let remedy = "add kubeadm's etcd container image to the bake option IMAGES, or put the etcd binary in $KUBERNETES_DIR/bin/. Then bake the node image again";
     match facts.etcd {
         None => {
             add(found, Severity::Permanent, "etcd is missing from the node image or cannot be run", remedy)
@@ -321,7 +324,10 @@ fn listeners(spec: &NodeSpec) -> Vec<Listener> {
     }
     if let Some(proxy) = spec.proxy() {
         let (port, page) = (spec.endpoint.port, proxy.stats_port);
-        all.extend([("the proxy", port..=port), ("the proxy's stats page", page..=page)]);
+        all.extend([
+            ("the API server proxy", port..=port),
+            ("the API server proxy's stats page", page..=page),
+        ]);
     }
     all
 }
@@ -338,7 +344,7 @@ fn ports(spec: &NodeSpec, facts: &Facts, found: &mut Vec<Finding>) {
                 Severity::Permanent,
                 format!("port {port} is already in use, but is required by {component}"),
                 format!(
-                    "stop the process that uses the port; if you have a shell on the node, find the process with `ss -tlnp sport = :{port}`"
+                    "stop the process that uses the port. To find the process, run `ss -tlnp sport = :{port}` (requires a shell on the node)"
                 ),
             );
         }

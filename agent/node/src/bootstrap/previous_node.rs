@@ -19,14 +19,14 @@ use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use model::role::types::Secret;
 
 /// How long to wait for an existing Node with this node's name to become NotReady. The node controller marks an
-/// unresponsive Node as NotReady after 40 s (`node-monitor-grace-period`), and this timeout is three times as long.
+/// unresponsive Node as NotReady after 40 s (`node-monitor-grace-period`). This timeout is three times that period.
 const NOT_READY_TIMEOUT_SECS: u64 = 120;
 
-/// Waits until the Node with this node's name is NotReady or does not exist. If this node is a control plane node, the
-/// function then deletes the NotReady Node. A worker leaves the Node in place, because workers may not delete Nodes.
+/// Waits until no Ready Node object has the name of this joining node. If a NotReady Node with that name remains, a
+/// control plane node deletes it. A worker does not, because workers have no permission to delete Nodes.
 ///
-/// Set `began` if this node started to join in an earlier run. The existing Node then belongs to this node and is not
-/// deleted.
+/// Set `began` if this node started to join in an earlier run. In that case, this node registered the existing Node
+/// itself, so the Node is not deleted.
 pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let name = spec.name.as_str();
@@ -53,7 +53,10 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
         })
     };
     let is_ready = if began {
-        format!("Node {} is still Ready from an interrupted join; it must become NotReady first", spec.name)
+        format!(
+            "waiting for Node {} to become NotReady before joining again; the Node is still Ready from an interrupted join",
+            spec.name
+        )
     } else {
         format!("another host is already registered as Node {} and is Ready", spec.name)
     };
@@ -64,7 +67,7 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
         || match find() {
             Ok(Some(node)) if node.is_ready() => Attempt::NotYet(Reason::new(
                 is_ready.clone(),
-                "if two nodes use the same seed, power off one of them; if this node replaces another host, wait: the old Node becomes NotReady 40 s after that host stops",
+                "if two nodes use the same seed, power off one of them. If this node replaces another host, wait for the old Node to become NotReady, which happens 40 s after the old host stops",
             )),
             found => found.into(),
         },

@@ -1,10 +1,10 @@
 //! Lets cloud-init reapply a seed (the node's cloud-init data) that this node has booted with before.
 //!
-//! The seed contains the role file, which is the agent's configuration. cloud-init writes that file only once for each
-//! instance ID, and identical seeds have the same ID.
+//! The seed contains the role file, which is the agent's configuration. cloud-init writes the role file only once for
+//! each instance ID, and identical seeds have the same instance ID.
 //!
-//! This matters if the agent rejects a new seed and the operator reverts to the previous seed. Without this module,
-//! cloud-init would skip the previous seed as already applied and leave the rejected role file in place.
+//! Suppose that the agent rejects a new seed, and the operator reverts to the previous seed. Without this module,
+//! cloud-init would skip the previous seed as already applied, and the rejected role file would stay in place.
 
 use std::path::Path;
 
@@ -15,11 +15,11 @@ use model::paths::SEED_IS_READ;
 
 const INSTANCES: &str = "/var/lib/cloud/instances";
 const CURRENT_ID: &str = "/var/lib/cloud/data/instance-id";
-/// The directory in which cloud-init records the modules that have run for an instance.
+/// The subdirectory of each instance directory in which cloud-init records which of its modules have already run.
 const SEMAPHORES: &str = "sem";
 
-/// Makes cloud-init treat every previous seed as not yet applied. For each instance ID except the current ID, removes
-/// the files that record the seed as applied.
+/// Makes cloud-init treat every previous seed as not yet applied. To do so, removes the "already applied" marker files
+/// of every cloud-init instance ID except the current ID.
 pub fn forget(host: &dyn Host) -> Result<(), StepError> {
     let current = read_text(host, CURRENT_ID)?.unwrap_or_default();
     let instances = Path::new(INSTANCES);

@@ -1,14 +1,14 @@
-//! Decides whether to bootstrap a new cluster, and which nodes take part.
+//! Decides whether to bootstrap a new cluster, and which nodes bootstrap it.
 //!
-//! The candidates are the nodes that run etcd: the control plane nodes, or the external etcd nodes. Before the first
-//! etcd member starts, the candidates use Paxos to agree on a [`Formation`]: the list of nodes that bootstrap the
-//! cluster together. The nodes bootstrap only if both conditions hold:
-//! - A majority of all candidates have new disks. A disk is new if it holds no cluster data.
+//! The voting nodes are the nodes that run etcd: either the control plane nodes or the external etcd nodes. Before the
+//! first etcd member starts, the voting nodes use Paxos to agree on a [`Formation`]: the list of nodes that bootstrap
+//! the cluster together. They bootstrap a cluster only if both conditions hold:
+//! - A majority of the voting nodes have new disks. A disk is new if it holds no cluster data.
 //! - No node reports an existing cluster.
 //!
-//! An existing etcd cluster needs its data on a majority of its members. While that data exists, too few candidates
-//! have new disks to bootstrap another cluster. An unreachable node, a blocked port or a slow boot therefore never
-//! leads to a second cluster.
+//! An existing etcd cluster needs its data on a majority of its members. While those members keep their data, too few
+//! voting nodes have new disks to bootstrap another cluster. An unreachable node, a blocked port or a slow boot
+//! therefore never leads to a second cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -23,37 +23,42 @@ use model::formation::{Answer, Ballot, Formation, Participant, Question, Vote, d
 use model::ports::WAITING_ROOM;
 use model::role::NodeSpec;
 
-/// How long to wait for absent peers once enough nodes are present to bootstrap the cluster. A peer that starts later
-/// must join the running cluster, which is slower than taking part in the bootstrap.
+/// How long to wait for the remaining nodes once enough nodes have responded to bootstrap a new cluster. The wait is
+/// worthwhile because a node that misses the bootstrap must join the running cluster, which is slower.
 const ABSENT_PEER_GRACE: Duration = Duration::from_secs(10);
-/// The base delay between the Paxos proposals of two nodes. Simultaneous proposals would block each other, so the nodes
-/// propose one at a time, in IP address order. The delay is multiplied by the round number (at most 10), to give nodes
-/// with slow disks more time to store their votes.
+/// The base delay between one node's Paxos proposal to bootstrap a cluster and the next node's proposal. Simultaneous
+/// proposals would block each other, so the nodes propose one at a time, in IP address order.
+///
+/// The delay is multiplied by the Paxos round number, up to a factor of 10. The longer delay gives nodes with slow
+/// disks more time to store their votes.
 const PROPOSAL_STAGGER: Duration = Duration::from_secs(3);
 
-/// The number of Paxos rounds that try to include every reachable node in the bootstrap. In these first rounds, the
-/// proposer starts another round if a reachable node's promise is missing. In later rounds, the proposer continues
-/// without that node.
+/// The number of Paxos rounds in which a proposal to bootstrap a new cluster must include every reachable node. In
+/// these first rounds, the proposer starts another round if a reachable node has not sent its Paxos promise. In later
+/// rounds, the proposer leaves that node out.
 const UNANIMOUS_ROUNDS: u64 = 5;
 
-/// The nodes that vote on bootstrapping a cluster, and the state that this node needs to run the vote.
+/// The nodes that vote on bootstrapping a new cluster, and the state that this node needs to query them and make
+/// proposals. The voting nodes are the nodes that run etcd.
 pub struct Voters<'a> {
     host: &'a dyn Host,
     spec: &'a NodeSpec,
     may_form: BTreeSet<Ipv4Addr>,
-    /// The CA that verifies the certificates of the peer servers.
+    /// The CA certificate used to verify each voting node's peer server (see `peer_server.rs`).
     ca: &'a str,
     credentials: Credentials,
-    /// When enough nodes became available to start a vote. `None` while a vote is not possible.
+    /// The time since which enough nodes have been responding to vote on bootstrapping a cluster. `None` while voting
+    /// is not possible.
     ready: Option<Duration>,
-    /// The highest Paxos ballot in the peers' latest responses, and the time at which this node first saw that ballot.
+    /// The highest Paxos ballot (proposal number) in the voting nodes' latest responses, and the time at which this
+    /// node first saw that ballot.
     last: (Option<Ballot>, Duration),
 }
 
-/// The peer servers' responses to one query, by node address.
+/// The responses to one query about bootstrapping a cluster, keyed by the address of the responding node.
 type Answers = BTreeMap<Ipv4Addr, Answer>;
 
-/// The result of sending one query to the peer servers of several nodes.
+/// The result of sending the same query to several of the nodes that vote on bootstrapping a cluster.
 #[derive(Debug, Default, PartialEq)]
 pub struct Round {
     answers: Answers,
@@ -63,12 +68,13 @@ pub struct Round {
     silent: Vec<Ipv4Addr>,
 }
 
-/// The state of the vote on bootstrapping the cluster, as derived from the nodes' responses.
+/// The state of the vote on bootstrapping a new cluster, as derived from the voting nodes' responses.
 #[derive(Debug, PartialEq)]
 enum Decision {
-    /// A majority has agreed on which nodes bootstrap the cluster.
+    /// A majority of the voting nodes has agreed on which nodes bootstrap the cluster.
     Made(Formation),
-    /// Enough nodes have responded to start a vote. Holds the addresses of the absent nodes, which cannot take part.
+    /// Enough nodes have responded for this node to propose bootstrapping a cluster. Holds the addresses of the nodes
+    /// that gave no valid response. A new proposal leaves those nodes out.
     Propose(Vec<Ipv4Addr>),
     Wait(Reason),
 }
@@ -77,19 +83,22 @@ fn disks(answers: &Answers) -> BTreeMap<Ipv4Addr, &str> {
     answers.iter().map(|(ip, answer)| (*ip, answer.voter.disk.as_str())).collect()
 }
 
-/// Returns the vote in a node's response, or `None` if there is no vote or the vote is obsolete.
+/// Returns the Paxos vote that a node reported in `answer`. Returns `None` if the node has not voted or its vote is
+/// obsolete.
 ///
-/// A vote lists the nodes that bootstrap the cluster. A listed node loses its etcd data if its disk is replaced. The
-/// vote is obsolete once too few of the original disks remain for etcd to reach quorum.
+/// A vote lists the nodes that should bootstrap the cluster, with their disk IDs. A listed node loses its etcd data if
+/// its disk is replaced. The vote is obsolete if `answers` shows that too few of the listed disks remain for etcd to
+/// reach quorum.
 fn vote_of<'a>(answer: &'a Answer, answers: &Answers) -> Option<&'a Vote> {
     answer.voter.vote.as_ref().filter(|vote| !vote.formation.is_lost(&disks(answers)))
 }
 
 impl<'a> Voters<'a> {
-    /// Creates the set of voting nodes from this node and the addresses in `others`.
+    /// Creates the set of nodes that vote on bootstrapping a cluster: this node and the nodes at the addresses in
+    /// `others`.
     ///
-    /// `ca` verifies the certificates of the nodes' peer servers. `credentials` authenticates this node to those
-    /// servers.
+    /// `ca` verifies the TLS certificates of the voting nodes. `credentials` authenticates this node to the voting
+    /// nodes.
     pub fn new(
         host: &'a dyn Host,
         spec: &'a NodeSpec,
@@ -101,12 +110,14 @@ impl<'a> Voters<'a> {
         Self { host, spec, may_form, ca, credentials, ready: None, last: (None, Duration::ZERO) }
     }
 
-    /// Returns the timeout and the polling interval to use while waiting for the bootstrap vote.
+    /// Returns the timeout and the polling interval to use while waiting for the nodes to agree on bootstrapping a
+    /// cluster.
     pub fn retry_policy(&self) -> RetryPolicy {
         RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(self.spec.deadlines.cluster) }
     }
 
-    /// Queries the peer server of every voting node for the node's disk ID and its current vote.
+    /// Queries every node that votes on bootstrapping a cluster. Each node reports its current vote, whether it has
+    /// evidence of an existing cluster, and the random ID that identifies its disk.
     pub fn query(&self) -> Result<Round, StepError> {
         self.put(&Question::State, self.may_form.iter().copied()).map_err(refused)
     }
@@ -123,8 +134,8 @@ impl<'a> Voters<'a> {
         Ok(round)
     }
 
-    /// Whether a majority has selected this node to take part in the bootstrap. Returns `false` if this node's disk was
-    /// replaced after the vote.
+    /// Whether a majority of the voting nodes has agreed on a list of nodes that bootstrap the new cluster, and the
+    /// list includes this node. Returns `false` if this node's disk was replaced after the list was agreed.
     pub fn is_participant(&self, round: &Round) -> bool {
         matches!(self.decide(round), Decision::Made(formation) if self.is_in(&formation, round))
     }
@@ -134,12 +145,12 @@ impl<'a> Voters<'a> {
         round.answers.get(&own).is_some_and(|answer| formation.has(own, &answer.voter.disk))
     }
 
-    /// Takes the next step in the vote on which nodes bootstrap the cluster. Call this method repeatedly while no
-    /// existing cluster is reachable.
+    /// Takes the next step toward agreeing on the list of nodes that bootstrap a new cluster. Call this method
+    /// repeatedly while no existing cluster is reachable.
     ///
-    /// Returns `Ready` with the selected nodes once both conditions hold:
-    /// - A majority has agreed on a selection that includes this node.
-    /// - This node has voted for that selection too.
+    /// Returns `Ready` with the list once both conditions hold:
+    /// - A majority of the voting nodes has voted for the same list, and the list includes this node.
+    /// - This node has voted for that list too.
     pub fn advance(&mut self, round: &Round) -> Attempt<Formation> {
         match self.decide(round) {
             Decision::Made(formation) if !self.is_in(&formation, round) => {
@@ -165,20 +176,22 @@ impl<'a> Voters<'a> {
         vote.is_some_and(|vote| vote.formation == *formation)
     }
 
-    /// Returns a message that lists the nodes that were not selected to bootstrap the cluster, or `None` if all nodes
-    /// were selected.
+    /// Returns a message that lists the voting nodes that are not in `formation`, the agreed list of nodes that
+    /// bootstrap the cluster. Returns `None` if `formation` includes every voting node.
     pub fn absent_nodes_message(&self, formation: &Formation) -> Option<String> {
         let absent = self.may_form.iter().copied().filter(|ip| !formation.seats.contains_key(ip));
         let absent = self.names(absent);
         (!absent.is_empty()).then(|| {
             format!(
-                "bootstrapping the cluster without {absent} (no response yet); this is safe, because a majority of the nodes report that they have no cluster data"
+                "bootstrapping the cluster without {absent} (no response yet); this is safe, because a majority of the nodes that run etcd report that they have no cluster data"
             )
         })
     }
 
-    /// Checks whether disk replacements have left the nodes in `formation` permanently unable to reach etcd quorum. If
-    /// so, returns the names of the nodes whose disks were replaced after the vote. Otherwise returns `None`.
+    /// Checks whether so many nodes in `formation` have had their disks replaced that their etcd cluster can never
+    /// reach quorum. If so, returns the names of the nodes with replaced disks. Otherwise returns `None`.
+    ///
+    /// `formation` is the agreed list of nodes that bootstrap the cluster.
     pub fn replaced(&self, formation: &Formation, round: &Round) -> Option<String> {
         let disks = disks(&round.answers);
         let replaced =
@@ -186,7 +199,8 @@ impl<'a> Voters<'a> {
         formation.is_lost(&disks).then(|| self.names(replaced.map(|(ip, _)| *ip)))
     }
 
-    /// Decides what to do next from the votes and disk states that the nodes reported.
+    /// Determines from the nodes' responses whether they have agreed on bootstrapping a cluster. If they have not,
+    /// decides whether this node can make a proposal or must wait.
     fn decide(&self, round: &Round) -> Decision {
         let (answers, all) = (&round.answers, self.may_form.len());
         let is_other = |answer: &Answer| answer.may_form != self.may_form;
@@ -227,8 +241,8 @@ impl<'a> Voters<'a> {
         format!("a cluster already exists on {}, but is not responding yet", self.names(members)).into()
     }
 
-    /// Builds the message and remedy for a vote that cannot start because some nodes have not responded. `least` is the
-    /// number of nodes that the vote requires.
+    /// Builds the message and remedy to report if the nodes cannot vote on bootstrapping a cluster because some nodes
+    /// have not responded. `least` is the minimum number of nodes that must respond.
     fn missing(&self, round: &Round, least: usize) -> Reason {
         let mut why = Vec::new();
         if !round.silent.is_empty() {
@@ -243,18 +257,19 @@ impl<'a> Voters<'a> {
         let (new, all) = (round.answers.len(), self.may_form.len());
         Reason::new(
             format!(
-                "cannot determine whether a cluster already exists on {whom}: {}; {new} of {all} nodes have new disks, bootstrap requires {least}",
+                "cannot determine whether a cluster already exists on {whom}: {}; {new} of {all} nodes have new disks, bootstrap requires {least} (a disk is new if it holds no cluster data)",
                 why.join(", ")
             ),
             format!(
-                "power on {whom} and allow port {WAITING_ROOM} between the nodes; cluster bootstrap starts when {least} nodes report a new disk with no cluster data"
+                "power on {whom} and allow TCP port {WAITING_ROOM} between the nodes. The cluster bootstrap starts when {least} nodes report that their disks hold no cluster data"
             ),
         )
     }
 
-    /// Returns why this node must wait before it starts a Paxos proposal, or `None` if it may propose now.
+    /// Returns why this node must wait before it proposes to bootstrap a cluster, or `None` if it may propose now.
     ///
-    /// The node first waits for absent peers. It then gives the nodes with lower IP addresses time to propose first.
+    /// This node first waits for the `absent` nodes, which have not responded yet. It then gives the nodes with lower
+    /// IP addresses time to propose first.
     fn wait_before_proposing(&mut self, round: &Round, absent: &[Ipv4Addr]) -> Option<Reason> {
         let now = self.host.now();
         let last = last_ballot(&round.answers);
@@ -279,8 +294,10 @@ impl<'a> Voters<'a> {
         })
     }
 
-    /// Runs one Paxos round: requests promises, and then votes, from the nodes that responded. The outcome is not
-    /// returned. The caller sees the outcome the next time it queries the nodes.
+    /// Runs one Paxos round to agree on which nodes bootstrap the cluster. Requests promises, and then votes, from the
+    /// nodes that responded in `round`.
+    ///
+    /// Does not return whether the nodes agreed. The caller finds out the next time it queries the nodes.
     fn propose(&self, round: &Round) -> Attempt<Formation> {
         match self.put_to_vote(round) {
             Ok(()) => Attempt::Silent(VOTING_MESSAGE.into()),
@@ -339,19 +356,20 @@ fn new_formation(ballot: Ballot, promised: &Answers) -> Formation {
     Formation { token, seats }
 }
 
-/// Converts a TLS or client error from a request to a peer into a step error.
+/// Converts a TLS or client error from a request to another node into a step error.
 ///
-/// The step fails instead of treating the peer as absent, because the peer may belong to an existing cluster.
+/// The step fails instead of treating the other node as powered off. That node may belong to an existing cluster, so
+/// ignoring it could lead to a second cluster.
 pub fn refused(error: KubeError) -> StepError {
     match error {
         KubeError::Ended { .. } => Reason::from(error).into(),
         KubeError::Clock { .. } => StepError::transient(
             error.to_string(),
-            "correct the clock on this node or on the peer, then wait for the automatic retry; if you have a shell on both nodes, compare their clocks with `date -u`",
+            "correct the clock on this node or on the other node, then wait for the automatic retry. To find out which clock is wrong, run `date -u` on both nodes (requires a shell on each node)",
         ),
         KubeError::Untrusted { address, reason } => StepError::transient(
             format!("the host at {address} does not belong to this cluster: {reason}"),
-            "if another cluster uses this address as its VIP, choose a different VIP for this cluster; if the seeds were rendered with different secrets, boot all nodes with seeds from the same `kindling render` run",
+            "if another cluster uses this address as its VIP, choose a different VIP for this cluster. If the seeds were rendered with different secrets, boot all nodes with seeds from the same `kindling render` run",
         ),
         error => StepError::permanent(error.to_string(), "render the seeds again with `kindling render`"),
     }

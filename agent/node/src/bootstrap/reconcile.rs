@@ -48,8 +48,8 @@ pub trait Reconcile {
     /// optional message to show in the step's status.
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError>;
 
-    /// Whether the step only waits and changes nothing. Such a step is never recorded as interrupted, and
-    /// [`Reconcile::check`] is not called again after the step runs.
+    /// Whether the step only waits and changes nothing. Such a step is never recorded as interrupted. Unlike other
+    /// steps, it is not verified with a second call to [`Reconcile::check`] after it runs.
     fn only_waits(&self) -> bool {
         false
     }

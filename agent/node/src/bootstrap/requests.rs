@@ -1,4 +1,4 @@
-//! Sends API requests from a control plane node once the cluster exists.
+//! Helps bootstrap steps on a control plane node send Kubernetes API requests once the cluster exists.
 
 use super::reconcile::Context;
 use host::api::admin_client::AdminClient;
@@ -12,7 +12,8 @@ pub fn admin_client<'a>(cx: &Context<'a>) -> Result<AdminClient<'a>, StepError> 
     AdminClient::new(cx.host, cx.spec, role)
 }
 
-/// Retries an API request until it succeeds or the timeout `[deadlines] ready` expires.
+/// Retries a Kubernetes API request until it succeeds or a timeout expires. `[deadlines] ready` in cluster.toml sets
+/// the timeout.
 ///
 /// The API may be briefly unavailable just after bootstrap, or while the etcd members of other control plane nodes are
 /// added or removed.

@@ -15,14 +15,14 @@ use model::role::types::{Certificate, DnsName, Secret};
 /// The timeout of one etcd request.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Reads an etcd client certificate from `<path>.crt` and its key from `<path>.key`. Returns both as credentials in one
-/// PEM string.
+/// Reads an etcd client certificate from `<path>.crt` and its key from `<path>.key`. Returns credentials that hold the
+/// certificate and the key in one PEM string.
 pub fn identity(host: &dyn Host, path: &str) -> Result<Credentials, Reason> {
     let read = |kind: &str| {
         let missing = || {
             Reason::new(
                 format!("{path}.{kind} is missing"),
-                "reboot the node to rerun the earlier step that writes this file",
+                "reboot the node, so that the agent writes the missing file again",
             )
         };
         let text = read_text(host, format!("{path}.{kind}"));
@@ -36,7 +36,9 @@ pub fn identity(host: &dyn Host, path: &str) -> Result<Credentials, Reason> {
 fn request_failure(error: KubeError) -> Reason {
     let text = match &error {
         KubeError::Unreachable { .. } => "is not responding".to_owned(),
-        KubeError::Untrusted { .. } => "has a certificate signed by a different CA".to_owned(),
+        KubeError::Untrusted { .. } => {
+            "has a certificate that this cluster's etcd CA did not sign".to_owned()
+        }
         error => error.to_string(),
     };
     Reason::from(error).reworded(|_| text)
@@ -67,9 +69,9 @@ pub struct Healthy {
 impl Healthy {
     /// Checks the health and version of each etcd member once. Fails permanently if a member is too old for kubeadm.
     ///
-    /// This check replaces kubeadm's `ExternalEtcdVersion` preflight check, which fails unless every member responds.
-    /// Kindling tells kubeadm to ignore that failure, because a node must be able to bootstrap while only a quorum of
-    /// the members responds.
+    /// This check replaces kubeadm's `ExternalEtcdVersion` preflight check, which Kindling tells kubeadm to ignore.
+    /// kubeadm's check fails unless every etcd member responds, but a node must be able to bootstrap as long as etcd
+    /// has quorum.
     pub fn state(&self, host: &dyn Host) -> Attempt<Option<String>> {
         let credentials = match identity(host, &self.identity) {
             Ok(credentials) => credentials,
@@ -87,7 +89,7 @@ impl Healthy {
                                 "{name} ({ip}) runs etcd {version}, but kubeadm requires external etcd {} or later",
                                 self.oldest
                             ),
-                            "bake an image with the etcd version that kubeadm requires, then boot the etcd hosts from that image",
+                            "bake a node image with the etcd version that kubeadm requires, then boot the external etcd nodes from that image",
                         ));
                     }
                     Ok(_) => continue,
@@ -107,10 +109,10 @@ impl Healthy {
         }
         let consoles = match self.own {
             Some(_) => {
-                "check the consoles of the unhealthy etcd members; if you have a shell on this host, run `journalctl -b -u etcd`"
+                "check the consoles of the unhealthy etcd nodes. To read this node's etcd log, run `journalctl -b -u etcd` (requires a shell on the node)"
             }
             None => {
-                "check the consoles of the unhealthy etcd hosts, and check that this node can reach them on port 2379"
+                "check the consoles of the unhealthy etcd nodes, and check that this node can reach them on port 2379"
             }
         };
         let needed = all / 2 + 1;

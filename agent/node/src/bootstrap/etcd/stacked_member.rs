@@ -1,8 +1,8 @@
 //! Adds the stacked etcd member of a joining control plane node.
 //!
-//! Adding the member is the only part of a join that must run on one node at a time. kubeadm adds the member as a
-//! learner, writes the etcd manifest, and promotes the learner once it has caught up. If kubeadm was interrupted, this
-//! module completes the remaining work.
+//! Adding the etcd member is the only part of a join that must run on one node at a time. kubeadm adds the member as a
+//! learner and writes etcd's static pod manifest. Once the learner has caught up with the etcd leader, kubeadm promotes
+//! the learner to a voting member. If kubeadm was interrupted, this module completes the remaining work.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -29,7 +29,7 @@ use model::role::types::KubernetesVersion;
 
 const MAX_REMOVALS: usize = 3;
 const PEERS_DOWN_REMEDY: &str = "power on the other control plane nodes and check their consoles";
-const START_TIMEOUT_REMEDY: &str = "if the node is overloaded, increase [deadlines] kubeadm in cluster.toml; if you have a shell on the node, check `journalctl -b -u kubelet` and the container logs in /var/log/pods";
+const START_TIMEOUT_REMEDY: &str = "if the node is overloaded, increase the timeout `[deadlines] kubeadm` in cluster.toml. To see why etcd does not start, run `journalctl -b -u kubelet` and read the container logs in /var/log/pods (requires a shell on the node)";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct JoinEtcd {
@@ -57,7 +57,7 @@ pub fn join(
     if let Some(members) = has_data(cx, &etcd)? {
         may_write_etcd(cx, &client, &etcd, version, None)?;
         (cx.working)(
-            "recreating the etcd manifest, which was lost in a power failure; the member's data is still on disk",
+            "recreating the etcd manifest, which was lost in a power failure; this node's etcd data is still on disk",
         );
         write_manifest(cx, join, &members)?;
         return wait_until_running(cx, &etcd, None);
@@ -78,8 +78,8 @@ fn manifest_is_complete(host: &dyn Host) -> Result<bool, StepError> {
     Ok(read_text(host, ETCD_MANIFEST)?.is_some_and(|text| manifest::is_complete(&text)))
 }
 
-/// Queries the other control plane nodes for the etcd member list. Returns the address of the first node that responds,
-/// and the list that it reported.
+/// Queries the other control plane nodes for the etcd member list. Returns the address and the member list of the first
+/// node that responds.
 fn members(host: &dyn Host, etcd: &Etcd<'_>, spec: &NodeSpec) -> Result<(Ipv4Addr, Vec<Member>), Reason> {
     let mut reasons: Vec<Reason> = Vec::new();
     for peer in &control_planes::known(host, spec) {
@@ -91,20 +91,23 @@ fn members(host: &dyn Host, etcd: &Etcd<'_>, spec: &NodeSpec) -> Result<(Ipv4Add
         }
     }
     if reasons.is_empty() {
-        return Err("cannot list the etcd members: no other control plane node is known".into());
+        return Err(
+            "cannot list the etcd members: this node has no address for any other control plane node".into(),
+        );
     }
     Err(Reason::all(&reasons).reworded(|all| format!("no etcd member is responding: {all}")))
 }
 
-/// Looks up this node's etcd member on another control plane node. Returns that node's address and the member. Returns
-/// `None` if no node responds or the member is not listed.
+/// Gets the etcd member list from another control plane node, and finds this node's member in the list. Returns the
+/// address of the node that responded, and this node's member. Returns `None` if no node responds or the member is not
+/// listed.
 fn own_member(host: &dyn Host, etcd: &Etcd<'_>, spec: &NodeSpec) -> Option<(Ipv4Addr, Member)> {
     let (peer, members) = members(host, etcd, spec).ok()?;
     Some((peer, member_at(&members, spec.address())?.clone()))
 }
 
-/// Returns the etcd member list if this node is in the list and has etcd data on disk. The caller must then restart
-/// this node's existing member, and must not replace it with a new member.
+/// Returns the etcd member list if this node is already an etcd member and has etcd data on disk. In that case, the
+/// caller must restart the existing member instead of adding a new member.
 fn has_data(cx: &mut Context<'_>, etcd: &Etcd<'_>) -> Result<Option<Vec<Member>>, StepError> {
     let (host, spec) = (cx.host, cx.spec);
     if !exists(host, ETCD_MEMBER)? {
@@ -120,8 +123,8 @@ fn has_data(cx: &mut Context<'_>, etcd: &Etcd<'_>) -> Result<Option<Vec<Member>>
     Ok(member_at(&members, spec.address()).is_some().then_some(members))
 }
 
-/// Adds this node's etcd member with kubeadm, after removing the node's previous member and etcd data, if any. The
-/// caller must hold `lock`, the Lease for etcd membership changes.
+/// Adds this node's etcd member with kubeadm. If this node already has an etcd member or etcd data, removes them first.
+/// The caller must hold `lock`, the Lease for etcd membership changes.
 fn add(cx: &mut Context<'_>, etcd: &Etcd<'_>, part: &Part, lock: &Lock<'_>) -> Result<(), StepError> {
     let peer = wait_for_other_members(cx, etcd, lock)?;
     let (host, spec) = (cx.host, cx.spec);
@@ -134,9 +137,9 @@ fn add(cx: &mut Context<'_>, etcd: &Etcd<'_>, part: &Part, lock: &Lock<'_>) -> R
     let added = lock.fence(|meanwhile| kubeadm_phases::run_part(cx, "join", part, meanwhile))?;
     match added {
         // kubeadm failed or was killed after it wrote the manifest, so the member may still start.
-        Err(error) if manifest_is_complete(host)? => {
-            (cx.waiting)(&format!("kubeadm failed, but the etcd member may still start: {error}"))
-        }
+        Err(error) if manifest_is_complete(host)? => (cx.waiting)(&format!(
+            "waiting for this node's etcd member, which may still start although kubeadm failed: {error}"
+        )),
         other => other?,
     }
     wait_until_running(cx, etcd, Some(lock))
@@ -168,7 +171,7 @@ fn wait_for_other_members(
                 if !other.started || !matches!(answers, Some(Ok(()))) {
                     return Attempt::NotYet(Reason::new(
                         format!("etcd member {name} is not running"),
-                        "power on the node of the stopped etcd member; if that node is permanently lost, remove its etcd member with either `kindling reset` or `etcdctl member remove`",
+                        "if the node of the stopped etcd member still exists, power it on, or remove it from the cluster by running `kindling reset` there (requires a shell on that node). If that node is permanently lost, remove its etcd member with `etcdctl member remove`",
                     ));
                 }
             }
@@ -227,9 +230,9 @@ fn wait_until_running(
                 Ok(()) => Attempt::Ready(()),
                 Err(None) => Attempt::not_yet("this node's etcd member is not responding yet"),
                 Err(Some(_)) => match promote_learner(host, etcd, spec, lock) {
-                    Ok(true) => {
-                        Attempt::not_yet("this node's etcd member was promoted from learner to voting member")
-                    }
+                    Ok(true) => Attempt::not_yet(
+                        "waiting for this node's etcd member to serve requests; the member was promoted from learner to voting member",
+                    ),
                     Ok(false) => Attempt::not_yet("this node's etcd member has no quorum yet"),
                     Err(lost) => Attempt::Never(lost),
                 },
@@ -264,11 +267,11 @@ fn promote_learner(
     Ok(etcd.promote(peer, own.id).is_ok())
 }
 
-/// Handles an etcd member that did not start in time, and returns the error to report.
+/// Handles the case in which this node's etcd member did not start in time. Returns the error to report.
 ///
-/// If the member has never started and the other members have quorum, this function removes the member so that the next
-/// attempt can add it again. If the member was already removed [`MAX_REMOVALS`] times, the function keeps the member
-/// and returns a permanent error.
+/// If the member has never started and the other members have quorum, this function removes the member, so that the
+/// next attempt can add it again. After [`MAX_REMOVALS`] such removals, the function keeps the member and returns a
+/// permanent error.
 fn abort_join(
     cx: &mut Context<'_>,
     etcd: &Etcd<'_>,
@@ -306,7 +309,9 @@ fn abort_join(
         lock.release();
     }
     Ok(StepError {
-        cause: format!("{cause}; the etcd member was removed and will be added again on the next attempt"),
+        cause: format!(
+            "{cause}; this node's etcd member was removed and will be added again on the next attempt"
+        ),
         ..late
     })
 }

@@ -2,10 +2,10 @@
 //!
 //! etcd creates the WAL header atomically, and writes the first entries a few tenths of a second later. Those entries
 //! record the cluster membership. If power fails between the two writes, etcd restarts without a member list and waits
-//! for its peers to send the list. The first member of a cluster has no peer that could do so, and waits forever with
-//! "no leader at term 0" (etcd 3.7.0).
+//! for its peers to send the list. The first member of a cluster has no peers, so it waits forever and logs "no leader
+//! at term 0" (etcd 3.7.0).
 //!
-//! A WAL with only a header holds no entry, vote or term, so it is equivalent to a missing WAL.
+//! A WAL with only a header holds no Raft entry, vote or term, so it is equivalent to a missing WAL.
 
 use std::io;
 use std::path::Path;
@@ -50,7 +50,7 @@ fn read(host: &dyn Host) -> io::Result<Log> {
     Ok(if is_blank(&start) { Log::Blank } else { Log::Written })
 }
 
-/// Whether a WAL that begins with `start` has a complete header and no other records.
+/// Whether a WAL file has a complete header and no other records. `start` holds the first bytes of the file.
 ///
 /// Each record is preceded by a 64-bit little-endian length field. Bits 0 to 55 hold the record's length. Bits 56 to 58
 /// hold the number of padding bytes after the record. etcd fills the rest of the file with zeros.
