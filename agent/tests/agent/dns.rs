@@ -226,7 +226,9 @@ fn where_the_operator_brings_the_pod_network_cluster_dns_waits_for_it_elsewhere(
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert_eq!(
         record(&status, "dns").detail.as_deref(),
-        Some("cluster DNS is unavailable until you install a pod network add-on (addons = [])")
+        Some(
+            "cluster DNS is unavailable until you install a pod network add-on (cluster.toml sets `addons = []`)"
+        )
     );
 }
 
@@ -243,7 +245,9 @@ fn a_fault_beside_the_network_that_the_operator_brings_is_not_passed_over() {
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert_eq!(
         record(&status, "ready").detail.as_deref(),
-        Some("the Node stays NotReady until you install a pod network add-on (cluster.toml sets `addons = []`)")
+        Some(
+            "the Node stays NotReady until you install a pod network add-on (cluster.toml sets `addons = []`)"
+        )
     );
 }
 

@@ -57,7 +57,7 @@ const CHANGES: [(&str, Change, &str); 8] = [
     (
         "xcp2",
         |spec| spec.endpoint.port = 7443,
-        "the endpoint has changed from kubeapi.test:6443 to kubeapi.test:7443 since this node joined",
+        "the control plane endpoint has changed from kubeapi.test:6443 to kubeapi.test:7443 since this node joined",
     ),
     (
         "w1",

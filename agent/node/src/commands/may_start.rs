@@ -24,7 +24,9 @@ pub fn may_start() -> CliResult {
     match split_brain::check(&host, &spec).and_then(|()| etcd_service::ensure_etcd_version(&host, &spec)) {
         Err(error) if !error.retry => Err(error.into()),
         Err(error) => {
-            eprintln!("kindling: cannot complete the pre-start check: {error}; the service is allowed to start anyway");
+            eprintln!(
+                "kindling: cannot complete the pre-start check: {error}; the service is allowed to start anyway"
+            );
             Ok(Exit::Done)
         }
         Ok(()) => Ok(Exit::Done),

@@ -178,8 +178,7 @@ fn available(
         match client.find_node(name) {
             Ok(Some(node)) if node.is_ready() => {}
             Ok(_) => {
-                let remark =
-                    "cluster DNS is unavailable until you install a pod network add-on (cluster.toml sets `addons = []`)";
+                let remark = "cluster DNS is unavailable until you install a pod network add-on (cluster.toml sets `addons = []`)";
                 return Attempt::Ready(Some(remark.into()));
             }
             Err(error) => return api_unreachable(error),

@@ -32,7 +32,9 @@ impl Reconcile for Hostname {
         let joined = exists(cx.host, KUBELET_CONF)?;
         let running = cx.host.hostname();
         if joined && cx.completed && running != name {
-            (cx.working)(&format!("restoring the configured host name, because the host name was changed to `{running}`"));
+            (cx.working)(&format!(
+                "restoring the configured host name, because the host name was changed to `{running}`"
+            ));
         }
         files::write(cx.host, &FileSpec::public(HOSTNAME, format!("{name}\n")))?;
         cx.host.set_hostname(name).map_err(|error| {

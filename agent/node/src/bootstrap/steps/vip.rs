@@ -112,7 +112,10 @@ impl Reconcile for VipFree {
         }
         let heard = cx.host.ask_link(&self.interface, &self.addresses()).map_err(|error| {
             StepError::transient(
-                format!("cannot probe the network on interface {} to find the owner of VIP {}: {error}", self.interface, self.vip),
+                format!(
+                    "cannot probe the network on interface {} to find the owner of VIP {}: {error}",
+                    self.interface, self.vip
+                ),
                 "check that the network link is up and that the agent runs as root",
             )
         })?;

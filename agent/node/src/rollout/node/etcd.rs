@@ -69,7 +69,9 @@ pub fn wait_until_healthy(
     let attempt = || {
         let version = etcd.version(address).map_err(|error| format!("etcd is not responding: {error}"))?;
         if !accepts(version) {
-            return Err(format!("etcd has not restarted with the target version yet: it is still running version {version}"));
+            return Err(format!(
+                "etcd has not restarted with the target version yet: it is still running version {version}"
+            ));
         }
         etcd.answers(address).map(|()| version).map_err(|error| format!("etcd has no quorum: {error}"))
     };

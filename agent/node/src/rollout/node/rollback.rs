@@ -134,11 +134,12 @@ fn wait_for_api_server(
         let not_ready = |error: KubeError| format!("the API server is not ready: {error}");
         let git_version = api.version().map_err(not_ready)?;
         if KubernetesVersion::of_program(&git_version) != Some(wanted) {
-            return Err(format!("the API server has not restarted with version {wanted} yet: it is still running version {git_version}"));
+            return Err(format!(
+                "the API server has not restarted with version {wanted} yet: it is still running version {git_version}"
+            ));
         }
         api.check_ready().map_err(not_ready)
     };
-    let remedy =
-        "run `crictl ps -a` and `crictl logs` to find out why the API server does not start (requires a shell on the node)";
+    let remedy = "run `crictl ps -a` and `crictl logs` to find out why the API server does not start (requires a shell on the node)";
     wait(host, RetryPolicy::seconds(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), remedy)
 }
