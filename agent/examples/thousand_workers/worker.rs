@@ -90,6 +90,10 @@ impl Host for Worker {
         Ok(None)
     }
 
+    fn has_valid_checksum(&self, _path: &Path) -> io::Result<bool> {
+        Err(io::ErrorKind::NotFound.into())
+    }
+
     fn mode(&self, _path: &Path) -> io::Result<Option<u32>> {
         Ok(None)
     }

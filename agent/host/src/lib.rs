@@ -20,6 +20,7 @@ pub mod retry;
 pub mod role_file;
 mod s3;
 pub mod server;
+pub mod snapshot_checksum;
 
 use std::io;
 use std::net::SocketAddr;
@@ -47,6 +48,8 @@ pub trait Host {
         content.iter_mut().for_each(|bytes| bytes.truncate(most));
         Ok(content)
     }
+    /// Whether the etcd snapshot in the file `path` matches the checksum at the end of that file.
+    fn has_valid_checksum(&self, path: &Path) -> io::Result<bool>;
     /// The permission bits of a file; `None` if there is no such file.
     fn mode(&self, path: &Path) -> io::Result<Option<u32>>;
     /// The sorted entry names of a directory; empty if the directory does not exist.

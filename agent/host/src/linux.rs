@@ -76,6 +76,12 @@ impl Host for Linux {
         Ok(Some(bytes))
     }
 
+    fn has_valid_checksum(&self, path: &Path) -> io::Result<bool> {
+        let mut verifier = crate::snapshot_checksum::Verifier::default();
+        io::copy(&mut File::open(path)?, &mut verifier)?;
+        Ok(verifier.is_valid())
+    }
+
     fn mode(&self, path: &Path) -> io::Result<Option<u32>> {
         Ok(missing_is_none(fs::metadata(path))?.map(|m| m.permissions().mode() & 0o7777))
     }

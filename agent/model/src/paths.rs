@@ -236,6 +236,7 @@ pub mod unit {
     pub const WATCHER: &str = "kindling-watcher.service";
     pub const KEEPALIVED: &str = "keepalived.service";
     pub const SNAPSHOT: &str = "kindling-snapshot.service";
+    pub const CERTS: &str = "kindling-certs.service";
     pub const HAPROXY: &str = "haproxy.service";
     pub const NGINX: &str = "nginx.service";
     pub const CHRONY: &str = "chrony.service";

@@ -233,6 +233,32 @@ fn nothing_is_changed_while_another_control_plane_is_on_or_the_snapshot_is_not_w
 }
 
 #[test]
+fn damaged_snapshot_or_full_disk_is_refused_before_anything_is_removed() {
+    let (host, snapshot) = after_a_snapshot();
+    host.put(ETCD_BEFORE, "the data from before the last restore");
+    host.put("/root/flipped.db", "a damaged value in a valid database\n");
+    let before = host.disk.borrow().clone();
+    let damaged = Restore { host: &host, spec: &spec("cp1"), snapshot: Path::new("/root/flipped.db") };
+    for error in [damaged.plan().unwrap_err(), damaged.run(&mut |_| {}).unwrap_err()] {
+        assert!(error.cause.ends_with("its checksum is missing or wrong"), "{error}");
+    }
+    host.free.set(1 << 29);
+    let error = restore(&host, &snapshot.directory).unwrap_err();
+    assert!(error.cause.starts_with("not enough disk space"), "{error}");
+    assert!(*host.disk.borrow() == before, "a refused restore changed the disk");
+}
+
+#[test]
+fn retry_of_an_unfinished_restore_keeps_the_original_data() {
+    let (host, snapshot) = after_a_snapshot();
+    host.put(ETCD_BEFORE, "what came later");
+    host.put(ETCD_MEMBER, "restored data on which the API server did not start");
+    host.put(RESTORING, "another snapshot is restored\n");
+    restore(&host, &snapshot.directory).unwrap_or_else(|error| panic!("{error}"));
+    assert_restored(&host, "the second attempt");
+}
+
+#[test]
 fn a_snapshot_of_a_newer_kubernetes_is_refused() {
     let (host, snapshot) = after_a_snapshot();
     let restore = Restore { host: &host, spec: &spec("cp1@v1.36.3"), snapshot: &snapshot.directory };

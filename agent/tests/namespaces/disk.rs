@@ -172,6 +172,9 @@ impl Host for Disk {
     fn read_start(&self, path: &Path, most: usize) -> io::Result<Option<Vec<u8>>> {
         self.linux.read_start(&self.path(path), most)
     }
+    fn has_valid_checksum(&self, path: &Path) -> io::Result<bool> {
+        self.linux.has_valid_checksum(&self.path(path))
+    }
     fn mode(&self, path: &Path) -> io::Result<Option<u32>> {
         self.linux.mode(&self.path(path))
     }

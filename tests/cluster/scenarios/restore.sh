@@ -3,9 +3,9 @@
 # Scenarios that restore a cluster from a snapshot.
 
 # The other members rejoin with new disks. A member that returns with its old disk must not continue the old cluster.
-# Scenario: Two of three etcd members are lost, and the cluster is restored from a snapshot.
+# Scenario: Two of three etcd members are lost, the third reboots, and the cluster is restored from a snapshot.
 restore() {
-    local snapshot=/var/lib/fetched.db first=${members[0]} lost=("${members[@]:1}") begun node
+    local snapshot=/var/lib/fetched.db first=${members[0]} lost=("${members[@]:1}") begun node runs
     kubectl create configmap known-to-the-snapshot
     serve_bucket
     eventually "a snapshot is taken, and copied into the bucket" 30 snapshot_is_copied "$first"
@@ -20,7 +20,14 @@ restore() {
     if inside "$first" kindling restore --yes "$snapshot" 2>"$work/refused"; then fail "restored beside a cluster that is well"; fi
     eventually "nothing is restored while the others are on" 1 grep -q 'of the old cluster is still running on' "$work/refused"
     say "${lost[*]} are lost"
-    power off "${lost[@]}"
+    runs=$(agent_runs "$first")
+    power off "${lost[@]}" "$first"
+    power on "$first"
+    within "$first reboots, and its agent waits for a quorum" 120 agent_ran_since "$first" "$runs"
+    # One changed byte in a key leaves the structure of the database valid.
+    LC_ALL=C sed 's/known-to-the-snapshot/known-to-the-snapshoT/' "$work/fetched.db" >"$work/state/nodes/$first$snapshot.damaged"
+    if inside "$first" kindling restore --dry-run "$snapshot.damaged" 2>"$work/refused"; then fail "a damaged snapshot is accepted"; fi
+    eventually "a damaged snapshot is refused" 1 grep -q 'its checksum is missing or wrong' "$work/refused"
     begun=$SECONDS
     inside "$first" kindling restore --yes "$snapshot"
     eventually "the cluster is as the snapshot has it" 15 has_only known-to-the-snapshot later-than-the-snapshot

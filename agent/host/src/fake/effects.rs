@@ -11,6 +11,12 @@ impl Host for Fake {
         }
     }
 
+    /// A fake snapshot is text. It is valid if it ends with a newline and does not contain the word "damaged".
+    fn has_valid_checksum(&self, path: &Path) -> io::Result<bool> {
+        let content = self.read(path)?.ok_or(io::ErrorKind::NotFound)?;
+        Ok(content.ends_with(b"\n") && !String::from_utf8_lossy(&content).contains("damaged"))
+    }
+
     /// What a URL leads to lies in `/fake/web`.
     fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
         let there = self.read(Path::new(&format!("/fake/web/{url}")));

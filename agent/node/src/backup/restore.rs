@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use super::post_restore::{reconcile_cluster, record_restore_handled};
 use crate::system::api::{api_error, retry_api};
+use crate::system::disk_space::{MIN_FREE_PERCENT, Space};
 use crate::system::snapshots::list::{DATA, Metadata, record};
 use crate::system::snapshots::tools::{DATABASE_TIMEOUT, check};
 use crate::system::systemd::{self, Action};
@@ -83,20 +84,21 @@ impl Restore<'_> {
         if !exists(host, ETCD_MANIFEST)? && !exists(host, ETCD_BEGUN)? {
             return Err(StepError::permanent(
                 format!("cannot restore: {} has never run an etcd member", spec.name),
-                "run the restore on a node that has run one of the cluster's etcd members. If no such node is left, first bootstrap a new cluster from new disks, then run the restore there",
+                "run the restore on a node that is or was an etcd member. If all such nodes are lost, boot the nodes with new disks to bootstrap a new cluster, then run the restore on one of its etcd members",
             ));
         }
         let data = self.data()?;
         let record = record(host, self.snapshot)?;
         record.iter().try_for_each(|record| self.check_compatible(&data, record))?;
         let content = check(host, &data)?;
+        Space::of_var(host)?.require_free("the restored etcd data", content.total_size, MIN_FREE_PERCENT)?;
         check_others_are_off(host, spec, &topology)?;
         let from = record.map_or(String::new(), |record| format!(" taken at {}", record.taken));
         let plan = format!(
             "cluster {} would be restored from the snapshot{from}: revision {}, {} keys in {data}\n\
              - all changes made after the snapshot will be lost\n\
              - {} will be the only etcd member; its current etcd data will be kept in {ETCD_BEFORE}\n\
-             - the other nodes that ran etcd must be booted with new disks to rejoin; if they are control plane nodes, their Node objects will be deleted\n",
+             - the other nodes that ran etcd must be booted with new disks to rejoin; with stacked etcd, their Node objects will be deleted\n",
             spec.cluster, content.revision, content.total_key, spec.name
         );
         Ok((plan, content.revision))
@@ -121,7 +123,7 @@ impl Restore<'_> {
                     "snapshot {data} was taken with Kubernetes {taken}, and Kubernetes {own} on this node may be unable to read its data"
                 ),
                 format!(
-                    "bootstrap the cluster from new disks with a Kubernetes {taken} image, then run the restore again"
+                    "boot the nodes with new disks and a Kubernetes {taken} image to bootstrap a new cluster, then run the restore again"
                 ),
             )),
             _ => Ok(()),
@@ -133,12 +135,18 @@ impl Restore<'_> {
         let (host, spec) = (self.host, self.spec);
         let (_, revision) = self.examine()?;
         let data = self.data()?;
-        for path in [RESTORED, ETCD_BEFORE] {
+        let is_retry = exists(host, RESTORING)?;
+        // Remove the marker file first. If it stayed, a reboot would install the incomplete new data directory.
+        for path in [RESTORING, RESTORED] {
             files::remove(host, path)?;
         }
         waiting("etcdutl is restoring the snapshot into a new data directory");
         host.run(&self.restored(&data, revision))?;
         host.sync();
+        // After an unfinished restore, this directory holds the only copy of the cluster's original data.
+        if !is_retry {
+            files::remove(host, ETCD_BEFORE)?;
+        }
         files::write(host, &FileSpec::public(RESTORING, format!("{data} is restored\n")))?;
         finish(host, spec, waiting).map(|_| ())
     }

@@ -2,13 +2,15 @@
 
 use std::path::PathBuf;
 
-use super::support::{load_spec, lock, preview, require_node};
+use super::support::{load_spec, lock, preview, require_node, wait_for_lock};
 use crate::backup::post_restore::{PendingRestore, apply_again};
 use crate::backup::restore::Restore;
+use crate::system::systemd::{self, Action};
+use host::Host;
 use host::error::StepError;
 use host::linux::Linux;
 use model::error::{CliResult, Exit};
-use model::paths::ROLE_FILE;
+use model::paths::{ROLE_FILE, unit};
 use model::role::NodeSpec;
 
 #[derive(Debug, clap::Args)]
@@ -37,15 +39,43 @@ pub fn restore(options: &RestoreOptions) -> CliResult {
     if options.dry_run || !options.yes {
         return Ok(preview(&restore.plan()?, options.dry_run));
     }
-    let lock = lock("restore")?;
-    restore.run(&mut |line| println!("waiting: {line}"))?;
-    drop(lock);
-    apply_again(&host, &spec)?;
+    let run = || restore.run(&mut |line| println!("waiting: {line}"));
+    if let Ok(lock) = lock("restore") {
+        run()?;
+        drop(lock);
+        apply_again(&host, &spec)?;
+    } else {
+        // Run the pre-checks first, so that a refused restore interrupts nothing.
+        restore.plan()?;
+        interrupting_lock_holders(&host, run)?;
+    }
     println!(
         "cluster {} is restored, with {} as its only etcd member. To make the other former etcd members rejoin, boot each of those nodes with a new disk",
         spec.cluster, spec.name
     );
     Ok(Exit::Done)
+}
+
+/// Stops the systemd units that may be holding the node lock, runs `work` with that lock, and restarts the agent.
+///
+/// Without etcd quorum, those units wait for the cluster indefinitely. Each of them is safe to interrupt.
+fn interrupting_lock_holders(
+    host: &Linux,
+    work: impl FnOnce() -> Result<(), StepError>,
+) -> Result<(), StepError> {
+    println!(
+        "another kindling command is blocking the restore: stopping the systemd services for the agent, etcd snapshots and certificate renewal"
+    );
+    let stop_and_work = || {
+        for unit in [unit::AGENT, unit::SNAPSHOT, unit::CERTS] {
+            host.run(&systemd::command(Action::Stop, unit))?;
+        }
+        let _lock = wait_for_lock(host, "restore")?;
+        work()
+    };
+    let result = stop_and_work();
+    let restarted = host.run(&systemd::command(Action::QueueRestart, unit::AGENT));
+    result.and(restarted.map(drop).map_err(StepError::from))
 }
 
 /// Restarts this node's components if another node has restored the cluster from an etcd snapshot. Returns `true`

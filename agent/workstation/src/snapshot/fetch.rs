@@ -8,7 +8,6 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use aws_lc_rs::digest::{Context as Hash, SHA256, SHA256_OUTPUT_LEN};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap_complete::ArgValueCompleter;
@@ -26,6 +25,7 @@ use host::api::etcd::Etcd;
 use host::kube::{Kube, KubeError, Method, Request, Server};
 use host::linux::Linux;
 use host::retry::Reason;
+use host::snapshot_checksum::Verifier;
 use model::error::{CliError, CliResult, Diagnostic, Exit};
 use model::ports;
 use model::role::types::Timestamp;
@@ -163,20 +163,15 @@ struct Part {
 
 /// Copies the parts, and checks them by the hash at their end.
 fn copy(answer: impl Read, to: &mut impl Write) -> io::Result<u64> {
-    let mut hash = Hash::new(&SHA256);
-    // The last bytes may be the hash.
-    let mut held: Vec<u8> = Vec::new();
+    let mut verifier = Verifier::default();
     let mut bytes = 0;
     for line in serde_json::Deserializer::from_reader(BufReader::new(answer)).into_iter::<Line>() {
         let part = STANDARD.decode(line?.result.blob).map_err(io::Error::other)?;
         to.write_all(&part)?;
         bytes += part.len() as u64;
-        held.extend(part);
-        let data = held.len().saturating_sub(SHA256_OUTPUT_LEN);
-        hash.update(&held[..data]);
-        held.drain(..data);
+        verifier.write_all(&part)?;
     }
-    if bytes <= SHA256_OUTPUT_LEN as u64 || hash.finish().as_ref() != held {
+    if !verifier.is_valid() {
         return Err(io::Error::other(
             "the snapshot download is incomplete: try again, or select another etcd member with --node",
         ));
@@ -187,7 +182,7 @@ fn copy(answer: impl Read, to: &mut impl Write) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aws_lc_rs::digest::digest;
+    use aws_lc_rs::digest::{SHA256, digest};
 
     /// What a member sends of these data, in parts of so many bytes.
     fn sent(data: &[u8], part: usize) -> String {

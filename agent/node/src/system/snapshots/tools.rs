@@ -1,5 +1,6 @@
 //! Runs etcdctl and etcdutl, and parses their output.
 
+use std::path::Path;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -20,18 +21,20 @@ pub struct SnapshotStatus {
     pub total_size: u64,
 }
 
-/// Verifies a snapshot with `etcdutl snapshot status`, which reads the entire database.
+/// Verifies the checksum and the database structure of the etcd snapshot at `path`. Reads the entire file.
 pub fn check(host: &dyn Host, path: &str) -> Result<SnapshotStatus, StepError> {
-    run_json(
-        host,
-        Command::query("etcdutl", ["snapshot", "status", path, "--write-out=json"]).timeout(DATABASE_TIMEOUT),
-    )
-    .map_err(|error| {
+    let invalid = |why: &str| {
         StepError::permanent(
-            format!("{path} is not a valid etcd snapshot: {error}"),
+            format!("{path} is not a valid etcd snapshot: {why}"),
             "choose another snapshot; `kindling snapshot list` lists the snapshots on this node",
         )
-    })
+    };
+    let file = Path::new(path);
+    if !host.has_valid_checksum(file).map_err(|error| StepError::file("read", file, &error))? {
+        return Err(invalid("its checksum is missing or wrong"));
+    }
+    let command = Command::query("etcdutl", ["snapshot", "status", path, "--write-out=json"]);
+    run_json(host, command.timeout(DATABASE_TIMEOUT)).map_err(|error| invalid(&error.cause))
 }
 
 /// Runs `command` and parses its output as JSON.
@@ -40,7 +43,7 @@ pub fn run_json<T: DeserializeOwned>(host: &dyn Host, command: Command) -> Resul
     serde_json::from_str(&output.stdout).map_err(|error| {
         StepError::permanent(
             format!("cannot parse the output of `{command}`: {error}"),
-            "rebuild the node image with the etcd version that the image's kubeadm requires",
+            "rebuild the node image with the etcd version that kubeadm requires",
         )
     })
 }

@@ -1,0 +1,43 @@
+//! Verifies the SHA-256 checksum that etcd appends to a snapshot.
+//!
+//! `etcdutl snapshot status` checks only the structure of the database, so it accepts a snapshot with a damaged value.
+
+use std::io::{self, Write};
+
+use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+
+/// Hashes an etcd snapshot as its bytes are written to this value.
+pub struct Verifier {
+    hash: Context,
+    has_data: bool,
+    /// The most recent bytes. They are not hashed yet, because they are the checksum if no more bytes follow.
+    tail: Vec<u8>,
+}
+
+impl Default for Verifier {
+    fn default() -> Self {
+        Self { hash: Context::new(&SHA256), has_data: false, tail: Vec::new() }
+    }
+}
+
+impl Verifier {
+    /// Whether the written bytes end with the checksum of all preceding bytes.
+    pub fn is_valid(self) -> bool {
+        self.has_data && self.hash.finish().as_ref() == self.tail
+    }
+}
+
+impl Write for Verifier {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.tail.extend(bytes);
+        let data = self.tail.len().saturating_sub(SHA256_OUTPUT_LEN);
+        self.hash.update(&self.tail[..data]);
+        self.tail.drain(..data);
+        self.has_data |= data > 0;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
