@@ -41,10 +41,10 @@ use model::upgrade::Phase;
 /// The wait is short so that `kindling apply` can run soon. Only `kindling apply` can renew expired certificates
 /// without an API server, and it cannot start while `kindling certs renew` holds this node's lock file.
 const EXPIRED_WAIT_SECS: u64 = 60;
-pub const EXPIRED_CERT_REMEDY: &str = "reboot the node or run `systemctl restart kindling` (requires a shell on the node). On a worker, the agent then prints the recovery steps. On any other node, the agent renews the expired certificates without contacting the cluster";
+pub const EXPIRED_CERT_REMEDY: &str = "reboot the node, or run `systemctl restart kindling` (requires a shell on the node). The agent then renews the expired certificates or, on a worker, prints recovery steps";
 
-/// A renewal is urgent if a certificate expires within this time. An urgent renewal proceeds even if the API
-/// servers on other control plane nodes do not become ready.
+/// A renewal is urgent if a certificate expires within this time. An urgent renewal proceeds even during an upgrade,
+/// and even if the API servers on other control plane nodes are not ready.
 const URGENT_VALIDITY: time::Duration = time::Duration::days(7);
 
 pub struct Renewal<'a> {
@@ -118,8 +118,9 @@ impl Renewal<'_> {
             Some(ended) => StepError::transient(format!("{ended}; {error}"), EXPIRED_CERT_REMEDY),
             None => error,
         })?;
-        // An upgrade also restarts API servers, and two of them must not be down at the same time.
-        if ended.is_none() && self.is_upgrade_in_progress(&client, waiting)? {
+        // An upgrade also restarts API servers, and two of them must not be down at the same time. An urgent
+        // renewal does not wait, because an upgrade can stay paused for longer than the certificates are valid.
+        if !self.is_urgent(&list) && self.is_upgrade_in_progress(&client, waiting)? {
             lock.release();
             return Ok(
                 "renewal skipped: an upgrade is in progress, and kubeadm renews certificates during an upgrade"
@@ -136,6 +137,12 @@ impl Renewal<'_> {
         Ok("renewed the certificates and restarted the control plane pods".into())
     }
 
+    /// Whether any certificate in `list` that Kindling renews expires within [`URGENT_VALIDITY`].
+    fn is_urgent(&self, list: &[Entry]) -> bool {
+        let first = list.iter().filter(|e| e.renewed_by.is_ours()).find_map(|e| e.ends);
+        first.is_none_or(|ends| ends - date(self.host) < URGENT_VALIDITY)
+    }
+
     /// Returns whether an upgrade is in progress. Fails if the upgrade state cannot be read.
     fn is_upgrade_in_progress(
         &self,
@@ -143,7 +150,7 @@ impl Renewal<'_> {
         waiting: &mut dyn FnMut(&str),
     ) -> Result<bool, StepError> {
         let ask = || upgrade::read(client).map_err(Reason::from).into();
-        let remedy = "run `kindling upgrade status` on the workstation to check whether an upgrade is in progress; certificates are not renewed during an upgrade";
+        let remedy = "run `kindling upgrade status` on the workstation to check whether an upgrade is in progress. During an upgrade, certificates are renewed only if one expires within 7 days";
         let upgrade_state = wait(self.host, RetryPolicy::seconds(20), waiting, ask, remedy)?;
         Ok(upgrade_state.is_some_and(|upgrade_state| upgrade_state.phase == Phase::Running))
     }
@@ -162,8 +169,7 @@ impl Renewal<'_> {
         waiting: &mut dyn FnMut(&str),
     ) -> Result<(), StepError> {
         let credentials = administrator(self.host, self.spec, role)?;
-        let first = list.iter().filter(|e| e.renewed_by.is_ours()).find_map(|e| e.ends);
-        let urgent = first.is_none_or(|ends| ends - date(self.host) < URGENT_VALIDITY);
+        let urgent = self.is_urgent(list);
         let ready = || -> Result<(), Reason> {
             let others = control_planes::current(client, self.spec)
                 .map_err(|error| Reason::from(error).or_remedy(API_SERVER_DOWN_REMEDY))?;
@@ -182,7 +188,7 @@ impl Renewal<'_> {
             RetryPolicy::seconds(300),
             waiting,
             || lock.keep().map_or_else(Attempt::Never, |()| ready().into()),
-            "either recover the control plane node whose API server is not ready, or remove that node from the cluster. Otherwise, the renewal is postponed until a certificate is less than 7 days from expiry",
+            "recover the control plane node whose API server is not ready, or remove that node from the cluster. If you do neither, the renewal is postponed until a certificate is less than 7 days from expiry",
         );
         match waited {
             Err(error) if urgent => {

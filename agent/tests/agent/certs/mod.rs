@@ -238,6 +238,19 @@ fn nothing_is_renewed_while_an_upgrade_is_or_may_be_under_way() {
     assert!(!host.log.borrow().iter().any(|line| line.contains("certs renew")));
 }
 
+#[test]
+fn certificates_close_to_expiry_are_renewed_in_any_upgrade_state() {
+    let machine = control_plane(Duration::days(360));
+    for desired_state in ["run", "pause", "abort", "unknown to this version"] {
+        let host = again(&machine);
+        let mut upgrade = host::api::upgrade::config_map(&crate::upgrade::upgrade_spec()).data;
+        upgrade.insert("wish".into(), format!("{desired_state:?}"));
+        host.cluster.borrow_mut().upgrade = Some(upgrade);
+        renew(&host).unwrap_or_else(|error| panic!("{desired_state}: {error}"));
+        assert_renewed(&host, desired_state);
+    }
+}
+
 /// Another control plane may have begun its own restarts.
 #[test]
 fn a_machine_that_was_frozen_for_longer_than_its_lease_restarts_nothing() {
