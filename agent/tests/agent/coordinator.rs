@@ -5,9 +5,9 @@ use std::time::Duration;
 use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::{lease, paths, upgrade};
-use host::fake::Fake;
+use host::fake::{Fake, FakePod};
 use model::upgrade::{ASSIGNMENT, Assignment, Done, REPORT, Report, Task};
-use node::rollout::coordinator::Coordinator;
+use node::rollout::coordinator::{Coordinator, Drains};
 use serde_json::{Value, json};
 
 use crate::support::spec;
@@ -59,7 +59,7 @@ fn step(host: &Fake, frozen_at: Option<usize>) -> Vec<String> {
     let lock = lease::acquire(&client, lease::UPGRADE, "cp1", 60, &mut |_| {}).expect("nobody holds it");
     host.log.take();
     host.frozen_at.set(frozen_at.map(|n| host.effects() + n));
-    let ended = Coordinator { host, spec: &spec, role }.step(&client, &lock);
+    let ended = Coordinator { host, spec: &spec, role }.step(&client, &lock, &mut Drains::new());
     assert!(frozen_at.is_some() || ended.is_ok(), "{:?}", ended.err());
     host.log.take()
 }
@@ -198,4 +198,110 @@ fn a_conductor_that_was_frozen_for_longer_than_its_lease_changes_nothing() {
             assert_eq!(effects.last().map(String::as_str), Some("frozen"), "{effects:?}");
         }
     }
+}
+
+/// A cluster in which cp2 is being drained, and whose pods react to evictions.
+fn with_live_pods(pods: Vec<FakePod>, volumes: &[&str]) -> Fake {
+    let host = draining(&[], volumes);
+    host.cluster.borrow_mut().answers.remove(&paths::pods_on("cp2"));
+    host.cluster.borrow_mut().pods = pods;
+    host
+}
+
+fn live_pod(name: &str, priority: i32) -> FakePod {
+    let mut object = pod(name, "ReplicaSet", priority);
+    object["spec"]["nodeName"] = "cp2".into();
+    FakePod { object, ..FakePod::default() }
+}
+
+/// Runs one coordinator, and calls `between_polls` after each poll. Returns the seconds until cp2 is told to reboot,
+/// or the message with which the upgrade stopped.
+fn seconds_until_reboot(host: &Fake, between_polls: impl Fn()) -> Result<u64, String> {
+    let spec = spec("cp1@v1.36.3");
+    let role = spec.control_plane().unwrap();
+    let client = AdminClient::own_first(host, &spec, role).unwrap();
+    let lock = lease::acquire(&client, lease::UPGRADE, "cp1", 60, &mut |_| {}).unwrap();
+    let (start, mut drains) = (host.now(), Drains::new());
+    for _ in 0..2000 {
+        let polled_at = host.now();
+        let result = Coordinator { host, spec: &spec, role }.step(&client, &lock, &mut drains);
+        if matches!(result, Ok(Some(_))) {
+            return Err(upgrade_data(host, "said"));
+        }
+        if host.log.take().contains(&BOOT.to_owned()) {
+            return Ok((polled_at - start).as_secs());
+        }
+        between_polls();
+        lock.keep().unwrap();
+        host.sleep(Duration::from_secs(2));
+    }
+    panic!("the coordinator neither rebooted cp2 nor stopped: {}", upgrade_data(host, "said"))
+}
+
+fn upgrade_data(host: &Fake, key: &str) -> String {
+    host.cluster.borrow().upgrade.as_ref().unwrap().get(key).cloned().unwrap_or_default()
+}
+
+#[test]
+fn drain_ignores_a_replacement_pod_that_tolerates_the_cordon() {
+    let host =
+        with_live_pods(vec![FakePod { is_replaced: true, ..live_pod("operator", 0) }], &["its-volume"]);
+    assert_eq!(seconds_until_reboot(&host, || {}), Ok(20));
+}
+
+/// The budget of the low-priority pod allows an eviction only after the high-priority pod has moved.
+#[test]
+fn stalled_drain_stops_evicting_by_priority() {
+    let blocked = FakePod { protected_until: Duration::MAX, ..live_pod("web", 0) };
+    let host = with_live_pods(vec![blocked, live_pod("db", 1000)], &[]);
+    let follow_db = || {
+        let pods = &mut host.cluster.borrow_mut().pods;
+        pods[0].protected_until = pods[1].evicted_at.unwrap_or(Duration::MAX);
+    };
+    let seconds = seconds_until_reboot(&host, follow_db).unwrap();
+    assert!((120..180).contains(&seconds), "{seconds}");
+}
+
+#[test]
+fn drain_stops_waiting_for_a_volume_that_never_detaches() {
+    assert_eq!(seconds_until_reboot(&with_live_pods(vec![], &["stuck"]), || {}), Ok(120));
+}
+
+#[test]
+fn only_a_forced_drain_gets_past_a_budget_or_a_finalizer() {
+    let mut stuck = live_pod("stuck", 0);
+    stuck.object["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z".into();
+    let host =
+        with_live_pods(vec![FakePod { protected_until: Duration::MAX, ..live_pod("db", 0) }, stuck], &[]);
+    let forced = host.clone();
+    let why = seconds_until_reboot(&host, || {}).unwrap_err();
+    assert!(why.starts_with("cp2: drain timed out after 15 minutes: cannot evict shop/db"), "{why}");
+
+    let mut upgrade_spec = upgrade_spec();
+    upgrade_spec.plan.force_drain.insert("cp2".into());
+    forced.cluster.borrow_mut().upgrade = Some(upgrade::config_map(&upgrade_spec).data);
+    assert_eq!(seconds_until_reboot(&forced, || {}), Ok(20), "db keeps its grace period");
+}
+
+#[test]
+fn rejected_node_update_appears_in_the_status_and_eventually_stops_the_upgrade() {
+    let host = draining(&[], &[]);
+    host.cluster.borrow_mut().rejects_node_changes = true;
+    let (spec, start) = (spec("cp1@v1.36.3"), host.now());
+    let role = spec.control_plane().unwrap();
+    let client = AdminClient::own_first(&host, &spec, role).unwrap();
+    let lock = lease::acquire(&client, lease::UPGRADE, "cp1", 60, &mut |_| {}).unwrap();
+    while (Coordinator { host: &host, spec: &spec, role }).step(&client, &lock, &mut Drains::new()).is_err() {
+        let message = upgrade_data(&host, "said");
+        assert!(
+            message.starts_with("retrying after an error: ") && message.contains("nodes/cp2"),
+            "{message}"
+        );
+        assert!(host.now() - start < Duration::from_secs(32 * 60), "the upgrade did not stop");
+        lock.keep().unwrap();
+        host.sleep(Duration::from_secs(5));
+    }
+    assert_eq!(upgrade_data(&host, "phase"), "\"stopped\"");
+    assert!(upgrade_data(&host, "said").starts_with("the coordinator kept failing for 30 minutes: "));
+    assert!(host.now() - start > Duration::from_secs(30 * 60));
 }

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
-use std::process::Command;
+use std::process::{Command, Output};
 use std::sync::{Arc, Mutex};
 
 use rustls::{ServerConnection, StreamOwned};
@@ -16,6 +16,8 @@ struct Api {
     scratch: Scratch,
     /// The request line of everything but a GET.
     writes: Arc<Mutex<Vec<String>>>,
+    /// The upgrade's ConfigMap, to which the server applies each patch.
+    stored: Arc<Mutex<Value>>,
 }
 
 fn recorded(name: &str) -> String {
@@ -45,7 +47,9 @@ impl Api {
         scratch.write("seeds/admin.conf", &rendered.replace(line, &server));
 
         let (config, writes) = (tls(&secrets.ca), Arc::new(Mutex::new(Vec::new())));
-        let log = Arc::clone(&writes);
+        let stored =
+            Arc::new(Mutex::new(serde_json::from_str::<Value>(&recorded("kube-system.json")).unwrap()));
+        let (log, config_map) = (Arc::clone(&writes), Arc::clone(&stored));
         std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let stream =
@@ -54,7 +58,8 @@ impl Api {
                 let head: Vec<String> =
                     (&mut stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
                 let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
-                stream.read_exact(&mut vec![0; length.map_or(0, |length| length.parse().unwrap())]).unwrap();
+                let mut request = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+                stream.read_exact(&mut request).unwrap();
                 if !head[0].starts_with("GET ") {
                     log.lock().unwrap().push(head[0].clone());
                 }
@@ -65,8 +70,14 @@ impl Api {
                         (200, recorded("nodes.json").replace("\"name\":", "\"uid\": \"1\", \"name\":"))
                     }
                     "/api/v1/namespaces/kube-system/configmaps/kindling-upgrade" => {
-                        (200, recorded("kube-system.json"))
+                        let mut config_map = config_map.lock().unwrap();
+                        let patch: Value = serde_json::from_slice(&request).unwrap_or_default();
+                        for (key, value) in patch["data"].as_object().into_iter().flatten() {
+                            config_map["data"][key] = value.clone();
+                        }
+                        (200, config_map.to_string())
                     }
+                    path if path.starts_with("/api/v1/nodes/") => (200, "{}".to_owned()),
                     _ => (404, "{}".to_owned()),
                 };
                 let stream = stream.get_mut();
@@ -79,21 +90,41 @@ impl Api {
                 stream.flush().unwrap();
             }
         });
-        Self { scratch, writes }
+        Self { scratch, writes, stored }
     }
 
-    /// Runs `kindling upgrade LINE --json`, and returns the exit code and the output.
-    fn upgrade(&self, line: &str) -> (i32, Value) {
+    fn run(&self, line: &str) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kindling"));
-        let output = command
+        command
             .arg("upgrade")
             .args(line.split(' '))
             .arg("--json")
             .current_dir(&self.scratch.0)
             .output()
-            .unwrap();
+            .unwrap()
+    }
+
+    /// Runs `kindling upgrade LINE --json`, and returns the exit code and the output.
+    fn upgrade(&self, line: &str) -> (i32, Value) {
+        let output = self.run(line);
         let json = serde_json::from_slice(&output.stdout);
         (output.status.code().unwrap(), json.unwrap_or_else(|_| panic!("{line}: {output:?}")))
+    }
+
+    /// Stores `value` under `key` in the upgrade's ConfigMap.
+    fn set(&self, key: &str, value: Value) {
+        self.stored.lock().unwrap()["data"][key] = value.to_string().into();
+    }
+
+    fn plan(&self) -> Value {
+        serde_json::from_str(self.stored.lock().unwrap()["data"]["plan"].as_str().unwrap()).unwrap()
+    }
+
+    /// Turns the stored upgrade into a rollback. Resuming a rollback contacts no image server.
+    fn store_rollback(&self) {
+        let mut plan = self.plan();
+        plan["goesBack"] = true.into();
+        self.set("plan", plan);
     }
 }
 
@@ -141,4 +172,54 @@ fn a_plan_lists_its_steps_and_the_reason_of_each_refusal_and_warning() {
     let (_, plan) = api.upgrade("update --plan --drain 40 --nodes-only");
     assert_eq!((&plan["drain_timeout_minutes"], &plan["warnings"]), (&json!(40), &json!([])));
     assert_eq!(*api.writes.lock().unwrap(), [""; 0]);
+}
+
+#[test]
+fn pause_resume_and_abort_follow_the_transition_table() {
+    let api = Api::start();
+    api.store_rollback();
+    // The state after pause, resume and abort. "=" is success without a write.
+    for (phase, desired_state, results) in [
+        ("running", "run", ["paused", "running", "aborting"]),
+        ("running", "pause", ["=", "running", "aborting"]),
+        ("stopped", "run", ["=", "running", "aborting"]),
+        ("running", "abort", ["refused", "refused", "="]),
+        ("done", "abort", ["refused", "refused", "="]),
+        ("done", "run", ["refused", "refused", "refused"]),
+    ] {
+        for (command, expected) in ["pause", "resume", "abort"].into_iter().zip(results) {
+            api.set("phase", phase.into());
+            api.set("wish", desired_state.into());
+            let output = api.run(command);
+            let wrote = !std::mem::take(&mut *api.writes.lock().unwrap()).is_empty();
+            let result = match (output.status.code(), wrote) {
+                (Some(0), true) => api.upgrade("status").1["state"].clone(),
+                (Some(0), false) => "=".into(),
+                (Some(78), false) => "refused".into(),
+                _ => panic!("{command}: {output:?}"),
+            };
+            assert_eq!(result, expected, "{command} in phase {phase} with {desired_state}");
+        }
+    }
+}
+
+#[test]
+fn resume_stores_valid_overrides_and_lists_all_invalid_ones() {
+    let api = Api::start();
+    api.store_rollback();
+    let output = api.run("resume --skip master1 --skip typo --force-drain ha1");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(78), "{errors}");
+    for error in ["--skip master1: a control plane node", "--skip typo: ", "--force-drain ha1: "] {
+        assert!(errors.contains(error), "{errors}");
+    }
+    assert_eq!(*api.writes.lock().unwrap(), [""; 0]);
+
+    let (code, status) = api.upgrade("resume --skip node1 --force-drain master1");
+    assert_eq!((code, &status["node_states"]["node1"]["state"]), (0, &json!("skipped")));
+    api.upgrade("resume --force-drain node1");
+    assert_eq!(
+        (&api.plan()["skip"], &api.plan()["forceDrain"]),
+        (&Value::Null, &json!(["master1", "node1"]))
+    );
 }

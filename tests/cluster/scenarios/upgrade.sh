@@ -161,17 +161,19 @@ went_by_patch() {
     done
 }
 
-# Scenario: A disruption budget blocks a drain. The upgrade stops, reports the pod and is resumed.
+# Scenario: A disruption budget blocks a drain. The operator skips the worker, then upgrades it with a forced drain.
 blocked_drain() {
     local update=${UPDATE_FROM:?the folder update of the next image} code=0
     kubectl run lonely --image kindling.test/tools:1 --image-pull-policy Never \
         --overrides '{"spec": {"nodeName": "node1", "terminationGracePeriodSeconds": 1}}' --command -- sleep 9999
     kubectl create poddisruptionbudget keeps-it --selector run=lonely --min-available 1
     eventually "the budget counts its pod" 10 kubectl wait pdb/keeps-it '--for=jsonpath={.status.currentHealthy}=1' --timeout=8s
+    kubectl apply -f tests/lib/tolerates-cordon.yaml
+    eventually "a pod that tolerates the cordon runs on each node" 10 kubectl wait deployment -l app=tolerant --for=condition=Available --timeout=8s
     kubectl cordon master1
     upgrade_command "$update" --dry-run --json >"$work/plan"
     eventually "the plan has the reason of each warning" 1 \
-        jq -e '[.warning_details[].reason] == ["blocking-disruption-budget", "pod-without-controller"]' "$work/plan"
+        jq -e '[.warning_details[].reason] == ["blocking-disruption-budget", "pod-without-controller", "empty-dir-data"]' "$work/plan"
     upgrade_command "$update" --yes --drain-timeout 1m >"$work/upgrade" 2>&1 || code=$?
     cat "$work/upgrade"
     eventually "the plan warned of the budget" 1 grep -q 'warning: PodDisruptionBudget default/keeps-it' "$work/upgrade"
@@ -181,9 +183,15 @@ blocked_drain() {
     eventually "it names the pod and its budget" 1 grep -q 'stopped: node1: .*cannot evict default/lonely: .*budget keeps-it' "$work/upgrade"
     eventually "its own cordon is undone, the operator's is kept" 1 test "$(cordoned)" = master1
     kubectl uncordon master1
+    upgrade_command resume --skip node1
+    ends_with 0 '^done' watch
+    eventually "the worker is reported as skipped" 1 upgrade_status '.node_states.node1.state == "skipped"'
+    eventually "its protected pod still runs" 1 kubectl wait pod/lonely --for=condition=Ready --timeout=1s
+    ends_with 78 'cannot pause: .* has already finished' pause
+    ends_with 0 '^done' "$update" --yes --force-drain node1
+    eventually "the forced drain deleted the protected pod" 1 test -z "$(kubectl get pod lonely --ignore-not-found -o name)"
     kubectl delete pdb keeps-it
-    upgrade_command resume
-    upgrade_command watch || fail "the upgrade did not go on"
+    kubectl delete -f tests/lib/tolerates-cordon.yaml
     eventually "each machine runs the new image" 1 images_are "$(<"$update/../version")"
     eventually "every node takes pods" 1 all_take_pods
 }

@@ -29,7 +29,9 @@ use super::write::Writer;
 use crate::kube::KubeError;
 use model::image::VERSION_LABEL;
 use model::role::types::{KubernetesVersion, RoleName};
-use model::upgrade::{ASSIGNMENT, Assignment, DesiredState, NodeStatus, Phase, Plan, REPORT, UpgradeSpec};
+use model::upgrade::{
+    ASSIGNMENT, Assignment, DesiredState, NodeStatus, Phase, Plan, REPORT, State, UpgradeSpec,
+};
 
 pub const NAME: &str = "kindling-upgrade";
 const PLAN: &str = "plan";
@@ -59,9 +61,14 @@ pub struct UpgradeState {
     /// When all API servers are to be paused briefly (SIGSTOP) for an etcd leadership transfer, in seconds since the
     /// epoch. Without the pause, etcd would drop writes during the transfer.
     pub pause_at: Option<f64>,
-    /// The time since which the upgrade has been blocked by failing cluster health checks, in seconds since the epoch.
-    /// `None` if the upgrade is not blocked.
+    /// When failing health checks or failing API requests began to block the upgrade, in seconds since the epoch.
     pub blocked_since: Option<u64>,
+}
+
+impl UpgradeState {
+    pub fn state(&self) -> State {
+        State::of(self.phase, self.upgrade_spec.desired_state)
+    }
 }
 
 /// Reads the upgrade state; `None` if the cluster has never had an upgrade.
@@ -178,8 +185,14 @@ pub fn config_map(upgrade_spec: &UpgradeSpec) -> ConfigMap {
     ConfigMap { metadata: Metadata::new(Some(KUBE_SYSTEM), NAME), data }
 }
 
-/// Builds the patch that pauses, resumes or aborts the upgrade. In all three cases, the patch also resets the upgrade's
-/// [`Phase`] to `Running`.
+/// Builds the patch that pauses the upgrade.
+///
+/// The patch leaves the phase unchanged, so it cannot reopen an upgrade that finishes at the same moment.
+pub fn pause() -> Patch {
+    change([(DESIRED_STATE, text(&DesiredState::Pause))])
+}
+
+/// Builds the patch that resumes or aborts the upgrade. It sets the phase to `Running`, so that a coordinator starts.
 pub fn set_desired_state(upgrade_spec: &UpgradeSpec) -> Patch {
     change([
         (DESIRED_STATE, text(&upgrade_spec.desired_state)),
@@ -189,9 +202,8 @@ pub fn set_desired_state(upgrade_spec: &UpgradeSpec) -> Patch {
     ])
 }
 
-/// Builds the patch that replaces the stored plan with `plan`. Used to change the URL from which the image is
-/// downloaded.
-pub fn move_source(plan: &Plan) -> Patch {
+/// Builds the patch that replaces the stored upgrade plan with `plan`.
+pub fn set_plan(plan: &Plan) -> Patch {
     change([(PLAN, text(plan))])
 }
 
@@ -210,8 +222,7 @@ pub fn abort() -> Patch {
     ])
 }
 
-/// Builds the patch that sets [`UpgradeState::blocked_since`], the time when failing health checks started to block the
-/// upgrade. `None` clears the time.
+/// Builds the patch that sets [`UpgradeState::blocked_since`]. `None` means that the upgrade is not blocked.
 pub fn set_blocked_since(since: Option<u64>) -> Patch {
     change([(BLOCKED_SINCE, text(&since))])
 }

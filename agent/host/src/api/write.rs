@@ -1,9 +1,9 @@
 //! Changes API objects through any client.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::admin_client::AdminClient;
-use super::objects::{ConfigMap, DeleteOptions, Eviction, Metadata, Node, Object, Patch, Preconditions};
+use super::objects::{ConfigMap, DeleteOptions, Eviction, Metadata, Node, Object, Patch, Pod, Preconditions};
 use super::paths::{self, Resource};
 use super::read::{OneServer, Reader};
 use crate::kube::{Kube, KubeError, Method, Request};
@@ -79,6 +79,14 @@ pub trait Writer: Reader {
             delete_options: DeleteOptions { preconditions: Preconditions { uid: uid.to_owned() } },
         };
         send(self, Method::Post, &paths::eviction(namespace, pod), Some(&eviction.body()))
+    }
+
+    /// Deletes the pod with this UID, with its usual grace period. PodDisruptionBudgets do not apply.
+    ///
+    /// Fails with a conflict if a new pod has the same name.
+    fn delete_pod(&self, namespace: &str, pod: &str, uid: &str) -> Result<(), KubeError> {
+        let options = json!(DeleteOptions { preconditions: Preconditions { uid: uid.to_owned() } });
+        send(self, Method::Delete, &paths::object::<Pod>(Some(namespace), pod), Some(&options))
     }
 
     /// Deletes the pods of `namespace` on `node` without waiting for the node's kubelet.

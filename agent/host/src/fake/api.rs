@@ -21,6 +21,12 @@ impl Fake {
         {
             return Ok(answer.to_string());
         }
+        if request.method != Method::Get
+            && request.path.starts_with("/api/v1/nodes/")
+            && self.cluster.borrow().rejects_node_changes
+        {
+            return Err(Refusal::Status(422));
+        }
         if let Some(answer) = self.answer_pods(request) {
             return answer;
         }

@@ -82,6 +82,8 @@ pub struct ClusterState {
     pub kept: Option<BTreeMap<String, String>>,
     /// Answers to a GET by its path, before all others.
     pub answers: BTreeMap<String, Value>,
+    /// Whether an admission webhook rejects every change to a Node.
+    pub rejects_node_changes: bool,
     /// The Leases by their names.
     pub leases: BTreeMap<String, Value>,
     pub(super) version: u64,

@@ -9,8 +9,9 @@
 
 mod next;
 mod node_state;
+mod transition;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,7 @@ use crate::window::Window;
 
 pub use next::{Action, Next, next};
 pub use node_state::NodeState;
+pub use transition::{Command, State, Transition};
 
 /// The Node annotation that holds the upgrade task assigned to the node, an [`Assignment`]. The upgrade coordinator
 /// writes this annotation.
@@ -27,7 +29,8 @@ pub const ASSIGNMENT: &str = "kindling/turn";
 /// The Node annotation in which a node reports its own upgrade progress, as a [`Report`].
 pub const REPORT: &str = "kindling/upgrade";
 
-/// The upgrade that the operator requested. After the upgrade has started, only the image's download URL can change.
+/// The upgrade that the operator requested. After the upgrade has started, only the source URL, `skip`
+/// and `force_drain` can change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Plan {
@@ -64,6 +67,12 @@ pub struct Plan {
     /// The hosts that have no Node object (load balancers and external etcd nodes), by host name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub machines: BTreeMap<String, Machine>,
+    /// The names of the workers that stay on their current image (`--skip`).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub skip: BTreeSet<String>,
+    /// The names of the nodes whose pods are deleted regardless of PodDisruptionBudgets (`--force-drain`).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub force_drain: BTreeSet<String>,
 }
 
 /// A host without a Node object: a load balancer or an external etcd node.
@@ -246,6 +255,11 @@ impl NodeStatus {
             .as_deref()
     }
 
+    /// Whether the operator has excluded this node from the upgrade. Only a worker can be excluded.
+    pub fn is_skipped(&self, plan: &Plan) -> bool {
+        self.role == RoleName::Worker && plan.skip.contains(&self.name)
+    }
+
     pub fn assignment(&self, plan: &Plan) -> Option<&Assignment> {
         self.assignment.as_ref().filter(|assignment| assignment.plan == plan.id)
     }
@@ -256,10 +270,10 @@ impl NodeStatus {
         self.role == RoleName::ControlPlane && self.assignment(plan).is_some_and(stops)
     }
 
-    /// Whether the node's API server runs the plan's Kubernetes version. Always true for a node without an API server.
+    /// Whether the node's API server runs the target Kubernetes version. Always true for a node without an API server.
     ///
-    /// A node that runs the target image is assumed to run the target Kubernetes version too. The exception is a
-    /// Kubernetes downgrade: the result is then true only after the node reports [`Done::Kubeadm`].
+    /// In a downgrade, the running image proves nothing: kubeadm may have upgraded the API server of a node that never
+    /// left the old image.
     pub fn has_new_api(&self, plan: &Plan) -> bool {
         self.role != RoleName::ControlPlane
             || self.done(plan) >= Done::Kubeadm
@@ -301,6 +315,8 @@ impl Plan {
             before: None,
             is_rollback: false,
             machines: BTreeMap::new(),
+            skip: BTreeSet::new(),
+            force_drain: BTreeSet::new(),
         }
     }
 

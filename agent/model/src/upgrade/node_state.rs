@@ -21,15 +21,19 @@ pub enum NodeState {
     RetryingReboot,
     WaitingForReady,
     Upgraded,
+    Skipped,
     Failed,
 }
 
 impl NodeStatus {
     pub fn node_state(&self, upgrade_spec: &UpgradeSpec) -> NodeState {
+        let plan = &upgrade_spec.plan;
+        if self.is_skipped(plan) && !self.is_upgraded(plan) {
+            return NodeState::Skipped;
+        }
         if self.failed(upgrade_spec).is_some() {
             return NodeState::Failed;
         }
-        let plan = &upgrade_spec.plan;
         match (self.assignment(plan).map(|assignment| assignment.task), self.done(plan)) {
             (Some(Task::Stage), _) => NodeState::Downloading,
             (Some(Task::Etcd), _) => NodeState::UpgradingEtcd,
@@ -68,10 +72,11 @@ impl NodeStatus {
             NodeState::Draining => "draining",
             NodeState::Rebooting => "rebooting into the new image",
             NodeState::RetryingReboot => {
-                "retrying the reboot into the new image, possibly after downloading the image again"
+                "retrying the reboot into the new image (the node may first download the image again)"
             }
             NodeState::WaitingForReady => "running the new image, not Ready yet",
             NodeState::Upgraded => "upgraded",
+            NodeState::Skipped => "skipped",
             NodeState::Failed => return format!("failed: {}", self.failed(upgrade_spec).unwrap_or_default()),
         };
         text.to_owned()

@@ -1,8 +1,9 @@
 //! Drains a node, using the Eviction API so that PodDisruptionBudgets are respected.
 //!
 //! Static pods and DaemonSet pods stay. Pods without a controller and pods with `emptyDir` volumes are evicted.
-//! An upgrade calls [`before_reboot`], and a reset calls [`before_removal`].
+//! An upgrade uses [`RebootDrain`], and a reset calls [`before_removal`].
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use host::api::admin_client::AdminClient;
@@ -11,35 +12,103 @@ use host::api::objects::{DaemonSet, Node, Pod};
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
 use host::api::write::Writer;
+use host::date;
 use host::error::StepError;
 use host::kube::KubeError;
 use host::retry::{Attempt, RetryPolicy, wait};
 
-/// Whether a drain may evict the last ready cluster DNS pod before its replacement is ready.
+/// How a drain removes a pod from its node.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum LastDnsPod {
-    Keep,
+enum Removal {
+    /// Evict the pod, unless it is the last ready cluster DNS pod and a replacement is starting.
+    EvictButKeepDns,
     Evict,
+    /// Delete the pod, ignoring its PodDisruptionBudget.
+    Delete,
 }
 
-/// Performs one pass of draining a cordoned node, evicting its pods in order of increasing priority.
+/// The settings of the drain that precedes an upgrade reboot.
+#[derive(Clone, Copy)]
+pub struct Options {
+    /// If no pod terminates for this long, the drain evicts all remaining pods at once and stops waiting for volumes
+    /// to detach. PodDisruptionBudgets still apply.
+    pub max_stall: Duration,
+    /// Whether to delete the pods regardless of PodDisruptionBudgets, and to ignore pods that are stuck terminating.
+    pub force: bool,
+}
+
+/// Tracks the drain of a cordoned node that is about to reboot.
 ///
-/// Pods that other pods depend on, such as storage drivers, have a higher priority and so are evicted last.
+/// The drain takes three precautions that `kubectl drain` does not take:
 ///
-/// Returns messages that describe what the drain still waits for: remaining pods or attached volumes. The list is
-/// empty when the drain is complete.
-pub fn before_reboot(client: &AdminClient<'_>, node: &Node) -> Result<Vec<String>, KubeError> {
-    let pods = client.pods_on(node.name())?;
-    let (staying, mut evictable): (Vec<&Pod>, Vec<&Pod>) =
-        pods.iter().filter(|pod| !pod.is_over()).partition(|pod| pod.stays());
-    evictable.sort_by_key(|pod| pod.spec.priority);
-    for equals in evictable.chunk_by(|one, next| one.spec.priority == next.spec.priority) {
-        let pending = evict_all(client, equals, LastDnsPod::Keep)?;
+/// - It evicts low-priority pods first, because they may depend on high-priority pods such as storage drivers.
+/// - It keeps the last ready cluster DNS pod until a replacement is ready.
+/// - It waits for the volumes of evicted pods to detach.
+///
+/// If the drain stalls, it drops these precautions. It therefore finishes whenever `kubectl drain` would.
+#[derive(Default)]
+pub struct RebootDrain {
+    /// The UIDs of the pods that remain to be evicted; `None` until the node's pods are first listed.
+    ///
+    /// Pods that arrive later are not added. A controller may keep placing pods that tolerate the cordon on the node.
+    uids: Option<BTreeSet<String>>,
+    /// The monotonic time at which a pod was last seen terminating or gone.
+    last_progress: Duration,
+}
+
+impl RebootDrain {
+    /// Evicts the pods that can be evicted now. Call this repeatedly, until it returns an empty list.
+    ///
+    /// Returns a message for each pod or volume that the drain is still waiting for.
+    pub fn advance(
+        &mut self,
+        client: &AdminClient<'_>,
+        node: &Node,
+        options: Options,
+    ) -> Result<Vec<String>, KubeError> {
+        let host = client.host();
+        let pods = client.pods_on(node.name())?;
+        let is_selected = |pod: &&Pod| {
+            !pod.stays() && self.uids.as_ref().is_none_or(|uids| uids.contains(&pod.metadata.uid))
+        };
+        let (mut selected, staying): (Vec<&Pod>, Vec<&Pod>) =
+            pods.iter().filter(|pod| !pod.is_over()).partition(is_selected);
+
+        // A pod's deletion timestamp is the end of its grace period.
+        let now = date(host);
+        let is_in_grace_period = |pod: &&Pod| pod.metadata.deletion_timestamp.is_some_and(|end| end.0 >= now);
+        let uids = Some(selected.iter().map(|pod| pod.metadata.uid.clone()).collect());
+        if uids != self.uids || selected.iter().any(is_in_grace_period) {
+            (self.uids, self.last_progress) = (uids, host.now());
+        }
+        let is_stalled = host.now().saturating_sub(self.last_progress) >= options.max_stall;
+
+        let pending = if options.force {
+            selected.retain(|pod| pod.metadata.deletion_timestamp.is_none() || is_in_grace_period(pod));
+            remove_all(client, &selected, Removal::Delete)?
+        } else if is_stalled {
+            remove_all(client, &selected, Removal::Evict)?
+        } else {
+            evict_lowest_priority(client, &mut selected)?
+        };
+        Ok(if pending.is_empty() && !is_stalled {
+            attached(node, &staying).into_iter().collect()
+        } else {
+            pending
+        })
+    }
+}
+
+/// Evicts the pods that have the lowest priority in `pods`, and returns a message for each of them that still exists.
+fn evict_lowest_priority(client: &AdminClient<'_>, pods: &mut [&Pod]) -> Result<Vec<String>, KubeError> {
+    pods.sort_by_key(|pod| pod.spec.priority);
+    for equals in pods.chunk_by(|one, next| one.spec.priority == next.spec.priority) {
+        let pending = remove_all(client, equals, Removal::EvictButKeepDns)?;
         if !pending.is_empty() {
             return Ok(pending);
         }
     }
-    Ok(attached(node, &staying).into_iter().collect())
+    Ok(Vec::new())
 }
 
 /// Cordons the node, evicts its pods all at once, and waits until they are deleted. Succeeds if there is no such Node.
@@ -62,7 +131,7 @@ pub fn before_removal(
     let evict = || {
         let pods = client.pods_on(node)?;
         let remaining: Vec<&Pod> = pods.iter().filter(|pod| uids.contains(&pod.metadata.uid)).collect();
-        evict_all(client, &remaining, LastDnsPod::Evict)
+        remove_all(client, &remaining, Removal::Evict)
     };
     let attempt = || match evict() {
         Ok(pending) if pending.is_empty() => Attempt::Ready(()),
@@ -98,7 +167,7 @@ fn cordon_and_select(client: &AdminClient<'_>, name: &str) -> Result<Vec<String>
 ///
 /// An evicted pod cannot start on another node while its volume is still attached to this node, which will reboot.
 ///
-/// `staying` lists the pods that are not evicted (static and DaemonSet pods). Each of their volume claims accounts for
+/// `staying` lists the pods that are not evicted, such as DaemonSet pods. Each of their volume claims accounts for
 /// one attached volume. The drain waits if more volumes than that are attached.
 fn attached(node: &Node, staying: &[&Pod]) -> Option<String> {
     let volumes: Vec<&str> = node.status.volumes_attached.iter().map(|volume| volume.name.as_str()).collect();
@@ -106,12 +175,8 @@ fn attached(node: &Node, staying: &[&Pod]) -> Option<String> {
         .then(|| format!("volumes are still attached: {}", volumes.join(" ")))
 }
 
-/// Requests the eviction of each pod, and returns a message for each pod that still exists.
-fn evict_all(
-    client: &AdminClient<'_>,
-    pods: &[&Pod],
-    last_dns_pod: LastDnsPod,
-) -> Result<Vec<String>, KubeError> {
+/// Evicts or deletes each pod, and returns a message for each pod that still exists.
+fn remove_all(client: &AdminClient<'_>, pods: &[&Pod], removal: Removal) -> Result<Vec<String>, KubeError> {
     let mut pending = Vec::new();
     for pod in pods {
         let namespace = pod.namespace();
@@ -120,11 +185,17 @@ fn evict_all(
             pending.push(format!("pod {name} is terminating"));
             continue;
         }
-        if last_dns_pod == LastDnsPod::Keep && namespace == KUBE_SYSTEM && is_last_dns_pod(client, pod)? {
+        if removal == Removal::EvictButKeepDns && namespace == KUBE_SYSTEM && is_last_dns_pod(client, pod)? {
             pending.push(format!("cannot evict {name}: no other cluster DNS pod is ready yet"));
             continue;
         }
-        match client.evict(namespace, pod.name(), &pod.metadata.uid) {
+        let result = match removal {
+            Removal::Delete => client.delete_pod(namespace, pod.name(), &pod.metadata.uid),
+            Removal::Evict | Removal::EvictButKeepDns => {
+                client.evict(namespace, pod.name(), &pod.metadata.uid)
+            }
+        };
+        match result {
             Ok(()) => pending.push(format!("pod {name} is terminating")),
             // 404: the pod is already deleted. 409: a new pod has the same name.
             Err(error) if error.is_not_found() || error.is_conflict() => {}

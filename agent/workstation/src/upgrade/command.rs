@@ -9,6 +9,7 @@ use time::OffsetDateTime;
 use super::cri_socket;
 use super::describe::describe;
 use super::fits::KUBELET_CONFIG;
+use super::overrides::Overrides;
 use super::plan::{ClusterState, RolloutOptions, from, upgrade_spec};
 use super::prechecks::refusals;
 use super::session::{Session, confirm, unconfirmed};
@@ -26,7 +27,6 @@ use host::error::StepError;
 use model::error::{CliError, CliResult, Diagnostic, Exit};
 use model::text::duration::{self, DurationError};
 use model::text::output::{DRY_RUN, plain};
-use model::upgrade::DesiredState;
 use model::window::Window;
 
 #[derive(Debug, clap::Args)]
@@ -61,6 +61,8 @@ pub struct Options {
     /// Do not upgrade the load balancers and external etcd nodes
     #[arg(long)]
     nodes_only: bool,
+    #[command(flatten)]
+    overrides: Overrides,
     #[command(flatten)]
     serve: Serve,
     /// Print the plan and each status update as JSON, one object per line; all other text goes to standard error
@@ -103,6 +105,8 @@ enum Subcommand {
         #[command(flatten)]
         serve: Serve,
         #[command(flatten)]
+        overrides: Overrides,
+        #[command(flatten)]
         mode: DryRun,
     },
     /// Cancel the upgrade; upgraded nodes are not rolled back
@@ -112,6 +116,8 @@ enum Subcommand {
         /// Do not prompt for confirmation
         #[arg(long)]
         yes: bool,
+        #[command(flatten)]
+        overrides: Overrides,
         #[command(flatten)]
         mode: DryRun,
     },
@@ -124,11 +130,11 @@ impl Options {
         Ok(match subcommand {
             Subcommand::Watch => session.watch_to_the_end(),
             Subcommand::Status => session.status(),
-            Subcommand::Pause(mode) => session.change(DesiredState::Pause, mode.dry_run),
-            Subcommand::Abort(mode) => session.change(DesiredState::Abort, mode.dry_run),
-            Subcommand::Rollback { yes, mode } => session.roll_back(*yes, mode.dry_run),
-            Subcommand::Resume { source, serve, mode } => {
-                session.resume(source.as_deref(), serve.listen, mode.dry_run)
+            Subcommand::Pause(mode) => session.pause(mode.dry_run),
+            Subcommand::Abort(mode) => session.abort(mode.dry_run),
+            Subcommand::Rollback { yes, overrides, mode } => session.roll_back(overrides, *yes, mode.dry_run),
+            Subcommand::Resume { source, serve, overrides, mode } => {
+                session.resume(source.as_deref(), serve.listen, overrides, mode.dry_run)
             }
         }?)
     }
@@ -154,6 +160,7 @@ impl Options {
         let image = inspect(source, self.sums.as_deref())?;
         let kube = session.kube;
         let nodes = kube.nodes().map_err(refused)?;
+        self.overrides.check(&nodes)?;
         let kubeadm = cluster_configuration::find(kube).map_err(refused)?;
         let last = read(kube).map_err(refused)?;
         let kubelet = kube.find_config_map(KUBE_SYSTEM, KUBELET_CONFIG).map_err(refused)?;
@@ -163,6 +170,7 @@ impl Options {
             kubelet: kubelet.as_ref(),
             last: last.as_ref(),
             cluster: cluster.filter(|_| !self.nodes_only),
+            overrides: &self.overrides,
         };
         if !self.show(session, &before, &image)? {
             return Ok(Exit::Config);

@@ -35,8 +35,10 @@ pub struct Description {
 }
 
 pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize) -> Description {
-    let members =
-        before.nodes.iter().map(node_status).filter(|member| member.image.as_ref() != Some(&image.version));
+    let members = before
+        .included_nodes()
+        .map(node_status)
+        .filter(|member| member.image.as_ref() != Some(&image.version));
     let hosts = machines(before).into_iter().map(|(name, machine)| (name, machine.role));
     let all: Vec<_> = members.map(|member| (member.name, member.role)).chain(hosts).collect();
     let [planes, workers, balancers, external_etcd] =
@@ -50,6 +52,14 @@ pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize
     if changes_kubernetes {
         let from = from.map_or_else(|| "an unknown version".to_owned(), |from| from.to_string());
         headline += &format!("\nKubernetes {from} to {}", image.kubernetes);
+    }
+    for (label, nodes) in [
+        ("skipped workers", &before.overrides.skip),
+        ("nodes that are drained regardless of PodDisruptionBudgets", &before.overrides.force_drain),
+    ] {
+        if !nodes.is_empty() {
+            headline += &format!("\n{label}: {}", nodes.join(", "));
+        }
     }
     let mut steps = vec![Step {
         action: Action::Download,
@@ -73,7 +83,7 @@ pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize
     );
     if let Some(tag) = &etcd {
         let what = format!(
-            "upgrade the etcd members to {tag} or later, one at a time (etcd requires this patch release before its next minor version)"
+            "upgrade the etcd members to {tag} or later, one at a time (etcd requires this patch release before its next minor version can be installed)"
         );
         add(Action::UpgradeEtcd, if external_etcd.is_empty() { &planes } else { &external_etcd }, &what);
     }

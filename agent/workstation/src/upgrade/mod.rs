@@ -6,6 +6,7 @@ mod command;
 mod cri_socket;
 mod describe;
 mod fits;
+mod overrides;
 mod plan;
 mod prechecks;
 mod refusal;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use time::OffsetDateTime;
 
+use super::overrides::Overrides;
 use super::source::Image;
 use crate::cluster_file::Cluster;
 use host::api::cluster_configuration::ClusterConfiguration;
@@ -25,6 +26,15 @@ pub struct ClusterState<'a> {
     /// The parsed `cluster.toml`. Load balancers and external etcd nodes have no Node object, so they are listed only
     /// in this file.
     pub cluster: Option<&'a Cluster>,
+    /// The operator's `--skip` and `--force-drain` flags.
+    pub overrides: &'a Overrides,
+}
+
+impl ClusterState<'_> {
+    /// Returns the Nodes that the operator has not excluded with `--skip`.
+    pub fn included_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| !self.overrides.skip.iter().any(|name| name == node.name()))
+    }
 }
 
 /// The operator's limits on the pace of the rollout.
@@ -85,7 +95,7 @@ pub fn upgrade_spec(
     let RolloutOptions { workers, drain, windows } = options;
     let (id, source) = (Timestamp(now).in_a_name(), Source { url, sums: image.sums.clone() });
     let from = from(before).unwrap_or(image.kubernetes);
-    let plan = Plan {
+    let mut plan = Plan {
         workers,
         drain,
         etcd: etcd(before, image),
@@ -94,6 +104,7 @@ pub fn upgrade_spec(
         machines: machines(before),
         ..Plan::new(&id, &image.version, from, image.kubernetes, source)
     };
+    before.overrides.apply(&mut plan);
     UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: seconds(now) }
 }
 
@@ -109,17 +120,19 @@ fn image_of(nodes: &[Node]) -> Option<String> {
 /// A node that does not run the new image yet must download it in any of these cases:
 /// - The node has not staged the image (written it to the inactive partition).
 /// - The node failed to boot the image and was rolled back automatically.
-/// - The upgrade was aborted, so the node discarded the image.
 pub fn node_needing_download<'a>(
     upgrade_state: &UpgradeState,
     members: &'a [NodeStatus],
 ) -> Option<&'a NodeStatus> {
     let (upgrade_spec, plan) = (&upgrade_state.upgrade_spec, &upgrade_state.upgrade_spec.plan);
-    members.iter().filter(|member| !plan.is_rollback && !member.runs_target_image(plan)).find(|member| {
-        let boots = member.assignment(plan).is_some_and(|assignment| assignment.task == Task::Boot);
-        let fell_back = boots && member.failed(upgrade_spec).is_some();
-        member.done(plan) < Done::Staged || fell_back || upgrade_spec.desired_state == DesiredState::Abort
-    })
+    members
+        .iter()
+        .filter(|member| !plan.is_rollback && !member.runs_target_image(plan) && !member.is_skipped(plan))
+        .find(|member| {
+            let boots = member.assignment(plan).is_some_and(|assignment| assignment.task == Task::Boot);
+            let fell_back = boots && member.failed(upgrade_spec).is_some();
+            member.done(plan) < Done::Staged || fell_back
+        })
 }
 
 /// Converts `time` to seconds since the Unix epoch.

@@ -5,12 +5,14 @@ use super::fits;
 use super::plan::{ClusterState, from, newest};
 use super::refusal::{Reason, Refusal};
 use super::source::Image;
-use model::upgrade::Phase;
+use model::upgrade::{Command, Transition};
 
 /// Runs all pre-checks and returns the failures.
 pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
     let mut found = Vec::new();
-    if let Some(last) = before.last.filter(|last| last.phase == Phase::Running) {
+    if let Some(last) =
+        before.last.filter(|last| last.state().transition(Command::Start) == Transition::Refuse)
+    {
         found.push(Refusal::new(
             Reason::UpgradeInProgress,
             format!("an upgrade to {} is already in progress", last.upgrade_spec.plan.image),
@@ -25,11 +27,11 @@ pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
             "add a third control plane node first",
         ));
     }
-    for node in before.nodes.iter().filter(|node| !node.is_ready()) {
+    for node in before.included_nodes().filter(|node| !node.is_ready()) {
         found.push(Refusal::new(
             Reason::NodeNotReady,
             format!("{} is not Ready", node.name()),
-            "run `kindling status --cluster` to find out why the node is not Ready. If the node is permanently gone, delete it with `kubectl delete node`",
+            "run `kindling status --cluster` to find out why the node is not Ready. If the node is a worker, you can exclude it from the upgrade with --skip NODE. If the node is permanently gone, delete it with `kubectl delete node`",
         ));
     }
     match from(before).zip(newest(before)) {
@@ -42,7 +44,7 @@ pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
                 "the cluster runs {newest}, but the image contains {}: Kubernetes does not support downgrades",
                 image.kubernetes
             ),
-            "to upgrade, bake an image whose Kubernetes version is the same as the cluster's or up to one minor version newer. To return the cluster to an earlier state instead, restore an etcd snapshot with `kindling restore`",
+            "to upgrade, bake an image with the cluster's Kubernetes version, a later patch version, or the next minor version. To return the cluster to an earlier state instead, restore an etcd snapshot with `kindling restore`",
         )),
         Some((from, _)) if image.kubernetes.minor > from.minor + 1 => found.push(Refusal::new(Reason::SkipsMinorVersion,
             format!("upgrading from {from} to {} would skip a minor version", image.kubernetes),

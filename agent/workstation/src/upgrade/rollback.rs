@@ -1,5 +1,7 @@
 //! Decides whether an upgrade can still be rolled back, and plans the rollback.
 
+use std::collections::BTreeSet;
+
 use super::plan::seconds;
 use host::api::upgrade::UpgradeState;
 use host::error::StepError;
@@ -18,8 +20,9 @@ pub fn plan_rollback(
     now: OffsetDateTime,
 ) -> Result<Option<UpgradeSpec>, StepError> {
     let plan = &upgrade_state.upgrade_spec.plan;
-    let is_busy =
-        |member: &&NodeStatus| upgrade_state.phase == Phase::Running && member.assignment(plan).is_some();
+    let is_busy = |member: &&NodeStatus| {
+        upgrade_state.phase == Phase::Running && member.assignment(plan).is_some() && !member.is_skipped(plan)
+    };
     if let Some(busy) = members.iter().find(is_busy) {
         return Err(StepError::permanent(
             format!(
@@ -58,6 +61,8 @@ pub fn plan_rollback(
         kubernetes: plan.from,
         etcd: None,
         is_rollback: true,
+        // Permission to ignore disruption budgets applies only to the upgrade for which the operator gave it.
+        force_drain: BTreeSet::new(),
         ..plan.clone()
     };
     Ok(Some(UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: seconds(now) }))

@@ -90,7 +90,7 @@ fn source_address(node: IpAddr) -> io::Result<IpAddr> {
 fn listen_error(address: SocketAddr, error: &io::Error) -> StepError {
     let remedy = match error.kind() {
         io::ErrorKind::AddrInUse => {
-            format!("if you need port {}, stop the process that uses it. Otherwise, pass another port to --listen", address.port())
+            format!("stop the process that uses port {}, or pass another port to --listen", address.port())
         }
         io::ErrorKind::PermissionDenied => "pass a port above 1023 to --listen".to_owned(),
         _ => "pass one of this workstation's IP addresses to --listen, or pass 0.0.0.0:PORT to listen on all addresses".to_owned(),

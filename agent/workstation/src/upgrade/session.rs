@@ -1,5 +1,6 @@
 //! Implements the `kindling upgrade` subcommands and prints their output.
 
+use super::overrides::Overrides;
 use super::plan::{node_needing_download, seconds};
 use super::rollback::plan_rollback;
 use super::source::{Image, ImageLocation, inspect};
@@ -9,12 +10,12 @@ use super::{cri_socket, serve, watch};
 use crate::survey::refused;
 use host::api::objects::{Node, Patch};
 use host::api::read::Reader;
-use host::api::upgrade::{UpgradeState, move_source, read, set_desired_state, update};
+use host::api::upgrade::{UpgradeState, pause, read, set_desired_state, set_plan, update};
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
 use model::text::output::DRY_RUN;
-use model::upgrade::{DesiredState, UpgradeSpec};
+use model::upgrade::{Command, DesiredState, State, Transition, UpgradeSpec};
 use std::io::{BufRead, IsTerminal, Write};
 use std::net::SocketAddr;
 use time::OffsetDateTime;
@@ -93,15 +94,46 @@ impl Session<'_> {
         self.status().map(|_| Exit::Done)
     }
 
-    /// Pauses or aborts the upgrade.
-    pub fn change(&self, to: DesiredState, dry_run: bool) -> Result<Exit, StepError> {
-        let upgrade_spec = UpgradeSpec { desired_state: to, ..self.upgrade_state()?.upgrade_spec };
-        if dry_run {
-            let verb = if to == DesiredState::Pause { "pause" } else { "abort" };
-            return self.report_dry_run(&format!("{verb} the upgrade to {}", upgrade_spec.plan.image));
+    pub fn pause(&self, dry_run: bool) -> Result<Exit, StepError> {
+        self.change(&self.upgrade_state()?, Command::Pause, &pause(), dry_run)
+    }
+
+    pub fn abort(&self, dry_run: bool) -> Result<Exit, StepError> {
+        let upgrade_state = self.upgrade_state()?;
+        let aborted =
+            UpgradeSpec { desired_state: DesiredState::Abort, ..upgrade_state.upgrade_spec.clone() };
+        self.change(&upgrade_state, Command::Abort, &set_desired_state(&aborted), dry_run)
+    }
+
+    /// Pauses or aborts the upgrade by writing `patch`. Writes nothing if the upgrade is already in that state.
+    fn change(
+        &self,
+        upgrade_state: &UpgradeState,
+        command: Command,
+        patch: &Patch,
+        dry_run: bool,
+    ) -> Result<Exit, StepError> {
+        if !changes_state(upgrade_state, command)? {
+            self.print(&format!("there is no running upgrade to {}; nothing was changed", verb(command)));
+            return self.accepted();
         }
-        self.patch(&set_desired_state(&upgrade_spec))?;
+        if dry_run {
+            let image = &upgrade_state.upgrade_spec.plan.image;
+            return self.report_dry_run(&format!("{} the upgrade to {image}", verb(command)));
+        }
+        self.patch(patch)?;
         self.accepted()
+    }
+
+    /// Reads the upgrade state, and fails if `command` is illegal in that state.
+    ///
+    /// The returned plan includes the nodes passed to `--skip` and `--force-drain`. Nothing is written to the cluster.
+    fn prepare(&self, command: Command, overrides: &Overrides) -> Result<UpgradeState, StepError> {
+        let mut upgrade_state = self.upgrade_state()?;
+        changes_state(&upgrade_state, command)?;
+        overrides.check(&self.kube.nodes().map_err(refused)?)?;
+        overrides.apply(&mut upgrade_state.upgrade_spec.plan);
+        Ok(upgrade_state)
     }
 
     /// Resumes a paused or stopped upgrade.
@@ -112,9 +144,10 @@ impl Session<'_> {
         &self,
         source: Option<&str>,
         listen: Option<SocketAddr>,
+        overrides: &Overrides,
         dry_run: bool,
     ) -> Result<Exit, StepError> {
-        let upgrade_state = self.upgrade_state()?;
+        let upgrade_state = self.prepare(Command::Resume, overrides)?;
         let mut plan = upgrade_state.upgrade_spec.plan.clone();
         let sums = Some(plan.source.sums.as_str());
         if let Some(source) = source {
@@ -122,7 +155,6 @@ impl Session<'_> {
             if !dry_run {
                 let nodes = self.kube.nodes().map_err(refused)?;
                 plan.source.url = self.offer(&image, &nodes, listen)?;
-                self.patch(&move_source(&plan))?;
             }
         } else if let Some(member) = node_needing_download(
             &upgrade_state,
@@ -142,6 +174,9 @@ impl Session<'_> {
             return self.report_dry_run(&format!("resume the upgrade to {}", plan.image));
         }
         cri_socket::annotate_nodes(self.kube).map_err(refused)?;
+        if source.is_some() || !overrides.skip.is_empty() || !overrides.force_drain.is_empty() {
+            self.patch(&set_plan(&plan))?;
+        }
         let (attempt, since) = (upgrade_state.upgrade_spec.attempt + 1, seconds(OffsetDateTime::now_utc()));
         self.patch(&set_desired_state(&UpgradeSpec {
             plan,
@@ -152,12 +187,14 @@ impl Session<'_> {
         if source.is_some() { self.watch_to_the_end() } else { self.accepted() }
     }
 
-    pub fn roll_back(&self, yes: bool, dry_run: bool) -> Result<Exit, StepError> {
-        let upgrade_state = self.upgrade_state()?;
+    pub fn roll_back(&self, overrides: &Overrides, yes: bool, dry_run: bool) -> Result<Exit, StepError> {
+        let upgrade_state = self.prepare(Command::Rollback, overrides)?;
         let members = watch::members(self.kube, &upgrade_state).map_err(refused)?;
-        let Some(upgrade_spec) = plan_rollback(&upgrade_state, &members, OffsetDateTime::now_utc())? else {
-            return self.change(DesiredState::Abort, dry_run);
+        let Some(mut upgrade_spec) = plan_rollback(&upgrade_state, &members, OffsetDateTime::now_utc())?
+        else {
+            return self.abort(dry_run);
         };
+        overrides.apply(&mut upgrade_spec.plan);
         self.print(&format!("roll back to image {}", upgrade_spec.plan.image));
         if upgrade_spec.plan.downgrades_kubernetes() {
             self.print(&format!(
@@ -191,6 +228,41 @@ impl Session<'_> {
     }
 }
 
+/// Returns whether `command` would change the state of the upgrade. Fails if the command is illegal in that state.
+fn changes_state(upgrade_state: &UpgradeState, command: Command) -> Result<bool, StepError> {
+    let state = upgrade_state.state();
+    let transition = state.transition(command);
+    if transition != Transition::Refuse {
+        return Ok(transition == Transition::Apply);
+    }
+    let (what, remedy) = match state {
+        State::Aborting => (
+            "is being aborted",
+            "run `kindling upgrade watch` to wait for the abort. Then start a new upgrade with `kindling upgrade SOURCE`",
+        ),
+        State::Aborted => ("was aborted", "start a new upgrade with `kindling upgrade SOURCE`"),
+        State::Done => (
+            "has already finished",
+            "to start a new upgrade, run `kindling upgrade SOURCE`. To undo this upgrade, run `kindling upgrade rollback`",
+        ),
+        State::Running | State::Paused | State::Stopped => {
+            ("has not finished", "run `kindling upgrade status`")
+        }
+    };
+    let image = &upgrade_state.upgrade_spec.plan.image;
+    Err(StepError::permanent(format!("cannot {}: the upgrade to {image} {what}", verb(command)), remedy))
+}
+
+fn verb(command: Command) -> &'static str {
+    match command {
+        Command::Start => "start",
+        Command::Pause => "pause",
+        Command::Resume => "resume",
+        Command::Abort => "abort",
+        Command::Rollback => "roll back",
+    }
+}
+
 /// Converts the error of a failed API write request into a [`StepError`].
 ///
 /// If the API server did not respond, the remedy warns that the write may have been applied anyway.
@@ -198,7 +270,7 @@ pub fn unconfirmed(error: KubeError) -> StepError {
     match error {
         KubeError::Unreachable { .. } => StepError::transient(
             error.to_string(),
-            "wait until the API server responds again, then check `kindling upgrade status`: the change may have been applied despite this error",
+            "wait until the API server responds again, then check `kindling upgrade status`: this command may have taken effect despite the error",
         ),
         _ => refused(error),
     }

@@ -7,19 +7,7 @@ use serde::Serialize;
 use host::api::upgrade::UpgradeState;
 use model::error::Exit;
 use model::text::output::plain;
-use model::upgrade::{DesiredState, NodeState, NodeStatus, Phase, Task};
-
-#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-enum State {
-    Running,
-    Paused,
-    /// The operator has aborted the upgrade, but nodes are still finishing the upgrade tasks that they had started.
-    Aborting,
-    Aborted,
-    Stopped,
-    Done,
-}
+use model::upgrade::{DesiredState, NodeState, NodeStatus, Phase, State, Task};
 
 /// Why a node failed, or why the upgrade stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
@@ -30,8 +18,7 @@ enum Reason {
     KubeadmFailed,
     DrainFailed,
     BootFailed,
-    /// No node reported an error, but the upgrade timed out while waiting for a node's upgrade task, a drain or the
-    /// cluster health checks.
+    /// No node reported an error, but a task, a drain, the health checks or the coordinator's retries timed out.
     TimedOut,
 }
 
@@ -61,16 +48,9 @@ pub struct Status {
 impl Status {
     pub fn new(upgrade_state: &UpgradeState, members: &[NodeStatus]) -> Self {
         let UpgradeState { upgrade_spec, phase, message, .. } = upgrade_state;
-        let state = match (phase, upgrade_spec.desired_state) {
-            (Phase::Running, DesiredState::Run) => State::Running,
-            (Phase::Running, DesiredState::Pause) => State::Paused,
-            (Phase::Running, DesiredState::Abort) => State::Aborting,
-            (Phase::Stopped, _) => State::Stopped,
-            (Phase::Done, DesiredState::Abort) => State::Aborted,
-            (Phase::Done, _) => State::Done,
-        };
+        let state = upgrade_state.state();
         let failure = |member: &NodeStatus| {
-            member.failed(upgrade_spec)?;
+            member.failed(upgrade_spec).filter(|_| !member.is_skipped(&upgrade_spec.plan))?;
             Some(match member.assignment(&upgrade_spec.plan).map(|assignment| assignment.task) {
                 // Workers stage the image without an assignment.
                 None | Some(Task::Stage) => Reason::StageFailed,
@@ -119,7 +99,11 @@ impl Status {
 
     pub fn text(&self) -> String {
         let nodes = self.nodes.iter().map(|(name, state)| format!("\n  {name}: {}", plain(state)));
-        format!("upgrade to {}: {}{}", self.image, self.summary(), nodes.collect::<String>())
+        // The summary of a stopped upgrade already contains the message.
+        let is_waiting = self.phase == Phase::Running && !self.message.is_empty();
+        let detail =
+            if is_waiting { format!("\ncoordinator: {}", plain(&self.message)) } else { String::new() };
+        format!("upgrade to {}: {}{}{detail}", self.image, self.summary(), nodes.collect::<String>())
     }
 
     pub fn exit(&self) -> Exit {

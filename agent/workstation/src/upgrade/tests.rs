@@ -76,6 +76,7 @@ fn new_upgrade_completes_an_aborted_one() {
         kubelet: None,
         last: None,
         cluster: None,
+        overrides: &Default::default(),
     };
     let image = |version: &str| Image {
         version: "new".into(),

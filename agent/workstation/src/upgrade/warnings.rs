@@ -9,12 +9,16 @@ use host::api::read::Reader;
 use host::kube::{Kube, KubeError};
 use model::role::types::KubernetesVersion;
 
+/// The maximum number of pod names in the warning about emptyDir volumes.
+const MAX_LISTED_PODS: usize = 10;
+
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reason {
     RemovedApiInUse,
     BlockingDisruptionBudget,
     PodWithoutController,
+    EmptyDirData,
     PodsNotChecked,
     NoClusterFile,
 }
@@ -49,13 +53,13 @@ pub fn warnings(
         if budget.status.expected_pods > 0 && budget.status.disruptions_allowed == 0 {
             let name = budget.metadata.full_name();
             found.push(Reason::BlockingDisruptionBudget.because(format!(
-                "PodDisruptionBudget {name} currently allows no disruptions: its pods cannot be evicted, so the upgrade would stop when it drains their nodes"
+                "PodDisruptionBudget {name} currently allows no disruptions: the upgrade would stop at the first node drain that must evict one of the budget's pods"
             )));
         }
     }
     // A large cluster's pod list may exceed the response size limit. That must not block the upgrade.
     match kube.list::<Pod>(None) {
-        Ok(pods) => found.extend(pods.iter().filter_map(without_controller)),
+        Ok(pods) => found.extend(pods.iter().filter_map(without_controller).chain(with_empty_dir(&pods))),
         Err(error) => found.push(Reason::PodsNotChecked.because(format!(
             "cannot check for pods without a controller (a drain deletes such pods permanently): {error}"
         ))),
@@ -68,6 +72,24 @@ fn without_controller(pod: &Pod) -> Option<Warning> {
         Reason::PodWithoutController.because(format!(
             "pod {} has no controller and will not be recreated after its node is drained",
             pod.metadata.full_name()
+        ))
+    })
+}
+
+/// Returns one warning that lists the pods whose emptyDir volumes a drain would delete, if there are any such pods.
+fn with_empty_dir(pods: &[Pod]) -> Option<Warning> {
+    let loses_data = |pod: &&Pod| {
+        !pod.is_over() && !pod.stays() && pod.spec.volumes.iter().any(|volume| volume.empty_dir.is_some())
+    };
+    let mut names: Vec<String> = pods.iter().filter(loses_data).map(|pod| pod.metadata.full_name()).collect();
+    if names.len() > MAX_LISTED_PODS {
+        let omitted = names.split_off(MAX_LISTED_PODS).len();
+        names.push(format!("and {omitted} more"));
+    }
+    (!names.is_empty()).then(|| {
+        Reason::EmptyDirData.because(format!(
+            "draining deletes the data in the emptyDir volumes of these pods: {}",
+            names.join(", ")
         ))
     })
 }

@@ -33,12 +33,13 @@ pub struct Spec {
     pub volumes: Vec<Volume>,
 }
 
-/// The kinds of volume that come from a PersistentVolume.
+/// The kinds of volume that affect a drain. At most one field is set.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Volume {
     pub persistent_volume_claim: Option<IgnoredAny>,
     pub ephemeral: Option<IgnoredAny>,
+    pub empty_dir: Option<IgnoredAny>,
 }
 
 /// The kinds of affinity that the pod has.

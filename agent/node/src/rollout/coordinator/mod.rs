@@ -1,29 +1,31 @@
 //! Coordinates an upgrade: assigns tasks to nodes and removes the assignments when the tasks are complete.
 //!
-//! The coordinator is the control plane node that holds the coordinator Lease. All its state is stored in the cluster,
-//! so another control plane node can take over at any point.
+//! The coordinator is the control plane node that holds the coordinator Lease. The upgrade's state is stored in the
+//! cluster, so another control plane node can take over at any point.
 
 pub mod cluster_view;
 pub mod health_gate;
+mod status;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::coordinator::cluster_view::{ClusterView, retryable};
 use super::coordinator::health_gate::HealthGate;
+use super::coordinator::status::{MAX_BLOCKED_MINUTES, StatusWriter};
 use super::etcd_leader::LeadershipTransfer;
 use super::state::POLL_INTERVAL;
 use crate::system::api::log_wait;
 use crate::system::cluster_dns::rebalance;
-use crate::system::drain;
+use crate::system::drain::{self, RebootDrain};
 use host::api::admin_client::AdminClient;
 use host::api::control_planes::set_leaving;
 use host::api::lease;
 use host::api::lease::Lock;
 use host::api::read::Reader;
 use host::api::upgrade::{
-    UpgradeState, node_status, publish, read, set_blocked_since, set_host_status, set_max_kubelet_version,
-    set_status, update,
+    UpgradeState, node_status, publish, read, set_host_status, set_max_kubelet_version, update,
 };
 use host::error::StepError;
 use host::kube::KubeError;
@@ -41,8 +43,11 @@ const LEASE_WAIT_SECS: u64 = 60;
 /// The API server proxies and the control plane nodes poll the cluster for these announcements every three seconds. The
 /// delay gives all of them time to see the announcement.
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(8);
-/// How long failing health checks may delay the next node's upgrade. After this time, the upgrade stops.
-const MAX_BLOCKED_MINUTES: u64 = 30;
+/// How long a drain may make no progress before it evicts all remaining pods at once. A drain timeout of less than six
+/// minutes shortens this time to a third of that timeout.
+const MAX_DRAIN_STALL: Duration = Duration::from_secs(120);
+/// The maximum number of pods that the upgrade status lists for one drain. Every node polls that status.
+const MAX_LISTED_PODS: usize = 10;
 /// The maximum size of the upgrade status that the coordinator accepts from a load balancer or external etcd node.
 const MAX_STATUS_BYTES: usize = 8 << 10;
 
@@ -51,6 +56,11 @@ pub struct Coordinator<'a> {
     pub spec: &'a NodeSpec,
     pub role: &'a ControlPlaneRole,
 }
+
+/// The drains in progress, keyed by node name and start time.
+///
+/// This is the only state that is not stored in the cluster. A new coordinator lists each node's pods again.
+pub type Drains = BTreeMap<(String, u64), RebootDrain>;
 
 /// The reason why this node stops acting as the upgrade coordinator.
 pub enum End {
@@ -84,8 +94,9 @@ impl Coordinator<'_> {
         let name = self.spec.name.as_str();
         let lock = lease::acquire(&client, lease::UPGRADE, name, LEASE_WAIT_SECS, &mut |_| {})?;
         log::info!("this node is now the upgrade coordinator");
+        let mut drains = Drains::new();
         let end = loop {
-            match self.step(&client, &lock) {
+            match self.step(&client, &lock, &mut drains) {
                 Ok(None) => {}
                 Ok(Some(end)) => break end,
                 Err(error) if error.retry => {
@@ -94,7 +105,10 @@ impl Coordinator<'_> {
                     // The Lease check then fails, and the next call of `coordinate` issues a new certificate.
                     lock.check()?;
                 }
-                Err(error) => return Err(error),
+                Err(error) => {
+                    log::warn!("cannot coordinate the upgrade: {error}");
+                    return Err(error);
+                }
             }
             // If the renewal fails, assume that another node holds the Lease.
             lock.keep()?;
@@ -108,22 +122,40 @@ impl Coordinator<'_> {
     /// coordinating.
     ///
     /// Before each write, the API client checks that this node still holds the coordinator Lease.
-    pub fn step(&self, client: &AdminClient<'_>, lock: &Lock<'_>) -> Result<Option<End>, StepError> {
+    pub fn step(
+        &self,
+        client: &AdminClient<'_>,
+        lock: &Lock<'_>,
+        drains: &mut Drains,
+    ) -> Result<Option<End>, StepError> {
         let check_lease = || lock.check();
         let client = &client.fenced(&check_lease);
-        let Some(upgrade_state) = read(client).map_err(retryable)? else { return Ok(Some(End::Over)) };
-        let nodes = client.nodes().map_err(retryable)?;
-        let machines = upgrade_state
-            .machines
-            .iter()
-            .map(|last_status| self.poll_host(client, &upgrade_state.upgrade_spec.plan, last_status));
-        let machines = machines.collect::<Result<Vec<_>, _>>().map_err(retryable)?;
-        let members = nodes.iter().map(node_status).chain(machines).collect();
-        let end = self.act(&ClusterView { client, lock, upgrade_state: &upgrade_state, nodes, members })?;
+        let Some(upgrade_state) = &read(client).map_err(retryable)? else { return Ok(Some(End::Over)) };
+        let status = StatusWriter { client, upgrade_state };
+        let end = self
+            .read_cluster(client, lock, upgrade_state)
+            .map_err(retryable)
+            .and_then(|view| self.act(&view, &status, drains))
+            .or_else(|error| status.report_error(error))?;
         if !upgrade_state.machines.is_empty() {
             publish(client).map_err(retryable)?;
         }
         Ok(end)
+    }
+
+    /// Lists the Nodes, and polls each load balancer and external etcd node for its upgrade status.
+    fn read_cluster<'a>(
+        &self,
+        client: &'a AdminClient<'a>,
+        lock: &'a Lock<'a>,
+        upgrade_state: &'a UpgradeState,
+    ) -> Result<ClusterView<'a>, KubeError> {
+        let nodes = client.nodes()?;
+        let mut members: Vec<NodeStatus> = nodes.iter().map(node_status).collect();
+        for last_status in &upgrade_state.machines {
+            members.push(self.poll_host(client, &upgrade_state.upgrade_spec.plan, last_status)?);
+        }
+        Ok(ClusterView { client, lock, upgrade_state, nodes, members })
     }
 
     /// Polls a load balancer or external etcd node for its upgrade status, and stores the status in the cluster if it
@@ -157,7 +189,12 @@ impl Coordinator<'_> {
         Ok(now)
     }
 
-    fn act(&self, view: &ClusterView<'_>) -> Result<Option<End>, StepError> {
+    fn act(
+        &self,
+        view: &ClusterView<'_>,
+        status: &StatusWriter<'_>,
+        drains: &mut Drains,
+    ) -> Result<Option<End>, StepError> {
         let ClusterView { client, upgrade_state, members, .. } = view;
         let upgrade_spec = &upgrade_state.upgrade_spec;
         let plan = &upgrade_spec.plan;
@@ -171,9 +208,9 @@ impl Coordinator<'_> {
         let actions = match next(upgrade_spec, members, self.spec.name.as_str(), self.host.wall_clock()) {
             Next::Done => {
                 rebalance(self.spec, client);
-                return self.end(client, upgrade_state, Phase::Done, "");
+                return status.end(Phase::Done, "");
             }
-            Next::Stopped(why) => return self.end(client, upgrade_state, Phase::Stopped, &why),
+            Next::Stopped(why) => return status.end(Phase::Stopped, &why),
             Next::Actions(actions) => actions,
         };
         let (mut waits, mut blocker) = (Vec::new(), None);
@@ -190,20 +227,25 @@ impl Coordinator<'_> {
                     self.start_task(view, &node, None, assignment.task, assignment.cordoned_before)?;
                 }
                 Action::Complete(node) => self.complete(view, &node)?,
-                Action::Drain(node) => match self.drain(view, &node)? {
+                Action::Drain(node) => match self.drain(view, &node, drains)? {
                     DrainProgress::Drained if node == self.spec.name.as_str() => {
                         return Ok(Some(End::HandOver));
                     }
                     DrainProgress::Drained => {}
                     DrainProgress::Waiting(why) => waits.push(why),
                     DrainProgress::TimedOut(why) => {
-                        return self.end(client, upgrade_state, Phase::Stopped, &why);
+                        return status.end(Phase::Stopped, &why);
                     }
                 },
             }
         }
-        if let Some(why) = self.check_blocked_timeout(view, blocker.as_deref())? {
-            return self.end(client, upgrade_state, Phase::Stopped, &why);
+        if status.track_blocked(blocker.is_some())?
+            && let Some(why) = &blocker
+        {
+            let message = format!(
+                "health checks blocked the upgrade of the next node for {MAX_BLOCKED_MINUTES} minutes: {why}"
+            );
+            return status.end(Phase::Stopped, &message);
         }
         waits.extend(blocker);
         let busy = members.iter().filter(|member| member.assignment.is_some());
@@ -212,58 +254,8 @@ impl Coordinator<'_> {
             let windows: Vec<String> = plan.windows.iter().map(ToString::to_string).collect();
             waits.push(format!("waiting for the next maintenance window: {} UTC", windows.join(" or ")));
         }
-        self.publish_status(client, upgrade_state, Phase::Running, &waits.join("; "))?;
+        status.set(Phase::Running, &waits.join("; "))?;
         Ok(None)
-    }
-
-    /// Tracks how long failing health checks have blocked the upgrade. Returns a failure message once that time exceeds
-    /// [`MAX_BLOCKED_MINUTES`].
-    ///
-    /// `why` describes the failing health check. `None` means that the upgrade is not blocked, and resets the timer.
-    fn check_blocked_timeout(
-        &self,
-        view: &ClusterView<'_>,
-        why: Option<&str>,
-    ) -> Result<Option<String>, StepError> {
-        let (upgrade_state, now) = (view.upgrade_state, self.host.wall_clock());
-        let since =
-            why.map(|_| upgrade_state.blocked_since.unwrap_or(now).max(upgrade_state.upgrade_spec.since));
-        if since != upgrade_state.blocked_since {
-            update(view.client, &set_blocked_since(since)).map_err(retryable)?;
-        }
-        let is_late = since.is_some_and(|since| now.saturating_sub(since) > MAX_BLOCKED_MINUTES * 60);
-        Ok(why.filter(|_| is_late).map(|why| {
-            format!(
-                "health checks blocked the upgrade of the next node for {MAX_BLOCKED_MINUTES} minutes: {why}"
-            )
-        }))
-    }
-
-    fn end(
-        &self,
-        client: &AdminClient<'_>,
-        upgrade_state: &UpgradeState,
-        phase: Phase,
-        message: &str,
-    ) -> Result<Option<End>, StepError> {
-        // Let proxies route to all API servers again: a node whose task failed may still serve requests.
-        set_leaving(client, None).map_err(retryable)?;
-        self.publish_status(client, upgrade_state, phase, message)?;
-        Ok(Some(End::Over))
-    }
-
-    fn publish_status(
-        &self,
-        client: &AdminClient<'_>,
-        upgrade_state: &UpgradeState,
-        phase: Phase,
-        message: &str,
-    ) -> Result<(), StepError> {
-        if (upgrade_state.phase, upgrade_state.message.as_str()) == (phase, message) {
-            return Ok(());
-        }
-        log::info!("upgrade status: {phase:?}: {message}");
-        update(client, &set_status(phase, message)).map_err(retryable)
     }
 
     fn check_health(&self, view: &ClusterView<'_>, task: Task) -> Result<(), Reason> {
@@ -325,17 +317,32 @@ impl Coordinator<'_> {
 
     /// Removes the node's task assignment, and uncordons the node if the upgrade cordoned it.
     fn complete(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
-        log::info!("{name}: clearing the task assignment at {}", date(self.host));
+        log::info!("{name}: clearing its upgrade task assignment at {}", date(self.host));
         view.patch(name, view.assignment_of(name).has_cordoned().then_some(false), None)
     }
 
     /// Evicts the node's pods. Once all of them are gone, assigns the reboot task to the node.
-    fn drain(&self, view: &ClusterView<'_>, name: &str) -> Result<DrainProgress, StepError> {
+    fn drain(
+        &self,
+        view: &ClusterView<'_>,
+        name: &str,
+        drains: &mut Drains,
+    ) -> Result<DrainProgress, StepError> {
         let upgrade_spec = &view.upgrade_state.upgrade_spec;
         let assignment = view.assignment_of(name);
         let node = view.node(name).expect("a node that is being drained should have a Node object");
-        let remaining = drain::before_reboot(view.client, node).map_err(retryable)?;
+        let timeout = Duration::from_secs(upgrade_spec.plan.drain * 60);
+        let options = drain::Options {
+            max_stall: MAX_DRAIN_STALL.min(timeout / 3),
+            force: upgrade_spec.plan.force_drain.contains(name),
+        };
+        let drain = drains.entry((name.to_owned(), assignment.since)).or_default();
+        let mut remaining = drain.advance(view.client, node, options).map_err(retryable)?;
         let (timeout_summary, why) = if !remaining.is_empty() {
+            if remaining.len() > MAX_LISTED_PODS {
+                let omitted = remaining.split_off(MAX_LISTED_PODS).len();
+                remaining.push(format!("and {omitted} more"));
+            }
             ("drain timed out", remaining.join(", "))
         } else if node.is_control_plane()
             // Another node may have failed during the drain. Rebooting this node too would cost etcd its quorum.
@@ -346,7 +353,7 @@ impl Coordinator<'_> {
             self.start_task(view, name, None, Task::Boot, assignment.cordoned_before)?;
             return Ok(DrainProgress::Drained);
         };
-        if self.host.wall_clock().saturating_sub(assignment.since) < upgrade_spec.plan.drain * 60 {
+        if self.host.wall_clock().saturating_sub(assignment.since) < timeout.as_secs() {
             return Ok(DrainProgress::Waiting(format!("{name}: {why}")));
         }
         self.complete(view, name)?;
