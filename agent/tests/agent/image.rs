@@ -101,7 +101,7 @@ fn archives_that_come_later_are_imported_beside_all_else() {
     assert_eq!(state, StepState::Unchanged);
     assert!(
         said.starts_with(
-            "warning: failed to import later.tar; reboot to retry; with a shell on the node: `journalctl -u"
+            "warning: failed to import later.tar; reboot to retry; to see the cause, run `journalctl -u"
         ),
         "{said}"
     );

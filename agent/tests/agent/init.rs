@@ -214,7 +214,9 @@ fn a_control_plane_with_a_new_disk_never_makes_a_second_cluster() {
     peers_say(&host, &[Peer::Member; 2]);
     let failure = run(&spec, &host).failure.expect("it must fail");
     assert!(
-        failure.cause.starts_with("a cluster already exists on cp2, cp3, but is not responding yet"),
+        failure
+            .cause
+            .starts_with("a cluster already exists on cp2, cp3, but its API server is not responding yet"),
         "{}",
         failure.cause
     );

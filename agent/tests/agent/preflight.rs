@@ -175,13 +175,13 @@ fn a_port_that_another_program_holds_is_refused_with_who_needs_it() {
         ("cp1", 10256, Some("kube-proxy")),
         ("cp1", 30080, Some("NodePort services")),
         ("cp1", 2381, Some("etcd")),
-        ("cp1", 8888, Some("the proxy's stats page")),
+        ("cp1", 8888, Some("the API server proxy's stats page")),
         ("xcp1", 2379, None),
         ("w1", 10248, Some("the kubelet")),
         ("w1", 6443, None),
         ("etcd1", 2380, Some("etcd")),
         ("etcd1", 10250, None),
-        ("ha1", 6443, Some("the proxy")),
+        ("ha1", 6443, Some("the API server proxy")),
     ] {
         let (spec, host) = (spec(node), machine(node));
         let facts = Facts { listening: [port].into(), ..facts(&spec, &host) };

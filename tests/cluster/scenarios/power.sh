@@ -73,7 +73,7 @@ lost_disk() {
     bring_up
     all_asserted "after a control plane lost its disk while all were off"
     eventually "it is the cluster that was there before" 1 test "$(sort -u "$work/uids")" = "$uid"
-    eventually "it waited for the others" 1 console_has master1 'a cluster already exists on .*, but is not responding yet'
+    eventually "it waited for the others" 1 console_has master1 'a cluster already exists on .*, but its API server is not responding yet'
 }
 
 # Scenario: A control plane node loses its disk and rejoins with the same seed.

@@ -49,7 +49,7 @@ pub fn reconcile_version(client: &AdminClient<'_>, spec: &NodeSpec) -> Result<()
         return Ok(());
     }
     log::info!(
-        "the snapshot was taken with Kubernetes {recorded}: updating kube-proxy, CoreDNS and the kubeadm configuration for {own}"
+        "the snapshot was taken with Kubernetes {recorded}: updating kube-proxy, CoreDNS and the kubeadm configuration to Kubernetes {own}"
     );
     let facts = Facts::of_system(spec, host);
     // During an upgrade, after `kubeadm upgrade` and before the reboot, the control plane is newer than the booted

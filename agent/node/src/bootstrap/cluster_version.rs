@@ -43,7 +43,7 @@ fn refusal(kubeadm: KubernetesVersion, cluster: KubernetesVersion, control_plane
     Some(StepError::permanent(
         format!("the cluster runs Kubernetes {cluster}, but the node image has {kubeadm}: {why}"),
         format!(
-            "if this node's image is newer than the cluster and you want to keep that image, upgrade the cluster with `kindling upgrade` first. Otherwise, boot this node with a Kubernetes v{}.{} image",
+            "boot this node with a Kubernetes v{}.{} image. To use a newer image instead, first upgrade the cluster with `kindling upgrade`",
             cluster.major, cluster.minor
         ),
     ))

@@ -184,7 +184,7 @@ fn run_watched(
     (cx.working)(&format!("running kubeadm {what}"));
     if meanwhile().is_break() {
         return Err(StepError::transient(
-            format!("kubeadm {what} was aborted before it started"),
+            format!("did not run kubeadm {what}: this node may have lost its Lease"),
             "wait for the automatic retry",
         ));
     }

@@ -188,7 +188,7 @@ fn version(kubernetes: &Kubernetes, may_bootstrap: bool, facts: &Facts, found: &
             found,
             Warning,
             format!(
-                "the node image has kubeadm {kubeadm}, but the cluster file specifies Kubernetes {wanted}: a new cluster will run {wanted} and pull any container images that are not preloaded"
+                "the node image has kubeadm {kubeadm}, but the cluster file specifies Kubernetes {wanted}. If this node bootstraps a new cluster, the cluster will run {wanted}, and its nodes must pull that version's container images"
             ),
             format!(
                 "set `kubernetes = \"{kubeadm}\"` in cluster.toml and render the seeds again before the first boot"
@@ -212,7 +212,7 @@ fn warn_version_skew(kubeadm: KubernetesVersion, wanted: KubernetesVersion, foun
         )
     } else {
         (
-            "the kubelet still works with the newer API servers, but this node's kubeadm is too old and must not write manifests for static pods",
+            "the kubelet still works, but this node's kubeadm is too old to write manifests for the cluster's static pods",
             "as soon as possible, boot this node from an image that has the cluster's Kubernetes version",
         )
     };
@@ -293,7 +293,7 @@ fn addons(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
 
 fn etcd(kubernetes: KubernetesVersion, facts: &Facts, found: &mut Vec<Finding>) {
     let oldest = oldest_etcd(kubernetes);
-    let remedy = "add kubeadm's etcd container image to the bake option IMAGES, or put the etcd binary in $KUBERNETES_DIR/bin/. Then bake the node image again";
+    let remedy = "run `make image` with `IMAGES=kubeadm`, or add an archive of kubeadm's etcd container image to `IMAGES=`. If you bake with `KUBERNETES=dir`, you can instead put the etcd binary in $KUBERNETES_DIR/bin/";
     match facts.etcd {
         None => {
             add(found, Severity::Permanent, "etcd is missing from the node image or cannot be run", remedy)

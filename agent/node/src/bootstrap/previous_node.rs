@@ -39,7 +39,8 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
             client.find_node(name)
         } else {
             let servers = endpoint_servers(host, spec)?;
-            let server = servers.first().ok_or("the control plane endpoint has no address")?;
+            let server =
+                servers.first().ok_or("the endpoint host name does not resolve to an IPv4 address")?;
             let (server, credentials) = (server.clone(), bearer.clone());
             match (OneServer { host, server, credentials, timeout: Duration::from_secs(10) }).find_node(name)
             {
@@ -54,7 +55,7 @@ pub fn wait_until_gone(cx: &mut Context<'_>, began: bool) -> Result<(), StepErro
     };
     let is_ready = if began {
         format!(
-            "waiting for Node {} to become NotReady before joining again; the Node is still Ready from an interrupted join",
+            "an interrupted join left Node {} marked as Ready; waiting for the Node to become NotReady before joining again",
             spec.name
         )
     } else {

@@ -28,7 +28,8 @@ pub fn forget(host: &dyn Host) -> Result<(), StepError> {
     if !ids.iter().any(|id| id == current.trim()) {
         return Ok(());
     }
-    let synced = Path::new(SEED_IS_READ).file_name().expect("SEED_IS_READ should end in a file name");
+    let synced =
+        Path::new(SEED_IS_READ).file_name().expect("the path of a marker file should end in a file name");
     for id in ids.iter().filter(|id| *id != current.trim()) {
         remove(host, instances.join(id).join(synced))?;
         remove(host, instances.join(id).join(SEMAPHORES))?;

@@ -238,7 +238,11 @@ impl<'a> Voters<'a> {
     }
 
     fn exists(&self, members: impl IntoIterator<Item = Ipv4Addr>) -> Reason {
-        format!("a cluster already exists on {}, but is not responding yet", self.names(members)).into()
+        format!(
+            "a cluster already exists on {}, but its API server is not responding yet",
+            self.names(members)
+        )
+        .into()
     }
 
     /// Builds the message and remedy to report if the nodes cannot vote on bootstrapping a cluster because some nodes
@@ -257,7 +261,7 @@ impl<'a> Voters<'a> {
         let (new, all) = (round.answers.len(), self.may_form.len());
         Reason::new(
             format!(
-                "cannot determine whether a cluster already exists on {whom}: {}; {new} of {all} nodes have new disks, bootstrap requires {least} (a disk is new if it holds no cluster data)",
+                "cannot determine whether a cluster already exists on {whom}: {}; {new} of {all} nodes have new disks, bootstrap requires {least} such nodes (a new disk holds no cluster data)",
                 why.join(", ")
             ),
             format!(
@@ -288,7 +292,7 @@ impl<'a> Voters<'a> {
         } else {
             let (absent, grace) = (self.names(absent.iter().copied()), ABSENT_PEER_GRACE.as_secs());
             format!(
-                "no response from {absent} yet; the other nodes will bootstrap the cluster after {grace} s"
+                "no response from {absent} yet; the other nodes will bootstrap the cluster after {grace} s if there is still no response"
             )
             .into()
         })
@@ -345,7 +349,7 @@ fn last_ballot(answers: &Answers) -> Option<Ballot> {
     answers.values().filter_map(|answer| answer.voter.promised).max()
 }
 
-const VOTING_MESSAGE: &str = "voting on which nodes bootstrap the cluster";
+const VOTING_MESSAGE: &str = "agreeing with the other nodes on which nodes create the cluster";
 
 fn new_formation(ballot: Ballot, promised: &Answers) -> Formation {
     let seat = |answer: &Answer| Participant { name: answer.name.clone(), disk: answer.voter.disk.clone() };
@@ -356,10 +360,9 @@ fn new_formation(ballot: Ballot, promised: &Answers) -> Formation {
     Formation { token, seats }
 }
 
-/// Converts a TLS or client error from a request to another node into a step error.
+/// Builds the step error for a node that is reachable but cannot be queried, for example because TLS fails.
 ///
-/// The step fails instead of treating the other node as powered off. That node may belong to an existing cluster, so
-/// ignoring it could lead to a second cluster.
+/// That node may already belong to a cluster. Continuing without it could create a second cluster, so the step fails.
 pub fn refused(error: KubeError) -> StepError {
     match error {
         KubeError::Ended { .. } => Reason::from(error).into(),

@@ -27,7 +27,7 @@ pub fn wait_for_cluster(cx: &mut Context<'_>, version: KubernetesVersion) -> Res
     let kubernetes = spec.kubernetes().expect("a joining node should have a Kubernetes role");
     if spec.scrubbed {
         return Err(StepError::permanent(
-            "cannot join: the record of this node's earlier join is missing. Joining again requires a bootstrap token, but the agent removed the token from the role file when the node first joined",
+            "cannot join: this node must join the cluster again, but no longer has a bootstrap token. The token was erased from the role file after the node first joined",
             format!(
                 "run `kindling render --node {}` on the workstation, then boot this node with the new seed",
                 spec.name

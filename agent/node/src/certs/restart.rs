@@ -1,8 +1,8 @@
 //! Restarts this node's control plane components so that they load their new certificates.
 //!
-//! The kubelet restarts a stopped container within seconds, but the pod becomes Ready only after its first startup
-//! probe. kubeadm's manifests delay that probe by 10 to 20 s. To avoid this delay between restarts, the module queries
-//! etcd and the API server directly. It waits for the pods to be Ready only after the last restart.
+//! etcd restarts first, then the API server, then the other components. Each restart waits until the previous component
+//! responds to a direct health request. Waiting for the pod to be Ready would be slower, because kubeadm's manifests
+//! delay the first startup probe by 10 to 20 s. Pod readiness is checked once, after the last restart.
 
 use std::time::Duration;
 

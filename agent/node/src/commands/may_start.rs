@@ -25,7 +25,7 @@ pub fn may_start() -> CliResult {
         Err(error) if !error.retry => Err(error.into()),
         Err(error) => {
             eprintln!(
-                "kindling: cannot complete the pre-start check: {error}; the service is allowed to start anyway"
+                "kindling: cannot check this node's etcd data and etcd version: {error}; allowing the kubelet or etcd to start anyway"
             );
             Ok(Exit::Done)
         }

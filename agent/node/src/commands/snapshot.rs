@@ -62,7 +62,7 @@ impl Now {
         if (takes || matches!(copied, Ok(1..)))
             && let Err(error) = snapshotter.annotate_node()
         {
-            eprintln!("kindling: cannot record the snapshot in the Node's annotations: {error}");
+            eprintln!("kindling: cannot record the etcd snapshot in this Node's annotations: {error}");
         }
         copied?;
         Ok(Exit::Done)

@@ -76,7 +76,7 @@ pub fn spread_pods(
                     Attempt::not_yet(message)
                 }
                 Err(error) if error.status() == Some(429) => Attempt::Ready(format!(
-                    "CoreDNS runs only on {node}: a PodDisruptionBudget blocks the eviction"
+                    "CoreDNS runs only on {node}: a PodDisruptionBudget blocks the eviction that would move one pod to another node"
                 )),
                 // The pod was deleted or replaced: another control plane node evicted it first.
                 Err(error) => Attempt::not_yet(error),
@@ -104,6 +104,8 @@ pub fn resync_pods(host: &dyn Host, client: &AdminClient<'_>, answers: &Answers)
     let nonce = format!("{}-{}", host.hostname(), host.now().as_millis());
     // A failure is harmless: it only delays the start of CoreDNS.
     if let Err(error) = dns::resync_unready_pods(client, answers, &nonce) {
-        log::debug!("cannot annotate the unready CoreDNS pods to speed up their start: {error}");
+        log::debug!(
+            "cannot annotate the unready CoreDNS pods to trigger a kubelet retry: {error}. Cluster DNS may take longer to start"
+        );
     }
 }

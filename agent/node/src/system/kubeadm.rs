@@ -52,7 +52,7 @@ pub fn log_result(
         command,
         result,
         "",
-        "check whether the node is starved of CPU or disk I/O. If so, find the processes that cause the load",
+        "check whether the node is starved of CPU or disk I/O. If so, give the VM more CPUs or a faster disk",
     )
 }
 

@@ -36,7 +36,7 @@ pub fn redact_seed_copies(host: &dyn Host) -> Result<Option<String>, StepError> 
         host.write(path, &redacted, mode).map_err(|e| StepError::file("write", path, &e))?;
     }
     files::remove(host, CLOUD_INIT_SENSITIVE)?;
-    let warning = "the secrets were removed from this node, but the attached seed disk (the cloud-init disk) still contains them. If you do not need the seed disk to rebuild the node, detach it";
+    let warning = "the seed's secrets were removed from cloud-init's files on this node, but the attached seed disk still contains them. Detach the seed disk, unless you need it to rebuild the node";
     Ok(exists(host, SEED_DISK)?.then(|| warning.to_owned()))
 }
 

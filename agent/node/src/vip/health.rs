@@ -44,9 +44,10 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Returns the number of consecutive timeouts after which the node is certain to be marked unhealthy.
+    /// Returns the largest number of consecutive health check timeouts that it can take to mark the node unhealthy.
     ///
-    /// The timeouts may be any mix of [`Outcome::TimedOut`] and [`Outcome::Late`].
+    /// There are two limits: one for ordinary timeouts, and one for timeouts during which this process was starved of
+    /// CPU. This function returns the higher limit.
     pub fn max_timeouts(&self) -> u32 {
         self.timed_out.max(self.late)
     }

@@ -159,14 +159,16 @@ impl Joiner<'_> {
         match change(list, self.spec.address(), self.removed) {
             Change::Done => Attempt::Ready(Entry::Existing(named(list, self.spec, self.role))),
             Change::Add => match self.as_client.add(*ip, self.spec.address()) {
-                Ok(()) => Attempt::not_yet("this host was just added to etcd, but is not listed yet"),
+                Ok(()) => {
+                    Attempt::not_yet("this host was just added to etcd, but is not in the member list yet")
+                }
                 Err(error) => Attempt::NotYet(not_changed(error)),
             },
             Change::Remove(id) => match self.as_client.forget(*ip, id) {
                 Ok(()) => {
                     self.removed = Some(id);
                     Attempt::not_yet(
-                        "this host has not rejoined etcd yet: its old member lost its data and was removed",
+                        "this host's previous etcd member lost its data and was removed; waiting to add the host as a new member",
                     )
                 }
                 Err(error) => Attempt::NotYet(not_changed(error)),

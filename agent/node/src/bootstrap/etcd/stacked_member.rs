@@ -138,7 +138,7 @@ fn add(cx: &mut Context<'_>, etcd: &Etcd<'_>, part: &Part, lock: &Lock<'_>) -> R
     match added {
         // kubeadm failed or was killed after it wrote the manifest, so the member may still start.
         Err(error) if manifest_is_complete(host)? => (cx.waiting)(&format!(
-            "waiting for this node's etcd member, which may still start although kubeadm failed: {error}"
+            "kubeadm failed, but this node's etcd member may still start, so the agent is waiting for it. kubeadm's error: {error}"
         )),
         other => other?,
     }
@@ -171,7 +171,7 @@ fn wait_for_other_members(
                 if !other.started || !matches!(answers, Some(Ok(()))) {
                     return Attempt::NotYet(Reason::new(
                         format!("etcd member {name} is not running"),
-                        "if the node of the stopped etcd member still exists, power it on, or remove it from the cluster by running `kindling reset` there (requires a shell on that node). If that node is permanently lost, remove its etcd member with `etcdctl member remove`",
+                        "power on the node that runs the stopped etcd member. If that node is permanently lost, remove its etcd member with `etcdctl member remove`. To retire a node that still boots, run `kindling reset` on it (requires a shell on that node)",
                     ));
                 }
             }
@@ -231,7 +231,7 @@ fn wait_until_running(
                 Err(None) => Attempt::not_yet("this node's etcd member is not responding yet"),
                 Err(Some(_)) => match promote_learner(host, etcd, spec, lock) {
                     Ok(true) => Attempt::not_yet(
-                        "waiting for this node's etcd member to serve requests; the member was promoted from learner to voting member",
+                        "this node's etcd member was promoted from learner to voting member, but is not serving requests yet",
                     ),
                     Ok(false) => Attempt::not_yet("this node's etcd member has no quorum yet"),
                     Err(lost) => Attempt::Never(lost),
@@ -286,7 +286,9 @@ fn abort_join(
     let before = read_text(host, ETCD_REMOVED)?.unwrap_or_default();
     if before.lines().count() >= MAX_REMOVALS {
         return Ok(StepError::permanent(
-            format!("{cause}; giving up after adding and removing the etcd member {MAX_REMOVALS} times"),
+            format!(
+                "{cause}; this node's etcd member never started; giving up after adding and removing the etcd member {MAX_REMOVALS} times"
+            ),
             late.remedy,
         ));
     }

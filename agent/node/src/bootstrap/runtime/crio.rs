@@ -38,7 +38,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
 pub fn unmet_requirement(facts: &Facts) -> Option<(&'static str, &'static str)> {
     (!facts.crio).then_some((
         "CRI-O is missing from the node image",
-        "if you do not need CRI-O, set `runtime = \"containerd\"` in cluster.toml. Otherwise, run `make image` with `PACKAGES=` set to the CRI-O package name or .deb file. If you bake with `KUBERNETES=dir`, you can put the .deb file in $KUBERNETES_DIR/debs/ instead of setting `PACKAGES=`",
+        "run `make image` with `PACKAGES=` set to the CRI-O package name or .deb file. If you bake with `KUBERNETES=dir`, you can instead put the .deb file in $KUBERNETES_DIR/debs/. If you do not need CRI-O, set `runtime = \"containerd\"` in cluster.toml",
     ))
 }
 

@@ -106,7 +106,7 @@ pub fn missing_images(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -
     (!missing.is_empty()).then(|| {
         (
             format!(
-                "Docker pulls from {host} without credentials until the kubelet is running, but that registry requires credentials. These required container images are not preloaded: {}",
+                "registry {host} requires credentials, but Docker cannot use them until the kubelet is running. The node needs these container images before the kubelet starts, but they are not preloaded: {}",
                 missing.join(", ")
             ),
             "if you do not need Docker, set `runtime = \"containerd\"` in cluster.toml. Otherwise, bake the listed container images into the node image, under exactly the listed names".into(),

@@ -45,7 +45,9 @@ pub fn steps(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Vec<Ste
         // Docker ignores containerd's image pins, and Docker 29 exposes the preloaded images to the kubelet's garbage
         // collector.
         let title = match kubernetes.runtime {
-            RuntimeName::Docker => "check the preloaded images (Docker does not pin them)",
+            RuntimeName::Docker => {
+                "check that the preloaded images are present (Docker cannot protect them from garbage collection)"
+            }
             _ => "pin the preloaded images",
         };
         steps.push(step("images", title, Images));

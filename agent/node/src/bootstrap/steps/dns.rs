@@ -39,9 +39,9 @@ impl Reconcile for Dns {
             Self::Spread => Ok(match evaluate_spread(&client) {
                 Ok((_, Spread::Settled(where_))) => CheckResult::Matches(Some(where_)),
                 Ok((_, Spread::Settling(why))) => CheckResult::Differs(why),
-                Ok((_, Spread::Together { node, .. })) => {
-                    CheckResult::Differs(format!("all CoreDNS pods are running on {node}"))
-                }
+                Ok((_, Spread::Together { node, .. })) => CheckResult::Differs(format!(
+                    "all CoreDNS pods are on one node ({node}) and should be spread across nodes"
+                )),
                 Err(error) => CheckResult::Differs(error.to_string()),
             }),
             // A node that joined an existing cluster is not responsible for cluster DNS.
@@ -74,7 +74,7 @@ impl Reconcile for Dns {
 /// Returns an admin client that tries this node's API server first.
 pub fn own_api_first<'a>(cx: &Context<'a>) -> Result<AdminClient<'a>, StepError> {
     let role =
-        cx.spec.control_plane().expect("a node that manages cluster DNS should have the control plane role");
+        cx.spec.control_plane().expect("the cluster DNS steps should run only on a control plane node");
     AdminClient::own_first(cx.host, cx.spec, role)
 }
 

@@ -80,7 +80,7 @@ impl Init {
                 format!(
                     "{trace} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
                 ),
-                "if the disk holds this cluster's data, keep the disk and do not initialize a new cluster. Otherwise, replace the node's disk with a fresh copy of the node image, and boot the node with the same seed",
+                "if the disk holds the only copy of a cluster's data, back it up first. Then replace the node's disk with a fresh copy of the node image, and boot the node with the same seed",
             ));
         }
         if cx.spec.control_plane().is_some_and(|role| role.joins) {
@@ -175,7 +175,7 @@ impl Reconcile for Init {
         // kubeadm does not sync its files, and later runs assume that they are complete.
         cx.host.sync();
         files::write(cx.host, &self.config)?;
-        Ok(is_resumed.then(|| "resumed and completed an interrupted run".to_owned()))
+        Ok(is_resumed.then(|| "completed an interrupted kubeadm init".to_owned()))
     }
 
     fn files(&self) -> Vec<&FileSpec> {
@@ -283,7 +283,7 @@ fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError>
     let cause = match made(&client) {
         Ok(Some(made)) if made.token == formation.token => return None,
         Ok(Some(made)) => format!(
-            "{} bootstrapped the cluster without this node; this node's disk holds a separate cluster whose bootstrap never completed",
+            "{} bootstrapped the cluster without this node. This node's disk still holds data from its own unfinished bootstrap, so the node cannot join",
             made.by
         ),
         _ => {

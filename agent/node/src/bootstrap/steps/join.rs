@@ -46,8 +46,10 @@ fn stage(host: &dyn Host) -> Result<Option<Stage>, StepError> {
 }
 
 fn set_stage(host: &dyn Host, stage: Stage) -> Result<(), StepError> {
-    let (_, word) =
-        STAGES.iter().find(|(known, _)| *known == stage).expect("STAGES should list every join stage");
+    let (_, word) = STAGES
+        .iter()
+        .find(|(known, _)| *known == stage)
+        .expect("every stage of a join should appear in the list of join stages");
     let path = Path::new(JOINING);
     host.write(path, word.as_bytes(), 0o644).map_err(|e| StepError::file("write", path, &e))
 }
@@ -168,7 +170,7 @@ impl Join {
             || match host.run(&command) {
                 Ok(_) => Attempt::Ready(()),
                 Err(error) => Attempt::not_yet(format!(
-                    "the kubelet has not registered the Node yet, although it has a client certificate: {error}"
+                    "the kubelet has a client certificate but has not registered the Node yet: {error}"
                 )),
             },
             "check that this node can reach the control plane endpoint. To read the kubelet log, run `journalctl -b -u kubelet` (requires a shell on the node)",
@@ -238,7 +240,7 @@ impl Reconcile for Join {
             // The kubelet has written its certificate and kubeconfig by this point, but it does not sync them.
             cx.host.sync();
         }
-        Ok(before.map(|_| "resumed and completed an interrupted run".to_owned()))
+        Ok(before.map(|_| "completed an interrupted kubeadm join".to_owned()))
     }
 
     fn files(&self) -> Vec<&FileSpec> {

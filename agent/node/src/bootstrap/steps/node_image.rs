@@ -37,7 +37,7 @@ impl Reconcile for NodeImage {
             CheckResult::matches()
         } else {
             CheckResult::Differs(format!(
-                "the Node's image label or root hash annotation does not match image {}",
+                "the Node's image version label or dm-verity root hash annotation does not match node image {}",
                 self.0.version
             ))
         })

@@ -26,9 +26,8 @@ impl Reconcile for OneCluster {
     /// servers is safe, because the control plane node that starts last runs this check against all of the servers.
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let (host, spec) = (cx.host, cx.spec);
-        let role = spec
-            .control_plane()
-            .expect("a node that compares the API servers should have the control plane role");
+        let role =
+            spec.control_plane().expect("the split-brain check should run only on a control plane node");
         let credentials = administrator(host, spec, role)?;
         let uid = |address: Ipv4Addr| -> Result<String, KubeError> {
             let server = Server::at(&spec.ca, address, API_SERVER);

@@ -8,7 +8,7 @@ use crate::bootstrap::requests::{admin_client, retry_api};
 use host::api::control_planes;
 use host::error::StepError;
 
-const REMEDY: &str = "check the load balancers' list of API servers with `kubectl -n kube-public get configmap kindling-endpoints`";
+const REMEDY: &str = "run `kubectl -n kube-public get configmap kindling-endpoints -o yaml` to check which API servers are listed for the load balancers";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Publish;

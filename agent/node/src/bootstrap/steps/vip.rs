@@ -78,7 +78,7 @@ impl VipFree {
                     owners.join(" and "),
                     self.interface
                 ),
-                "either change the IP address of the host that is using the VIP, or set a different `vip` in cluster.toml, run `kindling render` and boot the nodes with the new seeds. The agent retries until the VIP is free",
+                "change the IP address of the host that is using the VIP; the agent retries until the VIP is free. To use another VIP instead, set `vip` in cluster.toml, run `kindling render` and boot the nodes with the new seeds",
             ));
         }
         let foreign_senders: Vec<String> = heard

@@ -80,7 +80,7 @@ pub fn wait_until_healthy(
     let remedy = match spec.etcd() {
         Some(_) => "run `journalctl -u etcd` to read the etcd logs (requires a shell on the node)",
         None => {
-            "check that the etcd container image is in the registry, or that `crictl images` lists it. If the image is available, run `crictl logs` to read the etcd logs (`crictl` requires a shell on the node)"
+            "check that the node can pull the etcd container image. To read the etcd logs, run `crictl logs` (requires a shell on the node)"
         }
     };
     wait(host, retry_policy, &mut log_wait, || Attempt::from(attempt()), remedy)

@@ -50,7 +50,7 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     if !exists(host, &binary)? {
         return Err(StepError::permanent(
             format!(
-                "etcd {version} must be upgraded to patch version {wanted} before its next minor version, but the update does not contain etcd_{wanted} (the etcd binary of that patch version)"
+                "etcd {version} must be upgraded to {wanted} before its next minor version, but the update does not contain etcd_{wanted} (the required etcd binary)"
             ),
             format!(
                 "run `kindling upgrade abort`, then run `make image UPDATE=1` to bake the image update again. Bake it on a host that can pull the container image etcd:{wanted}-0"

@@ -219,7 +219,7 @@ impl NodeUpgrader<'_> {
         // Record the snapshot on the Node now. The snapshot timer will not record it, because the timer will find that
         // no snapshot is due.
         if let Err(error) = snapshotter.annotate_node() {
-            log::warn!("cannot record the snapshot in the Node's annotations: {error}");
+            log::warn!("cannot record the etcd snapshot in this Node's annotations: {error}");
         }
         Ok(())
     }

@@ -105,7 +105,7 @@ fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Resu
         return Ok(());
     }
     Err(cannot_roll_back(format!(
-        "cannot roll back: all etcd members have already run version 3.{}, and etcd {old} cannot start with their data",
+        "cannot roll back: all etcd members have already run version 3.{}, and etcd {old} cannot start with their data, which is too new for that version",
         cluster_version.minor
     )))
 }

@@ -38,13 +38,13 @@ pub enum Error {
     #[error("the keyring {KEYRING} is ASCII-armored, but gpg needs a binary keyring")]
     ArmoredKeyring,
     #[error(
-        "{0} has no complete update, or the update could not be downloaded or verified (see the systemd-sysupdate output above); both slots are unchanged"
+        "{0} has no complete update: files are missing, or could not be downloaded or verified. See the systemd-sysupdate output above; both slots are unchanged"
     )]
     NoUpdate(String),
     #[error("version {offered} is older than the running version {running}; both slots are unchanged")]
     OlderVersion { offered: String, running: String },
     #[error(
-        "cannot update: the current boot is not marked as good yet, and the update would overwrite the previous image, which is needed for an automatic rollback"
+        "cannot update: the running image is not marked as good (booted successfully) yet, so an automatic rollback may still need the previous image in the inactive slot"
     )]
     BootNotConfirmed,
     #[error("cannot import the container images of the new version (both slots are unchanged): {0}")]
@@ -95,7 +95,9 @@ impl Error {
             Self::InvalidSigned => {
                 "to verify the update's signature, set SIGNED=yes or leave SIGNED unset. To trust only the server's TLS certificate, set SIGNED=no"
             }
-            Self::InvalidDirectory => "rename the update directory",
+            Self::InvalidDirectory => {
+                "move the update directory to a plain ASCII path, such as /var/tmp/update"
+            }
             Self::NoChecksums(_) | Self::InvalidChecksums { .. } | Self::NoUpdate(_) | Self::InvalidUrl => {
                 "pass the path or URL of the `update` directory that `make image UPDATE=1` creates"
             }
@@ -119,7 +121,7 @@ impl Error {
             }
             Self::EntryNotCreated(_) | Self::NoVerityPartition(_) => "stage the version again",
             Self::NoEntry(_) | Self::NotInSlot(_) => {
-                "replace the node's disk with a fresh copy of the image of that version, and boot the node with the same seed"
+                "replace the node's disk with a fresh copy of the image version that you need, and boot the node with the same seed"
             }
             Self::NoRunningVersion
             | Self::NoRootPartitions

@@ -76,7 +76,7 @@ fn mount_file_privately(host: &dyn Host) -> Result<()> {
     let none = None::<&str>;
     unshare(CloneFlags::CLONE_NEWNS).map_err(failed("create a mount namespace"))?;
     nix::mount::mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)
-        .map_err(failed("make the mounts private"))?;
+        .map_err(failed("set mount propagation to private on /"))?;
     // The container's /dev has no loop devices, so mount devtmpfs over /dev until the root file is mounted.
     nix::mount::mount(Some("dev"), "/dev", Some("devtmpfs"), MsFlags::empty(), none)
         .map_err(failed("mount devtmpfs"))?;

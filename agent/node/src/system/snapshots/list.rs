@@ -53,7 +53,7 @@ impl fmt::Display for Snapshot {
         let data = self.directory.join(DATA);
         write!(
             f,
-            "{}: cluster {cluster}, taken at {taken}, revision {revision}, etcd {etcd} on {node}",
+            "{}: cluster {cluster}, taken at {taken}, revision {revision}, etcd version {etcd}, from node {node}",
             data.display()
         )
     }
