@@ -445,5 +445,8 @@ fn a_worker_whose_endpoint_is_silent_is_told_to_look_there() {
     host.cluster_is_up.set(false);
     let failure = run(&spec, &host).failure.expect("it must fail");
     assert!(failure.cause.starts_with("the API server at 10.0.0.10:8443 is unreachable"), "{failure:?}");
-    assert!(failure.remedy.contains("check that this node can reach the endpoint"), "{failure:?}");
+    assert!(
+        failure.remedy.contains("check that this node can reach the control plane endpoint"),
+        "{failure:?}"
+    );
 }

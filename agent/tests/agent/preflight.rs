@@ -85,8 +85,8 @@ fn another_minor_version_is_a_warning_where_the_machine_has_joined_and_refused_w
     for (node, image, word) in [
         ("cp2@v1.36.3", "v1.37.2", "newer than the API servers"),
         ("w1@v1.36.3", "v1.37.2", "newer than the API servers"),
-        ("cp2@v1.36.3", "v1.35.4", "must not write manifests"),
-        ("w1@v1.36.3", "v1.35.4", "must not write manifests"),
+        ("cp2@v1.36.3", "v1.35.4", "too old to write manifests"),
+        ("w1@v1.36.3", "v1.35.4", "too old to write manifests"),
     ] {
         let (spec, host) = (spec(node), machine(node));
         let other = |host: &Fake| Facts { kubeadm: Some(image.parse().unwrap()), ..facts(&spec, host) };

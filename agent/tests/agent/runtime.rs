@@ -189,6 +189,6 @@ fn plan_promises_pinned_images_only_for_containerd() {
         steps.into_iter().find(|step| step.id == "images").map(|step| step.title)
     };
     assert_eq!(title(RuntimeName::Containerd).as_deref(), Some("pin the preloaded images"));
-    assert!(title(RuntimeName::Docker).is_some_and(|title| title.contains("Docker does not pin")));
+    assert!(title(RuntimeName::Docker).is_some_and(|title| title.contains("Docker cannot protect them")));
     assert_eq!(title(RuntimeName::Crio), None);
 }

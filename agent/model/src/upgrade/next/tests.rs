@@ -279,7 +279,7 @@ fn state_after_automatic_rollback_mentions_the_download() {
         Some(Assignment { plan: "a".into(), attempt: 2, task: Task::Boot, since: 0, cordoned_before: false });
     assert_eq!(member.state(&upgrade_spec), "rebooting into the new image");
     member.report.as_mut().expect("a report").failed = Some("it was left again".into());
-    assert!(member.state(&upgrade_spec).ends_with("may have to be downloaded again"));
+    assert!(member.state(&upgrade_spec).contains("may first download the image again"));
 }
 
 #[test]
