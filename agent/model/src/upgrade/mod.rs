@@ -57,7 +57,7 @@ pub struct Plan {
     /// The maintenance windows in which a node may start its upgrade. An empty list allows any time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub windows: Vec<Window>,
-    /// The image version that the nodes ran before the upgrade; `None` if they did not all run the same version.
+    /// The image version that the nodes to be upgraded ran before the upgrade; `None` if their versions differed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
     /// Whether this plan rolls back to the previous image. That image is still in each node's inactive slot, so nothing

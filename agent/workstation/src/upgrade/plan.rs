@@ -100,7 +100,7 @@ pub fn upgrade_spec(
         drain,
         etcd: etcd(before, image),
         windows,
-        before: image_of(before.nodes),
+        before: previous_image(before.nodes, &image.version),
         machines: machines(before),
         ..Plan::new(&id, &image.version, from, image.kubernetes, source)
     };
@@ -108,9 +108,13 @@ pub fn upgrade_spec(
     UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: seconds(now) }
 }
 
-/// Returns the image version that all nodes run, or `None` if their versions differ or are unknown.
-fn image_of(nodes: &[Node]) -> Option<String> {
-    let mut images = nodes.iter().map(|node| node_status(node).image);
+/// Returns the image version to which a rollback would return, or `None` if that version is unknown or ambiguous.
+///
+/// Nodes that already run the `target` image are ignored, so that a rollback also works after an upgrade that only
+/// completes an earlier upgrade.
+fn previous_image(nodes: &[Node], target: &str) -> Option<String> {
+    let mut images =
+        nodes.iter().map(|node| node_status(node).image).filter(|image| image.as_deref() != Some(target));
     let first = images.next()??;
     images.all(|image| image.as_ref() == Some(&first)).then_some(first)
 }

@@ -43,6 +43,15 @@ fn stopped(to: &str, changed: usize) -> (UpgradeState, Vec<NodeStatus>) {
     (upgrade_state, members)
 }
 
+fn image(kubernetes: &str) -> Image {
+    Image {
+        version: "new".into(),
+        kubernetes: kubernetes.parse().expect("a version"),
+        sums: String::new(),
+        location: crate::upgrade::source::ImageLocation::Url(String::new()),
+    }
+}
+
 fn way(upgrade_state: &UpgradeState, members: &[NodeStatus]) -> Result<Option<Plan>, String> {
     let upgrade_spec = plan_rollback(upgrade_state, members, OffsetDateTime::UNIX_EPOCH)
         .map_err(|error| error.to_string())?;
@@ -78,18 +87,39 @@ fn new_upgrade_completes_an_aborted_one() {
         cluster: None,
         overrides: &Default::default(),
     };
-    let image = |version: &str| Image {
-        version: "new".into(),
-        kubernetes: version.parse().expect("a version"),
-        sums: String::new(),
-        location: crate::upgrade::source::ImageLocation::Url(String::new()),
-    };
     let pace = RolloutOptions { workers: 1, drain: 15, windows: vec![] };
     let plan = upgrade_spec(&before, &image("v1.37.2"), String::new(), pace, OffsetDateTime::UNIX_EPOCH).plan;
     assert!(plan.changes_kubernetes() && plan.etcd.is_some(), "{plan:?}");
     assert_eq!(refusals(&before, &image("v1.37.2")), []);
     assert_eq!(refusals(&before, &image("v1.38.0"))[0].reason, Reason::SkipsMinorVersion);
     assert_eq!(refusals(&before, &image("v1.36.3"))[0].reason, Reason::Downgrade);
+}
+
+#[test]
+fn upgrade_of_the_remaining_nodes_records_their_image_for_a_rollback() {
+    let previous = |images: &[&str]| {
+        let node = |image: &&str| {
+            let metadata =
+                serde_json::json!({ "name": image, "uid": "1", "labels": { "kindling/image": image } });
+            serde_json::from_value(serde_json::json!({ "metadata": metadata })).expect("a Node")
+        };
+        let nodes: Vec<_> = images.iter().map(node).collect();
+        let overrides = &Default::default();
+        let before = ClusterState {
+            nodes: &nodes,
+            kubeadm: None,
+            kubelet: None,
+            last: None,
+            cluster: None,
+            overrides,
+        };
+        let options = RolloutOptions { workers: 1, drain: 15, windows: vec![] };
+        upgrade_spec(&before, &image("v1.37.2"), String::new(), options, OffsetDateTime::UNIX_EPOCH)
+            .plan
+            .before
+    };
+    assert_eq!(previous(&["new", "old", "old"]).as_deref(), Some("old"));
+    assert_eq!(previous(&["new", "old", "older"]), None);
 }
 
 #[test]
