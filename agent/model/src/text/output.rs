@@ -42,6 +42,15 @@ pub fn plain(text: &str) -> Cow<'_, str> {
     escaped(text, &['\n', '\t'])
 }
 
+/// Joins the first ten items with commas, and states how many more there are.
+pub fn short_list(items: &[String]) -> String {
+    const MAX_ITEMS: usize = 10;
+    if items.len() <= MAX_ITEMS {
+        return items.join(", ");
+    }
+    format!("{}, and {} more", items[..MAX_ITEMS].join(", "), items.len() - MAX_ITEMS)
+}
+
 /// Flushes standard output. Returns the first error, if the output is incomplete.
 pub fn finish() -> Option<&'static str> {
     note(io::stdout().flush());

@@ -8,9 +8,7 @@ use host::api::paths;
 use host::api::read::Reader;
 use host::kube::{Kube, KubeError};
 use model::role::types::KubernetesVersion;
-
-/// The maximum number of pod names in the warning about emptyDir volumes.
-const MAX_LISTED_PODS: usize = 10;
+use model::text::output::short_list;
 
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -81,15 +79,11 @@ fn with_empty_dir(pods: &[Pod]) -> Option<Warning> {
     let loses_data = |pod: &&Pod| {
         !pod.is_over() && !pod.stays() && pod.spec.volumes.iter().any(|volume| volume.empty_dir.is_some())
     };
-    let mut names: Vec<String> = pods.iter().filter(loses_data).map(|pod| pod.metadata.full_name()).collect();
-    if names.len() > MAX_LISTED_PODS {
-        let omitted = names.split_off(MAX_LISTED_PODS).len();
-        names.push(format!("and {omitted} more"));
-    }
+    let names: Vec<String> = pods.iter().filter(loses_data).map(|pod| pod.metadata.full_name()).collect();
     (!names.is_empty()).then(|| {
         Reason::EmptyDirData.because(format!(
             "draining deletes the data in the emptyDir volumes of these pods: {}",
-            names.join(", ")
+            short_list(&names)
         ))
     })
 }

@@ -34,6 +34,7 @@ use host::{Host, date};
 use model::ports::UPGRADE;
 use model::role::types::RoleName;
 use model::role::{ControlPlaneRole, NodeSpec};
+use model::text::output::short_list;
 use model::upgrade::{Action, Assignment, Next, NodeStatus, Phase, Plan, Task, UpgradeSpec, next};
 
 /// How long to wait for the coordinator Lease before checking again whether the upgrade is still running.
@@ -46,8 +47,6 @@ const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(8);
 /// How long a drain may make no progress before it evicts all remaining pods at once. A drain timeout of less than six
 /// minutes shortens this time to a third of that timeout.
 const MAX_DRAIN_STALL: Duration = Duration::from_secs(120);
-/// The maximum number of pods that the upgrade status lists for one drain. Every node polls that status.
-const MAX_LISTED_PODS: usize = 10;
 /// The maximum size of the upgrade status that the coordinator accepts from a load balancer or external etcd node.
 const MAX_STATUS_BYTES: usize = 8 << 10;
 
@@ -337,13 +336,10 @@ impl Coordinator<'_> {
             force: upgrade_spec.plan.force_drain.contains(name),
         };
         let drain = drains.entry((name.to_owned(), assignment.since)).or_default();
-        let mut remaining = drain.advance(view.client, node, options).map_err(retryable)?;
+        let remaining = drain.advance(view.client, node, options).map_err(retryable)?;
         let (timeout_summary, why) = if !remaining.is_empty() {
-            if remaining.len() > MAX_LISTED_PODS {
-                let omitted = remaining.split_off(MAX_LISTED_PODS).len();
-                remaining.push(format!("and {omitted} more"));
-            }
-            ("drain timed out", remaining.join(", "))
+            // Keep the status short, because every node polls it.
+            ("drain timed out", short_list(&remaining))
         } else if node.is_control_plane()
             // Another node may have failed during the drain. Rebooting this node too would cost etcd its quorum.
             && let Err(reason) = self.check_health(view, Task::Boot)
