@@ -38,12 +38,15 @@ impl VipFree {
     /// advertisements that this node received.
     ///
     /// The VIP owner sends its advertisements by unicast, and only to the peers in its keepalived configuration. If
-    /// this node received an advertisement, the owner therefore lists this node.
+    /// this node received such an advertisement, the owner therefore lists this node. An owner without any peers uses
+    /// multicast instead.
     ///
     /// A node that is not listed must not start keepalived. That node and the VIP owner would both claim the VIP,
     /// because the owner ignores advertisements from unlisted nodes.
     fn peer_status(&self, heard: &Heard) -> PeerStatus {
-        let is_from_peer = |advert: &Advert| advert.vrid == self.vrid.0 && self.peers.contains(&advert.from);
+        let is_from_peer = |advert: &Advert| {
+            !advert.is_multicast && advert.vrid == self.vrid.0 && self.peers.contains(&advert.from)
+        };
         if heard.adverts.iter().any(is_from_peer) {
             return PeerStatus::Listed;
         }
@@ -170,7 +173,7 @@ mod tests {
     }
 
     fn advert(last: u8, vrid: u8) -> Advert {
-        Advert { from: Ipv4Addr::new(10, 0, 0, last), version: 2, vrid }
+        Advert { from: Ipv4Addr::new(10, 0, 0, last), version: 2, vrid, is_multicast: false }
     }
 
     #[test]
@@ -187,6 +190,8 @@ mod tests {
         let held = [(VIP, PEERS_MAC), (PEER, PEERS_MAC)];
         assert_eq!(peer_status(&held, &[advert(108, 66)]), PeerStatus::Listed);
         assert_eq!(peer_status(&held, &[advert(108, 67)]), PeerStatus::NotListed);
+        let multicast = Advert { is_multicast: true, ..advert(108, 66) };
+        assert_eq!(peer_status(&held, &[multicast]), PeerStatus::NotListed);
         assert_eq!(peer_status(&held, &[]), PeerStatus::NotListed);
         assert_eq!(peer_status(&[(PEER, PEERS_MAC)], &[]), PeerStatus::NoVipOwner);
     }
