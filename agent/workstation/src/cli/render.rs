@@ -113,15 +113,22 @@ impl RenderOptions {
     }
 
     fn preview(&self, cluster: &Cluster, secrets: &Secrets, needs_token: bool) -> CliResult {
-        let mut outputs = seeds::outputs(cluster, secrets, self.node.as_deref())?;
-        if let Some(target) = self.target {
-            outputs.extend(hypervisor::outputs(cluster, secrets, self.node.as_deref(), target)?);
-        }
-        for output in &outputs {
+        let describe = |output: &seeds::Output| {
             let path = self.out.join(&output.path);
             let is_unchanged = files::holds(&path, &output.bytes, output.mode());
-            println!("{} {}", if is_unchanged { "unchanged  " } else { "would write" }, path.display());
+            format!("{} {}", if is_unchanged { "unchanged  " } else { "would write" }, path.display())
+        };
+        let mut lines = Vec::new();
+        seeds::for_each_output(cluster, secrets, self.node.as_deref(), |output| {
+            lines.push(describe(&output));
+            Ok(())
+        })?;
+        if let Some(target) = self.target {
+            lines.extend(
+                hypervisor::outputs(cluster, secrets, self.node.as_deref(), target)?.iter().map(describe),
+            );
         }
+        println!("{}", lines.join("\n"));
         if needs_token {
             println!("would create a bootstrap token if the cluster is running, which changes the seed");
         }

@@ -71,12 +71,27 @@ impl Output {
 /// Renders in memory: the files of the one node, or those of all nodes and `admin.conf`.
 pub fn outputs(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<Vec<Output>, RenderError> {
     let mut outputs = Vec::new();
-    if only.is_none() {
-        let text = kubeconfig(cluster, secrets);
-        outputs.push(Output { path: "admin.conf".into(), bytes: text.expose().as_bytes().to_vec() });
-    }
-    if let Some(name) = only {
-        cluster.named(name)?;
+    for_each_output(cluster, secrets, only, |output| {
+        outputs.push(output);
+        Ok(())
+    })?;
+    Ok(outputs)
+}
+
+/// Like [`outputs`], but passes each file to `consume`. Each seed lists all nodes, so all seeds of a large cluster would
+/// need gigabytes of memory.
+pub fn for_each_output(
+    cluster: &Cluster,
+    secrets: &Secrets,
+    only: Option<&str>,
+    mut consume: impl FnMut(Output) -> Result<(), RenderError>,
+) -> Result<(), RenderError> {
+    match only {
+        Some(name) => _ = cluster.named(name)?,
+        None => {
+            let text = kubeconfig(cluster, secrets);
+            consume(Output { path: "admin.conf".into(), bytes: text.expose().as_bytes().to_vec() })?;
+        }
     }
     for node in cluster.nodes.iter().filter(|n| only.is_none_or(|name| n.name.as_str() == name)) {
         let seed = Seed::new(cluster, node, &role_file(cluster, secrets, node));
@@ -89,21 +104,27 @@ pub fn outputs(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Resu
             ("network-config", seed.network_config.into_bytes()),
             ("seed.img", disk),
         ] {
-            outputs.push(Output { path: folder.join(name), bytes });
+            consume(Output { path: folder.join(name), bytes })?;
         }
     }
-    Ok(outputs)
+    Ok(())
 }
 
 /// Writes all files of [`outputs`] below `folder`, each atomically: folders have mode 0700, files 0600. Nothing is
-/// written before everything is rendered, and other files in the folder stay.
+/// written unless everything can be rendered, and other files in the folder stay.
 pub fn all(
     cluster: &Cluster,
     secrets: &Secrets,
     folder: &Path,
     only: Option<&str>,
 ) -> Result<Vec<Written>, RenderError> {
-    write(folder, &outputs(cluster, secrets, only)?)
+    for_each_output(cluster, secrets, only, |_| Ok(()))?;
+    let mut written = Vec::new();
+    for_each_output(cluster, secrets, only, |output| {
+        written.extend(write(folder, &[output])?);
+        Ok(())
+    })?;
+    Ok(written)
 }
 
 /// Writes `outputs` below `folder`.
