@@ -34,14 +34,26 @@ check_extras() {
         SSH_KEY=$(realpath "$SSH_KEY")
         EXTRA_PACKAGES+=(openssh-server)
     fi
+    if [[ -n ${PUBLISHER_KEY-} ]]; then
+        # The first byte is the tag of a public key packet (RFC 9580, section 4.2). A private or armored key has another.
+        [[ $(od -An -tx1 -N1 "$PUBLISHER_KEY" 2>/dev/null) == ' '@(98|99|9a|c6) ]] ||
+            die "PUBLISHER_KEY=$PUBLISHER_KEY is not a binary OpenPGP public key: create the file with gpg --export, without --armor"
+        PUBLISHER_KEY=$(realpath "$PUBLISHER_KEY")
+    fi
     if [[ -n ${PROXY-} ]]; then
         [[ $PROXY == http?(s)://* ]] || die "PROXY=$PROXY is not an HTTP or HTTPS URL, such as http://proxy.example:3128"
         export http_proxy=$PROXY https_proxy=$PROXY
     fi
 }
 
-# Installs the trusted CA certificates and the authorized SSH keys.
+# Installs the publisher's key, the trusted CA certificates and the authorized SSH keys.
 lay_extras() {
+    if [[ -n ${PUBLISHER_KEY-} ]]; then
+        install -D -m 0644 "$PUBLISHER_KEY" "$TREE/usr/lib/kindling/publisher.gpg"
+        # systemd-sysupdate verifies an update from a URL with this keyring, which otherwise has distributions' keys.
+        rm -f "$TREE"/usr/lib/systemd/import-pubring.*
+        install -m 0644 "$PUBLISHER_KEY" "$TREE/usr/lib/systemd/import-pubring.gpg"
+    fi
     if [[ -n ${EXTRA_CA-} ]]; then
         # One certificate a file, as update-ca-certificates(8) wants them.
         mkdir -p "$TREE/usr/local/share/ca-certificates"

@@ -1,4 +1,4 @@
-//! The API server: TLS under the cluster's CA, and the answers of an API that comes up.
+//! The API server: TLS under the cluster's CA, and a count of its requests and connections.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -13,15 +13,21 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use socket2::{Domain, Socket, Type};
 use workstation::secrets::Secrets;
 
-/// After power-on.
+/// When the server starts, after power-on.
 #[derive(Clone, Copy)]
 pub struct Timeline {
-    /// It answers, but does not know the bootstrap token.
     pub answers: Duration,
-    /// It knows the token, and kubeadm's configuration is there.
-    pub knows: Duration,
     /// Before it answers, connections are taken and closed instead of refused.
     pub closes: bool,
+}
+
+/// Returns the status and the body of the response to a request for a path, given the time since power-on.
+pub type Respond = Arc<dyn Fn(&str, Duration) -> (&'static str, String) + Send + Sync>;
+/// The times of events, since power-on.
+pub type Times = Arc<Mutex<Vec<Duration>>>;
+
+pub fn not_found() -> (&'static str, String) {
+    ("404 Not Found", r#"{"kind":"Status","message":"not found"}"#.into())
 }
 
 /// Its certificate and key.
@@ -52,8 +58,9 @@ impl Identity {
 
 pub struct Api {
     pub address: SocketAddr,
-    /// When each request came, since power-on.
-    pub requests: Arc<Mutex<Vec<Duration>>>,
+    pub requests: Times,
+    pub connections: Times,
+    respond: Respond,
     identity: Identity,
     timeline: Timeline,
     socket: Socket,
@@ -61,11 +68,19 @@ pub struct Api {
 
 impl Api {
     /// Takes a port. Until it listens there, connections are refused.
-    pub fn bind(identity: Identity, timeline: Timeline) -> io::Result<Self> {
+    pub fn bind(identity: Identity, timeline: Timeline, respond: Respond) -> io::Result<Self> {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
         socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
         let address = socket.local_addr()?.as_socket().expect("it was bound to one");
-        Ok(Self { address, requests: Arc::default(), identity, timeline, socket })
+        Ok(Self {
+            address,
+            requests: Arc::default(),
+            connections: Arc::default(),
+            respond,
+            identity,
+            timeline,
+            socket,
+        })
     }
 
     /// Serves from now on, in threads that end with the program.
@@ -81,10 +96,11 @@ impl Api {
                 if power_on.elapsed() < self.timeline.answers {
                     continue;
                 }
+                self.connections.lock().expect("no holder panicked").push(power_on.elapsed());
                 let connection = Connection {
                     tls: self.identity.0.clone(),
                     requests: self.requests.clone(),
-                    timeline: self.timeline,
+                    respond: self.respond.clone(),
                     power_on,
                 };
                 // A client that goes away takes only its own connection with it.
@@ -96,8 +112,8 @@ impl Api {
 
 struct Connection {
     tls: Arc<ServerConfig>,
-    requests: Arc<Mutex<Vec<Duration>>>,
-    timeline: Timeline,
+    requests: Times,
+    respond: Respond,
     power_on: Instant,
 }
 
@@ -121,15 +137,7 @@ impl Connection {
             let at = self.power_on.elapsed();
             self.requests.lock().expect("no holder panicked").push(at);
             let path = first.split(' ').nth(1).unwrap_or_default();
-            let (status, body) = match path {
-                _ if at < self.timeline.knows => {
-                    ("401 Unauthorized", r#"{"kind":"Status","message":"Unauthorized"}"#)
-                }
-                _ if path.ends_with("/kubeadm-config") => {
-                    ("200 OK", r#"{"kind":"ConfigMap","metadata":{"name":"kubeadm-config","uid":"1d2e"}}"#)
-                }
-                _ => ("404 Not Found", r#"{"kind":"Status","message":"not found"}"#),
-            };
+            let (status, body) = (self.respond)(path, at);
             let length = body.len();
             write!(
                 stream.get_mut(),

@@ -3,10 +3,11 @@
 //! `tools/bench` runs it; `--help` says what can be varied.
 
 mod api;
+mod upgrade;
 mod worker;
 
 use std::net::SocketAddr;
-use std::sync::Barrier;
+use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -41,6 +42,9 @@ struct Options {
     /// Seconds from power-on after which a worker that still waits has given up
     #[arg(long, default_value_t = 120)]
     timeout_secs: u64,
+    /// Instead of a boot, simulate workers that wait during an upgrade for this many seconds
+    #[arg(long, value_name = "SECONDS")]
+    upgrade: Option<u64>,
 }
 
 /// What became of one worker.
@@ -57,15 +61,27 @@ fn main() {
     let options = Options::parse();
     assert!(options.workers > 0, "--workers is at least 1");
     more_files();
-    let (spec, join, server) = cluster(options.workers, options.timeout_secs);
-    let timeline = Timeline {
-        answers: Duration::from_secs_f64(options.silent),
-        knows: Duration::from_secs_f64(options.silent + options.unknown),
-        closes: options.closed,
-    };
+    let (spec, join, secrets) = cluster(options.workers, options.timeout_secs);
+    if let Some(seconds) = options.upgrade {
+        return println!(
+            "{}",
+            upgrade::simulate(&spec, &secrets, options.workers, Duration::from_secs(seconds))
+        );
+    }
+    let timeline = Timeline { answers: Duration::from_secs_f64(options.silent), closes: options.closed };
+    let knows_token = Duration::from_secs_f64(options.silent + options.unknown);
+    let respond = Arc::new(move |path: &str, at: Duration| match path {
+        _ if at < knows_token => {
+            ("401 Unauthorized", r#"{"kind":"Status","message":"Unauthorized"}"#.to_owned())
+        }
+        _ if path.ends_with("/kubeadm-config") => {
+            ("200 OK", r#"{"kind":"ConfigMap","metadata":{"name":"kubeadm-config","uid":"1d2e"}}"#.to_owned())
+        }
+        _ => api::not_found(),
+    });
     // Of all workers and the API.
     let power_on = Barrier::new(options.workers + 1);
-    let api = Api::bind(server, timeline).expect("a port on loopback is free");
+    let api = Api::bind(api::Identity::new(&secrets), timeline, respond).expect("a port on loopback is free");
     let (address, requests) = (api.address, api.requests.clone());
     let outcomes: Vec<Outcome> = thread::scope(|scope| {
         let threads: Vec<_> = (0..options.workers)
@@ -84,8 +100,8 @@ fn main() {
     println!("{}", report(&options, &outcomes, requests));
 }
 
-/// A cluster of so many workers: what one of them knows, its join, and the API's certificate.
-fn cluster(workers: usize, timeout_secs: u64) -> (NodeSpec, Join, api::Identity) {
+/// A cluster of so many workers: what one of them knows, its join, and the cluster's secrets.
+fn cluster(workers: usize, timeout_secs: u64) -> (NodeSpec, Join, Secrets) {
     let mut text = format!(
         "version = 1\nname = \"simulation\"\nkubernetes = \"v1.37.2\"\npods = \"10.128.0.0/9\"\n[deadlines]\ncluster = {timeout_secs}\n\
          [endpoint]\nhost = \"kubeapi.test\"\nvip = \"10.0.0.10\"\nby = \"stacked\"\n\
@@ -108,7 +124,7 @@ fn cluster(workers: usize, timeout_secs: u64) -> (NodeSpec, Join, api::Identity)
         Action::Join(join) => Some(*join),
         _ => None,
     });
-    (spec, join.expect("a worker joins"), api::Identity::new(&secrets))
+    (spec, join.expect("a worker joins"), secrets)
 }
 
 fn worker(

@@ -9,6 +9,8 @@ use std::time::Duration;
 use host::kube::{Credentials, KubeError, Request, Server};
 use host::linux::Linux;
 use host::{Command, CommandError, Host, Output};
+use model::paths::KUBELET_CERTIFICATE;
+use model::role::types::Secret;
 
 use super::Outcome;
 
@@ -20,13 +22,28 @@ pub struct Worker {
     looks: Cell<usize>,
     asked: Cell<usize>,
     joined: Cell<Option<f64>>,
+    /// The kubelet's certificate and key, once the worker has joined.
+    kubelet: Option<Secret>,
 }
 
 impl Worker {
     /// `answers`: when the API begins to.
     pub fn new(api: SocketAddr, answers: Duration) -> Self {
         let real = Linux::default();
-        Self { real, api, answers, looks: Cell::default(), asked: Cell::default(), joined: Cell::default() }
+        Self {
+            real,
+            api,
+            answers,
+            looks: Cell::default(),
+            asked: Cell::default(),
+            joined: Cell::default(),
+            kubelet: None,
+        }
+    }
+
+    /// Returns a worker that has joined, and that keeps its connections as the upgrade agent does.
+    pub fn joined(api: SocketAddr, kubelet: Secret) -> Self {
+        Self { real: Linux::reusing_connections(), kubelet: Some(kubelet), ..Self::new(api, Duration::ZERO) }
     }
 
     pub fn outcome(self) -> Outcome {
@@ -48,6 +65,17 @@ impl Host for Worker {
         }
         let server = Server { address: self.api, ..server.clone() };
         self.real.request(&server, credentials, request, timeout)
+    }
+
+    fn watch(
+        &self,
+        server: &Server,
+        credentials: &Credentials,
+        path: &str,
+        timeout: Duration,
+        on_event: &mut dyn FnMut(&str) -> std::ops::ControlFlow<()>,
+    ) -> Result<(), KubeError> {
+        self.real.watch(&Server { address: self.api, ..server.clone() }, credentials, path, timeout, on_event)
     }
 
     fn now(&self) -> Duration {
@@ -86,8 +114,9 @@ impl Host for Worker {
         self.run(command)
     }
 
-    fn read(&self, _path: &Path) -> io::Result<Option<Vec<u8>>> {
-        Ok(None)
+    fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
+        let pair = self.kubelet.as_ref().filter(|_| path == Path::new(KUBELET_CERTIFICATE));
+        Ok(pair.map(|pair| pair.expose().into()))
     }
 
     fn has_valid_checksum(&self, _path: &Path) -> io::Result<bool> {

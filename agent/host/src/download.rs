@@ -70,18 +70,35 @@ pub fn download(url: &str, digest: &str, to: &Path, room: u64) -> Result<(), Ste
 /// Reads a short text. The server must have a certificate that this machine trusts, unless `anybody` may have written the text: its
 /// digest is known, or nothing is trusted to it.
 pub fn read(url: &str, anybody: bool, timeout: Duration) -> Result<String, StepError> {
-    let failed = |error: &dyn std::fmt::Display| {
-        StepError::transient(
-            format!("cannot download {url}: {}", shown(&error.to_string())),
-            "check that this host can reach the server and trusts its TLS certificate",
-        )
-    };
-    let client = Client::builder().tls_danger_accept_invalid_certs(anybody).timeout(timeout).build();
-    let answer = client.and_then(|client| client.get(url).send()).and_then(Response::error_for_status);
-    let answer = answer.map_err(|error| failed(&error.without_url()))?;
-    let mut text = String::new();
-    answer.take(CHUNK as u64).read_to_string(&mut text).map_err(|error| failed(&error))?;
-    Ok(text)
+    let response = get(url, anybody, timeout).and_then(Response::error_for_status);
+    let bytes = body(url, response)?;
+    String::from_utf8(bytes).map_err(|error| unreadable(url, &error))
+}
+
+/// Like [`read`], for a binary file that may not exist. Object stores respond with HTTP 403 for a missing file.
+pub fn read_optional(url: &str, anybody: bool, timeout: Duration) -> Result<Option<Vec<u8>>, StepError> {
+    match get(url, anybody, timeout) {
+        Ok(response) if [403, 404].contains(&response.status().as_u16()) => Ok(None),
+        response => body(url, response.and_then(Response::error_for_status)).map(Some),
+    }
+}
+
+fn get(url: &str, anybody: bool, timeout: Duration) -> reqwest::Result<Response> {
+    Client::builder().tls_danger_accept_invalid_certs(anybody).timeout(timeout).build()?.get(url).send()
+}
+
+fn body(url: &str, response: reqwest::Result<Response>) -> Result<Vec<u8>, StepError> {
+    let response = response.map_err(|error| unreadable(url, &error.without_url()))?;
+    let mut bytes = Vec::new();
+    response.take(CHUNK as u64).read_to_end(&mut bytes).map_err(|error| unreadable(url, &error))?;
+    Ok(bytes)
+}
+
+fn unreadable(url: &str, error: &dyn std::fmt::Display) -> StepError {
+    StepError::transient(
+        format!("cannot download {url}: {}", shown(&error.to_string())),
+        "check that this host can reach the server and trusts its TLS certificate",
+    )
 }
 
 pub(crate) fn fits(url: &str, bytes: u64, room: u64) -> Result<(), StepError> {

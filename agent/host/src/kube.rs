@@ -1,8 +1,9 @@
 //! A small client for the Kubernetes API: only the cluster's CA is trusted, the address is given (no
 //! resolver is asked), and every request has a deadline.
 
-use std::io::Read;
+use std::io::{self, BufRead, BufReader, Read};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use reqwest::blocking::{Client, Response};
@@ -15,8 +16,11 @@ use crate::api::paths::VERSION;
 use model::pki::end_of;
 use model::text::hidden::shown;
 
+/// The maximum size of a response that is read into memory. Lists are requested in pages, which are far smaller.
+const MAX_RESPONSE_BYTES: u64 = 128 << 20;
+
 /// The identity of a client.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Credentials {
     Anonymous,
     /// A bootstrap token.
@@ -51,7 +55,7 @@ impl<'a> Request<'a> {
 }
 
 /// One API server, or whatever answers in its place.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Server {
     /// The CA's certificate, PEM.
     pub ca: String,
@@ -153,6 +157,8 @@ impl Kube {
         let mut builder = Client::builder()
             .tls_certs_only([ca])
             .no_proxy()
+            // A kubelet's proxied response could otherwise send this client, with its credentials, to any address.
+            .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(timeout / 2)
             .timeout(timeout)
             .user_agent(concat!("kindling/", env!("CARGO_PKG_VERSION")));
@@ -202,7 +208,48 @@ impl Kube {
 
     /// The body of a 2xx answer.
     pub fn send(&self, what: &Request<'_>) -> Result<String, KubeError> {
-        self.answer(what, self.timeout)?.text().map_err(|error| self.classify(&error))
+        self.body(what.path, self.answer(what, self.timeout)?)
+    }
+
+    /// Sends a watch request, and calls `on_event` with each event until it returns `Break` or the server ends the watch.
+    pub fn watch(
+        &self,
+        path: &str,
+        timeout: Duration,
+        on_event: &mut dyn FnMut(&str) -> ControlFlow<()>,
+    ) -> Result<(), KubeError> {
+        let response = self.answer(&Request::get(path), timeout)?.take(MAX_RESPONSE_BYTES);
+        for line in BufReader::new(response).lines() {
+            if on_event(&line.map_err(|error| self.interrupted(&error))?).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn body(&self, path: &str, response: Response) -> Result<String, KubeError> {
+        let mut bytes = Vec::new();
+        response
+            .take(MAX_RESPONSE_BYTES + 1)
+            .read_to_end(&mut bytes)
+            .map_err(|error| self.interrupted(&error))?;
+        if bytes.len() as u64 > MAX_RESPONSE_BYTES {
+            let reason = format!("the response is larger than {} MiB", MAX_RESPONSE_BYTES >> 20);
+            return Err(KubeError::Answer { path: path.to_owned(), reason });
+        }
+        Ok(String::from_utf8(bytes).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into()))
+    }
+
+    /// Converts an error that occurred while a response body was being read.
+    fn interrupted(&self, error: &io::Error) -> KubeError {
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(inner) => self.classify(inner),
+            None => KubeError::Unreachable {
+                address: self.server.address,
+                reason: shown(&error.to_string()),
+                timed_out: error.kind() == io::ErrorKind::TimedOut,
+            },
+        }
     }
 
     /// The body of a 2xx answer, read as it comes; `timeout` bounds all of it.
@@ -233,7 +280,7 @@ impl Kube {
         if status.is_success() {
             return Ok(response);
         }
-        let body = response.text().map_err(|error| self.classify(&error))?;
+        let body = self.body(what.path, response)?;
         let message = serde_json::from_str(&body)
             .map_or_else(|_| status.canonical_reason().unwrap_or("").to_owned(), Refusal::words);
         Err(KubeError::Status {

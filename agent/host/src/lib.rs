@@ -3,6 +3,7 @@
 pub mod api;
 pub mod atomic;
 mod capture;
+mod client_cache;
 mod command;
 pub mod download;
 pub mod emulated;
@@ -47,6 +48,10 @@ pub trait Host {
         let mut content = self.read(path)?;
         content.iter_mut().for_each(|bytes| bytes.truncate(most));
         Ok(content)
+    }
+    /// Writes the content of the file `path` to `sink`. Use this for a file that may not fit into memory.
+    fn read_into(&self, path: &Path, sink: &mut dyn io::Write) -> io::Result<()> {
+        sink.write_all(&self.read(path)?.ok_or(io::ErrorKind::NotFound)?)
     }
     /// Whether the etcd snapshot in the file `path` matches the checksum at the end of that file.
     fn has_valid_checksum(&self, path: &Path) -> io::Result<bool>;
@@ -94,6 +99,20 @@ pub trait Host {
         timeout: Duration,
     ) -> Result<String, KubeError> {
         self.request(server, credentials, &Request::get(path), timeout)
+    }
+    /// Sends a watch request, and calls `on_event` with each event until it returns `Break` or the server ends the watch.
+    ///
+    /// The default implementation delivers the events only after the server has ended the watch.
+    fn watch(
+        &self,
+        server: &Server,
+        credentials: &Credentials,
+        path: &str,
+        timeout: Duration,
+        on_event: &mut dyn FnMut(&str) -> ControlFlow<()>,
+    ) -> Result<(), KubeError> {
+        let _ = self.get(server, credentials, path, timeout)?.lines().try_for_each(on_event);
+        Ok(())
     }
     /// Downloads `url` to the file `to`.
     ///

@@ -19,7 +19,9 @@ use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::time::{ClockId, clock_gettime};
 use nix::unistd::Pid;
 
+use crate::api::admin_client::TIMEOUT as REQUEST_TIMEOUT;
 use crate::capture::Capture;
+use crate::client_cache::ClientCache;
 use crate::error::StepError;
 use crate::kube::{Credentials, Kube, KubeError, Request, Server};
 use crate::link::Question;
@@ -39,15 +41,36 @@ pub struct Linux {
     start: Instant,
     asked: Mutex<Option<Question>>,
     relied_on: Mutex<Option<Clock>>,
+    clients: Option<ClientCache>,
 }
 
 impl Default for Linux {
     fn default() -> Self {
-        Self { start: Instant::now(), asked: Mutex::new(None), relied_on: Mutex::new(None) }
+        Self { start: Instant::now(), asked: Mutex::new(None), relied_on: Mutex::new(None), clients: None }
     }
 }
 
 impl Linux {
+    /// Returns a host that keeps its API connections open, for a process that polls.
+    ///
+    /// By default each request has a new connection, which a check of the VIP or of a renewed certificate needs.
+    pub fn reusing_connections() -> Self {
+        Self { clients: Some(ClientCache::default()), ..Self::default() }
+    }
+
+    fn with_client<T>(
+        &self,
+        server: &Server,
+        credentials: &Credentials,
+        timeout: Duration,
+        send: impl FnOnce(&Kube) -> Result<T, KubeError>,
+    ) -> Result<T, KubeError> {
+        match &self.clients {
+            Some(clients) => clients.with((server.clone(), credentials.clone(), timeout), send),
+            None => send(&Kube::new(server.clone(), credentials.clone(), timeout)?),
+        }
+    }
+
     /// Begins [`Host::ask_link`] in the background: the next call with the same addresses takes this answer.
     pub fn ask_link_ahead(&self, interface: &str, addresses: Vec<Ipv4Addr>) {
         *self.asked.lock().expect("the mutex is not poisoned") = Some(Question::ask(interface, addresses));
@@ -76,9 +99,13 @@ impl Host for Linux {
         Ok(Some(bytes))
     }
 
+    fn read_into(&self, path: &Path, sink: &mut dyn Write) -> io::Result<()> {
+        io::copy(&mut File::open(path)?, sink).map(drop)
+    }
+
     fn has_valid_checksum(&self, path: &Path) -> io::Result<bool> {
         let mut verifier = crate::snapshot_checksum::Verifier::default();
-        io::copy(&mut File::open(path)?, &mut verifier)?;
+        self.read_into(path, &mut verifier)?;
         Ok(verifier.is_valid())
     }
 
@@ -205,7 +232,19 @@ impl Host for Linux {
         request: &Request<'_>,
         timeout: Duration,
     ) -> Result<String, KubeError> {
-        Kube::new(server.clone(), credentials.clone(), timeout)?.send(request)
+        self.with_client(server, credentials, timeout, |client| client.send(request))
+    }
+
+    fn watch(
+        &self,
+        server: &Server,
+        credentials: &Credentials,
+        path: &str,
+        timeout: Duration,
+        on_event: &mut dyn FnMut(&str) -> ControlFlow<()>,
+    ) -> Result<(), KubeError> {
+        // Share the client, and therefore the connection, with ordinary requests.
+        self.with_client(server, credentials, REQUEST_TIMEOUT, |client| client.watch(path, timeout, on_event))
     }
 
     fn resolve(&self, name: &str) -> io::Result<Vec<Ipv4Addr>> {

@@ -6,6 +6,11 @@ use serde::{Deserialize, Serialize};
 pub const VERSION_LABEL: &str = "kindling/image";
 /// Annotation of a Node; a label holds 63 characters, and a SHA-256 has 64.
 pub const ROOT_ANNOTATION: &str = "kindling/root-hash";
+/// The Node annotation that shows that the node's agent signs and verifies orders ([`crate::order`]).
+///
+/// Its value is the image version. It therefore stops matching [`VERSION_LABEL`] if the node is rolled back to an agent
+/// that does not write the annotation.
+pub const SIGNING_ANNOTATION: &str = "kindling/signs-orders";
 
 /// The version of the image that has this os-release(5); `None` where no bake gave it one.
 pub fn version(os_release: &str) -> Option<&str> {

@@ -28,6 +28,8 @@ pub const ETCD_CONFIG: &str = "/run/kindling/kubeadm-etcd.yaml";
 pub const CERTS_CONFIG: &str = "/run/kindling/kubeadm-certs.yaml";
 /// kubeadm's configuration for an upgrade.
 pub const UPGRADE_CONFIG: &str = "/run/kindling/kubeadm-upgrade.yaml";
+/// The empty home directory with which gpg verifies an update's signature.
+pub const GPG_HOME: &str = "/run/kindling/gpg";
 /// Names of archives whose import was begun since the machine started, a line each.
 pub const IMPORT_BEGUN: &str = "/run/kindling/images.begun";
 /// The watcher's folder: its number for keepalived, its state for a restart, and its FIFO.
@@ -78,6 +80,10 @@ pub const SNAPSHOT_BEGUN: &str = "/var/lib/kindling/snapshots/.begun";
 pub const RESTORED: &str = "/var/lib/kindling/restored";
 /// A mark that [`RESTORED`] is whole and takes the place of etcd's data.
 pub const RESTORING: &str = "/var/lib/kindling/restoring";
+/// The API server's own encryption configuration, saved while a restore has added the snapshot's keys to it.
+pub const ENCRYPTION_BEFORE: &str = "/var/lib/kindling/encryption-before.yaml";
+/// A marker file. It exists from a restore until this node has compared its pod network with its Node's pod CIDR.
+pub const POD_CIDR_UNCHECKED: &str = "/var/lib/kindling/pod-cidr-unchecked";
 /// Names the last restore of the cluster after which this machine's kubelet was started.
 pub const RESTORE_SEEN: &str = "/var/lib/kindling/restore-seen";
 /// The data that etcd had before a restore.
@@ -100,6 +106,8 @@ pub const UPGRADING: &str = "/var/lib/kindling/upgrading";
 pub const MANIFESTS_KEPT: &str = "/var/lib/kindling/manifests";
 /// The upgrade for which this machine was started with another image, so that it knows when it was left again.
 pub const UPGRADE_BOOTED: &str = "/var/lib/kindling/upgrade-booted";
+/// The pod templates of CoreDNS and kube-proxy, saved while kubeadm replaces both.
+pub const ADDON_SETTINGS: &str = "/var/lib/kindling/addon-settings.json";
 /// What the slot that an upgrade left worked with, for the case that it runs again.
 pub const SLOT_KEPT: &str = "/var/lib/kindling/slot-before.json";
 /// What a machine without a Node last reported of an upgrade.
@@ -111,6 +119,8 @@ pub const IMPORTED_ARCHIVES: &str = "/var/lib/kindling/images.imported";
 /// The output of every kubeadm command.
 pub const KUBEADM_LOG: &str = "/var/log/kindling/kubeadm.log";
 
+/// The OpenPGP keyring from the bake option `PUBLISHER_KEY=`. If the image has this file, updates must be signed.
+pub const PUBLISHER_KEY: &str = "/usr/lib/kindling/publisher.gpg";
 /// Add-ons of the image, a manifest each.
 pub const ADDONS: &str = "/usr/share/kindling/addons";
 /// The images that the bake put into containerd's store: a JSON list of `name` and `digest`.
@@ -325,10 +335,13 @@ impl Removal {
                 RESTORED,
                 RESTORING,
                 RESTORE_SEEN,
+                ENCRYPTION_BEFORE,
+                POD_CIDR_UNCHECKED,
                 ETCD_BEFORE,
                 UPGRADING,
                 MANIFESTS_KEPT,
                 SLOT_KEPT,
+                ADDON_SETTINGS,
                 UPGRADE_BOOTED,
                 UPGRADE_REPORT,
                 FETCHED,

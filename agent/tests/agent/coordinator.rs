@@ -4,24 +4,23 @@ use std::time::Duration;
 
 use host::Host;
 use host::api::admin_client::AdminClient;
-use host::api::{lease, paths, upgrade};
+use host::api::{lease, paths};
 use host::fake::{Fake, FakePod};
 use model::upgrade::{ASSIGNMENT, Assignment, Done, REPORT, Report, Task};
-use node::rollout::coordinator::{Coordinator, Drains};
+use node::rollout::coordinator::{Coordinator, Progress};
 use serde_json::{Value, json};
 
 use crate::support::spec;
-use crate::upgrade::{node, upgrade_spec};
+use crate::upgrade::{administrator, node, upgrade_spec};
 
 const BOOT: &str = "Patch /api/v1/nodes/cp2";
 
 /// The conductor of a cluster in which cp2 is drained, with these pods and volumes on it.
-fn draining(pods: &[Value], volumes: &[&str]) -> Fake {
+pub fn draining(pods: &[Value], volumes: &[&str]) -> Fake {
     let host = node("cp1");
     host.cluster_is_up.set(true);
     let since = host.wall_clock();
-    let assignment =
-        Assignment { plan: "a".into(), attempt: 1, task: Task::Drain, since, cordoned_before: false };
+    let assignment = Assignment::new("a", 1, Task::Drain, since).signed("cp2", administrator()).unwrap();
     let report = Report { plan: "a".into(), attempt: 1, done: Done::Kubeadm, failed: None };
     let drained = json!({
         "metadata": {
@@ -36,7 +35,7 @@ fn draining(pods: &[Value], volumes: &[&str]) -> Fake {
             "volumesAttached": volumes.iter().map(|name| json!({ "name": name })).collect::<Vec<_>>(),
         },
     });
-    host.cluster.borrow_mut().upgrade = Some(upgrade::config_map(&upgrade_spec()).data);
+    host.cluster.borrow_mut().upgrade = Some(crate::upgrade::stored(&upgrade_spec()));
     host.cluster.borrow_mut().answers.extend([
         ("/api/v1/nodes".into(), json!({ "items": [drained] })),
         ("/api/v1/pods?fieldSelector=spec.nodeName%3Dcp2".into(), json!({ "items": pods })),
@@ -52,14 +51,14 @@ fn pod(name: &str, owner: &str, priority: i32) -> Value {
 }
 
 /// The effects of one step; the machine is frozen for a minute in the one with this number.
-fn step(host: &Fake, frozen_at: Option<usize>) -> Vec<String> {
+pub fn step(host: &Fake, frozen_at: Option<usize>) -> Vec<String> {
     let spec = spec("cp1@v1.36.3");
     let role = spec.control_plane().expect("a control plane");
     let client = AdminClient::own_first(host, &spec, role).expect("a client");
     let lock = lease::acquire(&client, lease::UPGRADE, "cp1", 60, &mut |_| {}).expect("nobody holds it");
     host.log.take();
     host.frozen_at.set(frozen_at.map(|n| host.effects() + n));
-    let ended = Coordinator { host, spec: &spec, role }.step(&client, &lock, &mut Drains::new());
+    let ended = Coordinator { host, spec: &spec, role }.step(&client, &lock, &mut Progress::default());
     assert!(frozen_at.is_some() || ended.is_ok(), "{:?}", ended.err());
     host.log.take()
 }
@@ -221,7 +220,7 @@ fn seconds_until_reboot(host: &Fake, between_polls: impl Fn()) -> Result<u64, St
     let role = spec.control_plane().unwrap();
     let client = AdminClient::own_first(host, &spec, role).unwrap();
     let lock = lease::acquire(&client, lease::UPGRADE, "cp1", 60, &mut |_| {}).unwrap();
-    let (start, mut drains) = (host.now(), Drains::new());
+    let (start, mut drains) = (host.now(), Progress::default());
     for _ in 0..2000 {
         let polled_at = host.now();
         let result = Coordinator { host, spec: &spec, role }.step(&client, &lock, &mut drains);
@@ -238,7 +237,7 @@ fn seconds_until_reboot(host: &Fake, between_polls: impl Fn()) -> Result<u64, St
     panic!("the coordinator neither rebooted cp2 nor stopped: {}", upgrade_data(host, "said"))
 }
 
-fn upgrade_data(host: &Fake, key: &str) -> String {
+pub fn upgrade_data(host: &Fake, key: &str) -> String {
     host.cluster.borrow().upgrade.as_ref().unwrap().get(key).cloned().unwrap_or_default()
 }
 
@@ -279,7 +278,7 @@ fn only_a_forced_drain_gets_past_a_budget_or_a_finalizer() {
 
     let mut upgrade_spec = upgrade_spec();
     upgrade_spec.plan.force_drain.insert("cp2".into());
-    forced.cluster.borrow_mut().upgrade = Some(upgrade::config_map(&upgrade_spec).data);
+    forced.cluster.borrow_mut().upgrade = Some(crate::upgrade::stored(&upgrade_spec));
     assert_eq!(seconds_until_reboot(&forced, || {}), Ok(20), "db keeps its grace period");
 }
 
@@ -291,7 +290,10 @@ fn rejected_node_update_appears_in_the_status_and_eventually_stops_the_upgrade()
     let role = spec.control_plane().unwrap();
     let client = AdminClient::own_first(&host, &spec, role).unwrap();
     let lock = lease::acquire(&client, lease::UPGRADE, "cp1", 60, &mut |_| {}).unwrap();
-    while (Coordinator { host: &host, spec: &spec, role }).step(&client, &lock, &mut Drains::new()).is_err() {
+    while (Coordinator { host: &host, spec: &spec, role })
+        .step(&client, &lock, &mut Progress::default())
+        .is_err()
+    {
         let message = upgrade_data(&host, "said");
         assert!(
             message.starts_with("retrying after an error: ") && message.contains("nodes/cp2"),

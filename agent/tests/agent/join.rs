@@ -258,8 +258,7 @@ fn a_worker_waits_until_an_upgrade_has_reached_all_control_planes() {
     let [from, to] = ["v1.36.3", "v1.37.2"].map(|version| version.parse().unwrap());
     let plan = Plan::new("a", "1.37.2-1", from, to, source);
     let mut under_way =
-        upgrade::config_map(&UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 })
-            .data;
+        crate::upgrade::stored(&UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 });
     host.cluster.borrow_mut().upgrade = Some(under_way.clone());
     // The first control plane has it, and says so for the cluster.
     host.cluster.borrow_mut().kubernetes = Some("v1.37.2".parse().unwrap());

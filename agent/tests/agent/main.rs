@@ -14,10 +14,13 @@ mod init;
 mod join;
 mod joined;
 mod kubeadm;
+mod orders;
+mod post_boot;
 mod preflight;
 mod released;
 mod repair;
 mod reset;
+mod restore_conditions;
 mod retry;
 mod runtime;
 #[path = "../files/support.rs"]

@@ -93,7 +93,7 @@ struct RecordedUpgrade;
 impl Reader for RecordedUpgrade {
     fn text(&self, path: &str) -> Result<String, KubeError> {
         let name = match path {
-            "/api/v1/nodes" => "nodes",
+            "/api/v1/nodes" | "/api/v1/nodes?limit=500" => "nodes",
             "/api/v1/namespaces/kube-system/configmaps/kindling-upgrade" => "kube-system",
             "/api/v1/namespaces/kube-public/configmaps/kindling-upgrade" => "kube-public",
             _ => panic!("the release stored nothing at {path}"),
@@ -121,7 +121,12 @@ fn released_upgrade_state_is_read_whole_and_written_unchanged() {
         .map(|(key, value)| (key, value.unwrap()))
         .collect();
     assert!(!hosts.is_empty());
-    for (key, value) in upgrade::config_map(&state.upgrade_spec).data.into_iter().chain(hosts) {
+    for (key, value) in
+        upgrade::config_map(&state.upgrade_spec, &upgrade::StoredPlan::unsigned(&state.upgrade_spec.plan))
+            .data
+            .into_iter()
+            .chain(hosts)
+    {
         assert_eq!(parsed(&value), parsed(stored[&key].as_str().unwrap()), "{key}");
     }
 

@@ -4,11 +4,11 @@
 use std::path::Path;
 
 use crate::support::{machine, run, spec};
-use crate::upgrade::upgrade_spec;
+use crate::upgrade::{administrator, upgrade_spec};
 use host::Host;
-use host::api::upgrade;
 use host::error::StepError;
 use host::fake::{Cut, Fake, Unsynced};
+use model::order::SnapshotRequest;
 use model::paths::{ETCD_BEFORE, ETCD_MEMBER, RESTORE_SEEN, RESTORED, RESTORING, SNAPSHOTS};
 use model::role::shared::Snapshots;
 use model::role::types::Secret;
@@ -18,10 +18,11 @@ use node::backup::copy::copy;
 use node::backup::post_restore::PendingRestore;
 use node::backup::restore::{Restore, finish};
 use node::system::snapshots::list::{Snapshot, all};
+use node::system::snapshots::retention::pin;
 use node::system::snapshots::take::Snapshotter;
 use std::time::Duration;
 
-fn control_plane() -> Fake {
+pub fn control_plane() -> Fake {
     let host = machine("cp1");
     assert_eq!(run(&spec("cp1"), &host).state, State::Done);
     host.put(ETCD_MEMBER, "the cluster's data");
@@ -35,8 +36,11 @@ fn keeping(keep: u32) -> NodeSpec {
 }
 
 fn take(host: &Fake, keep: u32) -> Result<Snapshot, StepError> {
-    // Each has its own second.
-    host.sleep(Duration::from_secs(1));
+    take_after(host, keep, Duration::from_secs(12 * 3600))
+}
+
+fn take_after(host: &Fake, keep: u32, delay: Duration) -> Result<Snapshot, StepError> {
+    host.sleep(delay);
     Snapshotter { host, spec: &keeping(keep) }.take()
 }
 
@@ -56,6 +60,37 @@ fn as_many_are_kept_as_the_operator_wants_and_only_root_reads_them() {
     assert_eq!(all(&host).expect("they can be read"), taken[2..]);
     assert_eq!(files(&host), ["etcd.db 600", "record.json 600", "etcd.db 600", "record.json 600"]);
     assert_eq!((taken[0].record.revision, taken[0].record.node.as_str()), (7, "cp1"));
+}
+
+#[test]
+fn burst_of_snapshots_does_not_displace_the_periodic_ones() {
+    let host = control_plane();
+    let periodic: Vec<Snapshot> = (0..3).map(|_| take(&host, 3).unwrap()).collect();
+    let burst: Vec<Snapshot> =
+        (0..9).map(|_| take_after(&host, 3, Duration::from_secs(60)).unwrap()).collect();
+    assert_eq!(all(&host).unwrap(), [&periodic, &burst[6..]].concat());
+    let later: Vec<Snapshot> = (0..3).map(|_| take(&host, 3).unwrap()).collect();
+    assert_eq!(all(&host).unwrap(), later);
+}
+
+#[test]
+fn pre_upgrade_snapshot_is_kept_until_the_next_upgrade_even_on_a_full_disk() {
+    let host = control_plane();
+    let first = take(&host, 2).unwrap();
+    pin(&host, &first).unwrap();
+    host.free.set(15_500_000_000);
+    let later: Vec<Snapshot> = (0..5).map(|_| take(&host, 2).unwrap()).collect();
+    assert_eq!(all(&host).unwrap()[0], Snapshot { pre_upgrade: true, ..first });
+    pin(&host, &later[4]).unwrap();
+    take(&host, 2).unwrap();
+    assert_eq!(all(&host).unwrap()[0].directory, later[4].directory);
+}
+
+#[test]
+fn snapshot_records_the_cluster_version_if_this_node_is_behind() {
+    let (host, spec) = (crate::upgrade::node("cp1"), spec("cp1@v1.36.3"));
+    host.cluster.borrow_mut().kubernetes = Some(upgrade_spec().plan.kubernetes);
+    assert_eq!(Snapshotter { host: &host, spec: &spec }.take().unwrap().record.kubernetes, "v1.37.2");
 }
 
 #[test]
@@ -87,6 +122,9 @@ fn an_administrator_gets_one_more_and_it_is_not_taken_twice() {
     let taking = Snapshotter { host: &host, spec: &spec };
     assert!(!taking.is_requested());
     host.cluster.borrow_mut().node_says.insert("annotations kindling/snapshot-wanted".into(), "yes".into());
+    assert!(!taking.is_requested(), "the request is not signed");
+    let request = SnapshotRequest::annotation(administrator(), "cp1", host.wall_clock()).unwrap();
+    host.cluster.borrow_mut().node_says.insert("annotations kindling/snapshot-wanted".into(), request.into());
     assert!(taking.is_requested());
     let taken = taking.take().expect("etcd runs").record.taken.to_string();
     taking.annotate_node().expect("the API answers");
@@ -181,7 +219,7 @@ fn what_the_bucket_did_not_get_it_gets_later_and_once() {
 }
 
 fn restore(host: &Fake, snapshot: &Path) -> Result<(), StepError> {
-    Restore { host, spec: &spec("cp1"), snapshot }.run(&mut |_| {})
+    Restore { host, spec: &spec("cp1"), snapshot, keys: None }.run(&mut |_| {})
 }
 
 fn assert_restored(host: &Fake, why: &str) {
@@ -203,7 +241,7 @@ fn after_a_snapshot() -> (Fake, Snapshot) {
     let snapshot = take(&host, 2).expect("etcd runs");
     host.put(ETCD_MEMBER, "what came later");
     host.cluster.borrow_mut().kubernetes = Some(upgrade_spec().plan.from);
-    host.cluster.borrow_mut().upgrade = Some(upgrade::config_map(&upgrade_spec()).data);
+    host.cluster.borrow_mut().upgrade = Some(crate::upgrade::stored(&upgrade_spec()));
     (host, snapshot)
 }
 
@@ -238,7 +276,8 @@ fn damaged_snapshot_or_full_disk_is_refused_before_anything_is_removed() {
     host.put(ETCD_BEFORE, "the data from before the last restore");
     host.put("/root/flipped.db", "a damaged value in a valid database\n");
     let before = host.disk.borrow().clone();
-    let damaged = Restore { host: &host, spec: &spec("cp1"), snapshot: Path::new("/root/flipped.db") };
+    let damaged =
+        Restore { host: &host, spec: &spec("cp1"), snapshot: Path::new("/root/flipped.db"), keys: None };
     for error in [damaged.plan().unwrap_err(), damaged.run(&mut |_| {}).unwrap_err()] {
         assert!(error.cause.ends_with("its checksum is missing or wrong"), "{error}");
     }
@@ -261,7 +300,8 @@ fn retry_of_an_unfinished_restore_keeps_the_original_data() {
 #[test]
 fn a_snapshot_of_a_newer_kubernetes_is_refused() {
     let (host, snapshot) = after_a_snapshot();
-    let restore = Restore { host: &host, spec: &spec("cp1@v1.36.3"), snapshot: &snapshot.directory };
+    let restore =
+        Restore { host: &host, spec: &spec("cp1@v1.36.3"), snapshot: &snapshot.directory, keys: None };
     let error = restore.run(&mut |_| {}).expect_err("it is newer");
     assert!(error.cause.contains("was taken with Kubernetes v1.37"), "{error}");
     assert_eq!(host.text(ETCD_MEMBER).as_deref(), Some("what came later"));

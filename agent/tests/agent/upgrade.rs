@@ -1,15 +1,18 @@
 //! What a node does of an upgrade, on a host in memory: also when the power is cut at any instant.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 
-use host::api::upgrade;
+use host::api::upgrade::{self, StoredPlan};
 use host::download::sha256;
 use host::fake::{Cut, Fake};
 use host::{Command, Host, readable_text};
+use model::order::Signer;
 use model::paths::{
     API_SERVER_MANIFEST, ARCHIVES, ETCD_MANIFEST, ETCD_PATCHES, KUBEADM_FLAGS, ROLE_FILE, SNAPSHOTS, STAGED,
     UPGRADE_REPORT,
 };
+use model::pki::{Leaf, issue};
 use model::status::State;
 use model::upgrade::{
     Assignment, DesiredState, Machine, NodeStatus, Plan, Report, Source, Task, UpgradeSpec,
@@ -17,10 +20,11 @@ use model::upgrade::{
 use node::rollout::node::NodeUpgrader;
 use node::rollout::node::fallback::restore_slot;
 use node::rollout::node::manifests::restore_manifests;
+use node::rollout::state::upgrade_state;
 
-use crate::support::{facts, machine, run, spec};
+use crate::support::{facts, machine, run, secrets, spec};
 
-const NEW: &str = "1.37.2-1";
+pub const NEW: &str = "1.37.2-1";
 const URL: &str = "http://images.test/update";
 
 pub fn upgrade_spec() -> UpgradeSpec {
@@ -29,6 +33,23 @@ pub fn upgrade_spec() -> UpgradeSpec {
     let plan = Plan::new("a", NEW, version("v1.36.3"), version("v1.37.2"), source);
     let plan = Plan { etcd: Some("3.6.11-0".into()), ..plan };
     UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 }
+}
+
+/// Returns a client key of the test cluster whose certificate has this group.
+pub fn signer(group: &str) -> Signer {
+    let life = time::Duration::days(3000);
+    let leaf = Leaf { common_name: "operator", organization: Some(group), names: &[], server: false, life };
+    issue(&secrets().ca, &leaf, time::OffsetDateTime::now_utc()).unwrap().into()
+}
+
+pub fn administrator() -> &'static Signer {
+    static SIGNER: std::sync::OnceLock<Signer> = std::sync::OnceLock::new();
+    SIGNER.get_or_init(|| signer("system:masters"))
+}
+
+/// Returns the data of the ConfigMap that `kindling upgrade` would write.
+pub fn stored(upgrade_spec: &UpgradeSpec) -> BTreeMap<String, String> {
+    upgrade::config_map(upgrade_spec, &StoredPlan::signed(&upgrade_spec.plan, administrator()).unwrap()).data
 }
 
 fn list() -> String {
@@ -46,28 +67,38 @@ pub fn node(name: &str) -> Fake {
     host
 }
 
-fn give(host: &Fake, task: Task) {
+pub fn give(host: &Fake, task: Task) {
     give_of(host, "a", task);
 }
 
 fn give_of(host: &Fake, plan: &str, task: Task) {
-    let assignment = Assignment { plan: plan.into(), attempt: 1, task, since: 0, cordoned_before: false };
-    let text = serde_json::to_string(&assignment).expect("it has only types that JSON knows");
+    let assignment = Assignment::new(plan, 1, task, host.wall_clock());
+    assign(host, &assignment.signed(&host.hostname(), administrator()).unwrap());
+}
+
+pub fn assign(host: &Fake, assignment: &Assignment) {
+    let text = serde_json::to_string(assignment).expect("it has only types that JSON knows");
     host.cluster.borrow_mut().node_says.insert("annotations kindling/turn".into(), text.into());
 }
 
-fn report(host: &Fake) -> Report {
+pub fn report(host: &Fake) -> Report {
     let message = host.cluster.borrow().node_says["annotations kindling/upgrade"].clone();
     serde_json::from_str(message.as_str().expect("a text")).expect("a report")
 }
 
 /// Looks until nothing new is said, or the machine starts again.
-fn follow(host: &Fake, name: &str, upgrade_spec: &UpgradeSpec) -> bool {
+pub fn follow(host: &Fake, name: &str, upgrade_spec: &UpgradeSpec) -> bool {
+    host.cluster.borrow_mut().upgrade = Some(stored(upgrade_spec));
+    follow_stored(host, name)
+}
+
+/// Like [`follow`], with the upgrade that the cluster already stores.
+pub fn follow_stored(host: &Fake, name: &str) -> bool {
     let spec = spec(&format!("{name}@v1.36.3"));
     let try_node_lock = || -> Option<Box<dyn Any>> { Some(Box::new(())) };
     let upgrader =
         NodeUpgrader { host, spec: &spec, facts: &facts(&spec, host), try_node_lock: &try_node_lock };
-    (0..4).any(|_| upgrader.poll(upgrade_spec).unwrap_or(false))
+    (0..4).any(|_| upgrade_state(host, &spec).is_some_and(|state| upgrader.poll(&state).unwrap_or(false)))
 }
 
 fn kubernetes(host: &Fake) -> Option<String> {
@@ -104,6 +135,7 @@ fn the_cluster_knows_of_the_snapshot_before_an_upgrade() {
     follow(&host, "cp1", &upgrade_spec());
     let newest = node::system::snapshots::list::all(&host).expect("a list").pop().expect("a snapshot");
     let message = host.cluster.borrow().node_says.get("annotations kindling/snapshot").cloned();
+    assert!(newest.pre_upgrade);
     assert_eq!(message, Some(newest.record.taken.to_string().into()));
 }
 
@@ -118,7 +150,7 @@ fn an_etcd_that_does_not_start_with_its_new_image_has_the_old_one_again() {
 }
 
 /// The order by which the cluster goes back where kubeadm has changed some control planes.
-fn way_back(upgrade_spec: &UpgradeSpec) -> UpgradeSpec {
+pub fn way_back(upgrade_spec: &UpgradeSpec) -> UpgradeSpec {
     let Plan { from, kubernetes, .. } = upgrade_spec.plan;
     let plan = Plan {
         id: "b".into(),
@@ -143,6 +175,13 @@ fn a_control_plane_goes_back_over_kubeadm_also_when_the_power_is_cut() {
     assert_ne!(manifests(), before);
     let back = way_back(&upgrade_spec);
     give_of(&first, "b", Task::Kubeadm);
+    let alone = first.clone();
+    follow(&alone, "cp1", &back);
+    assert!(
+        report(&alone).failed.unwrap().starts_with("etcd would lose quorum without the member at 10.0.0.11")
+    );
+    assert_eq!(alone.text(ETCD_MANIFEST), first.text(ETCD_MANIFEST));
+    first.cluster_is_up.set(true);
     // Too little for the way forward.
     first.free.set(1 << 30);
     let total = {
@@ -180,6 +219,7 @@ fn a_turn_that_is_done_twice_keeps_the_way_back() {
     follow(&host, "cp1", &upgrade_spec);
     host.cluster.borrow_mut().node_says.remove("annotations kindling/upgrade");
     follow(&host, "cp1", &upgrade_spec);
+    host.cluster_is_up.set(true);
     give_of(&host, "b", Task::Kubeadm);
     follow(&host, "cp1", &way_back(&upgrade_spec));
     assert_eq!(host.text(API_SERVER_MANIFEST), before);
@@ -234,18 +274,18 @@ fn the_way_back_fetches_nothing_and_takes_the_image_before() {
 
 /// A load balancer has no Node and no credentials: it reads the copy of the plan, and keeps its report here.
 /// Gives a machine without a Node its turn, and has it follow.
-fn machine_follows(host: &Fake, name: &str, mut upgrade_spec: UpgradeSpec, task: Task) -> bool {
+pub fn machine_follows(host: &Fake, name: &str, mut upgrade_spec: UpgradeSpec, task: Task) -> bool {
     let spec = spec(&format!("{name}@v1.36.3"));
     let machine = Machine { role: spec.role_name(), address: spec.address() };
     let assignment =
-        Some(Assignment { plan: "a".into(), attempt: 1, task, since: 0, cordoned_before: false });
+        Some(Assignment::new("a", 1, task, host.wall_clock()).signed(name, administrator()).unwrap());
     let seen = NodeStatus { assignment, ..NodeStatus::unreported(name, &machine) };
     upgrade_spec.plan.machines = [(name.to_owned(), machine)].into();
     host.cluster_is_up.set(true);
-    let mut data = upgrade::config_map(&upgrade_spec).data;
+    let mut data = crate::upgrade::stored(&upgrade_spec);
     data.extend(upgrade::set_host_status(&seen).data.into_iter().map(|(k, v)| (k, v.expect("a text"))));
     host.cluster.borrow_mut().upgrade = Some(data);
-    follow(host, name, &upgrade_spec)
+    follow_stored(host, name)
 }
 
 #[test]

@@ -53,7 +53,7 @@ const NO_COMMAND_LINES: [(&str, &str, &str); 1] =
     [("CONTRIBUTING.md", "kindling render --target", "only named: one of two words is missing")];
 
 /// Programs that documents may name besides ours.
-const OTHERS: [&str; 31] = [
+const OTHERS: [&str; 32] = [
     "age",
     "age-keygen",
     "apt-get",
@@ -66,6 +66,7 @@ const OTHERS: [&str; 31] = [
     "etcdctl",
     "export",
     "govc",
+    "gpg",
     "install",
     "journalctl",
     "kindling-slot",

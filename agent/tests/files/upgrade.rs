@@ -66,7 +66,7 @@ impl Api {
                 let (status, body) = match head[0].split(' ').nth(1).unwrap() {
                     "/version" => (200, "{}".to_owned()),
                     // The recorded Nodes omit the UID, which the API server always returns.
-                    "/api/v1/nodes" => {
+                    "/api/v1/nodes?limit=500" => {
                         (200, recorded("nodes.json").replace("\"name\":", "\"uid\": \"1\", \"name\":"))
                     }
                     "/api/v1/namespaces/kube-system/configmaps/kindling-upgrade" => {
@@ -75,6 +75,7 @@ impl Api {
                         for (key, value) in patch["data"].as_object().into_iter().flatten() {
                             config_map["data"][key] = value.clone();
                         }
+                        config_map["data"].as_object_mut().unwrap().retain(|_, value| !value.is_null());
                         (200, config_map.to_string())
                     }
                     path if path.starts_with("/api/v1/nodes/") => (200, "{}".to_owned()),
@@ -201,6 +202,21 @@ fn pause_resume_and_abort_follow_the_transition_table() {
             assert_eq!(result, expected, "{command} in phase {phase} with {desired_state}");
         }
     }
+}
+
+#[test]
+fn resume_and_rollback_refuse_a_changed_plan() {
+    let api = Api::start();
+    api.store_rollback();
+    let mut plan = api.plan();
+    plan["version"] = 2.into();
+    api.set("plan", plan);
+    for command in ["resume", "rollback --yes"] {
+        let output = api.run(command);
+        assert_eq!(output.status.code(), Some(78), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("the stored upgrade plan is not signed"));
+    }
+    assert_eq!(*api.writes.lock().unwrap(), [""; 0]);
 }
 
 #[test]

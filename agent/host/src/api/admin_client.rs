@@ -2,6 +2,7 @@
 //! certificates that it asks with: for the API as an administrator, for etcd as a client.
 
 use std::cell::Cell;
+use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use model::role::{ControlPlaneRole, NodeSpec};
 
 /// The life of an issued certificate: longer than the longest deadline, a day.
 const CERTIFICATE_VALIDITY: time::Duration = time::Duration::days(2);
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of each request.
+pub const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client certificate and its key as [`Credentials`], signed by `ca`.
 pub fn client_certificate(
@@ -24,14 +26,31 @@ pub fn client_certificate(
     common_name: &str,
     organization: Option<&str>,
 ) -> Result<Credentials, StepError> {
+    Ok(Credentials::Certificate(issue(host, ca, common_name, organization)?.in_one()))
+}
+
+fn issue(
+    host: &dyn Host,
+    ca: &Pair,
+    common_name: &str,
+    organization: Option<&str>,
+) -> Result<Pair, StepError> {
     let leaf = Leaf { common_name, organization, names: &[], server: false, life: CERTIFICATE_VALIDITY };
-    let pair = pki::issue(ca, &leaf, date(host)).map_err(|error| {
+    pki::issue(ca, &leaf, date(host)).map_err(|error| {
         StepError::permanent(
             error.to_string(),
             "render the seeds again: the CA key in the role file cannot sign certificates",
         )
-    })?;
-    Ok(Credentials::Certificate(pair.in_one()))
+    })
+}
+
+/// Issues an administrator's certificate and key for this control plane node.
+pub fn administrator_pair(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    role: &ControlPlaneRole,
+) -> Result<Pair, StepError> {
+    issue(host, &spec.authority(role), &format!("kindling:{}", spec.name), Some("system:masters"))
 }
 
 /// The credentials of an administrator, with a name that audit logs show.
@@ -40,12 +59,7 @@ pub fn administrator(
     spec: &NodeSpec,
     role: &ControlPlaneRole,
 ) -> Result<Credentials, StepError> {
-    client_certificate(
-        host,
-        &spec.authority(role),
-        &format!("kindling:{}", spec.name),
-        Some("system:masters"),
-    )
+    Ok(Credentials::Certificate(administrator_pair(host, spec, role)?.in_one()))
 }
 
 /// A client of the API through the endpoint or, where that does not answer, through any control plane.
@@ -97,6 +111,17 @@ impl<'a> AdminClient<'a> {
         self.host
     }
 
+    /// Watches `path` on the server that responded last; see [`Host::watch`].
+    pub fn watch(
+        &self,
+        path: &str,
+        timeout: Duration,
+        on_event: &mut dyn FnMut(&str) -> ControlFlow<()>,
+    ) -> Result<(), KubeError> {
+        let server = self.servers.get(self.last.get()).ok_or_else(no_address)?;
+        self.host.watch(server, &self.credentials, path, timeout, on_event)
+    }
+
     /// Sends a GET request and returns the response body.
     pub fn get(&self, path: &str) -> Result<String, KubeError> {
         self.send(&Request::get(path))
@@ -104,7 +129,7 @@ impl<'a> AdminClient<'a> {
 
     /// Returns the response of the first server that responds. A client error (HTTP 4xx) counts as a response.
     pub(super) fn send(&self, request: &Request<'_>) -> Result<String, KubeError> {
-        let mut last_error = KubeError::Client("the cluster endpoint does not resolve to any address".into());
+        let mut last_error = no_address();
         let (before, from_last) = self.servers.split_at(self.last.get());
         for (index, server) in (self.last.get()..).zip(from_last).chain((0..).zip(before)) {
             // For each server anew: one that is silent takes a third of the lease's life.
@@ -122,4 +147,8 @@ impl<'a> AdminClient<'a> {
         }
         Err(last_error)
     }
+}
+
+fn no_address() -> KubeError {
+    KubeError::Client("the cluster endpoint does not resolve to any address".into())
 }

@@ -9,6 +9,7 @@ pub mod endpoint;
 pub mod etcd;
 pub mod formation;
 pub mod kept;
+pub mod kubeadm_addons;
 pub mod kubeconfig;
 pub mod lease;
 pub mod objects;

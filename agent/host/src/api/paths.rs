@@ -20,6 +20,9 @@ pub const METRICS: &str = "/metrics";
 
 pub const KUBEADM_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
 pub const UPGRADE_STATE: &str = "/api/v1/namespaces/kube-system/configmaps/kindling-upgrade";
+pub const ADMISSION_POLICIES: &str = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
+pub const ADMISSION_POLICY_BINDINGS: &str =
+    "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings";
 pub const DNS_PODS: &str = "/api/v1/namespaces/kube-system/pods?labelSelector=k8s-app%3Dkube-dns";
 pub const DNS_ENDPOINT_SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3Dkube-dns";
 pub const BOOTSTRAP_TOKENS: &str =
@@ -73,6 +76,30 @@ pub fn collection<K: Resource>(namespace: Option<&str>) -> String {
 /// The path of one object. `namespace` is `None` for a cluster-scoped resource.
 pub fn object<K: Resource>(namespace: Option<&str>, name: &str) -> String {
     format!("{}/{name}", collection::<K>(namespace))
+}
+
+/// The query parameter that limits a list to one page. kubectl uses the same page size.
+pub const PAGE_LIMIT: &str = "limit=500";
+
+/// The path of one page of the list at `path`. `token` comes from the previous page, and is empty for the first page.
+pub fn page(path: &str, token: &str) -> String {
+    let separator = if path.contains('?') { '&' } else { '?' };
+    // The token is URL-safe base64 without padding (k8s.io/apiserver, pkg/storage/continue.go).
+    let next = if token.is_empty() { String::new() } else { format!("&continue={token}") };
+    format!("{path}{separator}{PAGE_LIMIT}{next}")
+}
+
+/// The path that watches one Node. The first event is the Node's current state.
+pub fn watch_node(node: &str, timeout_secs: u64) -> String {
+    let nodes = collection::<Node>(None);
+    format!("{nodes}?watch=true&fieldSelector=metadata.name%3D{node}&timeoutSeconds={timeout_secs}")
+}
+
+/// The path that deletes the pods in `kube-system` that have the label `label`, without a grace period. `node` limits
+/// the deletion to one node.
+pub fn labelled_pods_to_delete(label: &str, node: Option<&str>) -> String {
+    let (pods, on_node) = (collection::<Pod>(Some(KUBE_SYSTEM)), node.map(on_node).unwrap_or_default());
+    format!("{pods}?gracePeriodSeconds=0&labelSelector={label}&{on_node}")
 }
 
 /// The path of the pods on `node`, in all namespaces.

@@ -27,9 +27,17 @@ pub trait Reader {
         }
     }
 
-    /// Reads the items of the list at `path`.
+    /// Reads the items of the list at `path`, one page at a time.
     fn items<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, KubeError> {
-        Ok(self.read::<List<T>>(path)?.items)
+        let (mut items, mut token) = (Vec::new(), String::new());
+        loop {
+            let page: List<T> = self.read(&paths::page(path, &token))?;
+            items.extend(page.items);
+            token = page.metadata.next_page;
+            if token.is_empty() {
+                return Ok(items);
+            }
+        }
     }
 
     /// Lists the objects in `namespace`. `None` selects all namespaces, or a cluster-scoped resource.

@@ -16,6 +16,7 @@
 //!   members over authenticated TLS before it assigns a task to the next member.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -28,13 +29,15 @@ use super::read::Reader;
 use super::write::Writer;
 use crate::kube::KubeError;
 use model::image::VERSION_LABEL;
+use model::order::{Invalid, Kind, Signature, Signer, UnusableKey, Verifier};
 use model::role::types::{KubernetesVersion, RoleName};
 use model::upgrade::{
-    ASSIGNMENT, Assignment, DesiredState, NodeStatus, Phase, Plan, REPORT, State, UpgradeSpec,
+    ASSIGNMENT, Assignment, DesiredState, NodeStatus, PLAN_VERSION, Phase, Plan, REPORT, State, UpgradeSpec,
 };
 
 pub const NAME: &str = "kindling-upgrade";
 const PLAN: &str = "plan";
+const SIGNATURE: &str = "signature";
 const DESIRED_STATE: &str = "wish";
 const ATTEMPT: &str = "attempt";
 const PHASE: &str = "phase";
@@ -43,14 +46,50 @@ const KUBELETS: &str = "kubelets";
 const SINCE: &str = "since";
 const PAUSE_AT: &str = "quiet";
 const BLOCKED_SINCE: &str = "held";
+const STOPPING: &str = "stopping";
+const PROBED: &str = "probed";
 /// The prefix of the ConfigMap keys that store the status of hosts without a Node object. The host name follows the
 /// prefix.
 const MACHINE: &str = "machine.";
+
+/// Returns how long to wait between two listings of all Nodes during an upgrade. Larger clusters are listed less often.
+pub fn list_interval(nodes: usize) -> Duration {
+    Duration::from_secs((nodes as u64 / 100).clamp(2, 10))
+}
+
+/// A plan as the ConfigMap stores it. The signature covers the exact text, including keys that this release ignores.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct StoredPlan {
+    text: String,
+    signature: Option<Signature>,
+}
+
+impl StoredPlan {
+    pub fn unsigned(plan: &Plan) -> Self {
+        Self { text: text(plan), signature: None }
+    }
+
+    pub fn signed(plan: &Plan, signer: &Signer) -> Result<Self, UnusableKey> {
+        let text = text(plan);
+        Ok(Self { signature: Some(signer.sign(Kind::Plan, &text)?), text })
+    }
+
+    pub fn verify(&self, verifier: Verifier<'_>) -> Result<(), Invalid> {
+        verifier.verify(Kind::Plan, &self.text, self.signature.as_ref())
+    }
+
+    /// Builds the patch that replaces the stored plan with this plan.
+    pub fn patch(&self) -> Patch {
+        let data = [(PLAN, Some(self.text.clone())), (SIGNATURE, self.signature.as_ref().map(text))];
+        Patch { data: data.map(|(key, value)| (key.to_owned(), value)).into(), ..Patch::default() }
+    }
+}
 
 /// The content of the upgrade ConfigMap.
 #[derive(Debug, Clone, PartialEq)]
 pub struct UpgradeState {
     pub upgrade_spec: UpgradeSpec,
+    pub stored_plan: StoredPlan,
     pub phase: Phase,
     /// What the upgrade is waiting for, or why it stopped.
     pub message: String,
@@ -63,6 +102,10 @@ pub struct UpgradeState {
     pub pause_at: Option<f64>,
     /// When failing health checks or failing API requests began to block the upgrade, in seconds since the epoch.
     pub blocked_since: Option<u64>,
+    /// Why the coordinator will stop the current attempt, once the reboots in progress have finished.
+    pub stopping: Option<String>,
+    /// Whether a network probe has succeeded on any node in the current attempt.
+    pub has_network: bool,
 }
 
 impl UpgradeState {
@@ -82,6 +125,12 @@ pub fn read(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
 fn read_in(api: &impl Reader, namespace: &str) -> Result<Option<UpgradeState>, KubeError> {
     let Some(ConfigMap { data, .. }) = api.find_config_map(namespace, NAME)? else { return Ok(None) };
     let plan: Plan = parse(&data, PLAN)?;
+    if plan.version > PLAN_VERSION {
+        let reason = format!("the plan has format version {}, which needs a newer Kindling", plan.version);
+        return Err(KubeError::Answer { path: super::paths::UPGRADE_STATE.to_owned(), reason });
+    }
+    let attempt = parse(&data, ATTEMPT)?;
+    let stopping: Option<(u32, String)> = parse_optional(&data, STOPPING)?;
     let before = plan.from.min(plan.kubernetes);
     let kubelets = if data.contains_key(KUBELETS) { parse(&data, KUBELETS)? } else { before };
     let since = if data.contains_key(SINCE) { parse(&data, SINCE)? } else { 0 };
@@ -92,18 +141,16 @@ fn read_in(api: &impl Reader, namespace: &str) -> Result<Option<UpgradeState>, K
         machines.push(seen.unwrap_or_else(|| NodeStatus::unreported(name, machine)));
     }
     Ok(Some(UpgradeState {
-        upgrade_spec: UpgradeSpec {
-            plan,
-            desired_state: parse(&data, DESIRED_STATE)?,
-            attempt: parse(&data, ATTEMPT)?,
-            since,
-        },
+        upgrade_spec: UpgradeSpec { plan, desired_state: parse(&data, DESIRED_STATE)?, attempt, since },
+        stored_plan: StoredPlan { text: data[PLAN].clone(), signature: parse_optional(&data, SIGNATURE)? },
         phase: parse(&data, PHASE)?,
         message: data.get(MESSAGE).cloned().unwrap_or_default(),
         kubelets,
         machines,
-        pause_at: data.contains_key(PAUSE_AT).then(|| parse(&data, PAUSE_AT)).transpose()?,
-        blocked_since: if data.contains_key(BLOCKED_SINCE) { parse(&data, BLOCKED_SINCE)? } else { None },
+        pause_at: parse_optional(&data, PAUSE_AT)?,
+        blocked_since: parse_optional(&data, BLOCKED_SINCE)?,
+        stopping: stopping.filter(|(of_attempt, _)| *of_attempt == attempt).map(|(_, why)| why),
+        has_network: parse_optional(&data, PROBED)? == Some(attempt),
     }))
 }
 
@@ -137,13 +184,13 @@ pub fn update(api: &impl Writer, patch: &Patch) -> Result<(), KubeError> {
 
 /// Copies the upgrade state to `kube-public`, where hosts without API credentials can read it.
 ///
-/// The copy omits the status message, because the message may contain pod names.
+/// The copy omits the status messages, because they may contain pod names.
 pub fn publish(api: &AdminClient<'_>) -> Result<(), KubeError> {
     let data = |namespace: &str| -> Result<BTreeMap<String, String>, KubeError> {
         Ok(api.find_config_map(namespace, NAME)?.map(|map| map.data).unwrap_or_default())
     };
     let (mut wanted, published) = (data(KUBE_SYSTEM)?, data(KUBE_PUBLIC)?);
-    wanted.remove(MESSAGE);
+    wanted.retain(|key, _| ![MESSAGE, STOPPING].contains(&key.as_str()));
     if wanted == published {
         return Ok(());
     }
@@ -168,20 +215,28 @@ fn parse<T: DeserializeOwned>(data: &BTreeMap<String, String>, key: &str) -> Res
     })
 }
 
+fn parse_optional<T: DeserializeOwned>(
+    data: &BTreeMap<String, String>,
+    key: &str,
+) -> Result<Option<T>, KubeError> {
+    if data.contains_key(key) { parse(data, key) } else { Ok(None) }
+}
+
 fn text(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("the upgrade state should serialize to JSON")
 }
 
 /// Builds the ConfigMap for a new upgrade.
-pub fn config_map(upgrade_spec: &UpgradeSpec) -> ConfigMap {
+pub fn config_map(upgrade_spec: &UpgradeSpec, plan: &StoredPlan) -> ConfigMap {
     let data = [
-        (PLAN, text(&upgrade_spec.plan)),
+        (PLAN, plan.text.clone()),
         (DESIRED_STATE, text(&upgrade_spec.desired_state)),
         (ATTEMPT, text(&upgrade_spec.attempt)),
         (SINCE, text(&upgrade_spec.since)),
         (PHASE, text(&Phase::Running)),
     ];
-    let data = data.map(|(key, value)| (key.to_owned(), value)).into();
+    let signature = plan.signature.as_ref().map(|signature| (SIGNATURE, text(signature)));
+    let data = data.into_iter().chain(signature).map(|(key, value)| (key.to_owned(), value)).collect();
     ConfigMap { metadata: Metadata::new(Some(KUBE_SYSTEM), NAME), data }
 }
 
@@ -202,9 +257,14 @@ pub fn set_desired_state(upgrade_spec: &UpgradeSpec) -> Patch {
     ])
 }
 
-/// Builds the patch that replaces the stored upgrade plan with `plan`.
-pub fn set_plan(plan: &Plan) -> Patch {
-    change([(PLAN, text(plan))])
+/// Builds the patch that sets [`UpgradeState::stopping`] for the upgrade attempt `attempt`.
+pub fn set_stopping(attempt: u32, why: &str) -> Patch {
+    change([(STOPPING, text(&(attempt, why)))])
+}
+
+/// Builds the patch that sets [`UpgradeState::has_network`] for the upgrade attempt `attempt`.
+pub fn set_has_network(attempt: u32) -> Patch {
+    change([(PROBED, text(&attempt))])
 }
 
 /// Builds the patch that reports the upgrade's phase and status message.
@@ -280,5 +340,6 @@ pub fn node_status(node: &Node) -> NodeStatus {
             .map_or(0, |created| created.0.unix_timestamp().try_into().unwrap_or(0)),
         assignment: annotation(node, ASSIGNMENT),
         report: annotation(node, REPORT),
+        has_failing_server: false,
     }
 }

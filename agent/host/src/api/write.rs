@@ -95,7 +95,8 @@ pub trait Writer: Reader {
     }
 }
 
-fn send(
+/// Sends a request whose response is not needed.
+pub fn send(
     api: &(impl Writer + ?Sized),
     method: Method,
     path: &str,

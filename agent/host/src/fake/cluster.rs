@@ -48,6 +48,8 @@ pub struct ClusterState {
     pub other_clock: Option<Ipv4Addr>,
     /// How often etcd still refuses to remove a member.
     pub refuses_removal: u32,
+    /// The error with which the upgrade's network probe pods fail; `None` if they succeed.
+    pub probe_error: Option<String>,
     /// When a Lease was written.
     pub lease_written: Vec<Duration>,
     /// The address of an API server that does not answer, whatever the others do.
@@ -220,6 +222,9 @@ pub(super) type Answer = Result<String, Refusal>;
 impl Fake {
     pub(super) fn answer(&self, server: &Server, request: &Request<'_>) -> Result<String, KubeError> {
         let address = server.address;
+        // Every list of the fake fits on one page.
+        let path = request.path.trim_end_matches(crate::api::paths::PAGE_LIMIT).trim_end_matches(['?', '&']);
+        let request = &Request { path, ..*request };
         let answer = match address.port() {
             WAITING_ROOM => self.answer_as_peer(address.ip(), request),
             ETCD_CLIENT | ETCD_PEER => self.answer_as_etcd(address, request),

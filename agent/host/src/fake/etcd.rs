@@ -13,6 +13,9 @@ use model::role::components::etcd_minor;
 
 impl Fake {
     pub(super) fn answer_as_etcd(&self, address: SocketAddr, request: &Request<'_>) -> Answer {
+        if request.path == "/v3/maintenance/alarm" {
+            return Ok("{}".into());
+        }
         let asks_external = address.port() == ETCD_CLIENT
             && (matches!(request.path, "/health" | "/version")
                 || request.path == "/v3/kv/range" && self.active.borrow().contains_key("etcd.service"))

@@ -30,8 +30,17 @@ impl FakePod {
 }
 
 impl Fake {
-    /// Responds to a request for a node's pods, or for a pod's eviction or deletion; `None` for any other request.
+    /// Responds to a request for a node's pods, a probe pod, or a pod's eviction or deletion; `None` for any other request.
     pub(super) fn answer_pods(&self, request: &Request<'_>) -> Option<Answer> {
+        if request.path.contains("/pods/kindling-probe-") {
+            let error = self.cluster.borrow().probe_error.clone();
+            let phase = if error.is_some() { "Failed" } else { "Succeeded" };
+            let state = json!({ "terminated": { "exitCode": u8::from(error.is_some()), "message": error } });
+            let status = json!({ "phase": phase, "containerStatuses": [{ "state": state }] });
+            return Some(Ok(
+                json!({ "metadata": super::cluster::metadata("probe"), "status": status }).to_string()
+            ));
+        }
         let (pods, now) = (&mut self.cluster.borrow_mut().pods, self.clock.get());
         if let Some(node) = request.path.strip_prefix("/api/v1/pods?fieldSelector=spec.nodeName%3D") {
             let on_node = pods.iter().filter(|pod| pod.object["spec"]["nodeName"] == node);

@@ -7,6 +7,7 @@
 //!
 //! The serialized names `kindling/turn`, `turn` and `goesBack` must not be renamed, because released agents read them.
 
+mod assignment;
 mod next;
 mod node_state;
 mod transition;
@@ -19,7 +20,8 @@ use serde::{Deserialize, Serialize};
 use crate::role::types::{KubernetesVersion, RoleName};
 use crate::window::Window;
 
-pub use next::{Action, Next, next};
+pub use assignment::{Assignment, Baseline, Task};
+pub use next::{Action, Next, before_stop, left_behind, next};
 pub use node_state::NodeState;
 pub use transition::{Command, State, Transition};
 
@@ -29,11 +31,21 @@ pub const ASSIGNMENT: &str = "kindling/turn";
 /// The Node annotation in which a node reports its own upgrade progress, as a [`Report`].
 pub const REPORT: &str = "kindling/upgrade";
 
-/// The upgrade that the operator requested. After the upgrade has started, only the source URL, `skip`
-/// and `force_drain` can change.
+/// The format version of the plans that this release writes. Version 1 has no signature and no health checks.
+pub const PLAN_VERSION: u32 = 2;
+/// The default of [`Plan::health_timeout`].
+pub const HEALTH_TIMEOUT_MINUTES: u64 = 10;
+/// Replaces the list of nodes in [`Plan::unhealthy`] if a DaemonSet is unhealthy on too many nodes to list.
+pub const ALL_NODES: &str = "*";
+
+/// The upgrade that the operator requested. After the upgrade has started, only the source URL, `skip`, `force_drain`
+/// and `unhealthy` can change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Plan {
+    /// The format version; see [`PLAN_VERSION`].
+    #[serde(default = "first_version", skip_serializing_if = "is_first_version")]
+    pub version: u32,
     /// The unique identifier of this plan.
     pub id: String,
     /// The target image version, as it appears in the Node label `kindling/image`.
@@ -73,6 +85,31 @@ pub struct Plan {
     /// The names of the nodes whose pods are deleted regardless of PodDisruptionBudgets (`--force-drain`).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub force_drain: BTreeSet<String>,
+    /// How long a rebooted node may take to pass its health checks, in minutes. `None` selects
+    /// [`HEALTH_TIMEOUT_MINUTES`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health_timeout: Option<u64>,
+    /// The DaemonSets (`NAMESPACE/NAME`) that were already unhealthy when the operator started or resumed the upgrade,
+    /// each with the names of the affected nodes. Their pods on those nodes do not block the upgrade.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unhealthy: BTreeMap<String, BTreeSet<String>>,
+    /// Whether nodes accept unsigned assignments. This is necessary if an agent of release 121c2fb may coordinate.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unsigned_assignments: bool,
+    /// Whether a rollback of this upgrade needs `unsigned_assignments`, because it returns to such an agent.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unsigned_rollback: bool,
+    /// The publisher's signature of the image (the file SHA256SUMS.gpg) in base64, if the update has that file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub publisher_signature: Option<String>,
+}
+
+fn first_version() -> u32 {
+    1
+}
+
+fn is_first_version(version: &u32) -> bool {
+    *version == 1
 }
 
 /// A host without a Node object: a load balancer or an external etcd node.
@@ -127,51 +164,6 @@ pub enum Phase {
     Done,
 }
 
-/// A step that the coordinator assigns to a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Task {
-    /// Download the new image and write it to the inactive slot.
-    Stage,
-    /// Upgrade the node's etcd member to the patch version in [`Plan::etcd`].
-    Etcd,
-    /// Upgrade the node's control plane components with the new kubeadm, before the node reboots into the new image. In
-    /// a rollback, revert kubeadm's changes instead.
-    Kubeadm,
-    /// Wait until the coordinator has evicted the node's pods.
-    Drain,
-    /// Reboot into the new image.
-    Boot,
-}
-
-impl Task {
-    /// Whether the node's API server and etcd member are unavailable during this task.
-    pub fn stops_servers(self) -> bool {
-        matches!(self, Self::Etcd | Self::Kubeadm | Self::Boot)
-    }
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Assignment {
-    /// The ID of the upgrade plan that this assignment belongs to ([`Plan::id`]).
-    pub plan: String,
-    pub attempt: u32,
-    pub task: Task,
-    /// When the task was assigned, in seconds since the epoch.
-    pub since: u64,
-    /// Whether the node was already cordoned before the upgrade drained it. If so, the upgrade does not uncordon the
-    /// node.
-    #[serde(default)]
-    pub cordoned_before: bool,
-}
-
-impl Assignment {
-    /// Whether the upgrade cordoned the node and must therefore uncordon it.
-    pub fn has_cordoned(&self) -> bool {
-        matches!(self.task, Task::Drain | Task::Boot) && !self.cordoned_before
-    }
-}
-
 /// The last upgrade step that a node has completed. The variants are declared in the order in which the steps run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -218,6 +210,9 @@ pub struct NodeStatus {
     #[serde(rename = "turn")]
     pub assignment: Option<Assignment>,
     pub report: Option<Report>,
+    /// Whether the coordinator has found the node's API server or etcd member failing. Set only during a rollback.
+    #[serde(skip)]
+    pub has_failing_server: bool,
 }
 
 impl NodeStatus {
@@ -233,6 +228,7 @@ impl NodeStatus {
             since: 0,
             assignment: None,
             report: None,
+            has_failing_server: false,
         }
     }
 
@@ -262,6 +258,11 @@ impl NodeStatus {
 
     pub fn assignment(&self, plan: &Plan) -> Option<&Assignment> {
         self.assignment.as_ref().filter(|assignment| assignment.plan == plan.id)
+    }
+
+    /// Whether the node failed its health checks after the upgrade, and runs its previous image again.
+    pub fn is_reverted(&self, plan: &Plan) -> bool {
+        self.assignment(plan).is_some_and(|it| it.task == Task::Revert) && !self.runs_target_image(plan)
     }
 
     /// Whether this is a control plane node whose assigned task stops its API server.
@@ -303,6 +304,7 @@ impl Plan {
         source: Source,
     ) -> Self {
         Self {
+            version: PLAN_VERSION,
             id: id.to_owned(),
             image: image.to_owned(),
             kubernetes: to,
@@ -317,7 +319,17 @@ impl Plan {
             machines: BTreeMap::new(),
             skip: BTreeSet::new(),
             force_drain: BTreeSet::new(),
+            health_timeout: None,
+            unhealthy: BTreeMap::new(),
+            unsigned_assignments: false,
+            unsigned_rollback: false,
+            publisher_signature: None,
         }
+    }
+
+    /// Whether `daemon_set` was already unhealthy on `node` when the operator started or resumed the upgrade.
+    pub fn was_unhealthy(&self, daemon_set: &str, node: &str) -> bool {
+        self.unhealthy.get(daemon_set).is_some_and(|nodes| nodes.contains(node) || nodes.contains(ALL_NODES))
     }
 
     pub fn changes_kubernetes(&self) -> bool {

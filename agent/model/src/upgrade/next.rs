@@ -8,6 +8,17 @@ use crate::role::types::RoleName;
 /// A node tries to boot a new image up to three times, and each attempt can take 30 minutes. The timeout covers all
 /// three attempts, plus a margin.
 const MAX_TASK_SECS: u64 = 2 * 3600;
+/// How long a rollback waits for the first report of a node that is not ready. A working agent finds a new plan within
+/// 80 seconds.
+const ROLLBACK_REPORT_SECS: u64 = 180;
+/// Replaces [`ROLLBACK_REPORT_SECS`] for a ready node, whose report may only be delayed by an API outage.
+const READY_ROLLBACK_REPORT_SECS: u64 = 900;
+/// How long a rollback waits for a node to finish a task of the upgrade that the rollback replaced. An abort waits
+/// equally long for a node that is not ready.
+const INTERRUPTED_TASK_SECS: u64 = 300;
+/// The maximum number of workers and load balancers that download the image at the same time, unless
+/// [`Plan::workers`] is higher. More downloads would only compete for the image server's bandwidth.
+const MAX_PARALLEL_DOWNLOADS: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
@@ -19,6 +30,9 @@ pub enum Action {
     Renew(String),
     /// Evict the node's pods, then assign [`Task::Boot`] once none remain.
     Drain(String),
+    /// Run the health checks of a node that has rebooted into the new image. Then remove its assignment, or assign
+    /// [`Task::Revert`].
+    Verify(String),
     /// Remove the node's assignment because the task is finished or abandoned.
     Complete(String),
 }
@@ -38,12 +52,16 @@ pub enum Next {
 /// because upgrading it forces another node to take over as coordinator.
 pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &str, now: u64) -> Next {
     let plan = &upgrade_spec.plan;
-    let (skipped, members): (Vec<NodeStatus>, Vec<NodeStatus>) =
+    let (skipped, mut members): (Vec<NodeStatus>, Vec<NodeStatus>) =
         members.iter().cloned().partition(|member| member.is_skipped(plan));
     // Take the task away from a newly skipped worker first, so that the worker does not stay cordoned.
     if let Some(member) = skipped.into_iter().find(|member| member.assignment.is_some()) {
         return Next::Actions(vec![Action::Complete(member.name)]);
     }
+    let critical: Vec<String> =
+        members.iter().filter(|it| it.is_critical()).map(|it| it.name.clone()).collect();
+    let left_behind = left_behind(upgrade_spec, &members, now);
+    members.retain(|member| left_behind.iter().all(|(name, _)| *name != member.name));
     let members = members.as_slice();
     let fault = members
         .iter()
@@ -53,7 +71,10 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
     }
     let mut actions: Vec<Action> =
         members.iter().filter_map(|member| action_for_assignment(upgrade_spec, member, now)).collect();
-    let at_work = members.iter().filter(|member| member.assignment(plan).is_some()).count();
+    let is_at_work = |member: &&NodeStatus| {
+        member.assignment(plan).is_some() || member.finishes_interrupted_task(upgrade_spec, now)
+    };
+    let at_work = members.iter().filter(is_at_work).count();
     if upgrade_spec.desired_state != DesiredState::Run {
         return if at_work == 0 && upgrade_spec.desired_state == DesiredState::Abort {
             Next::Done
@@ -61,12 +82,22 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
             Next::Actions(actions)
         };
     }
-    let behind: Vec<&NodeStatus> = members.iter().filter(|member| !member.is_upgraded(plan)).collect();
-    if behind.is_empty() && at_work == 0 {
-        return Next::Done;
+    let mut behind: Vec<&NodeStatus> = members.iter().filter(|member| !member.is_upgraded(plan)).collect();
+    if behind.is_empty() && at_work == 0 && actions.is_empty() {
+        // The cluster's version is inconsistent until every control plane node and etcd node is rolled back.
+        let critical = left_behind.into_iter().find(|(name, _)| critical.contains(name));
+        return critical
+            .map_or(Next::Done, |(name, why)| Next::Stopped(format!("{name}: cannot roll back: {why}")));
     }
-    // Stage the image on all nodes before upgrading any, because some node may lack the disk space.
-    if behind.iter().any(|member| member.done(plan) < Done::Staged) {
+    let is_staged = |member: &&NodeStatus| member.done(plan) >= Done::Staged;
+    if plan.is_rollback {
+        // A rollback downloads nothing, and does not wait for all workers to confirm their previous image.
+        if !behind.iter().filter(|member| member.role != RoleName::Worker).all(is_staged) {
+            return Next::Actions(actions);
+        }
+        behind.retain(is_staged);
+    } else if !behind.iter().all(is_staged) {
+        // Stage the image on all nodes before upgrading any, because some node may lack the disk space.
         actions.extend(staging_actions(plan, &behind, at_work));
         return Next::Actions(actions);
     }
@@ -84,36 +115,68 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
         let busy = members.iter().find(|member| member.assignment(plan).is_some());
         let zone = busy.map(|member| &member.zone).or_else(|| behind.iter().map(|member| &member.zone).min());
         let waiting =
-            behind.iter().filter(|member| member.assignment(plan).is_none() && Some(&member.zone) == zone);
+            behind.iter().filter(|member| member.assignment.is_none() && Some(&member.zone) == zone);
         actions.extend(waiting.take(free).map(|member| Action::Assign(member.name.clone(), Task::Drain)));
     }
     Next::Actions(actions)
+}
+
+/// Returns the name of each node that a rollback must continue without, and the reason.
+pub fn left_behind(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], now: u64) -> Vec<(String, String)> {
+    let plan = &upgrade_spec.plan;
+    let is_unconfirmed = |member: &&NodeStatus| {
+        plan.is_rollback
+            && member.assignment.is_none()
+            && member.done(plan) < Done::Staged
+            && !member.is_upgraded(plan)
+            && !member.is_skipped(plan)
+    };
+    let reason = |member: &NodeStatus| {
+        let timeout = if member.ready { READY_ROLLBACK_REPORT_SECS } else { ROLLBACK_REPORT_SECS };
+        let is_late = now.saturating_sub(upgrade_spec.since.max(member.since)) > timeout;
+        let why = member.failed(upgrade_spec).or(is_late.then_some("the node is not responding"))?;
+        Some((member.name.clone(), why.to_owned()))
+    };
+    members.iter().filter(is_unconfirmed).filter_map(reason).collect()
+}
+
+/// Returns the actions that wind down an upgrade that must stop, or `None` if the upgrade can stop now.
+///
+/// Nodes act only while the upgrade is running, so reboots in progress must finish first. Drains are cancelled.
+pub fn before_stop(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], now: u64) -> Option<Vec<Action>> {
+    let plan = &upgrade_spec.plan;
+    let mut actions = None;
+    for member in members.iter().filter(|member| member.fault(upgrade_spec, now).is_none()) {
+        let action = match member.assignment(plan).map(|assignment| assignment.task) {
+            None | Some(Task::Stage) => continue,
+            // Keep this assignment, so that the node stays cordoned and the status shows why.
+            Some(Task::Revert) if member.is_reverted(plan) && member.ready => continue,
+            Some(Task::Drain) => Some(Action::Complete(member.name.clone())),
+            Some(_) => action_for_assignment(upgrade_spec, member, now),
+        };
+        actions.get_or_insert_with(Vec::new).extend(action);
+    }
+    actions
 }
 
 /// Selects the next nodes to stage the image, and returns their assignments. To stage an image is to download it to the
 /// inactive A/B slot.
 ///
 /// Staging competes with etcd for disk I/O, so control plane nodes and external etcd nodes stage one at a time. While
-/// one of them is staging, no other node stages. Workers and load balancers stage in parallel, up to [`Plan::workers`]
-/// at a time.
+/// one of them is staging, no other node stages. Workers and load balancers stage in parallel.
 fn staging_actions(plan: &Plan, behind: &[&NodeStatus], at_work: usize) -> Vec<Action> {
-    if plan.is_rollback {
-        // A rollback downloads nothing. Each node checks on its own that it still has the previous image.
-        return Vec::new();
-    }
-    let is_critical = |member: &NodeStatus| matches!(member.role, RoleName::ControlPlane | RoleName::Etcd);
     // Skip hosts that have not reported yet: they would not receive the assignment either.
     let waiting = behind.iter().filter(|member| {
         member.done(plan) < Done::Staged && member.assignment(plan).is_none() && member.image.is_some()
     });
     let (mut needed, others): (Vec<&NodeStatus>, Vec<&NodeStatus>) =
-        waiting.copied().partition(|it| is_critical(it));
+        waiting.copied().partition(|it| it.is_critical());
     // External etcd nodes go first, because they check that the update contains the etcd binary they need.
     needed.sort_by_key(|member| member.role != RoleName::Etcd);
-    let is_alone = behind.iter().any(|member| member.assignment(plan).is_some() && is_critical(member));
+    let is_alone = behind.iter().any(|member| member.assignment(plan).is_some() && member.is_critical());
     let free = match needed.len() {
         _ if is_alone || behind.iter().any(|it| it.role == RoleName::Etcd && it.image.is_none()) => 0,
-        0 => plan.workers.saturating_sub(at_work),
+        0 => plan.workers.max(MAX_PARALLEL_DOWNLOADS).saturating_sub(at_work),
         _ => usize::from(at_work == 0),
     };
     let next = needed.into_iter().chain(others).take(free);
@@ -125,16 +188,19 @@ fn staging_actions(plan: &Plan, behind: &[&NodeStatus], at_work: usize) -> Vec<A
 /// These nodes are upgraded one at a time. Returns `None` once they are all upgraded.
 fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &str) -> Option<(String, Task)> {
     let with = |role: RoleName| members.iter().filter(move |member| member.role == role);
+    // Roll back a failing node first: the rollback may repair it, and the other nodes cannot restart without it.
+    let can_wait = |member: &NodeStatus| !plan.is_rollback || (member.ready && !member.has_failing_server);
     // Upgrade the VIP owner last, so that a faulty image shows up first on a standby load balancer.
     let mut balancers: Vec<&NodeStatus> = with(RoleName::LoadBalancer).collect();
-    balancers.sort_by_key(|member| member.has_vip);
+    balancers.sort_by_key(|member| (can_wait(member), member.has_vip));
     let mut planes: Vec<&NodeStatus> = with(RoleName::ControlPlane).collect();
-    planes.sort_by_key(|member| member.name == coordinator);
+    planes.sort_by_key(|member| (can_wait(member), member.name == coordinator));
     let plane =
         |task, is_behind: &dyn Fn(&NodeStatus) -> bool| Some((*planes.iter().find(|m| is_behind(m))?, task));
     let boot =
         |those: &[&'a NodeStatus]| Some((*those.iter().find(|m| !m.runs_target_image(plan))?, Task::Boot));
-    let external: Vec<&NodeStatus> = with(RoleName::Etcd).collect();
+    let mut external: Vec<&NodeStatus> = with(RoleName::Etcd).collect();
+    external.sort_by_key(|member| can_wait(member));
     let etcd_hosts = if external.is_empty() { &planes } else { &external };
     let unpatched = etcd_hosts
         .iter()
@@ -147,6 +213,25 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
 }
 
 impl NodeStatus {
+    /// Whether the node runs an API server or an etcd member.
+    fn is_critical(&self) -> bool {
+        matches!(self.role, RoleName::ControlPlane | RoleName::Etcd)
+    }
+
+    /// Whether the node may still be working on a task of the upgrade that this rollback replaced. For example, the
+    /// node may be rebooting into the new image while its label still shows the previous image.
+    fn finishes_interrupted_task(&self, upgrade_spec: &UpgradeSpec, now: u64) -> bool {
+        let plan = &upgrade_spec.plan;
+        let Some(assignment) = self.assignment.as_ref().filter(|it| it.plan != plan.id) else { return false };
+        let has_ended = self.report.as_ref().is_some_and(|report| {
+            report.plan == plan.id || (report.attempt == assignment.attempt && report.failed.is_some())
+        });
+        plan.is_rollback
+            && assignment.task.stops_servers()
+            && !has_ended
+            && now.saturating_sub(upgrade_spec.since) <= INTERRUPTED_TASK_SECS
+    }
+
     /// Returns this node's upgrade failure: either the error that the node reported, or a timeout message. Returns
     /// `None` if the node has not failed.
     fn fault(&self, upgrade_spec: &UpgradeSpec, now: u64) -> Option<String> {
@@ -164,10 +249,10 @@ impl NodeStatus {
                 && assignment.task != Task::Drain)
                 .then_some(assignment.since),
             // A node that is waiting to be assigned the staging task never times out. The timeout applies only if the
-            // node must report unprompted: in a rollback, or if its image version is still unknown.
+            // node must report unprompted, because its image version is still unknown.
             None => {
-                let is_silent = self.done(plan) < Done::Staged && (plan.is_rollback || self.image.is_none());
-                (is_silent && !self.is_upgraded(plan)).then_some(self.since.max(upgrade_spec.since))
+                let is_silent = self.done(plan) < Done::Staged && self.image.is_none();
+                is_silent.then_some(self.since.max(upgrade_spec.since))
             }
         };
         since.is_some_and(|since| now.saturating_sub(since) > MAX_TASK_SECS)
@@ -178,24 +263,33 @@ impl NodeStatus {
 fn action_for_assignment(upgrade_spec: &UpgradeSpec, member: &NodeStatus, now: u64) -> Option<Action> {
     let plan = &upgrade_spec.plan;
     let assignment = member.assignment.as_ref()?;
-    // Remove an assignment left by an earlier plan. During an abort, also remove a failed or timed-out assignment.
-    if assignment.plan != plan.id
-        || (upgrade_spec.desired_state == DesiredState::Abort && member.fault(upgrade_spec, now).is_some())
-    {
-        return Some(Action::Complete(member.name.clone()));
+    let name = || member.name.clone();
+    if assignment.plan != plan.id {
+        return (!member.finishes_interrupted_task(upgrade_spec, now)).then(|| Action::Complete(name()));
     }
-    if assignment.attempt != upgrade_spec.attempt {
-        return Some(Action::Renew(member.name.clone()));
-    }
+    let is_resumed = assignment.attempt != upgrade_spec.attempt;
+    let is_cancelled = upgrade_spec.desired_state == DesiredState::Abort
+        && (matches!(assignment.task, Task::Stage | Task::Drain)
+            || is_resumed
+            || member.fault(upgrade_spec, now).is_some()
+            || (!member.ready && now.saturating_sub(assignment.since) > INTERRUPTED_TASK_SECS));
+    let has_rebooted = member.runs_target_image(plan) && member.ready;
     let is_done = match assignment.task {
-        Task::Drain => return Some(Action::Drain(member.name.clone())),
+        _ if is_cancelled => true,
+        Task::Revert if is_resumed && member.is_reverted(plan) => true,
+        Task::Drain if member.runs_target_image(plan) => true,
+        _ if is_resumed => return Some(Action::Renew(name())),
+        Task::Drain => return Some(Action::Drain(name())),
         // Staging does not disrupt the node, so its readiness is irrelevant.
         Task::Stage => member.done(plan) >= Done::Staged,
         Task::Etcd => member.done(plan) >= Done::Etcd && member.ready,
-        Task::Kubeadm => member.has_new_api(plan) && member.ready,
-        Task::Boot => member.runs_target_image(plan) && member.ready,
+        // In a rollback, the node may have a fault that only its reboot can repair.
+        Task::Kubeadm => member.has_new_api(plan) && (member.ready || plan.is_rollback),
+        Task::Boot if has_rebooted && assignment.baseline.is_some() => return Some(Action::Verify(name())),
+        Task::Boot => has_rebooted,
+        Task::Revert => member.is_reverted(plan) && member.ready,
     };
-    is_done.then(|| Action::Complete(member.name.clone()))
+    is_done.then(|| Action::Complete(name()))
 }
 
 #[cfg(test)]

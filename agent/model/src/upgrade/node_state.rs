@@ -20,6 +20,10 @@ pub enum NodeState {
     Rebooting,
     RetryingReboot,
     WaitingForReady,
+    CheckingHealth,
+    Reverting,
+    Reverted,
+    NotResponding,
     Upgraded,
     Skipped,
     Failed,
@@ -31,15 +35,24 @@ impl NodeStatus {
         if self.is_skipped(plan) && !self.is_upgraded(plan) {
             return NodeState::Skipped;
         }
+        // An agent of release 121c2fb reports a revert as a failed boot, so check for a revert first.
+        if self.is_reverted(plan) {
+            return NodeState::Reverted;
+        }
         if self.failed(upgrade_spec).is_some() {
             return NodeState::Failed;
         }
+        let has_baseline = self.assignment(plan).is_some_and(|assignment| assignment.baseline.is_some());
         match (self.assignment(plan).map(|assignment| assignment.task), self.done(plan)) {
             (Some(Task::Stage), _) => NodeState::Downloading,
             (Some(Task::Etcd), _) => NodeState::UpgradingEtcd,
             (Some(Task::Kubeadm), _) if plan.downgrades_kubernetes() => NodeState::RollingBackControlPlane,
             (Some(Task::Kubeadm), _) => NodeState::UpgradingControlPlane,
             (Some(Task::Drain), _) => NodeState::Draining,
+            (Some(Task::Revert), _) => NodeState::Reverting,
+            (Some(Task::Boot), _) if self.runs_target_image(plan) && self.ready && has_baseline => {
+                NodeState::CheckingHealth
+            }
             (Some(Task::Boot), _) if self.runs_target_image(plan) => NodeState::WaitingForReady,
             // After an automatic rollback the slot is rewritten, which takes longer than the reboot.
             (Some(Task::Boot), _) if self.report(plan).is_some_and(|it| it.failed.is_some()) => {
@@ -50,6 +63,7 @@ impl NodeStatus {
             (None, Done::Nothing) if !self.role.runs_kubelet() && self.image.is_none() => {
                 NodeState::WaitingForAgent
             }
+            (None, Done::Nothing) if plan.is_rollback && !self.ready => NodeState::NotResponding,
             (None, Done::Nothing) if plan.is_rollback => NodeState::CheckingPreviousImage,
             (None, Done::Nothing) => NodeState::WaitingToDownload,
             (None, Done::Staged | Done::Etcd) => NodeState::Staged,
@@ -75,6 +89,10 @@ impl NodeStatus {
                 "retrying the reboot into the new image (the node may first download the image again)"
             }
             NodeState::WaitingForReady => "running the new image, not Ready yet",
+            NodeState::CheckingHealth => "running the new image, waiting for the health checks",
+            NodeState::Reverting => "failed the health checks, rebooting into the previous image",
+            NodeState::Reverted => "failed the health checks, running the previous image again",
+            NodeState::NotResponding => "not rolled back: the node is not responding",
             NodeState::Upgraded => "upgraded",
             NodeState::Skipped => "skipped",
             NodeState::Failed => return format!("failed: {}", self.failed(upgrade_spec).unwrap_or_default()),

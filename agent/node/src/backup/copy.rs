@@ -6,13 +6,17 @@ use std::path::{Path, PathBuf};
 use crate::system::disk_space::is_in_var;
 use crate::system::files;
 use crate::system::snapshots::list::{COPIED, DATA, KEYS, RECORD, Snapshot, all, all_in};
+use crate::system::snapshots::retention;
 use crate::system::snapshots::tools::DATABASE_TIMEOUT;
 use host::error::StepError;
 use host::{Command, Host, exists};
+use model::role::shared::Snapshots;
 use model::role::{NodeSpec, S3};
 
 /// Copies this node's etcd snapshots, newest first, to each configured destination: an S3 bucket, a mounted directory
 /// or both. Skips snapshots that were already copied. Returns the number of snapshots copied.
+///
+/// The caller need not hold the node lock. A snapshot that expires during its copy is left incomplete, without its metadata.
 pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
     let settings = &spec.snapshots;
     let mut count = 0;
@@ -25,8 +29,11 @@ pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
         // snapshot.
         let in_bucket = settings.s3.iter().try_for_each(|bucket| to_bucket(host, bucket, snapshot));
         let in_directory =
-            settings.folder.iter().try_for_each(|it| to_directory(host, it, settings.keep, snapshot));
+            settings.folder.iter().try_for_each(|it| to_directory(host, it, settings, snapshot));
         in_bucket.and(in_directory)?;
+        if !exists(host, snapshot.directory.join(RECORD))? {
+            continue;
+        }
         host.write(&marker, b"", 0o600).map_err(|error| StepError::file("write", &marker, &error))?;
         count += 1;
     }
@@ -61,7 +68,12 @@ fn to_bucket(host: &dyn Host, bucket: &S3, snapshot: &Snapshot) -> Result<(), St
     each_file(host, snapshot, &relative_path(snapshot), |file, name| host.upload(bucket, name, file))
 }
 
-fn to_directory(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -> Result<(), StepError> {
+fn to_directory(
+    host: &dyn Host,
+    folder: &str,
+    settings: &Snapshots,
+    snapshot: &Snapshot,
+) -> Result<(), StepError> {
     // A copy on the /var file system would fill /var, and would be lost together with the original.
     if !exists(host, folder)? || is_in_var(host, folder)? {
         return Err(StepError::transient(
@@ -84,6 +96,8 @@ fn to_directory(host: &dyn Host, folder: &str, keep: u32, snapshot: &Snapshot) -
         // A partial copy only wastes disk space.
         let _ = files::remove(host, &to);
     })?;
-    let copies = all_in(host, to.parent().expect("a snapshot's path should have a parent directory"))?;
-    copies.iter().rev().skip(keep as usize).try_for_each(|old| files::remove(host, &old.directory))
+    let mut copies = all_in(host, to.parent().expect("a snapshot's path should have a parent directory"))?;
+    let pinned = all(host)?.into_iter().find(|snapshot| snapshot.pre_upgrade).map(|it| it.record.taken);
+    copies.iter_mut().for_each(|copy| copy.pre_upgrade = Some(copy.record.taken) == pinned);
+    retention::expired(&copies, settings).into_iter().try_for_each(|old| files::remove(host, &old.directory))
 }

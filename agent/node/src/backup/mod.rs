@@ -5,6 +5,9 @@
 //! version as the etcd that the image's kubeadm deploys.
 
 pub mod copy;
+pub mod defragment;
+mod encryption;
+pub mod pod_cidr;
 pub mod post_restore;
 pub mod restore;
 pub mod restored_upgrade;

@@ -14,6 +14,7 @@
 //!   (<https://github.com/kubernetes/kubernetes/issues/131115>). A kubelet also registers its Node only at startup, so
 //!   a Node that is missing from the snapshot stays missing until its kubelet restarts.
 
+use super::pod_cidr;
 use super::restored_upgrade::{abort_upgrade, reconcile_version};
 use crate::system::api::{api_error, as_kubelet, retry_api};
 use crate::system::systemd::{self, Action};
@@ -89,6 +90,7 @@ impl<'a> PendingRestore<'a> {
         let started = format!("{id}, not settled");
         if read_text(*host, RESTORE_SEEN)?.as_ref() != Some(&started) {
             log::info!("the cluster was restored from a snapshot: restarting the kubelet");
+            pod_cidr::schedule_check(*host)?;
             host.run(&systemd::command(Action::Restart, unit::KUBELET))?;
             if role.is_some() {
                 // The kubelet restarts the stopped containers.

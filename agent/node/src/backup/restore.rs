@@ -14,7 +14,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
+use super::encryption::{self, KeyPlan};
 use super::post_restore::{reconcile_cluster, record_restore_handled};
+use super::{defragment, pod_cidr};
 use crate::system::api::{api_error, retry_api};
 use crate::system::disk_space::{MIN_FREE_PERCENT, Space};
 use crate::system::snapshots::list::{DATA, Metadata, record};
@@ -55,6 +57,8 @@ pub struct Restore<'a> {
     pub spec: &'a NodeSpec,
     /// An etcd snapshot file, or a snapshot directory that contains one.
     pub snapshot: &'a Path,
+    /// The encryption configuration at the time of the snapshot, if the operator has supplied it.
+    pub keys: Option<&'a Path>,
 }
 
 impl Restore<'_> {
@@ -72,13 +76,14 @@ impl Restore<'_> {
 
     /// Runs the pre-checks and describes what the restore would do. Changes nothing.
     pub fn plan(&self) -> Result<String, StepError> {
-        self.examine().map(|(plan, _)| plan)
+        self.examine().map(|(plan, ..)| plan)
     }
 
-    /// Runs the pre-checks. Returns a description of what the restore would do, and the snapshot's etcd revision.
+    /// Runs the pre-checks. Returns a description of what the restore would do, the snapshot's etcd revision, and the
+    /// encryption keys to add.
     ///
     /// The values are returned together so that the whole snapshot does not have to be read once for each value.
-    fn examine(&self) -> Result<(String, u64), StepError> {
+    fn examine(&self) -> Result<(String, u64, KeyPlan), StepError> {
         let (host, spec) = (self.host, self.spec);
         let topology = EtcdTopology::of(spec)?;
         if !exists(host, ETCD_MANIFEST)? && !exists(host, ETCD_BEGUN)? {
@@ -93,6 +98,7 @@ impl Restore<'_> {
         let content = check(host, &data)?;
         Space::of_var(host)?.require_free("the restored etcd data", content.total_size, MIN_FREE_PERCENT)?;
         check_others_are_off(host, spec, &topology)?;
+        let keys = KeyPlan::new(host, spec, Path::new(&data), self.keys)?;
         let from = record.map_or(String::new(), |record| format!(" taken at {}", record.taken));
         let plan = format!(
             "cluster {} would be restored from the snapshot{from}: revision {}, {} keys in {data}\n\
@@ -101,7 +107,7 @@ impl Restore<'_> {
              - the other nodes that ran etcd must be booted with new disks to rejoin; with stacked etcd, their Node objects will be deleted\n",
             spec.cluster, content.revision, content.total_key, spec.name
         );
-        Ok((plan, content.revision))
+        Ok((plan + &keys.describe(), content.revision, keys))
     }
 
     /// Checks that the snapshot belongs to this cluster, and that this node's API server version can read its data.
@@ -133,7 +139,7 @@ impl Restore<'_> {
     /// Restores the snapshot. Calls `waiting` with a progress message for each slow step.
     pub fn run(&self, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
         let (host, spec) = (self.host, self.spec);
-        let (_, revision) = self.examine()?;
+        let (_, revision, keys) = self.examine()?;
         let data = self.data()?;
         let is_retry = exists(host, RESTORING)?;
         // Remove the marker file first. If it stayed, a reboot would install the incomplete new data directory.
@@ -147,6 +153,7 @@ impl Restore<'_> {
         if !is_retry {
             files::remove(host, ETCD_BEFORE)?;
         }
+        keys.install(host)?;
         files::write(host, &FileSpec::public(RESTORING, format!("{data} is restored\n")))?;
         finish(host, spec, waiting).map(|_| ())
     }
@@ -229,22 +236,31 @@ impl<'a> EtcdTopology<'a> {
         match self {
             Self::Stacked(role) => {
                 host.run(&systemd::command(Action::EnableAndStart, unit::KUBELET))?;
+                let remedy = "run `crictl ps -a` and `crictl logs` to see why etcd does not start. After fixing the cause, run `systemctl restart kindling` to resume the restore";
+                wait_for_etcd(host, spec, &Etcd::of_control_plane(host, role)?, waiting, remedy)?;
                 wait_for_api_server(host, spec, role, waiting)
             }
             Self::External(role) => {
                 host.run(&Command::new("chown", ["-R", "etcd:etcd", ETCD_MEMBER]))?;
                 host.run(&systemd::command(Action::EnableAndStart, unit::ETCD).timeout(UNIT_TIMEOUT))?;
-                let etcd = Etcd::new(host, &role.authority())?;
-                wait(
-                    host,
-                    RetryPolicy::seconds(spec.deadlines.ready),
-                    waiting,
-                    || Attempt::from(etcd.answers(spec.address())),
-                    "run `journalctl -b -u etcd` to see why etcd does not start. After fixing the cause, run `systemctl restart kindling` to resume the restore",
-                )
+                let remedy = "run `journalctl -b -u etcd` to see why etcd does not start. After fixing the cause, run `systemctl restart kindling` to resume the restore";
+                wait_for_etcd(host, spec, &Etcd::new(host, &role.authority())?, waiting, remedy)
             }
         }
     }
+}
+
+/// Waits until the restored etcd member responds. Then clears the NOSPACE alarm, which a snapshot includes.
+fn wait_for_etcd(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    etcd: &Etcd<'_>,
+    waiting: &mut dyn FnMut(&str),
+    remedy: &str,
+) -> Result<(), StepError> {
+    let responds = || Attempt::from(etcd.answers(spec.address()));
+    wait(host, RetryPolicy::seconds(spec.deadlines.ready), waiting, responds, remedy)?;
+    defragment::clear_nospace(host, etcd, spec.address(), waiting).map(drop)
 }
 
 /// Fails if any other node that runs etcd is still up. That node's etcd member would keep the old cluster running
@@ -307,6 +323,8 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
             "updating the cluster's recorded Kubernetes version to match this node, and notifying the other nodes of the restore",
         );
         reconcile_cluster(&client, spec, &id)?;
+        encryption::reencrypt(host, spec, waiting)?;
+        pod_cidr::schedule_check(host)?;
         record_restore_handled(host, &id)?;
     }
     // The changes made by systemctl and mv must be on disk before the marker is removed.

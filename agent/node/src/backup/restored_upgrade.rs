@@ -7,7 +7,7 @@
 
 use crate::system::api::retry_api;
 use crate::system::facts::Facts;
-use crate::system::kubeadm_upgrade::{cluster_version, run};
+use crate::system::kubeadm_upgrade::{Upgrade, cluster_version};
 use host::api::admin_client::AdminClient;
 use host::api::read::Reader;
 use host::api::upgrade::{abort, node_status, publish, read, set_assignment, update};
@@ -56,9 +56,11 @@ pub fn reconcile_version(client: &AdminClient<'_>, spec: &NodeSpec) -> Result<()
     // image. The matching kubeadm is then in the inactive slot.
     let is_ahead = facts.kubeadm.is_some_and(|kubeadm| kubeadm.minor < own.minor);
     let program: &[&str] = if is_ahead { &["kindling-slot", "run", "kubeadm"] } else { &["kubeadm"] };
+    let upgrade = Upgrade { host, spec, facts: &facts, to: own, program };
+    upgrade.update_addons(client, &format!("restore from {recorded}"))?;
     // Upload the kubeadm configuration last. It holds the version, so all phases run again after a power loss.
-    for phase in [["addon", "all"], ["upload-config", "kubelet"], ["upload-config", "kubeadm"]] {
-        run(host, spec, &facts, own, program, &[["apply", "phase"], phase].concat())?;
+    for config in ["kubelet", "kubeadm"] {
+        upgrade.run(&["apply", "phase", "upload-config", config], &[])?;
     }
     Ok(())
 }

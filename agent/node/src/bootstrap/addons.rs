@@ -1,29 +1,29 @@
 //! Applies the add-on manifests from the node image. This runs on the control plane node that initializes the cluster.
+//!
+//! Later versions are applied by the upgrade coordinator, unless the operator updates the nodes manually.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use super::reconcile::{CheckResult, Context};
+use super::requests::retry_api;
+use crate::system::addons::{self, rendered_path};
+use crate::system::api::API_SERVER_DOWN_REMEDY;
 use crate::system::files;
+use host::api::admin_client::AdminClient;
 use host::api::lease::Lock;
+use host::api::objects::ConfigMap;
+use host::api::paths::KUBE_SYSTEM;
+use host::api::read::Reader;
+use host::api::upgrade;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
-use host::{Command, Host, exists, read_text};
+use host::{Host, exists};
 use model::file_spec::FileSpec;
-use model::paths::{ADDONS, ADMIN_CONF, APPLIED_ADDONS};
-use model::ports::API_SERVER;
-use model::render;
 use model::role::Kubernetes;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Addons {
     pub names: Vec<String>,
-}
-
-/// Returns the path of an add-on's rendered manifest, which has the cluster's settings filled in. `kubectl apply` reads
-/// this file.
-fn manifest(name: &str) -> String {
-    format!("{APPLIED_ADDONS}/{name}.yaml")
 }
 
 impl Addons {
@@ -32,26 +32,15 @@ impl Addons {
     }
 
     fn manifests(&self, host: &dyn Host, kubernetes: &Kubernetes) -> Result<Vec<FileSpec>, StepError> {
-        self.names
-            .iter()
-            .map(|name| {
-                let path = PathBuf::from(ADDONS).join(format!("{name}.yaml"));
-                let text = read_text(host, &path)?.ok_or_else(|| {
-                    StepError::permanent(
-                        format!("add-on manifest {} is missing from the node image", path.display()),
-                        "if you need the add-on, rebuild the node image with this manifest. Otherwise, remove the add-on from `addons` in cluster.toml",
-                    )
-                })?;
-                Ok(FileSpec::public(manifest(name), render::substitute(&text, kubernetes)))
-            })
-            .collect()
+        let render = |name: &String| Ok(addons::render(name, &addons::template(host, name)?, kubernetes));
+        self.names.iter().map(render).collect()
     }
 
     /// Checks whether the add-on manifests in the node image differ from the manifests that this node last applied.
     /// They can differ after an image upgrade.
     ///
-    /// Changes that users made in the cluster are ignored. If this node has never applied the add-ons, another node
-    /// manages them, so the check reports no difference.
+    /// Changes that users made in the cluster are ignored. The check reports no difference if this node has never
+    /// applied the add-ons, or if the cluster has used `kindling upgrade`, whose coordinator updates the add-ons.
     pub fn check_again(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let manifests = self.manifests(cx.host, cx.spec.kubernetes().expect(KUBERNETES_NODES_ONLY))?;
         let mut is_applied = false;
@@ -64,7 +53,15 @@ impl Addons {
         if cx.interrupted {
             return Ok(CheckResult::Differs("a previous run was interrupted during this step".into()));
         }
-        Ok(CheckResult::differing(&files::differing(cx.host, &manifests)?))
+        let differing = files::differing(cx.host, &manifests)?;
+        if let Some(role) = cx.spec.control_plane().filter(|_| !differing.is_empty()) {
+            let client = AdminClient::own_first(cx.host, cx.spec, role)?;
+            let has_upgraded = || client.exists::<ConfigMap>(Some(KUBE_SYSTEM), upgrade::NAME);
+            if retry_api(cx, API_SERVER_DOWN_REMEDY, has_upgraded)? {
+                return Ok(CheckResult::matches());
+            }
+        }
+        Ok(CheckResult::differing(&differing))
     }
 
     /// Applies all add-on manifests with kubectl.
@@ -77,7 +74,7 @@ impl Addons {
     }
 
     pub fn commands(&self) -> Vec<String> {
-        self.names.iter().map(|name| format!("kubectl apply -f {}", manifest(name))).collect()
+        self.names.iter().map(|name| format!("kubectl apply -f {}", rendered_path(name))).collect()
     }
 }
 
@@ -86,11 +83,7 @@ const KUBERNETES_NODES_ONLY: &str = "a node with add-ons should have Kubernetes 
 fn apply(cx: &mut Context<'_>, file: &FileSpec, lock: Option<&Lock<'_>>) -> Result<(), StepError> {
     files::write(cx.host, file)?;
     let path = file.path.display().to_string();
-    // Use this node's API server, not the endpoint. The VIP moves while control plane nodes start, and kubectl then
-    // hangs for 30 s on the previous VIP owner.
-    let server = format!("--server=https://{}:{API_SERVER}", cx.spec.address());
-    let command = Command::new("kubectl", ["--kubeconfig", ADMIN_CONF, "apply", "-f", &path, &server])
-        .timeout(Duration::from_secs(90));
+    let command = addons::kubectl(cx.spec, &["apply", "-f", &path]);
     let host = cx.host;
     let run = || match lock {
         Some(lock) => lock.fence(|meanwhile| host.run_watched(&command, Duration::from_secs(1), meanwhile)),

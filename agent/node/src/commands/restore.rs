@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::support::{load_spec, lock, preview, require_node, wait_for_lock};
+use crate::backup::pod_cidr;
 use crate::backup::post_restore::{PendingRestore, apply_again};
 use crate::backup::restore::Restore;
 use crate::system::systemd::{self, Action};
@@ -24,6 +25,9 @@ pub struct RestoreOptions {
     /// Check the snapshot and print the steps; change nothing
     #[arg(long)]
     dry_run: bool,
+    /// The API server's encryption configuration at the time of the snapshot [default: encryption.yaml in the snapshot's directory]
+    #[arg(long, value_name = "FILE")]
+    encryption_config: Option<PathBuf>,
     /// The role file
     #[arg(long, value_name = "FILE", default_value = ROLE_FILE)]
     role_file: PathBuf,
@@ -35,7 +39,12 @@ pub fn restore(options: &RestoreOptions) -> CliResult {
         "copy the snapshot to a control plane node or an external etcd node, and run the command there";
     require_node(&host, &options.role_file, remedy)?;
     let spec = load_spec(&options.role_file, &host)?;
-    let restore = Restore { host: &host, spec: &spec, snapshot: &options.snapshot };
+    let restore = Restore {
+        host: &host,
+        spec: &spec,
+        snapshot: &options.snapshot,
+        keys: options.encryption_config.as_deref(),
+    };
     if options.dry_run || !options.yes {
         return Ok(preview(&restore.plan()?, options.dry_run));
     }
@@ -79,9 +88,11 @@ fn interrupting_lock_holders(
 }
 
 /// Restarts this node's components if another node has restored the cluster from an etcd snapshot. Returns `true`
-/// if such a restore was detected.
+/// if such a restore was detected, or if the node is rebooting because a restore changed its pod CIDR.
 pub fn recover_after_restore(host: &Linux, spec: &NodeSpec) -> Result<bool, StepError> {
-    let Some(restore) = PendingRestore::detect(host, spec)? else { return Ok(false) };
+    let Some(restore) = PendingRestore::detect(host, spec)? else {
+        return pod_cidr::reboot_if_changed(host, spec);
+    };
     let lock = lock("restore")?;
     restore.restart_components()?;
     drop(lock);

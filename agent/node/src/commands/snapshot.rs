@@ -4,14 +4,17 @@ use std::path::Path;
 
 use super::support::{RoleFileFlag, load_spec, require_node, wait_for_lock};
 use crate::backup::copy::copy;
+use crate::backup::defragment;
+use crate::rollout::state::upgrade_state;
 use crate::system::snapshots::list::all;
 use crate::system::snapshots::member::Member;
 use crate::system::snapshots::take::Snapshotter;
 use host::linux::Linux;
-use model::error::{CliResult, Exit};
+use model::error::{CliResult, Diagnostic, Exit};
 use model::paths::ROLE_FILE;
 use model::text::output::DRY_RUN;
 use model::text::table;
+use model::upgrade::Phase;
 
 const ON_WORKSTATION: &str =
     "on a workstation, run the command in the directory that contains cluster.toml, or pass --kubeconfig";
@@ -19,7 +22,7 @@ const ON_WORKSTATION: &str =
 #[derive(Debug, clap::Args)]
 #[group(id = "snapshot-now")]
 pub struct Now {
-    /// On a node: take a snapshot only if one is due according to `snapshots.every_hours`
+    /// On a node: take a snapshot only if one is due according to `snapshots.every_hours`, and defragment etcd if needed
     #[arg(long)]
     if_due: bool,
     #[command(flatten)]
@@ -38,22 +41,33 @@ impl Now {
     pub fn run(&self, dry_run: bool) -> CliResult {
         let host = Linux::default();
         require_node(&host, self.role_file.path(), ON_WORKSTATION)?;
-        let _lock = (!dry_run).then(|| wait_for_lock(&host, "snapshot now")).transpose()?;
+        let lock = (!dry_run).then(|| wait_for_lock(&host, "snapshot now")).transpose()?;
         let spec = load_spec(self.role_file.path(), &host)?;
         let snapshotter = Snapshotter { host: &host, spec: &spec };
         let takes = !self.if_due || snapshotter.is_due()? || snapshotter.is_requested();
+        let mut taken = Ok(());
         if !takes {
             println!("no snapshot is due");
         } else if dry_run {
             let status = Member::local(&host, &spec)?.status(&host)?;
             println!("would take a snapshot of up to {} MiB", status.bytes.div_ceil(1 << 20));
         } else {
-            println!("{}", snapshotter.take()?);
+            taken = snapshotter.take().map(|snapshot| println!("{snapshot}"));
         }
         if dry_run {
             println!("{DRY_RUN}");
             return Ok(Exit::Done);
         }
+        // An upload can take hours, and must not delay an upgrade or a certificate renewal.
+        drop(lock);
+        // Defragment even if the snapshot failed: a smaller database may fit on the disk next time.
+        let is_upgrading = || upgrade_state(&host, &spec).is_some_and(|state| state.phase == Phase::Running);
+        if self.if_due
+            && let Err(error) = defragment::run(&host, &spec, &is_upgrading, &mut |line| println!("{line}"))
+        {
+            eprintln!("kindling: {}", error.with_remedy());
+        }
+        taken?;
         // If a copy fails, the timer retries it in an hour.
         let copied = copy(&host, &spec);
         if let (Ok(count @ 1..), Some(target)) = (&copied, spec.snapshots.target()) {
@@ -85,12 +99,20 @@ pub fn show(json: bool) -> CliResult {
     } else if list.is_empty() {
         println!("no snapshots on this node");
     } else {
-        let row = |cells: [&str; 5]| cells.map(str::to_owned).to_vec();
-        let mut rows = vec![row(["SNAPSHOT", "TAKEN", "REVISION", "MIB", "KUBERNETES"])];
+        let row = |cells: [&str; 6]| cells.map(str::to_owned).to_vec();
+        let mut rows = vec![row(["SNAPSHOT", "TAKEN", "REVISION", "MIB", "KUBERNETES", "NOTE"])];
         rows.extend(list.iter().map(|snapshot| {
             let (folder, record) = (snapshot.directory.display().to_string(), &snapshot.record);
             let size = (record.bytes >> 20).to_string();
-            row([&folder, &record.taken.to_string(), &record.revision.to_string(), &size, &record.kubernetes])
+            let note = if snapshot.pre_upgrade { "pre-upgrade" } else { "" };
+            row([
+                &folder,
+                &record.taken.to_string(),
+                &record.revision.to_string(),
+                &size,
+                &record.kubernetes,
+                note,
+            ])
         }));
         print!("{}", table(rows, 9));
     }

@@ -27,19 +27,23 @@ use model::upgrade::{DesiredState, Phase};
 /// upgrade. That thread needs this time to release its Lease, and to notify load balancers and external etcd nodes that
 /// the upgrade has finished.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(10);
+const AGENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// How often to check for a rollback while the agent is still configuring this node.
+const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Performs this node's upgrade tasks. Returns when the upgrade finishes or is stopped, or when the node starts to
 /// reboot.
 ///
 /// A systemd timer starts this command every minute. If no upgrade is in progress, the command exits immediately.
 pub fn run_upgrade_agent() -> CliResult {
-    let host = Linux::default();
+    let host = Linux::reusing_connections();
     let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
     let is_node = spec.kubernetes().is_some();
     // Without kubelet.conf, this node has not joined the cluster yet.
     if is_node && !exists(&host, KUBELET_CONF).unwrap_or(false) {
         return Ok(Exit::Done);
     }
+    wait_for_agent(&host, &spec);
     // This command already polls the cluster every minute, so it also checks for a restore, for new control plane nodes
     // and for a snapshot request.
     if is_node && recover_after_restore(&host, &spec)? {
@@ -101,6 +105,24 @@ pub fn run_upgrade_agent() -> CliResult {
     }
 }
 
+/// Waits until the agent has configured this node after its boot, or until a rollback is in progress.
+///
+/// The systemd unit is not ordered after the agent, because the agent never finishes on a node whose API server is broken.
+fn wait_for_agent(host: &dyn Host, spec: &NodeSpec) {
+    let is_rollback =
+        |state: UpgradeState| state.phase == Phase::Running && state.upgrade_spec.plan.is_rollback;
+    let mut next_check = host.now() + ROLLBACK_CHECK_INTERVAL;
+    while systemd::is_activating(host, unit::AGENT) {
+        if host.now() >= next_check {
+            if upgrade_state(host, spec).is_some_and(is_rollback) {
+                return;
+            }
+            next_check = host.now() + ROLLBACK_CHECK_INTERVAL;
+        }
+        host.sleep(AGENT_POLL_INTERVAL);
+    }
+}
+
 /// Runs the upgrade coordinator in a loop until the process exits. Does nothing unless this is a control plane node.
 ///
 /// The loop is needed if an upgrade is stopped and then quickly resumed. [`Coordinator::run`] returns when the upgrade
@@ -109,7 +131,7 @@ pub fn run_upgrade_agent() -> CliResult {
 fn coordinate(spec: &NodeSpec) {
     let Some(role) = spec.control_plane() else { return };
     // Create a separate `Host`, because a `Host` is not shared between threads.
-    let host = Linux::default();
+    let host = Linux::reusing_connections();
     loop {
         Coordinator { host: &host, spec, role }.run();
         host.sleep(POLL_INTERVAL);

@@ -3,6 +3,8 @@
 //! This is the crate's lowest layer: feature modules (such as bootstrap, backup and rollout) import it, and it
 //! imports none of them.
 
+pub mod addon_settings;
+pub mod addons;
 pub mod api;
 pub mod certificates;
 pub mod cluster_dns;

@@ -55,6 +55,11 @@ pub fn is_active(host: &dyn Host, unit: &str) -> bool {
     host.run(&Command::query("systemctl", ["is-active", "--quiet", unit])).is_ok()
 }
 
+/// Whether the unit is starting. A oneshot unit is in this state while it runs and between its retries.
+pub fn is_activating(host: &dyn Host, unit: &str) -> bool {
+    active_state(host, unit) == "activating"
+}
+
 pub fn is_enabled(host: &dyn Host, unit: &str) -> bool {
     host.run(&Command::query("systemctl", ["is-enabled", "--quiet", unit])).is_ok()
 }

@@ -226,7 +226,7 @@ fn a_power_cut_at_any_effect_is_recovered_from() {
 #[test]
 fn nothing_is_renewed_while_an_upgrade_is_or_may_be_under_way() {
     let host = control_plane(Duration::days(300));
-    let mut upgrade = host::api::upgrade::config_map(&crate::upgrade::upgrade_spec()).data;
+    let mut upgrade = crate::upgrade::stored(&crate::upgrade::upgrade_spec());
     host.cluster.borrow_mut().upgrade = Some(upgrade.clone());
     assert!(
         renew(&host).expect("it is left for later").starts_with("renewal skipped: an upgrade is in progress")
@@ -243,7 +243,7 @@ fn certificates_close_to_expiry_are_renewed_in_any_upgrade_state() {
     let machine = control_plane(Duration::days(360));
     for desired_state in ["run", "pause", "abort", "unknown to this version"] {
         let host = again(&machine);
-        let mut upgrade = host::api::upgrade::config_map(&crate::upgrade::upgrade_spec()).data;
+        let mut upgrade = crate::upgrade::stored(&crate::upgrade::upgrade_spec());
         upgrade.insert("wish".into(), format!("{desired_state:?}"));
         host.cluster.borrow_mut().upgrade = Some(upgrade);
         renew(&host).unwrap_or_else(|error| panic!("{desired_state}: {error}"));

@@ -52,7 +52,7 @@ pub enum Command {
     /// Upgrade a running cluster to another image, node by node
     #[command(after_help = "Examples:\n  kindling upgrade build/image/ubuntu/update --dry-run\n  \
                       kindling upgrade build/image/ubuntu/update --drain-timeout 30m\n  kindling upgrade status --json")]
-    Upgrade(crate::upgrade::Options),
+    Upgrade(Box<crate::upgrade::Options>),
     /// Draw a timeline of a cluster's bootstrap from its nodes' records
     #[command(
         after_help = "Examples:\n  kindling report\n  kindling report cp1.log w1.log --out bootstrap.svg"

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use crate::access::ClusterAccess;
-use crate::survey::{connect, refused};
+use crate::survey::{connect, connect_to_sign, refused};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::objects::{MetadataPatch, Node, Patch};
 use host::api::read::Reader;
@@ -50,9 +50,8 @@ fn planes(kube: &Kube) -> Result<Vec<Node>, KubeError> {
     Ok(nodes)
 }
 
-/// Requests a snapshot from a control plane node, or withdraws the request.
-fn set_requested(kube: &Kube, node: &str, wanted: bool) -> Result<(), KubeError> {
-    let value = wanted.then(|| "yes".to_owned());
+/// Requests a snapshot from a control plane node, or withdraws the request if `value` is `None`.
+fn set_requested(kube: &Kube, node: &str, value: Option<String>) -> Result<(), KubeError> {
     let metadata = MetadataPatch {
         annotations: [(SNAPSHOT_WANTED.to_owned(), value)].into(),
         ..MetadataPatch::default()
@@ -62,7 +61,8 @@ fn set_requested(kube: &Kube, node: &str, wanted: bool) -> Result<(), KubeError>
 
 /// Requests a snapshot from each Ready control plane node, and waits for all of them.
 pub fn now(access: &ClusterAccess, dry_run: bool) -> CliResult {
-    let kube = &connect(access)?.0;
+    let (kube, _, key) = &connect_to_sign(access)?;
+    key.check()?;
     has_own_etcd(kube)?;
     let ready = planes(kube).map_err(refused)?;
     let mut waited: Vec<String> =
@@ -79,7 +79,7 @@ pub fn now(access: &ClusterAccess, dry_run: bool) -> CliResult {
         return Ok(Exit::Done);
     }
     for node in &waited {
-        set_requested(kube, node, true).map_err(refused)?;
+        set_requested(kube, node, Some(key.snapshot_request(node)?)).map_err(refused)?;
     }
     println!(
         "waiting for {} to take a snapshot (nodes check for requests once a minute)",
@@ -99,7 +99,7 @@ pub fn now(access: &ClusterAccess, dry_run: bool) -> CliResult {
         }
         if Instant::now() >= end {
             let late = waited.join(", ");
-            waited.iter().try_for_each(|node| set_requested(kube, node, false)).map_err(refused)?;
+            waited.iter().try_for_each(|node| set_requested(kube, node, None)).map_err(refused)?;
             let minutes = SNAPSHOT_TIMEOUT.as_secs() / 60;
             return Err(CliError::new(
                 Exit::Failed,

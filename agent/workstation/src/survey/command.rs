@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{ask, judge};
 use crate::access::ClusterAccess;
+use crate::admin_key::AdminKey;
 use crate::cluster_file::Cluster;
 use host::kube::{Kube, KubeError};
 use model::error::{CliError, CliResult, Exit};
@@ -14,9 +15,14 @@ const API_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Connects to the endpoint, or to any control plane node, as an administrator.
 pub fn connect(access: &ClusterAccess) -> Result<(Kube, Option<Cluster>), CliError> {
+    connect_to_sign(access).map(|(kube, cluster, _)| (kube, cluster))
+}
+
+/// Like [`connect`], but also returns the kubeconfig's client key, for a command that gives orders to the nodes.
+pub fn connect_to_sign(access: &ClusterAccess) -> Result<(Kube, Option<Cluster>, AdminKey), CliError> {
     let (config, cluster) = access.load()?;
     let (kube, ..) = ask::reach(&config, cluster.as_ref()).map_err(ask::refused)?;
-    Ok((kube.within(API_TIMEOUT), cluster))
+    Ok((kube.within(API_TIMEOUT), cluster, AdminKey::of(config)))
 }
 
 /// Checks a cluster and prints the result. Without a cluster file, only what the API reports is checked.

@@ -21,7 +21,7 @@ use serde::{Serialize, Serializer};
 use time::OffsetDateTime;
 
 pub use ask::refused;
-pub use command::{connect, run};
+pub use command::{connect, connect_to_sign, run};
 pub use finding::{Finding, Reason};
 use host::api::dns::Dns;
 use host::api::objects::{ConfigMap, Deployment, EndpointSlice, Lease, Node, Pod};

@@ -66,7 +66,7 @@ impl Judge<'_> {
                 Reason::WritesFailing,
                 "etcd",
                 format!("no node has renewed its Lease for {least} s: the cluster is not accepting writes"),
-                "run `etcdctl alarm list` in the etcd container on a control plane node; for a NOSPACE alarm, compact and defragment etcd, then disarm the alarm; if there is no alarm, check that etcd has quorum",
+                "run `etcdctl alarm list` in the etcd container on a control plane node; the nodes clear a NOSPACE alarm within an hour, unless the data exceeds `quota-backend-bytes`; if there is no alarm, check that etcd has quorum",
             );
             return;
         }
@@ -93,7 +93,7 @@ impl Judge<'_> {
                 Reason::EtcdNearQuota,
                 "etcd",
                 format!("the database uses {} of its {} quota; etcd rejects writes when the quota is reached", mib(size), mib(quota)),
-                "defragment the etcd members one at a time (`etcdctl defrag`), and check what fills the database: Events and Helm release Secrets are common causes",
+                "check what fills the database, which the nodes defragment every hour if at least half of it is unused: Events and Helm release Secrets are common causes",
             );
         } else {
             self.notes.push(format!("the etcd database uses {} of its {} quota", mib(size), mib(quota)));

@@ -12,14 +12,15 @@ use super::fits::KUBELET_CONFIG;
 use super::overrides::Overrides;
 use super::plan::{ClusterState, RolloutOptions, from, upgrade_spec};
 use super::prechecks::refusals;
-use super::session::{Session, confirm, unconfirmed};
+use super::session::{Session, confirm};
 use super::source::{Image, inspect};
-use super::store::write;
+use super::unhealthy;
 use super::warnings::{Reason, warnings};
 use crate::access::ClusterAccess;
 use crate::cluster_file::Cluster;
-use crate::survey::{connect, refused};
+use crate::survey::{connect_to_sign, refused};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
+use host::api::objects::Pod;
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
 use host::api::upgrade::read;
@@ -52,6 +53,9 @@ pub struct Options {
     /// How long a node's drain may take before the upgrade stops; rounded up to whole minutes
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = drain_timeout)]
     drain_timeout: Duration,
+    /// How long a rebooted node may fail its health checks before it returns to the previous image; rounded up to whole minutes
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = health_timeout)]
+    health_timeout: Duration,
     /// The drain timeout in minutes. `--drain` is the old name of `--drain-timeout`, kept for compatibility.
     #[arg(long, hide = true, conflicts_with = "drain_timeout", value_parser = clap::value_parser!(u64).range(1..1440))]
     drain: Option<u64>,
@@ -90,6 +94,11 @@ fn drain_timeout(text: &str) -> Result<Duration, DurationError> {
     duration::parse_within(text, Duration::from_secs(1)..Duration::from_secs(24 * 3600))
 }
 
+/// The limit keeps the checks within the two-hour timeout of the node's task.
+fn health_timeout(text: &str) -> Result<Duration, DurationError> {
+    duration::parse_within(text, Duration::from_secs(1)..Duration::from_secs(3601))
+}
+
 #[derive(Debug, clap::Subcommand)]
 enum Subcommand {
     /// Show the upgrade status of each node
@@ -126,7 +135,8 @@ enum Subcommand {
 impl Options {
     pub fn run(&self) -> CliResult {
         let Some(subcommand) = &self.subcommand else { return self.start() };
-        let session = Session { kube: &connect(&self.access)?.0, json: self.json };
+        let (kube, _, key) = &connect_to_sign(&self.access)?;
+        let session = Session { kube, key, json: self.json };
         Ok(match subcommand {
             Subcommand::Watch => session.watch_to_the_end(),
             Subcommand::Status => session.status(),
@@ -147,8 +157,9 @@ impl Options {
                 "run `kindling upgrade SOURCE`, where SOURCE is the path or URL of the new image's `update` directory. For details, run `kindling upgrade --help`",
             ));
         };
-        let (kube, cluster) = connect(&self.access)?;
-        Ok(self.begin(&Session { kube: &kube, json: self.json }, source, cluster.as_ref())?)
+        let (kube, cluster, key) = &connect_to_sign(&self.access)?;
+        key.check()?;
+        Ok(self.begin(&Session { kube, key, json: self.json }, source, cluster.as_ref())?)
     }
 
     fn begin(
@@ -172,7 +183,10 @@ impl Options {
             cluster: cluster.filter(|_| !self.nodes_only),
             overrides: &self.overrides,
         };
-        if !self.show(session, &before, &image)? {
+        // A refused upgrade needs no warnings, and the cluster may be unable to list its pods.
+        let is_refused = !refusals(&before, &image).is_empty();
+        let pods = if is_refused { Vec::new() } else { kube.list::<Pod>(None).map_err(refused)? };
+        if !self.show(session, &before, &pods, &image)? {
             return Ok(Exit::Config);
         }
         if self.dry_run {
@@ -185,11 +199,15 @@ impl Options {
         }
         cri_socket::annotate_nodes(kube).map_err(refused)?;
         let url = session.offer(&image, &nodes, self.serve.listen)?;
-        let drain = self.drain_minutes();
-        let options = RolloutOptions { workers: self.workers.into(), drain, windows: self.windows.clone() };
-        let upgrade_spec = upgrade_spec(&before, &image, url, options, OffsetDateTime::now_utc());
-        write(kube, &upgrade_spec).map_err(unconfirmed)?;
-        session.watch_to_the_end()
+        let options = RolloutOptions {
+            workers: self.workers.into(),
+            drain: self.drain_minutes(),
+            health_timeout: self.health_timeout.as_secs().div_ceil(60),
+            windows: self.windows.clone(),
+        };
+        let mut upgrade_spec = upgrade_spec(&before, &image, url, options, OffsetDateTime::now_utc());
+        upgrade_spec.plan.unhealthy = unhealthy::find(&pods);
+        session.start(&upgrade_spec)
     }
 
     fn drain_minutes(&self) -> u64 {
@@ -201,6 +219,7 @@ impl Options {
         &self,
         session: &Session<'_>,
         before: &ClusterState<'_>,
+        pods: &[Pod],
         image: &Image,
     ) -> Result<bool, StepError> {
         let plan = describe(before, image, self.workers.into());
@@ -210,7 +229,7 @@ impl Options {
             eprintln!("kindling: {}", refusal.with_remedy());
         }
         let mut warnings = if refusals.is_empty() {
-            warnings(session.kube, from(before), image.kubernetes).map_err(refused)?
+            warnings(session.kube, before, pods, image.kubernetes).map_err(refused)?
         } else {
             Vec::new()
         };

@@ -5,7 +5,9 @@
 mod command;
 mod cri_socket;
 mod describe;
+mod edits;
 mod fits;
+mod node_policy;
 mod overrides;
 mod plan;
 mod prechecks;
@@ -14,10 +16,12 @@ mod rollback;
 mod serve;
 mod session;
 mod source;
+mod stall;
 mod status;
 mod store;
 #[cfg(test)]
 mod tests;
+mod unhealthy;
 mod warnings;
 mod watch;
 

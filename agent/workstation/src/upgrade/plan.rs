@@ -10,6 +10,7 @@ use crate::cluster_file::Cluster;
 use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::objects::{ConfigMap, Node};
 use host::api::upgrade::{UpgradeState, node_status};
+use model::image::{SIGNING_ANNOTATION, VERSION_LABEL};
 use model::role::etcd_version::etcd_before;
 use model::role::types::{KubernetesVersion, RoleName, Timestamp};
 use model::upgrade::{DesiredState, Done, Machine, NodeStatus, Plan, Source, Task, UpgradeSpec};
@@ -43,6 +44,8 @@ pub struct RolloutOptions {
     pub workers: usize,
     /// The drain timeout of each node, in minutes.
     pub drain: u64,
+    /// How long a rebooted node may take to pass its health checks, in minutes.
+    pub health_timeout: u64,
     pub windows: Vec<Window>,
 }
 
@@ -84,6 +87,18 @@ pub fn machines(before: &ClusterState<'_>) -> BTreeMap<String, Machine> {
     hosts.map(|it| (it.name.to_string(), Machine { role: it.role, address: it.address.ip() })).collect()
 }
 
+/// Whether the node's agent signs and verifies orders. The agent of release 121c2fb does not.
+fn signs_orders(node: &Node) -> bool {
+    let version = node.metadata.labels.get(VERSION_LABEL);
+    version.is_some() && node.metadata.annotations.get(SIGNING_ANNOTATION) == version
+}
+
+/// Returns the names of the control plane nodes that run the agent of release 121c2fb or an earlier agent.
+pub fn released_control_planes(before: &ClusterState<'_>) -> Vec<String> {
+    let nodes = before.nodes.iter().filter(|node| node.is_control_plane() && !signs_orders(node));
+    nodes.map(|node| node.name().to_owned()).collect()
+}
+
 /// Builds the spec of a new upgrade, ready to be written to the cluster.
 pub fn upgrade_spec(
     before: &ClusterState<'_>,
@@ -92,7 +107,7 @@ pub fn upgrade_spec(
     options: RolloutOptions,
     now: OffsetDateTime,
 ) -> UpgradeSpec {
-    let RolloutOptions { workers, drain, windows } = options;
+    let RolloutOptions { workers, drain, health_timeout, windows } = options;
     let (id, source) = (Timestamp(now).in_a_name(), Source { url, sums: image.sums.clone() });
     let from = from(before).unwrap_or(image.kubernetes);
     let mut plan = Plan {
@@ -102,6 +117,10 @@ pub fn upgrade_spec(
         windows,
         before: previous_image(before.nodes, &image.version),
         machines: machines(before),
+        health_timeout: Some(health_timeout),
+        unsigned_assignments: !released_control_planes(before).is_empty(),
+        unsigned_rollback: !before.nodes.iter().all(signs_orders),
+        publisher_signature: image.signature.clone(),
         ..Plan::new(&id, &image.version, from, image.kubernetes, source)
     };
     before.overrides.apply(&mut plan);
@@ -124,6 +143,7 @@ fn previous_image(nodes: &[Node], target: &str) -> Option<String> {
 /// A node that does not run the new image yet must download it in any of these cases:
 /// - The node has not staged the image (written it to the inactive partition).
 /// - The node failed to boot the image and was rolled back automatically.
+/// - The node failed its health checks and returned to its previous image.
 pub fn node_needing_download<'a>(
     upgrade_state: &UpgradeState,
     members: &'a [NodeStatus],
@@ -135,7 +155,7 @@ pub fn node_needing_download<'a>(
         .find(|member| {
             let boots = member.assignment(plan).is_some_and(|assignment| assignment.task == Task::Boot);
             let fell_back = boots && member.failed(upgrade_spec).is_some();
-            member.done(plan) < Done::Staged || fell_back
+            member.done(plan) < Done::Staged || fell_back || member.is_reverted(plan)
         })
 }
 

@@ -2,7 +2,7 @@
 //! changed.
 
 use super::fits;
-use super::plan::{ClusterState, from, newest};
+use super::plan::{ClusterState, from, machines, newest};
 use super::refusal::{Reason, Refusal};
 use super::source::Image;
 use model::upgrade::{Command, Transition};
@@ -20,13 +20,14 @@ pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
         ));
     }
     let planes = before.nodes.iter().filter(|node| node.is_control_plane()).count();
-    if planes == 2 {
+    if planes == 2 && !before.kubeadm.as_ref().is_some_and(|kubeadm| kubeadm.has_external_etcd()) {
         found.push(Refusal::new(
             Reason::TwoControlPlaneNodes,
             "the cluster has two control plane nodes: etcd loses quorum while either node restarts",
             "add a third control plane node first",
         ));
     }
+    found.extend(published_credentials(before, image));
     for node in before.included_nodes().filter(|node| !node.is_ready()) {
         found.push(Refusal::new(
             Reason::NodeNotReady,
@@ -61,3 +62,13 @@ pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
     }
     found
 }
+
+/// Refuses an image URL with a user name or password if the plan is copied to `kube-public`, where anyone can read it.
+fn published_credentials(before: &ClusterState<'_>, image: &Image) -> Option<Refusal> {
+    (image.location.has_credentials() && !machines(before).is_empty())
+        .then(|| Refusal::new(Reason::CredentialsInUrl, PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY))
+}
+
+pub const PUBLISHED_CREDENTIALS: &str = "the image URL contains credentials, which anonymous clients could read in the plan's copy in kube-public";
+pub const PUBLISHED_CREDENTIALS_REMEDY: &str =
+    "download the `update` directory, and pass its path instead of the URL";

@@ -16,6 +16,7 @@ pub enum Reason {
     UnsupportedFlag,
     UnsupportedFeatureGate,
     InvalidKubeletConfig,
+    CredentialsInUrl,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, thiserror::Error)]

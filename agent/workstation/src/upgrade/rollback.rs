@@ -7,32 +7,20 @@ use host::api::upgrade::UpgradeState;
 use host::error::StepError;
 use model::role::components::etcd_minor;
 use model::role::types::{RoleName, Timestamp};
-use model::upgrade::{DesiredState, Done, NodeStatus, Phase, Plan, Task, UpgradeSpec};
+use model::upgrade::{DesiredState, Done, NodeStatus, PLAN_VERSION, Phase, Plan, Task, UpgradeSpec};
 use time::OffsetDateTime;
 
 /// Builds the upgrade spec that returns all nodes to the previous image.
 ///
-/// Returns `None` if the upgrade has not changed any node yet. Fails if a node is still running an upgrade task, such
-/// as a drain or a reboot, or if a rollback is not possible.
+/// Returns `None` if the upgrade has not changed any node yet. Fails if a rollback is not possible.
+///
+/// Nodes may still be working on a task. The coordinator lets them finish before it starts the rollback.
 pub fn plan_rollback(
     upgrade_state: &UpgradeState,
     members: &[NodeStatus],
     now: OffsetDateTime,
 ) -> Result<Option<UpgradeSpec>, StepError> {
     let plan = &upgrade_state.upgrade_spec.plan;
-    let is_busy = |member: &&NodeStatus| {
-        upgrade_state.phase == Phase::Running && member.assignment(plan).is_some() && !member.is_skipped(plan)
-    };
-    if let Some(busy) = members.iter().find(is_busy) {
-        return Err(StepError::permanent(
-            format!(
-                "{} still has a task in progress: {}",
-                busy.name,
-                busy.state(&upgrade_state.upgrade_spec)
-            ),
-            "run `kindling upgrade pause`, wait for the task to finish, then run `kindling upgrade rollback`",
-        ));
-    }
     // A task that failed partway may have left partial changes.
     let changed = |member: &NodeStatus| {
         let begun = member.assignment(plan).is_some_and(|assignment| assignment.task != Task::Stage);
@@ -41,7 +29,7 @@ pub fn plan_rollback(
     if !members.iter().any(changed) {
         return Ok(None);
     }
-    if let Some(why) = rollback_blocker(plan, members) {
+    if let Some(why) = rollback_blocker(upgrade_state, members) {
         return Err(StepError::permanent(
             why,
             "if you need the previous version, restore a pre-upgrade etcd snapshot with `kindling restore`. Otherwise, continue the upgrade with `kindling upgrade resume`",
@@ -53,7 +41,11 @@ pub fn plan_rollback(
             "run `kindling upgrade SOURCE` to move all nodes to the same image",
         ));
     };
+    let unsigned = plan.version == 1 || plan.unsigned_rollback;
     let plan = Plan {
+        version: PLAN_VERSION,
+        unsigned_assignments: unsigned,
+        unsigned_rollback: unsigned,
         id: Timestamp(now).in_a_name(),
         before: Some(plan.image.clone()),
         image,
@@ -73,7 +65,12 @@ pub fn plan_rollback(
 ///
 /// Once all API servers or all etcd members run the new version, they may write data that the previous version cannot
 /// read.
-fn rollback_blocker(plan: &Plan, members: &[NodeStatus]) -> Option<String> {
+fn rollback_blocker(upgrade_state: &UpgradeState, members: &[NodeStatus]) -> Option<String> {
+    let plan = &upgrade_state.upgrade_spec.plan;
+    // A task in progress may finish before the rollback starts.
+    let is_running = |member: &NodeStatus, task: Task| {
+        upgrade_state.phase == Phase::Running && member.assignment(plan).is_some_and(|it| it.task == task)
+    };
     if (plan.from.major, plan.from.minor) == (plan.kubernetes.major, plan.kubernetes.minor) {
         return None;
     }
@@ -81,13 +78,13 @@ fn rollback_blocker(plan: &Plan, members: &[NodeStatus]) -> Option<String> {
         let mut with_role = members.iter().filter(|member| member.role == role).peekable();
         with_role.peek().is_some() && with_role.all(is_new)
     };
-    if all(RoleName::ControlPlane, &|member| member.has_new_api(plan)) {
+    if all(RoleName::ControlPlane, &|member| member.has_new_api(plan) || is_running(member, Task::Kubeadm)) {
         return Some(format!(
             "cannot roll back: all control plane nodes already run {}, and Kubernetes does not support downgrading a fully upgraded control plane",
             plan.kubernetes
         ));
     }
     let changes_etcd = etcd_minor(plan.from) != etcd_minor(plan.kubernetes);
-    (changes_etcd && all(RoleName::Etcd, &|member| member.runs_target_image(plan)))
+    (changes_etcd && all(RoleName::Etcd, &|member| member.runs_target_image(plan) || is_running(member, Task::Boot)))
         .then(|| format!("cannot roll back: all etcd members already run image {}, and a fully upgraded etcd cluster cannot be downgraded", plan.image))
 }

@@ -2,20 +2,23 @@
 
 use super::overrides::Overrides;
 use super::plan::{node_needing_download, seconds};
+use super::prechecks::{PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY};
 use super::rollback::plan_rollback;
 use super::source::{Image, ImageLocation, inspect};
 use super::status::Status;
 use super::store::write;
-use super::{cri_socket, serve, watch};
+use super::{cri_socket, serve, stall, unhealthy, watch};
+use crate::admin_key::AdminKey;
 use crate::survey::refused;
-use host::api::objects::{Node, Patch};
+use host::api::objects::{Node, Patch, Pod};
 use host::api::read::Reader;
-use host::api::upgrade::{UpgradeState, pause, read, set_desired_state, set_plan, update};
+use host::api::upgrade::{StoredPlan, UpgradeState, pause, read, set_desired_state, update};
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
-use model::text::output::DRY_RUN;
-use model::upgrade::{Command, DesiredState, State, Transition, UpgradeSpec};
+use model::order::Invalid;
+use model::text::output::{DRY_RUN, plain};
+use model::upgrade::{Command, DesiredState, Plan, State, Transition, UpgradeSpec};
 use std::io::{BufRead, IsTerminal, Write};
 use std::net::SocketAddr;
 use time::OffsetDateTime;
@@ -23,6 +26,7 @@ use time::OffsetDateTime;
 /// The context of one `kindling upgrade` command: an API client with admin credentials, and the output format.
 pub struct Session<'a> {
     pub kube: &'a Kube,
+    pub key: &'a AdminKey,
     /// Whether standard output is reserved for JSON.
     pub json: bool,
 }
@@ -91,7 +95,7 @@ impl Session<'_> {
     /// Used by subcommands such as `pause`. Their exit code reports only that the request was accepted, not how the
     /// upgrade is going.
     fn accepted(&self) -> Result<Exit, StepError> {
-        self.status().map(|_| Exit::Done)
+        self.print_status(&self.upgrade_state()?).map(|_| Exit::Done)
     }
 
     pub fn pause(&self, dry_run: bool) -> Result<Exit, StepError> {
@@ -131,6 +135,18 @@ impl Session<'_> {
     fn prepare(&self, command: Command, overrides: &Overrides) -> Result<UpgradeState, StepError> {
         let mut upgrade_state = self.upgrade_state()?;
         changes_state(&upgrade_state, command)?;
+        self.key.check()?;
+        // The command signs a plan that is derived from the stored plan, so that plan must be genuine.
+        match upgrade_state.stored_plan.verify(self.key.verifier()) {
+            Ok(()) => {}
+            Err(Invalid::Unsigned) if upgrade_state.upgrade_spec.plan.version == 1 => {}
+            Err(invalid) => {
+                return Err(StepError::permanent(
+                    format!("cannot {}: the stored upgrade plan {invalid}", verb(command)),
+                    "find out who changed the ConfigMap kube-system/kindling-upgrade. Then run `kindling upgrade abort`, and start a new upgrade with `kindling upgrade SOURCE`",
+                ));
+            }
+        }
         overrides.check(&self.kube.nodes().map_err(refused)?)?;
         overrides.apply(&mut upgrade_state.upgrade_spec.plan);
         Ok(upgrade_state)
@@ -149,9 +165,13 @@ impl Session<'_> {
     ) -> Result<Exit, StepError> {
         let upgrade_state = self.prepare(Command::Resume, overrides)?;
         let mut plan = upgrade_state.upgrade_spec.plan.clone();
-        let sums = Some(plan.source.sums.as_str());
+        let sums = Some(upgrade_state.upgrade_spec.plan.source.sums.as_str());
         if let Some(source) = source {
             let image = inspect(source, sums)?;
+            if image.location.has_credentials() && !plan.machines.is_empty() {
+                return Err(StepError::permanent(PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY));
+            }
+            plan.publisher_signature = image.signature.clone();
             if !dry_run {
                 let nodes = self.kube.nodes().map_err(refused)?;
                 plan.source.url = self.offer(&image, &nodes, listen)?;
@@ -170,21 +190,33 @@ impl Session<'_> {
                 )
             })?;
         }
+        if plan.version > 1 && !plan.is_rollback {
+            plan.unhealthy = unhealthy::find(&self.kube.list::<Pod>(None).map_err(refused)?);
+            unhealthy::describe(&plan.unhealthy)
+                .for_each(|text| eprintln!("kindling: warning: {}", plain(&text)));
+        }
         if dry_run {
             return self.report_dry_run(&format!("resume the upgrade to {}", plan.image));
         }
         cri_socket::annotate_nodes(self.kube).map_err(refused)?;
-        if source.is_some() || !overrides.skip.is_empty() || !overrides.force_drain.is_empty() {
-            self.patch(&set_plan(&plan))?;
-        }
         let (attempt, since) = (upgrade_state.upgrade_spec.attempt + 1, seconds(OffsetDateTime::now_utc()));
-        self.patch(&set_desired_state(&UpgradeSpec {
-            plan,
-            desired_state: DesiredState::Run,
-            attempt,
-            since,
-        }))?;
+        let mut patch = self.sign_again(&plan)?.patch();
+        let resumed = UpgradeSpec { plan, desired_state: DesiredState::Run, attempt, since };
+        patch.data.extend(set_desired_state(&resumed).data);
+        self.patch(&patch)?;
         if source.is_some() { self.watch_to_the_end() } else { self.accepted() }
+    }
+
+    /// Signs a plan that was read from the cluster. A plan of release 121c2fb stays unsigned, because nothing shows that
+    /// an administrator wrote it.
+    fn sign_again(&self, plan: &Plan) -> Result<StoredPlan, StepError> {
+        if plan.version == 1 { Ok(StoredPlan::unsigned(plan)) } else { self.key.sign_plan(plan) }
+    }
+
+    /// Signs and stores a new upgrade or rollback, then watches it until it finishes or stops.
+    pub fn start(&self, upgrade_spec: &UpgradeSpec) -> Result<Exit, StepError> {
+        write(self.kube, upgrade_spec, &self.key.sign_plan(&upgrade_spec.plan)?).map_err(unconfirmed)?;
+        self.watch_to_the_end()
     }
 
     pub fn roll_back(&self, overrides: &Overrides, yes: bool, dry_run: bool) -> Result<Exit, StepError> {
@@ -209,14 +241,19 @@ impl Session<'_> {
             self.print("nothing was changed");
             return Ok(Exit::Usage);
         }
-        write(self.kube, &upgrade_spec).map_err(unconfirmed)?;
-        self.watch_to_the_end()
+        self.start(&upgrade_spec)
     }
 
     pub fn status(&self) -> Result<Exit, StepError> {
-        let upgrade_state = self.upgrade_state()?;
-        let status =
-            Status::new(&upgrade_state, &watch::members(self.kube, &upgrade_state).map_err(refused)?);
+        let mut upgrade_state = self.upgrade_state()?;
+        if let Some(cause) = stall::cause(self.kube, &upgrade_state) {
+            upgrade_state.message = cause;
+        }
+        self.print_status(&upgrade_state)
+    }
+
+    fn print_status(&self, upgrade_state: &UpgradeState) -> Result<Exit, StepError> {
+        let status = Status::new(upgrade_state, &watch::members(self.kube, upgrade_state).map_err(refused)?);
         println!("{}", if self.json { status.json() } else { status.text() });
         Ok(status.exit())
     }
@@ -266,7 +303,7 @@ fn verb(command: Command) -> &'static str {
 /// Converts the error of a failed API write request into a [`StepError`].
 ///
 /// If the API server did not respond, the remedy warns that the write may have been applied anyway.
-pub fn unconfirmed(error: KubeError) -> StepError {
+fn unconfirmed(error: KubeError) -> StepError {
     match error {
         KubeError::Unreachable { .. } => StepError::transient(
             error.to_string(),

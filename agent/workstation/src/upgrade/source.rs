@@ -1,13 +1,21 @@
 //! Inspects the source of an upgrade: the local or remote `update` directory that `make image UPDATE=1` writes.
 
+use std::fs::File;
+use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 
 use host::download::{self, sha256};
 use host::error::StepError;
 use model::role::types::KubernetesVersion;
 
 const SUMS: &str = "SHA256SUMS";
+/// The file with the publisher's detached OpenPGP signature of SHA256SUMS.
+const SIGNATURE: &str = "SHA256SUMS.gpg";
+const MAX_SIGNATURE_BYTES: usize = 16 << 10;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The metadata of the image to upgrade to, derived from the SHA256SUMS file in the image's `update` directory.
@@ -18,6 +26,8 @@ pub struct Image {
     pub kubernetes: KubernetesVersion,
     /// The SHA-256 of the SHA256SUMS file.
     pub sums: String,
+    /// The publisher's signature in base64, if the update has one. The nodes verify it.
+    pub signature: Option<String>,
     pub location: ImageLocation,
 }
 
@@ -29,12 +39,19 @@ pub enum ImageLocation {
     Folder { path: PathBuf, files: Vec<String> },
 }
 
+impl ImageLocation {
+    /// Whether the location is a URL with a user name or password.
+    pub fn has_credentials(&self) -> bool {
+        matches!(self, Self::Url(url) if url.split('/').nth(2).is_some_and(|authority| authority.contains('@')))
+    }
+}
+
 /// Reads the image metadata from the SHA256SUMS file in `source`, which is a directory or URL.
 ///
 /// If `sums` is given, the SHA-256 of that file must equal `sums`.
 pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     let is_url = source.contains("://");
-    if source.starts_with("http://") && sums.is_none() {
+    if source.to_ascii_lowercase().starts_with("http://") && sums.is_none() {
         return Err(StepError::permanent(
             format!("cannot verify {source}: plain HTTP does not authenticate the server"),
             "if the server supports HTTPS, use an https:// URL. Otherwise, run `sha256sum update/SHA256SUMS` on the host that baked the image, then pass the digest with --sums",
@@ -81,7 +98,26 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
             .map_err(|error| StepError::file("open", Path::new(source), &error))?;
         ImageLocation::Folder { path, files }
     };
-    Ok(Image { version, kubernetes, sums: found, location })
+    Ok(Image { version, kubernetes, sums: found, signature: signature(&location)?, location })
+}
+
+fn signature(location: &ImageLocation) -> Result<Option<String>, StepError> {
+    let bytes = match location {
+        // The signature authenticates itself, so the server need not be trusted.
+        ImageLocation::Url(url) => download::read_optional(&format!("{url}/{SIGNATURE}"), true, TIMEOUT)?,
+        ImageLocation::Folder { path, .. } => {
+            let (path, mut bytes) = (path.join(SIGNATURE), Vec::new());
+            match File::open(&path)
+                .and_then(|file| file.take(MAX_SIGNATURE_BYTES as u64 + 1).read_to_end(&mut bytes))
+            {
+                Ok(_) => Some(bytes),
+                Err(error) if error.kind() == ErrorKind::NotFound => None,
+                Err(error) => return Err(StepError::file("read", &path, &error)),
+            }
+        }
+    };
+    // Some web servers return an HTML page instead of an error. A node that needs the signature reports that it is missing.
+    Ok(bytes.filter(|bytes| bytes.len() <= MAX_SIGNATURE_BYTES).map(|bytes| STANDARD.encode(bytes)))
 }
 
 fn version(files: &[String]) -> Option<String> {

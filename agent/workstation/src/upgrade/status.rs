@@ -18,6 +18,8 @@ enum Reason {
     KubeadmFailed,
     DrainFailed,
     BootFailed,
+    /// The node was unhealthy with the new image, and was returned to its previous image.
+    HealthCheckFailed,
     /// No node reported an error, but a task, a drain, the health checks or the coordinator's retries timed out.
     TimedOut,
 }
@@ -50,14 +52,16 @@ impl Status {
         let UpgradeState { upgrade_spec, phase, message, .. } = upgrade_state;
         let state = upgrade_state.state();
         let failure = |member: &NodeStatus| {
-            member.failed(upgrade_spec).filter(|_| !member.is_skipped(&upgrade_spec.plan))?;
-            Some(match member.assignment(&upgrade_spec.plan).map(|assignment| assignment.task) {
+            let task = member.assignment(&upgrade_spec.plan).map(|assignment| assignment.task);
+            let has_failed = member.failed(upgrade_spec).is_some() || task == Some(Task::Revert);
+            (has_failed && !member.is_skipped(&upgrade_spec.plan)).then_some(match task {
                 // Workers stage the image without an assignment.
                 None | Some(Task::Stage) => Reason::StageFailed,
                 Some(Task::Etcd) => Reason::EtcdFailed,
                 Some(Task::Kubeadm) => Reason::KubeadmFailed,
                 Some(Task::Drain) => Reason::DrainFailed,
                 Some(Task::Boot) => Reason::BootFailed,
+                Some(Task::Revert) => Reason::HealthCheckFailed,
             })
         };
         let detail = |member: &NodeStatus| NodeDetail {
@@ -85,15 +89,18 @@ impl Status {
     }
 
     pub fn summary(&self) -> String {
+        // The message of a finished upgrade lists what the coordinator had to leave undone.
+        let remark =
+            if self.message.is_empty() { String::new() } else { format!("; {}", plain(&self.message)) };
         match self.state {
             State::Running => "in progress".into(),
             State::Paused => "paused".into(),
             State::Aborting => "aborting".into(),
-            State::Aborted => "aborted".into(),
+            State::Aborted => format!("aborted{remark}"),
             State::Stopped => {
                 format!("stopped: {}; run `kindling upgrade resume` to retry", plain(&self.message))
             }
-            State::Done => "done".into(),
+            State::Done => format!("done{remark}"),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use host::api::objects::{Reference, readers};
 use host::api::paths::KUBE_SYSTEM;
-use host::api::upgrade::{NAME, config_map};
+use host::api::upgrade::{NAME, StoredPlan, config_map};
 use host::api::write::Writer;
 use host::kube::{Kube, KubeError};
 use model::upgrade::UpgradeSpec;
@@ -13,11 +13,13 @@ use model::upgrade::UpgradeSpec;
 /// running upgrade to finish before it joins.
 const BOOTSTRAP_GROUP: &str = "system:bootstrappers:kubeadm:default-node-token";
 
-/// Creates the RBAC rules that let nodes read the upgrade plan, then writes the plan to its ConfigMap.
-pub fn write(kube: &Kube, upgrade_spec: &UpgradeSpec) -> Result<(), KubeError> {
+/// Creates the RBAC rules that let nodes read the upgrade plan, and the admission policy for their Nodes. Then writes
+/// the plan to its ConfigMap.
+pub fn write(kube: &Kube, upgrade_spec: &UpgradeSpec, plan: &StoredPlan) -> Result<(), KubeError> {
     let groups = ["system:nodes", BOOTSTRAP_GROUP].map(|group| Reference::to("Group", group));
     let (role, binding) = readers(KUBE_SYSTEM, NAME, groups.into());
     kube.create_or_replace(&role)?;
     kube.create_or_replace(&binding)?;
-    kube.create_or_replace(&config_map(upgrade_spec))
+    super::node_policy::install(kube)?;
+    kube.create_or_replace(&config_map(upgrade_spec, plan))
 }

@@ -39,6 +39,9 @@ fn stopped(to: &str, changed: usize) -> (UpgradeState, Vec<NodeStatus>) {
         machines: vec![],
         pause_at: None,
         blocked_since: None,
+        stored_plan: Default::default(),
+        stopping: None,
+        has_network: false,
     };
     (upgrade_state, members)
 }
@@ -48,6 +51,7 @@ fn image(kubernetes: &str) -> Image {
         version: "new".into(),
         kubernetes: kubernetes.parse().expect("a version"),
         sums: String::new(),
+        signature: None,
         location: crate::upgrade::source::ImageLocation::Url(String::new()),
     }
 }
@@ -87,7 +91,7 @@ fn new_upgrade_completes_an_aborted_one() {
         cluster: None,
         overrides: &Default::default(),
     };
-    let pace = RolloutOptions { workers: 1, drain: 15, windows: vec![] };
+    let pace = RolloutOptions { workers: 1, drain: 15, health_timeout: 10, windows: vec![] };
     let plan = upgrade_spec(&before, &image("v1.37.2"), String::new(), pace, OffsetDateTime::UNIX_EPOCH).plan;
     assert!(plan.changes_kubernetes() && plan.etcd.is_some(), "{plan:?}");
     assert_eq!(refusals(&before, &image("v1.37.2")), []);
@@ -113,7 +117,7 @@ fn upgrade_of_the_remaining_nodes_records_their_image_for_a_rollback() {
             cluster: None,
             overrides,
         };
-        let options = RolloutOptions { workers: 1, drain: 15, windows: vec![] };
+        let options = RolloutOptions { workers: 1, drain: 15, health_timeout: 10, windows: vec![] };
         upgrade_spec(&before, &image("v1.37.2"), String::new(), options, OffsetDateTime::UNIX_EPOCH)
             .plan
             .before
@@ -128,27 +132,42 @@ fn resume_needs_the_source_if_a_node_rolled_back_or_never_staged() {
     assert_eq!(node_needing_download(&upgrade_state, &members), None);
     members[3].report = None;
     assert_eq!(node_needing_download(&upgrade_state, &members), Some(&members[3]));
-    members[0].assignment =
-        Some(Assignment { plan: "a".into(), attempt: 1, task: Task::Boot, since: 0, cordoned_before: false });
+    members[0].assignment = Some(Assignment::new("a", 1, Task::Boot, 0));
     members[0].report.as_mut().expect("it has one").failed = Some("it was left again".into());
     assert_eq!(node_needing_download(&upgrade_state, &members), Some(&members[0]));
 }
 
 #[test]
-fn rollback_reverts_a_failed_task_but_is_refused_during_a_running_one() {
-    let (mut upgrade_state, mut members) = stopped("v1.37.2", 0);
-    members[0].assignment = Some(Assignment {
-        plan: "a".into(),
-        attempt: 1,
-        task: Task::Kubeadm,
-        since: 0,
-        cordoned_before: false,
-    });
-    assert!(way(&upgrade_state, &members).is_ok_and(|plan| plan.is_some()));
-    upgrade_state.phase = Phase::Running;
-    let why = way(&upgrade_state, &members).expect_err("it is at work");
-    let task = members[0].state(&upgrade_state.upgrade_spec);
-    assert_eq!(why, format!("cp1 still has a task in progress: {task}"));
+fn rollback_is_accepted_during_a_task_unless_that_task_completes_the_control_plane() {
+    for (changed, is_possible) in [(0, true), (2, false)] {
+        let (mut upgrade_state, mut members) = stopped("v1.37.2", changed);
+        members[2].assignment = Some(Assignment::new("a", 1, Task::Kubeadm, 0));
+        assert!(way(&upgrade_state, &members).is_ok_and(|plan| plan.is_some()), "the task has failed");
+        upgrade_state.phase = Phase::Running;
+        assert_eq!(way(&upgrade_state, &members).is_ok_and(|plan| plan.is_some()), is_possible);
+    }
+}
+
+#[test]
+fn two_control_plane_nodes_are_refused_only_with_stacked_etcd() {
+    let node = |name: &str| {
+        let metadata = serde_json::json!({ "name": name, "uid": name, "labels": { "node-role.kubernetes.io/control-plane": "" } });
+        let status = serde_json::json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
+        serde_json::from_value(serde_json::json!({ "metadata": metadata, "status": status })).unwrap()
+    };
+    for (etcd, expected) in [("local", &[Reason::TwoControlPlaneNodes][..]), ("external", &[])] {
+        let kubeadm = serde_json::json!({ "kubernetesVersion": "v1.37.2", "etcd": { etcd: {} } });
+        let before = ClusterState {
+            nodes: &["cp1", "cp2"].map(node),
+            kubeadm: serde_json::from_value(kubeadm).ok(),
+            kubelet: None,
+            last: None,
+            cluster: None,
+            overrides: &Default::default(),
+        };
+        let reasons: Vec<Reason> = refusals(&before, &image("v1.37.2")).iter().map(|it| it.reason).collect();
+        assert_eq!(reasons, expected);
+    }
 }
 
 #[test]
@@ -160,13 +179,7 @@ fn json_status_has_the_state_and_reason_of_the_upgrade_and_each_node() {
     assert_eq!(status["node_states"]["cp1"]["state"], "waiting-to-drain");
     assert_eq!(status["node_states"]["w1"]["state"], "staged");
 
-    members[1].assignment = Some(Assignment {
-        plan: "a".into(),
-        attempt: 1,
-        task: Task::Kubeadm,
-        since: 0,
-        cordoned_before: false,
-    });
+    members[1].assignment = Some(Assignment::new("a", 1, Task::Kubeadm, 0));
     members[1].report.as_mut().expect("a report").failed = Some("no space".into());
     let status = json(&upgrade_state, &members);
     assert_eq!(status["reason"], "kubeadm-failed");

@@ -3,6 +3,9 @@
 use serde::Serialize;
 
 use super::fits::removed_apis;
+use super::plan::{ClusterState, from, released_control_planes};
+use super::{edits, unhealthy};
+use host::api::dns;
 use host::api::objects::{Pod, PodDisruptionBudget};
 use host::api::paths;
 use host::api::read::Reader;
@@ -17,7 +20,12 @@ pub enum Reason {
     BlockingDisruptionBudget,
     PodWithoutController,
     EmptyDirData,
-    PodsNotChecked,
+    UnhealthyDaemonSet,
+    DnsUnavailable,
+    UnsignedAssignments,
+    CustomCorefile,
+    AddonEditLost,
+    ManifestEditLost,
     NoClusterFile,
 }
 
@@ -33,14 +41,16 @@ impl Reason {
     }
 }
 
-/// Checks the cluster and returns the warnings about an upgrade from Kubernetes version `from` to version `to`.
+/// Checks the cluster and returns the warnings about an upgrade to Kubernetes version `to`.
 pub fn warnings(
     kube: &Kube,
-    from: Option<KubernetesVersion>,
+    before: &ClusterState<'_>,
+    pods: &[Pod],
     to: KubernetesVersion,
 ) -> Result<Vec<Warning>, KubeError> {
     let mut found = Vec::new();
-    if let Some(from) = from.filter(|from| *from != to) {
+    let from = from(before).filter(|from| *from != to);
+    if let Some(from) = from {
         for api in removed_apis(&kube.get(paths::METRICS)?, from, to) {
             found.push(Reason::RemovedApiInUse.because(format!(
                 "Kubernetes {to} no longer serves {api}, but a client still requests this API"
@@ -55,13 +65,29 @@ pub fn warnings(
             )));
         }
     }
-    // A large cluster's pod list may exceed the response size limit. That must not block the upgrade.
-    match kube.list::<Pod>(None) {
-        Ok(pods) => found.extend(pods.iter().filter_map(without_controller).chain(with_empty_dir(&pods))),
-        Err(error) => found.push(Reason::PodsNotChecked.because(format!(
-            "cannot check for pods without a controller (a drain deletes such pods permanently): {error}"
-        ))),
+    found.extend(pods.iter().filter_map(without_controller).chain(with_empty_dir(pods)));
+    found.extend(
+        unhealthy::describe(&unhealthy::find(pods)).map(|text| Reason::UnhealthyDaemonSet.because(text)),
+    );
+    if !dns::pods(kube)?.iter().any(Pod::is_available) {
+        found.push(
+            Reason::DnsUnavailable.because(
+                "no cluster DNS pod is ready: the health checks may be unable to test the nodes' pod network"
+                    .into(),
+            ),
+        );
     }
+    let released = released_control_planes(before);
+    if !released.is_empty() {
+        found.push(Reason::UnsignedAssignments.because(format!(
+            "the agent on {} cannot sign task assignments or check rebooted nodes: during this upgrade, nodes accept unsigned assignments, and are checked only while a newer agent coordinates",
+            short_list(&released)
+        )));
+    }
+    if from.is_some() {
+        found.extend(edits::lost_to_kubeadm(kube, before, pods, !released.is_empty())?);
+    }
+    found.extend(edits::lost_to_flannel_update(kube)?);
     Ok(found)
 }
 

@@ -4,13 +4,12 @@ use std::time::{Duration, Instant};
 
 use super::status::Status;
 use host::api::read::Reader;
-use host::api::upgrade::{UpgradeState, node_status, read};
+use host::api::upgrade::{UpgradeState, list_interval, node_status, read};
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
 use model::text::output::plain;
 use model::upgrade::NodeStatus;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long API requests may keep failing before the watch exits with an error.
 ///
@@ -62,6 +61,6 @@ pub fn watch(kube: &Kube, json: bool) -> Result<Status, KubeError> {
             Err(error) if last_response.elapsed() >= MAX_API_OUTAGE => return Err(error),
             Err(error) => log::debug!("cannot read the upgrade status: {error}"),
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(list_interval(printed.as_ref().map_or(0, |status| status.nodes.len())));
     }
 }

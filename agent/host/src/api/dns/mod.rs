@@ -218,7 +218,7 @@ mod tests {
             fn text(&self, path: &str) -> Result<String, KubeError> {
                 let full = json!({ "metadata": { "name": "cp1", "uid": "2" }, "spec": { "taints": [
                     { "key": "node.kubernetes.io/disk-pressure", "effect": "NoSchedule" }] } });
-                Ok(match path {
+                Ok(match path.trim_end_matches(paths::PAGE_LIMIT).trim_end_matches(['?', '&']) {
                     "/apis/apps/v1/namespaces/kube-system/deployments/coredns" => two().expect("it has one"),
                     paths::DNS_PODS => json!({ "items": [self.0] }),
                     paths::DNS_ENDPOINT_SLICES => json!({ "items": [] }),

@@ -80,6 +80,15 @@ impl Metadata {
 pub struct List<T> {
     #[serde(deserialize_with = "or_default")]
     pub items: Vec<T>,
+    #[serde(default)]
+    pub metadata: ListMetadata,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+pub struct ListMetadata {
+    /// The token that requests the next page; empty on the last page.
+    #[serde(default, rename = "continue")]
+    pub next_page: String,
 }
 
 /// A list or map that may be `null`, as Go writes an empty one.

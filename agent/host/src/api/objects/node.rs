@@ -22,6 +22,8 @@ pub struct Node {
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub struct Spec {
+    #[serde(rename = "podCIDR")]
+    pub pod_cidr: Option<String>,
     pub unschedulable: bool,
     #[serde(deserialize_with = "or_default")]
     pub taints: Vec<Taint>,

@@ -63,12 +63,16 @@ pub struct Toleration {
 #[serde(default)]
 pub struct Container {
     pub image: String,
+    #[serde(deserialize_with = "or_default")]
+    pub command: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Status {
     pub phase: Phase,
+    /// Why the kubelet rejected or terminated the pod, such as `OutOfpods`.
+    pub reason: Option<String>,
     #[serde(rename = "podIP")]
     pub pod_ip: Option<String>,
     #[serde(deserialize_with = "or_default")]
@@ -128,6 +132,8 @@ pub struct Running {
 pub struct Terminated {
     pub exit_code: i64,
     #[serde(default)]
+    pub message: Option<String>,
+    #[serde(default)]
     pub finished_at: Option<Time>,
 }
 
@@ -182,6 +188,16 @@ impl Pod {
     pub fn daemon_set(&self) -> Option<&str> {
         let owner = self.metadata.owner_references.iter().find(|owner| owner.controller)?;
         (owner.kind == "DaemonSet" && owner.api_version == "apps/v1").then_some(&owner.name)
+    }
+
+    /// The `NAMESPACE/NAME` of the DaemonSet that manages the pod.
+    pub fn daemon_set_full_name(&self) -> Option<String> {
+        Some(format!("{}/{}", self.namespace(), self.daemon_set()?))
+    }
+
+    /// Whether the pod is ready and is not being deleted.
+    pub fn is_available(&self) -> bool {
+        self.is_ready() && self.metadata.deletion_timestamp.is_none()
     }
 
     /// The number of PersistentVolumes that the pod claims.

@@ -12,7 +12,7 @@ use crate::text::input::Section;
 pub const SNAPSHOT_ANNOTATION: &str = "kindling/snapshot";
 /// Annotation of a control plane's Node: when the newest snapshot was taken that is copied off the machine (RFC 3339).
 pub const COPIED_ANNOTATION: &str = "kindling/snapshot-copied";
-/// Annotation of a control plane's Node: an administrator wants one more snapshot.
+/// Annotation of a control plane's Node: a signed request for a snapshot ([`crate::order::SnapshotRequest`]).
 pub const SNAPSHOT_WANTED: &str = "kindling/snapshot-wanted";
 /// The longest time between two snapshots in hours: a month.
 const LONGEST: u32 = 30 * 24;
@@ -27,11 +27,12 @@ pub struct Snapshots {
     /// The interval between snapshots, in hours.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = LONGEST), example = 6))]
     pub every_hours: u32,
-    /// The number of snapshots that each node retains. A node retains fewer if /var is short of disk space.
+    /// The number of periodic snapshots that each node retains. A node also retains up to this many requested snapshots
+    /// and the pre-upgrade snapshot, but retains fewer if /var is short of disk space.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = MOST), example = 10))]
     pub keep: u32,
     /// A directory under /var/mnt to which each snapshot is copied. It must be on a separate file system that the
-    /// image mounts, such as a network share or a second disk. Each node retains `keep` copies there.
+    /// image mounts, such as a network share or a second disk. The same snapshots are retained there as on the node.
     #[cfg_attr(feature = "schema", schemars(example = format!("{MOUNTS}/backup"), extend("x-default" = "none")))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,

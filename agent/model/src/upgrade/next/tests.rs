@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::role::etcd_version::etcd_before;
-use crate::upgrade::{Assignment, Machine, Report, Source};
+use crate::upgrade::{Assignment, Baseline, Machine, Report, Source};
 
 const NEW: &str = "1.37.2-1";
 
@@ -48,9 +48,7 @@ fn play(upgrade_spec: &UpgradeSpec, members: &mut Vec<NodeStatus>, coordinator: 
             let find = |members: &mut Vec<NodeStatus>, name: &str| {
                 members.iter().position(|m| m.name == name).expect("a node")
             };
-            let assignment = |task| {
-                Some(Assignment { plan: "a".into(), attempt: 1, task, since: 0, cordoned_before: false })
-            };
+            let assignment = |task| Some(Assignment::new("a", 1, task, 0));
             match act {
                 Action::Assign(name, task) => {
                     assigned.push(format!("{name} {task:?}"));
@@ -61,9 +59,10 @@ fn play(upgrade_spec: &UpgradeSpec, members: &mut Vec<NodeStatus>, coordinator: 
                         Task::Etcd => set_done(&mut members[at], Done::Etcd),
                         Task::Kubeadm => set_done(&mut members[at], Done::Kubeadm),
                         Task::Boot => members[at].image = Some(upgrade_spec.plan.image.clone()),
-                        Task::Drain => {}
+                        Task::Drain | Task::Revert => {}
                     }
                 }
+                Action::Verify(name) => panic!("{name}: no baseline was recorded"),
                 Action::Renew(name) => panic!("{name}: nothing was resumed"),
                 Action::Drain(name) => {
                     let at = find(members, &name);
@@ -82,12 +81,15 @@ fn play(upgrade_spec: &UpgradeSpec, members: &mut Vec<NodeStatus>, coordinator: 
                 let those = members.iter().filter(|m| (m.role == RoleName::Worker) == workers);
                 those.filter(|m| m.assignment.is_some()).count()
             };
-            assert!(busy(false) <= 1 && busy(true) <= 2 && (busy(false) == 0 || busy(true) == 0));
+            assert!(busy(false) <= 1 && (busy(false) == 0 || busy(true) == 0));
             let is_away = |m: &&NodeStatus| {
                 m.assignment.as_ref().is_some_and(|assignment| assignment.task != Task::Stage)
             };
             let zones: Vec<_> = members.iter().filter(is_away).map(|m| &m.zone).collect();
-            assert!(zones.windows(2).all(|two| two[0] == two[1]), "{zones:?} after {assigned:?}");
+            assert!(
+                zones.len() <= 2 && zones.windows(2).all(|two| two[0] == two[1]),
+                "{zones:?} after {assigned:?}"
+            );
         }
     }
     panic!("the upgrade never finishes: {assigned:?}")
@@ -118,8 +120,7 @@ fn workers_upgrade_zone_by_zone() {
 #[test]
 fn no_other_node_stages_while_a_control_plane_node_does() {
     let (upgrade_spec, mut members) = (upgrade_spec(), cluster());
-    let assignment =
-        Assignment { plan: "a".into(), attempt: 1, task: Task::Stage, since: 0, cordoned_before: false };
+    let assignment = Assignment::new("a", 1, Task::Stage, 0);
     let action_count = |members: &[NodeStatus]| match next(&upgrade_spec, members, "cp1", 0) {
         Next::Actions(actions) => actions.len(),
         other => panic!("{other:?}"),
@@ -130,9 +131,9 @@ fn no_other_node_stages_while_a_control_plane_node_does() {
     assert_eq!(action_count(&members), 0, "the last control plane node is still staging");
     set_done(&mut members[2], Done::Staged);
     members[2].assignment = None;
-    assert_eq!(action_count(&members), 2);
+    assert_eq!(action_count(&members), 3, "staging does not depend on `workers`");
     members[3].assignment = Some(assignment);
-    assert_eq!(action_count(&members), 1);
+    assert_eq!(action_count(&members), 2);
 }
 
 /// The upgrade stopped during the kubeadm pass. The control plane nodes are reverted, and no node reboots.
@@ -218,13 +219,7 @@ fn outside_the_window_tasks_finish_but_none_are_assigned() {
     assert_eq!(next(&upgrade_spec, &members, "cp1", noon), Next::Actions(Vec::new()));
     let assign = Action::Assign("cp2".into(), Task::Kubeadm);
     assert_eq!(next(&upgrade_spec, &members, "cp1", night), Next::Actions(vec![assign]));
-    members[1].assignment = Some(Assignment {
-        plan: "a".into(),
-        attempt: 1,
-        task: Task::Drain,
-        since: 0,
-        cordoned_before: false,
-    });
+    members[1].assignment = Some(Assignment::new("a", 1, Task::Drain, 0));
     assert_eq!(next(&upgrade_spec, &members, "cp1", noon), Next::Actions(vec![Action::Drain("cp2".into())]));
 }
 
@@ -247,13 +242,7 @@ fn failure_stops_the_upgrade_until_resumed_and_pause_lets_tasks_finish() {
     upgrade_spec.attempt = 2;
     let kubeadm = Action::Assign("cp2".into(), Task::Kubeadm);
     assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(vec![kubeadm]));
-    members[1].assignment = Some(Assignment {
-        plan: "a".into(),
-        attempt: 2,
-        task: Task::Drain,
-        since: 0,
-        cordoned_before: false,
-    });
+    members[1].assignment = Some(Assignment::new("a", 2, Task::Drain, 0));
     upgrade_spec.desired_state = DesiredState::Pause;
     assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(vec![Action::Drain("cp2".into())]));
     members[1].assignment.as_mut().expect("cp2 should have a task").task = Task::Boot;
@@ -275,8 +264,7 @@ fn failure_stops_the_upgrade_until_resumed_and_pause_lets_tasks_finish() {
 fn state_after_automatic_rollback_mentions_the_download() {
     let (upgrade_spec, mut member) = (UpgradeSpec { attempt: 2, ..upgrade_spec() }, cluster().remove(3));
     set_done(&mut member, Done::Staged);
-    member.assignment =
-        Some(Assignment { plan: "a".into(), attempt: 2, task: Task::Boot, since: 0, cordoned_before: false });
+    member.assignment = Some(Assignment::new("a", 2, Task::Boot, 0));
     assert_eq!(member.state(&upgrade_spec), "rebooting into the new image");
     member.report.as_mut().expect("a report").failed = Some("it was left again".into());
     assert!(member.state(&upgrade_spec).contains("may first download the image again"));
@@ -286,8 +274,7 @@ fn state_after_automatic_rollback_mentions_the_download() {
 fn aborted_or_replaced_upgrade_leaves_no_node_cordoned() {
     let (mut upgrade_spec, mut members) = (upgrade_spec(), cluster());
     members.iter_mut().for_each(|member| set_done(member, Done::Staged));
-    members[3].assignment =
-        Some(Assignment { plan: "a".into(), attempt: 1, task: Task::Boot, since: 0, cordoned_before: false });
+    members[3].assignment = Some(Assignment::new("a", 1, Task::Boot, 0));
     members[3].report.as_mut().expect("a report").failed = Some("it fell back".into());
     assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Stopped("w1: it fell back".into()));
     let release = Next::Actions(vec![Action::Complete("w1".into())]);
@@ -296,8 +283,7 @@ fn aborted_or_replaced_upgrade_leaves_no_node_cordoned() {
     members[3].assignment = None;
     assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Done);
     // A new plan also removes the stale assignment.
-    members[3].assignment =
-        Some(Assignment { plan: "a".into(), attempt: 1, task: Task::Boot, since: 0, cordoned_before: false });
+    members[3].assignment = Some(Assignment::new("a", 1, Task::Boot, 0));
     (upgrade_spec.desired_state, upgrade_spec.plan.id) = (DesiredState::Run, "b".into());
     let Next::Actions(actions) = next(&upgrade_spec, &members, "cp1", 0) else { panic!("expected actions") };
     assert_eq!(actions, [Action::Complete("w1".into()), Action::Assign("cp1".into(), Task::Stage)]);
@@ -310,17 +296,105 @@ fn skipped_worker_is_released_and_neither_blocks_nor_gets_a_task() {
     upgrade_spec.plan.skip = ["w1".into(), "cp2".into()].into();
     members[3].report =
         Some(Report { plan: "a".into(), attempt: 1, done: Done::Nothing, failed: Some("no space".into()) });
-    members[3].assignment = Some(Assignment {
-        plan: "a".into(),
-        attempt: 1,
-        task: Task::Drain,
-        since: 0,
-        cordoned_before: false,
-    });
+    members[3].assignment = Some(Assignment::new("a", 1, Task::Drain, 0));
     assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(vec![Action::Complete("w1".into())]));
     members[3].assignment = None;
     let assigned = play(&upgrade_spec, &mut members, "cp1").join(", ");
     assert!(assigned.ends_with("cp2 Drain, cp3 Drain, cp1 Drain, w2 Drain, w3 Drain"), "{assigned}");
     assert!(!assigned.contains("w1"), "{assigned}");
     assert_eq!(members[3].state(&upgrade_spec), "skipped");
+}
+
+/// Returns a rollback to the image that [`member`] runs, and a cluster that runs the image [`NEW`].
+fn rollback() -> (UpgradeSpec, Vec<NodeStatus>) {
+    let (mut upgrade_spec, mut members) = (upgrade_spec(), cluster());
+    let plan = &mut upgrade_spec.plan;
+    (plan.image, plan.from, plan.is_rollback) = ("1.36.3-1".into(), plan.kubernetes, true);
+    for member in &mut members {
+        member.image = Some(NEW.into());
+        set_done(member, Done::Staged);
+    }
+    (upgrade_spec, members)
+}
+
+#[test]
+fn rollback_starts_with_the_failing_control_plane_node() {
+    let (upgrade_spec, mut members) = rollback();
+    members[2].has_failing_server = true;
+    assert!(
+        play(&upgrade_spec, &mut members, "cp1").join(", ").starts_with("cp3 Drain, cp2 Drain, cp1 Drain")
+    );
+}
+
+#[test]
+fn rollback_finishes_without_a_dead_worker_and_a_worker_that_lacks_the_image() {
+    let (upgrade_spec, mut members) = rollback();
+    (members[3].report, members[3].ready) = (None, false);
+    members[4].report =
+        Some(Report { plan: "a".into(), attempt: 1, done: Done::Nothing, failed: Some("no entry".into()) });
+    assert_eq!(
+        next(&upgrade_spec, &members, "cp1", 0),
+        Next::Actions(vec![Action::Assign("cp2".into(), Task::Drain)])
+    );
+    for at in [0, 1, 2, 5] {
+        members[at].image = Some(upgrade_spec.plan.image.clone());
+    }
+    let late = ROLLBACK_REPORT_SECS + 1;
+    assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(Vec::new()));
+    assert_eq!(next(&upgrade_spec, &members, "cp1", late), Next::Done);
+    let expected = [("w1", "the node is not responding"), ("w2", "no entry")];
+    assert_eq!(
+        left_behind(&upgrade_spec, &members, late),
+        expected.map(|(name, why)| (name.into(), why.into()))
+    );
+
+    (members[1].image, members[1].report) = (Some(NEW.into()), None);
+    assert_eq!(next(&upgrade_spec, &members, "cp1", late), Next::Actions(Vec::new()), "cp2 is still Ready");
+    members[1].ready = false;
+    let why = "cp2: cannot roll back: the node is not responding";
+    assert_eq!(next(&upgrade_spec, &members, "cp1", late), Next::Stopped(why.into()));
+}
+
+/// The worker's label still shows the previous image, but the worker may be booting the new image.
+#[test]
+fn rollback_waits_for_a_reboot_that_the_upgrade_started() {
+    let (upgrade_spec, _) = rollback();
+    let mut members = cluster();
+    members[3].assignment = Some(Assignment::new("earlier", 1, Task::Boot, 0));
+    let complete = Next::Actions(vec![Action::Complete("w1".into())]);
+    assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(Vec::new()));
+    assert_eq!(next(&upgrade_spec, &members, "cp1", INTERRUPTED_TASK_SECS + 1), complete);
+    set_done(&mut members[3], Done::Staged);
+    assert_eq!(next(&upgrade_spec, &members, "cp1", 0), complete);
+}
+
+#[test]
+fn abort_cancels_a_drain_and_does_not_wait_for_a_dead_node() {
+    let (upgrade_spec, mut members) =
+        (UpgradeSpec { desired_state: DesiredState::Abort, ..upgrade_spec() }, cluster());
+    members[3].assignment = Some(Assignment::new("a", 1, Task::Drain, 0));
+    (members[4].assignment, members[4].ready) = (Some(Assignment::new("a", 1, Task::Boot, 0)), false);
+    let complete =
+        |names: &[&str]| Next::Actions(names.iter().map(|it| Action::Complete(it.to_string())).collect());
+    assert_eq!(next(&upgrade_spec, &members, "cp1", 0), complete(&["w1"]));
+    assert_eq!(next(&upgrade_spec, &members, "cp1", INTERRUPTED_TASK_SECS + 1), complete(&["w1", "w2"]));
+}
+
+#[test]
+fn stop_waits_for_reboots_and_uncordons_the_other_workers() {
+    let (mut upgrade_spec, mut members) = (upgrade_spec(), cluster());
+    let baseline = Some(Baseline { image: "1.36.3-1".into(), daemon_sets: [].into(), network: true });
+    for (at, task) in [(3, Task::Revert), (4, Task::Drain), (5, Task::Boot)] {
+        members[at].assignment =
+            Some(Assignment { baseline: baseline.clone(), ..Assignment::new("a", 1, task, 0) });
+    }
+    (members[3].image, members[5].image) = (Some(NEW.into()), Some(NEW.into()));
+    let expected = vec![Action::Complete("w2".into()), Action::Verify("w3".into())];
+    assert_eq!(before_stop(&upgrade_spec, &members, 0), Some(expected));
+    (members[4].assignment, members[5].assignment) = (None, None);
+    assert_eq!(before_stop(&upgrade_spec, &members, 0), Some(Vec::new()), "w1 still runs the new image");
+    members[3].image = Some("1.36.3-1".into());
+    assert_eq!(before_stop(&upgrade_spec, &members, 0), None);
+    upgrade_spec.attempt = 2;
+    assert_eq!(action_for_assignment(&upgrade_spec, &members[3], 0), Some(Action::Complete("w1".into())));
 }

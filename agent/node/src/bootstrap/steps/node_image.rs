@@ -8,7 +8,7 @@ use host::api::read::Reader;
 use host::api::write::Writer;
 use host::error::StepError;
 use host::retry::Reason;
-use model::image::{Image, ROOT_ANNOTATION, VERSION_LABEL};
+use model::image::{Image, ROOT_ANNOTATION, SIGNING_ANNOTATION, VERSION_LABEL};
 
 const REMEDY: &str = "check that this node can reach the control plane endpoint. To read the kubelet log, run `journalctl -b -u kubelet` (requires a shell on the node)";
 
@@ -32,6 +32,7 @@ impl Reconcile for NodeImage {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         let node = own_node(cx)?.metadata;
         let same = node.labels.get(VERSION_LABEL) == Some(&self.0.version)
+            && node.annotations.get(SIGNING_ANNOTATION) == Some(&self.0.version)
             && node.annotations.get(ROOT_ANNOTATION) == self.0.root_hash.as_ref();
         Ok(if same {
             CheckResult::matches()
@@ -46,8 +47,12 @@ impl Reconcile for NodeImage {
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let metadata = MetadataPatch {
             labels: [(VERSION_LABEL.to_owned(), Some(self.0.version.clone()))].into(),
-            // `None` removes the previous image's hash.
-            annotations: [(ROOT_ANNOTATION.to_owned(), self.0.root_hash.clone())].into(),
+            annotations: [
+                // `None` removes the previous image's hash.
+                (ROOT_ANNOTATION.to_owned(), self.0.root_hash.clone()),
+                (SIGNING_ANNOTATION.to_owned(), Some(self.0.version.clone())),
+            ]
+            .into(),
             ..MetadataPatch::default()
         };
         patch_own_node(cx, &metadata.into())?;

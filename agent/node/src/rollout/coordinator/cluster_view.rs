@@ -1,15 +1,21 @@
-//! Holds the cluster state that the upgrade coordinator read in one poll, and writes the nodes' task assignments.
+//! Reads the cluster state for one poll of the upgrade coordinator, and writes the nodes' task assignments.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use host::api::admin_client::AdminClient;
 use host::api::lease::Lock;
 use host::api::objects::Node;
-use host::api::upgrade::{UpgradeState, set_assignment, set_host_status, update};
+use host::api::read::Reader;
+use host::api::upgrade::{UpgradeState, node_status, set_assignment, set_host_status, update};
 use host::error::StepError;
 use host::kube::KubeError;
+use model::ports::UPGRADE;
 use model::role::ControlPlaneRole;
-use model::upgrade::{Assignment, NodeStatus};
+use model::upgrade::{Assignment, NodeStatus, Plan};
+
+/// The maximum size of the upgrade status that the coordinator accepts from a load balancer or external etcd node.
+const MAX_STATUS_BYTES: usize = 8 << 10;
 
 /// The Nodes and the upgrade state that the coordinator read in one poll of the cluster.
 pub struct ClusterView<'a> {
@@ -21,7 +27,21 @@ pub struct ClusterView<'a> {
     pub members: Vec<NodeStatus>,
 }
 
-impl ClusterView<'_> {
+impl<'a> ClusterView<'a> {
+    /// Lists the Nodes, and polls each load balancer and external etcd node for its upgrade status.
+    pub fn read(
+        client: &'a AdminClient<'a>,
+        lock: &'a Lock<'a>,
+        upgrade_state: &'a UpgradeState,
+    ) -> Result<Self, KubeError> {
+        let nodes = client.nodes()?;
+        let mut members: Vec<NodeStatus> = nodes.iter().map(node_status).collect();
+        for last_status in &upgrade_state.machines {
+            members.push(poll_host(client, &upgrade_state.upgrade_spec.plan, last_status)?);
+        }
+        Ok(Self { client, lock, upgrade_state, nodes, members })
+    }
+
     /// Returns the upgrade status of the node `name`.
     ///
     /// Panics if `name` is not in `members`. This cannot happen if `name` comes from an action that
@@ -66,6 +86,37 @@ impl ClusterView<'_> {
         }
         set_assignment(self.client, name, unschedulable, assignment).map_err(retryable)
     }
+}
+
+/// Polls a load balancer or external etcd node for its upgrade status, and stores the status in the cluster if it has
+/// changed.
+///
+/// A host that does not respond keeps its last status but is marked as not ready.
+fn poll_host(
+    client: &AdminClient<'_>,
+    plan: &Plan,
+    last_status: &NodeStatus,
+) -> Result<NodeStatus, KubeError> {
+    let (host, address) =
+        (client.host(), SocketAddr::from((plan.machines[&last_status.name].address, UPGRADE)));
+    let response = if host.accepts(address, Duration::from_secs(1)) {
+        host.read_url(&format!("http://{address}/"), Duration::from_secs(3)).ok()
+    } else {
+        None
+    };
+    // Limit the size, because the response is unauthenticated and is stored in the cluster.
+    let response = response.filter(|text| text.len() <= MAX_STATUS_BYTES);
+    let reported = response.and_then(|text| serde_json::from_str::<NodeStatus>(&text).ok());
+    let now = match reported.filter(|reported| reported.name == last_status.name) {
+        Some(NodeStatus { ready, has_vip, image, report, .. }) => {
+            NodeStatus { ready, has_vip, image, report, ..last_status.clone() }
+        }
+        None => NodeStatus { ready: false, ..last_status.clone() },
+    };
+    if now != *last_status {
+        update(client, &set_host_status(&now))?;
+    }
+    Ok(now)
 }
 
 pub fn retryable(error: KubeError) -> StepError {

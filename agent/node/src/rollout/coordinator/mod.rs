@@ -3,71 +3,43 @@
 //! The coordinator is the control plane node that holds the coordinator Lease. The upgrade's state is stored in the
 //! cluster, so another control plane node can take over at any point.
 
+mod addons;
 pub mod cluster_view;
+mod context;
 pub mod health_gate;
+mod node_checks;
+mod probe;
 mod status;
+mod tasks;
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::coordinator::cluster_view::{ClusterView, retryable};
-use super::coordinator::health_gate::HealthGate;
-use super::coordinator::status::{MAX_BLOCKED_MINUTES, StatusWriter};
-use super::etcd_leader::LeadershipTransfer;
+use super::node::UNVERIFIED_PLAN_REMEDY;
 use super::state::POLL_INTERVAL;
 use crate::system::api::log_wait;
 use crate::system::cluster_dns::rebalance;
-use crate::system::drain::{self, RebootDrain};
+use crate::system::image::running;
+use cluster_view::{ClusterView, retryable};
+use health_gate::HealthGate;
 use host::api::admin_client::AdminClient;
 use host::api::control_planes::set_leaving;
-use host::api::lease;
-use host::api::lease::Lock;
-use host::api::read::Reader;
+use host::api::lease::{self, Lock};
 use host::api::upgrade::{
-    UpgradeState, node_status, publish, read, set_host_status, set_max_kubelet_version, update,
+    UpgradeState, list_interval, publish, read, set_max_kubelet_version, set_stopping, update,
 };
 use host::error::StepError;
-use host::kube::KubeError;
-use host::retry::Reason;
-use host::{Host, date};
-use model::ports::UPGRADE;
-use model::role::types::RoleName;
-use model::role::{ControlPlaneRole, NodeSpec};
+use model::order::{Invalid, Verifier};
 use model::text::output::short_list;
-use model::upgrade::{Action, Assignment, Next, NodeStatus, Phase, Plan, Task, UpgradeSpec, next};
+use model::upgrade::{Action, DesiredState, Next, NodeStatus, Phase, before_stop, left_behind, next};
+use status::{MAX_BLOCKED_MINUTES, StatusWriter};
+use tasks::Step;
+
+pub use context::{Coordinator, End, Progress};
 
 /// How long to wait for the coordinator Lease before checking again whether the upgrade is still running.
 const LEASE_WAIT_SECS: u64 = 60;
-/// The delay between announcing an API server shutdown or an etcd leadership transfer and carrying it out.
-///
-/// The API server proxies and the control plane nodes poll the cluster for these announcements every three seconds. The
-/// delay gives all of them time to see the announcement.
-const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(8);
-/// How long a drain may make no progress before it evicts all remaining pods at once. A drain timeout of less than six
-/// minutes shortens this time to a third of that timeout.
-const MAX_DRAIN_STALL: Duration = Duration::from_secs(120);
-/// The maximum size of the upgrade status that the coordinator accepts from a load balancer or external etcd node.
-const MAX_STATUS_BYTES: usize = 8 << 10;
-
-pub struct Coordinator<'a> {
-    pub host: &'a dyn Host,
-    pub spec: &'a NodeSpec,
-    pub role: &'a ControlPlaneRole,
-}
-
-/// The drains in progress, keyed by node name and start time.
-///
-/// This is the only state that is not stored in the cluster. A new coordinator lists each node's pods again.
-pub type Drains = BTreeMap<(String, u64), RebootDrain>;
-
-/// The reason why this node stops acting as the upgrade coordinator.
-pub enum End {
-    /// The upgrade has finished, or has stopped and needs an operator.
-    Over,
-    /// This node is about to reboot, so another control plane node must take over.
-    HandOver,
-}
+/// How long an abort retries to remove task assignments before it finishes without removing them.
+const ABORT_RETRY_SECS: u64 = 60;
 
 impl Coordinator<'_> {
     /// Competes for the coordinator Lease, and coordinates the upgrade while this node holds the Lease.
@@ -93,9 +65,9 @@ impl Coordinator<'_> {
         let name = self.spec.name.as_str();
         let lock = lease::acquire(&client, lease::UPGRADE, name, LEASE_WAIT_SECS, &mut |_| {})?;
         log::info!("this node is now the upgrade coordinator");
-        let mut drains = Drains::new();
+        let mut progress = Progress::default();
         let end = loop {
-            match self.step(&client, &lock, &mut drains) {
+            match self.step(&client, &lock, &mut progress) {
                 Ok(None) => {}
                 Ok(Some(end)) => break end,
                 Err(error) if error.retry => {
@@ -111,7 +83,7 @@ impl Coordinator<'_> {
             }
             // If the renewal fails, assume that another node holds the Lease.
             lock.keep()?;
-            self.host.sleep(POLL_INTERVAL);
+            self.host.sleep(list_interval(progress.nodes));
         };
         lock.release();
         Ok(end)
@@ -125,117 +97,100 @@ impl Coordinator<'_> {
         &self,
         client: &AdminClient<'_>,
         lock: &Lock<'_>,
-        drains: &mut Drains,
+        progress: &mut Progress,
     ) -> Result<Option<End>, StepError> {
         let check_lease = || lock.check();
         let client = &client.fenced(&check_lease);
         let Some(upgrade_state) = &read(client).map_err(retryable)? else { return Ok(Some(End::Over)) };
         let status = StatusWriter { client, upgrade_state };
-        let end = self
-            .read_cluster(client, lock, upgrade_state)
-            .map_err(retryable)
-            .and_then(|view| self.act(&view, &status, drains))
-            .or_else(|error| status.report_error(error))?;
+        let end = match self.verify_plan(upgrade_state) {
+            Ok(()) => ClusterView::read(client, lock, upgrade_state)
+                .map_err(retryable)
+                .and_then(|view| self.act(view, &status, progress))
+                .or_else(|error| status.report_error(error))?,
+            Err(invalid) => status
+                .end(Phase::Stopped, &format!("the upgrade plan {invalid}; {UNVERIFIED_PLAN_REMEDY}"))?,
+        };
         if !upgrade_state.machines.is_empty() {
             publish(client).map_err(retryable)?;
         }
         Ok(end)
     }
 
-    /// Lists the Nodes, and polls each load balancer and external etcd node for its upgrade status.
-    fn read_cluster<'a>(
-        &self,
-        client: &'a AdminClient<'a>,
-        lock: &'a Lock<'a>,
-        upgrade_state: &'a UpgradeState,
-    ) -> Result<ClusterView<'a>, KubeError> {
-        let nodes = client.nodes()?;
-        let mut members: Vec<NodeStatus> = nodes.iter().map(node_status).collect();
-        for last_status in &upgrade_state.machines {
-            members.push(self.poll_host(client, &upgrade_state.upgrade_spec.plan, last_status)?);
+    fn verify_plan(&self, upgrade_state: &UpgradeState) -> Result<(), Invalid> {
+        let plan = &upgrade_state.upgrade_spec.plan;
+        // Release 121c2fb writes unsigned plans. An upgrade that it started must be able to finish after this node has
+        // reached the new image. The coordinator signs no assignment for such a plan, so only old agents follow it.
+        let is_released = plan.version == 1
+            && !plan.is_rollback
+            && running(self.host).is_some_and(|image| image.version == plan.image);
+        // An abort assigns no new work.
+        if is_released || upgrade_state.upgrade_spec.desired_state == DesiredState::Abort {
+            return Ok(());
         }
-        Ok(ClusterView { client, lock, upgrade_state, nodes, members })
+        upgrade_state.stored_plan.verify(Verifier { ca: &self.spec.ca, now: Some(self.host.wall_clock()) })
     }
 
-    /// Polls a load balancer or external etcd node for its upgrade status, and stores the status in the cluster if it
-    /// has changed.
-    ///
-    /// A host that does not respond keeps its last status but is marked as not ready.
-    fn poll_host(
-        &self,
-        client: &AdminClient<'_>,
-        plan: &Plan,
-        last_status: &NodeStatus,
-    ) -> Result<NodeStatus, KubeError> {
-        let address = SocketAddr::from((plan.machines[&last_status.name].address, UPGRADE));
-        let response = if self.host.accepts(address, Duration::from_secs(1)) {
-            self.host.read_url(&format!("http://{address}/"), Duration::from_secs(3)).ok()
-        } else {
-            None
-        };
-        // Limit the size, because the response is unauthenticated and is stored in the cluster.
-        let response = response.filter(|text| text.len() <= MAX_STATUS_BYTES);
-        let reported = response.and_then(|text| serde_json::from_str::<NodeStatus>(&text).ok());
-        let now = match reported.filter(|reported| reported.name == last_status.name) {
-            Some(reported) => {
-                NodeStatus { role: last_status.role, assignment: last_status.assignment.clone(), ..reported }
-            }
-            None => NodeStatus { ready: false, ..last_status.clone() },
-        };
-        if now != *last_status {
-            update(client, &set_host_status(&now))?;
-        }
-        Ok(now)
+    fn gate<'a>(&'a self, view: &ClusterView<'a>) -> HealthGate<'a> {
+        HealthGate { client: view.client, spec: self.spec, role: self.role }
     }
 
     fn act(
         &self,
-        view: &ClusterView<'_>,
+        mut view: ClusterView<'_>,
         status: &StatusWriter<'_>,
-        drains: &mut Drains,
+        progress: &mut Progress,
     ) -> Result<Option<End>, StepError> {
-        let ClusterView { client, upgrade_state, members, .. } = view;
+        progress.nodes = view.nodes.len();
+        self.discard_forged_assignments(&mut view)?;
+        let (client, upgrade_state) = (view.client, view.upgrade_state);
         let upgrade_spec = &upgrade_state.upgrade_spec;
         let plan = &upgrade_spec.plan;
+        if plan.is_rollback {
+            let fails = |it: &NodeStatus| it.ready && self.gate(&view).has_failing_server(&view, &it.name);
+            let failing: Vec<bool> = view.members.iter().map(fails).collect();
+            view.members
+                .iter_mut()
+                .zip(failing)
+                .for_each(|(member, fails)| member.has_failing_server = fails);
+        }
+        let (view, now) = (&view, self.host.wall_clock());
+        let members = &view.members;
         if upgrade_state.kubelets != plan.kubernetes && members.iter().all(|member| member.has_new_api(plan))
         {
-            update(*client, &set_max_kubelet_version(plan.kubernetes)).map_err(retryable)?;
+            update(client, &set_max_kubelet_version(plan.kubernetes)).map_err(retryable)?;
         }
         if !members.iter().any(|member| member.stops_api_server(plan)) {
             set_leaving(client, None).map_err(retryable)?;
         }
-        let actions = match next(upgrade_spec, members, self.spec.name.as_str(), self.host.wall_clock()) {
-            Next::Done => {
-                rebalance(self.spec, client);
-                return status.end(Phase::Done, "");
+        let is_aborting = upgrade_spec.desired_state == DesiredState::Abort;
+        let decision = match upgrade_state.stopping.clone().filter(|_| !is_aborting) {
+            Some(why) => Next::Stopped(why),
+            None => next(upgrade_spec, members, self.spec.name.as_str(), now),
+        };
+        let mut waits = Vec::new();
+        let actions = match decision {
+            Next::Done => return self.finish(view, status),
+            Next::Stopped(why) => {
+                let Some(actions) = before_stop(upgrade_spec, members, now) else {
+                    return status.end(Phase::Stopped, &why);
+                };
+                waits.push(format!("stopping after the current reboots: {why}"));
+                actions
             }
-            Next::Stopped(why) => return status.end(Phase::Stopped, &why),
             Next::Actions(actions) => actions,
         };
-        let (mut waits, mut blocker) = (Vec::new(), None);
+        if is_aborting && actions.iter().all(|action| matches!(action, Action::Complete(_))) {
+            return self.abort(view, status, &actions);
+        }
+        let mut blocker = None;
         for action in actions {
-            match action {
-                // Staging does not disrupt the cluster, so it needs no health check.
-                Action::Assign(node, Task::Stage) => self.assign(view, &node, Task::Stage)?,
-                Action::Assign(node, task) => match self.check_health(view, task) {
-                    Ok(()) => self.assign(view, &node, task)?,
-                    Err(reason) => blocker = Some(reason.text),
-                },
-                Action::Renew(node) => {
-                    let assignment = view.assignment_of(&node);
-                    self.start_task(view, &node, None, assignment.task, assignment.cordoned_before)?;
-                }
-                Action::Complete(node) => self.complete(view, &node)?,
-                Action::Drain(node) => match self.drain(view, &node, drains)? {
-                    DrainProgress::Drained if node == self.spec.name.as_str() => {
-                        return Ok(Some(End::HandOver));
-                    }
-                    DrainProgress::Drained => {}
-                    DrainProgress::Waiting(why) => waits.push(why),
-                    DrainProgress::TimedOut(why) => {
-                        return status.end(Phase::Stopped, &why);
-                    }
-                },
+            match self.perform(view, action, progress)? {
+                Step::Done => {}
+                Step::Waiting(why) => waits.push(why),
+                Step::Blocked(why) => blocker = Some(why),
+                Step::HandOver => return Ok(Some(End::HandOver)),
+                Step::Failed { node, why } => return self.stop(view, status, &node, &why),
             }
         }
         if status.track_blocked(blocker.is_some())?
@@ -247,122 +202,110 @@ impl Coordinator<'_> {
             return status.end(Phase::Stopped, &message);
         }
         waits.extend(blocker);
-        let busy = members.iter().filter(|member| member.assignment.is_some());
+        status.set(Phase::Running, &self.describe(view, waits))?;
+        Ok(None)
+    }
+
+    /// Returns the status message of a running upgrade: `waits`, followed by what the nodes are doing.
+    fn describe(&self, view: &ClusterView<'_>, mut waits: Vec<String>) -> String {
+        let upgrade_spec = &view.upgrade_state.upgrade_spec;
+        let plan = &upgrade_spec.plan;
+        let busy = view.members.iter().filter(|member| member.assignment.is_some());
         waits.extend(busy.map(|member| format!("{}: {}", member.name, member.state(upgrade_spec))));
         if !plan.is_open(self.host.wall_clock()) {
             let windows: Vec<String> = plan.windows.iter().map(ToString::to_string).collect();
             waits.push(format!("waiting for the next maintenance window: {} UTC", windows.join(" or ")));
         }
-        status.set(Phase::Running, &waits.join("; "))?;
-        Ok(None)
+        waits.join("; ")
     }
 
-    fn check_health(&self, view: &ClusterView<'_>, task: Task) -> Result<(), Reason> {
-        let gate = HealthGate { client: view.client, spec: self.spec, role: self.role };
-        gate.check(&view.nodes, &view.members)?;
-        if task == Task::Drain { gate.check_component_leaders() } else { Ok(()) }
-    }
-
-    fn assign(&self, view: &ClusterView<'_>, name: &str, task: Task) -> Result<(), StepError> {
-        let cordoned_before =
-            task == Task::Drain && view.node(name).is_some_and(|node| node.spec.unschedulable);
-        log::info!("{name}: assigning task {task:?}");
-        // Cordon and assign in one request. A cordoned Node without an assignment would never be uncordoned.
-        let cordon = (task == Task::Drain && !cordoned_before).then_some(true);
-        self.start_task(view, name, cordon, task, cordoned_before)
-    }
-
-    /// Assigns `task` to the node `name`, with the current time as the start time.
-    ///
-    /// If the task stops the node's API server or etcd member, first moves traffic off the node.
-    fn start_task(
-        &self,
-        view: &ClusterView<'_>,
-        name: &str,
-        cordon: Option<bool>,
-        task: Task,
-        cordoned_before: bool,
-    ) -> Result<(), StepError> {
-        if task.stops_servers() {
-            self.shift_traffic_from(view, name)?;
-        }
-        let UpgradeSpec { plan, attempt, .. } = &view.upgrade_state.upgrade_spec;
-        let (plan, attempt, since) = (plan.id.clone(), *attempt, self.host.wall_clock());
-        view.patch(name, cordon, Some(&Assignment { plan, attempt, task, since, cordoned_before }))
-    }
-
-    /// Tells the API server proxies to stop routing new connections to the node `name`. If that node runs the etcd
-    /// leader, also transfers leadership to another member.
-    fn shift_traffic_from(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
-        let is_control_plane = view.member(name).role == RoleName::ControlPlane;
-        let leaves = is_control_plane && set_leaving(view.client, Some(name)).map_err(retryable)?;
-        let transfer = match view.etcd_of(name, self.role) {
-            Some(leader) => LeadershipTransfer::announce(
-                view.client,
-                self.role,
-                leader,
-                self.spec.address(),
-                ANNOUNCEMENT_DELAY,
-            )?,
-            None => None,
-        };
-        if let Some(transfer) = transfer {
-            transfer.execute(view.lock)?;
-        } else if leaves {
-            self.host.sleep(ANNOUNCEMENT_DELAY);
+    /// Removes each assignment of this plan that no administrator has signed. Otherwise the coordinator would drain the
+    /// node, or sign the assignment when it renews the assignment.
+    fn discard_forged_assignments(&self, view: &mut ClusterView<'_>) -> Result<(), StepError> {
+        let plan = &view.upgrade_state.upgrade_spec.plan;
+        // An assignment may be weeks old if the upgrade was stopped.
+        let verifier = Verifier { ca: &self.spec.ca, now: None };
+        for at in 0..view.members.len() {
+            let member = &view.members[at];
+            let Some(assignment) = member.assignment(plan).filter(|_| plan.version > 1) else { continue };
+            if let Err(invalid) = assignment.verify(&member.name, plan, verifier) {
+                log::warn!("{}: removing a task assignment that {invalid}", member.name);
+                view.patch(&member.name, None, None)?;
+                view.members[at].assignment = None;
+            }
         }
         Ok(())
     }
 
-    /// Removes the node's task assignment, and uncordons the node if the upgrade cordoned it.
-    fn complete(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
-        log::info!("{name}: clearing its upgrade task assignment at {}", date(self.host));
-        view.patch(name, view.assignment_of(name).has_cordoned().then_some(false), None)
-    }
-
-    /// Evicts the node's pods. Once all of them are gone, assigns the reboot task to the node.
-    fn drain(
+    /// Stops the upgrade because of the node `name`. If other nodes are still rebooting, records the cause instead, so
+    /// that a later poll stops the upgrade.
+    fn stop(
         &self,
         view: &ClusterView<'_>,
+        status: &StatusWriter<'_>,
         name: &str,
-        drains: &mut Drains,
-    ) -> Result<DrainProgress, StepError> {
+        why: &str,
+    ) -> Result<Option<End>, StepError> {
         let upgrade_spec = &view.upgrade_state.upgrade_spec;
-        let assignment = view.assignment_of(name);
-        let node = view.node(name).expect("a node that is being drained should have a Node object");
-        let timeout = Duration::from_secs(upgrade_spec.plan.drain * 60);
-        let options = drain::Options {
-            max_stall: MAX_DRAIN_STALL.min(timeout / 3),
-            force: upgrade_spec.plan.force_drain.contains(name),
-        };
-        let drain = drains.entry((name.to_owned(), assignment.since)).or_default();
-        let remaining = drain.advance(view.client, node, options).map_err(retryable)?;
-        let (timeout_summary, why) = if !remaining.is_empty() {
-            // Keep the status short, because every node polls it.
-            ("drain timed out", short_list(&remaining))
-        } else if node.is_control_plane()
-            // Another node may have failed during the drain. Rebooting this node too would cost etcd its quorum.
-            && let Err(reason) = self.check_health(view, Task::Boot)
-        {
-            ("health checks still block the reboot", reason.text)
-        } else {
-            self.start_task(view, name, None, Task::Boot, assignment.cordoned_before)?;
-            return Ok(DrainProgress::Drained);
-        };
-        if self.host.wall_clock().saturating_sub(assignment.since) < timeout.as_secs() {
-            return Ok(DrainProgress::Waiting(format!("{name}: {why}")));
+        let others: Vec<NodeStatus> = view.members.iter().filter(|it| it.name != name).cloned().collect();
+        if before_stop(upgrade_spec, &others, self.host.wall_clock()).is_none() {
+            return status.end(Phase::Stopped, why);
         }
-        self.complete(view, name)?;
-        Ok(DrainProgress::TimedOut(format!(
-            "{name}: {timeout_summary} after {} minutes: {why}",
-            upgrade_spec.plan.drain
-        )))
+        self.schedule_stop(view, why).map(|()| None)
     }
-}
 
-enum DrainProgress {
-    Drained,
-    /// The drain is still in progress. The message says what it is waiting for.
-    Waiting(String),
-    TimedOut(String),
+    /// Records that the upgrade must stop once the reboots in progress have finished. The first cause is kept.
+    fn schedule_stop(&self, view: &ClusterView<'_>, why: &str) -> Result<(), StepError> {
+        if view.upgrade_state.stopping.is_some() {
+            return Ok(());
+        }
+        update(view.client, &set_stopping(view.upgrade_state.upgrade_spec.attempt, why)).map_err(retryable)
+    }
+
+    /// Removes the assignments in `actions`. If the API rejects that, for example because of an admission webhook,
+    /// finishes the abort anyway so that the operator can start another upgrade.
+    fn abort(
+        &self,
+        view: &ClusterView<'_>,
+        status: &StatusWriter<'_>,
+        actions: &[Action],
+    ) -> Result<Option<End>, StepError> {
+        let mut rejected = Vec::new();
+        for action in actions {
+            let Action::Complete(name) = action else { continue };
+            if let Err(error) = self.complete(view, name) {
+                let is_cordoned = view.assignment_of(name).has_cordoned();
+                rejected.push((name, is_cordoned, error));
+            }
+        }
+        let busy = view.members.iter().filter(|member| member.assignment.is_some()).count();
+        let Some((.., error)) = rejected.first() else {
+            status.track_blocked(false)?;
+            return status.set(Phase::Running, &self.describe(view, Vec::new())).map(|()| None);
+        };
+        if rejected.len() < busy || status.blocked_secs() < ABORT_RETRY_SECS {
+            return Err(StepError::transient(error.cause.clone(), error.remedy.clone()));
+        }
+        let cordoned: Vec<String> = rejected.iter().filter(|it| it.1).map(|it| it.0.clone()).collect();
+        let mut message = format!("cannot remove the nodes' task assignments: {}", error.cause);
+        if !cordoned.is_empty() {
+            message += &format!("; fix that error, then run `kubectl uncordon {}`", cordoned.join(" "));
+        }
+        status.end(Phase::Done, &message)
+    }
+
+    fn finish(&self, view: &ClusterView<'_>, status: &StatusWriter<'_>) -> Result<Option<End>, StepError> {
+        let upgrade_spec = &view.upgrade_state.upgrade_spec;
+        let mut message = String::new();
+        if upgrade_spec.desired_state != DesiredState::Abort {
+            self.update_addons(view)?;
+            let left = left_behind(upgrade_spec, &view.members, self.host.wall_clock()).into_iter();
+            let left: Vec<String> = left.map(|(name, why)| format!("{name} ({why})")).collect();
+            if !left.is_empty() {
+                message = format!("not rolled back: {}", short_list(&left));
+            }
+        }
+        rebalance(self.spec, view.client);
+        status.end(Phase::Done, &message)
+    }
 }

@@ -6,8 +6,9 @@ use host::api::upgrade::{UpgradeState, set_blocked_since, set_status, update};
 use host::error::StepError;
 use model::upgrade::Phase;
 
-use super::End;
 use super::cluster_view::retryable;
+use super::context::End;
+use super::probe;
 
 /// How long failing health checks or failing API requests may block an upgrade. After this time, the upgrade stops.
 pub const MAX_BLOCKED_MINUTES: u64 = 30;
@@ -32,6 +33,9 @@ impl StatusWriter<'_> {
     pub fn end(&self, phase: Phase, message: &str) -> Result<Option<End>, StepError> {
         // Let proxies route to all API servers again: a node whose task failed may still serve requests.
         set_leaving(self.client, None).map_err(retryable)?;
+        if let Err(error) = probe::delete_pods(self.client, None) {
+            log::warn!("cannot delete the probe pods: {error}");
+        }
         self.set(phase, message)?;
         Ok(Some(End::Over))
     }
@@ -45,6 +49,13 @@ impl StatusWriter<'_> {
             update(self.client, &set_blocked_since(since)).map_err(retryable)?;
         }
         Ok(since.is_some_and(|since| now.saturating_sub(since) > MAX_BLOCKED_MINUTES * 60))
+    }
+
+    /// Returns for how long the upgrade has been blocked without interruption.
+    pub fn blocked_secs(&self) -> u64 {
+        self.upgrade_state
+            .blocked_since
+            .map_or(0, |since| self.client.host().wall_clock().saturating_sub(since))
     }
 
     /// Shows an error of the coordinator in the upgrade status. For example, an admission webhook may reject a cordon.

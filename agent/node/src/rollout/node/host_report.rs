@@ -40,6 +40,7 @@ pub fn local_status(host: &dyn Host, spec: &NodeSpec, assignment: Option<Assignm
         assignment,
         // An unreadable progress report is treated as missing, so the upgrade steps that it recorded are repeated.
         report: readable_text(host, UPGRADE_REPORT).and_then(|text| serde_json::from_str(&text).ok()),
+        has_failing_server: false,
     }
 }
 

@@ -8,8 +8,8 @@ use super::manifests;
 use crate::system::api::{API_RETRY_SECS, api_error, log_wait, retry_api};
 use crate::system::disk_space::{MIN_FREE_PERCENT, Space, size_of};
 use crate::system::facts::Facts;
-use crate::system::files;
-use crate::system::kubeadm_upgrade::{cluster_version, run};
+use crate::system::kubeadm_upgrade::{Upgrade, cluster_version};
+use crate::system::{addon_settings, files};
 use host::api::admin_client::AdminClient;
 use host::api::kept;
 use host::error::StepError;
@@ -55,8 +55,10 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
     files::write(host, &FileSpec::public(UPGRADING, "by kubeadm\n"))?;
     // The first control plane node runs `upgrade apply`, which also updates the cluster-wide configuration.
     let subcommand: &[&str] = if applies { &["apply", "--yes"] } else { &["node"] };
-    let attempt =
-        || match run(host, spec, facts, plan.kubernetes, &["kindling-slot", "run", "kubeadm"], subcommand) {
+    let program = &["kindling-slot", "run", "kubeadm"];
+    let upgrade = Upgrade { host, spec, facts, to: plan.kubernetes, program };
+    let run = |skip_phases: &[&str]| {
+        let attempt = || match upgrade.run(subcommand, skip_phases) {
             Ok(()) => Attempt::Ready(()),
             Err(error)
                 if HEALTH_CHECKS.iter().chain(&LOST_CONNECTION).any(|text| error.cause.contains(text)) =>
@@ -65,16 +67,23 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
             }
             Err(error) => Attempt::Never(error),
         };
-    let remedy = "run `kindling status --cluster` and fix the problems that it reports. Also check that the cluster can run a new pod, because kubeadm's preflight checks start one";
-    wait(host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, remedy)?;
+        let remedy = "run `kindling status --cluster` and fix the problems that it reports. Also check that the cluster can run a new pod, because kubeadm's preflight checks start one";
+        wait(host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, remedy)
+    };
+    match spec.control_plane() {
+        // On the last control plane node, kubeadm also replaces CoreDNS and kube-proxy.
+        Some(role) => addon_settings::preserve(&AdminClient::new(host, spec, role)?, &plan.id, run)?,
+        None => run(&[])?,
+    }
     host.sync();
     remove_etcd_backups(host)?;
     record_version(host, plan.kubernetes)?;
     files::remove(host, UPGRADING)
 }
 
-/// Fails if kubeadm's backup of the etcd data would fill /var.
+/// Fails if kubeadm's backup of the etcd data would fill /var. First removes the backups that failed runs have left.
 pub fn check_disk_space(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+    remove_etcd_backups(host)?;
     let bytes = if spec.has_etcd() { size_of(host, ETCD_DATA)? } else { 0 };
     Space::of_var(host)?.require_free("kubeadm's backups", bytes, MIN_FREE_PERCENT)
 }

@@ -5,6 +5,9 @@
 //! 2. Upgrade etcd to a newer patch version.
 //! 3. Run `kubeadm upgrade`.
 //! 4. Reboot into the new image.
+//! 5. Reboot into the previous image, if the node fails its health checks.
+//!
+//! The node acts only on a plan and an assignment that an administrator has signed ([`model::order`]).
 
 pub mod etcd;
 pub mod etcd_service;
@@ -12,32 +15,39 @@ pub mod fallback;
 pub mod host_report;
 pub mod kubeadm;
 pub mod manifests;
+mod reboot;
 pub mod rollback;
 pub mod stage;
 pub mod traffic;
 
 use std::any::Any;
-use std::path::Path;
 use std::time::Duration;
 
 use super::etcd_leader;
-use super::state::{POLL_INTERVAL, upgrade_state};
-use crate::system::api::{API_RETRY_SECS, API_UNAVAILABLE_REMEDY, as_kubelet, log_wait};
+use super::state::{self, POLL_INTERVAL, upgrade_state};
+use crate::system::api::{API_RETRY_SECS, API_UNAVAILABLE_REMEDY, log_wait};
 use crate::system::facts::Facts;
 use crate::system::image::running;
+use crate::system::snapshots::retention;
 use crate::system::snapshots::take::Snapshotter;
-use crate::system::static_pods::stop_control_plane;
 use crate::system::systemd::{self, Action};
-use host::api::read::{OneServer, Reader};
-use host::api::upgrade::{annotate, node_status};
+use host::api::admin_client::AdminClient;
+use host::api::objects::Node;
+use host::api::read::Reader;
+use host::api::upgrade::{UpgradeState, annotate, node_status};
 use host::api::write::Writer;
 use host::error::StepError;
 use host::kube::KubeError;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
-use host::{Command, Host, exists, read_text};
-use model::paths::{STAGED, UPGRADE_BOOTED, unit};
+use host::{Command, Host, exists};
+use model::image::VERSION_LABEL;
+use model::order::{Invalid, Verifier};
+use model::paths::{STAGED, unit};
 use model::role::{NodeSpec, Role};
-use model::upgrade::{Done, NodeStatus, Phase, REPORT, Report, Task, UpgradeSpec};
+use model::upgrade::{Assignment, Done, NodeStatus, Phase, Plan, REPORT, Report, Task, UpgradeSpec};
+
+/// The remedy for an upgrade plan that fails verification.
+pub const UNVERIFIED_PLAN_REMEDY: &str = "if the admin certificate has expired, run `kindling secrets renew`, `kindling render` and `kindling upgrade resume`. Otherwise, run `kindling upgrade abort`, then start the upgrade again with the current `kindling`";
 
 pub struct NodeUpgrader<'a> {
     pub host: &'a dyn Host,
@@ -48,6 +58,13 @@ pub struct NodeUpgrader<'a> {
     pub try_node_lock: &'a dyn Fn() -> Option<Box<dyn Any>>,
 }
 
+enum Outcome {
+    Idle,
+    /// The node has completed this step, and must report that.
+    Reached(Done),
+    Rebooting,
+}
+
 impl NodeUpgrader<'_> {
     /// Polls for upgrade tasks and performs them, until the upgrade finishes or is stopped, or until this node starts
     /// to reboot.
@@ -55,70 +72,129 @@ impl NodeUpgrader<'_> {
     /// Returns whether this node is rebooting.
     pub fn run(&self) -> bool {
         loop {
-            match upgrade_state(self.host, self.spec) {
-                Some(upgrade_state) if upgrade_state.phase != Phase::Running => return false,
-                Some(upgrade_state) => {
-                    etcd_leader::pause_apiserver(self.host, self.spec, &upgrade_state);
-                    match self.poll(&upgrade_state.upgrade_spec) {
-                        Ok(true) => return true,
-                        Ok(false) => {}
-                        Err(error) => log::warn!("{error}"),
+            // Without a state, keep polling: the API server may be the component that is being upgraded.
+            let mut node = None;
+            if let Some(upgrade_state) = upgrade_state(self.host, self.spec) {
+                if upgrade_state.phase != Phase::Running {
+                    return false;
+                }
+                etcd_leader::pause_apiserver(self.host, self.spec, &upgrade_state);
+                let polled = self.own_node().and_then(|own| {
+                    node = own;
+                    self.act(&upgrade_state, node.as_ref())
+                });
+                match polled {
+                    Ok(true) => return true,
+                    Ok(false) => {}
+                    Err(error) => {
+                        log::warn!("{error}");
+                        node = None;
                     }
                 }
-                // The kubelet's API server may be the one that is being upgraded, so keep polling.
-                None => {}
             }
-            self.host.sleep(POLL_INTERVAL.mul_f64(0.5 + self.host.random()));
+            if matches!(self.spec.role, Role::Worker(_)) {
+                state::wait_for_node_change(self.host, self.spec, node.as_ref());
+            } else {
+                self.host.sleep(POLL_INTERVAL.mul_f64(0.5 + self.host.random()));
+            }
         }
     }
 
-    /// Performs at most one upgrade step. Returns whether this node is rebooting.
-    pub fn poll(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
+    /// Performs the upgrade steps that are due. Returns whether this node is rebooting.
+    pub fn poll(&self, upgrade_state: &UpgradeState) -> Result<bool, StepError> {
+        self.act(upgrade_state, self.own_node()?.as_ref())
+    }
+
+    /// Like [`Self::poll`], with this node's Node object. `node` is `None` on a host without a kubelet.
+    fn act(&self, upgrade_state: &UpgradeState, node: Option<&Node>) -> Result<bool, StepError> {
+        let upgrade_spec = &upgrade_state.upgrade_spec;
         let plan = &upgrade_spec.plan;
-        let image = running(self.host).map(|image| image.version);
-        let has_image = image.as_ref() == Some(&plan.image);
-        if has_image && !plan.downgrades_kubernetes() {
+        let member = self.member(upgrade_state, node);
+        let (done, has_image) = (member.done(plan), member.runs_target_image(plan));
+        let must_revert = member.assignment(plan).is_some_and(|it| it.task == Task::Revert) && has_image;
+        // In a rollback, every node reports. The report shows that the node has finished its earlier task.
+        let is_label_current = node.is_none_or(|node| node_status(node).image == member.image);
+        let must_report = plan.is_rollback && (done < Done::Staged || !is_label_current);
+        let is_idle = (member.is_upgraded(plan) || member.is_reverted(plan)) && !must_revert && !must_report;
+        if is_idle || member.failed(upgrade_spec).is_some() {
             return Ok(false);
         }
-        // Use the local role and image version, because the Node's labels may not be up to date yet.
-        let member = NodeStatus { role: self.spec.role_name(), image, ..self.member()? };
-        if member.is_upgraded(plan) || member.failed(upgrade_spec).is_some() {
-            return Ok(false);
-        }
-        let done = member.done(plan);
-        let task = member.assignment(plan).map(|assignment| assignment.task);
-        let result = match task {
-            _ if self.was_rolled_back(upgrade_spec)? => Err(StepError::permanent(
+        let assignment = match self.verified_assignment(upgrade_state, &member) {
+            Ok(assignment) => assignment,
+            Err(error) => return self.fail(upgrade_spec, done, &error),
+        };
+        let reached = |step| move |()| Outcome::Reached(step);
+        let result = match assignment.map(|assignment| (assignment.task, assignment)) {
+            Some((Task::Revert, assignment)) => self.revert(plan, assignment).map(|()| Outcome::Rebooting),
+            _ if !has_image && self.was_rolled_back(upgrade_spec)? => Err(StepError::permanent(
                 format!(
                     "this node did not become Ready in three boots of image {}, and was rolled back automatically",
                     plan.image
                 ),
                 "check the node's console for the cause. To read the log of the last failed boot, run `journalctl -b -1 -u kindling` (requires a shell on the node)",
             )),
-            _ if has_image && done < Done::Staged => Ok(Some(Done::Staged)),
-            _ if plan.is_rollback && done < Done::Staged => {
-                self.slot(&["has", &plan.image]).map(|()| Some(Done::Staged))
+            _ if must_report && has_image => Ok(Outcome::Reached(done.max(Done::Staged))),
+            _ if must_report => self.check_previous_image(plan).map(reached(done.max(Done::Staged))),
+            Some((task, _)) if member.is_upgraded(plan) || (has_image && task != Task::Kubeadm) => {
+                Ok(Outcome::Idle)
             }
-            Some(_) if !plan.is_rollback && !self.is_staged(upgrade_spec)? => {
-                self.stage(upgrade_spec).map(|()| None)
-            }
-            Some(_) if done < Done::Staged => self.take_snapshot().map(|()| Some(Done::Staged)),
-            Some(Task::Etcd) if done < Done::Etcd => self.etcd(upgrade_spec).map(|()| Some(Done::Etcd)),
-            Some(Task::Kubeadm) if done < Done::Kubeadm => {
-                self.kubeadm(upgrade_spec).map(|()| Some(Done::Kubeadm))
-            }
-            Some(Task::Boot) => {
-                return self
-                    .boot(upgrade_spec)
-                    .map(|()| true)
-                    .or_else(|error| self.fail(upgrade_spec, done, &error));
-            }
-            _ => Ok(None),
+            Some((task, _)) => self.perform(upgrade_spec, task, done),
+            None => Ok(Outcome::Idle),
         };
         match result {
-            Ok(Some(done)) => self.report(upgrade_spec, done, None).map(|()| false),
-            Ok(None) => Ok(false),
+            Ok(Outcome::Reached(done)) => self.report(upgrade_spec, done, None).map(|()| false),
+            Ok(outcome) => Ok(matches!(outcome, Outcome::Rebooting)),
             Err(error) => self.fail(upgrade_spec, done, &error),
+        }
+    }
+
+    /// Performs the next step of `task`. `done` is the last step that this node has completed.
+    fn perform(&self, upgrade_spec: &UpgradeSpec, task: Task, done: Done) -> Result<Outcome, StepError> {
+        let plan = &upgrade_spec.plan;
+        if !plan.is_rollback && !self.is_staged(upgrade_spec)? {
+            self.stage(upgrade_spec)?;
+        }
+        match task {
+            _ if done < Done::Staged => self.take_snapshot(plan).map(|()| Outcome::Reached(Done::Staged)),
+            Task::Etcd if done < Done::Etcd => self.etcd(plan).map(|()| Outcome::Reached(Done::Etcd)),
+            Task::Kubeadm if done < Done::Kubeadm => {
+                self.kubeadm(plan).map(|()| Outcome::Reached(Done::Kubeadm))
+            }
+            Task::Boot => self.boot(upgrade_spec).map(|()| Outcome::Rebooting),
+            _ => Ok(Outcome::Idle),
+        }
+    }
+
+    /// Verifies the plan, and returns this node's assignment if an administrator has signed it.
+    ///
+    /// A forged assignment is only logged. If it were an error, whoever forged it could stop the upgrade.
+    fn verified_assignment<'m>(
+        &self,
+        upgrade_state: &UpgradeState,
+        member: &'m NodeStatus,
+    ) -> Result<Option<&'m Assignment>, StepError> {
+        let verifier = Verifier { ca: &self.spec.ca, now: Some(self.host.wall_clock()) };
+        let UpgradeSpec { plan, attempt, .. } = &upgrade_state.upgrade_spec;
+        upgrade_state.stored_plan.verify(verifier).map_err(|invalid| {
+            StepError::permanent(format!("the upgrade plan {invalid}"), UNVERIFIED_PLAN_REMEDY)
+        })?;
+        let Some(assignment) = member.assignment(plan) else { return Ok(None) };
+        match assignment.verify(self.spec.name.as_str(), plan, verifier) {
+            Ok(()) => Ok(Some(assignment)),
+            // A drain may take a day, and needs nothing from this node.
+            Err(Invalid::Outdated) if assignment.task == Task::Drain => Ok(None),
+            Err(invalid @ (Invalid::Outdated | Invalid::CertificateDates))
+                if assignment.attempt == *attempt =>
+            {
+                Err(StepError::permanent(
+                    format!("the task assignment {invalid}"),
+                    "check that the nodes' clocks are synchronized, then run `kindling upgrade resume`",
+                ))
+            }
+            Err(invalid) => {
+                log::warn!("ignoring a task assignment that {invalid}");
+                Ok(None)
+            }
         }
     }
 
@@ -143,28 +219,45 @@ impl NodeUpgrader<'_> {
         if self.spec.kubernetes().is_none() {
             return host_report::save_report(self.host, &report);
         }
-        let patch = annotate(REPORT, Some(&report));
+        let mut patch = annotate(REPORT, Some(&report));
+        // The agent normally sets this label at boot, but it cannot do so while this node's API server is down.
+        if upgrade_spec.plan.is_rollback {
+            patch
+                .metadata
+                .labels
+                .insert(VERSION_LABEL.to_owned(), running(self.host).map(|image| image.version));
+        }
         self.retry_as_kubelet(|api| api.patch_node(self.spec.name.as_str(), &patch))
     }
 
+    /// Reads this node's Node object. Returns `None` on a host without a kubelet.
+    fn own_node(&self) -> Result<Option<Node>, StepError> {
+        let read = |_| self.retry_as_kubelet(|api| api.node(self.spec.name.as_str()));
+        self.spec.kubernetes().map(read).transpose()
+    }
+
     /// Returns this node's upgrade status, including the task that is assigned to it.
-    fn member(&self) -> Result<NodeStatus, StepError> {
-        if self.spec.kubernetes().is_some() {
-            return Ok(node_status(&self.retry_as_kubelet(|api| api.node(self.spec.name.as_str()))?));
-        }
-        let upgrade_state =
-            upgrade_state(self.host, self.spec).into_iter().flat_map(|upgrade_state| upgrade_state.machines);
-        let seen = upgrade_state.into_iter().find(|member| member.name == self.spec.name.as_str());
-        Ok(host_report::local_status(self.host, self.spec, seen.and_then(|seen| seen.assignment)))
+    fn member(&self, upgrade_state: &UpgradeState, node: Option<&Node>) -> NodeStatus {
+        let Some(node) = node else {
+            let seen = upgrade_state.machines.iter().find(|member| member.name == self.spec.name.as_str());
+            return host_report::local_status(
+                self.host,
+                self.spec,
+                seen.and_then(|it| it.assignment.clone()),
+            );
+        };
+        // Use the local role and image version, because the Node's labels may not be up to date yet.
+        let image = running(self.host).map(|image| image.version);
+        NodeStatus { role: self.spec.role_name(), image, ..node_status(node) }
     }
 
     /// Sends the API request `request` with the kubelet's credentials, and retries it on failure. These credentials can
     /// modify only this node's Node object.
     fn retry_as_kubelet<T>(
         &self,
-        request: impl Fn(&OneServer<'_>) -> Result<T, KubeError>,
+        request: impl Fn(&AdminClient<'_>) -> Result<T, KubeError>,
     ) -> Result<T, StepError> {
-        let attempt = || Ok::<_, Reason>(request(&as_kubelet(self.host, self.spec)?)?);
+        let attempt = || Ok::<_, Reason>(request(&state::client(self.host, self.spec)?)?);
         wait(
             self.host,
             RetryPolicy::seconds(API_RETRY_SECS),
@@ -180,12 +273,14 @@ impl NodeUpgrader<'_> {
         exists(self.host, format!("{STAGED}/kindling_{}.efi", upgrade_spec.plan.image))
     }
 
-    /// Returns whether this node was rolled back automatically in the current upgrade attempt.
-    ///
-    /// Call this only while the previous image is running. The function checks only whether this attempt has already
-    /// rebooted the node, so it also returns `true` after a successful boot of the new image.
-    fn was_rolled_back(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
-        Ok(read_text(self.host, UPGRADE_BOOTED)?.is_some_and(|text| text == boot_marker(upgrade_spec)))
+    fn check_previous_image(&self, plan: &Plan) -> Result<(), StepError> {
+        self.slot(&["has", &plan.image]).map_err(|error| {
+            log::warn!("{error}");
+            StepError::permanent(
+                format!("image {} is not in the inactive slot", plan.image),
+                "replace the node's disk with a copy of that image",
+            )
+        })
     }
 
     fn slot(&self, args: &[&str]) -> Result<(), StepError> {
@@ -209,13 +304,13 @@ impl NodeUpgrader<'_> {
         ))
     }
 
-    /// Takes an etcd snapshot before the upgrade can change etcd's data.
-    fn take_snapshot(&self) -> Result<(), StepError> {
+    /// Takes an etcd snapshot before the upgrade can change etcd's data, and keeps it until the next upgrade.
+    fn take_snapshot(&self, plan: &Plan) -> Result<(), StepError> {
         if !self.spec.has_etcd() {
             return Ok(());
         }
         let snapshotter = Snapshotter { host: self.host, spec: self.spec };
-        self.with_node_lock(|| snapshotter.take().map(|_| ()))?;
+        self.with_node_lock(plan, || retention::pin(self.host, &snapshotter.take()?))?;
         // Record the snapshot on the Node now. The snapshot timer will not record it, because the timer will find that
         // no snapshot is due.
         if let Err(error) = snapshotter.annotate_node() {
@@ -226,7 +321,26 @@ impl NodeUpgrader<'_> {
 
     /// Runs `work` while holding the node lock, so that no other `kindling` command changes the node. Waits if another
     /// command, such as a certificate renewal, holds the lock.
-    fn with_node_lock(&self, work: impl FnOnce() -> Result<(), StepError>) -> Result<(), StepError> {
+    ///
+    /// A rollback interrupts the agent. After a reboot with a broken API server, the agent would hold the lock forever.
+    fn with_node_lock(
+        &self,
+        plan: &Plan,
+        work: impl FnOnce() -> Result<(), StepError>,
+    ) -> Result<(), StepError> {
+        if !plan.is_rollback || !systemd::is_activating(self.host, unit::AGENT) {
+            return self.wait_for_node_lock(work);
+        }
+        self.host.run(&systemd::command(Action::Stop, unit::AGENT))?;
+        let result = self.wait_for_node_lock(work);
+        // systemd rejects this request if `work` has started a reboot, which also starts the agent.
+        if let Err(error) = self.host.run(&systemd::command(Action::QueueStart, unit::AGENT)) {
+            log::warn!("{error}");
+        }
+        result
+    }
+
+    fn wait_for_node_lock(&self, work: impl FnOnce() -> Result<(), StepError>) -> Result<(), StepError> {
         let retry_policy = RetryPolicy::seconds(API_RETRY_SECS);
         let _lock = wait(
             self.host,
@@ -243,77 +357,23 @@ impl NodeUpgrader<'_> {
         work()
     }
 
-    fn etcd(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
-        match (self.spec.control_plane(), &upgrade_spec.plan.etcd) {
-            (Some(role), Some(tag)) => self.with_node_lock(|| {
-                traffic::with_traffic_shifted(self.host, self.spec, || {
-                    etcd::upgrade(self.host, self.spec, role, tag)
-                })
+    fn etcd(&self, plan: &Plan) -> Result<(), StepError> {
+        self.with_node_lock(plan, || match (self.spec.control_plane(), &plan.etcd) {
+            (Some(role), Some(tag)) => traffic::with_traffic_shifted(self.host, self.spec, || {
+                etcd::upgrade(self.host, self.spec, role, tag)
             }),
-            _ => self.with_node_lock(|| etcd_service::upgrade(self.host, self.spec, &upgrade_spec.plan)),
-        }
-    }
-
-    fn kubeadm(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
-        let change = if upgrade_spec.plan.downgrades_kubernetes() {
-            rollback::rollback_control_plane
-        } else {
-            kubeadm::upgrade
-        };
-        self.with_node_lock(|| {
-            // Skip the disk space check in a rollback: it copies nothing, and must work on a node whose disk is full.
-            if !upgrade_spec.plan.downgrades_kubernetes() {
-                kubeadm::check_disk_space(self.host, self.spec)?;
-            }
-            traffic::with_traffic_shifted(self.host, self.spec, || {
-                change(self.host, self.spec, self.facts, &upgrade_spec.plan)
-            })
+            _ => etcd_service::upgrade(self.host, self.spec, plan),
         })
     }
 
-    /// Reboots this node into the target image of the upgrade or rollback.
-    fn boot(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
-        let plan = &upgrade_spec.plan;
-        self.with_node_lock(|| {
-            if plan.changes_kubernetes() && self.spec.kubernetes().is_some() {
-                fallback::save(self.host)?;
+    fn kubeadm(&self, plan: &Plan) -> Result<(), StepError> {
+        let (host, spec, facts) = (self.host, self.spec, self.facts);
+        self.with_node_lock(plan, || {
+            if plan.downgrades_kubernetes() {
+                return rollback::rollback_control_plane(host, spec, facts, plan);
             }
-            // Control plane nodes have already run kubeadm in `Task::Kubeadm`.
-            if plan.changes_kubernetes() && matches!(self.spec.role, Role::Worker(_)) {
-                kubeadm::upgrade(self.host, self.spec, self.facts, plan)?;
-            }
-            if plan.is_rollback {
-                self.slot(&["back", &plan.image])?
-            } else {
-                self.slot(&["arm"])?
-            }
-            // Write the boot marker file after selecting the slot. In the reverse order, a power cut between the two
-            // steps would look like an automatic rollback.
-            let path = Path::new(UPGRADE_BOOTED);
-            self.host
-                .write(path, boot_marker(upgrade_spec).as_bytes(), 0o644)
-                .map_err(|error| StepError::file("write", path, &error))?;
-            log::info!("rebooting into image {}", plan.image);
-            // Move traffic away first, while this node's services still respond.
-            traffic::leave(self.host, self.spec);
-            if self.spec.kubernetes().is_some() {
-                // Stop the control plane in order: the API server exits at once if etcd is still up, but otherwise
-                // takes up to 90 seconds. The reboot kills anything that fails to stop here.
-                let stopped = self.host.run(&systemd::command(Action::Stop, unit::KUBELET));
-                let stopped = stopped.map_err(StepError::from).and_then(|_| stop_control_plane(self.host));
-                if let Err(error) = stopped {
-                    log::warn!("{error}");
-                }
-            }
-            self.host.run(&systemd::reboot())?;
-            Ok(())
+            kubeadm::check_disk_space(host, spec)?;
+            traffic::with_traffic_shifted(host, spec, || kubeadm::upgrade(host, spec, facts, plan))
         })
     }
-}
-
-/// Returns the text that is written to [`UPGRADE_BOOTED`] before an upgrade reboot: the plan ID and the attempt number.
-///
-/// If the file contains this text while the node is running the previous image, the node was rolled back automatically.
-fn boot_marker(upgrade_spec: &UpgradeSpec) -> String {
-    format!("{} {}\n", upgrade_spec.plan.id, upgrade_spec.attempt)
 }

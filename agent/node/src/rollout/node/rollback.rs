@@ -4,16 +4,18 @@
 //! (<https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/>). `kindling upgrade rollback` therefore refuses to revert a
 //! minor upgrade after the last control plane node is upgraded.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use super::kubeadm::{record_version, recorded_version};
-use super::{etcd, manifests};
-use crate::system::api::{api_error, log_wait, retry_api};
+use super::{etcd, manifests, traffic};
+use crate::system::api::{API_RETRY_SECS, api_error, log_wait, retry_api};
 use crate::system::facts::Facts;
 use crate::system::image::running;
 use crate::system::kubeadm_files::COMPONENTS;
-use crate::system::kubeadm_upgrade::run;
-use crate::system::{files, manifest, static_pods};
+use crate::system::kubeadm_upgrade::Upgrade;
+use crate::system::{control_planes, files, manifest, static_pods};
 use host::api::admin_client::{AdminClient, administrator};
 use host::api::etcd::Etcd;
 use host::api::kept;
@@ -21,7 +23,7 @@ use host::api::read::{OneServer, Reader};
 use host::error::StepError;
 use host::kube::{KubeError, Server};
 use host::retry::{Attempt, RetryPolicy, wait};
-use host::{Host, exists};
+use host::{Host, exists, read_text};
 use model::file_spec::FileSpec;
 use model::paths::UPGRADING;
 use model::ports::API_SERVER;
@@ -63,7 +65,50 @@ pub fn rollback_control_plane(
             "cannot roll back: this node has no backup of its static pod manifests for Kubernetes {version}"
         )));
     }
+    wait_until_etcd_can_restart(host, spec, role)?;
     files::write(host, &FileSpec::public(UPGRADING, "back to the version before\n"))?;
+    traffic::with_traffic_shifted(host, spec, || restore_components(host, spec, role, version))?;
+    let runs_target_image = running(host).is_some_and(|image| image.version == plan.image);
+    let kubeadm: &[&str] =
+        if runs_target_image { &["kubeadm"] } else { &["kindling-slot", "run", "kubeadm"] };
+    Upgrade { host, spec, facts, to: version, program: kubeadm }
+        .run(&["node", "phase", "kubelet-config"], &[])?;
+    host.sync();
+    record_version(host, version)?;
+    files::remove(host, UPGRADING)
+}
+
+/// Returns the addresses of all nodes that may run an etcd member, including this node.
+fn etcd_hosts(host: &dyn Host, spec: &NodeSpec) -> Result<BTreeSet<Ipv4Addr>, StepError> {
+    Ok(control_planes::etcd_peers(host, spec)?.into_iter().chain([spec.address()]).collect())
+}
+
+/// If the rollback changes this node's etcd manifest, waits until etcd can keep its quorum without this member.
+fn wait_until_etcd_can_restart(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    role: &ControlPlaneRole,
+) -> Result<(), StepError> {
+    let name = Component::Etcd.name();
+    let backup = manifests::read_backup(host, name)?;
+    if backup.is_none() || backup == read_text(host, manifests::live_path(name))? {
+        return Ok(());
+    }
+    let (etcd, hosts) = (Etcd::of_control_plane(host, role)?, etcd_hosts(host, spec)?);
+    let attempt =
+        || Attempt::from(etcd.check_can_stop(spec.address(), &hosts).map_err(|error| error.to_string()));
+    let remedy =
+        "power on, repair or replace the node of the failed etcd member, then run `kindling upgrade resume`";
+    wait(host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, remedy)
+}
+
+/// Restores the backed-up static pod manifests one at a time, and waits for etcd and the API server to restart.
+fn restore_components(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    role: &ControlPlaneRole,
+    version: KubernetesVersion,
+) -> Result<(), StepError> {
     for component in COMPONENTS {
         let Some(text) = manifests::read_backup(host, component)? else { continue };
         let etcd_version = manifest::etcd_version(&text);
@@ -82,13 +127,7 @@ pub fn rollback_control_plane(
             etcd::wait_until_healthy(host, &Etcd::of_control_plane(host, role)?, spec, &accepts)?;
         }
     }
-    let runs_target_image = running(host).is_some_and(|image| image.version == plan.image);
-    let kubeadm: &[&str] =
-        if runs_target_image { &["kubeadm"] } else { &["kindling-slot", "run", "kubeadm"] };
-    run(host, spec, facts, version, kubeadm, &["node", "phase", "kubelet-config"])?;
-    host.sync();
-    record_version(host, version)?;
-    files::remove(host, UPGRADING)
+    Ok(())
 }
 
 /// Fails if the etcd version in the backed-up manifest is too old to start with the cluster's data.
@@ -100,7 +139,13 @@ fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Resu
     let backup = manifests::read_backup(host, Component::Etcd.name())?;
     let Some(old) = backup.and_then(|text| manifest::etcd_version(&text)) else { return Ok(()) };
     let etcd = Etcd::of_control_plane(host, role)?;
-    let cluster_version = retry_api(host, || etcd.cluster_version(spec.address()).map_err(api_error))?;
+    // This node's own member may be the component that has failed.
+    let hosts = etcd_hosts(host, spec)?;
+    let from_any_member = || {
+        let own = etcd.cluster_version(spec.address());
+        hosts.iter().fold(own, |found, at| found.or_else(|_| etcd.cluster_version(*at))).map_err(api_error)
+    };
+    let cluster_version = retry_api(host, from_any_member)?;
     if cluster_version.minor <= old.minor {
         return Ok(());
     }

@@ -7,10 +7,14 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
 use super::etcd_service;
 use crate::system::api::log_wait;
 use crate::system::disk_space::{EVICTION_FREE_PERCENT, Space};
 use crate::system::runtime::uses_containerd_store;
+use crate::system::slots::publisher;
 use crate::system::{files, images};
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
@@ -44,7 +48,7 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
         images::unpin_previous(host)?;
     }
     Space::of_var(host)?.require_free("the image", STAGING_BYTES, EVICTION_FREE_PERCENT)?;
-    let staged = fetch_all(host, &plan.source)
+    let staged = fetch_all(host, plan)
         .and_then(|()| etcd_service::stage(host, spec, plan))
         .and_then(|()| unpack(host));
     staged.and(clear(host, plan))
@@ -78,10 +82,18 @@ fn unpack(host: &dyn Host) -> Result<(), StepError> {
 }
 
 /// Downloads SHA256SUMS and every file that it lists, and verifies each digest.
-fn fetch_all(host: &dyn Host, source: &Source) -> Result<(), StepError> {
-    let directory = Path::new(FETCHED);
+///
+/// The publisher's signature is verified first, because an external etcd node runs a binary from the update.
+fn fetch_all(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
+    let (directory, source) = (Path::new(FETCHED), &plan.source);
     let list = directory.join(SUMS);
     fetch_file(host, source, SUMS, &source.sums)?;
+    if let Some(signature) = plan.publisher_signature.as_ref().and_then(|text| STANDARD.decode(text).ok()) {
+        let path = directory.join(publisher::SIGNATURE);
+        host.write(&path, &signature, 0o644).map_err(|error| StepError::file("write", &path, &error))?;
+    }
+    publisher::verify(host, directory)
+        .map_err(|error| StepError::permanent(error.to_string(), error.remedy()))?;
     for line in read_text(host, &list)?.unwrap_or_default().lines() {
         let (digest, name) = line.split_once("  ").unwrap_or_default();
         // Reject names that could point outside the download directory.

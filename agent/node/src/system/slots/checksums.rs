@@ -3,24 +3,32 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
 
 use super::error::{Error, Result};
-use super::files;
+use super::{files, version};
 use host::Host;
 use host::download::hex;
 
 pub const FILE_NAME: &str = "SHA256SUMS";
 const CHUNK_BYTES: usize = 1 << 20;
 
-pub fn verify(host: &dyn Host, directory: &Path) -> Result<()> {
+/// Verifies each listed file. If `is_signed`, also fails if the directory has an image file that the list omits.
+pub fn verify(host: &dyn Host, directory: &Path, is_signed: bool) -> Result<()> {
     let list = directory.join(FILE_NAME);
     let text = files::read(host, &list)?;
     let checksums = parse(&list, &text)?;
     if checksums.is_empty() {
         return Err(Error::NoChecksums(directory.to_owned()));
+    }
+    let is_unlisted = |path: &PathBuf| {
+        let name = files::name(path);
+        is_signed && name.starts_with(version::PREFIX) && checksums.iter().all(|(_, listed)| *listed != name)
+    };
+    if let Some(path) = files::list(directory)?.into_iter().find(is_unlisted) {
+        return Err(Error::Unlisted(path));
     }
     for (expected, name) in checksums {
         let path = directory.join(name);

@@ -35,6 +35,18 @@ pub enum Error {
     UnsignedOverHttp,
     #[error("cannot verify the update's signature: the keyring {KEYRING} is missing or empty")]
     NoKeyring,
+    #[error(
+        "the update is not signed, and this node's image accepts only updates that its publisher has signed"
+    )]
+    NotSigned,
+    #[error(
+        "SHA256SUMS.gpg is not a valid signature of SHA256SUMS by the publisher key in this node's image"
+    )]
+    WrongSignature,
+    #[error("the keyring {KEYRING} would override the publisher key in this node's image")]
+    KeyringOverridesPublisher,
+    #[error("{0} is not listed in SHA256SUMS")]
+    Unlisted(PathBuf),
     #[error("the keyring {KEYRING} is ASCII-armored, but gpg needs a binary keyring")]
     ArmoredKeyring,
     #[error(
@@ -109,6 +121,13 @@ impl Error {
             Self::NoKeyring => {
                 "run `gpg --export` for the key that signed the update, and save the output as the keyring file. Alternatively, set SIGNED=no to skip the signature check"
             }
+            Self::NotSigned | Self::WrongSignature => {
+                "in the `update` directory, run `gpg --detach-sign --output SHA256SUMS.gpg SHA256SUMS` with the publisher's key, then try again"
+            }
+            Self::KeyringOverridesPublisher => {
+                "delete that keyring, or download the update and pass the local path"
+            }
+            Self::Unlisted(_) => "remove that file, or copy the update to an empty directory",
             Self::ArmoredKeyring => "recreate the keyring with `gpg --export`, without --armor",
             Self::OlderVersion { .. } => {
                 "to return to the previous image, run `kindling upgrade rollback`. To build an image with \

@@ -16,6 +16,7 @@ mod inactive;
 mod partitions;
 mod platform;
 mod process;
+pub mod publisher;
 mod rollback;
 mod source;
 mod staging;

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use super::error::{Error, KEYRING, Result};
-use super::{checksums, files};
-use host::Host;
+use super::{checksums, files, publisher};
+use host::{Host, exists};
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Source {
@@ -31,7 +31,14 @@ impl Source {
             return Self::directory(host, from);
         }
         check_url(from)?;
-        if signed {
+        if publisher::is_required(host)? {
+            // The bake also installs the publisher key as systemd's default keyring, which the one in /etc overrides.
+            if !signed {
+                return Err(Error::NotSigned);
+            } else if exists(host, KEYRING)? {
+                return Err(Error::KeyringOverridesPublisher);
+            }
+        } else if signed {
             check_keyring(host)?;
         } else if !from.starts_with("https://") {
             return Err(Error::UnsignedOverHttp);
@@ -58,11 +65,14 @@ impl Source {
         }
     }
 
-    /// Verifies the checksums of an update in a local directory. Does nothing for a URL, because systemd-sysupdate
-    /// verifies the checksums during the download.
+    /// Verifies the signature and the checksums of an update in a local directory. Does nothing for a URL, because
+    /// systemd-sysupdate verifies both during the download.
     pub(super) fn verify(&self, host: &dyn Host) -> Result<()> {
         match self {
-            Self::Directory(path) => checksums::verify(host, Path::new(path)),
+            Self::Directory(path) => {
+                publisher::verify(host, Path::new(path))?;
+                checksums::verify(host, Path::new(path), publisher::is_required(host)?)
+            }
             Self::Url { .. } => Ok(()),
         }
     }
@@ -144,6 +154,14 @@ mod tests {
         host.put(KEYRING, "comment\n-----BEGIN PGP PUBLIC KEY BLOCK-----\n");
         assert!(matches!(Source::new(&host, HTTPS, ""), Err(Error::ArmoredKeyring)));
         host.put(KEYRING, "a key");
+        assert_eq!(Source::new(&host, HTTP, "").unwrap(), Source::Url { url: HTTP.into(), signed: true });
+    }
+
+    #[test]
+    fn publisher_key_cannot_be_waived() {
+        let host = Fake::new();
+        host.put(model::paths::PUBLISHER_KEY, "a key");
+        assert!(matches!(Source::new(&host, HTTPS, "no"), Err(Error::NotSigned)));
         assert_eq!(Source::new(&host, HTTP, "").unwrap(), Source::Url { url: HTTP.into(), signed: true });
     }
 

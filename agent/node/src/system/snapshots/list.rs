@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use host::api::objects::Time;
 use host::error::StepError;
-use host::{Host, read_text};
+use host::{Host, exists, read_text};
 use model::paths::{SNAPSHOT_BEGUN, SNAPSHOTS};
 
 /// The format version of the snapshot metadata ([`Metadata`]).
@@ -22,6 +22,9 @@ pub const KEYS: &str = "encryption.yaml";
 pub const RECORD: &str = "record.json";
 /// A marker file in a snapshot directory. It exists if the snapshot has been copied off this node.
 pub const COPIED: &str = "copied";
+
+/// A marker file in the directory of the snapshot that was taken before the last upgrade.
+pub const PINNED: &str = "pre-upgrade";
 
 /// The metadata of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +46,8 @@ pub struct Metadata {
 pub struct Snapshot {
     #[serde(rename = "folder")]
     pub directory: PathBuf,
+    /// Whether this snapshot was taken before the last upgrade, and is therefore kept until the next upgrade.
+    pub pre_upgrade: bool,
     #[serde(flatten)]
     pub record: Metadata,
 }
@@ -70,7 +75,9 @@ pub fn all_in(host: &dyn Host, directory: &Path) -> Result<Vec<Snapshot>, StepEr
     let mut all = Vec::new();
     let is_done = |folder: &PathBuf| folder != Path::new(SNAPSHOT_BEGUN);
     for folder in names.iter().map(|name| directory.join(name)).filter(is_done) {
-        all.extend(record(host, &folder)?.map(|record| Snapshot { directory: folder, record }));
+        if let Some(record) = record(host, &folder)? {
+            all.push(Snapshot { pre_upgrade: exists(host, folder.join(PINNED))?, directory: folder, record });
+        }
     }
     all.sort_by_key(|snapshot| snapshot.record.taken);
     Ok(all)

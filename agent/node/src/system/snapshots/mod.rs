@@ -2,5 +2,6 @@
 
 pub mod list;
 pub mod member;
+pub mod retention;
 pub mod take;
 pub mod tools;

@@ -1,25 +1,28 @@
-//! Takes a snapshot of the local etcd member, and removes the oldest snapshots.
+//! Takes a snapshot of the local etcd member, and removes the expired snapshots.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::list::{COPIED, DATA, KEYS, Metadata, RECORD, Snapshot, VERSION, all, record};
+use super::list::{COPIED, DATA, KEYS, Metadata, RECORD, Snapshot, VERSION, all};
 use super::member::Member;
+use super::retention;
 use super::tools::check;
 use crate::system::api::as_kubelet;
 use crate::system::disk_space::{MIN_FREE_PERCENT, Space};
 use crate::system::files;
 use crate::system::image::running;
 use host::api::admin_client::AdminClient;
+use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::objects::{Patch, Time};
 use host::api::read::Reader;
 use host::api::write::Writer;
 use host::error::StepError;
 use host::{Command, Host, date, exists};
+use model::order::{SnapshotRequest, Verifier};
 use model::paths::{SNAPSHOT_BEGUN, SNAPSHOTS};
 use model::role::NodeSpec;
 use model::role::shared::{COPIED_ANNOTATION, SNAPSHOT_ANNOTATION, SNAPSHOT_WANTED};
-use model::role::types::Timestamp;
+use model::role::types::{KubernetesVersion, Timestamp};
 
 /// The percentage of /var that should stay free. Old snapshots are removed to reach this target, because the kubelet
 /// removes container images and evicts pods if less than 15% is free.
@@ -33,28 +36,28 @@ pub struct Snapshotter<'a> {
 impl Snapshotter<'_> {
     /// Whether a periodic snapshot is due. A snapshot is due if none exists, or if the newest snapshot has reached the
     /// age set in `[snapshots] every_hours`.
-    ///
-    /// The age check has a tolerance of 30 minutes, because the systemd timer for snapshots fires only once an hour.
-    /// Without the tolerance, a timer that fires just before the due time would delay the snapshot by an hour.
     pub fn is_due(&self) -> Result<bool, StepError> {
         let Some(newest) = all(self.host)?.pop() else { return Ok(true) };
-        let age = (date(self.host) - newest.record.taken.0).whole_minutes();
+        let age = date(self.host) - newest.record.taken.0;
         // A snapshot dated in the future was taken while the clock was wrong.
-        Ok(age < 0 || age + 30 >= i64::from(self.spec.snapshots.every_hours) * 60)
+        Ok(age.whole_minutes() < 0 || retention::is_period_over(age, &self.spec.snapshots))
     }
 
-    /// Whether an administrator has requested a snapshot by setting the annotation [`SNAPSHOT_WANTED`] on this node's
-    /// Node object. Returns false if the Kubernetes API is unreachable.
+    /// Whether the annotation [`SNAPSHOT_WANTED`] on this node's Node object holds a request that an administrator has
+    /// signed. Returns false if the Kubernetes API is unreachable.
     pub fn is_requested(&self) -> bool {
-        self.spec.control_plane().is_some_and(|role| role.etcd.is_none()) && {
-            let api = as_kubelet(self.host, self.spec);
-            let node = api.ok().and_then(|api| api.node(self.spec.name.as_str()).ok());
-            node.is_some_and(|node| node.metadata.annotations.contains_key(SNAPSHOT_WANTED))
-        }
+        let (host, name) = (self.host, self.spec.name.as_str());
+        let request = self.spec.control_plane().filter(|role| role.etcd.is_none()).and_then(|_| {
+            as_kubelet(host, self.spec).ok()?.node(name).ok()?.metadata.annotations.remove(SNAPSHOT_WANTED)
+        });
+        let verifier = Verifier { ca: &self.spec.ca, now: Some(host.wall_clock()) };
+        request.is_some_and(|request| {
+            let verified = SnapshotRequest::verify(verifier, name, &request);
+            verified.inspect_err(|invalid| log::warn!("ignoring a snapshot request that {invalid}")).is_ok()
+        })
     }
 
-    /// Takes an etcd snapshot and verifies it with etcdutl. Then removes the oldest snapshots until no more than the
-    /// configured number (`[snapshots] keep`) remain.
+    /// Takes an etcd snapshot and verifies it with etcdutl. Then removes the expired snapshots.
     pub fn take(&self) -> Result<Snapshot, StepError> {
         let host = self.host;
         let member = Member::local(host, self.spec)?;
@@ -72,8 +75,10 @@ impl Snapshotter<'_> {
         let to = folder.display().to_string();
         host.run(&Command::new("mv", ["--no-target-directory", SNAPSHOT_BEGUN, &to]))?;
         host.sync();
-        while self.remove_oldest(self.spec.snapshots.keep as usize)? {}
-        Ok(Snapshot { directory: folder, record })
+        for expired in retention::expired(&all(host)?, &self.spec.snapshots) {
+            files::remove(host, &expired.directory)?;
+        }
+        Ok(Snapshot { directory: folder, pre_upgrade: false, record })
     }
 
     /// Writes the etcd database, the encryption keys and the metadata file into the temporary directory
@@ -84,7 +89,8 @@ impl Snapshotter<'_> {
         let data = temp_dir.join(DATA).display().to_string();
         host.run(&member.save(&data))?;
         let content = check(host, &data)?;
-        let version = spec.kubernetes().map(|kubernetes| kubernetes.version);
+        // During an upgrade, the data may already be in the format of a version that this node does not run yet.
+        let version = spec.kubernetes().map(|kubernetes| kubernetes.version).max(self.cluster_version());
         // An upgrade does not update the role file of a node without a kubelet, so prefer its image's version.
         let of_image = || running(host)?.version.split('-').next()?.parse().ok();
         let record = Metadata {
@@ -106,6 +112,12 @@ impl Snapshotter<'_> {
             serde_json::to_vec_pretty(&record).expect("the snapshot metadata should serialize to JSON");
         self.write(&temp_dir.join(RECORD), &text)?;
         Ok(record)
+    }
+
+    /// Returns the version in the `kubeadm-config` ConfigMap, or `None` if this node cannot read it.
+    fn cluster_version(&self) -> Option<KubernetesVersion> {
+        let config = cluster_configuration::read(&as_kubelet(self.host, self.spec).ok()?).ok()?;
+        ClusterConfiguration::of(&config)?.version()
     }
 
     /// Updates the snapshot annotations on this control plane node's Node object. `kindling status --cluster` reads
@@ -130,12 +142,13 @@ impl Snapshotter<'_> {
         })
     }
 
-    /// Removes the snapshots whose creation or removal was interrupted by a power failure.
+    /// Removes the snapshots whose creation or removal was interrupted by a power failure. A snapshot whose metadata
+    /// this release cannot parse is kept, because a later release may have written it.
     fn remove_incomplete(&self) -> Result<(), StepError> {
         let (host, folder) = (self.host, Path::new(SNAPSHOTS));
         let names = host.list(folder).map_err(|error| StepError::file("read", folder, &error))?;
         for folder in names.iter().map(|name| folder.join(name)) {
-            if folder == Path::new(SNAPSHOT_BEGUN) || record(host, &folder)?.is_none() {
+            if folder == Path::new(SNAPSHOT_BEGUN) || !exists(host, folder.join(RECORD))? {
                 files::remove(host, &folder)?;
             }
         }
@@ -162,8 +175,8 @@ impl Snapshotter<'_> {
         self.write(to, &keys)
     }
 
-    /// Frees disk space for a new snapshot of size `bytes`. Removes the oldest snapshots until [`TARGET_FREE_PERCENT`]
-    /// percent of /var would stay free after the new snapshot is written. Never removes the newest existing snapshot.
+    /// Frees disk space for a new snapshot of size `bytes`. Removes snapshots until [`TARGET_FREE_PERCENT`] percent of
+    /// /var would stay free after the new snapshot is written; see [`retention::least_valuable`].
     ///
     /// Fails only if less than [`MIN_FREE_PERCENT`] percent would stay free. Above that minimum, taking the new
     /// snapshot matters more than reaching [`TARGET_FREE_PERCENT`].
@@ -171,7 +184,7 @@ impl Snapshotter<'_> {
         loop {
             let space = Space::of_var(self.host)?;
             let has_room = |percent| space.require_free("a snapshot", bytes, percent);
-            if has_room(TARGET_FREE_PERCENT).is_ok() || !self.remove_oldest(1)? {
+            if has_room(TARGET_FREE_PERCENT).is_ok() || !self.remove_least_valuable()? {
                 return has_room(MIN_FREE_PERCENT).map_err(|error| {
                     let remedy = format!("{}; to reduce the snapshot size, defragment etcd", error.remedy);
                     StepError { remedy, ..error }
@@ -180,13 +193,11 @@ impl Snapshotter<'_> {
         }
     }
 
-    /// Removes the oldest snapshot if this node has more than `keep` snapshots. Returns whether a snapshot was removed.
-    fn remove_oldest(&self, keep: usize) -> Result<bool, StepError> {
-        let host = self.host;
-        let all = all(host)?;
-        let Some(oldest) = all.first().filter(|_| all.len() > keep) else { return Ok(false) };
-        files::remove(host, &oldest.directory)?;
-        Ok(true)
+    /// Returns whether a snapshot was removed.
+    fn remove_least_valuable(&self) -> Result<bool, StepError> {
+        let all = all(self.host)?;
+        let Some(snapshot) = retention::least_valuable(&all, &self.spec.snapshots) else { return Ok(false) };
+        files::remove(self.host, &snapshot.directory).map(|()| true)
     }
 
     fn write(&self, path: &Path, content: &[u8]) -> Result<(), StepError> {

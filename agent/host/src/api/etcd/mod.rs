@@ -1,6 +1,8 @@
 //! A client of etcd: what its members answer by HTTP, and its JSON gateway
 //! (<https://etcd.io/docs/v3.5/dev-guide/api_grpc_gateway/>), whose status says what etcd refuses and why.
 
+mod maintenance;
+
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -20,6 +22,8 @@ use model::ports;
 use model::render::peer_url;
 use model::role::ControlPlaneRole;
 use model::role::etcd_version::EtcdVersion;
+
+pub use maintenance::Storage;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for a change of the members, to which a majority must agree; etcd itself waits some seconds for that.
@@ -93,6 +97,8 @@ pub enum HealthError {
     Unreachable { address: Ipv4Addr, source: KubeError },
     #[error("the etcd member lists at {0} and {1} differ")]
     ListsDiffer(Ipv4Addr, Ipv4Addr),
+    #[error("etcd would lose quorum without the member at {stopping}, because these members are not responding: {}", down.join(", "))]
+    QuorumAtRisk { stopping: Ipv4Addr, down: Vec<String> },
     #[error("etcd member {member} {source}")]
     Member { member: String, source: MemberError },
 }
@@ -201,6 +207,27 @@ impl<'a> Etcd<'a> {
         members.iter().try_for_each(|member| {
             self.check_member(member).map_err(|source| HealthError::Member { member: member.label(), source })
         })
+    }
+
+    /// Checks that stopping the member at `stopping` does not make a degraded cluster lose quorum. `hosts` are the
+    /// addresses at which to request the member list.
+    ///
+    /// Succeeds if that member is already down. Also succeeds if all members are healthy, even in a cluster of one.
+    pub fn check_can_stop(&self, stopping: Ipv4Addr, hosts: &BTreeSet<Ipv4Addr>) -> Result<(), HealthError> {
+        if self.answers(stopping).is_err() {
+            return Ok(());
+        }
+        let members = self.members(stopping);
+        let members = hosts.iter().fold(members, |found, host| found.or_else(|_| self.members(*host)));
+        let mut voters = members.map_err(|source| HealthError::Unreachable { address: stopping, source })?;
+        voters.retain(|member| !member.learner);
+        let is_down = |member: &&Member| member.address().is_none_or(|at| self.answers(at).is_err());
+        let others = voters.iter().filter(|member| !member.is_at(stopping));
+        let down: Vec<String> = others.filter(is_down).map(Member::label).collect();
+        if down.is_empty() || voters.len().saturating_sub(down.len() + 1) > voters.len() / 2 {
+            return Ok(());
+        }
+        Err(HealthError::QuorumAtRisk { stopping, down })
     }
 
     fn check_member(&self, member: &Member) -> Result<(), MemberError> {

@@ -1,0 +1,253 @@
+//! Performs the coordinator's actions on single nodes: assigning tasks, draining, and checking a rebooted node.
+
+use std::time::Duration;
+
+use super::cluster_view::{ClusterView, retryable};
+use super::context::{Coordinator, Progress};
+use super::node_checks::{NodeChecks, Verdict};
+use crate::rollout::etcd_leader::LeadershipTransfer;
+use crate::system::drain;
+use host::api::admin_client::administrator_pair;
+use host::api::control_planes::set_leaving;
+use host::date;
+use host::error::StepError;
+use host::retry::Reason;
+use model::role::types::RoleName;
+use model::text::output::short_list;
+use model::upgrade::{Action, Assignment, Baseline, Task, UpgradeSpec};
+
+/// The delay between announcing an API server shutdown or an etcd leadership transfer and carrying it out.
+///
+/// The API server proxies and the control plane nodes poll the cluster for these announcements every three seconds. The
+/// delay gives all of them time to see the announcement.
+const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(8);
+/// How long a drain may make no progress before it evicts all remaining pods at once. A drain timeout of less than six
+/// minutes shortens this time to a third of that timeout.
+const MAX_DRAIN_STALL: Duration = Duration::from_secs(120);
+
+/// The result of one action. Each message is shown in the upgrade status.
+pub enum Step {
+    Done,
+    /// The action is in progress, and has its own timeout.
+    Waiting(String),
+    /// A health check keeps the next node from starting.
+    Blocked(String),
+    /// The coordinator has assigned itself a reboot.
+    HandOver,
+    /// The upgrade must stop.
+    Failed {
+        node: String,
+        why: String,
+    },
+}
+
+impl Coordinator<'_> {
+    pub(super) fn perform(
+        &self,
+        view: &ClusterView<'_>,
+        action: Action,
+        progress: &mut Progress,
+    ) -> Result<Step, StepError> {
+        match action {
+            Action::Assign(name, task) => self.assign(view, &name, task, progress),
+            Action::Renew(name) => {
+                let assignment = view.assignment_of(&name);
+                self.continue_with(view, &name, assignment.task, assignment.has_cordoned().then_some(true))
+            }
+            Action::Drain(name) => self.drain(view, &name, progress),
+            Action::Verify(name) => self.verify(view, &name, progress),
+            Action::Complete(name) => self.complete(view, &name).map(|()| Step::Done),
+        }
+    }
+
+    fn check_health(&self, view: &ClusterView<'_>, name: &str, task: Task) -> Result<(), Reason> {
+        let (gate, plan) = (self.gate(view), &view.upgrade_state.upgrade_spec.plan);
+        match task {
+            // Staging does not disrupt the cluster.
+            Task::Stage => return Ok(()),
+            _ if plan.is_rollback || task == Task::Revert => gate.check_rollback(view, name, task)?,
+            _ => gate.check(&view.nodes, &view.members, plan)?,
+        }
+        if task == Task::Drain { gate.check_component_leaders() } else { Ok(()) }
+    }
+
+    fn assign(
+        &self,
+        view: &ClusterView<'_>,
+        name: &str,
+        task: Task,
+        progress: &mut Progress,
+    ) -> Result<Step, StepError> {
+        if let Err(reason) = self.check_health(view, name, task) {
+            progress.checks.remove(&(name.to_owned(), None));
+            return Ok(Step::Blocked(reason.text));
+        }
+        let baseline = match self.baseline(view, name, task, progress)? {
+            Ok(baseline) => baseline,
+            Err(why) => return Ok(Step::Blocked(format!("{name}: {why}"))),
+        };
+        let cordoned_before =
+            task == Task::Drain && view.node(name).is_some_and(|node| node.spec.unschedulable);
+        log::info!("{name}: assigning task {task:?}");
+        // Cordon and assign in one request. A cordoned Node without an assignment would never be uncordoned.
+        let cordon = (task == Task::Drain && !cordoned_before).then_some(true);
+        self.start_task(view, name, task, cordon, cordoned_before, baseline).map(|()| Step::Done)
+    }
+
+    /// Records what works on the node before `task`. The inner error says what the coordinator is waiting for.
+    fn baseline(
+        &self,
+        view: &ClusterView<'_>,
+        name: &str,
+        task: Task,
+        progress: &mut Progress,
+    ) -> Result<Result<Option<Baseline>, String>, StepError> {
+        let (state, kubernetes) = (view.upgrade_state, &self.role.kubernetes);
+        let plan = &state.upgrade_spec.plan;
+        // Probe once before kubeadm too, so that a network fault that kubeadm causes does not count as an old fault.
+        let is_needed = task == Task::Drain || (task == Task::Kubeadm && !state.has_network);
+        // A node can be reverted only under a signed plan.
+        let Some(node) = view.node(name).filter(|_| is_needed && !plan.is_rollback && plan.version > 1)
+        else {
+            return Ok(Ok(None));
+        };
+        let key = (name.to_owned(), None);
+        let checks = progress.checks.entry(key.clone()).or_insert_with(|| NodeChecks::new(self.host.now()));
+        let baseline = match task {
+            Task::Drain => checks.baseline(view, node, kubernetes).map_err(retryable)?.map(Some),
+            _ => checks.has_network(view, node, kubernetes, false).map_err(retryable)?.map(|_| None),
+        };
+        if baseline.is_ok() {
+            progress.checks.remove(&key);
+        }
+        Ok(baseline)
+    }
+
+    /// Replaces the node's current task with `task`, and keeps the other details of the assignment.
+    fn continue_with(
+        &self,
+        view: &ClusterView<'_>,
+        name: &str,
+        task: Task,
+        cordon: Option<bool>,
+    ) -> Result<Step, StepError> {
+        let Assignment { cordoned_before, baseline, .. } = view.assignment_of(name).clone();
+        self.start_task(view, name, task, cordon, cordoned_before, baseline)?;
+        let reboots_itself = name == self.spec.name.as_str() && matches!(task, Task::Boot | Task::Revert);
+        Ok(if reboots_itself && view.assignment_of(name).task != task { Step::HandOver } else { Step::Done })
+    }
+
+    /// Assigns `task` to the node `name`, with the current time as the start time.
+    ///
+    /// If the task stops the node's API server or etcd member, first moves traffic off the node.
+    fn start_task(
+        &self,
+        view: &ClusterView<'_>,
+        name: &str,
+        task: Task,
+        cordon: Option<bool>,
+        cordoned_before: bool,
+        baseline: Option<Baseline>,
+    ) -> Result<(), StepError> {
+        if task.stops_servers() {
+            self.shift_traffic_from(view, name)?;
+        }
+        let UpgradeSpec { plan, attempt, .. } = &view.upgrade_state.upgrade_spec;
+        let unsigned = Assignment::new(&plan.id, *attempt, task, self.host.wall_clock());
+        let mut assignment = Assignment { cordoned_before, baseline, ..unsigned };
+        if plan.version > 1 {
+            let signer = administrator_pair(self.host, self.spec, self.role)?.into();
+            assignment =
+                assignment.signed(name, &signer).expect("a newly generated key should be able to sign");
+        }
+        view.patch(name, cordon, Some(&assignment))
+    }
+
+    /// Tells the API server proxies to stop routing new connections to the node `name`. If that node runs the etcd
+    /// leader, also transfers leadership to another member.
+    fn shift_traffic_from(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
+        let is_control_plane = view.member(name).role == RoleName::ControlPlane;
+        let leaves = is_control_plane && set_leaving(view.client, Some(name)).map_err(retryable)?;
+        let transfer = match view.etcd_of(name, self.role) {
+            Some(leader) => LeadershipTransfer::announce(
+                view.client,
+                self.role,
+                leader,
+                self.spec.address(),
+                ANNOUNCEMENT_DELAY,
+            )?,
+            None => None,
+        };
+        if let Some(transfer) = transfer {
+            transfer.execute(view.lock)?;
+        } else if leaves {
+            self.host.sleep(ANNOUNCEMENT_DELAY);
+        }
+        Ok(())
+    }
+
+    /// Removes the node's task assignment, and uncordons the node if the upgrade cordoned it.
+    pub(super) fn complete(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
+        log::info!("{name}: clearing its upgrade task assignment at {}", date(self.host));
+        view.patch(name, view.assignment_of(name).has_cordoned().then_some(false), None)
+    }
+
+    /// Evicts the node's pods. Once all of them are gone, assigns the reboot task to the node.
+    fn drain(&self, view: &ClusterView<'_>, name: &str, progress: &mut Progress) -> Result<Step, StepError> {
+        let plan = &view.upgrade_state.upgrade_spec.plan;
+        let assignment = view.assignment_of(name);
+        let node = view.node(name).expect("a node that is being drained should have a Node object");
+        let timeout = Duration::from_secs(plan.drain * 60);
+        let options = drain::Options {
+            max_stall: MAX_DRAIN_STALL.min(timeout / 3),
+            force: plan.force_drain.contains(name),
+        };
+        // The kubelet of a failed node may never confirm that its pods have terminated, so a rollback does not wait.
+        let remaining = if plan.is_rollback && (!node.is_ready() || view.member(name).has_failing_server) {
+            Vec::new()
+        } else {
+            let drain = progress.drains.entry((name.to_owned(), assignment.since)).or_default();
+            drain.advance(view.client, node, options).map_err(retryable)?
+        };
+        let (timeout_summary, why) = if !remaining.is_empty() {
+            // Keep the status short, because every node polls it.
+            ("drain timed out", short_list(&remaining))
+        } else if node.is_control_plane()
+            // Another node may have failed during the drain. Rebooting this node too would cost etcd its quorum.
+            && let Err(reason) = self.check_health(view, name, Task::Boot)
+        {
+            ("health checks still block the reboot", reason.text)
+        } else {
+            return self.continue_with(view, name, Task::Boot, None);
+        };
+        if self.host.wall_clock().saturating_sub(assignment.since) < timeout.as_secs() {
+            return Ok(Step::Waiting(format!("{name}: {why}")));
+        }
+        self.complete(view, name)?;
+        let why = format!("{name}: {timeout_summary} after {} minutes: {why}", plan.drain);
+        Ok(Step::Failed { node: name.to_owned(), why })
+    }
+
+    /// Checks a node that has rebooted into the new image. If the checks time out, returns the node to its previous
+    /// image and stops the upgrade.
+    fn verify(&self, view: &ClusterView<'_>, name: &str, progress: &mut Progress) -> Result<Step, StepError> {
+        let assignment = view.assignment_of(name);
+        let node = view.node(name).expect("a node with a baseline should have a Node object");
+        let key = (name.to_owned(), Some(assignment.since));
+        let checks = progress.checks.entry(key).or_insert_with(|| NodeChecks::new(self.host.now()));
+        match checks.verify(view, node, assignment, &self.role.kubernetes).map_err(retryable)? {
+            Verdict::Healthy => self.complete(view, name).map(|()| Step::Done),
+            Verdict::Pending(why) => Ok(Step::Waiting(format!("{name}: {why}"))),
+            Verdict::Harmed(why) => {
+                if let Err(reason) = self.check_health(view, name, Task::Revert) {
+                    let blocker = reason.text;
+                    return Ok(Step::Blocked(format!(
+                        "{name}: {why}; cannot return to the previous image: {blocker}"
+                    )));
+                }
+                self.schedule_stop(view, &format!("{name}: {why}"))?;
+                self.continue_with(view, name, Task::Revert, assignment.has_cordoned().then_some(true))
+            }
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Reads and renders the add-on manifests in the node image, and builds the kubectl commands for them.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use host::error::StepError;
+use host::{Command, Host, read_text};
+use model::file_spec::FileSpec;
+use model::paths::{ADDONS, ADMIN_CONF, APPLIED_ADDONS};
+use model::ports::API_SERVER;
+use model::render;
+use model::role::{Kubernetes, NodeSpec};
+
+/// Returns the path of an add-on's rendered manifest, which has the cluster's settings filled in.
+pub fn rendered_path(name: &str) -> String {
+    format!("{APPLIED_ADDONS}/{name}.yaml")
+}
+
+/// Reads an add-on's manifest from the node image. The text has placeholders for the cluster's settings.
+pub fn template(host: &dyn Host, name: &str) -> Result<String, StepError> {
+    let path = PathBuf::from(ADDONS).join(format!("{name}.yaml"));
+    read_text(host, &path)?.ok_or_else(|| {
+        StepError::permanent(
+            format!("add-on manifest {} is missing from the node image", path.display()),
+            "if you need the add-on, rebuild the node image with this manifest. Otherwise, remove the add-on from `addons` in cluster.toml",
+        )
+    })
+}
+
+pub fn render(name: &str, template: &str, kubernetes: &Kubernetes) -> FileSpec {
+    FileSpec::public(rendered_path(name), render::substitute(template, kubernetes))
+}
+
+/// Returns the command that runs kubectl with `args` as an administrator.
+///
+/// The command uses this node's API server, not the endpoint. If the VIP moves, kubectl hangs for 30 s on the previous
+/// VIP owner.
+pub fn kubectl(spec: &NodeSpec, args: &[&str]) -> Command {
+    let server = format!("--server=https://{}:{API_SERVER}", spec.address());
+    let args = ["--kubeconfig", ADMIN_CONF].into_iter().chain(args.iter().copied()).chain([server.as_str()]);
+    Command::new("kubectl", args).timeout(Duration::from_secs(90))
+}

@@ -1,0 +1,91 @@
+//! Tests a restore after the encryption keys or the pod CIDRs have changed.
+
+use std::path::Path;
+
+use host::fake::{Cut, Fake};
+use model::paths::{ENCRYPTION_BEFORE, RESTORING};
+use model::role::{NodeSpec, Role};
+use model::status::State;
+use node::backup::pod_cidr::{reboot_if_changed, schedule_check};
+use node::backup::restore::{Restore, finish};
+use serde_json::json;
+
+use crate::snapshots::control_plane;
+use crate::support::{machine, run, spec};
+
+const CONFIG: &str = "/etc/kubernetes/pki/encryption.yaml";
+const SNAPSHOT: &str = "/root/snapshot/etcd.db";
+
+fn config(key: &str) -> String {
+    format!(
+        "resources:\n- resources: [secrets]\n  providers:\n  - aescbc: {{keys: [{{name: {key}, secret: s3cret-{key}}}]}}\n"
+    )
+}
+
+/// Returns a control plane node that has only the key `new`, and a snapshot that uses the key `old`.
+fn rotated() -> (Fake, NodeSpec) {
+    let (host, mut spec) = (control_plane(), spec("cp1"));
+    let Role::ControlPlane(role) = &mut spec.role else { unreachable!() };
+    role.arguments.api_server_args.insert("encryption-provider-config".into(), CONFIG.into());
+    host.put(CONFIG, &config("new"));
+    host.put(SNAPSHOT, "k8s:enc:aescbc:v1:old:data\n");
+    (host, spec)
+}
+
+fn restore<'a>(host: &'a Fake, spec: &'a NodeSpec) -> Restore<'a> {
+    Restore { host, spec, snapshot: Path::new(SNAPSHOT), keys: None }
+}
+
+#[test]
+fn snapshot_is_refused_until_its_encryption_key_is_supplied() {
+    let (host, spec) = rotated();
+    let before = host.disk.borrow().clone();
+    let error = restore(&host, &spec).run(&mut |_| {}).unwrap_err();
+    assert!(error.cause.ends_with("does not have: aescbc/old") && *host.disk.borrow() == before, "{error}");
+    host.put("/root/keys", &config("old"));
+    let plan = Restore { keys: Some(Path::new("/root/keys")), ..restore(&host, &spec) }.plan().unwrap();
+    assert!(plan.contains("encrypted again with the current key") && !plan.contains("s3cret"), "{plan}");
+}
+
+#[test]
+fn old_key_stays_installed_until_the_data_is_rewritten_even_after_a_power_cut() {
+    let (first, spec) = rotated();
+    first.put("/root/snapshot/encryption.yaml", &config("old"));
+    for (n, cut) in (1..).flat_map(|n| [(n, Cut::Before), (n, Cut::After)]) {
+        let host = first.clone();
+        host.cut_power_at(n, cut);
+        let is_complete = restore(&host, &spec).run(&mut |_| {}).is_ok();
+        let is_rewritten = || host.log.borrow().iter().any(|line| line.contains("annotate secrets --all"));
+        host.boot();
+        let installed = host.text(CONFIG).unwrap();
+        if host.text(RESTORING).is_some() && !is_rewritten() {
+            assert!(installed.find("s3cret-new").unwrap() < installed.find("s3cret-old").unwrap(), "{n}");
+        }
+        if !finish(&host, &spec, &mut |_| {}).unwrap() && !is_rewritten() {
+            restore(&host, &spec).run(&mut |_| {}).unwrap();
+        }
+        assert_eq!((host.text(CONFIG), host.text(ENCRYPTION_BEFORE)), (Some(config("new")), None), "{n}");
+        if is_complete {
+            break;
+        }
+    }
+}
+
+#[test]
+fn node_reboots_once_if_a_restore_changed_its_pod_cidr() {
+    let (host, spec) = (machine("w1"), spec("w1"));
+    assert_eq!(run(&spec, &host).state, State::Done);
+    let destination = u32::from_ne_bytes([10, 244, 1, 0]);
+    host.put("/proc/net/route", &format!("Iface Destination\ncni0\t{destination:08X}\t00000000\n"));
+    let reboots = |cidr: Option<&str>| {
+        let node = json!({ "metadata": { "name": "w1", "uid": "1" }, "spec": { "podCIDR": cidr } });
+        host.cluster.borrow_mut().answers.insert("/api/v1/nodes/w1".into(), node);
+        host.log.take();
+        reboot_if_changed(&host, &spec).unwrap()
+            && host.log.take().contains(&"run systemctl reboot".to_owned())
+    };
+    schedule_check(&host).unwrap();
+    assert!(!reboots(Some("10.244.1.0/24")));
+    schedule_check(&host).unwrap();
+    assert_eq!([None, Some("10.244.2.0/24"), Some("10.244.2.0/24")].map(reboots), [false, true, false]);
+}

@@ -1,0 +1,48 @@
+//! Finds out why a running upgrade's status may be outdated. The coordinator cannot report these causes itself.
+
+use serde_json::json;
+
+use host::api::lease;
+use host::api::objects::Lease;
+use host::api::paths::{KUBE_SYSTEM, UPGRADE_STATE};
+use host::api::read::Reader;
+use host::api::upgrade::UpgradeState;
+use host::api::write::send;
+use host::kube::{Kube, KubeError, Method};
+use model::upgrade::Phase;
+
+/// How long an upgrade can normally be without a coordinator: at its start, or while the coordinator's node reboots.
+const MAX_UNCOORDINATED_SECS: i64 = 300;
+
+/// Returns why the coordinator cannot update the upgrade status, or `None` if no cause is found.
+pub fn cause(kube: &Kube, upgrade_state: &UpgradeState) -> Option<String> {
+    if upgrade_state.phase != Phase::Running {
+        return None;
+    }
+    let lease: Option<Lease> = kube.find_object(Some(KUBE_SYSTEM), lease::UPGRADE).ok()?;
+    let renewed = lease.and_then(|lease| lease.spec.renew_time).map(|time| time.0.unix_timestamp());
+    let started = i64::try_from(upgrade_state.upgrade_spec.since).ok()?;
+    // Use the API server's clock, because the workstation's clock may be wrong.
+    let idle_secs = kube.clock().ok()?.unix_timestamp() - renewed.unwrap_or(started).max(started);
+    rejected_write(kube).or_else(|| {
+        (idle_secs > MAX_UNCOORDINATED_SECS).then(|| {
+            format!(
+                "no control plane node has coordinated the upgrade for {} minutes; run `kindling status --cluster`",
+                idle_secs / 60
+            )
+        })
+    })
+}
+
+/// Tests whether admission control accepts a change to the upgrade's ConfigMap. The request is a dry run.
+fn rejected_write(kube: &Kube) -> Option<String> {
+    let patch = json!({ "data": { "said": "dry run" } });
+    match send(kube, Method::Patch, &format!("{UPGRADE_STATE}?dryRun=All"), Some(&patch)) {
+        Err(KubeError::Status { message, .. })
+            if message.contains("webhook") || message.contains("AdmissionPolicy") =>
+        {
+            Some(format!("the coordinator cannot update the upgrade status: {message}"))
+        }
+        _ => None,
+    }
+}

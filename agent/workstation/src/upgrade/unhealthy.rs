@@ -1,0 +1,40 @@
+//! Finds the DaemonSet pods that are already unhealthy before an upgrade, so that they do not block the upgrade.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use host::api::objects::Pod;
+use model::text::output::short_list;
+use model::upgrade::ALL_NODES;
+
+/// The maximum number of nodes that the plan lists for one DaemonSet. Every node polls the plan, so it must stay small.
+const MAX_NODES: usize = 100;
+
+/// The names of the nodes on which each DaemonSet is unhealthy; see [`model::upgrade::Plan::unhealthy`].
+pub type Unhealthy = BTreeMap<String, BTreeSet<String>>;
+
+pub fn find(pods: &[Pod]) -> Unhealthy {
+    let mut found = Unhealthy::new();
+    for pod in pods.iter().filter(|pod| !pod.is_ready() && pod.metadata.deletion_timestamp.is_none()) {
+        if let Some((daemon_set, node)) = pod.daemon_set_full_name().zip(pod.node()) {
+            found.entry(daemon_set).or_default().insert(node.to_owned());
+        }
+    }
+    for nodes in found.values_mut().filter(|nodes| nodes.len() > MAX_NODES) {
+        *nodes = [ALL_NODES.to_owned()].into();
+    }
+    found
+}
+
+/// Returns a warning for each unhealthy DaemonSet.
+pub fn describe(unhealthy: &Unhealthy) -> impl Iterator<Item = String> {
+    unhealthy.iter().map(|(daemon_set, nodes)| {
+        let nodes = if nodes.contains(ALL_NODES) {
+            format!("more than {MAX_NODES} nodes")
+        } else {
+            short_list(&nodes.iter().cloned().collect::<Vec<_>>())
+        };
+        format!(
+            "DaemonSet {daemon_set} is already unhealthy on {nodes}: the health checks will ignore it there"
+        )
+    })
+}
