@@ -107,12 +107,18 @@ check-kvm: ## Fail unless QEMU can use KVM
 e2e-operator: test-build test-tree ## Test the slow day-2 operations: libvirt, adding nodes, certificate renewal, etcd restore and upgrades (root)
 	tests/hypervisor/libvirt
 	tests/cluster/ha later
+	tests/cluster/ha direct
+	tests/cluster/ha grown
 	tests/cluster/ha direct form certs restore
 	tests/cluster/ha external-etcd form restore
 	tests/cluster/ha single form copies
 	tests/cluster/upgrade
 	tests/cluster/upgrade external-etcd form upgrade
 	tests/cluster/upgrade single form begun_anew
+	tests/cluster/upgrade single form manual_edits
+	tests/cluster/upgrade direct form crashed_rollback
+	FROM=$$(cat "$$(tests/kubernetes/build)/VERSION") WORKERS=2 tests/cluster/upgrade single form unsigned_update forged_orders \
+		rejected_writes harmed_node failed_worker partial_rollback
 	tests/cluster/upgrade stacked form troubles
 	tests/cluster/upgrade stacked form cut_upgrade
 	PLANES=1 tests/cluster/upgrade external-etcd form cut_upgrade etcd_falls_back

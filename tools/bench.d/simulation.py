@@ -16,6 +16,8 @@ WAYS = [
 ]
 # A node's requests while it waits.
 AIM = 5
+# All workers' requests a second while they wait during an upgrade.
+UPGRADE_AIM = 100
 
 
 def measure(_count):
@@ -26,7 +28,9 @@ def measure(_count):
         done = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=300)
         ways.append({"way": name, **json.loads(done.stdout)})
         print(f"simulated: {name}", file=sys.stderr)
-    return {"ways": ways}
+    command = [f"target/release/examples/{NAME}", "--upgrade", "120"]
+    done = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=400)
+    return {"ways": ways, "upgrade": json.loads(done.stdout)}
 
 
 def text(result):
@@ -46,4 +50,8 @@ def text(result):
     rows[4].append(aim(AIM, all(way["requests_of_the_busiest_node"] <= AIM for way in ways), "<="))
     rows[8].append(aim(0, not any(way["gave_up"] for way in ways), "="))
     title = f"{ways[0]['workers']} workers that boot at the same moment (real time, real requests)"
-    return "\n".join([title, *table(rows)])
+    upgrade = result["upgrade"]
+    rate = upgrade["requests_per_second"]
+    waiting = (f"While they wait during an upgrade: {rate:g} requests a second (aim {aim(UPGRADE_AIM, rate <= UPGRADE_AIM, '<=')}), "
+               f"{upgrade['worst_second']} in the worst second, {upgrade['connections_per_second']:g} new connections a second")
+    return "\n".join([title, *table(rows), waiting])

@@ -1,6 +1,6 @@
 """What clients of the API notice while a cluster goes from one Kubernetes to the next: three control planes, two workers, and the VIP on two
 load balancers, in machines. One client reads and one writes every 20 ms through the VIP, and one asks a Service of two pods
-(tests/lib/client)."""
+(tests/lib/client). The same upgrade then runs as a plain script of kubeadm and kubectl drain, which replaces no operating system."""
 
 import json
 import os
@@ -16,23 +16,26 @@ WORK = pathlib.Path("build/ha-lecture")
 # What is aimed at, in the whole upgrade.
 SILENCE_S = 1.0
 LOST = 3
+TIMES_PLAIN = 1.5
 API = ("reads", "writes")
 
 
+def run_scenario(scenario, n):
+    log = pathlib.Path(f"build/bench/{scenario}-{n + 1}.log")
+    with log.open("w") as file:
+        done = subprocess.run(["tests/cluster/upgrade", "lecture", "form", scenario], stdout=file, stderr=file,
+                              env=os.environ | {"WORKERS": "2"})
+    if done.returncode:
+        raise SystemExit(f"bench: the upgrade did not end well; see {log}")
+    figures = json.loads((WORK / "requests.json").read_text())
+    seconds = max(int(at) for at in re.findall(r"^\[ *(\d+) s\]", (WORK / "upgrade").read_text(), re.MULTILINE))
+    print(f"{scenario}, run {n + 1}: {seconds} s", file=sys.stderr, flush=True)
+    return {"seconds": seconds, **figures}
+
+
 def measure(count):
-    runs = []
-    for n in range(count):
-        log = pathlib.Path(f"build/bench/upgrade-{n + 1}.log")
-        with log.open("w") as file:
-            done = subprocess.run(["tests/cluster/upgrade", "lecture", "form", "serving_upgrade"], stdout=file, stderr=file,
-                                  env=os.environ | {"WORKERS": "2"})
-        if done.returncode:
-            raise SystemExit(f"bench: the upgrade did not end well; see {log}")
-        figures = json.loads((WORK / "requests.json").read_text())
-        seconds = max(int(at) for at in re.findall(r"^\[ *(\d+) s\]", (WORK / "upgrade").read_text(), re.MULTILINE))
-        runs.append({"seconds": seconds, **figures})
-        print(f"run {n + 1} of {count}: {seconds} s", file=sys.stderr, flush=True)
-    return {"runs": runs}
+    return {"runs": [run_scenario("serving_upgrade", n) for n in range(count)],
+            "plain": [run_scenario("plain_upgrade", n) for n in range(count)]}
 
 
 def text(result):
@@ -40,12 +43,15 @@ def text(result):
     figures = [("API: longest time without an answer, s", SILENCE_S, lambda run: max(run[kind]["longest_silence_s"] for kind in API)),
                ("API: requests that were lost", LOST, lambda run: sum(run[kind]["lost"] for kind in API)),
                ("Service: requests that were lost", 0, lambda run: run["service"]["lost"])]
-    rows = [["", "", "aim"]]
-    for title, most, of in figures:
-        values = list(map(of, runs))
-        rows.append([title, f"{median(values):g} ({max(values):g})", f"<= {most:g} {'met' if max(values) <= most else 'MISSED'}"])
+    plain = result["plain"]
+    longest = TIMES_PLAIN * median(run["seconds"] for run in plain)
+    rows = [["", "Kindling", "plain kubeadm", "aim"]]
+    for title, most, of in [("duration, s", longest, lambda run: run["seconds"]), *figures]:
+        values, theirs = list(map(of, runs)), list(map(of, plain))
+        rows.append([title, f"{median(values):g} ({max(values):g})", f"{median(theirs):g} ({max(theirs):g})",
+                     f"<= {most:g} {'met' if max(values) <= most else 'MISSED'}"])
     sent = sum(run[kind]["requests"] for run in runs for kind in (*API, "service"))
     slowest = max(run[kind]["slowest_request_s"] for run in runs for kind in API)
     forgotten = sum(len(run["forgotten"]) for run in runs)
-    return "\n".join([f"An upgrade of {median(run['seconds'] for run in runs)} s, median (worst) of {len(runs)}", *table(rows),
+    return "\n".join([f"An upgrade, median (worst) of {len(runs)}", *table(rows),
                       f"{sent} requests, the slowest to the API {slowest:g} s; {forgotten} acknowledged writes were not there afterwards"])

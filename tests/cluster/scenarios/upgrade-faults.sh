@@ -1,0 +1,133 @@
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034  # shared with tests/cluster/ha
+# Scenarios that upgrade or roll back a cluster that is broken or was changed by hand. tests/cluster/upgrade runs them.
+
+set_flannel_config() { # JSON
+    kubectl -n kube-flannel patch configmap kube-flannel-cfg --type merge --patch "$(jq -nc --arg text "$1" '{data: {"net-conf.json": $text}}')"
+}
+node_is() { upgrade_status ".node_states.$1.state == \"$2\""; } # NODE STATE
+status_mentions() { upgrade_status ".message | test(\"$1\")"; } # PATTERN
+node_ready_is() { kubectl wait "node/$1" "--for=condition=Ready=$2" --timeout=1s; } # NODE STATUS
+node_changes_are_rejected() { ! kubectl label node node1 --dry-run=server example.test/any=1; }
+scheduler_has_flag() { [[ $(kubectl -n kube-system get pod kube-scheduler-master1 -o yaml) == *"$1"* ]]; }
+runs_image() { inside "$1" grep "$2" /usr/lib/os-release; } # NODE VERSION
+
+# flannel reads its configuration only when it starts, so the fault appears at each node's next boot.
+# Scenario: The pod network crashes after a reboot. The first node is reverted and the upgrade stops. Needs `single`.
+harmed_node() {
+    local config
+    config=$(kubectl -n kube-flannel get configmap kube-flannel-cfg -o 'jsonpath={.data.net-conf\.json}')
+    kubectl apply -f tests/lib/crashing.yaml
+    eventually "a broken DaemonSet has its pods" 15 kubectl wait daemonset/crashing "--for=jsonpath={.status.currentNumberScheduled}=${#nodes[@]}" --timeout=2s
+    set_flannel_config x
+    ends_with 1 '^stopped: master1: unhealthy .*DaemonSet kube-flannel/kube-flannel-ds is not ready' "$UPDATE_FROM" --yes --health-timeout 1m
+    eventually "the plan reported the DaemonSet that was already broken" 1 grep 'warning: DaemonSet default/crashing is already unhealthy' "$work/said"
+    eventually "the probe also found the fault" 1 grep 'stopped: .*a new pod has not reached cluster DNS' "$work/said"
+    eventually "the status has the reason" 1 upgrade_status '.reason == "health-check-failed" and .node_states.master1.state == "reverted"'
+    eventually "every node runs the previous image" 1 images_are "$(<"$image/version")"
+    eventually "only the harmed node is cordoned" 1 test "$(cordoned)" = master1
+    set_flannel_config "$config"
+    kubectl -n kube-flannel delete pod --field-selector spec.nodeName=master1
+    within "flannel runs again" 120 kubectl -n kube-flannel rollout status daemonset/kube-flannel-ds --timeout=10s
+}
+
+# Scenario: After `harmed_node`, the upgrade is resumed, and an upgraded worker that fails holds it. Needs `WORKERS=2`.
+failed_worker() {
+    local watcher
+    beside=yes upgrade_command resume "$UPDATE_FROM" >"$work/upgrade" &
+    watcher=$!
+    within "the first worker reboots" 900 grep -qE 'node1: (rebooting|retrying|running the new)' "$work/upgrade"
+    upgrade_command pause
+    within "the first worker is upgraded" 300 node_is node1 upgraded
+    inside node1 systemctl stop kubelet
+    within "that worker is no longer Ready" 120 node_ready_is node1 Unknown
+    upgrade_command resume
+    within "the upgrade waits for that worker" 60 status_mentions 'node1 runs the new image and is not Ready'
+    eventually "the second worker has not started" 1 node_is node2 staged
+    inside node1 systemctl start kubelet
+    wait "$watcher" || fail "the upgrade exited with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
+    cat "$work/upgrade"
+    eventually "every node runs the new image, despite the broken DaemonSet" 1 images_are "$(<"$UPDATE_FROM/../version")"
+    eventually "no node is cordoned" 1 all_take_pods
+    eventually "no probe pod is left" 1 test -z "$(kubectl -n kube-system get pods -l kindling/probe -o name)"
+    eventually "the coordinator has recorded flannel's manifest" 1 kubectl -n kube-system get configmap kindling-addons
+}
+
+# Scenario: After an upgrade, a rollback continues without a dead worker and a worker that lacks the previous image. Needs `WORKERS=2`.
+partial_rollback() {
+    local previous
+    previous=$(<"$image/version")
+    power off node1
+    rm "$work/state/nodes/node2/boot/EFI/Linux/kindling_$previous.efi"
+    ends_with 0 '^done; not rolled back: node1 (the node is not responding), node2 (image .* is not in the inactive slot' rollback --yes
+    eventually "the control plane node runs the previous image" 1 runs_image master1 "$previous"
+    eventually "no node is cordoned" 1 all_take_pods
+}
+
+# Scenario: A webhook rejects all Node changes during a drain. The status shows the cause, and an abort finishes. Needs `single`.
+rejected_writes() {
+    local watcher
+    kubectl run protected --image kindling.test/tools:1 --image-pull-policy Never \
+        --overrides '{"spec": {"nodeName": "master1", "terminationGracePeriodSeconds": 1}}' --command -- sleep 9999
+    kubectl create poddisruptionbudget protected --selector run=protected --min-available 1
+    beside=yes upgrade_command "$UPDATE_FROM" --yes >"$work/upgrade" &
+    watcher=$!
+    within "a budget blocks the first drain" 600 status_mentions 'cannot evict default/protected'
+    kubectl apply -f tests/lib/unreachable-webhook.yaml
+    eventually "the webhook is active" 10 node_changes_are_rejected
+    upgrade_command abort
+    within "the status reports the webhook" 60 status_mentions nodes.kindling.test
+    wait "$watcher" || fail "the abort exited with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
+    eventually "the abort finished, and says which node to uncordon" 1 grep '^aborted; .*kubectl uncordon master1' "$work/upgrade"
+    kubectl delete -f tests/lib/unreachable-webhook.yaml
+    kubectl delete pdb/protected pod/protected
+    eventually "the node can be uncordoned" 10 kubectl uncordon master1
+}
+
+# Scenario: The upgraded API server and etcd member crash and their node reboots. A rollback repairs them. Needs three control plane nodes.
+crashed_rollback() {
+    local watcher sick runs
+    beside=yes upgrade_command "$UPDATE_FROM" --yes >"$work/upgrade" &
+    watcher=$!
+    within "kubeadm upgrades the first control plane node" 1200 some_node_is upgrading-control-plane
+    upgrade_command pause
+    within "that node is upgraded" 900 some_node_is waiting-to-drain
+    sick=$(upgrade_status true | head -n 1 | jq -r '.node_states | to_entries[] | select(.value.state == "waiting-to-drain").key')
+    inside "$sick" sed -i -E 's/^    - (kube-apiserver|etcd)$/&\n    - --bogus/' /etc/kubernetes/manifests/{kube-apiserver,etcd}.yaml
+    runs=$(agent_runs "$sick")
+    power off "$sick"
+    power on "$sick"
+    within "$sick reboots, and its agent waits for its API server" 120 agent_ran_since "$sick" "$runs"
+    within "$sick is not Ready" 120 node_ready_is "$sick" Unknown
+    ends_with 0 '^done$' rollback --yes
+    wait "$watcher" || fail "the first watcher exited with $?"
+    eventually "$sick was rolled back first" 1 test "$(grep -m 1 -o '[a-z0-9]*: rolling back' "$work/said")" = "$sick: rolling back"
+    eventually "each API server runs $version" 30 api_servers_are "$version"
+    eventually "kubeadm's configuration has that version" 1 kubeadm_keeps "$version"
+    all_asserted "after the rollback of a crashed control plane node"
+}
+
+# Scenario: An upgrade keeps the settings of CoreDNS and kube-proxy, and its plan lists the edits that it undoes. Needs `single`.
+manual_edits() {
+    local plan=$work/plan setting
+    upgrade_command "$UPDATE_FROM" --dry-run --json >"$plan"
+    eventually "an unchanged cluster has no warnings" 1 jq -e '.warnings == []' "$plan"
+    kubectl -n kube-system set resources deployment/coredns --limits memory=333Mi
+    kubectl -n kube-system patch daemonset kube-proxy --patch '{"spec": {"template": {"spec": {"nodeSelector": {"kubernetes.io/arch": "'"$(dpkg --print-architecture)"'"}}}}}'
+    kubectl -n kube-system set env daemonset/kube-proxy BY_HAND=1
+    kubectl -n kube-system get configmap coredns kube-proxy -o yaml |
+        sed -e 's/^\( *\)loadbalance$/&\n\1template ANY AAAA example.test {\n\1   rcode NOERROR\n\1}/' -e 's/strictARP: false/strictARP: true/' | kubectl replace -f -
+    inside master1 sed -i 's/--bind-address=127.0.0.1/--bind-address=0.0.0.0/' /etc/kubernetes/manifests/kube-scheduler.yaml
+    within "the scheduler runs with the edited flag" 120 scheduler_has_flag --bind-address=0.0.0.0
+    within "kube-proxy runs with its edits" 120 kubectl -n kube-system rollout status daemonset/kube-proxy --timeout=10s
+    upgrade_command "$UPDATE_FROM" --dry-run --json >"$plan"
+    eventually "the plan has a warning for each edit that is at risk" 1 jq -e '[.warning_details[] | .reason + " " + .message] | length == 3
+        and (.[0] | test("^custom-corefile .*: template;")) and (.[1] | test("^addon-edit-lost .*kube-proxy: env$"))
+        and (.[2] | test("^manifest-edit-lost .*kube-scheduler-master1.*: --bind-address[.]"))' "$plan"
+    every=500ms upgrade_under_clients
+    eventually "kube-proxy is upgraded" 1 has_own_version
+    kubectl -n kube-system get deployment/coredns daemonset/kube-proxy configmap/coredns configmap/kube-proxy -o yaml >"$work/addons"
+    for setting in 'memory: 333Mi' kubernetes.io/arch 'template ANY AAAA' 'strictARP: true'; do
+        eventually "the upgrade kept $setting" 1 grep -q "$setting" "$work/addons"
+    done
+}
