@@ -90,9 +90,9 @@ pub(super) fn taints(nodes: &[Node], pod: &Pod) -> Vec<String> {
     nodes.iter().flat_map(of).collect()
 }
 
-/// Whether the node lifecycle controller removes the taint by itself soon after the Node is Ready.
+/// Whether the node lifecycle controller removes the taint by itself soon after the Node is Ready and uncordoned.
 fn is_passing(taint: &Taint) -> bool {
-    ["not-ready", "unreachable", "network-unavailable"]
+    ["not-ready", "unreachable", "network-unavailable", "unschedulable"]
         .iter()
         .any(|name| taint.key.strip_prefix("node.kubernetes.io/") == Some(name))
 }
@@ -187,11 +187,13 @@ mod tests {
     #[test]
     fn a_machine_that_has_just_become_ready_is_waited_for() {
         let pods = [pod("a", Some("cp1"), true), pod("b", Some("cp1"), true)];
-        let mut fresh = node("cp2", "True", CONTROL_PLANE);
-        let taint = json!({ "key": "node.kubernetes.io/not-ready", "effect": "NoSchedule" });
-        fresh["spec"]["taints"].as_array_mut().expect("a list").push(taint);
-        let nodes = [node("cp1", "True", CONTROL_PLANE), fresh];
-        assert!(matches!(judged(&pods, &nodes), Spread::Settling(_)));
+        for key in ["node.kubernetes.io/not-ready", "node.kubernetes.io/unschedulable"] {
+            let mut fresh = node("cp2", "True", CONTROL_PLANE);
+            let taint = json!({ "key": key, "effect": "NoSchedule" });
+            fresh["spec"]["taints"].as_array_mut().expect("a list").push(taint);
+            let nodes = [node("cp1", "True", CONTROL_PLANE), fresh];
+            assert!(matches!(judged(&pods, &nodes), Spread::Settling(_)), "{key}");
+        }
     }
 
     #[test]
