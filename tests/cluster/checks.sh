@@ -39,7 +39,7 @@ nodes_ready() {
 versions_are_right() {
     local got runtime=${RUNTIME:-containerd}://
     [[ ${RUNTIME-} != crio ]] || runtime=cri-o://
-    [[ -z ${CONTAINERD-} ]] || runtime="containerd://v\\?${CONTAINERD#v}"
+    [[ ${CONTAINERD-} != v[0-9]* ]] || runtime="containerd://v\\?${CONTAINERD#v}"
     got=$(kubectl get nodes -o jsonpath='{range .items[*]}{.status.nodeInfo.kubeletVersion}{" "}{.status.nodeInfo.containerRuntimeVersion}{"\n"}{end}')
     echo "$got"
     (($(wc -l <<<"$got") == ${#nodes[@]})) && ! grep -v "^$version $runtime" <<<"$got"

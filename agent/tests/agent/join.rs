@@ -6,7 +6,6 @@ use crate::support::{machine, run, run_told, spec};
 use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::lease::{self, ETCD_JOIN};
-use host::api::upgrade;
 use host::fake::Cut;
 use model::status::{State, StepState};
 use model::upgrade::{DesiredState, Plan, Source, UpgradeSpec};
