@@ -54,8 +54,8 @@ pub enum Invalid {
     Untrusted,
     #[error("is signed with a certificate outside the groups system:masters and kubeadm:cluster-admins")]
     NotAdministrator,
-    #[error("is signed with a certificate that has expired or is not valid yet")]
-    CertificateDates,
+    #[error("is signed with a certificate that has expired")]
+    Expired,
     #[error("is dated more than {} hours from this node's clock", MAX_AGE_SECS / 3600)]
     Outdated,
 }
@@ -140,7 +140,8 @@ impl Verifier<'_> {
         {
             return Err(Invalid::Mismatch);
         }
-        if self.now.is_some_and(|now| now != valid_time) { Err(Invalid::CertificateDates) } else { Ok(()) }
+        // A certificate that is not valid yet shows only that this node's clock is behind.
+        if self.now.is_some_and(|now| now > until) { Err(Invalid::Expired) } else { Ok(()) }
     }
 
     /// Checks that an order that was issued at `issued`, in seconds since the epoch, is recent.
@@ -225,9 +226,10 @@ mod tests {
             |kind, text, now| Verifier { ca: &ca.certificate, now }.verify(kind, text, Some(&signature));
         assert_eq!(verify(Kind::Plan, "y", Some(NOW)), Err(Invalid::Mismatch));
         assert_eq!(verify(Kind::Assignment, "x", Some(NOW)), Err(Invalid::Mismatch));
-        assert_eq!(verify(Kind::Plan, "x", Some(NOW + 90_000)), Err(Invalid::CertificateDates));
+        assert_eq!(verify(Kind::Plan, "x", Some(NOW + 90_000)), Err(Invalid::Expired));
         assert_eq!(verify(Kind::Plan, "y", Some(NOW + 90_000)), Err(Invalid::Mismatch));
         assert_eq!(verify(Kind::Plan, "x", None), Ok(()));
+        assert_eq!(verify(Kind::Plan, "x", Some(NOW - 90_000)), Ok(()));
     }
 
     /// kubeadm's default key type is RSA, and a kubeconfig may hold the key in the same text as the certificate.

@@ -67,7 +67,7 @@ copies() {
     inside master1 mount -o remount,size=100M "$backup"
     eventually "the timer's service copies it later" 1 inside master1 sh -ec "systemctl start kindling-snapshot; ls $backup/*/master1/*/record.json"
     inside master1 sh -ec 'for n in 1 2; do sleep 1; kindling snapshot now; done'
-    eventually "two copies are kept, for root alone" 1 test "$(inside master1 find "$backup" -name etcd.db -printf '%m ')" = '600 600 '
+    eventually "the periodic copy and the two newest are kept, for root alone" 1 test "$(inside master1 find "$backup" -name etcd.db -printf '%m ')" = '600 600 600 '
     kubectl create configmap later-than-the-copy
     newest=$(inside master1 find "$backup" -name "$(basename "$(snapshots_of master1 | tail -n 1)")")
     inside master1 kindling restore --yes "$newest"

@@ -82,7 +82,8 @@ impl Assignment {
 
     /// Checks that an administrator signed this assignment for the node `node`, unless `plan` waives the signature.
     pub fn verify(&self, node: &str, plan: &Plan, verifier: Verifier<'_>) -> Result<(), Invalid> {
-        if plan.unsigned_assignments {
+        // An agent that cannot sign never assigns a revert.
+        if plan.unsigned_assignments && self.task != Task::Revert {
             return Ok(());
         }
         verifier.verify(Kind::Assignment, &self.signed_text(node), self.signature.as_ref())?;

@@ -183,9 +183,7 @@ impl NodeUpgrader<'_> {
             Ok(()) => Ok(Some(assignment)),
             // A drain may take a day, and needs nothing from this node.
             Err(Invalid::Outdated) if assignment.task == Task::Drain => Ok(None),
-            Err(invalid @ (Invalid::Outdated | Invalid::CertificateDates))
-                if assignment.attempt == *attempt =>
-            {
+            Err(invalid @ (Invalid::Outdated | Invalid::Expired)) if assignment.attempt == *attempt => {
                 Err(StepError::permanent(
                     format!("the task assignment {invalid}"),
                     "check that the nodes' clocks are synchronized, then run `kindling upgrade resume`",
