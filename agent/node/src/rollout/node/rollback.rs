@@ -15,6 +15,7 @@ use crate::system::facts::Facts;
 use crate::system::image::running;
 use crate::system::kubeadm_files::COMPONENTS;
 use crate::system::kubeadm_upgrade::Upgrade;
+use crate::system::systemd::{self, Action};
 use crate::system::{control_planes, files, manifest, static_pods};
 use host::api::admin_client::{AdminClient, administrator};
 use host::api::etcd::Etcd;
@@ -25,7 +26,7 @@ use host::kube::{KubeError, Server};
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Host, exists, read_text};
 use model::file_spec::FileSpec;
-use model::paths::UPGRADING;
+use model::paths::{UPGRADING, unit};
 use model::ports::API_SERVER;
 use model::role::components::Component;
 use model::role::etcd_version::EtcdVersion;
@@ -67,7 +68,8 @@ pub fn rollback_control_plane(
     }
     wait_until_etcd_can_restart(host, spec, role)?;
     files::write(host, &FileSpec::public(UPGRADING, "back to the version before\n"))?;
-    traffic::with_traffic_shifted(host, spec, || restore_components(host, spec, role, version))?;
+    let is_api_down = !host.accepts((spec.address(), API_SERVER).into(), Duration::from_secs(2));
+    traffic::with_traffic_shifted(host, spec, || restore_components(host, spec, role, version, is_api_down))?;
     let runs_target_image = running(host).is_some_and(|image| image.version == plan.image);
     let kubeadm: &[&str] =
         if runs_target_image { &["kubeadm"] } else { &["kindling-slot", "run", "kubeadm"] };
@@ -103,17 +105,25 @@ fn wait_until_etcd_can_restart(
 }
 
 /// Restores the backed-up static pod manifests one at a time, and waits for etcd and the API server to restart.
+///
+/// If `is_api_down`, also restarts the kubelet for etcd and for the API server. A kubelet that has not reached its API server since its
+/// start never finishes removing the old pod, and therefore never starts the new pod.
 fn restore_components(
     host: &dyn Host,
     spec: &NodeSpec,
     role: &ControlPlaneRole,
     version: KubernetesVersion,
+    is_api_down: bool,
 ) -> Result<(), StepError> {
     for component in COMPONENTS {
         let Some(text) = manifests::read_backup(host, component)? else { continue };
         let etcd_version = manifest::etcd_version(&text);
         let changed = files::write(host, &FileSpec::secret(manifests::live_path(component), text))?;
         host.sync();
+        let is_server = [Component::Etcd, Component::ApiServer].map(Component::name).contains(&component);
+        if is_api_down && is_server {
+            host.run(&systemd::command(Action::Restart, unit::KUBELET))?;
+        }
         if changed && component == Component::Etcd.name() {
             static_pods::restart_api_server(host, spec);
         }
