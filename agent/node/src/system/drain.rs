@@ -216,8 +216,7 @@ fn remove_all(client: &AdminClient<'_>, pods: &[&Pod], removal: Removal) -> Resu
 /// drain of a single-node cluster.
 fn is_last_dns_pod(client: &AdminClient<'_>, pod: &Pod) -> Result<bool, KubeError> {
     let all = dns::pods(client)?;
-    let works = |it: &&Pod| it.metadata.deletion_timestamp.is_none() && it.is_ready();
     let placed = all.iter().filter(|it| !it.is_over() && !it.has_no_place());
-    let (working, others): (Vec<&Pod>, Vec<&Pod>) = placed.partition(works);
+    let (working, others): (Vec<&Pod>, Vec<&Pod>) = placed.partition(|it| it.is_available());
     Ok(matches!(working[..], [only] if only.metadata.uid == pod.metadata.uid) && !others.is_empty())
 }
