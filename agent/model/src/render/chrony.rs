@@ -24,8 +24,8 @@ pub fn chrony(spec: &NodeSpec) -> Option<String> {
 driftfile /var/lib/chrony/chrony.drift
 logdir /var/log/chrony
 maxupdateskew 100.0
-# A clock that is far off at boot is set at once: certificates and etcd suffer from it. Later it is only slewed.
-makestep 1 3
+# Step the clock at any time. A VM that was suspended for an hour would need twelve hours to catch up by slewing.
+makestep 1 -1
 rtcsync
 ",
     );

@@ -75,7 +75,7 @@ impl Judge<'_> {
                 Reason::NodeLeaseStale,
                 name,
                 format!("the kubelet has not renewed its Lease for {age} s, but the Node is still marked Ready"),
-                "compare with the other nodes using `kubectl -n kube-node-lease get leases`; with a shell on the node: `journalctl -u kubelet`",
+                "run `kubectl -n kube-node-lease get leases -o yaml` twice. If the node's renewTime advances, its clock is behind: set NTP servers in [network] ntp. Otherwise, with a shell on the node: `journalctl -u kubelet`",
             );
         }
     }
