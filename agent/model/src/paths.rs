@@ -66,6 +66,8 @@ pub const VOTES: &str = "/var/lib/kindling/votes.json";
 pub const ETCD_REMOVED: &str = "/var/lib/kindling/etcd-removed";
 /// The mark that corresponds to [`JOINING`] for a member of an external etcd.
 pub const ETCD_BEGUN: &str = "/var/lib/kindling/etcd-member";
+/// Marks an external etcd member that has joined as a learner and may not have been promoted yet.
+pub const ETCD_LEARNER: &str = "/var/lib/kindling/etcd-learner";
 /// Manifests of add-ons with this cluster's values in them.
 pub const APPLIED_ADDONS: &str = "/var/lib/kindling/addons";
 /// A copy of the files that `kubeadm certs renew` overwrites: keys and the administrator's kubeconfig.
@@ -329,6 +331,7 @@ impl Removal {
                 VOTES,
                 ETCD_REMOVED,
                 ETCD_BEGUN,
+                ETCD_LEARNER,
                 APPLIED_ADDONS,
                 CERTS_RENEWAL,
                 SNAPSHOTS,

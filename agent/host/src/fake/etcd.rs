@@ -139,7 +139,13 @@ impl Fake {
                 if list.iter().any(|member| member["peerURLs"] == urls) {
                     return Err(400);
                 }
-                list.push(json!({ "id": 99, "name": "", "peerURLs": urls, "clientURLs": [] }));
+                list.push(json!({ "id": 99, "name": "", "peerURLs": urls, "clientURLs": [], "isLearner": body["isLearner"] == true }));
+                Ok("{}".into())
+            }
+            "/v3/cluster/member/promote" => {
+                let is_started_learner =
+                    |member: &&mut Value| member["isLearner"] == true && member["name"] != "";
+                list.iter_mut().find(is_started_learner).ok_or(400u16)?["isLearner"] = false.into();
                 Ok("{}".into())
             }
             _ => Err(404),

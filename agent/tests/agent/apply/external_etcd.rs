@@ -43,9 +43,10 @@ fn a_new_disk_of_a_known_etcd_member_becomes_a_new_member() {
             let members = host.etcd_members.borrow().clone().expect("they are known");
             let ids: Vec<u64> = members.iter().filter_map(|m| m["id"].as_u64()).collect();
             assert_eq!(ids, [1, 3, 99], "{what}");
+            assert_eq!(members[2]["isLearner"], false, "{what}");
             if !was_cut {
                 let changes = changes_of_members(&host);
-                assert_eq!(changes, ["remove", "add"]);
+                assert_eq!(changes, ["remove", "add", "promote"]);
                 assert_eq!(members[2]["peerURLs"], serde_json::json!(["https://10.0.0.41:2380"]), "{what}");
                 break;
             }

@@ -367,7 +367,7 @@ fn three_members_form_survive_and_take_a_rebuilt_one_back() {
         }
         assert_eq!(read("etcd1").unwrap().trim(), "running");
 
-        // What a control plane that joins asks: etcd1 is alone, and a learner comes that is not promoted.
+        // etcd1 is alone, as after a restore. It keeps its quorum while a second member joins.
         let change = |args: &[&str]| {
             // etcd wants those that stay to have seen each other for some seconds.
             world.wait_for("etcd1 changes its members", || {
@@ -380,20 +380,15 @@ fn three_members_form_survive_and_take_a_rebuilt_one_back() {
         }
         disks.insert("etcd2", Disk::fresh(&folder.join("etcd2")));
         let peer_urls = |name: &str| format!("--peer-urls=https://{}:2380", address(name));
-        change(&["add", "etcd2", "--learner", &peer_urls("etcd2")]);
+        world
+            .inside("cp1", || ask_first(&world, &cp, |etcd, at| etcd.add_learner(at, address("etcd2"))))
+            .unwrap();
+        assert_eq!(read("etcd1").unwrap().trim(), "running");
         let ask = || world.inside("cp1", || ask_first(&world, &cp, |etcd, at| etcd.members(at)));
         let list = || ask().unwrap();
         let learner = member_at(&list(), address("etcd2")).unwrap().clone();
         assert!(learner.learner && !learner.started, "{learner:?}");
-        std::thread::scope(|scope| {
-            let joining = scope.spawn(|| run(&world, &specs["etcd2"], &disks["etcd2"], &Heard::default()));
-            world.wait_for("the learner has caught up", || {
-                world
-                    .inside("cp1", || ask_first(&world, &cp, |etcd, at| etcd.promote(at, learner.id)))
-                    .is_ok()
-            });
-            assert_eq!(joining.join().unwrap().state, State::Done);
-        });
+        done(&world, &specs["etcd2"], &disks["etcd2"]);
         assert!(list().iter().all(|member| member.started && !member.learner), "{:?}", list());
 
         // An announced member never comes, and the member that knows of it restarts: no client gets an answer.

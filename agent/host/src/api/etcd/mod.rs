@@ -291,9 +291,10 @@ impl<'a> Etcd<'a> {
         })
     }
 
-    /// Announces a new member with a vote through the one at `at`.
-    pub fn add(&self, at: Ipv4Addr, peer: Ipv4Addr) -> Result<(), KubeError> {
-        self.post(at, "/v3/cluster/member/add", &json!({ "peerURLs": [peer_url(peer)] }), MEMBERSHIP_TIMEOUT)
+    /// Adds `peer` as a learner, through the member at `at`. A learner does not count towards the quorum.
+    pub fn add_learner(&self, at: Ipv4Addr, peer: Ipv4Addr) -> Result<(), KubeError> {
+        let body = json!({ "peerURLs": [peer_url(peer)], "isLearner": true });
+        self.post(at, "/v3/cluster/member/add", &body, MEMBERSHIP_TIMEOUT)
     }
 
     /// Removes a member through the one at `at`, in one attempt; one that is gone already is no error.

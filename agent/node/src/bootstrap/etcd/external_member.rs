@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use super::health::{REQUEST_TIMEOUT, identity};
 use crate::bootstrap::quorum::{Voters, refused};
 use crate::bootstrap::reconcile::Context;
+use host::Host;
 use host::api::etcd::{Etcd, Member, member_at};
 use host::error::StepError;
 use host::kube::KubeError;
@@ -26,25 +27,15 @@ pub enum Entry {
 }
 
 /// Decides whether this node's etcd member bootstraps a new cluster or joins a running cluster. If the member joins,
-/// this function also adds it to the running cluster's member list.
+/// this function also adds it to the running cluster as a learner; see [`promote`].
 ///
 /// After a disk replacement, the cluster may still list this node's previous member. That member is removed first. The
 /// removal needs quorum, happens at most once, and never affects another node's member.
 pub fn enter(cx: &mut Context<'_>) -> Result<Entry, StepError> {
-    let (host, spec) = (cx.host, cx.spec);
-    let role = spec.etcd().expect("this step should run only on an external etcd node");
-    let identity = |name: &str| identity(host, &format!("{ETCD_PKI}/{name}"));
-    let (peer, client) = (identity("peer")?, identity("client")?);
-    let voters = Voters::new(host, spec, role.members.values().copied(), &role.ca, client.clone());
-    let (as_peer, as_client) = (
-        Etcd::with(host, &role.ca, peer, REQUEST_TIMEOUT),
-        Etcd::with(host, &role.ca, client, REQUEST_TIMEOUT),
-    );
-    let retry_policy = voters.retry_policy();
-    let mut joiner = Joiner { spec, role, voters, as_peer, as_client, removed: None };
+    let mut joiner = Joiner::new(cx.host, cx.spec)?;
     let entry = wait(
-        host,
-        retry_policy,
+        cx.host,
+        joiner.voters.retry_policy(),
         cx.waiting,
         || joiner.attempt(),
         "bring the other etcd hosts back online: etcd needs quorum to add or remove a member",
@@ -55,6 +46,14 @@ pub fn enter(cx: &mut Context<'_>) -> Result<Entry, StepError> {
         (cx.working)(&remark);
     }
     Ok(entry)
+}
+
+/// Waits until this node's running learner has caught up with the leader, and promotes it to a voting member. Does
+/// nothing if the member already votes.
+pub fn promote(cx: &mut Context<'_>) -> Result<(), StepError> {
+    let joiner = Joiner::new(cx.host, cx.spec)?;
+    let remedy = "check that the other etcd hosts are online, and that they can reach this host on port 2380";
+    wait(cx.host, joiner.voters.retry_policy(), cx.waiting, || joiner.promote().into(), remedy)
 }
 
 /// An etcd member's address, and the member list that this member reports.
@@ -108,7 +107,31 @@ struct Joiner<'a> {
     removed: Option<u64>,
 }
 
-impl Joiner<'_> {
+impl<'a> Joiner<'a> {
+    fn new(host: &'a dyn Host, spec: &'a NodeSpec) -> Result<Self, StepError> {
+        let role = spec.etcd().expect("this step should run only on an external etcd node");
+        let identity = |name: &str| identity(host, &format!("{ETCD_PKI}/{name}"));
+        let (peer, client) = (identity("peer")?, identity("client")?);
+        let voters = Voters::new(host, spec, role.members.values().copied(), &role.ca, client.clone());
+        let as_peer = Etcd::with(host, &role.ca, peer, REQUEST_TIMEOUT);
+        let as_client = Etcd::with(host, &role.ca, client, REQUEST_TIMEOUT);
+        Ok(Self { spec, role, voters, as_peer, as_client, removed: None })
+    }
+
+    fn promote(&self) -> Result<(), Reason> {
+        // Only a voting member with quorum serves a linearizable read.
+        let is_voter = |ip: &&Ipv4Addr| self.as_client.answers(**ip).is_ok();
+        let voter = *self
+            .role
+            .members
+            .values()
+            .find(is_voter)
+            .ok_or("cannot promote this host's etcd learner: no quorum")?;
+        let list = self.as_peer.members(voter)?;
+        let own = member_at(&list, self.spec.address()).ok_or("etcd does not list this host as a member")?;
+        if own.learner { self.as_client.promote(voter, own.id).map_err(not_changed) } else { Ok(()) }
+    }
+
     fn attempt(&mut self) -> Attempt<Entry> {
         let (lists, fault) = self.lists();
         if !lists.iter().all(|(_, list)| is_awaited(list, self.spec.address())) {
@@ -148,7 +171,7 @@ impl Joiner<'_> {
     }
 
     fn change_members(&mut self, lists: &[List]) -> Attempt<Entry> {
-        // Check this before health: a single-member cluster that has added this node has no quorum until it starts.
+        // Check this before health: if this node was added as a voter, the cluster may lack quorum until it starts.
         if let Some((_, list)) = lists.iter().find(|(_, list)| is_added(list, self.spec.address())) {
             return Attempt::Ready(Entry::Existing(named(list, self.spec, self.role)));
         }
@@ -158,7 +181,7 @@ impl Joiner<'_> {
         };
         match change(list, self.spec.address(), self.removed) {
             Change::Done => Attempt::Ready(Entry::Existing(named(list, self.spec, self.role))),
-            Change::Add => match self.as_client.add(*ip, self.spec.address()) {
+            Change::Add => match self.as_client.add_learner(*ip, self.spec.address()) {
                 Ok(()) => {
                     Attempt::not_yet("this host was just added to etcd, but is not in the member list yet")
                 }

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::bootstrap::crash_log;
-use crate::bootstrap::etcd::external_member::{Entry, enter};
+use crate::bootstrap::etcd::external_member::{Entry, enter, promote};
 use crate::bootstrap::etcd::wal::{self, Log};
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::systemd::{self, Action};
@@ -23,7 +23,7 @@ use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, exists};
 use model::file_spec::FileSpec;
 use model::paths::unit::ETCD as UNIT;
-use model::paths::{ETCD_BEGUN, ETCD_DATA, ETCD_FILE, ETCD_MEMBER, VOTES};
+use model::paths::{ETCD_BEGUN, ETCD_DATA, ETCD_FILE, ETCD_LEARNER, ETCD_MEMBER, VOTES};
 use model::render;
 use model::render::ClusterState;
 use model::role::etcd_version::EtcdVersion;
@@ -63,6 +63,9 @@ impl Reconcile for EtcdMember {
         if !data {
             return Ok(CheckResult::Differs("the etcd member has no data yet".into()));
         }
+        if exists(host, ETCD_LEARNER)? {
+            return Ok(CheckResult::Differs("the etcd member may still be a learner".into()));
+        }
         if !systemd::is_enabled(host, UNIT) {
             return Ok(CheckResult::Differs(format!("{UNIT} is not enabled")));
         }
@@ -90,7 +93,7 @@ impl Reconcile for EtcdMember {
             files::write(host, &self.config)?;
             stop(host)?;
             start(cx)?;
-            return Ok(None);
+            return finish_join(cx).map(|()| None);
         }
         if !exists(host, ETCD_BEGUN)? {
             host.write(Path::new(ETCD_BEGUN), b"etcd was started on this disk\n", 0o644)
@@ -118,6 +121,7 @@ impl Reconcile for EtcdMember {
                 (members, ClusterState::New { token: &formation.token }, None)
             }
             Entry::Existing(members) => {
+                files::write(host, &FileSpec::public(ETCD_LEARNER, "not promoted yet\n"))?;
                 let remark = "joined the existing etcd cluster".to_owned();
                 (members.clone(), ClusterState::Existing, Some(remark))
             }
@@ -126,6 +130,7 @@ impl Reconcile for EtcdMember {
         files::write(host, &FileSpec::public(ETCD_FILE, text))?;
         start(cx)?;
         files::write(host, &self.config)?;
+        finish_join(cx)?;
         Ok(remark)
     }
 
@@ -136,6 +141,15 @@ impl Reconcile for EtcdMember {
     fn commands(&self) -> Vec<String> {
         vec![format!("systemctl enable --now {UNIT}")]
     }
+}
+
+/// Promotes the member if it joined as a learner.
+fn finish_join(cx: &mut Context<'_>) -> Result<(), StepError> {
+    if !exists(cx.host, ETCD_LEARNER)? {
+        return Ok(());
+    }
+    promote(cx)?;
+    files::remove(cx.host, ETCD_LEARNER)
 }
 
 fn role<'s>(cx: &Context<'s>) -> &'s EtcdRole {
