@@ -6,8 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use reqwest::blocking::{Client, Response};
-use reqwest::header::{CONTENT_TYPE, DATE};
+use flate2::read::MultiGzDecoder;
+use reqwest::blocking::{Client, RequestBuilder, Response};
+use reqwest::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, DATE};
 use serde_json::Value;
 use time::format_description::well_known::Rfc2822;
 use time::{Date, OffsetDateTime};
@@ -208,7 +209,9 @@ impl Kube {
 
     /// The body of a 2xx answer.
     pub fn send(&self, what: &Request<'_>) -> Result<String, KubeError> {
-        self.body(what.path, self.answer(what, self.timeout)?)
+        // The API server compresses only large responses, such as a page of Nodes.
+        let request = self.build(what, self.timeout).header(ACCEPT_ENCODING, "gzip");
+        self.body(what.path, self.execute(what.path, request)?)
     }
 
     /// Sends a watch request, and calls `on_event` with each event until it returns `Break` or the server ends the watch.
@@ -218,7 +221,7 @@ impl Kube {
         timeout: Duration,
         on_event: &mut dyn FnMut(&str) -> ControlFlow<()>,
     ) -> Result<(), KubeError> {
-        let response = self.answer(&Request::get(path), timeout)?.take(MAX_RESPONSE_BYTES);
+        let response = self.stream(&Request::get(path), timeout)?.take(MAX_RESPONSE_BYTES);
         for line in BufReader::new(response).lines() {
             if on_event(&line.map_err(|error| self.interrupted(&error))?).is_break() {
                 break;
@@ -229,7 +232,10 @@ impl Kube {
 
     fn body(&self, path: &str, response: Response) -> Result<String, KubeError> {
         let mut bytes = Vec::new();
-        response
+        let is_compressed = response.headers().get(CONTENT_ENCODING).is_some_and(|name| name == "gzip");
+        let reader: Box<dyn Read> =
+            if is_compressed { Box::new(MultiGzDecoder::new(response)) } else { Box::new(response) };
+        reader
             .take(MAX_RESPONSE_BYTES + 1)
             .read_to_end(&mut bytes)
             .map_err(|error| self.interrupted(&error))?;
@@ -254,11 +260,10 @@ impl Kube {
 
     /// The body of a 2xx answer, read as it comes; `timeout` bounds all of it.
     pub fn stream(&self, what: &Request<'_>, timeout: Duration) -> Result<impl Read + use<>, KubeError> {
-        self.answer(what, timeout)
+        self.execute(what.path, self.build(what, timeout))
     }
 
-    /// An answer that is no refusal.
-    fn answer(&self, what: &Request<'_>, timeout: Duration) -> Result<Response, KubeError> {
+    fn build(&self, what: &Request<'_>, timeout: Duration) -> RequestBuilder {
         let url = self.url(what.path);
         log::debug!("{:?} {url}", what.method);
         let mut request = match what.method {
@@ -275,18 +280,23 @@ impl Kube {
         if let Some(body) = what.body {
             request = request.json(body);
         }
+        request
+    }
+
+    /// Sends the request for `path`. Fails unless the response has a 2xx status.
+    fn execute(&self, path: &str, request: RequestBuilder) -> Result<Response, KubeError> {
         let response = request.send().map_err(|error| self.classify(&error))?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
         }
-        let body = self.body(what.path, response)?;
+        let body = self.body(path, response)?;
         let message = serde_json::from_str(&body)
             .map_or_else(|_| status.canonical_reason().unwrap_or("").to_owned(), Refusal::words);
         Err(KubeError::Status {
             address: self.server.address,
             status: status.as_u16(),
-            path: what.path.to_owned(),
+            path: path.to_owned(),
             message: shown(&message),
         })
     }

@@ -5,12 +5,17 @@ use std::net::TcpListener;
 use std::process::{Command, Output};
 use std::sync::{Arc, Mutex};
 
+use flate2::{Compression, read::GzEncoder};
 use rustls::{ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
 use crate::json::root;
 use crate::support::Scratch;
 use crate::token::{folder, tls};
+
+/// The mock server's clock, as a header and in seconds since the epoch.
+const DATE: &str = "Sun, 09 Sep 2001 01:46:40 GMT";
+const NOW: u64 = 1_000_000_000;
 
 struct Api {
     scratch: Scratch,
@@ -22,6 +27,15 @@ struct Api {
 
 fn recorded(name: &str) -> String {
     std::fs::read_to_string(root().join("agent/tests/data/released/121c2fb/upgrade").join(name)).unwrap()
+}
+
+/// Returns a page with one of the recorded Nodes.
+fn node_page(at: usize) -> String {
+    let mut nodes = serde_json::from_str::<Value>(&recorded("nodes.json")).unwrap()["items"].take();
+    // The recorded Nodes omit the UID, which the API server always returns.
+    nodes[at]["metadata"]["uid"] = "1".into();
+    let next = nodes.get(at + 1).map_or(String::new(), |_| (at + 1).to_string());
+    json!({ "metadata": { "continue": next }, "items": [nodes[at]] }).to_string()
 }
 
 impl Api {
@@ -65,10 +79,10 @@ impl Api {
                 }
                 let (status, body) = match head[0].split(' ').nth(1).unwrap() {
                     "/version" => (200, "{}".to_owned()),
-                    // The recorded Nodes omit the UID, which the API server always returns.
-                    "/api/v1/nodes?limit=500" => {
-                        (200, recorded("nodes.json").replace("\"name\":", "\"uid\": \"1\", \"name\":"))
-                    }
+                    path if path.starts_with("/api/v1/nodes?limit=500") => (
+                        200,
+                        node_page(path.split_once("&continue=").map_or(0, |(_, at)| at.parse().unwrap())),
+                    ),
                     "/api/v1/namespaces/kube-system/configmaps/kindling-upgrade" => {
                         let mut config_map = config_map.lock().unwrap();
                         let patch: Value = serde_json::from_slice(&request).unwrap_or_default();
@@ -81,13 +95,15 @@ impl Api {
                     path if path.starts_with("/api/v1/nodes/") => (200, "{}".to_owned()),
                     _ => (404, "{}".to_owned()),
                 };
+                assert!(head[0].contains("/version") || head.contains(&"accept-encoding: gzip".into()));
+                let mut compressed = Vec::new();
+                GzEncoder::new(body.as_bytes(), Compression::fast()).read_to_end(&mut compressed).unwrap();
                 let stream = stream.get_mut();
-                write!(
-                    stream,
-                    "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
-                    body.len()
-                )
-                .unwrap();
+                let head = format!(
+                    "HTTP/1.1 {status} X\r\nConnection: close\r\nDate: {DATE}\r\nContent-Encoding: gzip\r\nContent-Length: {}\r\n\r\n",
+                    compressed.len()
+                );
+                stream.write_all(&[head.into_bytes(), compressed].concat()).unwrap();
                 stream.flush().unwrap();
             }
         });
@@ -238,4 +254,26 @@ fn resume_stores_valid_overrides_and_lists_all_invalid_ones() {
         (&api.plan()["skip"], &api.plan()["forceDrain"]),
         (&Value::Null, &json!(["master1", "node1"]))
     );
+}
+
+#[test]
+fn status_reads_every_page_of_a_compressed_node_list() {
+    let (_, status) = Api::start().upgrade("status");
+    for node in ["master1", "master2", "master3", "node1"] {
+        assert!(status["nodes"][node].is_string(), "{node}: {status}");
+    }
+}
+
+#[test]
+fn status_reports_a_missing_coordinator_after_five_minutes() {
+    let api = Api::start();
+    for (minutes, is_reported) in [(4, false), (6, true)] {
+        api.set("since", (NOW - minutes * 60).into());
+        let message = api.upgrade("status").1["message"].to_string();
+        assert_eq!(
+            message.contains("no control plane node has coordinated the upgrade"),
+            is_reported,
+            "{message}"
+        );
+    }
 }
