@@ -307,3 +307,12 @@ fn rejected_node_update_appears_in_the_status_and_eventually_stops_the_upgrade()
     assert!(upgrade_data(&host, "said").starts_with("the coordinator kept failing for 30 minutes: "));
     assert!(host.now() - start > Duration::from_secs(30 * 60));
 }
+
+#[test]
+fn rollback_assigns_tasks_while_a_webhook_rejects_node_updates() {
+    let (host, mut rollback) = (draining(&[], &[]), upgrade_spec());
+    rollback.plan.is_rollback = true;
+    host.cluster.borrow_mut().upgrade = Some(crate::upgrade::stored(&rollback));
+    host.cluster.borrow_mut().rejects_node_changes = true;
+    assert!(step(&host, None).contains(&format!("{BOOT}/status")));
+}

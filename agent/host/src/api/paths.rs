@@ -78,6 +78,10 @@ pub fn object<K: Resource>(namespace: Option<&str>, name: &str) -> String {
     format!("{}/{name}", collection::<K>(namespace))
 }
 
+pub fn node_status(name: &str) -> String {
+    format!("{}/status", object::<Node>(None, name))
+}
+
 /// The query parameter that limits a list to one page. kubectl uses the same page size.
 pub const PAGE_LIMIT: &str = "limit=500";
 

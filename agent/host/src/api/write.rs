@@ -57,6 +57,14 @@ pub trait Writer: Reader {
         self.patch::<Node>(None, name, patch)
     }
 
+    /// Patches a Node's labels and annotations. If that fails, uses the status subresource, which kubelets depend on and
+    /// which admission webhooks therefore rarely cover. Returns the first error if both requests fail.
+    fn patch_node_metadata(&self, name: &str, patch: &Patch) -> Result<(), KubeError> {
+        self.patch_node(name, patch).or_else(|error| {
+            send(self, Method::Patch, &paths::node_status(name), Some(&patch.body())).map_err(|_| error)
+        })
+    }
+
     fn cordon(&self, node: &str) -> Result<(), KubeError> {
         self.patch_node(node, &Patch::default().with_unschedulable(Some(true)))
     }

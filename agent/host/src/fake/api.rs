@@ -23,6 +23,7 @@ impl Fake {
         }
         if request.method != Method::Get
             && request.path.starts_with("/api/v1/nodes/")
+            && !request.path.ends_with("/status")
             && self.cluster.borrow().rejects_node_changes
         {
             return Err(Refusal::Status(422));

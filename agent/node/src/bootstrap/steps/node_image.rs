@@ -18,11 +18,13 @@ pub(super) fn own_node(cx: &mut Context<'_>) -> Result<Node, StepError> {
     retry_api(cx, REMEDY, || Ok::<_, Reason>(as_kubelet(host, spec)?.node(spec.name.as_str())?))
 }
 
-/// Patches this node's Node object with the kubelet's credentials. A kubelet may modify only its own Node
+/// Patches this Node's metadata with the kubelet's credentials. A kubelet may modify only its own Node
 /// (<https://kubernetes.io/docs/reference/access-authn-authz/admission-controllers/#noderestriction>).
 pub(super) fn patch_own_node(cx: &mut Context<'_>, patch: &Patch) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
-    retry_api(cx, REMEDY, || Ok::<_, Reason>(as_kubelet(host, spec)?.patch_node(spec.name.as_str(), patch)?))
+    retry_api(cx, REMEDY, || {
+        Ok::<_, Reason>(as_kubelet(host, spec)?.patch_node_metadata(spec.name.as_str(), patch)?)
+    })
 }
 
 #[derive(Debug, Clone, PartialEq)]

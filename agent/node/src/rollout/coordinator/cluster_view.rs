@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use host::api::admin_client::AdminClient;
 use host::api::lease::Lock;
-use host::api::objects::Node;
+use host::api::objects::{Node, Patch};
 use host::api::read::Reader;
-use host::api::upgrade::{UpgradeState, node_status, set_assignment, set_host_status, update};
+use host::api::upgrade::{UpgradeState, annotate, node_status, set_assignment, set_host_status, update};
+use host::api::write::Writer;
 use host::error::StepError;
 use host::kube::KubeError;
 use model::ports::UPGRADE;
 use model::role::ControlPlaneRole;
-use model::upgrade::{Assignment, NodeStatus, Plan};
+use model::upgrade::{ASSIGNMENT, Assignment, NodeStatus, Plan, Task};
 
 /// The maximum size of the upgrade status that the coordinator accepts from a load balancer or external etcd node.
 const MAX_STATUS_BYTES: usize = 8 << 10;
@@ -84,7 +85,21 @@ impl<'a> ClusterView<'a> {
             let updated = NodeStatus { assignment: assignment.cloned(), ..member.clone() };
             return update(self.client, &set_host_status(&updated)).map_err(retryable);
         }
-        set_assignment(self.client, name, unschedulable, assignment).map_err(retryable)
+        let result = set_assignment(self.client, name, unschedulable, assignment);
+        let is_recovery = self.upgrade_state.upgrade_spec.plan.is_rollback
+            || assignment.is_some_and(|it| it.task == Task::Revert);
+        if result.is_ok() || !is_recovery {
+            return result.map_err(retryable);
+        }
+        // The new image may have broken an admission webhook for Nodes, so a rollback cannot depend on the cordon.
+        self.client.patch_node_metadata(name, &annotate(ASSIGNMENT, assignment)).map_err(retryable)?;
+        if unschedulable.is_some()
+            && let Err(error) =
+                self.client.patch_node(name, &Patch::default().with_unschedulable(unschedulable))
+        {
+            log::warn!("{name}: cannot cordon or uncordon the node; the rollback continues: {error}");
+        }
+        Ok(())
     }
 }
 

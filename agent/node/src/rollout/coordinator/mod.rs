@@ -296,16 +296,24 @@ impl Coordinator<'_> {
 
     fn finish(&self, view: &ClusterView<'_>, status: &StatusWriter<'_>) -> Result<Option<End>, StepError> {
         let upgrade_spec = &view.upgrade_state.upgrade_spec;
-        let mut message = String::new();
+        let mut notes = Vec::new();
         if upgrade_spec.desired_state != DesiredState::Abort {
             self.update_addons(view)?;
             let left = left_behind(upgrade_spec, &view.members, self.host.wall_clock()).into_iter();
             let left: Vec<String> = left.map(|(name, why)| format!("{name} ({why})")).collect();
             if !left.is_empty() {
-                message = format!("not rolled back: {}", short_list(&left));
+                notes.push(format!("not rolled back: {}", short_list(&left)));
             }
         }
+        let cordoned = view.nodes.iter().filter(|node| node.spec.unschedulable);
+        let cordoned: Vec<String> = cordoned.map(|node| node.name().to_owned()).collect();
+        if upgrade_spec.plan.is_rollback && !cordoned.is_empty() {
+            notes.push(format!(
+                "still cordoned: {}; run `kubectl uncordon NODE` if that is not intended",
+                short_list(&cordoned)
+            ));
+        }
         rebalance(self.spec, view.client);
-        status.end(Phase::Done, &message)
+        status.end(Phase::Done, &notes.join("; "))
     }
 }

@@ -225,7 +225,7 @@ impl NodeUpgrader<'_> {
                 .labels
                 .insert(VERSION_LABEL.to_owned(), running(self.host).map(|image| image.version));
         }
-        self.retry_as_kubelet(|api| api.patch_node(self.spec.name.as_str(), &patch))
+        self.retry_as_kubelet(|api| api.patch_node_metadata(self.spec.name.as_str(), &patch))
     }
 
     /// Reads this node's Node object. Returns `None` on a host without a kubelet.
