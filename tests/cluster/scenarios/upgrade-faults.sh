@@ -117,13 +117,14 @@ manual_edits() {
     kubectl -n kube-system set env daemonset/kube-proxy BY_HAND=1
     kubectl -n kube-system get configmap coredns kube-proxy -o yaml |
         sed -e 's/^\( *\)loadbalance$/&\n\1template ANY AAAA example.test {\n\1   rcode NOERROR\n\1}/' -e 's/strictARP: false/strictARP: true/' | kubectl replace -f -
-    inside master1 sed -i 's/--bind-address=127.0.0.1/--bind-address=0.0.0.0/' /etc/kubernetes/manifests/kube-scheduler.yaml
+    inside master1 sed -i 's/--bind-address=127.0.0.1/--bind-address=0.0.0.0/; s/cpu: 100m/cpu: 110m/' /etc/kubernetes/manifests/kube-scheduler.yaml
     within "the scheduler runs with the edited flag" 120 scheduler_has_flag --bind-address=0.0.0.0
     within "kube-proxy runs with its edits" 120 kubectl -n kube-system rollout status daemonset/kube-proxy --timeout=10s
     upgrade_command "$UPDATE_FROM" --dry-run --json >"$plan"
-    eventually "the plan has a warning for each edit that is at risk" 1 jq -e '[.warning_details[] | .reason + " " + .message] | length == 3
+    eventually "the plan has a warning for each edit that is at risk" 1 jq -e '[.warning_details[] | .reason + " " + .message] | length == 4
         and (.[0] | test("^custom-corefile .*: template;")) and (.[1] | test("^addon-edit-lost .*kube-proxy: env$"))
-        and (.[2] | test("^manifest-edit-lost .*kube-scheduler-master1.*: --bind-address[.]"))' "$plan"
+        and (.[2] | test("^manifest-edit-lost .*kube-scheduler-master1.*: --bind-address[.]"))
+        and (.[3] | test("^manifest-edit-lost .*kube-scheduler-master1.*: resources[.]"))' "$plan"
     every=500ms upgrade_under_clients
     eventually "kube-proxy is upgraded" 1 has_own_version
     kubectl -n kube-system get deployment/coredns daemonset/kube-proxy configmap/coredns configmap/kube-proxy -o yaml >"$work/addons"

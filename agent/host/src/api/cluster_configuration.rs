@@ -31,11 +31,12 @@ pub fn find(api: &impl Reader) -> Result<Option<ConfigMap>, KubeError> {
 pub struct ClusterConfiguration {
     /// The version of the cluster, which `kubeadm upgrade apply` writes anew.
     pub kubernetes_version: Option<String>,
+    pub image_repository: Option<String>,
     dns: Dns,
     etcd: Etcd,
-    api_server: Flags,
-    controller_manager: Flags,
-    scheduler: Flags,
+    api_server: ComponentSettings,
+    controller_manager: ComponentSettings,
+    scheduler: ComponentSettings,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
@@ -48,13 +49,15 @@ struct Dns {
 #[serde(default)]
 struct Etcd {
     external: Option<IgnoredAny>,
-    local: Flags,
+    local: ComponentSettings,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Flags {
+struct ComponentSettings {
     extra_args: Vec<Argument>,
+    extra_envs: Vec<Argument>,
+    extra_volumes: Vec<Argument>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
@@ -90,13 +93,27 @@ impl ClusterConfiguration {
 
     /// The flags that kubeadm gives a component beside its own.
     pub fn flags(&self, component: Component) -> BTreeMap<String, String> {
-        let Flags { extra_args } = match component {
+        let flags = self.component(component).extra_args.iter();
+        flags.map(|flag| (flag.name.clone(), flag.value.clone())).collect()
+    }
+
+    /// Whether the component's `extraEnvs` has a variable with this name.
+    pub fn has_variable(&self, component: Component, name: &str) -> bool {
+        self.component(component).extra_envs.iter().any(|variable| variable.name == name)
+    }
+
+    /// Whether the component's `extraVolumes` has a volume with this name.
+    pub fn has_volume(&self, component: Component, name: &str) -> bool {
+        self.component(component).extra_volumes.iter().any(|volume| volume.name == name)
+    }
+
+    fn component(&self, component: Component) -> &ComponentSettings {
+        match component {
             Component::ApiServer => &self.api_server,
             Component::ControllerManager => &self.controller_manager,
             Component::Scheduler => &self.scheduler,
             Component::Etcd => &self.etcd.local,
-        };
-        extra_args.iter().map(|flag| (flag.name.clone(), flag.value.clone())).collect()
+        }
     }
 
     pub fn has_external_etcd(&self) -> bool {

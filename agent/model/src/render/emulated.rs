@@ -25,11 +25,14 @@ pub fn drop_ins() -> Vec<FileSpec> {
     EMULATED_DROP_INS.map(|path| FileSpec::public(path, text.clone())).into()
 }
 
+/// The failure threshold that [`patient_probes`] sets.
+pub const LIVENESS_FAILURES: u64 = 90;
+
 /// kubeadm's patches by which a component of the control plane may fail its liveness probe for 15 minutes, not for 80 s. One that is
 /// only short of a processor needs minutes of it to start again, and is then ended once more.
 pub fn patient_probes() -> Vec<FileSpec> {
     let patch = |name: &str| {
-        let probe = Map::new().with("failureThreshold", 90);
+        let probe = Map::new().with("failureThreshold", LIVENESS_FAILURES);
         let container = Map::new().with("name", name).with("livenessProbe", probe);
         let pod = Map::new().with("spec", Map::new().with("containers", vec![container]));
         FileSpec::public(format!("{PATCHES}/{name}0+strategic.yaml"), documents([pod]))

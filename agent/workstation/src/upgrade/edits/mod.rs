@@ -1,6 +1,7 @@
 //! Warns about the operator's manual changes that an upgrade would undo or cannot migrate.
 
 mod managed_fields;
+mod static_pod_fields;
 mod static_pods;
 
 use serde_json::Value;
@@ -80,6 +81,19 @@ pub fn lost_to_kubeadm(
                 short_list(&flags)
             )))
         }));
+        for (pod, component) in pods.iter().filter_map(|pod| Some((pod, static_pods::component_of(pod)?))) {
+            let Some(object) = kube.find(&paths::object::<Pod>(Some(KUBE_SYSTEM), pod.name()))? else {
+                continue;
+            };
+            let fields = static_pod_fields::edited(&object, component, config);
+            if !fields.is_empty() {
+                found.push(Reason::ManifestEditLost.because(format!(
+                    "kubeadm will rewrite the manifest of {}, and undo the manual changes to these fields: {}. To keep a volume or an environment variable, set it under `extraVolumes` or `extraEnvs` in the ConfigMap {KUBE_SYSTEM}/kubeadm-config",
+                    pod.name(),
+                    fields.join(", ")
+                )));
+            }
+        }
     }
     Ok(found)
 }

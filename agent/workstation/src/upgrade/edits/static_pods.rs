@@ -47,11 +47,7 @@ fn defaults(component: Component) -> &'static str {
 /// Returns the names of the flags that were added to, changed in or removed from `pod` by hand. Returns `None` if there
 /// are none, or if `pod` is not a control plane static pod. Values are omitted, because they may be secret.
 pub fn edited_flags(pod: &Pod, config: &ClusterConfiguration) -> Option<Vec<String>> {
-    let components =
-        [Component::ApiServer, Component::ControllerManager, Component::Scheduler, Component::Etcd];
-    let component = components
-        .into_iter()
-        .find(|it| pod.is_mirror() && pod.metadata.is_labelled("component", it.name()))?;
+    let component = component_of(pod)?;
     let configured = config.flags(component);
     let mut expected: BTreeMap<&str, Option<&str>> =
         defaults(component).split_whitespace().map(split).collect();
@@ -66,6 +62,13 @@ pub fn edited_flags(pod: &Pod, config: &ClusterConfiguration) -> Option<Vec<Stri
     let names: Vec<String> =
         changed.map(|(name, _)| *name).chain(removed).map(|name| format!("--{name}")).collect();
     (!names.is_empty()).then_some(names)
+}
+
+/// Returns the component that `pod` runs, if it is a control plane static pod.
+pub fn component_of(pod: &Pod) -> Option<Component> {
+    [Component::ApiServer, Component::ControllerManager, Component::Scheduler, Component::Etcd]
+        .into_iter()
+        .find(|it| pod.is_mirror() && pod.metadata.is_labelled("component", it.name()))
 }
 
 fn split(flag: &str) -> (&str, Option<&str>) {
