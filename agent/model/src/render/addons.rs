@@ -7,7 +7,7 @@ use crate::role::shared::FlannelBackend;
 
 /// Replaces `@PODS@`, `@SERVICES@`, `@IMAGE_REPOSITORY@` and `@FLANNEL_BACKEND@` by the cluster's values.
 pub fn substitute(text: &str, kubernetes: &Kubernetes) -> String {
-    let repository = kubernetes.images.image_repository.as_deref().unwrap_or("registry.k8s.io");
+    let repository = kubernetes.images.repository();
     let flannel = kubernetes.flannel;
     let backend = match flannel.backend {
         FlannelBackend::Vxlan => json!({ "Type": "vxlan", "Port": flannel.vxlan_port }),

@@ -40,6 +40,11 @@ impl Default for Images {
 }
 
 impl Images {
+    /// Returns the configured image repository, or kubeadm's default.
+    pub fn repository(&self) -> &str {
+        self.image_repository.as_deref().unwrap_or("registry.k8s.io")
+    }
+
     /// Reads the keys of a file's root.
     pub fn read(root: &mut Section<'_, '_>) -> Self {
         let images = Self {

@@ -26,7 +26,7 @@ fn pause_image(kubernetes: &Kubernetes) -> String {
         34..36 => "3.10.1",
         _ => "3.10.2",
     };
-    format!("{}/pause:{tag}", kubernetes.images.image_repository.as_deref().unwrap_or("registry.k8s.io"))
+    format!("{}/pause:{tag}", kubernetes.images.repository())
 }
 
 /// Returns the steps that configure and start the selected runtime for the kubelet.

@@ -93,7 +93,7 @@ fn error_of(pod: &Pod) -> String {
 }
 
 fn manifest(name: &str, node: &Node, kubernetes: &Kubernetes) -> Value {
-    let repository = kubernetes.images.image_repository.as_deref().unwrap_or("registry.k8s.io");
+    let repository = kubernetes.images.repository();
     let version =
         KubernetesVersion::of_program(&node.status.node_info.kubelet_version).unwrap_or(kubernetes.version);
     json!({
