@@ -47,7 +47,11 @@ pub enum Command {
     MayStart,
     /// Perform this node's part of a cluster upgrade (run by kindling-upgrade.service)
     #[command(hide = true, name = "take-turns")]
-    UpgradeAgent,
+    UpgradeAgent {
+        /// Wait up to a minute for an upgrade to start; ignored on workers
+        #[arg(long)]
+        wait: bool,
+    },
     /// Report to keepalived whether this host should own the VIP (run by kindling-watcher.service)
     #[command(hide = true, alias = "watch-endpoint")]
     Watch,
@@ -62,9 +66,9 @@ impl Command {
             Self::Restore(options) => restore::restore(&options),
             Self::ImportImages => import_images::import_images(),
             Self::MayStart => may_start::may_start(),
-            Self::UpgradeAgent => {
+            Self::UpgradeAgent { wait } => {
                 let _lines = Lines::new();
-                upgrade_agent::run_upgrade_agent()
+                upgrade_agent::run_upgrade_agent(wait)
             }
             Self::Watch => {
                 let _lines = Lines::new();

@@ -6,7 +6,7 @@ use super::restore::recover_after_restore;
 use super::support::{facts_error, load_spec, lock};
 use crate::rollout::coordinator::Coordinator;
 use crate::rollout::node::{NodeUpgrader, host_report};
-use crate::rollout::state::{POLL_INTERVAL, upgrade_state};
+use crate::rollout::state::{POLL_INTERVAL, upgrade_state, wait_for_start};
 use crate::system::control_planes;
 use crate::system::facts::Facts;
 use crate::system::files;
@@ -20,22 +20,26 @@ use host::{Host, exists};
 use model::error::{CliResult, Diagnostic, Exit};
 use model::paths::{KUBELET_CONF, ROLE_FILE, STAGED, unit};
 use model::ports::UPGRADE;
-use model::role::NodeSpec;
+use model::role::{NodeSpec, Role};
 use model::upgrade::{DesiredState, Phase};
 
 /// How long the upgrade agent waits before it exits. On a control plane node, a background thread coordinates the
 /// upgrade. That thread needs this time to release its Lease, and to notify load balancers and external etcd nodes that
 /// the upgrade has finished.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(10);
-const AGENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// How long to wait for a requested reboot to stop this process. If the timer started the process again before the
+/// reboot, the process would conclude that the node was rolled back automatically.
+const REBOOT_TIMEOUT: Duration = Duration::from_secs(90);
+const MAX_AGENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How often to check for a rollback while the agent is still configuring this node.
 const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Performs this node's upgrade tasks. Returns when the upgrade finishes or is stopped, or when the node starts to
 /// reboot.
 ///
-/// A systemd timer starts this command every minute. If no upgrade is in progress, the command exits immediately.
-pub fn run_upgrade_agent() -> CliResult {
+/// A systemd timer starts this command every minute. If no upgrade is in progress, the command exits, unless
+/// `should_wait` is set. Workers never wait: there may be thousands, and they are the last to receive a task.
+pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
     let host = Linux::reusing_connections();
     let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
     let is_node = spec.kubernetes().is_some();
@@ -63,14 +67,18 @@ pub fn run_upgrade_agent() -> CliResult {
                 return Ok(Exit::Done);
             }
         }
-        // After an abort, removing the staged kernel is enough: the boot loader has no entry for the staged image.
-        Some(UpgradeState { phase: Phase::Done, upgrade_spec, .. })
-            if upgrade_spec.desired_state == DesiredState::Abort =>
-        {
-            files::remove(&host, STAGED)?;
-            return Ok(Exit::Done);
+        last => {
+            // After an abort, removing the staged kernel is enough: the boot loader has no entry for the staged image.
+            if last.is_some_and(|last| {
+                last.phase == Phase::Done && last.upgrade_spec.desired_state == DesiredState::Abort
+            }) {
+                files::remove(&host, STAGED)?;
+            }
+            let has_started =
+                should_wait && !matches!(spec.role, Role::Worker(_)) && wait_for_start(&host, &spec);
+            // Repeat the checks above, because the node may have changed during the wait.
+            return if has_started { run_upgrade_agent(false) } else { Ok(Exit::Done) };
         }
-        _ => return Ok(Exit::Done),
     }
     // Do not upgrade while another cluster's seed is attached. After the reboot, the agent would reject that seed, and
     // the node would be rolled back automatically.
@@ -95,7 +103,7 @@ pub fn run_upgrade_agent() -> CliResult {
     let upgrader = NodeUpgrader { host: &host, spec: &spec, facts: &facts, try_node_lock: &try_node_lock };
     loop {
         let is_rebooting = upgrader.run();
-        host.sleep(SHUTDOWN_DELAY);
+        host.sleep(if is_rebooting { REBOOT_TIMEOUT } else { SHUTDOWN_DELAY });
         // If the upgrade was resumed during the delay, the coordinator may have started a drain. Do not exit in that
         // case: no pods would be evicted until the timer restarts this command, but the drain timeout would keep
         // running.
@@ -112,6 +120,7 @@ fn wait_for_agent(host: &dyn Host, spec: &NodeSpec) {
     let is_rollback =
         |state: UpgradeState| state.phase == Phase::Running && state.upgrade_spec.plan.is_rollback;
     let mut next_check = host.now() + ROLLBACK_CHECK_INTERVAL;
+    let mut interval = Duration::from_millis(250);
     while systemd::is_activating(host, unit::AGENT) {
         if host.now() >= next_check {
             if upgrade_state(host, spec).is_some_and(is_rollback) {
@@ -119,7 +128,8 @@ fn wait_for_agent(host: &dyn Host, spec: &NodeSpec) {
             }
             next_check = host.now() + ROLLBACK_CHECK_INTERVAL;
         }
-        host.sleep(AGENT_POLL_INTERVAL);
+        host.sleep(interval);
+        interval = MAX_AGENT_POLL_INTERVAL.min(interval * 2);
     }
 }
 

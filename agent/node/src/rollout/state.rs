@@ -17,6 +17,7 @@ use host::kube::{Credentials, KubeError, Server};
 use host::retry::Reason;
 use model::ports::API_SERVER;
 use model::role::NodeSpec;
+use model::upgrade::Phase;
 
 /// The interval between polls of the cluster during an upgrade. Workers watch their Node instead of polling.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -24,6 +25,9 @@ pub const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const WATCH_SECS: f64 = 60.0;
 /// The mean delay before a worker retries after a failed request.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// How long an idle node polls for a new upgrade. This is the period of kindling-upgrade.timer.
+const START_WAIT: Duration = Duration::from_secs(60);
+const START_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns an API client with the kubelet's credentials, or an anonymous client on a host without a kubelet.
 ///
@@ -44,14 +48,30 @@ pub fn client<'a>(host: &'a dyn Host, spec: &NodeSpec) -> Result<AdminClient<'a>
 
 /// Reads the upgrade state. Returns `None` if there is no upgrade or if the request fails.
 pub fn upgrade_state(host: &dyn Host, spec: &NodeSpec) -> Option<UpgradeState> {
-    let api = client(host, spec).ok()?;
-    let upgrade_state = if spec.kubernetes().is_some() { read_as_node(&api) } else { read_public(&api) };
-    upgrade_state.unwrap_or_else(|error| {
+    read(&client(host, spec).ok()?, spec).unwrap_or_else(|error| {
         if !matches!(error, KubeError::Unreachable { .. }) {
             log::warn!("{error}");
         }
         None
     })
+}
+
+fn read(api: &AdminClient<'_>, spec: &NodeSpec) -> Result<Option<UpgradeState>, KubeError> {
+    if spec.kubernetes().is_some() { read_as_node(api) } else { read_public(api) }
+}
+
+/// Waits for an upgrade to start or resume. Returns `false` after [`START_WAIT`], or as soon as a request fails.
+pub fn wait_for_start(host: &dyn Host, spec: &NodeSpec) -> bool {
+    let (Ok(api), deadline) = (client(host, spec), host.now() + START_WAIT) else { return false };
+    while host.now() < deadline {
+        host.sleep(START_POLL_INTERVAL);
+        match read(&api, spec) {
+            Ok(Some(UpgradeState { phase: Phase::Running, .. })) => return true,
+            Ok(_) => {}
+            Err(_) => break,
+        }
+    }
+    false
 }
 
 /// Waits until a worker's Node differs from `seen`, but at most for about a minute. Without `seen`, or if the watch

@@ -22,6 +22,8 @@ pub struct Progress {
     pub(super) checks: BTreeMap<(String, Option<u64>), NodeChecks>,
     /// The number of Nodes at the last poll.
     pub(super) nodes: usize,
+    /// Whether the last poll completed an action, after which the next action may be due at once.
+    pub(super) has_advanced: bool,
 }
 
 /// The reason why this node stops acting as the upgrade coordinator.

@@ -83,7 +83,8 @@ impl Coordinator<'_> {
             }
             // If the renewal fails, assume that another node holds the Lease.
             lock.keep()?;
-            self.host.sleep(list_interval(progress.nodes));
+            let interval = list_interval(progress.nodes);
+            self.host.sleep(if std::mem::take(&mut progress.has_advanced) { interval / 8 } else { interval });
         };
         lock.release();
         Ok(end)
@@ -186,7 +187,7 @@ impl Coordinator<'_> {
         let mut blocker = None;
         for action in actions {
             match self.perform(view, action, progress)? {
-                Step::Done => {}
+                Step::Done => progress.has_advanced = true,
                 Step::Waiting(why) => waits.push(why),
                 Step::Blocked(why) => blocker = Some(why),
                 Step::HandOver => return Ok(Some(End::HandOver)),
