@@ -115,7 +115,7 @@ e2e-operator: test-build test-tree ## Test the slow day-2 operations: libvirt, a
 	tests/cluster/upgrade
 	tests/cluster/upgrade external-etcd form upgrade
 	tests/cluster/upgrade single form begun_anew
-	tests/cluster/upgrade single form manual_edits
+	FROM=v1.34.0 KUBERNETES_VERSION=v1.34.3 tests/cluster/upgrade single form outdated_flannel manual_edits updated_flannel webhook_rollback
 	tests/cluster/upgrade direct form crashed_rollback
 	FROM=$$(cat "$$(tests/kubernetes/build)/VERSION") WORKERS=2 tests/cluster/upgrade single form unsigned_update forged_orders \
 		rejected_writes harmed_node failed_worker partial_rollback

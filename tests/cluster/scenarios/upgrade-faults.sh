@@ -132,3 +132,32 @@ manual_edits() {
         eventually "the upgrade kept $setting" 1 grep -q "$setting" "$work/addons"
     done
 }
+
+flannel_is_outdated() { kubectl -n kube-flannel get daemonset kube-flannel-ds -o json | jq -e ".metadata.labels | has(\"outdated\") == $1"; }
+
+# Scenario: flannel is made to look as if an earlier image had applied another manifest. Run it before an upgrade.
+outdated_flannel() {
+    kubectl -n kube-flannel apply view-last-applied daemonset/kube-flannel-ds -o json | jq '.metadata.labels.outdated = "yes"' | kubectl apply -f -
+    kubectl -n kube-system create configmap kindling-addons --from-literal flannel=earlier-digest
+    eventually "flannel differs from the image's manifest" 1 flannel_is_outdated true
+}
+
+# Scenario: After `outdated_flannel` and an upgrade, the coordinator has applied the image's manifest.
+updated_flannel() {
+    eventually "flannel matches the image's manifest" 1 flannel_is_outdated false
+}
+
+# Scenario: After an image or patch upgrade, the cluster rolls back while a webhook rejects Node updates. Needs `single`.
+webhook_rollback() {
+    kubectl cordon node1
+    kubectl apply -f tests/lib/unreachable-webhook.yaml
+    eventually "the webhook is active" 10 node_changes_are_rejected
+    ends_with 0 '^done; still cordoned: node1;' rollback --yes
+    eventually "every node runs the previous image" 1 images_are "$(<"$image/version")"
+    kubectl delete -f tests/lib/unreachable-webhook.yaml
+    eventually "the node can be uncordoned" 10 kubectl uncordon node1
+    version=$(<"$folder/VERSION") bin=$folder/bin
+    eventually "the API server runs $version" 1 api_servers_are "$version"
+    eventually "kube-proxy and kubeadm's configuration have that version" 1 has_own_version
+    within "kube-proxy runs on every node" 120 kubectl -n kube-system rollout status daemonset/kube-proxy --timeout=10s
+}
