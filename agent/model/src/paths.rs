@@ -28,6 +28,9 @@ pub const ETCD_CONFIG: &str = "/run/kindling/kubeadm-etcd.yaml";
 pub const CERTS_CONFIG: &str = "/run/kindling/kubeadm-certs.yaml";
 /// kubeadm's configuration for an upgrade.
 pub const UPGRADE_CONFIG: &str = "/run/kindling/kubeadm-upgrade.yaml";
+/// The kubeconfig, and the systemd drop-in that selects it, with which a kubelet bypasses its own API server.
+pub const KUBELET_REDIRECT_CONF: &str = "/run/kindling/kubelet-redirect.conf";
+pub const KUBELET_REDIRECT_DROP_IN: &str = "/run/systemd/system/kubelet.service.d/90-kindling-redirect.conf";
 /// The empty home directory with which gpg verifies an update's signature.
 pub const GPG_HOME: &str = "/run/kindling/gpg";
 /// Names of archives whose import was begun since the machine started, a line each.
@@ -370,7 +373,9 @@ impl Removal {
             ],
             Self::ResetOfRegistries => &[CONTAINERD_REGISTRIES, DOCKER_REGISTRIES, CRIO_REGISTRIES],
             Self::ResetAtLast => &[ROLE_FILE],
-            Self::Boot => &[LOCK, RUN_FOLDER, IMPORT_BEGUN, HAPROXY_SOCKET, OTHER_SLOTS_ETCD],
+            Self::Boot => {
+                &[LOCK, RUN_FOLDER, IMPORT_BEGUN, HAPROXY_SOCKET, OTHER_SLOTS_ETCD, KUBELET_REDIRECT_DROP_IN]
+            }
             Self::Nothing => &[
                 HOSTNAME,
                 LOCALTIME,

@@ -3,6 +3,7 @@
 mod apply;
 mod certs;
 mod client;
+mod control_plane_upgrade;
 mod control_planes;
 mod coordinator;
 mod dns;

@@ -14,7 +14,7 @@ use host::api::kubeadm_addons::KubeadmAddon;
 use host::error::StepError;
 use host::{Command, Host, readable_text};
 use model::file_spec::FileSpec;
-use model::paths::{ETCD_MANIFEST, UPGRADE_CONFIG};
+use model::paths::{API_SERVER_MANIFEST, ETCD_MANIFEST, UPGRADE_CONFIG};
 use model::render;
 use model::role::NodeSpec;
 use model::role::types::KubernetesVersion;
@@ -45,7 +45,14 @@ impl Upgrade<'_> {
             .timeout(Duration::from_secs(spec.deadlines.kubeadm.saturating_mul(4)));
         log::info!("running `kubeadm upgrade {}`", what[0]);
         let mut manifest = readable_text(host, ETCD_MANIFEST);
+        let mut api_manifest = readable_text(host, API_SERVER_MANIFEST);
         let result = host.run_watched(&command, Duration::from_secs(1), &mut || {
+            let now = readable_text(host, API_SERVER_MANIFEST);
+            if now.is_some() && now != api_manifest {
+                // The kubelet is terminating the previous API server, and would wait 30 seconds for it.
+                static_pods::stop_api_server(host);
+                api_manifest = now;
+            }
             let now = readable_text(host, ETCD_MANIFEST);
             if now.is_some() && now != manifest {
                 static_pods::restart_api_server(host, spec);

@@ -12,6 +12,9 @@ use model::role::components::Component;
 
 /// How long a control plane component may take to exit before it is killed.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
+/// How long a stopping API server may take to finish in-flight requests. Without this limit, the API server would wait
+/// a minute for open watches to close.
+const API_GRACE: Duration = Duration::from_secs(5);
 
 /// Returns the IDs of a static pod's running containers. The list is empty until the kubelet starts a container.
 pub fn containers(host: &dyn Host, component: &str) -> Result<Vec<String>, StepError> {
@@ -44,6 +47,13 @@ pub fn stop_component(host: &dyn Host, component: &str, grace_period: Duration) 
         host.run(&stop_containers(&running, grace_period))?;
     }
     Ok(())
+}
+
+/// Stops the API server after its in-flight requests, without waiting for its watches. A failure is only logged.
+pub fn stop_api_server(host: &dyn Host) {
+    if let Err(error) = stop_component(host, Component::ApiServer.name(), API_GRACE) {
+        log::warn!("{error}");
+    }
 }
 
 /// Returns the command that stops the containers. Each container has `grace_period` to exit before it is killed.

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use super::manifests;
+use super::{api_server, manifests};
 use crate::system::api::{API_RETRY_SECS, api_error, log_wait, retry_api};
 use crate::system::disk_space::{MIN_FREE_PERCENT, Space, size_of};
 use crate::system::facts::Facts;
@@ -71,8 +71,18 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
         wait(host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, remedy)
     };
     match spec.control_plane() {
-        // On the last control plane node, kubeadm also replaces CoreDNS and kube-proxy.
-        Some(role) => addon_settings::preserve(&AdminClient::new(host, spec, role)?, &plan.id, run)?,
+        Some(role) => {
+            // On the last control plane node, kubeadm also replaces CoreDNS and kube-proxy.
+            addon_settings::preserve(&AdminClient::new(host, spec, role)?, &plan.id, run)?;
+            // kubeadm checks only that the pod's phase is Running, which is also true of a crashing API server.
+            if let Err(error) = api_server::wait_until_ready(host, spec, role, plan.kubernetes) {
+                manifests::restore_kubernetes_components(host)?;
+                return Err(StepError {
+                    cause: format!("{}; the previous manifests were restored", error.cause),
+                    ..error
+                });
+            }
+        }
         None => run(&[])?,
     }
     host.sync();

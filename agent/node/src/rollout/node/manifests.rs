@@ -10,6 +10,7 @@ use host::error::StepError;
 use host::{Host, exists, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{MANIFESTS, MANIFESTS_KEPT, UPGRADING};
+use model::role::components::Component;
 use model::role::types::KubernetesVersion;
 
 /// The name of a file in the backup of the static pod manifests. The file contains the Kubernetes version of those
@@ -49,6 +50,16 @@ pub fn version(host: &dyn Host) -> Result<Option<KubernetesVersion>, StepError> 
 
 pub fn read_backup(host: &dyn Host, component: &str) -> Result<Option<String>, StepError> {
     Ok(read_text(host, path_in(MANIFESTS_KEPT, component))?.filter(|text| manifest::is_complete(text)))
+}
+
+/// Restores the manifests of all components except etcd, whose data may already be too new for its previous version.
+pub fn restore_kubernetes_components(host: &dyn Host) -> Result<(), StepError> {
+    for component in COMPONENTS.into_iter().filter(|name| *name != Component::Etcd.name()) {
+        if let Some(text) = read_backup(host, component)? {
+            files::write(host, &FileSpec::secret(live_path(component), text))?;
+        }
+    }
+    Ok(())
 }
 
 /// Restores each static pod manifest that an interrupted upgrade left missing or incomplete, using the copy that

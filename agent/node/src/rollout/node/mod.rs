@@ -9,11 +9,13 @@
 //!
 //! The node acts only on a plan and an assignment that an administrator has signed ([`model::order`]).
 
+mod api_server;
 pub mod etcd;
 pub mod etcd_service;
 pub mod fallback;
 pub mod host_report;
 pub mod kubeadm;
+mod kubelet;
 pub mod manifests;
 mod reboot;
 pub mod rollback;

@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use super::kubeadm::{record_version, recorded_version};
-use super::{etcd, manifests, traffic};
+use super::{api_server, etcd, manifests, traffic};
 use crate::system::api::{API_RETRY_SECS, api_error, log_wait, retry_api};
 use crate::system::facts::Facts;
 use crate::system::image::running;
@@ -17,12 +17,10 @@ use crate::system::kubeadm_files::COMPONENTS;
 use crate::system::kubeadm_upgrade::Upgrade;
 use crate::system::systemd::{self, Action};
 use crate::system::{control_planes, files, manifest, static_pods};
-use host::api::admin_client::{AdminClient, administrator};
+use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
 use host::api::kept;
-use host::api::read::{OneServer, Reader};
 use host::error::StepError;
-use host::kube::{KubeError, Server};
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Host, exists, read_text};
 use model::file_spec::FileSpec;
@@ -33,9 +31,6 @@ use model::role::etcd_version::EtcdVersion;
 use model::role::types::KubernetesVersion;
 use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::Plan;
-
-/// How long to wait for the API server to become ready after its previous manifest is restored.
-const START_TIMEOUT_SECS: u64 = 600;
 
 /// Restores the cluster configuration and this node's control plane to their state before `kubeadm upgrade`.
 ///
@@ -128,7 +123,7 @@ fn restore_components(
             static_pods::restart_api_server(host, spec);
         }
         if component == Component::ApiServer.name() {
-            wait_for_api_server(host, spec, role, version)?;
+            api_server::wait_until_ready(host, spec, role, version)?;
         } else if component == Component::Etcd.name()
             && let Some(wanted) = etcd_version
         {
@@ -170,31 +165,4 @@ fn cannot_roll_back(cause: String) -> StepError {
         cause,
         "to complete the upgrade, run `kindling upgrade SOURCE`. To return to the previous version instead, run `kindling restore` with an etcd snapshot from before the upgrade (requires a shell on the node)",
     )
-}
-
-/// Waits until this node's API server runs version `wanted` and is ready.
-fn wait_for_api_server(
-    host: &dyn Host,
-    spec: &NodeSpec,
-    role: &ControlPlaneRole,
-    wanted: KubernetesVersion,
-) -> Result<(), StepError> {
-    let api = OneServer {
-        host,
-        server: Server::at(&spec.ca, spec.address(), API_SERVER),
-        credentials: administrator(host, spec, role)?,
-        timeout: Duration::from_secs(5),
-    };
-    let attempt = || {
-        let not_ready = |error: KubeError| format!("the API server is not ready: {error}");
-        let git_version = api.version().map_err(not_ready)?;
-        if KubernetesVersion::of_program(&git_version) != Some(wanted) {
-            return Err(format!(
-                "the API server has not restarted with version {wanted} yet: it is still running version {git_version}"
-            ));
-        }
-        api.check_ready().map_err(not_ready)
-    };
-    let remedy = "run `crictl ps -a` and `crictl logs` to find out why the API server does not start (requires a shell on the node)";
-    wait(host, RetryPolicy::seconds(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), remedy)
 }

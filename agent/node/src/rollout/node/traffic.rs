@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::system::static_pods::stop_component;
+use super::kubelet;
+use crate::system::static_pods::stop_api_server;
 use crate::system::systemd::{self, Action};
 use crate::system::vip_state::has_vip;
 use crate::system::{control_planes, files};
@@ -11,14 +12,10 @@ use host::error::StepError;
 use model::file_spec::FileSpec;
 use model::paths::{VIP_LEAVES, unit};
 use model::role::NodeSpec;
-use model::role::components::Component;
 
 /// How long to wait for another healthy node to take over the VIP.
 const VIP_FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 const VIP_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a stopping API server may take to finish in-flight requests. Without this limit, the API server would wait
-/// a minute for open watches to close.
-const API_GRACE: Duration = Duration::from_secs(5);
 
 /// Moves the VIP to another node. Then stops this node's API server proxy (HAProxy or nginx), so that the proxy's
 /// clients reconnect through another node.
@@ -46,11 +43,14 @@ pub fn with_traffic_shifted(
     if vip_routes_here {
         release_vip(host, spec);
     }
+    if !is_alone && let Err(error) = kubelet::redirect(host, spec) {
+        log::warn!("cannot connect the kubelet to the other API servers: {error}");
+    }
     // A graceful stop closes each connection between two requests. The kubelet restarts the API server, but the proxies
     // no longer route clients to it. Do not stop a cluster's only API server: clients have no alternative, and `work`
     // needs it.
-    if !is_alone && let Err(error) = stop_component(host, Component::ApiServer.name(), API_GRACE) {
-        log::warn!("{error}");
+    if !is_alone {
+        stop_api_server(host);
     }
     let done = work();
     if vip_routes_here && has_vrrp_peers(spec) {

@@ -1,0 +1,43 @@
+//! Waits for this node's API server after its manifest has changed.
+
+use std::time::Duration;
+
+use crate::system::api::log_wait;
+use host::Host;
+use host::api::admin_client::administrator;
+use host::api::read::{OneServer, Reader};
+use host::error::StepError;
+use host::kube::{KubeError, Server};
+use host::retry::{Attempt, RetryPolicy, wait};
+use model::ports::API_SERVER;
+use model::role::types::KubernetesVersion;
+use model::role::{ControlPlaneRole, NodeSpec};
+
+const START_TIMEOUT_SECS: u64 = 600;
+
+/// Waits until this node's API server runs version `wanted` and is ready.
+pub fn wait_until_ready(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    role: &ControlPlaneRole,
+    wanted: KubernetesVersion,
+) -> Result<(), StepError> {
+    let api = OneServer {
+        host,
+        server: Server::at(&spec.ca, spec.address(), API_SERVER),
+        credentials: administrator(host, spec, role)?,
+        timeout: Duration::from_secs(5),
+    };
+    let attempt = || {
+        let not_ready = |error: KubeError| format!("the API server is not ready: {error}");
+        let git_version = api.version().map_err(not_ready)?;
+        if KubernetesVersion::of_program(&git_version) != Some(wanted) {
+            return Err(format!(
+                "the API server has not restarted with version {wanted} yet: it is still running version {git_version}"
+            ));
+        }
+        api.check_ready().map_err(not_ready)
+    };
+    let remedy = "run `crictl ps -a` and `crictl logs` to find out why the API server does not start (requires a shell on the node)";
+    wait(host, RetryPolicy::seconds(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), remedy)
+}
