@@ -104,6 +104,7 @@ crashed_rollback() {
     eventually "$sick was rolled back first" 1 test "$(grep -m 1 -o '[a-z0-9]*: rolling back' "$work/said")" = "$sick: rolling back"
     eventually "each API server runs $version" 30 api_servers_are "$version"
     eventually "kubeadm's configuration has that version" 1 kubeadm_keeps "$version"
+    eventually "the kubelet's settings specify the runtime's socket" 1 inside "$sick" grep -i 'runtime-\?endpoint.*unix:' /var/lib/kubelet/{config.yaml,kubeadm-flags.env}
     all_asserted "after the rollback of a crashed control plane node"
 }
 

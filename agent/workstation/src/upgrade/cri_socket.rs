@@ -14,7 +14,7 @@ use model::role::types::KubernetesVersion;
 pub fn annotate_nodes(kube: &Kube) -> Result<(), KubeError> {
     for node in kube.nodes()? {
         let Some(socket) = missing_socket(&node) else { continue };
-        kube.patch_node(
+        kube.patch_node_metadata(
             node.name(),
             &Patch::annotations([(ANNOTATION.to_owned(), Some(socket.to_owned()))]),
         )?;

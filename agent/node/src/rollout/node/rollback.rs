@@ -20,11 +20,14 @@ use crate::system::{control_planes, files, manifest, static_pods};
 use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
 use host::api::kept;
+use host::api::objects::Patch;
+use host::api::write::Writer;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Host, exists, read_text};
+use model::cri_socket;
 use model::file_spec::FileSpec;
-use model::paths::{UPGRADING, unit};
+use model::paths::{KUBEADM_FLAGS, UPGRADING, unit};
 use model::ports::API_SERVER;
 use model::role::components::Component;
 use model::role::etcd_version::EtcdVersion;
@@ -65,6 +68,9 @@ pub fn rollback_control_plane(
     files::write(host, &FileSpec::public(UPGRADING, "back to the version before\n"))?;
     let is_api_down = !host.accepts((spec.address(), API_SERVER).into(), Duration::from_secs(2));
     traffic::with_traffic_shifted(host, spec, || restore_components(host, spec, role, version, is_api_down))?;
+    if cri_socket::needs_annotation(version) {
+        restore_cri_socket(&client, spec, cri_socket::socket(role.kubernetes.runtime))?;
+    }
     let runs_target_image = running(host).is_some_and(|image| image.version == plan.image);
     let kubeadm: &[&str] =
         if runs_target_image { &["kubeadm"] } else { &["kindling-slot", "run", "kubeadm"] };
@@ -73,6 +79,19 @@ pub fn rollback_control_plane(
     host.sync();
     record_version(host, version)?;
     files::remove(host, UPGRADING)
+}
+
+/// Restores the Node annotation and the kubelet flag that specify the container runtime's socket. kubeadm 1.34 moves
+/// both into a file that earlier versions ignore.
+fn restore_cri_socket(client: &AdminClient<'_>, spec: &NodeSpec, socket: &str) -> Result<(), StepError> {
+    const FLAG: &str = "--container-runtime-endpoint";
+    let host = client.host();
+    if let Some(flags) = read_text(host, KUBEADM_FLAGS)?.filter(|flags| !flags.contains(FLAG)) {
+        let flags = flags.replacen("=\"", &format!("=\"{FLAG}={socket} "), 1);
+        files::write(host, &FileSpec::public(KUBEADM_FLAGS, flags))?;
+    }
+    let patch = Patch::annotations([(cri_socket::ANNOTATION.to_owned(), Some(socket.to_owned()))]);
+    retry_api(host, || client.patch_node_metadata(spec.name.as_str(), &patch).map_err(api_error))
 }
 
 /// Returns the addresses of all nodes that may run an etcd member, including this node.
