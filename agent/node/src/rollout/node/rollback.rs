@@ -12,7 +12,6 @@ use super::kubeadm::{record_version, recorded_version};
 use super::{api_server, etcd, manifests, traffic};
 use crate::system::api::{API_RETRY_SECS, api_error, log_wait, retry_api};
 use crate::system::facts::Facts;
-use crate::system::image::running;
 use crate::system::kubeadm_files::COMPONENTS;
 use crate::system::kubeadm_upgrade::Upgrade;
 use crate::system::systemd::{self, Action};
@@ -71,10 +70,8 @@ pub fn rollback_control_plane(
     if cri_socket::needs_annotation(version) {
         restore_cri_socket(&client, spec, cri_socket::socket(role.kubernetes.runtime))?;
     }
-    let runs_target_image = running(host).is_some_and(|image| image.version == plan.image);
-    let kubeadm: &[&str] =
-        if runs_target_image { &["kubeadm"] } else { &["kindling-slot", "run", "kubeadm"] };
-    Upgrade { host, spec, facts, to: version, program: kubeadm }
+    // The running image has the right minor version: only a patch upgrade can be rolled back after a reboot.
+    Upgrade { host, spec, facts, to: version, program: &["kubeadm"] }
         .run(&["node", "phase", "kubelet-config"], &[])?;
     host.sync();
     record_version(host, version)?;
