@@ -10,6 +10,7 @@
 //! The node acts only on a plan and an assignment that an administrator has signed ([`model::order`]).
 
 mod api_server;
+mod containers;
 pub mod etcd;
 pub mod etcd_service;
 pub mod fallback;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{NodeUpgrader, fallback, kubeadm, traffic};
+use super::{NodeUpgrader, containers, fallback, kubeadm, traffic};
 use crate::system::static_pods::stop_control_plane;
 use crate::system::systemd::{self, Action};
 use host::error::StepError;
@@ -62,7 +62,7 @@ impl NodeUpgrader<'_> {
             // takes up to 90 seconds. The reboot kills anything that fails to stop here.
             let stopped = self.host.run(&systemd::command(Action::Stop, unit::KUBELET));
             let stopped = stopped.map_err(StepError::from).and_then(|_| stop_control_plane(self.host));
-            if let Err(error) = stopped {
+            if let Err(error) = stopped.and_then(|()| containers::stop_all(self.host)) {
                 log::warn!("{error}");
             }
         }
