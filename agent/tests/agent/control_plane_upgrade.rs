@@ -14,6 +14,8 @@ fn kubelet_uses_the_endpoint_only_until_its_next_restart() {
     let (host, spec) = (node("cp1"), spec("cp1"));
     host.cluster.borrow_mut().powered_on.extend([std::net::IpAddr::from(spec.address())]);
     host.cluster.borrow_mut().control_planes.get_or_insert_default().insert("cp2".into(), "10.0.0.12".into());
+    let cluster = "clusters:\n- name: a\n  cluster:\n    server: https://10.0.0.11:6443\n";
+    host.put(KUBELET_CONF, &format!("{cluster}{}", host.text(KUBELET_CONF).unwrap()));
     let before = host.text(KUBELET_CONF);
     give(&host, Task::Kubeadm);
     follow(&host, "cp1", &upgrade_spec());

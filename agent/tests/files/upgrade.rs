@@ -19,7 +19,7 @@ const NOW: u64 = 1_000_000_000;
 
 struct Api {
     scratch: Scratch,
-    /// The request line of everything but a GET.
+    /// The request line of everything but a GET or a dry run.
     writes: Arc<Mutex<Vec<String>>>,
     /// The upgrade's ConfigMap, to which the server applies each patch.
     stored: Arc<Mutex<Value>>,
@@ -74,7 +74,7 @@ impl Api {
                 let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
                 let mut request = vec![0; length.map_or(0, |length| length.parse().unwrap())];
                 stream.read_exact(&mut request).unwrap();
-                if !head[0].starts_with("GET ") {
+                if !head[0].starts_with("GET ") && !head[0].contains("dryRun=All") {
                     log.lock().unwrap().push(head[0].clone());
                 }
                 let (status, body) = match head[0].split(' ').nth(1).unwrap() {

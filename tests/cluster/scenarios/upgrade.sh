@@ -124,6 +124,7 @@ start_clients() { # [NODEPORT]
     program=$(tests/kubernetes/client)
     beside=yes on_the_bridge "$program" -every "${every:-20ms}" "$vip:$port" "$work/seeds/admin.conf" "$@" >"$work/requests.json" &
     client=$!
+    helpers+=("$client")
 }
 
 # Ends the clients, and asserts all that holds after an upgrade.
