@@ -26,8 +26,9 @@ plain_upgrade() {
     eventually "the Service has its two pods" 10 kubectl rollout status deployment/shop --timeout=15s
     start_clients 30080
     started=$SECONDS
+    # kubeadm's health check runs the new pause image on any node, and the nodes have no registry.
+    for node in "${nodes[@]}"; do install_next_version "$node"; done
     for node in "${nodes[@]}"; do
-        install_next_version "$node"
         eventually "kubeadm upgrades $node" 3 inside "$node" kubeadm upgrade "${subcommand[@]}" --ignore-preflight-errors=SystemVerification,Swap
         subcommand=(node)
         eventually "$node is drained" 10 kubectl drain "$node" --ignore-daemonsets --delete-emptydir-data
