@@ -56,7 +56,7 @@ test-build: node-build
 	image/cargo build --locked
 node-build:
 	image/build node
-e2e e2e-ha e2e-faults e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
+e2e e2e-ha e2e-faults e2e-lifecycle e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
 
 .PHONY: image
 image: build ## Bake the node image: build/image/DISTRO/kindling.{qcow2,raw}
@@ -102,6 +102,13 @@ conformance: test-build $(if $(filter qemu,$(DRIVER)),test-image,test-tree) ## R
 .PHONY: check-kvm
 check-kvm: ## Fail unless QEMU can use KVM
 	@. tests/lib/kvm.sh; kvm_works || { echo "KVM is not usable: /dev/kvm must be readable and writable, and the CPU needs vmx or svm" >&2; exit 1; }
+
+.PHONY: e2e-lifecycle
+e2e-lifecycle: test-build test-tree ## Test power cuts during bootstrap, lost disks, rebuilt etcd nodes and the seeds of another cluster (root)
+	tests/cluster/e2e machines load-balancer
+	tests/cluster/ha stacked form_blank lost_disk
+	tests/cluster/ha external-etcd form rebuild_etcd foreign_seed
+	tests/cluster/chaos 1 4
 
 .PHONY: e2e-operator
 e2e-operator: test-build test-tree ## Test the slow day-2 operations: libvirt, adding nodes, certificate renewal, etcd restore and upgrades (root)

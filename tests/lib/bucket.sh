@@ -7,12 +7,13 @@ bucket=10.0.0.2:9000
 # The server itself has no TLS.
 bucket_inside=127.0.0.1:9001
 
-# The server is a crate; its program is kept outside of git.
+# Builds the server into the cache. An optimized build would take 15 minutes next to a running cluster.
 s3_server() {
     local version=0.12.0 root
     root=${KINDLING_CACHE:-.cache}/programs/s3s-fs-$version
     [[ -x $root/bin/s3s-fs ]] ||
-        CARGO_TARGET_DIR=$root/target image/cargo install --quiet --locked --root "$root" --features binary "s3s-fs@$version" >&2 || return 1
+        CARGO_PROFILE_DEV_DEBUG=false image/cargo install --debug --quiet --locked --root "$root" --target-dir "$root/target" \
+            --features binary "s3s-fs@$version" >&2 || return 1
     rm -rf "$root/target"
     echo "$root/bin/s3s-fs"
 }
