@@ -13,6 +13,10 @@ install_next_version() { # NODE
     inside "$1" sh -ec 'cd "$0"
         [ -e /etc/kubernetes/manifests/kube-apiserver.yaml ] || rm kube-apiserver* kube-controller* kube-scheduler* etcd-*
         for archive in *.tar; do ctr --namespace k8s.io images import "$archive"; rm "$archive"; done
+        # Pin the images, because the kubelet deletes unused images if the disk of the host is nearly full.
+        for image in $(ctr --namespace k8s.io images list --quiet); do
+            ctr --namespace k8s.io images label "$image" io.cri-containerd.pinned=pinned >/dev/null
+        done
         mount --bind kubeadm /usr/bin/kubeadm' "$directory"
 }
 kubelet_is() { [[ $(kubectl get node "$1" -o 'jsonpath={.status.nodeInfo.kubeletVersion}') == "$2" ]] && node_ready_is "$1" True; }
