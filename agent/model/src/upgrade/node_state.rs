@@ -73,7 +73,14 @@ impl NodeStatus {
 
     /// Describes the node's current upgrade state for the operator.
     pub fn state(&self, upgrade_spec: &UpgradeSpec) -> String {
+        let is_rollback = upgrade_spec.plan.is_rollback;
         let text = match self.node_state(upgrade_spec) {
+            NodeState::Staged if is_rollback => "waiting to be rolled back",
+            NodeState::WaitingToDrain if is_rollback => {
+                "control plane rolled back, waiting to drain and reboot"
+            }
+            NodeState::Rebooting if is_rollback => "rebooting into the previous image",
+            NodeState::WaitingForReady if is_rollback => "running the previous image, not Ready yet",
             NodeState::WaitingForAgent => "waiting for the agent to report",
             NodeState::CheckingPreviousImage => "checking that the previous image is still on disk",
             NodeState::WaitingToDownload => "waiting to download the image",
