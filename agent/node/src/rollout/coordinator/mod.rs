@@ -84,7 +84,13 @@ impl Coordinator<'_> {
             // If the renewal fails, assume that another node holds the Lease.
             lock.keep()?;
             let interval = list_interval(progress.nodes);
-            self.host.sleep(if std::mem::take(&mut progress.has_advanced) { interval / 8 } else { interval });
+            // In a large cluster, some action completes at almost every poll, and each listing is expensive.
+            let is_small = interval == list_interval(0);
+            self.host.sleep(if std::mem::take(&mut progress.has_advanced) && is_small {
+                interval / 8
+            } else {
+                interval
+            });
         };
         lock.release();
         Ok(end)
