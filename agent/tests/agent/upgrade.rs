@@ -168,11 +168,12 @@ pub fn way_back(upgrade_spec: &UpgradeSpec) -> UpgradeSpec {
 fn a_control_plane_goes_back_over_kubeadm_also_when_the_power_is_cut() {
     let (first, upgrade_spec) = (node("cp1"), upgrade_spec());
     let manifests = || [API_SERVER_MANIFEST, ETCD_MANIFEST].map(|path| first.text(path));
-    let before = manifests();
+    let (before, flags) = (manifests(), first.text(KUBEADM_FLAGS));
     give(&first, Task::Kubeadm);
     assert!(!follow(&first, "cp1", &upgrade_spec));
     assert_eq!(kubernetes(&first).as_deref(), Some("\"v1.37.2\""));
     assert_ne!(manifests(), before);
+    first.put(KUBEADM_FLAGS, "KUBELET_KUBEADM_ARGS=\"--new-flag\"\n");
     let back = way_back(&upgrade_spec);
     give_of(&first, "b", Task::Kubeadm);
     let alone = first.clone();
@@ -205,6 +206,7 @@ fn a_control_plane_goes_back_over_kubeadm_also_when_the_power_is_cut() {
         assert_eq!(format!("{:?}", report.done), "Kubeadm", "{cut:?} effect {n}");
         assert_eq!(kubernetes(&host).as_deref(), Some("\"v1.36.3\""), "{cut:?} effect {n}");
         assert_eq!([API_SERVER_MANIFEST, ETCD_MANIFEST].map(|path| host.text(path)), before);
+        assert_eq!(host.text(KUBEADM_FLAGS), flags, "{cut:?} effect {n}");
         let version = host.cluster.borrow().kubernetes.map(|version| version.to_string());
         assert_eq!(version.as_deref(), Some("v1.36.3"), "{cut:?} effect {n}");
     }
@@ -270,6 +272,22 @@ fn the_way_back_fetches_nothing_and_takes_the_image_before() {
     assert_eq!(host.armed().as_deref(), Some("1.36.3-0"));
     let changes = ["kubeadm upgrade", "slot stage", "slot arm"];
     assert!(!host.log.borrow().iter().any(|line| changes.iter().any(|change| line.contains(change))));
+}
+
+#[test]
+fn worker_rolls_back_a_patch_version_without_kubeadm() {
+    let (host, mut upgrade_spec) = (node("w1"), upgrade_spec());
+    let kubernetes_before = "v1.36.2".parse().unwrap();
+    upgrade_spec.plan = Plan {
+        image: "1.36.2-1".into(),
+        is_rollback: true,
+        kubernetes: kubernetes_before,
+        ..upgrade_spec.plan
+    };
+    give(&host, Task::Boot);
+    assert!(follow(&host, "w1", &upgrade_spec));
+    assert_eq!(kubernetes(&host).as_deref(), Some("\"v1.36.2\""));
+    assert!(!host.log.borrow().iter().any(|line| line.contains("kubeadm upgrade")));
 }
 
 /// A load balancer has no Node and no credentials: it reads the copy of the plan, and keeps its report here.

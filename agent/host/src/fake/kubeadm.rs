@@ -122,11 +122,6 @@ impl Fake {
                 self.start_kubelet();
                 Ok(String::new())
             }
-            // It reads what the cluster keeps.
-            ["upgrade", "node", "phase", "kubelet-config"] => {
-                self.write_kubelet_settings();
-                Ok(String::new())
-            }
             ["upgrade", "apply", "phase", "upload-config", "kubeadm"] => {
                 self.cluster.borrow_mut().kubernetes = Some(self.kubeadm_version());
                 Ok(String::new())

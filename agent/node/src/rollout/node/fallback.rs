@@ -10,13 +10,14 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::kubeadm::{record_version, recorded_version};
+use super::kubelet_files;
 use crate::system::files;
 use crate::system::image::running;
 use crate::system::systemd::{self, Action};
 use host::error::StepError;
 use host::{Host, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{KUBEADM_FLAGS, KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, SLOT_KEPT, unit};
+use model::paths::{KUBELET_CONFIG, SLOT_KEPT, unit};
 use model::role::types::KubernetesVersion;
 
 /// The names of the kubelet's checkpoint files for pod resources. The files are in the same directory as the kubelet's
@@ -69,11 +70,11 @@ pub fn save(host: &dyn Host) -> Result<(), StepError> {
     if load(host)?.is_some() {
         return Ok(());
     }
-    let mut saved =
-        SavedKubeletState { image: image(host), kubernetes: recorded_version(host)?, files: BTreeMap::new() };
-    for path in [KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, KUBEADM_FLAGS] {
-        saved.files.extend(read_text(host, path)?.map(|text| (path.to_owned(), text)));
-    }
+    let saved = SavedKubeletState {
+        image: image(host),
+        kubernetes: recorded_version(host)?,
+        files: kubelet_files::read(host)?,
+    };
     let text = serde_json::to_string(&saved).expect("the saved kubelet state should serialize to JSON");
     files::write(host, &FileSpec::secret(SLOT_KEPT, text)).map(|_| ())
 }
@@ -93,9 +94,7 @@ pub fn restore_slot(host: &dyn Host) -> Result<(), StepError> {
 
 fn restore(host: &dyn Host, saved: SavedKubeletState) -> Result<(), StepError> {
     for (path, text) in saved.files {
-        let path = Path::new(&path);
-        let mode = host.mode(path).map_err(|error| StepError::file("read", path, &error))?;
-        files::write(host, &FileSpec { mode: mode.unwrap_or(0o600), ..FileSpec::secret(path, text) })?;
+        kubelet_files::restore(host, &path, text)?;
     }
     for name in CHECKPOINTS {
         files::remove(host, Path::new(KUBELET_CONFIG).with_file_name(name))?;

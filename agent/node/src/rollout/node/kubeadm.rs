@@ -55,9 +55,7 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
     files::write(host, &FileSpec::public(UPGRADING, "by kubeadm\n"))?;
     // The first control plane node runs `upgrade apply`, which also updates the cluster-wide configuration.
     let subcommand: &[&str] = if applies { &["apply", "--yes"] } else { &["node"] };
-    // A worker is rolled back only within a minor version, which its running kubeadm supports.
-    let program: &[&str] =
-        if plan.downgrades_kubernetes() { &["kubeadm"] } else { &["kindling-slot", "run", "kubeadm"] };
+    let program = &["kindling-slot", "run", "kubeadm"];
     let upgrade = Upgrade { host, spec, facts, to: plan.kubernetes, program };
     let run = |skip_phases: &[&str]| {
         let attempt = || match upgrade.run(subcommand, skip_phases) {

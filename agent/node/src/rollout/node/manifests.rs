@@ -1,9 +1,10 @@
-//! Backs up the control plane's static pod manifests before `kubeadm upgrade` changes them.
+//! Backs up the control plane's static pod manifests and kubelet configuration before `kubeadm upgrade` changes them.
 //!
 //! The backup is used for a rollback, and to recover from a power cut during the upgrade.
 
 use std::path::{Path, PathBuf};
 
+use super::kubelet_files;
 use crate::system::kubeadm_files::COMPONENTS;
 use crate::system::{files, manifest};
 use host::error::StepError;
@@ -21,12 +22,16 @@ fn path_in(directory: &str, component: &str) -> PathBuf {
     Path::new(directory).join(format!("{component}.yaml"))
 }
 
+fn kubelet_backup_path(path: &str) -> PathBuf {
+    Path::new(MANIFESTS_KEPT).join(Path::new(path).file_name().unwrap_or_default())
+}
+
 /// Returns the path of the static pod manifest from which the kubelet runs `component`.
 pub fn live_path(component: &str) -> PathBuf {
     path_in(MANIFESTS, component)
 }
 
-/// Backs up the static pod manifests, unless an upgrade has already started to change them.
+/// Backs up the manifests and the kubelet's files, unless an upgrade has already started to change them.
 pub fn back_up(host: &dyn Host, version: KubernetesVersion) -> Result<(), StepError> {
     if exists(host, UPGRADING)? {
         return Ok(());
@@ -37,6 +42,9 @@ pub fn back_up(host: &dyn Host, version: KubernetesVersion) -> Result<(), StepEr
         if let Some(text) = read_text(host, live_path(component))? {
             files::write(host, &FileSpec::secret(path_in(MANIFESTS_KEPT, component), text))?;
         }
+    }
+    for (path, text) in kubelet_files::read(host)? {
+        files::write(host, &FileSpec::secret(kubelet_backup_path(&path), text))?;
     }
     let version_file = Path::new(MANIFESTS_KEPT).join(VERSION);
     files::write(host, &FileSpec::public(version_file, version.to_string())).map(|_| ())
@@ -50,6 +58,15 @@ pub fn version(host: &dyn Host) -> Result<Option<KubernetesVersion>, StepError> 
 
 pub fn read_backup(host: &dyn Host, component: &str) -> Result<Option<String>, StepError> {
     Ok(read_text(host, path_in(MANIFESTS_KEPT, component))?.filter(|text| manifest::is_complete(text)))
+}
+
+pub fn restore_kubelet_files(host: &dyn Host) -> Result<(), StepError> {
+    for path in kubelet_files::PATHS {
+        if let Some(text) = read_text(host, kubelet_backup_path(path))? {
+            kubelet_files::restore(host, path, text)?;
+        }
+    }
+    Ok(())
 }
 
 /// Restores the manifests of all components except etcd, whose data may already be too new for its previous version.

@@ -17,6 +17,7 @@ pub mod fallback;
 pub mod host_report;
 pub mod kubeadm;
 mod kubelet;
+mod kubelet_files;
 pub mod manifests;
 mod reboot;
 pub mod rollback;
@@ -371,7 +372,7 @@ impl NodeUpgrader<'_> {
         let (host, spec, facts) = (self.host, self.spec, self.facts);
         self.with_node_lock(plan, || {
             if plan.downgrades_kubernetes() {
-                return rollback::rollback_control_plane(host, spec, facts, plan);
+                return rollback::rollback_control_plane(host, spec, plan);
             }
             kubeadm::check_disk_space(host, spec)?;
             traffic::with_traffic_shifted(host, spec, || kubeadm::upgrade(host, spec, facts, plan))

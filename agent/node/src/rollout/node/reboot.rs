@@ -21,7 +21,12 @@ impl NodeUpgrader<'_> {
             }
             // Control plane nodes have already run kubeadm in `Task::Kubeadm`.
             if plan.changes_kubernetes() && matches!(self.spec.role, Role::Worker(_)) {
-                kubeadm::upgrade(self.host, self.spec, self.facts, plan)?;
+                if plan.downgrades_kubernetes() {
+                    // A worker is rolled back only within a minor version, so its kubelet configuration stays valid.
+                    kubeadm::record_version(self.host, plan.kubernetes)?;
+                } else {
+                    kubeadm::upgrade(self.host, self.spec, self.facts, plan)?;
+                }
             }
             if plan.is_rollback {
                 self.slot(&["back", &plan.image])?

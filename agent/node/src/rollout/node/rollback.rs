@@ -11,9 +11,7 @@ use std::time::Duration;
 use super::kubeadm::{record_version, recorded_version};
 use super::{api_server, etcd, manifests, traffic};
 use crate::system::api::{API_RETRY_SECS, api_error, log_wait, retry_api};
-use crate::system::facts::Facts;
 use crate::system::kubeadm_files::COMPONENTS;
-use crate::system::kubeadm_upgrade::Upgrade;
 use crate::system::systemd::{self, Action};
 use crate::system::{control_planes, files, manifest, static_pods};
 use host::api::admin_client::AdminClient;
@@ -26,7 +24,7 @@ use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Host, exists, read_text};
 use model::cri_socket;
 use model::file_spec::FileSpec;
-use model::paths::{KUBEADM_FLAGS, UPGRADING, unit};
+use model::paths::{UPGRADING, unit};
 use model::ports::API_SERVER;
 use model::role::components::Component;
 use model::role::etcd_version::EtcdVersion;
@@ -36,13 +34,10 @@ use model::upgrade::Plan;
 
 /// Restores the cluster configuration and this node's control plane to their state before `kubeadm upgrade`.
 ///
+/// Does not run kubeadm, which would fail if an admission webhook rejected its update of the Node.
+///
 /// Safe to repeat. If `kubeadm upgrade` has not run on this node, only the cluster configuration is restored.
-pub fn rollback_control_plane(
-    host: &dyn Host,
-    spec: &NodeSpec,
-    facts: &Facts,
-    plan: &Plan,
-) -> Result<(), StepError> {
+pub fn rollback_control_plane(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     let Some(role) = spec.control_plane() else { return Ok(()) };
     let version = plan.kubernetes;
     let has_backup = manifests::version(host)? == Some(version);
@@ -65,30 +60,25 @@ pub fn rollback_control_plane(
     }
     wait_until_etcd_can_restart(host, spec, role)?;
     files::write(host, &FileSpec::public(UPGRADING, "back to the version before\n"))?;
+    // The kubelet's configuration is valid for every patch version of a minor version.
+    if plan.from.minor != version.minor {
+        manifests::restore_kubelet_files(host)?;
+    }
     let is_api_down = !host.accepts((spec.address(), API_SERVER).into(), Duration::from_secs(2));
     traffic::with_traffic_shifted(host, spec, || restore_components(host, spec, role, version, is_api_down))?;
     if cri_socket::needs_annotation(version) {
         restore_cri_socket(&client, spec, cri_socket::socket(role.kubernetes.runtime))?;
     }
-    // The running image has the right minor version: only a patch upgrade can be rolled back after a reboot.
-    Upgrade { host, spec, facts, to: version, program: &["kubeadm"] }
-        .run(&["node", "phase", "kubelet-config"], &[])?;
     host.sync();
     record_version(host, version)?;
     files::remove(host, UPGRADING)
 }
 
-/// Restores the Node annotation and the kubelet flag that specify the container runtime's socket. kubeadm 1.34 moves
-/// both into a file that earlier versions ignore.
+/// Restores the Node annotation that specifies the container runtime's socket. kubeadm 1.34 moves
+/// the setting into a file that earlier versions ignore.
 fn restore_cri_socket(client: &AdminClient<'_>, spec: &NodeSpec, socket: &str) -> Result<(), StepError> {
-    const FLAG: &str = "--container-runtime-endpoint";
-    let host = client.host();
-    if let Some(flags) = read_text(host, KUBEADM_FLAGS)?.filter(|flags| !flags.contains(FLAG)) {
-        let flags = flags.replacen("=\"", &format!("=\"{FLAG}={socket} "), 1);
-        files::write(host, &FileSpec::public(KUBEADM_FLAGS, flags))?;
-    }
     let patch = Patch::annotations([(cri_socket::ANNOTATION.to_owned(), Some(socket.to_owned()))]);
-    retry_api(host, || client.patch_node_metadata(spec.name.as_str(), &patch).map_err(api_error))
+    retry_api(client.host(), || client.patch_node_metadata(spec.name.as_str(), &patch).map_err(api_error))
 }
 
 /// Returns the addresses of all nodes that may run an etcd member, including this node.
