@@ -86,7 +86,7 @@ rejected_writes() {
 
 # Scenario: The upgraded API server and etcd member crash and their node reboots. A rollback repairs them. Needs three control plane nodes.
 crashed_rollback() {
-    local watcher sick runs
+    local watcher sick runs etcd_stays
     beside=yes upgrade_command "$UPDATE_FROM" --yes >"$work/upgrade" &
     watcher=$!
     within "kubeadm upgrades the first control plane node" 1200 some_node_is upgrading-control-plane
@@ -105,6 +105,7 @@ crashed_rollback() {
     eventually "each API server runs $version" 30 api_servers_are "$version"
     eventually "kubeadm's configuration has that version" 1 kubeadm_keeps "$version"
     eventually "the kubelet's settings specify the runtime's socket" 1 inside "$sick" grep -i 'runtime-\?endpoint.*unix:' /var/lib/kubelet/{config.yaml,kubeadm-flags.env}
+    expect_patched_etcd
     all_asserted "after the rollback of a crashed control plane node"
 }
 

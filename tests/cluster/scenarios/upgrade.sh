@@ -39,6 +39,12 @@ required_etcd_patch() {
     esac
 }
 
+# A rollback keeps the etcd patch release that the upgrade installed first. Makes `all_asserted` expect that release.
+expect_patched_etcd() {
+    etcd_stays=$(ask_etcd "${members[0]}" /version | sed 's/.*"etcdserver":"\([^"]*\)".*/\1/')
+    eventually "etcd has its previous minor version" 1 grep -q "^${etcd_stays%.*}" <("$bin/etcd" --version | sed -n 's/^etcd Version: //p')
+}
+
 # Prints "MEMBER VERSION" whenever an etcd member reports a different version.
 record_etcd_versions() {
     local member now
@@ -314,9 +320,7 @@ turn_back() {
     eventually "each machine still runs $before" 1 images_are "$before"
     eventually "every node takes pods" 1 all_take_pods
     eventually "what was written is there" 1 kubectl get configmap written-before written-meanwhile -o name
-    # The last patch before its next minor version, to which it goes first.
-    etcd_stays=$(ask_etcd "${members[0]}" /version | sed 's/.*"etcdserver":"\([^"]*\)".*/\1/')
-    eventually "etcd is of the minor version before" 1 grep -q "^${etcd_stays%.*}" <("$bin/etcd" --version | sed -n 's/^etcd Version: //p')
+    expect_patched_etcd
     all_asserted "after the way back"
     eventually "a second run changes nothing" 1 clean_second_run
     etcd_stays=''
