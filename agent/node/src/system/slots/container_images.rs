@@ -13,18 +13,18 @@ use host::{Command, Host};
 use model::paths::{ARCHIVES, UNPACKED, unit};
 
 pub fn import(host: &dyn Host, definitions: &Definitions, report: &dyn Fn(&str)) -> Result<()> {
+    let is_active = Command::query("systemctl", ["is-active", "--quiet", unit::CONTAINERD]);
+    if process::query(host, &is_active)?.is_none() {
+        report("skipping the import of container images: containerd is not running on this node");
+        return Ok(());
+    }
     files::recreate_directory(host, Path::new(UNPACKED))?;
     files::create_directory(Path::new(ARCHIVES))?;
     definitions.run(&["update"])?;
     for bundle in files::list(Path::new(UNPACKED))? {
         let Some(name) = files::name(&bundle).strip_suffix(".tar") else { continue };
-        let is_active = Command::query("systemctl", ["is-active", "--quiet", unit::CONTAINERD]);
-        if process::query(host, &is_active)?.is_some() {
-            let archives = import_bundle(host, &bundle, name)?;
-            report(&format!("imported: {}", archives.join(", ")));
-        } else {
-            report("skipping the import of container images: containerd is not running on this node");
-        }
+        let archives = import_bundle(host, &bundle, name)?;
+        report(&format!("imported: {}", archives.join(", ")));
     }
     Ok(remove(host, UNPACKED)?)
 }
