@@ -378,6 +378,10 @@ fn three_members_form_survive_and_take_a_rebuilt_one_back() {
             change(&["remove", &members(&world, "etcd1", &disks["etcd1"])[name]]);
             disks.remove(name);
         }
+        // A removed member may have been the leader, and etcd drops requests until it has a new one.
+        world.wait_for("etcd1 acknowledges a write alone", || {
+            etcdctl(&world, "cp1", &cp, address("etcd1"), client, &["put", "pod", "running"]).is_ok()
+        });
         disks.insert("etcd2", Disk::fresh(&folder.join("etcd2")));
         let peer_urls = |name: &str| format!("--peer-urls=https://{}:2380", address(name));
         world
