@@ -380,7 +380,7 @@ fn three_members_form_survive_and_take_a_rebuilt_one_back() {
         }
         // A removed member may have been the leader, and etcd drops requests until it has a new one.
         world.wait_for("etcd1 acknowledges a write alone", || {
-            etcdctl(&world, "cp1", &cp, address("etcd1"), client, &["put", "pod", "running"]).is_ok()
+            etcdctl(&world, "cp1", &cp, address("etcd1"), client, &["put", "probe", "alone"]).is_ok()
         });
         disks.insert("etcd2", Disk::fresh(&folder.join("etcd2")));
         let peer_urls = |name: &str| format!("--peer-urls=https://{}:2380", address(name));
