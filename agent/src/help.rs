@@ -7,9 +7,15 @@ use clap::Command;
 /// Every visible command is in exactly one group. The image's binary has no workstation commands, so a group may be empty.
 pub const GROUPS: [(&str, &[&str]); 5] = [
     ("Create a cluster", &["new", "check", "plan", "render"]),
-    ("Operate a cluster", &["status", "upgrade", "snapshot", "secrets", "report"]),
+    (
+        "Operate a cluster",
+        &[
+            "status", "node", "etcd", "upgrade", "snapshot", "restore", "secrets", "operator", "support",
+            "report",
+        ],
+    ),
     ("Run a cluster on this host", &["up", "power", "down"]),
-    ("In a root shell on a node", &["apply", "certs", "restore", "reset"]),
+    ("On a node itself", &["apply", "certs", "reset"]),
     ("Reference", &["explain", "schema", "man", "completions"]),
 ];
 

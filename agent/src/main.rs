@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::{CommandFactory, FromArgMatches, Parser};
 use model::error::{CliError, CliResult, Exit};
 use model::text::duration;
+use node::commands::restore::RestoreOptions;
 use node::commands::support::RoleFileFlag;
 #[cfg(feature = "workstation")]
 use workstation::access::{ClusterAccess, in_cluster_directory};
@@ -55,6 +56,17 @@ pub enum Command {
     Snapshot {
         #[command(subcommand)]
         what: Snapshot,
+    },
+    /// Restore etcd from a snapshot after quorum or data loss
+    #[command(
+        after_help = "Examples:\n  kindling restore backup.db --dry-run\n  kindling restore cp1:latest\n  kindling restore s3://etcd-snapshots --yes"
+    )]
+    Restore {
+        #[command(flatten)]
+        options: RestoreOptions,
+        #[cfg(feature = "workstation")]
+        #[command(flatten)]
+        remote: workstation::restore::Flags,
     },
     #[command(flatten)]
     Node(node::commands::Command),
@@ -117,6 +129,13 @@ pub struct Status {
     /// On a node: wait until the agent has finished or failed permanently [default: 30m]
     #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "30m", value_parser = duration::parse_or_seconds)]
     wait: Option<Duration>,
+    #[cfg(feature = "workstation")]
+    #[command(flatten)]
+    credential: workstation::remote::CredentialFlag,
+    /// Print each node's progress until all nodes are ready, for at most this time [default: 30m]
+    #[cfg(feature = "workstation")]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "30m", value_parser = duration::parse, conflicts_with = "wait")]
+    watch: Option<Duration>,
 }
 
 /// The whole command line.
@@ -147,6 +166,7 @@ fn run(cli: Cli) -> CliResult {
         Command::Workstation(command) => command.reads_secrets(),
         Command::Plan(plan) => plan.target.reads_secrets(),
         Command::Snapshot { what } => matches!(what, Snapshot::Workstation(_)),
+        Command::Restore { options, .. } => options.snapshot.starts_with("s3:"),
         _ => false,
     };
     if cli.age_identity.is_some() && !reads_secrets {
@@ -166,10 +186,34 @@ fn run(cli: Cli) -> CliResult {
             }
             None => run_on_node(Command::Plan(plan)),
         },
-        Command::Status(Status { access, json, wait })
-            if is_about_cluster(&access, wait.map(|_| "--wait"))? =>
+        Command::Restore { options: RestoreOptions { role_file: Some(_), .. }, remote }
+            if remote.is_given() =>
         {
-            workstation::survey::run(&access, json)
+            Err(CliError::new(
+                Exit::Usage,
+                "--role-file applies only on a node, not to a whole cluster",
+                "remove --role-file",
+            ))
+        }
+        Command::Restore {
+            options: RestoreOptions { snapshot, yes, dry_run, encryption_config, role_file: None },
+            remote,
+        } if remote.is_given() || in_cluster_directory() => remote.run(
+            &cx,
+            &workstation::restore::Request {
+                snapshot: &snapshot,
+                encryption_config: encryption_config.as_deref(),
+                yes,
+                dry_run,
+            },
+        ),
+        Command::Status(Status { access, json, credential, watch: Some(timeout), .. }) => {
+            workstation::survey::watch(&credential.connect(&access.file)?, timeout, json)
+        }
+        Command::Status(Status { access, json, wait, credential, .. })
+            if is_about_cluster(&access, wait.map(|_| "--wait"))? || credential.is_given() =>
+        {
+            workstation::survey::run(&access, &credential, json)
         }
         Command::Snapshot { what: Snapshot::Now { access, here, dry_run } }
             if is_about_cluster(&access, here.node_flag())? =>
@@ -194,6 +238,7 @@ fn run_on_node(command: Command) -> CliResult {
         Command::Status(status) => node::commands::status::status(status.json, status.wait),
         Command::Snapshot { what: Snapshot::Now { here, dry_run, .. } } => here.run(dry_run),
         Command::Snapshot { what: Snapshot::List { json, .. } } => node::commands::snapshot::show(json),
+        Command::Restore { options, .. } => node::commands::restore::restore(&options),
         Command::Node(command) => command.run(),
         Command::Completions { shell } => completion::completions(shell),
         #[cfg(feature = "workstation")]

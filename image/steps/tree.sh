@@ -75,7 +75,7 @@ lay_store() {
 }
 
 # The image's own files where the agent writes others (file-hierarchy(7)): `kindling reset` puts them back, and a file below /etc
-# cannot be seen any more where another one lies over it. The list is that of agent/model/src/paths.rs.
+# cannot be seen any more where another one lies over it. The list is that of agent/model/src/paths/removal.rs.
 lay_factory() {
     local file
     for file in chrony/chrony.conf containerd/config.toml containers/registries.conf.d/90-kindling.conf crictl.yaml \

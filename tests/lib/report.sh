@@ -26,6 +26,20 @@ say entries "$(find "$(bootctl --print-boot-path)/EFI/Linux" -name '*.efi' -prin
 say cmdline "$(cat /proc/cmdline)"
 say image "$(kindling status | sed -n 's/^image //p')"
 # Who listens: protocol, address, program.
+say node-api "$(
+    umask 077 && echo "${credential-}" >/run/report.pem
+    python3 - 2>&1 <<'END' | tail -n 1
+import http.client, json, ssl
+tls = ssl.create_default_context(cafile="/run/report.pem")
+tls.load_cert_chain("/run/report.pem")
+tls.check_hostname = False
+for view, key in ("slots", "state"), ("disk", "mount"):
+    client = http.client.HTTPSConnection("127.0.0.1", 6440, context=tls, timeout=60)
+    client.request("GET", f"/v1/{view}")
+    body = json.load(client.getresponse())
+    print(body[0][key] if isinstance(body, list) else body, end=" " if view == "slots" else "")
+END
+)"
 say listeners "$(ss -Hltunp | awk '{ match($0, /\(\("[^"]*"/); print $1 ":" $5 ":" substr($0, RSTART + 3, RLENGTH - 4) }' | LC_ALL=C sort -u | xargs)"
 # The node's address and the VIP, by the name of the network card; and which of them a restart of networkd took away for a moment.
 addresses() { ip -o -4 address show scope global | awk '{ print $2 " " $4 }' | sort -k 2 | xargs; }

@@ -110,7 +110,7 @@ pub(crate) fn fits(url: &str, bytes: u64, room: u64) -> Result<(), StepError> {
             "not enough disk space to download {url}: the file is larger than the {} MiB available",
             room >> 20
         ),
-        "give the node a larger disk, or free up space in /var",
+        "give the node a larger disk, then reboot the node to grow /var; `kindling node disk NODE` shows the disk usage",
     ))
 }
 

@@ -28,12 +28,14 @@ impl StepError {
 
     pub fn file(what: &str, path: &Path, error: &io::Error) -> Self {
         let remedy = match error.kind() {
-            io::ErrorKind::StorageFull => "free up space on that file system, or give the host a larger disk",
+            io::ErrorKind::StorageFull => {
+                "give the host a larger disk; a node grows /var at its next boot, and `kindling node disk NODE` shows its disk usage"
+            }
             io::ErrorKind::ReadOnlyFilesystem => {
-                "check the kernel log for disk errors; /etc and /var must be writable"
+                "check the kernel log for disk errors (for a node: `kindling node dmesg NODE`); /etc and /var must be writable"
             }
             io::ErrorKind::PermissionDenied => "run the command as root",
-            _ => "check the kernel log for disk errors",
+            _ => "check the kernel log for disk errors (for a node: `kindling node dmesg NODE`)",
         };
         Self::transient(format!("cannot {what} {}: {error}", path.display()), remedy)
     }
@@ -59,7 +61,7 @@ impl From<CommandError> for StepError {
                 "check whether the node is starved of CPU or disk I/O; the operation is retried automatically"
             }
             CommandError::Ended { .. } | CommandError::Failed { .. } => {
-                "see the error above; for the full log, with a shell on the node: `journalctl -b`"
+                "see the error above; for the full log, run `kindling node logs NODE`"
             }
         };
         Self::transient(error.to_string(), remedy)

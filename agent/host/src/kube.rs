@@ -125,10 +125,10 @@ impl KubeError {
                 "boot all nodes with seeds from the same `kindling render`, or choose a different endpoint",
             ),
             Self::Ended { .. } => Some(
-                "reboot that node to renew its expired certificates; or, with a shell on the node: `systemctl restart kindling`",
+                "run `kindling node restart kindling NODE` for that node, or reboot that node, to renew its expired certificates",
             ),
             Self::Clock { .. } => Some(
-                "set NTP servers in [network] ntp, or give the VMs the hypervisor's clock in UTC; to check for clock skew, with a shell on both hosts: `date -u`",
+                "set NTP servers in [network] ntp, or give the VMs the hypervisor's clock in UTC; to check for clock skew, run `kindling node status`",
             ),
             _ => None,
         }
@@ -335,7 +335,7 @@ impl Refusal {
 }
 
 /// Why the server's certificate was refused, if it was.
-fn refused_certificate(error: &reqwest::Error) -> Option<&rustls::CertificateError> {
+pub fn refused_certificate(error: &reqwest::Error) -> Option<&rustls::CertificateError> {
     let mut next = std::error::Error::source(error);
     while let Some(error) = next {
         if let Some(rustls::Error::InvalidCertificate(why)) = error.downcast_ref() {

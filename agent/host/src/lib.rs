@@ -19,7 +19,7 @@ pub mod memory;
 mod pause;
 pub mod retry;
 pub mod role_file;
-mod s3;
+pub mod s3;
 pub mod server;
 pub mod snapshot_checksum;
 

@@ -19,7 +19,7 @@ pub fn load(path: &Path) -> Result<(NodeSpec, Report), Report> {
     let metadata = std::fs::metadata(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => unreadable(
             "the role file does not exist, so this node cannot be configured".into(),
-            "boot the node with a seed from `kindling render`; to check whether a seed was found, with a shell on the node: `cloud-init status --long`",
+            "boot the node with a seed from `kindling render`; check in the hypervisor that the seed is attached to the VM",
         ),
         _ => unreadable(format!("cannot read the role file: {error}"), "run as root"),
     })?;
@@ -37,7 +37,7 @@ pub fn load(path: &Path) -> Result<(NodeSpec, Report), Report> {
     let (Ok((_, mut report)) | Err(mut report)) = parsed;
     let open = unreadable(
         format!("the role file has mode {mode:04o}: users other than its owner can read its secrets"),
-        "set the file's mode to 0600 (`chmod 0600`), as seeds from `kindling render` do; if other users had access, generate new secrets",
+        "boot the node with a new disk and an unmodified seed from `kindling render`, which sets mode 0600; if other users had access, generate new secrets",
     );
     report.problems.splice(0..0, open.problems);
     Err(report)
@@ -82,7 +82,7 @@ pub fn load_here(path: &Path, host: &dyn Host) -> Result<(NodeSpec, Report), Rep
     findings.error(
         "",
         format!("the keys were removed from the role file after this node joined, and cannot be loaded from disk: {}", missing.join("; ")),
-        "boot the node with a new disk and its seed to rejoin the cluster; or, with a shell on the node, restore the key files from a backup or another control plane node",
+        "boot the node with a new disk and its seed to rejoin the cluster. If this is the only control plane node, first run `kindling snapshot fetch`, and restore that snapshot afterwards",
     );
     Err(findings.into_report(Source::new(path, "")))
 }

@@ -84,6 +84,14 @@ impl CliError {
         Message { exit, cause: cause.into(), remedy: remedy.into() }.into()
     }
 
+    /// Returns the text of the error, for a command that continues after it.
+    pub fn cause(&self) -> String {
+        match self {
+            Self::Failed(error) => error.to_string(),
+            Self::InvalidFiles(reports) => reports.iter().map(Report::to_string).collect(),
+        }
+    }
+
     /// Prints the error on standard error, and returns the exit code.
     pub fn report(&self, program: &str) -> Exit {
         match self {

@@ -15,6 +15,7 @@ pub mod file_spec;
 pub mod formation;
 pub mod identity;
 pub mod image;
+pub mod node_api;
 pub mod order;
 pub mod paths;
 pub mod pki;

@@ -37,7 +37,7 @@ pub struct Pair {
 }
 
 impl Pair {
-    fn new(certificate: &str, key: &KeyPair) -> Self {
+    pub(crate) fn new(certificate: &str, key: &KeyPair) -> Self {
         Self { certificate: certificate.parse().expect(OWN), key: key.serialize_pem().parse().expect(OWN) }
     }
 

@@ -21,6 +21,10 @@ pub const SCHEDULER: u16 = 10259;
 /// The API server's default range for Services of type NodePort.
 pub const NODE_PORTS: RangeInclusive<u16> = 30000..=32767;
 
+/// The node API's port.
+pub const NODE_API: u16 = 6440;
+/// The node API's port in a cluster whose endpoint uses [`NODE_API`].
+pub const NODE_API_ALTERNATE: u16 = 6439;
 /// The port on which agents answer each other while a cluster is formed.
 pub const WAITING_ROOM: u16 = 6442;
 /// The port at which a machine without a Node says how far it is with an upgrade.

@@ -1,15 +1,17 @@
-//! The agent and the services that run on a node. The crate has three layers, and no layer imports from a layer above
+//! The agent and the services that run on a node. The crate has four layers, and no layer imports from a layer above
 //! it:
 //!
 //! 1. [`commands`] parses options, prints output, and returns exit codes.
-//! 2. [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`vip`] and [`reset`] are the features. None imports another.
-//! 3. [`system`] contains the code that several features share.
+//! 2. [`api`] serves the node API.
+//! 3. [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`vip`] and [`reset`] are the features. None imports another.
+//! 4. [`system`] contains the code that several features share.
 //!
 //! `tools/house --check` enforces these import rules.
 
 #[macro_use]
 extern crate model;
 
+pub mod api;
 pub mod backup;
 pub mod bootstrap;
 pub mod certs;

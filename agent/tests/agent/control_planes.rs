@@ -54,7 +54,7 @@ fn snapshot(host: &Fake) -> PathBuf {
 
 /// Checks that a restore is refused while cp4 is powered on, and only then.
 fn assert_added_node_blocks_restore(host: &Fake, snapshot: &Path) {
-    let restore = Restore { host, spec: &spec("cp1"), snapshot, keys: None };
+    let restore = Restore { host, spec: &spec("cp1"), snapshot, keys: None, fenced: &[] };
     restore.plan().expect("all other nodes are powered off");
     host.cluster.borrow_mut().powered_on.insert(ADDED.into());
     let before = host.outcome();
@@ -98,10 +98,10 @@ fn corrupt_record_blocks_a_restore_but_not_the_kubelet() {
     host.put(CONTROL_PLANES, "[");
     split_brain::check(&host, &spec).expect("the role file's peers list this node");
     stop_cluster(&host);
-    let error = Restore { host: &host, spec: &spec, snapshot: &snapshot, keys: None }
+    let error = Restore { host: &host, spec: &spec, snapshot: &snapshot, keys: None, fenced: &[] }
         .plan()
         .expect_err("the record is corrupt");
-    assert!(error.cause.contains(CONTROL_PLANES) && error.remedy.starts_with("delete the file"), "{error}");
+    assert!(error.cause.contains(CONTROL_PLANES) && error.remedy.contains("only a cache"), "{error}");
 }
 
 #[test]

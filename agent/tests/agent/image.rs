@@ -67,7 +67,7 @@ fn the_login_banner_names_the_node_its_image_its_state_and_where_to_look() {
     let shown = || {
         let banner = host.text("/run/issue.d/kindling.issue").expect("it is written");
         assert_eq!(host.text("/run/motd.d/kindling").as_ref(), Some(&banner));
-        assert!(banner.contains("kindling status") && banner.contains("journalctl -u kindling"), "{banner}");
+        assert!(banner.contains("kindling node status") && banner.contains("kindling node logs"), "{banner}");
         banner
     };
     banner::running(&host, &spec, None);
@@ -101,7 +101,7 @@ fn archives_that_come_later_are_imported_beside_all_else() {
     assert_eq!(state, StepState::Unchanged);
     assert!(
         said.starts_with(
-            "warning: failed to import later.tar; reboot to retry; to see the cause, run `journalctl -u"
+            "warning: failed to import later.tar; reboot to retry; to see the cause, run `kindling node logs"
         ),
         "{said}"
     );

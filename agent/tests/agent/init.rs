@@ -183,7 +183,7 @@ fn a_peer_whose_certificate_is_refused_is_an_error_and_not_silent() {
     host.cluster.borrow_mut().other_clock = cp3;
     let failure = run(&spec, &host).failure.expect("it must fail");
     assert!(failure.cause.starts_with("the certificate of 10.0.0.13:6442 is not valid"), "{}", failure.cause);
-    assert!(failure.retry && failure.remedy.contains("date -u"), "{}", failure.remedy);
+    assert!(failure.retry && failure.remedy.contains("kindling node status"), "{}", failure.remedy);
 
     host.cluster.borrow_mut().other_clock = None;
     host.cluster.borrow_mut().untrusted = cp3;

@@ -15,6 +15,7 @@ mod init;
 mod join;
 mod joined;
 mod kubeadm;
+mod node_api;
 mod orders;
 mod post_boot;
 mod preflight;

@@ -280,7 +280,7 @@ fn kubeadm_error_is_reported_first() {
     let error = reset(false).run(&spec, &host, &mut |_| {}).expect_err("kubeadm fails");
     assert!(error.cause.starts_with("failed to remove containers"), "{error}");
     assert!(error.cause.contains("(kubeadm reset: exit status: 1)"), "{error}");
-    assert!(error.remedy.contains("/var/log/kindling/kubeadm.log"), "{}", error.remedy);
+    assert!(error.remedy.contains(" --kubeadm`"), "{}", error.remedy);
 }
 
 #[test]

@@ -33,7 +33,7 @@ fn rotated() -> (Fake, NodeSpec) {
 }
 
 fn restore<'a>(host: &'a Fake, spec: &'a NodeSpec) -> Restore<'a> {
-    Restore { host, spec, snapshot: Path::new(SNAPSHOT), keys: None }
+    Restore { host, spec, snapshot: Path::new(SNAPSHOT), keys: None, fenced: &[] }
 }
 
 #[test]

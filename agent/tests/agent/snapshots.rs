@@ -219,7 +219,7 @@ fn what_the_bucket_did_not_get_it_gets_later_and_once() {
 }
 
 fn restore(host: &Fake, snapshot: &Path) -> Result<(), StepError> {
-    Restore { host, spec: &spec("cp1"), snapshot, keys: None }.run(&mut |_| {})
+    Restore { host, spec: &spec("cp1"), snapshot, keys: None, fenced: &[] }.run(&mut |_| {})
 }
 
 fn assert_restored(host: &Fake, why: &str) {
@@ -276,8 +276,13 @@ fn damaged_snapshot_or_full_disk_is_refused_before_anything_is_removed() {
     host.put(ETCD_BEFORE, "the data from before the last restore");
     host.put("/root/flipped.db", "a damaged value in a valid database\n");
     let before = host.disk.borrow().clone();
-    let damaged =
-        Restore { host: &host, spec: &spec("cp1"), snapshot: Path::new("/root/flipped.db"), keys: None };
+    let damaged = Restore {
+        host: &host,
+        spec: &spec("cp1"),
+        snapshot: Path::new("/root/flipped.db"),
+        keys: None,
+        fenced: &[],
+    };
     for error in [damaged.plan().unwrap_err(), damaged.run(&mut |_| {}).unwrap_err()] {
         assert!(error.cause.ends_with("its checksum is missing or wrong"), "{error}");
     }
@@ -300,8 +305,13 @@ fn retry_of_an_unfinished_restore_keeps_the_original_data() {
 #[test]
 fn a_snapshot_of_a_newer_kubernetes_is_refused() {
     let (host, snapshot) = after_a_snapshot();
-    let restore =
-        Restore { host: &host, spec: &spec("cp1@v1.36.3"), snapshot: &snapshot.directory, keys: None };
+    let restore = Restore {
+        host: &host,
+        spec: &spec("cp1@v1.36.3"),
+        snapshot: &snapshot.directory,
+        keys: None,
+        fenced: &[],
+    };
     let error = restore.run(&mut |_| {}).expect_err("it is newer");
     assert!(error.cause.contains("was taken with Kubernetes v1.37"), "{error}");
     assert_eq!(host.text(ETCD_MEMBER).as_deref(), Some("what came later"));

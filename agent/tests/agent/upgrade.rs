@@ -336,7 +336,7 @@ fn an_external_etcd_that_does_not_come_with_its_patch_runs_the_images_program_ag
     add_file(&host, &mut upgrade_spec, "etcd_3.6.11");
     machine_follows(&host, "etcd1", upgrade_spec, Task::Etcd);
     let report = host.text(UPGRADE_REPORT).expect("a report");
-    assert!(report.contains("journalctl -u etcd"), "{report}");
+    assert!(report.contains("--unit etcd"), "{report}");
     assert_eq!(host.list(ETCD_PATCHES.as_ref()).expect("a list"), ["staged"]);
     assert!(host.run(&Command::query("systemctl", ["is-active", "etcd.service"])).is_ok());
 }
@@ -431,7 +431,7 @@ fn nothing_begins_that_would_fill_the_disk() {
         give(&host, task);
         follow(&host, "cp1", &upgrade_spec);
         let failed = report(&host).failed.expect("there is no room");
-        assert!(failed.contains(cause) && failed.contains("free up space in /var"), "{failed}");
+        assert!(failed.contains(cause) && failed.contains("a larger disk"), "{failed}");
         assert_eq!(state(), before);
     }
 }

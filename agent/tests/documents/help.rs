@@ -66,6 +66,20 @@ fn every_command_that_changes_something_has_a_dry_run() {
         "snapshot list",
         "upgrade status",
         "upgrade watch",
+        "etcd members",
+        "etcd status",
+        "operator list",
+        "node status",
+        "node logs",
+        "node dmesg",
+        "node services",
+        "node containers",
+        "node certs",
+        "node slots",
+        "node disk",
+        "node network",
+        "node snapshots",
+        "node metrics",
     ];
     for (path, inner) in commands().into_iter().filter(|(_, inner)| !inner.is_subcommand_required_set()) {
         let has_dry_run = inner.get_arguments().any(|flag| flag.get_long() == Some("dry-run"));

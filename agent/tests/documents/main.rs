@@ -10,6 +10,7 @@ mod json;
 mod markdown;
 mod messages;
 mod reference;
+mod remedies;
 mod run;
 mod shell;
 #[path = "../files/support.rs"]
@@ -95,6 +96,7 @@ fn documents() -> Vec<(String, Document)> {
         "image/README.md",
         "cloud-init/README.md",
         "docs/reference/conventions.md",
+        "docs/reference/node-api.md",
     ]
     .map(String::from)
     .to_vec();

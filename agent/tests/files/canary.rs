@@ -12,10 +12,13 @@ use workstation::seeds;
 const REGISTRY: &str = "pa\"ss\\w'rd+1";
 
 /// Every secret of the cluster.
-fn all(secrets: &Secrets) -> Vec<String> {
+pub fn all(secrets: &Secrets) -> Vec<String> {
     // The token's id is public.
-    let mut all = vec![secrets.token.expose()[7..].to_owned(), REGISTRY.to_owned()];
-    all.push(format!("admin:{REGISTRY}"));
+    let mut all = vec![secrets.token.expose()[7..].to_owned()];
+    all.extend(
+        secrets.registries.values().flat_map(|it| [it.expose().to_owned(), format!("admin:{}", it.expose())]),
+    );
+    all.extend(secrets.node_api.iter().map(|it| it.key.expose().to_owned()));
     all.extend([&secrets.vrrp_password, &secrets.stats_password].map(|secret| secret.expose().to_owned()));
     let pairs = [&secrets.ca, &secrets.front_proxy_ca, &secrets.etcd_ca, &secrets.admin];
     all.extend(pairs.map(|pair| pair.key.expose().to_owned()));
@@ -54,9 +57,9 @@ fn no_command_prints_a_secret_in_any_form() {
         toml.clone(),
         toml.replace('\n', "\r\n"),
         toml.replace(made, &format!("made = \"{token}\"")),
-        toml.replace("version = 1", &format!("version = \"{token}\"")),
-        toml.replace("version = 1", &format!("version = 1\nage_recipients = [\"{identity}\"]")),
-        toml.replace("version = 1", &format!("version = 1\nage_recipients = \"{token}\"")),
+        toml.replace("version = 2", &format!("version = \"{token}\"")),
+        toml.replace("version = 2", &format!("version = 2\nage_recipients = [\"{identity}\"]")),
+        toml.replace("version = 2", &format!("version = 2\nage_recipients = \"{token}\"")),
         toml.replace(&format!("value = \"{token}\""), &format!("value = [\"{token}\"]")),
         toml.replace(ca, &format!("{ca}\n{key}")),
         toml.replace(ca, key),

@@ -12,7 +12,6 @@ use model::text::input::Source;
 use node::bootstrap::assumed_facts::assumed;
 use node::bootstrap::plan::plan;
 use workstation::seeds;
-use workstation::seeds::seed::Seed;
 
 /// Steps, commands, and files with their content.
 fn plan_of(role_file: &str) -> String {
@@ -47,7 +46,7 @@ fn a_cluster_with_every_setting_is_rendered_and_planned_as_recorded() {
     let mut expected: BTreeMap<PathBuf, String> = BTreeMap::new();
     for name in ["master1", "node1", "ha1", "etcd1"] {
         let node = cluster.node(name).unwrap();
-        let seed = Seed::new(&cluster, node, &seeds::role_file(&cluster, &dummies(), node));
+        let seed = seeds::seed_of(&cluster, &dummies(), node).unwrap();
         let role_file = seed.role.expose().to_owned();
         expected.insert(folder.join(name).join("plan.txt"), plan_of(&role_file));
         expected.insert(folder.join(name).join("role.toml"), role_file);

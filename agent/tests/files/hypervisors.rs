@@ -12,7 +12,6 @@ use workstation::cluster_file::Cluster;
 use workstation::secrets::Secrets;
 use workstation::seeds;
 use workstation::seeds::hypervisor::{self, Target};
-use workstation::seeds::seed::Seed;
 
 const VSPHERE: &str = r#"
 [vsphere]
@@ -76,7 +75,7 @@ fn guestinfo_is_the_seed() {
     let cluster = lecture(VSPHERE);
     let outputs = outputs(&cluster, &REAL, Target::Vsphere);
     for node in &cluster.nodes {
-        let seed = Seed::new(&cluster, node, &seeds::role_file(&cluster, &REAL, node));
+        let seed = seeds::seed_of(&cluster, &REAL, node).unwrap();
         let of = |key: &str| format!("vsphere/{}/guestinfo.{key}", node.name);
         assert_eq!(decoded(&outputs, &of("userdata")), seed.user_data.expose());
         assert!(decoded(&outputs, &of("metadata")).starts_with(&seed.meta_data));

@@ -15,6 +15,7 @@ mod invalid;
 mod json;
 mod keys;
 mod kubeadm;
+mod node_api;
 mod output;
 mod released;
 mod render;

@@ -46,7 +46,7 @@ fn missing() {
     assert_eq!(
         report("missing", None, 0),
         "DIR/role.toml:1:1: error: the role file does not exist, so this node cannot be configured\n  \
-         remedy: boot the node with a seed from `kindling render`; to check whether a seed was found, with a shell on the node: `cloud-init status --long`"
+         remedy: boot the node with a seed from `kindling render`; check in the hypervisor that the seed is attached to the VM"
     );
 }
 
@@ -98,7 +98,7 @@ fn a_role_file_is_told_from_a_cluster_file() {
 #[test]
 fn readable_by_the_group() {
     let open = "DIR/role.toml:1:1: error: the role file has mode 0640: users other than its owner can read its secrets\n  \
-                remedy: set the file's mode to 0600 (`chmod 0600`), as seeds from `kindling render` do; if other users had access, generate new secrets";
+                remedy: boot the node with a new disk and an unmodified seed from `kindling render`, which sets mode 0600; if other users had access, generate new secrets";
     let text = role_file("w1");
     assert_eq!(report("group-readable", Some(&text), 0o640), open);
     // The wrong mode hides no other mistake of the file.

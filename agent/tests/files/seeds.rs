@@ -22,7 +22,7 @@ use workstation::seeds::seed::Seed;
 
 fn seed(cluster: &Cluster, node: &str) -> Seed {
     let node = cluster.node(node).unwrap();
-    Seed::new(cluster, node, &seeds::role_file(cluster, &dummies(), node))
+    seeds::seed_of(cluster, &dummies(), node).unwrap()
 }
 
 /// The only kubeconfig that is compared whole; the tests of its reader take the same file.
@@ -181,7 +181,7 @@ fn the_same_inputs_give_the_same_bytes_and_others_do_not() {
         other.vrrp_password = Secret::new("another1");
         let cluster = example("lecture");
         let node = cluster.node("ha1").unwrap();
-        Seed::new(&cluster, node, &seeds::role_file(&cluster, &other, node)).meta_data
+        seeds::seed_of(&cluster, &other, node).unwrap().meta_data
     });
 }
 
@@ -214,8 +214,8 @@ fn a_derived_mac_address_makes_room_for_a_given_one() {
 #[test]
 fn every_file_of_the_examples_can_be_asked_for() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples");
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
+    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file())
+    {
         let name = path.file_stem().unwrap().to_str().unwrap();
         assert!(
             new::EXAMPLES.iter().any(|(known, _)| *known == name),
@@ -230,7 +230,7 @@ fn files_are_private_and_a_second_render_changes_nothing() {
     let folder = scratch.path("out");
     let cluster = example("demo");
     let written = seeds::all(&cluster, &REAL, &folder, None).unwrap();
-    assert_eq!(written.len(), 1 + 5 * cluster.nodes.len());
+    assert_eq!(written.len(), 2 + 5 * cluster.nodes.len());
     assert!(written.iter().all(|w| w.changed));
     fs::write(folder.join("cp1/notes"), "the operator's own").unwrap();
     for file in &written {

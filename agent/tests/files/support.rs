@@ -84,6 +84,7 @@ pub fn dummies() -> Secrets {
         token_ends: None,
         registries: [("harbor.kang.org".to_owned(), Secret::new("dummyharbor"))].into(),
         s3_key: None,
+        node_api: None,
     }
 }
 

@@ -196,7 +196,7 @@ fn a_machine_that_is_off_is_named_once_and_its_pods_are_not() {
     answers.nodes = nodes("nodes-off.json");
     let survey = judge(&answers);
     assert_eq!(found(&survey), ["w2: the Node is not Ready: Kubelet stopped posting node status."]);
-    assert!(!survey.well && survey.findings[0].remedy.contains("kindling status"));
+    assert!(!survey.well && survey.findings[0].remedy.contains("kindling node status"));
 }
 
 /// One change to what was recorded, and what is found then.

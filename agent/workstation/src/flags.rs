@@ -79,6 +79,12 @@ impl SecretsFlags {
         self.secrets.is_some()
     }
 
+    /// Like [`Self::file`], but prefers a default file in the directory of the cluster file.
+    pub fn file_near(&self, cx: &Context, cluster_file: &Path) -> SecretsFile {
+        let near = cx.secrets(&cluster_file.with_file_name("secrets.toml"));
+        if !self.is_given() && near.path().exists() { near } else { self.file(cx) }
+    }
+
     pub fn file(&self, cx: &Context) -> SecretsFile {
         cx.secrets(self.secrets.as_deref().unwrap_or(Path::new("secrets.toml")))
     }

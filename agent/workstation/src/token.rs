@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::cluster_file::Cluster;
 use crate::secrets::{Secrets, new_token};
+use host::api::bootstrap_token;
 use host::api::kubeconfig::{self, API_SERVER_NAME, host_and_port, server_host_and_port};
-use host::api::objects::{self, Metadata, NewToken};
 use host::api::write::Writer;
 use host::kube::{Credentials, Kube, KubeError, Server};
 use model::error::{Diagnostic, Exit};
@@ -92,7 +91,11 @@ pub fn create(
         now.to_offset(time::UtcOffset::UTC).replace_nanosecond(0).expect("0 is a valid nanosecond value");
     let made = Created { token: new_token()?, expires: now + time::Duration::hours(i64::from(hours)) };
     let at = address(cluster, access)?;
-    let secret = secret(&made);
+    let secret = bootstrap_token::secret(
+        &made.token,
+        made.expires,
+        "Created by `kindling render` to add a node to the running cluster.",
+    );
     let identity = secrets.admin.in_one();
     let mut last = None;
     for address in resolve(&at)? {
@@ -111,25 +114,6 @@ pub fn create(
     }
     let source = last.unwrap_or_else(|| KubeError::Client("the host name resolves to no address".into()));
     Err(TokenError::Silent { at, source })
-}
-
-/// The Secret of a bootstrap token, as kubeadm writes it.
-fn secret(made: &Created) -> objects::Secret {
-    let (id, secret) = made.token.expose().split_at(6);
-    let expires = made.expires.format(&Rfc3339).expect("the expiry time is within the RFC 3339 range");
-    objects::Secret {
-        metadata: Metadata::new(Some("kube-system"), &format!("bootstrap-token-{id}")),
-        kind: "bootstrap.kubernetes.io/token",
-        string_data: NewToken {
-            description: "Created by `kindling render --node` to add a node to the running cluster.",
-            token_id: id.to_owned(),
-            token_secret: secret[1..].to_owned(),
-            expiration: expires,
-            usage_bootstrap_authentication: "true",
-            usage_bootstrap_signing: "true",
-            auth_extra_groups: "system:bootstrappers:kubeadm:default-node-token",
-        },
-    }
 }
 
 /// `HOST:PORT` of where the API is asked.

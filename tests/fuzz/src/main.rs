@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use host::api::control_planes;
 use host::api::kubeconfig::{Kubeconfig, host_and_port};
 use libfuzzer_sys::fuzz_target;
+use model::node_api::call::Call;
 use model::role::NodeSpec;
 use model::role::types::{Certificate, Certificates, PrivateKey, PublicKey};
 use model::status::ConsoleLine;
@@ -45,7 +46,7 @@ fn cluster_file(text: &str) {
         secrets.registries =
             logins.map(|registry| (registry.host.clone(), SECRETS.stats_password.clone())).collect();
         let role = seeds::role_file(&cluster, &secrets, node);
-        Seed::new(&cluster, node, &role);
+        Seed::new(&cluster, node, &role, None);
         role_file(&role.to_toml(), true);
     }
 }
@@ -78,6 +79,20 @@ fn pem(text: &str) {
     }
 }
 
+/// Parses `METHOD PATH BODY` as a request to the node API.
+fn request(text: &str) {
+    let mut parts = text.splitn(3, ' ');
+    let [method, path, body] = [(); 3].map(|()| parts.next().unwrap_or_default());
+    match Call::parse(method, path, body.into()) {
+        Ok(call) => {
+            let (method, path, body) = call.encode();
+            assert!(!path.contains("..") && !call.change().unwrap_or_default().contains('\n'));
+            assert!(Call::parse(method, &path, body) == Ok(call));
+        }
+        Err(refusal) => assert!((400..500).contains(&refusal.status) && !refusal.problem.cause.contains('\n')),
+    }
+}
+
 fuzz_target!(|bytes: &[u8]| {
     let text = String::from_utf8_lossy(bytes);
     match READER.as_str() {
@@ -105,6 +120,7 @@ fuzz_target!(|bytes: &[u8]| {
                 control_planes::read(&list);
             }
         }
+        "request" => request(&text),
         "pem" => pem(&text),
         other => panic!("no reader is called {other}"),
     }

@@ -1,12 +1,14 @@
 //! Kubernetes and etcd as a client sees them.
 
 pub mod admin_client;
+pub mod bootstrap_token;
 pub mod cluster_configuration;
 pub mod connection;
 pub mod control_planes;
 pub mod dns;
 pub mod endpoint;
 pub mod etcd;
+pub mod events;
 pub mod formation;
 pub mod kept;
 pub mod kubeadm_addons;

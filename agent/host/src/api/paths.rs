@@ -18,6 +18,7 @@ pub const READYZ: &str = "/readyz";
 pub const READYZ_VERBOSE: &str = "/readyz?verbose";
 pub const METRICS: &str = "/metrics";
 
+pub const NODE_EVENTS: &str = "/api/v1/namespaces/default/events";
 pub const KUBEADM_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
 pub const UPGRADE_STATE: &str = "/api/v1/namespaces/kube-system/configmaps/kindling-upgrade";
 pub const ADMISSION_POLICIES: &str = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
@@ -27,6 +28,36 @@ pub const DNS_PODS: &str = "/api/v1/namespaces/kube-system/pods?labelSelector=k8
 pub const DNS_ENDPOINT_SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3Dkube-dns";
 pub const BOOTSTRAP_TOKENS: &str =
     "/api/v1/namespaces/kube-system/secrets?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken";
+
+/// The collections in a support archive: the path of each API group, and its resources. Secrets are not among them.
+pub const SUPPORT_COLLECTIONS: [(&str, &[&str]); 11] = [
+    (
+        "/api/v1",
+        &[
+            "nodes",
+            "namespaces",
+            "pods",
+            "services",
+            "events",
+            "configmaps",
+            "persistentvolumes",
+            "persistentvolumeclaims",
+        ],
+    ),
+    (
+        "/apis/admissionregistration.k8s.io/v1",
+        &["mutatingwebhookconfigurations", "validatingwebhookconfigurations"],
+    ),
+    ("/apis/apiregistration.k8s.io/v1", &["apiservices"]),
+    ("/apis/apps/v1", &["deployments", "daemonsets", "statefulsets"]),
+    ("/apis/batch/v1", &["jobs", "cronjobs"]),
+    ("/apis/coordination.k8s.io/v1", &["leases"]),
+    ("/apis/discovery.k8s.io/v1", &["endpointslices"]),
+    ("/apis/networking.k8s.io/v1", &["ingresses", "networkpolicies"]),
+    ("/apis/policy/v1", &["poddisruptionbudgets"]),
+    ("/apis/rbac.authorization.k8s.io/v1", &["clusterrolebindings", "rolebindings"]),
+    ("/apis/storage.k8s.io/v1", &["storageclasses", "csidrivers", "volumeattachments"]),
+];
 
 /// A type of object that the API serves.
 pub trait Resource {

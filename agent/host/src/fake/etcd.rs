@@ -45,6 +45,13 @@ impl Fake {
                 cluster.learner = cluster.learner.take().filter(|learner| *learner != url);
                 Ok("{}".into())
             }
+            "/v3/cluster/member/add" => {
+                let url = self.own_peer_url();
+                let mut cluster = self.cluster.borrow_mut();
+                cluster.members.push((String::new(), url.clone()));
+                cluster.learner = Some(url);
+                Ok("{}".into())
+            }
             "/v3/cluster/member/promote" => {
                 self.cluster.borrow_mut().learner = None;
                 Ok("{}".into())
@@ -75,6 +82,10 @@ impl Fake {
     }
 
     fn member_list(&self) -> String {
+        // A rejoining member announces itself as soon as the kubelet has started it.
+        if self.has(model::paths::REJOINING) {
+            self.etcd_runs();
+        }
         let members = self.cluster.borrow().members.clone();
         let members: Vec<Value> = members
             .iter()

@@ -1,5 +1,7 @@
 //! Uploads files to an S3 bucket. `rusty_s3` signs the requests.
 
+pub mod download;
+
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;

@@ -1,7 +1,10 @@
 //! Accepts connections and limits their number.
 
+use std::cmp::Reverse;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::net::TcpListener;
@@ -17,7 +20,8 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 struct OpenConnection {
     task: JoinHandle<()>,
-    is_peer: bool,
+    address: IpAddr,
+    is_peer: Arc<AtomicBool>,
     progress: Progress,
 }
 
@@ -26,11 +30,17 @@ struct OpenConnection {
 struct Priority {
     is_peer: bool,
     is_downloading: bool,
+    /// The number of connections from the same address. A flood from one host therefore evicts only itself.
+    siblings: Reverse<usize>,
 }
 
 impl OpenConnection {
-    fn priority(&self) -> Priority {
-        Priority { is_peer: self.is_peer, is_downloading: self.progress.latest().is_some() }
+    fn priority(&self, open: &[Self]) -> Priority {
+        Priority {
+            is_peer: self.is_peer.load(Ordering::Relaxed),
+            is_downloading: self.progress.latest().is_some(),
+            siblings: Reverse(open.iter().filter(|it| it.address == self.address).count()),
+        }
     }
 }
 
@@ -47,7 +57,7 @@ pub async fn run(listener: TcpListener, options: Options, handlers: Runner) {
         let is_peer = options.peers.contains(&client.ip());
         open.retain(|connection| !connection.task.is_finished());
         if open.len() >= options.max_connections {
-            let Some(index) = select_eviction(open.iter().map(OpenConnection::priority), is_peer) else {
+            let Some(index) = select_eviction(open.iter().map(|it| it.priority(&open)), is_peer) else {
                 continue;
             };
             let task = open.remove(index).task;
@@ -56,13 +66,20 @@ pub async fn run(listener: TcpListener, options: Options, handlers: Runner) {
             let _ = task.await;
         }
         let progress = Progress::default();
+        let is_peer = Arc::new(AtomicBool::new(is_peer));
         let connection = Connection {
+            is_peer: Arc::clone(&is_peer),
             client,
             options: Arc::clone(&options),
             handlers: handlers.clone(),
             progress: progress.clone(),
         };
-        open.push(OpenConnection { task: tokio::spawn(connection.serve(stream)), is_peer, progress });
+        open.push(OpenConnection {
+            task: tokio::spawn(connection.serve(stream)),
+            address: client.ip(),
+            is_peer,
+            progress,
+        });
     }
 }
 
@@ -104,10 +121,12 @@ mod tests {
     fn eviction_spares_peers_and_downloads() {
         let [other, download, peer, peer_download] =
             [(false, false), (false, true), (true, false), (true, true)]
-                .map(|(is_peer, is_downloading)| Priority { is_peer, is_downloading });
+                .map(|(is_peer, is_downloading)| Priority { is_peer, is_downloading, siblings: Reverse(1) });
+        let flood = Priority { siblings: Reverse(2), ..other };
         // The open connections, and the eviction for a new non-peer and for a new peer.
         for (open, expected) in [
             ([peer, other, other], [Some(1), Some(1)]),
+            ([other, flood, flood], [Some(1), Some(1)]),
             ([peer, peer, peer], [Some(0), Some(0)]),
             ([download, peer, other], [Some(2), Some(2)]),
             ([peer, download, download], [None, Some(1)]),

@@ -20,10 +20,13 @@ pub struct Request {
     pub path: String,
     pub body: Vec<u8>,
     pub client: SocketAddr,
+    /// The client's verified certificate in DER format.
+    pub certificate: Option<Vec<u8>>,
 }
 
 pub struct Response {
     pub status: StatusCode,
+    pub content_type: Option<&'static str>,
     pub body: Body,
 }
 
@@ -31,34 +34,47 @@ pub enum Body {
     Bytes(Vec<u8>),
     /// A newly opened regular file, which is streamed.
     File(File),
+    /// A body of unknown length. If the function fails, the client sees a truncated response.
+    Stream(Box<dyn FnOnce(Sink<'_>) -> io::Result<()>>),
 }
+
+/// Sends one part of a stream. Blocks while the client is slow, and fails once the connection is closed.
+pub type Sink<'a> = &'a dyn Fn(Vec<u8>) -> io::Result<()>;
 
 impl Response {
     pub fn ok(bytes: impl Into<Vec<u8>>) -> Self {
-        Self { status: StatusCode::OK, body: Body::Bytes(bytes.into()) }
+        Self { status: StatusCode::OK, content_type: None, body: Body::Bytes(bytes.into()) }
     }
 
     pub fn file(file: File) -> Self {
-        Self { status: StatusCode::OK, body: Body::File(file) }
+        Self { status: StatusCode::OK, content_type: None, body: Body::File(file) }
     }
 
     pub fn empty(status: StatusCode) -> Self {
-        Self { status, body: Body::Bytes(Vec::new()) }
+        Self { status, content_type: None, body: Body::Bytes(Vec::new()) }
     }
 }
 
 /// A response whose body arrives from the handler's thread.
 pub struct Output {
     pub status: StatusCode,
-    pub is_file: bool,
-    pub remaining_bytes: u64,
+    pub content_type: Option<&'static str>,
+    pub is_download: bool,
+    /// `None` for a stream, which ends with an empty chunk.
+    pub remaining_bytes: Option<u64>,
     /// Closes before `remaining_bytes` have arrived if a file cannot be read.
     pub chunks: mpsc::Receiver<Vec<u8>>,
 }
 
 impl Output {
     pub fn empty(status: StatusCode) -> Self {
-        Self { status, is_file: false, remaining_bytes: 0, chunks: mpsc::channel(1).1 }
+        Self {
+            status,
+            content_type: None,
+            is_download: false,
+            remaining_bytes: Some(0),
+            chunks: mpsc::channel(1).1,
+        }
     }
 }
 
@@ -96,18 +112,29 @@ impl Runner {
 
 /// Passes `response` to its connection. Blocks until the whole body is queued or the connection is closed.
 fn send(response: Response, connection: oneshot::Sender<Output>) -> io::Result<()> {
-    let (length, is_file) = match &response.body {
-        Body::Bytes(bytes) => (bytes.len() as u64, false),
-        Body::File(file) => (regular_file_length(file)?, true),
+    let (length, is_download) = match &response.body {
+        Body::Bytes(bytes) => (Some(bytes.len() as u64), false),
+        Body::File(file) => (Some(regular_file_length(file)?), true),
+        Body::Stream(_) => (None, true),
     };
     let (sender, chunks) = mpsc::channel(READ_AHEAD_CHUNKS);
     // If the connection is closed, this drops `chunks`, and the first chunk fails.
-    let _ = connection.send(Output { status: response.status, is_file, remaining_bytes: length, chunks });
+    let _ = connection.send(Output {
+        status: response.status,
+        content_type: response.content_type,
+        is_download,
+        remaining_bytes: length,
+        chunks,
+    });
     let send_chunk = |chunk| sender.blocking_send(chunk).map_err(|_| io::ErrorKind::BrokenPipe.into());
     match response.body {
         Body::Bytes(bytes) => send_chunk(bytes),
+        Body::Stream(produce) => {
+            produce(&|chunk| if chunk.is_empty() { Ok(()) } else { send_chunk(chunk) })?;
+            send_chunk(Vec::new())
+        }
         Body::File(mut file) => {
-            let mut remaining = length;
+            let mut remaining = length.unwrap_or(0);
             while remaining > 0 {
                 let size = remaining.min(CHUNK_BYTES);
                 let mut chunk = vec![0; size as usize];

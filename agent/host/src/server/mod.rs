@@ -22,9 +22,9 @@ pub mod tls;
 use std::io;
 use std::net::TcpListener;
 
-pub use handler::{Body, Request, Response};
+pub use handler::{Body, Request, Response, Sink};
 pub use hyper::{Method, StatusCode};
-pub use options::Options;
+pub use options::{Options, Privileged};
 
 /// Serves `listener` from a background thread until the process exits.
 ///

@@ -11,7 +11,7 @@ pub struct Options {
     pub name: &'static str,
     /// The time limit for a connection, from accepting it to the end of the response, including the TLS handshake.
     ///
-    /// For a file download it is an idle timeout: it restarts whenever the client accepts another part of the file.
+    /// For a file or a stream it is an idle timeout: it restarts whenever the client accepts another part.
     pub timeout: Duration,
     /// The size limit of a request body. The request line and the headers have a fixed limit of 8 KiB.
     pub max_body_bytes: usize,
@@ -22,6 +22,16 @@ pub struct Options {
     pub max_connections: usize,
     /// The client addresses whose connections are closed last. This does not authenticate a client.
     pub peers: BTreeSet<IpAddr>,
+    pub privileged: Option<Privileged>,
     /// `None` serves plain HTTP.
     pub tls: Option<ConfigSource>,
+}
+
+/// Decides about a verified client certificate in DER format. The function must not block.
+pub type CertificateFilter = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;
+
+/// The clients that count as peers because of their certificate, and that may send larger requests.
+pub struct Privileged {
+    pub includes: CertificateFilter,
+    pub max_body_bytes: usize,
 }

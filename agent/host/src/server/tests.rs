@@ -31,6 +31,7 @@ fn options() -> Options {
         name: "test",
         timeout: CLIENT_TIMEOUT * 3,
         max_body_bytes: 16,
+        privileged: None,
         max_connections: 4,
         peers: BTreeSet::new(),
         tls: None,
@@ -118,7 +119,7 @@ fn count_bytes(mut stream: impl Read) -> u64 {
 
 #[test]
 fn handler_receives_the_whole_request() {
-    let address = serve(options(), |Request { method, path, body, client }| {
+    let address = serve(options(), |Request { method, path, body, client, .. }| {
         Ok(Response::ok(format!("{method} {path} {} {client}", String::from_utf8_lossy(&body))))
     });
     let mut stream = send(address, "POST /a/%2e?b HTTP/1.1\r\nContent-Length: 4\r\n\r\nbo");

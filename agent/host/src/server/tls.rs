@@ -23,7 +23,7 @@ pub enum TlsError {
     #[error("cannot parse a certificate: {0}")]
     Certificate(#[source] pem::Error),
     /// The parser's error may quote the key, so it is not included.
-    #[error("cannot parse the generated private key")]
+    #[error("cannot parse the private key")]
     PrivateKey,
     #[error("cannot use the client CA: {0}")]
     ClientCa(#[from] VerifierBuilderError),
@@ -39,8 +39,12 @@ pub fn server_config(
     leaf: &Leaf<'_>,
     now: OffsetDateTime,
 ) -> Result<ServerConfig, TlsError> {
+    config_for(&pki::issue(ca, leaf, now)?, client_ca)
+}
+
+/// Like [`server_config`], with an existing certificate.
+pub fn config_for(pair: &Pair, client_ca: Option<&str>) -> Result<ServerConfig, TlsError> {
     let parse = |text: &str| CertificateDer::from_pem_slice(text.as_bytes()).map_err(TlsError::Certificate);
-    let pair = pki::issue(ca, leaf, now)?;
     let key =
         PrivateKeyDer::from_pem_slice(pair.key.expose().as_bytes()).map_err(|_| TlsError::PrivateKey)?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

@@ -49,7 +49,7 @@ impl Mask {
         mask
     }
 
-    fn add(&mut self, secret: &str) {
+    pub fn add(&mut self, secret: &str) {
         if secret.is_empty() {
             return;
         }

@@ -318,7 +318,7 @@ impl fmt::Display for Status {
                 if failure.retry {
                     "kindling.service will retry automatically"
                 } else {
-                    "kindling.service will not retry: fix the cause, then reboot (with a shell on the node: `systemctl restart kindling`)"
+                    "kindling.service will not retry: fix the cause, then reboot the node or run `kindling node restart kindling NODE`"
                 }
             )?;
         }

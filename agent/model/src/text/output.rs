@@ -11,6 +11,7 @@ use std::borrow::Cow;
 use std::fmt::Arguments;
 use std::io::{self, Write};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::hidden::escaped;
 
@@ -20,7 +21,15 @@ pub const DRY_RUN: &str = "dry run: nothing was changed";
 /// The first error of standard output other than a missing reader, such as a full disk.
 static FAILED: OnceLock<String> = OnceLock::new();
 
+static IS_CLOSED: AtomicBool = AtomicBool::new(false);
+
+/// Whether a write to standard output has failed. A command whose only job is to print can then stop.
+pub fn is_closed() -> bool {
+    IS_CLOSED.load(Ordering::Relaxed)
+}
+
 fn note(result: io::Result<()>) {
+    IS_CLOSED.fetch_or(result.is_err(), Ordering::Relaxed);
     if let Err(error) = result
         && error.kind() != io::ErrorKind::BrokenPipe
     {

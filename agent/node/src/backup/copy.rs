@@ -80,7 +80,7 @@ fn to_directory(
             format!(
                 "cannot copy snapshots to {folder}: the directory does not exist, or is on the same file system as /var"
             ),
-            "check that `[snapshots] folder` is an existing directory on a different file system from /var. If the setting is correct, run `systemctl --failed` to look for a failed mount (requires a shell on the node)",
+            "check that `[snapshots] folder` is an existing directory on a different file system from /var. If the setting is correct, run `kindling node services NODE` to look for a failed mount",
         ));
     }
     let to = Path::new(folder).join(relative_path(snapshot));

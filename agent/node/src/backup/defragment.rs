@@ -73,12 +73,12 @@ pub fn clear_nospace(
         wait_for_compaction(host, etcd, address, report)?;
         defragment(host, etcd, address, &members, report)?;
     }
-    alarms.iter().try_for_each(|member| etcd.clear_nospace_alarm(own, member)).map_err(failed)?;
+    alarms.iter().try_for_each(|member| etcd.clear_alarm(own, member, "NOSPACE")).map_err(failed)?;
     Ok(true)
 }
 
 /// Returns the members' addresses, with `own` last: blocking the leader delays all writes.
-fn members(etcd: &Etcd<'_>, own: Ipv4Addr) -> Result<Vec<Ipv4Addr>, StepError> {
+pub fn members(etcd: &Etcd<'_>, own: Ipv4Addr) -> Result<Vec<Ipv4Addr>, StepError> {
     let mut members: Vec<Ipv4Addr> =
         etcd.members(own).map_err(failed)?.iter().filter_map(Member::address).collect();
     members.sort_by_key(|address| *address == own);
@@ -106,7 +106,7 @@ fn wait_for_compaction(
 }
 
 /// Waits until all `members` respond, then defragments the member at `address`.
-fn defragment(
+pub fn defragment(
     host: &dyn Host,
     etcd: &Etcd<'_>,
     address: Ipv4Addr,

@@ -7,7 +7,9 @@
 pub mod copy;
 pub mod defragment;
 mod encryption;
+pub mod fence;
 pub mod pod_cidr;
 pub mod post_restore;
+pub mod rejoin;
 pub mod restore;
 pub mod restored_upgrade;

@@ -29,6 +29,15 @@ pub fn schedule_check(host: &dyn Host) -> Result<(), StepError> {
 /// If a check is scheduled and the node uses another pod CIDR than its Node specifies, reboots the node. Returns whether
 /// the node is rebooting. Each restore causes at most one reboot.
 pub fn reboot_if_changed(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
+    let must_reboot = has_changed(host, spec)?;
+    if must_reboot {
+        host.run(&systemd::reboot())?;
+    }
+    Ok(must_reboot)
+}
+
+/// Like [`reboot_if_changed`], but leaves the reboot to the caller.
+pub fn has_changed(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
     if !exists(host, POD_CIDR_UNCHECKED)? {
         return Ok(false);
     }
@@ -50,7 +59,6 @@ pub fn reboot_if_changed(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepE
     log::warn!(
         "the restore changed this node's pod CIDR to {assigned}, but its pod network uses {stale}: rebooting"
     );
-    host.run(&systemd::reboot())?;
     Ok(true)
 }
 

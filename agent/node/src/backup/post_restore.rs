@@ -17,15 +17,18 @@
 use super::pod_cidr;
 use super::restored_upgrade::{abort_upgrade, reconcile_version};
 use crate::system::api::{api_error, as_kubelet, retry_api};
+use crate::system::facts::Facts;
 use crate::system::systemd::{self, Action};
-use crate::system::{files, static_pods};
+use crate::system::{files, kubeadm, static_pods};
 use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
+use host::api::read::Reader;
 use host::api::restored;
 use host::error::StepError;
-use host::{Host, read_text};
+use host::{Command, Host, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{RESTORE_SEEN, unit};
+use model::paths::{ETCD_CONFIG, RESTORE_SEEN, unit};
+use model::render::kubeadm_init;
 use model::role::{ControlPlaneRole, NodeSpec};
 
 /// The placeholder restore ID that is written to the file [`RESTORE_SEEN`] if the cluster has never been restored from
@@ -78,6 +81,19 @@ impl<'a> PendingRestore<'a> {
         }
     }
 
+    /// Returns the restore `id`, unless this node has already handled it.
+    pub fn unless_handled(
+        host: &'a dyn Host,
+        spec: &'a NodeSpec,
+        id: &str,
+    ) -> Result<Option<Self>, StepError> {
+        Ok((read_text(host, RESTORE_SEEN)?.as_deref() != Some(id)).then(|| Self {
+            host,
+            spec,
+            id: id.to_owned(),
+        }))
+    }
+
     /// Restarts the kubelet, which holds state from before the etcd restore. Safe to repeat.
     ///
     /// On a control plane node that uses external etcd, also restarts the control plane components and calls
@@ -115,6 +131,27 @@ pub fn apply_again(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
         host.run(&systemd::command(Action::QueueRestart, unit::AGENT))?;
     }
     Ok(())
+}
+
+/// Adds the control plane's labels and taints to this node's Node. They are missing if the snapshot lacks the Node.
+pub fn mark_control_plane(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    waiting: &mut dyn FnMut(&str),
+) -> Result<(), StepError> {
+    let Some(role) = spec.control_plane() else { return Ok(()) };
+    let client = AdminClient::own_first(host, spec, role)?;
+    if retry_api(host, || client.node(spec.name.as_str()).map_err(api_error))?.is_control_plane() {
+        return Ok(());
+    }
+    waiting("marking the Node as a control plane node");
+    let facts = Facts::gather(spec, host)
+        .map_err(|error| StepError::transient(error.to_string(), "run `kindling restore` again"))?;
+    let environment = kubeadm::environment(spec, &role.kubernetes, &facts);
+    files::write(host, &FileSpec::secret(ETCD_CONFIG, kubeadm_init(spec, role, &environment)))?;
+    let command = Command::new("kubeadm", ["init", "phase", "mark-control-plane", "--config", ETCD_CONFIG]);
+    kubeadm::log_result(host, spec, "init phase mark-control-plane", &command, host.run(&command))
+        .and(files::remove(host, ETCD_CONFIG))
 }
 
 fn with_external_etcd(spec: &NodeSpec) -> Option<&ControlPlaneRole> {

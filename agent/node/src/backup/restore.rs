@@ -1,6 +1,6 @@
 //! Restores etcd from a snapshot after quorum or data loss (`kindling restore`).
 //!
-//! One member starts a new etcd cluster from the snapshot, and the other nodes join that cluster with empty disks.
+//! One member starts a new etcd cluster from the snapshot, and the other nodes join that cluster without their data.
 //!
 //! etcd clients may have cached revisions that are newer than the snapshot. The restore therefore bumps the revision
 //! and marks all earlier revisions as compacted. This forces every watcher to list again
@@ -32,9 +32,11 @@ use host::api::write::Writer;
 use host::error::StepError;
 use host::kube::{KubeError, Server};
 use host::retry::{Attempt, RetryPolicy, wait};
-use host::{Command, Host, exists};
+use host::{Command, Host, exists, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{ETCD_BEFORE, ETCD_BEGUN, ETCD_MANIFEST, ETCD_MEMBER, RESTORED, RESTORING, unit};
+use model::paths::{
+    ETCD_BEFORE, ETCD_BEGUN, ETCD_MANIFEST, ETCD_MEMBER, FENCED, REJOINING, RESTORED, RESTORING, unit,
+};
 use model::ports::{API_SERVER, ETCD_PEER};
 use model::render::peer_url;
 use model::role::{ControlPlaneRole, EtcdRole, NodeSpec, Role};
@@ -59,6 +61,8 @@ pub struct Restore<'a> {
     pub snapshot: &'a Path,
     /// The encryption configuration at the time of the snapshot, if the operator has supplied it.
     pub keys: Option<&'a Path>,
+    /// The other members that are fenced before the restore and rejoin after it. Their Node objects are kept.
+    pub fenced: &'a [Ipv4Addr],
 }
 
 impl Restore<'_> {
@@ -68,7 +72,7 @@ impl Restore<'_> {
         if !exists(self.host, path)? {
             return Err(StepError::permanent(
                 format!("snapshot {} does not exist", path.display()),
-                "run `kindling snapshot list` to list the snapshots on this node",
+                "run `kindling node snapshots` to list the snapshots on the nodes",
             ));
         }
         Ok(path.display().to_string())
@@ -76,14 +80,15 @@ impl Restore<'_> {
 
     /// Runs the pre-checks and describes what the restore would do. Changes nothing.
     pub fn plan(&self) -> Result<String, StepError> {
-        self.examine().map(|(plan, ..)| plan)
+        self.examine(self.fenced).map(|(plan, ..)| plan)
     }
 
     /// Runs the pre-checks. Returns a description of what the restore would do, the snapshot's etcd revision, and the
     /// encryption keys to add.
     ///
     /// The values are returned together so that the whole snapshot does not have to be read once for each value.
-    fn examine(&self) -> Result<(String, u64, KeyPlan), StepError> {
+    /// The members in `may_run` need not be stopped yet.
+    fn examine(&self, may_run: &[Ipv4Addr]) -> Result<(String, u64, KeyPlan), StepError> {
         let (host, spec) = (self.host, self.spec);
         let topology = EtcdTopology::of(spec)?;
         if !exists(host, ETCD_MANIFEST)? && !exists(host, ETCD_BEGUN)? {
@@ -97,14 +102,14 @@ impl Restore<'_> {
         record.iter().try_for_each(|record| self.check_compatible(&data, record))?;
         let content = check(host, &data)?;
         Space::of_var(host)?.require_free("the restored etcd data", content.total_size, MIN_FREE_PERCENT)?;
-        check_others_are_off(host, spec, &topology)?;
+        check_others_are_off(host, spec, &topology, may_run)?;
         let keys = KeyPlan::new(host, spec, Path::new(&data), self.keys)?;
         let from = record.map_or(String::new(), |record| format!(" taken at {}", record.taken));
         let plan = format!(
             "cluster {} would be restored from the snapshot{from}: revision {}, {} keys in {data}\n\
              - all changes made after the snapshot will be lost\n\
-             - {} will be the only etcd member; its current etcd data will be kept in {ETCD_BEFORE}\n\
-             - the other nodes that ran etcd must be booted with new disks to rejoin; with stacked etcd, their Node objects will be deleted\n",
+             - {} will start a new etcd cluster; its current etcd data will be kept in {ETCD_BEFORE}\n\
+             - with stacked etcd, the Node of each control plane node that is powered off will be deleted\n",
             spec.cluster, content.revision, content.total_key, spec.name
         );
         Ok((plan + &keys.describe(), content.revision, keys))
@@ -139,7 +144,7 @@ impl Restore<'_> {
     /// Restores the snapshot. Calls `waiting` with a progress message for each slow step.
     pub fn run(&self, waiting: &mut dyn FnMut(&str)) -> Result<(), StepError> {
         let (host, spec) = (self.host, self.spec);
-        let (_, revision, keys) = self.examine()?;
+        let (_, revision, keys) = self.examine(&[])?;
         let data = self.data()?;
         let is_retry = exists(host, RESTORING)?;
         // Remove the marker file first. If it stayed, a reboot would install the incomplete new data directory.
@@ -154,7 +159,8 @@ impl Restore<'_> {
             files::remove(host, ETCD_BEFORE)?;
         }
         keys.install(host)?;
-        files::write(host, &FileSpec::public(RESTORING, format!("{data} is restored\n")))?;
+        let fenced: String = self.fenced.iter().map(|address| format!("{address}\n")).collect();
+        files::write(host, &FileSpec::public(RESTORING, format!("{data} is restored\n{fenced}")))?;
         finish(host, spec, waiting).map(|_| ())
     }
 
@@ -183,7 +189,7 @@ impl Restore<'_> {
 }
 
 /// How this node runs its etcd member.
-enum EtcdTopology<'a> {
+pub(super) enum EtcdTopology<'a> {
     /// etcd runs as kubeadm's static pod on a control plane node.
     Stacked(&'a ControlPlaneRole),
     /// etcd runs as a systemd service on an external etcd node.
@@ -191,7 +197,7 @@ enum EtcdTopology<'a> {
 }
 
 impl<'a> EtcdTopology<'a> {
-    fn of(spec: &'a NodeSpec) -> Result<Self, StepError> {
+    pub(super) fn of(spec: &'a NodeSpec) -> Result<Self, StepError> {
         match &spec.role {
             Role::ControlPlane(role) if role.etcd.is_none() => Ok(Self::Stacked(role)),
             Role::Etcd(role) => Ok(Self::External(role)),
@@ -199,6 +205,14 @@ impl<'a> EtcdTopology<'a> {
                 format!("cannot restore: {} does not run an etcd member", spec.name),
                 "run the restore on a control plane node. If the cluster uses external etcd, run it on an etcd node instead",
             )),
+        }
+    }
+
+    /// Returns the systemd unit that starts the member.
+    pub(super) fn unit(&self) -> &'static str {
+        match self {
+            Self::Stacked(_) => unit::KUBELET,
+            Self::External(_) => unit::ETCD,
         }
     }
 
@@ -213,12 +227,8 @@ impl<'a> EtcdTopology<'a> {
     /// Stops this node's etcd member and disables the systemd unit that starts it (the kubelet, if etcd is stacked).
     ///
     /// Disabling the unit keeps etcd from starting if the node reboots during the restore.
-    fn stop(&self, host: &dyn Host) -> Result<(), StepError> {
-        let unit = match self {
-            Self::Stacked(_) => unit::KUBELET,
-            Self::External(_) => unit::ETCD,
-        };
-        host.run(&systemd::command(Action::DisableAndStop, unit).timeout(UNIT_TIMEOUT))?;
+    pub(super) fn stop(&self, host: &dyn Host) -> Result<(), StepError> {
+        host.run(&systemd::command(Action::DisableAndStop, self.unit()).timeout(UNIT_TIMEOUT))?;
         match self {
             Self::Stacked(_) => static_pods::stop_control_plane(host),
             Self::External(_) => Ok(()),
@@ -236,14 +246,14 @@ impl<'a> EtcdTopology<'a> {
         match self {
             Self::Stacked(role) => {
                 host.run(&systemd::command(Action::EnableAndStart, unit::KUBELET))?;
-                let remedy = "run `crictl ps -a` and `crictl logs` to see why etcd does not start. After fixing the cause, run `systemctl restart kindling` to resume the restore";
+                let remedy = "run `kindling node status NODE` to see why etcd does not start. After fixing the cause, run `kindling node restart kindling NODE` to resume the restore";
                 wait_for_etcd(host, spec, &Etcd::of_control_plane(host, role)?, waiting, remedy)?;
                 wait_for_api_server(host, spec, role, waiting)
             }
             Self::External(role) => {
                 host.run(&Command::new("chown", ["-R", "etcd:etcd", ETCD_MEMBER]))?;
                 host.run(&systemd::command(Action::EnableAndStart, unit::ETCD).timeout(UNIT_TIMEOUT))?;
-                let remedy = "run `journalctl -b -u etcd` to see why etcd does not start. After fixing the cause, run `systemctl restart kindling` to resume the restore";
+                let remedy = "run `kindling node logs NODE --unit etcd` to see why etcd does not start. After fixing the cause, run `kindling node restart kindling NODE` to resume the restore";
                 wait_for_etcd(host, spec, &Etcd::new(host, &role.authority())?, waiting, remedy)
             }
         }
@@ -269,12 +279,14 @@ fn check_others_are_off(
     host: &dyn Host,
     spec: &NodeSpec,
     topology: &EtcdTopology<'_>,
+    may_run: &[Ipv4Addr],
 ) -> Result<(), StepError> {
     let (others, ports) = (control_planes::etcd_peers(host, spec)?, topology.ports());
     let is_on = |ip: &&Ipv4Addr| {
         ports.iter().any(|port| host.accepts(SocketAddr::from((**ip, *port)), Duration::from_secs(2)))
     };
-    let on: Vec<String> = others.iter().filter(is_on).map(ToString::to_string).collect();
+    let on: Vec<String> =
+        others.iter().filter(|ip| !may_run.contains(ip)).filter(is_on).map(ToString::to_string).collect();
     if on.is_empty() {
         return Ok(());
     }
@@ -287,7 +299,7 @@ fn check_others_are_off(
     ))
 }
 
-fn rename(host: &dyn Host, from: &str, to: &str) -> Result<(), StepError> {
+pub(super) fn rename(host: &dyn Host, from: &str, to: &str) -> Result<(), StepError> {
     host.run(&Command::new("mv", ["--no-target-directory", from, to]))?;
     host.sync();
     Ok(())
@@ -295,9 +307,8 @@ fn rename(host: &dyn Host, from: &str, to: &str) -> Result<(), StepError> {
 
 /// Completes a restore that was started on this node. Safe to repeat. Returns whether a restore was in progress.
 pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -> Result<bool, StepError> {
-    if !exists(host, RESTORING)? {
-        return Ok(false);
-    }
+    let Some(marker) = read_text(host, RESTORING)? else { return Ok(false) };
+    let fenced: Vec<Ipv4Addr> = marker.lines().filter_map(|line| line.parse().ok()).collect();
     let topology = EtcdTopology::of(spec)?;
     let restored = format!("{RESTORED}/member");
     if exists(host, &restored)? {
@@ -313,10 +324,14 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
         }
         rename(host, &restored, ETCD_MEMBER)?;
     }
+    // An earlier restore on another node may have fenced this node.
+    for path in [REJOINING, FENCED] {
+        files::remove(host, path)?;
+    }
     topology.start(host, spec, waiting)?;
     if let EtcdTopology::Stacked(role) = topology {
         let client = AdminClient::own_first(host, spec, role)?;
-        remove_other_control_planes(&client, spec, waiting)?;
+        remove_other_control_planes(&client, spec, &fenced, waiting)?;
         let etcd = Etcd::of_control_plane(host, role)?;
         let id = retry_api(host, || etcd.cluster_id(spec.address()).map_err(api_error))?;
         waiting(
@@ -347,14 +362,16 @@ fn wait_for_api_server(
         RetryPolicy::seconds(spec.deadlines.ready),
         waiting,
         || Attempt::from(host.get(&server, &credentials, READYZ, Duration::from_secs(5)).map(|_| ())),
-        "run `crictl ps -a` and `crictl logs` to see why the API server or etcd does not start. After fixing the cause, run `systemctl restart kindling` to resume the restore",
+        "run `kindling node status NODE` to see why the API server or etcd does not start. After fixing the cause, run `kindling node restart kindling NODE` to resume the restore",
     )
 }
 
-/// Removes the other control plane nodes from the restored cluster, because they rejoin as new nodes.
+/// Removes the other control plane nodes from the restored cluster, because they rejoin as new nodes. A fenced node
+/// keeps its Node.
 fn remove_other_control_planes(
     client: &AdminClient<'_>,
     spec: &NodeSpec,
+    fenced: &[Ipv4Addr],
     waiting: &mut dyn FnMut(&str),
 ) -> Result<(), StepError> {
     let forget = || -> Result<(), KubeError> {
@@ -364,7 +381,9 @@ fn remove_other_control_planes(
             // Kubernetes would keep a deleted node's pods for another minute. Those pods include CoreDNS and the API
             // server, from which kubeadm determines the cluster version.
             client.force_delete_pods(KUBE_SYSTEM, node.name())?;
-            client.delete_node(node.name())?;
+            if node.address().is_none_or(|address| !fenced.contains(&address)) {
+                client.delete_node(node.name())?;
+            }
         }
         for name in endpoints::list(client)?.keys().filter(|name| **name != spec.name) {
             endpoints::set(client, name, None)?;

@@ -95,7 +95,8 @@ fn apply(cx: &mut Context<'_>, file: &FileSpec, lock: Option<&Lock<'_>>) -> Resu
         cx.waiting,
         || run().map_or_else(Attempt::Never, |ran| ran.map(|_| ()).map_err(|error| error.to_string()).into()),
         &format!(
-            "to see the API server's error, run `kubectl apply -f {path}` (requires a shell on the node)"
+            "fix the cause that kubectl reports in the error. To read the API server's log, run `kindling node logs {} --container kube-apiserver`",
+            cx.spec.name
         ),
     )
 }

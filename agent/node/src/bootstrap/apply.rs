@@ -163,7 +163,7 @@ impl Run<'_> {
                 self.status.steps[n].half = true;
                 return Err(StepError::transient(
                     format!("the step ran, but the node is still not in the desired state: {what}"),
-                    "wait for the automatic retry. If the error persists, check whether another process is changing the same files or settings",
+                    "wait for the automatic retry. If the error persists, run `kindling node logs NODE`, and check whether a privileged pod is changing the same files or settings",
                 ));
             }
             self.status.steps[n].changed += 1;

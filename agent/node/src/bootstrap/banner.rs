@@ -53,6 +53,6 @@ fn show(host: &dyn Host, state: &str, image: Option<&Image>) {
 fn text(state: &str, image: Option<&Image>) -> String {
     let image = image.map(|image| format!("  image {}\n", image.version)).unwrap_or_default();
     format!(
-        "\nKindling: {state}\n{image}  run `kindling status` to list the bootstrap steps, or `journalctl -u kindling -u kubelet` to read the logs (requires a shell on the node)\n\n"
+        "\nKindling: {state}\n{image}  on the workstation, run `kindling node status NODE --steps` to list the bootstrap steps, or `kindling node logs NODE` to read the logs\n\n"
     )
 }

@@ -14,6 +14,7 @@ const LOGS: &str = "/var/log/pods";
 /// Container crashes older than this are ignored. A container that is still crash-looping has a more recent crash,
 /// because the kubelet restarts it at least every five minutes.
 const MAX_CRASH_AGE_SECS: i64 = 600;
+const MAX_ERROR_AGE_SECS: i64 = 90;
 /// Log lines are truncated to this length, because a line may contain a whole API object.
 const MAX_LINE_CHARS: usize = 400;
 
@@ -30,13 +31,14 @@ pub fn of_unit(host: &dyn Host, unit: &str) -> String {
 /// Returns an empty string if no component crashed recently. An older crash is not the cause of the current failure.
 pub fn of_control_plane(host: &dyn Host) -> String {
     let describe = |component| {
-        last_error(host, component).map(|line| format!("; {component} exited; last error: {line}"))
+        last_error(host, component, false).map(|line| format!("; {component} exited; last error: {line}"))
     };
     // The components are in dependency order, so the first crash may be the cause of the others.
     COMPONENTS.into_iter().find_map(describe).unwrap_or_default()
 }
 
-fn last_error(host: &dyn Host, component: &str) -> Option<String> {
+/// Returns the last recent error of a component: of its newest container with `of_newest`, or else of one that crashed.
+pub fn last_error(host: &dyn Host, component: &str, of_newest: bool) -> Option<String> {
     let names = |path: &Path| host.list(path).unwrap_or_default();
     // A recreated pod has a new UID, and the old directory remains for a while. Use the pod with the most restarts.
     let pods =
@@ -48,14 +50,26 @@ fn last_error(host: &dyn Host, component: &str) -> Option<String> {
     // The newest container may still be running, so prefer the previous container's log. During restart backoff that
     // log is gone, because the kubelet keeps only one exited container. Then use the newest log.
     let log_of = |attempt: u32| readable_text(host, dir.join(format!("{attempt}.log")));
-    let log = log_of(attempt.checked_sub(1)?).or_else(|| log_of(attempt))?;
+    let log = if of_newest {
+        log_of(attempt)?
+    } else {
+        log_of(attempt.checked_sub(1)?).or_else(|| log_of(attempt))?
+    };
     let lines: Vec<(Option<OffsetDateTime>, String)> = log.lines().map(parts).collect();
     let ended = lines.last().and_then(|(at, _)| *at);
     if ended.is_some_and(|at| (date(host) - at).whole_seconds() > MAX_CRASH_AGE_SECS) {
         return None;
     }
-    let lines: Vec<String> =
-        lines.into_iter().map(|(_, line)| line).filter(|line| !line.trim().is_empty()).collect();
+    // An error from long before the end of the log does not explain the current failure.
+    let is_old = |at: Option<OffsetDateTime>| {
+        at.zip(ended).is_some_and(|(at, ended)| (ended - at).whole_seconds() > MAX_ERROR_AGE_SECS)
+    };
+    let lines: Vec<String> = lines
+        .into_iter()
+        .filter(|(at, _)| !is_old(*at))
+        .map(|(_, line)| line)
+        .filter(|line| !line.trim().is_empty())
+        .collect();
     let line = lines.iter().rfind(|line| is_error(line)).or(lines.last())?;
     Some(line.trim().chars().take(MAX_LINE_CHARS).collect())
 }

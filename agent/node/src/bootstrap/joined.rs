@@ -11,10 +11,10 @@ use model::role::NodeSpec;
 
 /// The remedy for a setting that was changed after the node joined.
 ///
-/// The operator must restore the previous value before running `kindling reset`. The reset reads the role file to
+/// The operator must restore the previous value before removing the node. The reset reads the role file to
 /// identify the Node to remove. With a changed value, the reset could remove the wrong Node.
 const REMEDY: &str = "restore the previous value in cluster.toml, render this node's seed again and boot with that seed. \
-                      Changing the value requires rebuilding the node: (1) boot with the previous value; (2) run `kindling reset` (requires a shell on the node); (3) boot a fresh copy of the image with a seed that has the new value";
+                      Changing the value requires rebuilding the node: (1) boot with the previous value; (2) run `kindling node remove NODE`; (3) boot a fresh copy of the image with a seed that has the new value";
 
 /// A setting that cannot change after the node has joined the cluster.
 struct Fixed {

@@ -102,6 +102,7 @@ impl PeerServer {
             name: "peer-server",
             timeout: TIMEOUT,
             max_body_bytes: MAX_BODY_BYTES,
+            privileged: None,
             max_connections: MAX_CONNECTIONS,
             peers: self.may_form.iter().copied().map(IpAddr::V4).collect(),
             tls: Some(Box::new(move || issuer.tls(OffsetDateTime::now_utc()))),

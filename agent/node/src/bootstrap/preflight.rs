@@ -91,7 +91,7 @@ fn firewalls(facts: &Facts, found: &mut Vec<Finding>) {
             found,
             Severity::Permanent,
             format!("{firewall} is active and would block cluster traffic"),
-            "disable the firewall on this node, because Kindling cannot check which traffic its rules allow. To filter traffic, use a network firewall instead",
+            "boot a node image that does not enable this firewall, because Kindling cannot check which traffic its rules allow. To filter traffic, use a network firewall instead",
         );
     }
 }
@@ -241,7 +241,7 @@ fn disk(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
         found,
         Severity::Warning,
         format!("low disk space: only {} % is free; the kubelet removes {removes}", disk.free),
-        "give the node a larger disk, or free up disk space",
+        "give the node a larger disk, then reboot the node to grow /var",
     );
 }
 
@@ -344,7 +344,8 @@ fn ports(spec: &NodeSpec, facts: &Facts, found: &mut Vec<Finding>) {
                 Severity::Permanent,
                 format!("port {port} is already in use, but is required by {component}"),
                 format!(
-                    "stop the process that uses the port. To find the process, run `ss -tlnp sport = :{port}` (requires a shell on the node)"
+                    "boot a node image that runs no other service on port {port}. To list the listening ports, run `kindling node network {}`",
+                    spec.name
                 ),
             );
         }

@@ -368,7 +368,7 @@ pub fn refused(error: KubeError) -> StepError {
         KubeError::Ended { .. } => Reason::from(error).into(),
         KubeError::Clock { .. } => StepError::transient(
             error.to_string(),
-            "correct the clock on this node or on the other node, then wait for the automatic retry. To find out which clock is wrong, run `date -u` on both nodes (requires a shell on each node)",
+            "correct the hypervisor's clock for this node or for the other node, then wait for the automatic retry. To find out which clock is wrong, run `kindling node status`",
         ),
         KubeError::Untrusted { address, reason } => StepError::transient(
             format!("the host at {address} does not belong to this cluster: {reason}"),

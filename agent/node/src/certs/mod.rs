@@ -5,3 +5,6 @@
 
 pub mod renew;
 pub mod restart;
+
+/// By default, a certificate is renewed if less than this percentage of its validity period remains.
+pub const DEFAULT_REMAINING_PERCENT: u8 = 33;

@@ -41,7 +41,7 @@ use model::upgrade::Phase;
 /// The wait is short so that `kindling apply` can run soon. Only `kindling apply` can renew expired certificates
 /// without an API server, and it cannot start while `kindling certs renew` holds this node's lock file.
 const EXPIRED_WAIT_SECS: u64 = 60;
-pub const EXPIRED_CERT_REMEDY: &str = "reboot the node, or run `systemctl restart kindling` (requires a shell on the node). The agent then renews the expired certificates or, on a worker, prints recovery steps";
+pub const EXPIRED_CERT_REMEDY: &str = "reboot the node, or run `kindling node restart kindling NODE`. The agent then renews the expired certificates or, on a worker, prints recovery steps";
 
 /// A renewal is urgent if a certificate expires within this time. An urgent renewal proceeds even during an upgrade,
 /// and even if the API servers on other control plane nodes are not ready.
@@ -81,7 +81,7 @@ impl Renewal<'_> {
                     "cannot renew certificates: this node's date ({}) is outside the validity period of the cluster CA",
                     now.date()
                 ),
-                "correct this node's clock. To see why the clock is not synchronized, run `chronyc tracking` (requires a shell on the node). The renewal is retried tomorrow",
+                "correct this node's clock in the hypervisor, or list reachable servers under [network] ntp in cluster.toml. To see why the clock is not synchronized, run `kindling node logs NODE --unit chrony`. The renewal is retried tomorrow",
             ));
         }
         if let Some(certificates) = Certificates::of_etcd_member(self.spec) {
@@ -188,7 +188,7 @@ impl Renewal<'_> {
             RetryPolicy::seconds(300),
             waiting,
             || lock.keep().map_or_else(Attempt::Never, |()| ready().into()),
-            "recover the control plane node whose API server is not ready, or remove that node from the cluster. If you do neither, the renewal is postponed until a certificate is less than 7 days from expiry",
+            "recover the control plane node whose API server is not ready, or remove that node with `kindling node remove NODE`. If you do neither, the renewal is postponed until a certificate is less than 7 days from expiry",
         );
         match waited {
             Err(error) if urgent => {

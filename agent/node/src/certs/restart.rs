@@ -16,7 +16,7 @@ use host::error::StepError;
 use host::kube::Server;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Host, exists};
-use model::paths::{CERTS_BEFORE, ETCD_MANIFEST};
+use model::paths::ETCD_MANIFEST;
 use model::ports::API_SERVER;
 use model::role::components::Component;
 use model::role::{ControlPlaneRole, NodeSpec};
@@ -120,7 +120,8 @@ impl Restart<'_> {
             waiting,
             || self.lock.keep().map_or_else(Attempt::Never, |()| attempt().into()),
             &format!(
-                "run `crictl ps -a`, `crictl logs` and `journalctl -u kubelet` to find the cause (requires a shell on the node). A backup of the previous certificate files is in {CERTS_BEFORE}"
+                "run `kindling node status {0}`, `kindling node containers {0}` and `kindling node logs {0} --unit kubelet` to find the cause",
+                self.spec.name
             ),
         )
     }

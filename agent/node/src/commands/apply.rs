@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use super::plan::plan_here;
 use super::support::{RoleFileFlag, facts_error, lock};
-use crate::backup::restore;
+use crate::backup::{fence, rejoin, restore};
 use crate::bootstrap::plan::plan;
 use crate::bootstrap::steps::Action;
 use crate::bootstrap::{banner, guestinfo, peer_server, previous_seeds};
 use crate::rollout::node::{fallback, manifests};
+use crate::system::api::{as_kubelet, log_wait};
 use crate::system::certificates::renewal;
 use crate::system::console::{Lines, Observer};
 use crate::system::facts::Facts;
-use crate::system::{identity, image, status_record};
+use crate::system::{events, identity, image, maintenance, status_record};
 use host::error::StepError;
 use host::linux::Linux;
 use host::retry::{Attempt, RetryPolicy, wait};
@@ -22,7 +23,7 @@ use host::{Host, exists};
 use model::error::{CliResult, Exit};
 use model::paths::{SEED, SEED_IS_READ, STATUS_FILE};
 use model::role::{NodeSpec, emulated};
-use model::status::{ConsoleLine, Event, Failure, Moment, State, Status};
+use model::status::{ConsoleLine, Event, Failure, Moment, State, Status, StepState, step_id};
 use model::text::input::Report;
 
 #[derive(Debug, clap::Args)]
@@ -96,6 +97,10 @@ pub fn run(role_file: &Path) -> CliResult {
         let cause = format!("cannot finish the pending snapshot restore: {error}");
         return Err(StepError { cause, ..error }.into());
     }
+    fence::check(&host)?;
+    if let Some(spec) = &accepted {
+        rejoin::finish(&host, spec, &mut log_wait)?;
+    }
     let facts = facts(&spec, &host).map_err(facts_error)?;
     if let Some(container) = &facts.container {
         log::info!(
@@ -115,10 +120,62 @@ pub fn run(role_file: &Path) -> CliResult {
             host.ask_link_ahead(&vip_check.interface, vip_check.addresses());
         }
     }
-    let status = crate::bootstrap::apply::apply(&spec, &facts, &steps, &host, &mut lines);
+    let status = crate::bootstrap::apply::apply(
+        &spec,
+        &facts,
+        &steps,
+        &host,
+        &mut UncordonWhenReady { lines, host: &host, spec: &spec },
+    );
     guestinfo::finished(&host, &status);
     banner::finished(&host, &status);
+    report_to_cluster(&host, &spec, &status);
     Ok(status.exit_code())
+}
+
+/// Records the result as an Event.
+fn report_to_cluster(host: &dyn Host, spec: &NodeSpec, status: &Status) {
+    if let Some(Failure { step, cause, .. }) = &status.failure {
+        return events::record(host, spec, "AgentFailed", &format!("step {step} failed: {cause}"));
+    }
+    let changed: Vec<&str> =
+        status.steps.iter().filter(|it| it.state == StepState::Done).map(|it| it.id.as_str()).collect();
+    if !changed.is_empty() {
+        events::record(
+            host,
+            spec,
+            "Configured",
+            &format!("the agent has run these steps: {}", changed.join(", ")),
+        );
+    }
+}
+
+/// Prints the progress, and reverts the cordon of a requested reboot as soon as the Node is Ready. The later steps wait
+/// for cluster DNS, which may have no other node to run on.
+struct UncordonWhenReady<'a> {
+    lines: Lines,
+    host: &'a dyn Host,
+    spec: &'a NodeSpec,
+}
+
+impl Observer for UncordonWhenReady<'_> {
+    fn on_line(&mut self, line: &ConsoleLine) {
+        self.lines.on_line(line);
+        if line.step == step_id::READY && matches!(line.event, Event::Done { .. } | Event::Unchanged { .. }) {
+            uncordon(self.host, self.spec);
+        }
+    }
+}
+
+fn uncordon(host: &dyn Host, spec: &NodeSpec) {
+    let Ok(api) = as_kubelet(host, spec) else { return };
+    let attempt =
+        || maintenance::uncordon(&api, spec.name.as_str(), Some(&maintenance::boot_id(host))).into();
+    match wait(host, RetryPolicy::seconds(60), &mut log_wait, attempt, "") {
+        Ok(true) => events::record(host, spec, "Uncordoned", "uncordoned the node after its reboot"),
+        Ok(false) => {}
+        Err(error) => log::warn!("cannot check whether this node must be uncordoned: {error}"),
+    }
 }
 
 /// Flushes the files that cloud-init wrote from the seed to disk, so that they survive a power failure. cloud-init does

@@ -9,6 +9,7 @@ use time::OffsetDateTime;
 use super::support::{RoleFileFlag, load_spec, require_node, wait_for_lock};
 use crate::certs::renew::{EXPIRED_CERT_REMEDY, Renewal, due};
 use crate::system::certificates::list::{Entry, Renewer, entries};
+use crate::system::events;
 use host::date;
 use host::linux::Linux;
 use model::error::{CliError, CliResult, Exit};
@@ -41,7 +42,7 @@ enum Command {
 #[derive(Debug, clap::Args)]
 struct RenewOptions {
     /// Renew a certificate if less than this percentage of its validity period remains
-    #[arg(long, alias = "left", value_name = "PERCENT", default_value_t = 33, value_parser = clap::value_parser!(u8).range(1..=99))]
+    #[arg(long, alias = "left", value_name = "PERCENT", default_value_t = crate::certs::DEFAULT_REMAINING_PERCENT, value_parser = clap::value_parser!(u8).range(1..=99))]
     remaining_percent: u8,
     /// Renew the control plane's certificates even if none expires soon
     #[arg(long, alias = "now")]
@@ -82,19 +83,12 @@ impl<'a> Record<'a> {
             Some(ends) if ends - now < soon => State::ExpiresSoon,
             Some(_) => State::Valid,
         };
-        let renewer = match entry.renewed_by {
-            Renewer::Kubeadm => "kubeadm",
-            Renewer::Kindling => "kindling",
-            Renewer::Kubelet => "kubelet",
-            Renewer::Copy => "copy",
-            Renewer::Never => "none",
-            Renewer::Manual => "operator",
-        };
-        Self { entry, state, renewer }
+        Self { entry, state, renewer: entry.renewed_by.keyword() }
     }
 }
 
-const ON_WORKSTATION: &str = "run the command on a node. To see the certificate expiry dates from a workstation, run `kindling status --cluster`";
+const ON_WORKSTATION: &str =
+    "on a workstation, run `kindling node certs` or `kindling node renew-certs NODE`";
 
 pub fn run(options: &Options) -> CliResult {
     if let Some(Command::Renew(options)) = &options.command {
@@ -143,7 +137,7 @@ fn show(soon: time::Duration, json: bool) -> CliResult {
     let remedy = if records.iter().any(|record| record.state == State::Expired) {
         EXPIRED_CERT_REMEDY
     } else {
-        "run `kindling certs renew` to renew the certificates now. To see why they were not renewed automatically, run `journalctl -u kindling-certs`"
+        "run `kindling node renew-certs NODE` on the workstation to renew the certificates now. To see why they were not renewed automatically, run `kindling node logs NODE --unit kindling-certs`"
     };
     Err(CliError::new(Exit::Failed, records.iter().map(describe).collect::<Vec<_>>().join("\n  "), remedy))
 }
@@ -181,6 +175,13 @@ fn renew(options: &RenewOptions) -> CliResult {
         remaining_percent: options.remaining_percent,
         force: options.force,
     };
-    println!("{}", renewal.run(&mut |line| println!("waiting: {line}"))?);
+    let before = entries(&host);
+    let summary = renewal.run(&mut |line| println!("waiting: {line}"));
+    let summary = summary
+        .inspect_err(|error| events::record(&host, &spec, "CertificateRenewalFailed", &error.cause))?;
+    if entries(&host) != before {
+        events::record(&host, &spec, "CertificatesRenewed", &summary);
+    }
+    println!("{summary}");
     Ok(Exit::Done)
 }

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use crate::backup::fence;
 use crate::rollout::node::etcd_service;
 use crate::system::{identity, split_brain, status_record};
 use host::linux::Linux;
@@ -14,6 +15,7 @@ use model::paths::ROLE_FILE;
 /// check cannot be completed, the start is allowed.
 pub fn may_start() -> CliResult {
     let host = Linux::default();
+    fence::check(&host)?;
     // Skip the check until the node has joined, because a join in progress can look like a removed etcd member.
     if !status_record::load(&host).is_ok_and(|status| status.is_some_and(|status| status.has_joined())) {
         return Ok(Exit::Done);

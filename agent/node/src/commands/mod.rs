@@ -7,6 +7,7 @@ pub mod may_start;
 pub mod plan;
 pub mod reset;
 pub mod restore;
+pub mod serve_api;
 pub mod slot;
 pub mod snapshot;
 pub mod status;
@@ -34,11 +35,12 @@ pub enum Command {
         after_help = "Examples:\n  kindling reset --dry-run\n  kindling reset --yes --kubeconfig admin.conf"
     )]
     Reset(reset::Options),
-    /// Restore etcd from a snapshot after quorum or data loss
-    #[command(
-        after_help = "Examples:\n  kindling restore /var/tmp/backup.db --dry-run\n  kindling restore /var/tmp/backup.db --yes"
-    )]
-    Restore(restore::RestoreOptions),
+    /// Serve the node API (run by kindling-api.service)
+    #[command(hide = true)]
+    ServeApi,
+    /// Run a change that an operator has requested through the node API (run by kindling-operation@.service)
+    #[command(hide = true)]
+    RunOperation { id: model::node_api::Id },
     /// Import container image archives into containerd (run by `kindling apply`)
     #[command(hide = true)]
     ImportImages,
@@ -63,7 +65,8 @@ impl Command {
             Self::Apply(options) => options.run(),
             Self::Certs(options) => certs::run(&options),
             Self::Reset(options) => options.run(),
-            Self::Restore(options) => restore::restore(&options),
+            Self::ServeApi => serve_api::serve(),
+            Self::RunOperation { id } => serve_api::run_operation(&id),
             Self::ImportImages => import_images::import_images(),
             Self::MayStart => may_start::may_start(),
             Self::UpgradeAgent { wait } => {

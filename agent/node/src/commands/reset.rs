@@ -38,7 +38,7 @@ impl Options {
         let host = Linux::default();
         let reset =
             Reset { force: self.force, kubeconfig: self.kubeconfig, role_file: self.role_file.path().into() };
-        require_node(&host, &reset.role_file, "run the command on the node that you want to reset")?;
+        require_node(&host, &reset.role_file, "on a workstation, run `kindling node reset NODE`")?;
         if let Some(path) = &reset.kubeconfig {
             if !host::exists(&host, path)? {
                 let cause = format!("the kubeconfig {} does not exist", path.display());

@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
-use super::support::{load_spec, lock, preview, require_node, wait_for_lock};
+use super::support::{load_spec, lock, preview, require_node};
 use crate::backup::pod_cidr;
 use crate::backup::post_restore::{PendingRestore, apply_again};
 use crate::backup::restore::Restore;
 use crate::system::systemd::{self, Action};
+use crate::system::{events, interrupt};
 use host::Host;
 use host::error::StepError;
 use host::linux::Linux;
@@ -17,33 +18,34 @@ use model::role::NodeSpec;
 #[derive(Debug, clap::Args)]
 #[group(id = "restore-options")]
 pub struct RestoreOptions {
-    /// A path shown by `kindling snapshot list`, or a file from `kindling snapshot fetch` or `etcdctl snapshot save`
-    snapshot: PathBuf,
-    /// Confirm the restore; without this flag, the steps are only printed
+    /// A snapshot file or directory; on a workstation also NODE:NAME, NODE:latest, or s3://BUCKET/PREFIX for the newest snapshot there
+    pub snapshot: PathBuf,
+    /// Restore without asking for confirmation
     #[arg(long)]
-    yes: bool,
+    pub yes: bool,
     /// Check the snapshot and print the steps; change nothing
     #[arg(long)]
-    dry_run: bool,
+    pub dry_run: bool,
     /// The API server's encryption configuration at the time of the snapshot [default: encryption.yaml in the snapshot's directory]
     #[arg(long, value_name = "FILE")]
-    encryption_config: Option<PathBuf>,
-    /// The role file
-    #[arg(long, value_name = "FILE", default_value = ROLE_FILE)]
-    role_file: PathBuf,
+    pub encryption_config: Option<PathBuf>,
+    /// On a node: the role file [default: /etc/kindling/role.toml]
+    #[arg(long, value_name = "FILE")]
+    pub role_file: Option<PathBuf>,
 }
 
 pub fn restore(options: &RestoreOptions) -> CliResult {
     let host = Linux::default();
-    let remedy =
-        "copy the snapshot to a control plane node or an external etcd node, and run the command there";
-    require_node(&host, &options.role_file, remedy)?;
-    let spec = load_spec(&options.role_file, &host)?;
+    let remedy = "run the command in the directory that contains cluster.toml, or pass --cluster";
+    let role_file = options.role_file.as_deref().unwrap_or(ROLE_FILE.as_ref());
+    require_node(&host, role_file, remedy)?;
+    let spec = load_spec(role_file, &host)?;
     let restore = Restore {
         host: &host,
         spec: &spec,
         snapshot: &options.snapshot,
         keys: options.encryption_config.as_deref(),
+        fenced: &[],
     };
     if options.dry_run || !options.yes {
         return Ok(preview(&restore.plan()?, options.dry_run));
@@ -56,35 +58,16 @@ pub fn restore(options: &RestoreOptions) -> CliResult {
     } else {
         // Run the pre-checks first, so that a refused restore interrupts nothing.
         restore.plan()?;
-        interrupting_lock_holders(&host, run)?;
+        let restored =
+            interrupt::take_lock(&host, "restore", &mut |line| println!("{line}")).and_then(|_lock| run());
+        let restarted = host.run(&systemd::command(Action::QueueRestart, unit::AGENT));
+        restored.and(restarted.map_err(StepError::from))?;
     }
     println!(
-        "cluster {} is restored, with {} as its only etcd member. To make the other former etcd members rejoin, boot each of those nodes with a new disk",
+        "cluster {} is restored, with {} as its only etcd member. To make the other former etcd members rejoin, boot each of those nodes and run `kindling node rejoin NODE`, or give them new disks",
         spec.cluster, spec.name
     );
     Ok(Exit::Done)
-}
-
-/// Stops the systemd units that may be holding the node lock, runs `work` with that lock, and restarts the agent.
-///
-/// Without etcd quorum, those units wait for the cluster indefinitely. Each of them is safe to interrupt.
-fn interrupting_lock_holders(
-    host: &Linux,
-    work: impl FnOnce() -> Result<(), StepError>,
-) -> Result<(), StepError> {
-    println!(
-        "another kindling command is blocking the restore: stopping the systemd services for the agent, etcd snapshots and certificate renewal"
-    );
-    let stop_and_work = || {
-        for unit in [unit::AGENT, unit::SNAPSHOT, unit::CERTS] {
-            host.run(&systemd::command(Action::Stop, unit))?;
-        }
-        let _lock = wait_for_lock(host, "restore")?;
-        work()
-    };
-    let result = stop_and_work();
-    let restarted = host.run(&systemd::command(Action::QueueRestart, unit::AGENT));
-    result.and(restarted.map(drop).map_err(StepError::from))
 }
 
 /// Restarts this node's components if another node has restored the cluster from an etcd snapshot. Returns `true`
@@ -96,6 +79,7 @@ pub fn recover_after_restore(host: &Linux, spec: &NodeSpec) -> Result<bool, Step
     let lock = lock("restore")?;
     restore.restart_components()?;
     drop(lock);
+    events::record(host, spec, "RestoreFollowed", "restarted the kubelet after the restore");
     apply_again(host, spec)?;
     Ok(true)
 }

@@ -6,6 +6,7 @@ use super::support::{RoleFileFlag, load_spec, require_node, wait_for_lock};
 use crate::backup::copy::copy;
 use crate::backup::defragment;
 use crate::rollout::state::upgrade_state;
+use crate::system::events;
 use crate::system::snapshots::list::all;
 use crate::system::snapshots::member::Member;
 use crate::system::snapshots::take::Snapshotter;
@@ -52,7 +53,10 @@ impl Now {
             let status = Member::local(&host, &spec)?.status(&host)?;
             println!("would take a snapshot of up to {} MiB", status.bytes.div_ceil(1 << 20));
         } else {
-            taken = snapshotter.take().map(|snapshot| println!("{snapshot}"));
+            taken = snapshotter.take().map(|snapshot| {
+                println!("{snapshot}");
+                events::record(&host, &spec, "SnapshotTaken", &format!("took the snapshot {snapshot}"));
+            });
         }
         if dry_run {
             println!("{DRY_RUN}");
@@ -67,7 +71,7 @@ impl Now {
         {
             eprintln!("kindling: {}", error.with_remedy());
         }
-        taken?;
+        taken.inspect_err(|error| events::record(&host, &spec, "SnapshotFailed", &error.cause))?;
         // If a copy fails, the timer retries it in an hour.
         let copied = copy(&host, &spec);
         if let (Ok(count @ 1..), Some(target)) = (&copied, spec.snapshots.target()) {

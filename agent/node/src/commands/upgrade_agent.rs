@@ -18,7 +18,8 @@ use host::error::StepError;
 use host::linux::Linux;
 use host::{Host, exists};
 use model::error::{CliResult, Diagnostic, Exit};
-use model::paths::{KUBELET_CONF, ROLE_FILE, STAGED, unit};
+use model::file_spec::FileSpec;
+use model::paths::{KUBELET_CONF, ROLE_FILE, STAGED, UPGRADE_PHASE, unit};
 use model::ports::UPGRADE;
 use model::role::{NodeSpec, Role};
 use model::upgrade::{DesiredState, Phase};
@@ -61,7 +62,7 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
     {
         eprintln!("kindling: {error}");
     }
-    match upgrade_state(&host, &spec) {
+    match read_and_record_phase(&host, &spec) {
         Some(UpgradeState { phase: Phase::Running, upgrade_spec, .. }) => {
             if !is_node && !upgrade_spec.plan.machines.contains_key(spec.name.as_str()) {
                 return Ok(Exit::Done);
@@ -90,7 +91,7 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
         return Err(StepError::transient(
             format!("cannot serve this host's upgrade status on port {UPGRADE}: {error}"),
             format!(
-                "wait for the automatic retry. If the error persists, run `ss -tlnp sport = :{UPGRADE}` to find the process that uses the port (requires a shell on the host)"
+                "wait for the automatic retry. If the error persists, run `kindling node network NODE` to find the service that uses port {UPGRADE}"
             ),
         ).into());
     }
@@ -107,10 +108,24 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
         // If the upgrade was resumed during the delay, the coordinator may have started a drain. Do not exit in that
         // case: no pods would be evicted until the timer restarts this command, but the drain timeout would keep
         // running.
-        if is_rebooting || upgrade_state(&host, &spec).is_none_or(|state| state.phase != Phase::Running) {
+        if is_rebooting
+            || read_and_record_phase(&host, &spec).is_none_or(|state| state.phase != Phase::Running)
+        {
             return Ok(Exit::Done);
         }
     }
+}
+
+/// Reads the upgrade state, and saves its phase for the node's metrics.
+fn read_and_record_phase(host: &dyn Host, spec: &NodeSpec) -> Option<UpgradeState> {
+    let state = upgrade_state(host, spec);
+    let phase = serde_json::json!(state.as_ref().map(|state| state.phase));
+    if let Err(error) =
+        files::write(host, &FileSpec::public(UPGRADE_PHASE, phase.as_str().unwrap_or_default()))
+    {
+        log::warn!("{error}");
+    }
+    state
 }
 
 /// Waits until the agent has configured this node after its boot, or until a rollback is in progress.

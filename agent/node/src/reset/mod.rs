@@ -249,7 +249,7 @@ impl Reset {
     }
 
     /// Runs the pre-checks for a reset without `--force`. Changes nothing.
-    fn check(&self, spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
+    pub fn check(&self, spec: &NodeSpec, host: &dyn Host) -> Result<(), StepError> {
         if matches!(spec.role, Role::Worker(_)) && self.kubeconfig.is_none() && exists(host, KUBELET_CONF)? {
             return Err(kubeconfig_required());
         }

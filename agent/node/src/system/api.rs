@@ -39,7 +39,7 @@ pub fn log_wait(reason: &str) {
 }
 
 /// The advice shown to the operator if this node's API server does not respond.
-pub const API_SERVER_DOWN_REMEDY: &str = "run `kindling status --cluster` on the workstation. To see why the API server is not responding, run `crictl ps -a` and read the logs in /var/log/pods (requires a shell on the node)";
+pub const API_SERVER_DOWN_REMEDY: &str = "run `kindling status --cluster` on the workstation. To see why the API server is not responding, run `kindling node status NODE` and `kindling node logs NODE --container kube-apiserver`";
 /// The advice shown to the operator if the control plane endpoint is unreachable.
 pub const ENDPOINT_UNREACHABLE_REMEDY: &str = "check the consoles of the control plane nodes to see what they are waiting for. Also check that this node can reach the control plane endpoint";
 

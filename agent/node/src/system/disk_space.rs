@@ -39,7 +39,7 @@ impl Space {
             format!(
                 "not enough disk space: /var has {free} MiB free but needs {needed} MiB ({taken} MiB for {what}, plus a {percent}% reserve)"
             ),
-            "give the node a larger disk, or free up space in /var",
+            "give the node a larger disk, then reboot the node to grow /var; `kindling node disk NODE` shows the disk usage",
         ))
     }
 }
@@ -62,7 +62,7 @@ fn numbers<const N: usize>(host: &dyn Host, command: &Command) -> Result<[u64; N
     numbers.try_into().map_err(|_| {
         StepError::permanent(
             format!("cannot parse the output of `{command}`: {}", output.trim()),
-            "run the command shown in the error and check its output (requires a shell on the node)",
+            "report this error to the Kindling project, and attach the bundle that `kindling support` creates",
         )
     })
 }

@@ -28,6 +28,11 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     Err(StepError::permanent(cause, REMEDY))
 }
 
+/// Whether this node has joined a cluster whose CA has another fingerprint.
+pub fn is_foreign_ca(host: &dyn Host, fingerprint: &str) -> Result<bool, StepError> {
+    Ok(of_node(host)?.get(Part::Ca).is_some_and(|own| own != fingerprint))
+}
+
 /// Returns the node configuration that this node should use. This is normally `spec`.
 ///
 /// If `spec` belongs to another cluster, returns the configuration from the role file that was last applied, or fails

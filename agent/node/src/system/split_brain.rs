@@ -34,7 +34,10 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     match lists.into_iter().find(|(_, members)| member_at(members, spec.address()).is_none()) {
         Some((peer, _)) => Err(StepError::permanent(
             format!("this node has stale etcd data: etcd on {peer} does not list this node as a member"),
-            "to rejoin the cluster, replace this node's disk with a fresh copy of the image, and boot the node with the same seed (cloud-init data)",
+            format!(
+                "to rejoin the cluster, run `kindling node rejoin {}`. Alternatively, replace this node's disk with a fresh copy of the image, and boot the node with the same seed (cloud-init data)",
+                spec.name
+            ),
         )),
         None => Ok(()),
     }

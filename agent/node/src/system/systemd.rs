@@ -51,6 +51,10 @@ pub fn reboot() -> Command {
     Command::new("systemctl", ["reboot"])
 }
 
+pub fn power_off() -> Command {
+    Command::new("systemctl", ["poweroff"])
+}
+
 pub fn is_active(host: &dyn Host, unit: &str) -> bool {
     host.run(&Command::query("systemctl", ["is-active", "--quiet", unit])).is_ok()
 }

@@ -144,7 +144,7 @@ fn the_timer_leaves_what_has_ended_to_the_agent_where_no_api_answers() {
     let error = renew(&host).expect_err("the API cannot answer");
     assert!(error.retry && error.cause.contains(" expired on 2031-03-"), "{error}");
     assert!(
-        error.remedy.starts_with("reboot the node, or run `systemctl restart kindling`"),
+        error.remedy.starts_with("reboot the node, or run `kindling node restart kindling NODE`"),
         "{}",
         error.remedy
     );

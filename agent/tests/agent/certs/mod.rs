@@ -186,7 +186,7 @@ fn kubeadms_own_error_comes_first() {
         error.cause.starts_with("certificate apiserver can't be renewed: no CA (kubeadm certs renew: "),
         "{error}"
     );
-    assert!(error.remedy.contains("/var/log/kindling/kubeadm.log"), "{}", error.remedy);
+    assert!(error.remedy.contains(" --kubeadm`"), "{}", error.remedy);
     let log = host.text("/var/log/kindling/kubeadm.log").expect("kubeadm's output");
     assert!(log.contains("$ kubeadm certs renew all\nW1129"), "{log}");
 }

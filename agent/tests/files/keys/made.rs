@@ -81,7 +81,7 @@ impl Made {
         let secrets = Secrets { registries: passwords, ..dummies() };
         let Ok(node) = cluster.node(node).ok_or(()) else { return Ok(None) };
         let role = seeds::role_file(&cluster, &secrets, node);
-        let seed = Seed::new(&cluster, node, &role);
+        let seed = Seed::new(&cluster, node, &role, None);
         let (spec, _) =
             NodeSpec::parse(Source::new("role.toml", role.to_toml())).map_err(|report| report.to_string())?;
         let mut made = Self {

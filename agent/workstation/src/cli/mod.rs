@@ -30,7 +30,7 @@ pub enum Command {
         #[command(subcommand)]
         what: secrets::SecretsCommand,
     },
-    /// Write a seed for each node, and the admin kubeconfig
+    /// Write a seed for each node, the admin kubeconfig and the admin credential
     #[command(
         after_help = "Examples:\n  kindling render --target vsphere\n  kindling render --node w4\n  kindling render --dry-run"
     )]
@@ -53,6 +53,28 @@ pub enum Command {
     #[command(after_help = "Examples:\n  kindling upgrade build/image/ubuntu/update --dry-run\n  \
                       kindling upgrade build/image/ubuntu/update --drain-timeout 30m\n  kindling upgrade status --json")]
     Upgrade(Box<crate::upgrade::Options>),
+    /// Inspect, restart, reboot or remove nodes through the node API
+    #[command(
+        after_help = "Examples:\n  kindling node status\n  kindling node logs cp1 --container etcd --follow\n  \
+        kindling node reboot --role worker\n  kindling node remove w3 --gone"
+    )]
+    Node(crate::nodes::Options),
+    /// Inspect and maintain the etcd cluster
+    #[command(after_help = "Examples:\n  kindling etcd status\n  kindling etcd remove-member cp3")]
+    Etcd(crate::nodes::etcd::Options),
+    /// Issue or revoke the credentials of colleagues and monitoring systems
+    #[command(
+        after_help = "Examples:\n  kindling operator add on-call --role admin\n  kindling operator revoke on-call"
+    )]
+    Operator {
+        #[command(subcommand)]
+        what: crate::operators::Command,
+    },
+    /// Write an archive of the nodes' status and logs, without secrets
+    #[command(
+        after_help = "Examples:\n  kindling support\n  kindling support --role control-plane --out support.tar.gz"
+    )]
+    Support(crate::support::Options),
     /// Draw a timeline of a cluster's bootstrap from its nodes' records
     #[command(
         after_help = "Examples:\n  kindling report\n  kindling report cp1.log w1.log --out bootstrap.svg"
@@ -108,7 +130,7 @@ impl Command {
             Self::New(options) => options.reads_secrets(),
             Self::Check(options) => options.reads_secrets(),
             Self::Secrets { what } => !matches!(what, secrets::SecretsCommand::Recover(_)),
-            Self::Render(_) => true,
+            Self::Render(_) | Self::Operator { .. } | Self::Support(_) => true,
             _ => false,
         }
     }
@@ -123,6 +145,10 @@ impl Command {
             Self::Power(options) => options.run(),
             Self::Down(options) => options.run(),
             Self::Upgrade(options) => options.run(),
+            Self::Node(options) => options.run(),
+            Self::Etcd(options) => options.run(),
+            Self::Operator { what } => what.run(cx),
+            Self::Support(options) => options.run(cx),
             Self::Report(options) => crate::formation::report(&options),
             Self::Explain(options) => help::explain(options.key.as_deref(), options.json, options.markdown),
             Self::Schema { file: SchemaOf::Cluster } => help::print_schema(&help::schema::cluster()),

@@ -92,6 +92,11 @@ impl RenderOptions {
         for file in &written {
             println!("{} {}", if file.changed { "wrote    " } else { "unchanged" }, file.path.display());
         }
+        if secrets.node_api.is_none() {
+            eprintln!(
+                "kindling: note: these seeds do not enable the node API; to enable it, run `kindling secrets add-node-api`"
+            );
+        }
         Ok(Exit::Done)
     }
 

@@ -6,8 +6,9 @@ use clap::builder::PossibleValuesParser;
 use time::OffsetDateTime;
 
 use crate::flags::{Context, SecretsFlags};
+use crate::secrets::node_api::NodeApiSecrets;
 use crate::secrets::sealed::{self, SecretsFile};
-use crate::secrets::{new, recover};
+use crate::secrets::{Expired, Secrets, new, recover};
 use model::error::{CliResult, Exit};
 use model::text::input::Report;
 use model::text::output::DRY_RUN;
@@ -52,6 +53,8 @@ pub enum SecretsCommand {
     Renew(ChangeOptions),
     /// Replace the bootstrap token, the admin certificate and the passwords; the CAs stay
     Rotate(ChangeOptions),
+    /// Add the keys of the node API to a secrets file from an earlier release
+    AddNodeApi(ChangeOptions),
     /// Recreate a lost secrets.toml from the seed of a control plane node
     Recover(RecoverOptions),
 }
@@ -114,6 +117,7 @@ impl SecretsCommand {
         match self {
             Self::Renew(options) => renew(&options.secrets_file.file(cx), options.dry_run),
             Self::Rotate(options) => rotate(&options.secrets_file.file(cx), options.dry_run),
+            Self::AddNodeApi(options) => add_node_api(&options.secrets_file.file(cx), options.dry_run),
             Self::Recover(options) => options.run(),
         }
     }
@@ -125,6 +129,24 @@ fn renew(secrets: &SecretsFile, dry_run: bool) -> CliResult {
         return would("renew the bootstrap token and the admin certificate in", &[secrets.path()]);
     }
     println!("renewed the bootstrap token and the admin certificate in {}", secrets.path().display());
+    Ok(Exit::Done)
+}
+
+fn add_node_api(secrets: &SecretsFile, dry_run: bool) -> CliResult {
+    let (now, path) = (OffsetDateTime::now_utc(), secrets.path().display());
+    if Secrets::load_with(secrets, None, now, Expired::All)?.0.node_api.is_some() {
+        println!("{path} already has the keys of the node API");
+        return Ok(Exit::Done);
+    }
+    new::change(secrets, now, dry_run, |old| {
+        Ok(Secrets { node_api: Some(NodeApiSecrets::initial(&old.ca.key)), ..old })
+    })?;
+    if dry_run {
+        return would("add the keys of the node API to", &[secrets.path()]);
+    }
+    println!(
+        "added the keys of the node API to {path}\nnext: run `kindling secrets renew` and `kindling render`, and reboot each node with its new seed"
+    );
     Ok(Exit::Done)
 }
 

@@ -6,6 +6,7 @@ use crate::cluster_file::network::Network;
 use crate::cluster_file::node::{self, DeriveMac, Node};
 use crate::cluster_file::placement::{Libvirt, Vsphere};
 use model::error::{Diagnostic, Exit};
+use model::ports::{NODE_API, NODE_API_ALTERNATE};
 use model::role::shared::{
     Arguments, ControlPlaneSettings, Deadlines, Endpoint, Flannel, Images, KubeletSettings, Networking,
     Registry, Snapshots, VrrpSettings,
@@ -122,6 +123,11 @@ impl Cluster {
             EndpointBy::External => None,
         };
         self.nodes.iter().filter(move |node| Some(node.role) == holder)
+    }
+
+    /// The node API yields its port to an endpoint that uses it.
+    pub fn node_api_port(&self) -> u16 {
+        if self.endpoint.port == NODE_API { NODE_API_ALTERNATE } else { NODE_API }
     }
 
     /// `https://host:port` of the endpoint.

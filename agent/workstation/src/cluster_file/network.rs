@@ -109,7 +109,7 @@ impl NetworkSettings {
             s.error(
                 "interface",
                 format!("`{link}` is not a valid network interface name (at most 15 letters, digits, `.`, `_`, `-`)"),
-                "specify the name as `ip link` shows it, such as eth0, or remove this key to select the interface by MAC address",
+                "specify the kernel's name for the interface, such as eth0, or remove this key to select the interface by MAC address",
             );
         }
         if settings.mtu.is_some_and(|mtu| !MTU.contains(&mtu)) {

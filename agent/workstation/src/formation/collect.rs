@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::{Align, Document, Node, align, fold, serial, vip};
+use crate::remote::{Fleet, NodeError};
 use crate::up::Running;
 use host::input_file;
 use model::error::{Diagnostic, Exit};
+use model::node_api::call::{Call, View};
 use model::status::{Moment, MomentKind, Status, StepState, VipMove};
 
 /// The most bytes of a record: a serial log of months.
@@ -27,10 +29,10 @@ impl Diagnostic for ReadError {
         Some(match self {
             Self::Read { .. } => "check the path and its permissions".into(),
             Self::Unknown(_) => {
-                "pass a VM's serial log, the output of `kindling status --json` from a node, or the output of `kindling report --json`".into()
+                "pass a VM's serial log, a node's record.json from `kindling support`, or the output of `kindling report --json`".into()
             }
             Self::State(error) => format!(
-                "{}; for nodes that `kindling up` did not start, pass each node's serial log or `kindling status --json` output as a file",
+                "{}; for nodes that `kindling up` did not start, pass --credential, or each node's serial log as a file",
                 error.remedy()?
             ),
         })
@@ -77,6 +79,33 @@ pub fn read(files: &[PathBuf], state: Option<&Path>, how: Align) -> Result<Docum
         }
     }
     Ok(records.document(how))
+}
+
+/// Collects the status records through the node API. Fails only if no node has one; the others are listed in a note.
+pub fn from_nodes(fleet: &Fleet, how: Align) -> Result<Document, NodeError> {
+    let mut records = Records { cluster: Some(fleet.cluster.name.to_string()), nodes: Vec::new() };
+    let mut errors = Vec::new();
+    let read = |node: &crate::cluster_file::Node| {
+        let record = Status::read(fleet.text(node, &Call::Get(View::Record))?.as_bytes());
+        record.map_err(|_| {
+            NodeError::failed(node, "the node has no valid status record", "run `kindling node status NODE`")
+        })
+    };
+    for (node, result) in fleet.each(&fleet.all(), read) {
+        match result {
+            Ok(status) => records.take_status(Status { node: node.name.to_string(), ..status }),
+            Err(error) => errors.push(error),
+        }
+    }
+    if records.nodes.is_empty() {
+        return Err(errors.remove(0));
+    }
+    let mut document = records.document(how);
+    for error in errors {
+        eprintln!("kindling: warning: {error}");
+        document.notes.push(format!("No record of {error}."));
+    }
+    Ok(document)
 }
 
 /// The formation that one record shows, a status file or a serial log; `None` where it is neither.

@@ -4,15 +4,18 @@ use std::path::{Path, PathBuf};
 
 use super::{Align, Document, Shape, page, read, svg};
 use crate::flags::LocalCluster;
+use crate::remote::CredentialFlag;
 use host::atomic;
 use model::error::{CliError, CliResult, Exit};
 
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// Status files (`kindling status --json`), serial logs, or one `kindling report --json` [default: the cluster of `kindling up`]
+    /// Status files (`kindling status --json`), serial logs, or one `kindling report --json` [default: the cluster of `kindling up`, or else the node API]
     files: Vec<PathBuf>,
     #[command(flatten)]
     local: LocalCluster,
+    #[command(flatten)]
+    credential: CredentialFlag,
     /// The file to write, NAME.html or NAME.svg; may be repeated [default: report.html]
     #[arg(long, value_name = "FILE")]
     out: Vec<PathBuf>,
@@ -38,7 +41,13 @@ pub fn report(options: &Options) -> CliResult {
     }
     let has_state = state.is_some() || options.files.is_empty();
     let state = has_state.then(|| crate::up::state_folder(state.clone(), file.path())).transpose()?;
-    let document = read(&options.files, state.as_deref(), options.align)?;
+    let is_local = options.local.state.is_some()
+        || state.as_ref().is_none_or(|it| it.exists() && !options.credential.is_given());
+    let document = if !is_local && options.credential.is_available(file) {
+        super::collect::from_nodes(&options.credential.connect(file)?, options.align)?
+    } else {
+        read(&options.files, state.as_deref(), options.align)?
+    };
     if options.json {
         println!("{}", serde_json::to_string_pretty(&document).expect("the report is serializable as JSON"));
     }

@@ -5,15 +5,21 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::cluster_file::Cluster;
 use crate::secrets::Secrets;
+use model::pki::Pair;
 use model::role::types::Secret;
 
 /// The kubeconfig, as kubeadm's admin.conf, with the endpoint as the server.
 pub fn kubeconfig(cluster: &Cluster, secrets: &Secrets) -> Secret {
+    kubeconfig_for(cluster, secrets, "admin", &secrets.admin)
+}
+
+/// Like [`kubeconfig`], for any client certificate.
+pub fn kubeconfig_for(cluster: &Cluster, secrets: &Secrets, user: &str, pair: &Pair) -> Secret {
     let name = &cluster.name;
     let server = cluster.server();
     let ca = STANDARD.encode(&*secrets.ca.certificate);
-    let certificate = STANDARD.encode(&*secrets.admin.certificate);
-    let key = STANDARD.encode(secrets.admin.key.expose());
+    let certificate = STANDARD.encode(&*pair.certificate);
+    let key = STANDARD.encode(pair.key.expose());
     Secret::new(format!(
         "apiVersion: v1
 kind: Config
@@ -23,7 +29,7 @@ clusters:
     server: {server}
     certificate-authority-data: {ca}
 users:
-- name: \"{name}-admin\"
+- name: \"{name}-{user}\"
   user:
     client-certificate-data: {certificate}
     client-key-data: {key}
@@ -31,7 +37,7 @@ contexts:
 - name: \"{name}\"
   context:
     cluster: \"{name}\"
-    user: \"{name}-admin\"
+    user: \"{name}-{user}\"
 current-context: \"{name}\"
 preferences: {{}}
 "

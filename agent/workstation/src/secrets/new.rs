@@ -126,7 +126,8 @@ pub fn rotate(secrets: &SecretsFile, now: OffsetDateTime, dry_run: bool) -> Resu
     change(secrets, now, dry_run, |old| old.rotated(now))
 }
 
-fn change(
+/// Rewrites a secrets file, encrypted as before.
+pub fn change(
     secrets: &SecretsFile,
     now: OffsetDateTime,
     dry_run: bool,

@@ -8,6 +8,7 @@ use time::OffsetDateTime;
 use toml::{Table, Value};
 
 use crate::files::{self, FileError};
+use crate::secrets::node_api::NodeApiSecrets;
 use crate::secrets::{Secrets, new_token, whole_seconds};
 use crate::seeds::existing::{self, ExistingError, Rendered};
 use host::input_file;
@@ -128,6 +129,11 @@ fn secrets_in(from: &Path, roles: &[Table], now: OffsetDateTime) -> Result<Secre
     };
     let ca = pair(Part::Ca)?;
     let [public, key] = Part::ServiceAccount.keys();
+    let mut node_api = NodeApiSecrets::initial(&ca.key);
+    let revoked = roles.iter().filter_map(|role| role.get("node_api")?.get("revoked")?.as_array()).flatten();
+    for id in revoked.filter_map(|id| id.as_str()?.parse().ok()) {
+        node_api.revoke(id)?;
+    }
     Ok(Secrets {
         token: new_token()?,
         token_made: now,
@@ -138,6 +144,7 @@ fn secrets_in(from: &Path, roles: &[Table], now: OffsetDateTime) -> Result<Secre
         etcd_ca: pair(Part::EtcdCa)?,
         service_account: KeyPairPem { public: pem(from, roles, public)?, key: pem(from, roles, key)? },
         admin: pki::admin(&ca, now)?,
+        node_api: Some(node_api),
         ca,
         registries: registry_passwords(roles),
         s3_key: text(roles, &["snapshots", "s3", "secret_key"]).map(Secret::new),

@@ -161,19 +161,21 @@ impl Unquoted for Recipients {
     const KIND: &'static str = "array";
 }
 
+pub fn encryptor(recipients: &[String]) -> std::io::Result<Encryptor> {
+    let parsed = recipients.iter().map(|text| text.parse::<Recipient>());
+    let parsed: Vec<Recipient> = parsed.collect::<Result<_, _>>().map_err(std::io::Error::other)?;
+    Encryptor::with_recipients(parsed.iter().map(|r| r as &dyn age::Recipient)).map_err(std::io::Error::other)
+}
+
 /// Encrypts for all of `recipients`, in ASCII armor, so that the file can be mailed and committed.
 pub fn seal(text: &Secret, recipients: &[String], path: &Path) -> Result<Vec<u8>, FileError> {
     let failed = |error: &dyn std::fmt::Display| FileError::Io {
         path: path.to_path_buf(),
         source: std::io::Error::other(format!("cannot encrypt the file: {error}")),
     };
-    let parsed = recipients.iter().map(|text| text.parse::<Recipient>());
-    let parsed: Vec<Recipient> = parsed.collect::<Result<_, _>>().map_err(|error| failed(&error))?;
-    let encryptor = Encryptor::with_recipients(parsed.iter().map(|r| r as &dyn age::Recipient))
-        .map_err(|error| failed(&error))?;
     let write = || {
         let armor = ArmoredWriter::wrap_output(Vec::new(), Format::AsciiArmor)?;
-        let mut writer = encryptor.wrap_output(armor)?;
+        let mut writer = encryptor(recipients)?.wrap_output(armor)?;
         writer.write_all(text.expose().as_bytes())?;
         writer.finish()?.finish()
     };

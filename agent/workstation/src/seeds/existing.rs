@@ -17,7 +17,7 @@ use host::api::kubeconfig::Kubeconfig;
 use host::input_file;
 use model::error::{Diagnostic, Exit};
 use model::identity::{Identity, Mismatch, Part};
-use model::paths::ROLE_FILE;
+use model::paths::{NODE_API_FILE, ROLE_FILE};
 use model::role::types::DnsName;
 use model::text::yaml;
 
@@ -71,7 +71,7 @@ fn unreadable(path: &Path, reason: impl ToString) -> ExistingError {
 pub struct Rendered {
     pub path: PathBuf,
     pub identity: Identity,
-    /// The role file in it; empty for a kubeconfig.
+    /// The role file in it, with any node API file as the table `node_api`; empty for a kubeconfig.
     pub role: toml::Table,
 }
 
@@ -146,7 +146,12 @@ pub fn move_to_backup(directory: &Path, now: OffsetDateTime) -> Result<PathBuf, 
     entries.retain(|path| {
         seed_files(path).next().is_some() || path.ends_with(VSPHERE) || path.ends_with(LIBVIRT)
     });
-    entries.extend(Some(directory.join(KUBECONFIG)).filter(|path| may_exist(path)));
+    entries.extend(
+        [KUBECONFIG, super::node_api::CREDENTIAL]
+            .into_iter()
+            .map(|name| directory.join(name))
+            .filter(|path| may_exist(path)),
+    );
     let time = now.format(format_description!("[year][month][day]T[hour][minute][second]Z"));
     // No node name has an underscore, so the backup is never mistaken for a seed.
     let name = format!("replaced_{}", time.expect("a date with an offset has all these fields"));
@@ -220,9 +225,12 @@ fn role_in_user_data(bytes: &[u8]) -> Option<String> {
         content: String,
     }
     let user_data: UserData = yaml::read(str::from_utf8(bytes).ok()?).ok()?;
-    let file = user_data.write_files.into_iter().find(|file| file.path == ROLE_FILE)?;
-    match file.encoding {
-        Some(_) => String::from_utf8(STANDARD.decode(file.content).ok()?).ok(),
-        None => Some(file.content),
-    }
+    let content = |path: &str| {
+        let file = user_data.write_files.iter().find(|file| file.path == path)?;
+        match file.encoding {
+            Some(_) => String::from_utf8(STANDARD.decode(&file.content).ok()?).ok(),
+            None => Some(file.content.clone()),
+        }
+    };
+    Some(format!("{}\n[node_api]\n{}", content(ROLE_FILE)?, content(NODE_API_FILE).unwrap_or_default()))
 }

@@ -2,6 +2,7 @@
 
 pub mod existing;
 pub mod hypervisor;
+pub mod node_api;
 pub mod seed;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use crate::secrets::Secrets;
 use crate::secrets::kubeconfig::kubeconfig;
 use crate::seeds::seed::Seed;
 use model::error::{Diagnostic, Exit};
+use model::pki::PkiError;
 use model::ports;
 use model::role::file;
 use model::role::shared::{Arguments, Flannel, KubeletSettings, Registry, Snapshots, WebProxies};
@@ -29,6 +31,8 @@ pub enum RenderError {
     TooLong { node: DnsName, key: &'static str, length: usize },
     #[error(transparent)]
     File(#[from] FileError),
+    #[error(transparent)]
+    Pki(#[from] PkiError),
 }
 
 impl Diagnostic for RenderError {
@@ -39,7 +43,7 @@ impl Diagnostic for RenderError {
                 "remove some labels, registries or CA certificates, or boot this node with its seed.img as a second disk".into(),
             ),
             Self::File(error) => error.remedy(),
-            Self::Disk { .. } => None,
+            Self::Disk { .. } | Self::Pki(_) => None,
         }
     }
 
@@ -91,10 +95,16 @@ pub fn for_each_output(
         None => {
             let text = kubeconfig(cluster, secrets);
             consume(Output { path: "admin.conf".into(), bytes: text.expose().as_bytes().to_vec() })?;
+            if let Some(text) = node_api::admin_credential(secrets)? {
+                consume(Output {
+                    path: node_api::CREDENTIAL.into(),
+                    bytes: text.expose().as_bytes().to_vec(),
+                })?;
+            }
         }
     }
     for node in cluster.nodes.iter().filter(|n| only.is_none_or(|name| n.name.as_str() == name)) {
-        let seed = Seed::new(cluster, node, &role_file(cluster, secrets, node));
+        let seed = seed_of(cluster, secrets, node)?;
         let folder = PathBuf::from(node.name.as_str());
         let disk = seed.disk().map_err(|source| RenderError::Disk { node: node.name.clone(), source })?;
         for (name, bytes) in [
@@ -140,6 +150,15 @@ pub fn write(folder: &Path, outputs: &[Output]) -> Result<Vec<Written>, RenderEr
         written.push(Written { path, changed });
     }
     Ok(written)
+}
+
+pub fn seed_of(cluster: &Cluster, secrets: &Secrets, node: &Node) -> Result<Seed, PkiError> {
+    Ok(Seed::new(
+        cluster,
+        node,
+        &role_file(cluster, secrets, node),
+        node_api::config(cluster, secrets, node)?.as_ref(),
+    ))
 }
 
 /// The role file of one node, with only what this node may know.

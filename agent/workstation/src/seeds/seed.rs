@@ -14,7 +14,8 @@ use base64::engine::general_purpose::STANDARD;
 use fatfs::{Date, DateTime, FileSystem, FormatVolumeOptions, FsOptions, Time, TimeProvider};
 
 use crate::cluster_file::{Card, Cluster, Network, Node};
-use model::paths::ROLE_FILE;
+use model::node_api::config::Config;
+use model::paths::{NODE_API_FILE, ROLE_FILE};
 use model::render::{Map, document_of};
 use model::role::file::RoleFile;
 use model::role::types::Secret;
@@ -31,9 +32,9 @@ pub struct Seed {
 }
 
 impl Seed {
-    pub fn new(cluster: &Cluster, node: &Node, role: &RoleFile) -> Self {
+    pub fn new(cluster: &Cluster, node: &Node, role: &RoleFile, node_api: Option<&Config>) -> Self {
         let role = Secret::new(role.to_toml());
-        let user_data = user_data(node, &role);
+        let user_data = user_data(node, &role, node_api);
         let network_config = network_config(cluster, node);
         let instance_id = instance_id(cluster, node, &[user_data.expose(), &network_config]);
         let meta_data = document_of(
@@ -55,15 +56,20 @@ impl Seed {
     }
 }
 
-/// The cloud-config that writes the role file. It creates no users and disables SSH: a node is not administered by hand.
-pub fn user_data(node: &Node, role: &Secret) -> Secret {
+/// The cloud-config that writes the role file and the node API's file.
+/// It creates no users and disables SSH: a node is not administered by hand.
+pub fn user_data(node: &Node, role: &Secret, node_api: Option<&Config>) -> Secret {
     // In base64 no text of the cluster file can end the value that it is in.
-    let file = Map::new()
-        .with("path", ROLE_FILE)
-        .with("owner", "root:root")
-        .with("permissions", "0600")
-        .with("encoding", "b64")
-        .with("content", STANDARD.encode(role.expose()));
+    let file = |path: &str, content: &Secret| {
+        Map::new()
+            .with("path", path)
+            .with("owner", "root:root")
+            .with("permissions", "0600")
+            .with("encoding", "b64")
+            .with("content", STANDARD.encode(content.expose()))
+    };
+    let mut files = vec![file(ROLE_FILE, role)];
+    files.extend(node_api.map(|config| file(NODE_API_FILE, &config.to_toml())));
     let mut names = Map::new().with("hostname", node.name.short());
     if node.name.short() != node.name.as_str() {
         // Otherwise cloud-init would set the short name at each boot, and the agent the Node's name again.
@@ -78,7 +84,7 @@ pub fn user_data(node: &Node, role: &Secret) -> Secret {
             .with("disable_root", true)
             .with("ssh_pwauth", false)
             .with("allow_public_ssh_keys", false)
-            .with("write_files", vec![file]),
+            .with("write_files", files),
     );
     Secret::new(format!(
         "#cloud-config\n# Written by `kindling render`. It holds secrets: keep it 0600.\n{text}"

@@ -129,7 +129,7 @@ fn find(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<(Str
         }
     }
     let here = format!(
-        "run this command from a host that can reach port {} on the etcd members; if etcd has lost quorum, use a snapshot stored on one of the nodes (with a shell on the node: `kindling snapshot list`)",
+        "run this command from a host that can reach port {} on the etcd members; if etcd has lost quorum, use a snapshot stored on one of the nodes, which `kindling node snapshots` lists",
         ports::ETCD_CLIENT
     );
     let Reason { text, remedy } = Reason::all(&silent);

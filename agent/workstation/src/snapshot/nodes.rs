@@ -38,7 +38,7 @@ fn has_own_etcd(kube: &Kube) -> Result<(), StepError> {
     if kubeadm.as_ref().and_then(ClusterConfiguration::of).is_some_and(|it| it.has_external_etcd()) {
         return Err(StepError::permanent(
             "this cluster uses external etcd, whose hosts have no Node objects",
-            "run `kindling snapshot fetch` to download a snapshot; or, with a shell on an etcd node, run `kindling snapshot list` or `kindling snapshot now`",
+            "run `kindling snapshot fetch` to download a snapshot, `kindling node snapshots` to list the stored snapshots, or `kindling node take-snapshot NODE` to take a snapshot on an etcd node",
         ));
     }
     Ok(())
@@ -104,7 +104,7 @@ pub fn now(access: &ClusterAccess, dry_run: bool) -> CliResult {
             return Err(CliError::new(
                 Exit::Failed,
                 format!("{late}: timed out after {minutes} minutes waiting for a snapshot"),
-                "check the cluster with `kindling status --cluster`; with a shell on the node: `journalctl -u kindling-snapshot -u kindling-upgrade`",
+                "check the cluster with `kindling status --cluster`, then run `kindling node logs NODE --unit kindling-snapshot` and `kindling node logs NODE --unit kindling-upgrade`",
             ));
         }
     }

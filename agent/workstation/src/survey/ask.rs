@@ -73,7 +73,7 @@ pub fn refused(error: KubeError) -> StepError {
         KubeError::Status { status: 401 | 403, .. } => {
             "pass this cluster's admin kubeconfig with --kubeconfig; `kindling render` writes it to seeds/admin.conf"
         }
-        _ => "try again; if the error persists, check the console of a control plane node (with a shell on the node: `kindling status`)",
+        _ => "try again; if the error persists, run `kindling node status`",
     });
     StepError::transient(error.to_string(), remedy)
 }

@@ -1,11 +1,13 @@
 //! Implements `kindling status --cluster`, and connects the other commands to the same API server.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
-use super::{ask, judge};
+use super::{Finding, Reason, ask, judge, node_reports};
 use crate::access::ClusterAccess;
 use crate::admin_key::AdminKey;
 use crate::cluster_file::Cluster;
+use crate::remote::{CredentialFlag, health};
 use host::kube::{Kube, KubeError};
 use model::error::{CliError, CliResult, Exit};
 
@@ -26,11 +28,35 @@ pub fn connect_to_sign(access: &ClusterAccess) -> Result<(Kube, Option<Cluster>,
 }
 
 /// Checks a cluster and prints the result. Without a cluster file, only what the API reports is checked.
-pub fn run(access: &ClusterAccess, json: bool) -> CliResult {
+pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> CliResult {
     let (config, cluster) = access.load()?;
-    let answers = ask::ask(&config, cluster.as_ref())
-        .map_err(|error| CliError::new(Exit::Failed, error.to_string(), remedy(&error)))?;
+    // Behind a forwarded port, the nodes' addresses belong to another network.
+    let is_forwarded =
+        config.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) && !credential.is_given();
+    let fleet = (!is_forwarded && credential.is_available(&access.file))
+        .then(|| credential.connect(&access.file))
+        .transpose()?;
+    let (answers, reports) = std::thread::scope(|scope| {
+        let reports = scope
+            .spawn(|| fleet.as_ref().map(|fleet| health::collect(fleet, &fleet.all())).unwrap_or_default());
+        (ask::ask(&config, cluster.as_ref()), reports.join().expect("querying the nodes does not panic"))
+    });
+    let answers = answers.map_err(|error| {
+        let has_reports = reports.iter().any(|(_, report)| report.is_ok());
+        let (what, remedy) = (error.to_string(), remedy(&error, has_reports).to_owned());
+        if has_reports {
+            let failure = Finding {
+                reason: Reason::ApiUnavailable,
+                about: "API".into(),
+                what: what.clone(),
+                remedy: remedy.clone(),
+            };
+            node_reports::print_without_api(&reports, failure, json);
+        }
+        CliError::new(Exit::Failed, what, remedy)
+    })?;
     let mut survey = judge(&answers);
+    node_reports::add(&mut survey, &reports);
     if cluster.is_none() {
         survey.notes.push(format!(
             "{} does not exist: skipped the checks for missing nodes, the VIP and external etcd",
@@ -45,12 +71,13 @@ pub fn run(access: &ClusterAccess, json: bool) -> CliResult {
     Ok(if survey.well { Exit::Done } else { Exit::Failed })
 }
 
-fn remedy(error: &KubeError) -> &'static str {
+fn remedy(error: &KubeError, has_node_reports: bool) -> &'static str {
     match error {
         KubeError::Status { status: 401 | 403, .. } => {
             "run `kindling secrets renew`, then `kindling render`: the kubeconfig's client certificate has expired or belongs to another cluster"
         }
         KubeError::Untrusted { .. } => "pass this cluster's kubeconfig with --kubeconfig",
-        _ => error.remedy().unwrap_or(            "check the node consoles: neither the endpoint nor any control plane node responds to this workstation; with a shell on a control plane node: `kindling status`"),
+        _ if has_node_reports => error.remedy().unwrap_or("the Kubernetes API is unavailable: fix the faults that the nodes report"),
+_ => error.remedy().unwrap_or("check the node consoles: neither the endpoint nor any control plane node responds to this workstation"),
     }
 }

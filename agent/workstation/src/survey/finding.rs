@@ -41,4 +41,8 @@ pub enum Reason {
     WritesFailing,
     NodeLeaseStale,
     EtcdNearQuota,
+    /// No API server has served the requests of this check.
+    ApiUnavailable,
+    /// A node reports a failing step, service or container through the node API.
+    NodeFault,
 }

@@ -91,7 +91,7 @@ impl<'a> Judge<'a> {
                 Reason::EndpointUnreachable,
                 "endpoint",
                 format!("the endpoint is not responding, but the API server at {} is: {error}", self.answers.server),
-                "find the node that owns the VIP and check its console; with a shell on the node: `systemctl status keepalived haproxy kindling-watcher`",
+                "run `kindling node network` to find the node that owns the VIP, then `kindling node services NODE` to check keepalived, the proxy and kindling-watcher",
             );
         }
         match &self.answers.readyz {
@@ -99,14 +99,14 @@ impl<'a> Judge<'a> {
                 let failed = text.lines().filter_map(|l| l.strip_prefix("[-]"));
                 let failed: Vec<&str> = failed.collect();
                 if !failed.is_empty() {
-                    self.find(Reason::ApiNotReady, "API", format!("not ready: {}", failed.join("; ")), "check the API server log with `kubectl -n kube-system logs`; or, with a shell on the control plane node: `crictl logs`");
+                    self.find(Reason::ApiNotReady, "API", format!("not ready: {}", failed.join("; ")), "check the API server log with `kindling node logs NODE --container kube-apiserver`");
                 }
             }
             Err(error) => self.find(
                 Reason::ApiNotReady,
                 "API",
                 format!("not ready: {error}"),
-                "check the API server and etcd logs: without etcd quorum, all writes fail",
+                "run `kindling etcd status` and `kindling node logs NODE --container kube-apiserver`: without etcd quorum, all writes fail",
             ),
         }
     }
@@ -136,7 +136,7 @@ impl<'a> Judge<'a> {
                     &row.name,
                     format!("the Node is not Ready: {why}"),
                     format!(
-                        "check that the node is powered on, and read its console (with a shell on the node: `kindling status` and `journalctl -u kubelet`). If the node is permanently lost, boot a replacement with a seed from `kindling render --node {}`, or delete the Node",
+                        "check that the node is powered on, then run `kindling node status {0}` and `kindling node logs {0} --unit kubelet`. If the node is permanently lost, boot a replacement with a seed from `kindling render --node {0}`, or run `kindling node remove {0} --gone`",
                         row.name
                     ),
                 );
@@ -144,7 +144,7 @@ impl<'a> Judge<'a> {
                 for pressure in &row.pressure {
                     let why = message(pressure).unwrap_or_default();
                     self.find(Reason::NodePressure, &row.name, format!("{pressure}: {why}"), match pressure.as_str() {
-                        "DiskPressure" => "give the node a larger disk, or free up space in /var",
+                        "DiskPressure" => "give the node a larger disk, then reboot the node to grow /var; `kindling node disk` shows the disk usage",
                         "NetworkUnavailable" => "check the network add-on (CNI) pods in kube-system",
                         _ => "give the node more resources, or move pods to other nodes; `kubectl top pods -A` shows the largest consumers",
                     });
@@ -166,7 +166,7 @@ impl<'a> Judge<'a> {
                     Reason::NodeNotRegistered,
                     &expected.name,
                     "listed in the cluster file, but not registered as a Node",
-                    "check the node's console; with a shell on the node: `kindling status`",
+                    format!("run `kindling node status {}`; if the node does not respond, check the node's console", expected.name),
                 );
             }
         }
@@ -216,11 +216,11 @@ impl<'a> Judge<'a> {
         let fault = pod.map_or_else(|| Some("missing".to_owned()), Pod::fault)?;
         let remedy = if pod.is_some_and(Pod::runs) {
             format!(
-                "wait a minute for the container to become ready; if it does not, run `kubectl -n kube-system logs {component}-{node}` (with a shell on {node}: `crictl logs` and `journalctl -u kubelet`)"
+                "wait a minute for the container to become ready; if it does not, run `kindling node logs {node} --container {component}`"
             )
         } else {
             format!(
-                "run `kubectl -n kube-system describe pod {component}-{node}`; with a shell on {node}: check that /etc/kubernetes/manifests/{component}.yaml exists, and run `crictl ps -a` and `crictl logs`"
+                "run `kubectl -n kube-system describe pod {component}-{node}`, `kindling node logs {node} --container {component}` and `kindling node logs {node} --unit kubelet`"
             )
         };
         self.find(Reason::ComponentUnhealthy, &format!("{component} on {node}"), fault.clone(), remedy);
@@ -244,7 +244,7 @@ impl<'a> Judge<'a> {
                         Reason::EtcdUnreachable,
                         &member.name,
                         format!("cannot connect to etcd: {error}"),
-                        "check that the host is powered on, and read its console; with a shell on the host: `systemctl status etcd` and `kindling status`",
+                        format!("check that the host is powered on, then run `kindling node status {0}` and `kindling node logs {0} --unit etcd`", member.name),
                     );
                     error.clone()
                 }
@@ -311,18 +311,18 @@ impl<'a> Judge<'a> {
                 Ok(certificate) => rows.push(self.certificate(
                     &what,
                     certificate.ends,
-                    "with a shell on the node: run `kindling certs renew` to renew the certificate now, or `kindling certs` to see what renews it",
+                    &format!("run `kindling node renew-certs {0}` to renew the certificate now, or `kindling node certs {0}` to see what renews it", plane.node),
                 )),
                 Err(Refusal::Ended(ends)) => rows.push(self.certificate(
                     &what,
                     *ends,
-                    "reboot that node to renew its expired certificates; or, with a shell on the node: `systemctl restart kindling`",
+                    &format!("run `kindling node restart kindling {}`, or reboot that node, to renew its expired certificates", plane.node),
                 )),
                 Err(Refusal::Bad(error)) => self.find(
                     Reason::CertificateInvalid,
                     &what,
                     format!("invalid certificate: {error}"),
-                    "check that the node belongs to this cluster: a certificate from a different CA indicates another cluster; with a shell on the node: `kindling certs`",
+                    format!("check that the node belongs to this cluster: a certificate from a different CA indicates another cluster; `kindling node certs {}` lists the node's certificates", plane.node),
                 ),
                 // A Node that is not Ready is a finding already.
                 Err(Refusal::Unreachable(_)) => unreachable.push(plane.node.as_str()),
@@ -351,7 +351,7 @@ impl<'a> Judge<'a> {
             rows.push(self.certificate(
                 "the cluster's CA",
                 ends,
-                "plan a new cluster, or replace the CA manually; a CA is valid for ten years",
+                "plan a new cluster: Kindling cannot replace the CA; a CA is valid for ten years",
             ));
         }
         rows.sort_by_key(|r| r.days);

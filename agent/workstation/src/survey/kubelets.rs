@@ -61,7 +61,7 @@ impl Judge<'_> {
             self.certificate(
                 &format!("kubelet of {node}"),
                 *ends,
-                "run `kubectl get csr` to see why the kubelet has not rotated its certificate through kube-controller-manager; with a shell on the node: `journalctl -u kubelet`",
+                &format!("run `kubectl get csr` and `kindling node logs {node} --unit kubelet` to see why the kubelet has not rotated its certificate through kube-controller-manager"),
             )
         };
         reported.map(row).collect()

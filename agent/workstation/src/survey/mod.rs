@@ -9,6 +9,7 @@ mod dns;
 mod finding;
 mod judge;
 mod kubelets;
+mod node_reports;
 mod pod_network;
 mod show;
 mod snapshots;
@@ -20,13 +21,14 @@ mod writes;
 use serde::{Serialize, Serializer};
 use time::OffsetDateTime;
 
-pub use ask::refused;
+pub use ask::{reach, refused};
 pub use command::{connect, connect_to_sign, run};
 pub use finding::{Finding, Reason};
 use host::api::dns::Dns;
 use host::api::objects::{ConfigMap, Deployment, EndpointSlice, Lease, Node, Pod};
 pub use judge::judge;
 use model::role::shared::Snapshots;
+pub use node_reports::watch;
 pub use tls::{Certificate, Refusal};
 
 /// All answers, as they were given.

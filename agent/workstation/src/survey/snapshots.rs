@@ -10,8 +10,7 @@ impl Judge<'_> {
         // External etcd members have no Node objects.
         if self.is_external() {
             self.notes.push(
-                "external etcd snapshots were not checked; with a shell on an etcd node: `kindling snapshot list`"
-                    .into(),
+                "external etcd snapshots were not checked; run `kindling node snapshots` to list them".into(),
             );
             return;
         }
@@ -26,14 +25,14 @@ impl Judge<'_> {
         let hours = |since: Time| (self.answers.now - since.0).whole_hours();
         let settings = self.answers.snapshots.clone().unwrap_or_default();
         let late = 2 * i64::from(settings.every_hours) + 1;
-        const REMEDY: &str = "take a snapshot with `kindling snapshot now`; to find the cause, with a shell on a control plane node: `journalctl -u kindling-snapshot`";
+        const REMEDY: &str = "take a snapshot with `kindling snapshot now`; to find the cause, run `kindling node logs NODE --unit kindling-snapshot` for a control plane node";
         let copied = newest(COPIED_ANNOTATION).map(|(taken, _)| hours(taken));
         if let Some(target) = settings.target()
             && newest(SNAPSHOT_ANNOTATION).is_some()
             && copied.is_none_or(|hours| hours > late)
         {
             let age = copied.map_or_else(String::new, |hours| format!(" from the last {hours} h"));
-            let remedy = "retry with `kindling snapshot now`; to find the cause, with a shell on a control plane node: `journalctl -u kindling-snapshot`";
+            let remedy = "retry with `kindling snapshot now`; to find the cause, run `kindling node logs NODE --unit kindling-snapshot` for a control plane node";
             self.find(
                 Reason::SnapshotNotCopied,
                 "etcd",

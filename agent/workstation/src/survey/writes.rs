@@ -37,7 +37,7 @@ impl Judge<'_> {
                 Reason::ClockSkew,
                 "clock",
                 format!("the API server's clock is {} s {way} this workstation's clock", apart.abs()),
-                "set NTP servers for the nodes in [network] ntp; to check for clock skew, with a shell on both hosts: `date -u`",
+                "set NTP servers for the nodes in [network] ntp; to check for clock skew, run `kindling node status`",
             );
         }
     }
@@ -55,7 +55,7 @@ impl Judge<'_> {
                 Reason::ClockSkew,
                 name,
                 format!("the node's clock is {} s ahead of the API server's clock", -age),
-                "set NTP servers for the nodes in [network] ntp; to check for clock skew, with a shell on both hosts: `date -u`",
+                "set NTP servers for the nodes in [network] ntp; to check for clock skew, run `kindling node status`",
             );
         }
         let late: Vec<&(String, i64)> = ages.iter().filter(|(_, age)| *age > LATE).collect();
@@ -66,7 +66,7 @@ impl Judge<'_> {
                 Reason::WritesFailing,
                 "etcd",
                 format!("no node has renewed its Lease for {least} s: the cluster is not accepting writes"),
-                "run `etcdctl alarm list` in the etcd container on a control plane node; the nodes clear a NOSPACE alarm within an hour, unless the data exceeds `quota-backend-bytes`; if there is no alarm, check that etcd has quorum",
+                "run `kindling etcd alarm`; the nodes clear a NOSPACE alarm within an hour, unless the data exceeds `quota-backend-bytes`; if there is no alarm, check that etcd has quorum with `kindling etcd status`",
             );
             return;
         }
@@ -75,7 +75,7 @@ impl Judge<'_> {
                 Reason::NodeLeaseStale,
                 name,
                 format!("the kubelet has not renewed its Lease for {age} s, but the Node is still marked Ready"),
-                "run `kubectl -n kube-node-lease get leases -o yaml` twice. If the node's renewTime advances, its clock is behind: set NTP servers in [network] ntp. Otherwise, with a shell on the node: `journalctl -u kubelet`",
+                format!("run `kindling node status {name}`. If the node's clock is behind, set NTP servers in [network] ntp. Otherwise, run `kindling node logs {name} --unit kubelet`"),
             );
         }
     }

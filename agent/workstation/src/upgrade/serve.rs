@@ -51,6 +51,7 @@ pub fn serve(
         name: "image-server",
         timeout: TIMEOUT,
         max_body_bytes: 0,
+        privileged: None,
         max_connections: MAX_CONNECTIONS,
         peers: BTreeSet::new(),
         tls: None,

@@ -9,6 +9,7 @@ use super::status::Status;
 use super::store::write;
 use super::{cri_socket, serve, stall, unhealthy, watch};
 use crate::admin_key::AdminKey;
+use crate::prompt::confirm;
 use crate::survey::refused;
 use host::api::objects::{Node, Patch, Pod};
 use host::api::read::Reader;
@@ -19,7 +20,6 @@ use model::error::Exit;
 use model::order::Invalid;
 use model::text::output::{DRY_RUN, plain};
 use model::upgrade::{Command, DesiredState, Plan, State, Transition, UpgradeSpec};
-use std::io::{BufRead, IsTerminal, Write};
 use std::net::SocketAddr;
 use time::OffsetDateTime;
 
@@ -311,18 +311,4 @@ fn unconfirmed(error: KubeError) -> StepError {
         ),
         _ => refused(error),
     }
-}
-
-/// Prompts the operator for confirmation. Returns `false` if standard input is not a terminal.
-pub fn confirm() -> bool {
-    if !std::io::stdin().is_terminal() {
-        eprintln!(
-            "kindling: cannot prompt for confirmation because standard input is not a terminal: add --yes to proceed"
-        );
-        return false;
-    }
-    eprint!("continue? [y/N] ");
-    let _ = std::io::stderr().flush();
-    let mut answer = String::new();
-    std::io::stdin().lock().read_line(&mut answer).is_ok() && matches!(answer.trim(), "y" | "yes")
 }

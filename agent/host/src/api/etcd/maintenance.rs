@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::{Etcd, MEMBERSHIP_TIMEOUT};
 use crate::api::read::parse;
 use crate::kube::KubeError;
+use model::node_api::views::EtcdStatus;
 
 /// The timeout of a compaction or a defragmentation. Each may rewrite the whole database, which is at most 8 GiB.
 const REWRITE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -39,26 +40,43 @@ struct Alarm {
 
 impl Etcd<'_> {
     pub fn storage(&self, at: Ipv4Addr) -> Result<Storage, KubeError> {
+        let EtcdStatus { bytes, bytes_in_use, revision, .. } = self.describe(at)?;
+        Ok(Storage { bytes, bytes_in_use, revision })
+    }
+
+    /// Returns what the member at `at` reports about itself. This request needs no quorum.
+    pub fn describe(&self, at: Ipv4Addr) -> Result<EtcdStatus, KubeError> {
         let path = "/v3/maintenance/status";
         let status: Value = parse(path, &self.post_text(at, path, &json!({}), self.timeout)?)?;
         // The gateway writes 64-bit numbers as strings, and omits zeros.
-        let number = |value: &Value| value.as_str().and_then(|text| text.parse().ok()).unwrap_or(0);
-        Ok(Storage {
+        let text = |value: &Value| value.as_str().unwrap_or_default().trim().to_owned();
+        let number = |value: &Value| text(value).parse().unwrap_or(0);
+        let errors = status["errors"].as_array().into_iter().flatten().map(text);
+        Ok(EtcdStatus {
+            cluster_id: text(&status["header"]["cluster_id"]),
+            version: text(&status["version"]),
+            is_leader: status["leader"] == status["header"]["member_id"],
+            revision: number(&status["header"]["revision"]),
             bytes: number(&status["dbSize"]),
             bytes_in_use: number(&status["dbSizeInUse"]),
-            revision: number(&status["header"]["revision"]),
+            alarms: errors.filter(|error| error.contains("alarm:")).collect(),
         })
+    }
+
+    /// Returns the member ID and the name of each active alarm.
+    pub fn alarms(&self, at: Ipv4Addr) -> Result<Vec<(String, String)>, KubeError> {
+        let text = self.post_text(at, ALARM_PATH, &json!({ "action": "GET" }), MEMBERSHIP_TIMEOUT)?;
+        let Alarms { alarms } = parse(ALARM_PATH, &text)?;
+        Ok(alarms.into_iter().map(|it| (it.member_id, it.alarm)).collect())
     }
 
     /// Returns the IDs of the members that have raised the NOSPACE alarm. While there is one, etcd rejects all writes.
     pub fn nospace_alarms(&self, at: Ipv4Addr) -> Result<Vec<String>, KubeError> {
-        let text = self.post_text(at, ALARM_PATH, &json!({ "action": "GET" }), MEMBERSHIP_TIMEOUT)?;
-        let Alarms { alarms } = parse(ALARM_PATH, &text)?;
-        Ok(alarms.into_iter().filter(|it| it.alarm == "NOSPACE").map(|it| it.member_id).collect())
+        Ok(self.alarms(at)?.into_iter().filter(|(_, alarm)| alarm == "NOSPACE").map(|(id, _)| id).collect())
     }
 
-    pub fn clear_nospace_alarm(&self, at: Ipv4Addr, member_id: &str) -> Result<(), KubeError> {
-        let body = json!({ "action": "DEACTIVATE", "memberID": member_id, "alarm": "NOSPACE" });
+    pub fn clear_alarm(&self, at: Ipv4Addr, member_id: &str, alarm: &str) -> Result<(), KubeError> {
+        let body = json!({ "action": "DEACTIVATE", "memberID": member_id, "alarm": alarm });
         self.post(at, ALARM_PATH, &body, MEMBERSHIP_TIMEOUT)
     }
 

@@ -20,8 +20,8 @@ use crate::retry::{Attempt, RetryPolicy, wait};
 use model::pki::Pair;
 use model::ports;
 use model::render::peer_url;
-use model::role::ControlPlaneRole;
 use model::role::etcd_version::EtcdVersion;
+use model::role::{ControlPlaneRole, NodeSpec, Role};
 
 pub use maintenance::Storage;
 
@@ -134,6 +134,18 @@ impl<'a> Etcd<'a> {
 
     pub fn of_control_plane(host: &'a dyn Host, role: &ControlPlaneRole) -> Result<Self, StepError> {
         Self::new(host, &role.pki.etcd_authority())
+    }
+
+    /// A client for a node that runs an etcd member. Fails on any other node.
+    pub fn of_member(host: &'a dyn Host, spec: &NodeSpec) -> Result<Self, StepError> {
+        match &spec.role {
+            Role::ControlPlane(role) if role.etcd.is_none() => Self::of_control_plane(host, role),
+            Role::Etcd(role) => Self::new(host, &role.authority()),
+            _ => Err(StepError::permanent(
+                format!("{} does not run an etcd member", spec.name),
+                "select a node that `kindling etcd members` lists",
+            )),
+        }
     }
 
     /// A client with a certificate that exists already.

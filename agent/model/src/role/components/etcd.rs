@@ -110,7 +110,10 @@ fn not_known(flag: &str, minor: u32, version: KubernetesVersion) -> Option<Told>
         format!(
             "etcd 3.{minor} (deployed by kubeadm {version}) has no such flag; an unknown flag prevents etcd from starting"
         ),
-        format!("{}check the name against `etcd --help`", hint(flag, names("etcd", table))),
+        format!(
+            "{}check the name against the configuration options on etcd.io",
+            hint(flag, names("etcd", table))
+        ),
         // The tables have neither etcd 3.5's flags nor those of future versions.
         minor >= 6 && version.minor <= NEWEST_MINOR,
     ))

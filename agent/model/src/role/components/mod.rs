@@ -42,7 +42,7 @@ const NEW: &[(&[Component], &str, u32)] = &[
 const CLOUDS: &str = "remove the flag: cloud providers now use an external cloud-controller-manager";
 const TLS_ALONE: &str = "remove the flag: the insecure (non-TLS) port no longer exists";
 const EVICTION: &str = "set default-not-ready-toleration-seconds and default-unreachable-toleration-seconds in [api_server_args]";
-const LOGS: &str = "remove the flag: logs go to standard error; read them with `kubectl logs` (with a shell on the node: `crictl logs`)";
+const LOGS: &str = "remove the flag: logs go to standard error; read them with `kubectl logs` or `kindling node logs NODE --container NAME`";
 
 /// Removed flags, the first supported minor version without them, and the remedy.
 const GONE: &[(&[Component], &str, u32, &str)] = &[
@@ -144,7 +144,7 @@ fn of_flag(component: Component, flag: &str, version: KubernetesVersion) -> Opti
         Some(_) => None,
         None => {
             let hint = hint(flag, names(&kind, version.minor.clamp(OLDEST_KNOWN, NEWEST_MINOR)));
-            let remedy = format!("{hint}check the name against `{component} --help`");
+            let remedy = format!("{hint}check the name against the {component} reference on kubernetes.io");
             let whole = is_known_whole(version);
             let message = if whole {
                 format!(
@@ -202,8 +202,10 @@ fn plugins(value: &str, version: KubernetesVersion) -> Vec<Told> {
         }
         let has = known(KIND, name).is_some_and(|(first, last)| (first..=last).contains(&minor));
         if !has {
-            let remedy =
-                format!("{}check the name against `kube-apiserver --help`", hint(name, names(KIND, minor)));
+            let remedy = format!(
+                "{}check the name against the kube-apiserver reference on kubernetes.io",
+                hint(name, names(KIND, minor))
+            );
             found.push((ends(name), remedy, is_known_whole(version)));
         }
     }

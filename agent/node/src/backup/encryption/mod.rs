@@ -124,7 +124,7 @@ pub fn reencrypt(host: &dyn Host, spec: &NodeSpec, report: &mut dyn FnMut(&str))
     match read(host, path)?.resources().into_iter().try_for_each(rewrite) {
         Ok(()) => _ = files::write(host, &FileSpec::secret(path, original))?,
         Err(why) => report(&format!(
-            "warning: cannot encrypt the restored data with the current key: {why}. {} keeps the snapshot's keys; copy that file to each control plane node that joins",
+            "warning: cannot encrypt the restored data with the current key: {why}. {} keeps the snapshot's keys; each control plane node that joins needs the same keys in its encryption configuration",
             path.display()
         )),
     }

@@ -109,7 +109,7 @@ impl Healthy {
         }
         let consoles = match self.own {
             Some(_) => {
-                "check the consoles of the unhealthy etcd nodes. To read this node's etcd log, run `journalctl -b -u etcd` (requires a shell on the node)"
+                "check the consoles of the unhealthy etcd nodes. To read this node's etcd log, run `kindling node logs NODE --unit etcd`"
             }
             None => {
                 "check the consoles of the unhealthy etcd nodes, and check that this node can reach them on port 2379"

@@ -29,7 +29,7 @@ use model::role::types::KubernetesVersion;
 
 const MAX_REMOVALS: usize = 3;
 const PEERS_DOWN_REMEDY: &str = "power on the other control plane nodes and check their consoles";
-const START_TIMEOUT_REMEDY: &str = "if the node is overloaded, increase the timeout `[deadlines] kubeadm` in cluster.toml. To see why etcd does not start, run `journalctl -b -u kubelet` and read the container logs in /var/log/pods (requires a shell on the node)";
+const START_TIMEOUT_REMEDY: &str = "if the node is overloaded, increase the timeout `[deadlines] kubeadm` in cluster.toml. To see why etcd does not start, run `kindling node logs NODE --container etcd` and `kindling node logs NODE --unit kubelet`";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct JoinEtcd {
@@ -171,7 +171,7 @@ fn wait_for_other_members(
                 if !other.started || !matches!(answers, Some(Ok(()))) {
                     return Attempt::NotYet(Reason::new(
                         format!("etcd member {name} is not running"),
-                        "power on the node that runs the stopped etcd member. If that node is permanently lost, remove its etcd member with `etcdctl member remove`. To retire a node that still boots, run `kindling reset` on it (requires a shell on that node)",
+                        "power on the node that runs the stopped etcd member. If that node is permanently lost, remove its etcd member with `kindling node remove NODE --gone`. To retire a node that still boots, run `kindling node remove NODE`",
                     ));
                 }
             }

@@ -210,7 +210,10 @@ fn start(cx: &mut Context<'_>) -> Result<(), StepError> {
             Ok(false) => Attempt::not_yet(format!("{UNIT} has not written to its write-ahead log yet")),
             Err(error) => Attempt::Never(error),
         },
-        &format!("check the log excerpt in the error; for the full log, run `journalctl -b -u {UNIT}` (requires a shell on the node)"),
+        &format!(
+            "check the log excerpt in the error; for the full log, run `kindling node logs {} --unit {UNIT}`",
+            cx.spec.name
+        ),
     )
     .map_err(|error| StepError { cause: error.cause + &crash_log::of_unit(host, UNIT), ..error })
 }

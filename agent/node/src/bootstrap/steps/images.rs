@@ -36,7 +36,8 @@ impl Reconcile for Images {
                 format!("importing {archives} in the background")
             } else {
                 format!(
-                    "warning: failed to import {archives}; reboot to retry; to see the cause, run `journalctl -u {IMPORT}` (requires a shell on the node)"
+                    "warning: failed to import {archives}; reboot to retry; to see the cause, run `kindling node logs {} --unit {IMPORT}`",
+                    cx.spec.name
                 )
             })));
         }

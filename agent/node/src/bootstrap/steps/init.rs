@@ -131,7 +131,7 @@ impl Reconcile for Init {
                     format!(
                         "this control plane node is already initialized, but {path} is missing or truncated"
                     ),
-                    "replace the node's disk with a fresh copy of the node image, and boot the node with the same seed. The node then rejoins the cluster. Alternatively, restore the file from a backup",
+                    "replace the node's disk with a fresh copy of the node image, and boot the node with the same seed. The node then rejoins the cluster. If this is the only control plane node, first run `kindling snapshot fetch`, and restore that snapshot afterwards",
                 ));
             }
         }

@@ -173,7 +173,7 @@ impl Join {
                     "the kubelet has a client certificate but has not registered the Node yet: {error}"
                 )),
             },
-            "check that this node can reach the control plane endpoint. To read the kubelet log, run `journalctl -b -u kubelet` (requires a shell on the node)",
+            "check that this node can reach the control plane endpoint. To read the kubelet log, run `kindling node logs NODE --unit kubelet`",
         )
     }
 }

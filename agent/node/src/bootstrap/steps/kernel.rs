@@ -82,7 +82,7 @@ impl Reconcile for Kernel {
                 let remedy = if self.container {
                     "start the node's container with a writable /proc/sys. If that is not possible, set the sysctl on the container's host"
                 } else {
-                    "check that the kernel supports this sysctl. To list the supported keys, run `sysctl -a` (requires a shell on the node)"
+                    "boot a node image whose kernel supports this sysctl and its value. To read the kernel log, run `kindling node dmesg NODE`"
                 };
                 let retry =
                     !matches!(error.kind(), NotFound | ReadOnlyFilesystem | PermissionDenied | InvalidInput);

@@ -10,7 +10,7 @@ use host::error::StepError;
 use host::retry::Reason;
 use model::image::{Image, ROOT_ANNOTATION, SIGNING_ANNOTATION, VERSION_LABEL};
 
-const REMEDY: &str = "check that this node can reach the control plane endpoint. To read the kubelet log, run `journalctl -b -u kubelet` (requires a shell on the node)";
+const REMEDY: &str = "check that this node can reach the control plane endpoint. To read the kubelet log, run `kindling node logs NODE --unit kubelet`";
 
 /// Reads this node's Node object with the kubelet's credentials.
 pub(super) fn own_node(cx: &mut Context<'_>) -> Result<Node, StepError> {

@@ -50,7 +50,8 @@ impl Ready {
                         return Attempt::NotYet(Reason::new(
                             format!("{unit} is not running"),
                             format!(
-                                "check this host's console for errors. For details, run `systemctl status {unit}` (requires a shell on the host)"
+                                "run `kindling node logs {} --unit {unit}` to see why the service is not running",
+                                cx.spec.name
                             ),
                         ));
                     }
@@ -88,7 +89,7 @@ impl Reconcile for Ready {
                 self.state(&mut Context { host, spec, completed, interrupted, waiting, working })
             },
             // This default remedy is for kubelet problems. Other failures supply their own remedy.
-            "check the Node's conditions with `kubectl describe node`. To read the kubelet's log, run `journalctl -b -u kubelet` (requires a shell on the node)",
+            "check the Node's conditions with `kubectl describe node`. To read the kubelet's log, run `kindling node logs NODE --unit kubelet`",
         )
     }
 

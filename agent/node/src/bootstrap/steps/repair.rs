@@ -21,8 +21,8 @@ use host::error::StepError;
 use host::{Command, Host, date, exists};
 use model::file_spec::FileSpec;
 use model::paths::{
-    ETCD_MANIFEST, ETCD_MEMBER, KUBEADM_LOG, KUBELET_CERTIFICATE, KUBELET_CONF, KUBELET_PKI, KUBERNETES,
-    MANIFESTS, PKI, unit,
+    ETCD_MANIFEST, ETCD_MEMBER, KUBELET_CERTIFICATE, KUBELET_CONF, KUBELET_PKI, KUBERNETES, MANIFESTS, PKI,
+    unit,
 };
 use model::pki::{Leaf, issue};
 use model::role::types::KubernetesVersion;
@@ -143,7 +143,7 @@ impl Repair {
         match expired_certs(host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm) {
             Some(entry) => Err(StepError::permanent(
                 format!("kubeadm did not renew a certificate: {entry}"),
-                format!("read kubeadm's output in {KUBEADM_LOG} (requires a shell on the node)"),
+                format!("run `kindling node logs {} --kubeadm` to read kubeadm's output", spec.name),
             )),
             None => Ok(()),
         }

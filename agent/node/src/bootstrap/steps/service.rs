@@ -248,9 +248,7 @@ impl Service {
             RetryPolicy::seconds(60),
             cx.waiting,
             || self.probe_failure(host).map_or(Attempt::Ready(()), Attempt::not_yet),
-            &format!(
-                "check the node's console for errors. To read the service's log, run `journalctl -b -u {unit}` (requires a shell on the node)"
-            ),
+            &format!("run `kindling node logs {} --unit {unit}` to read the service's log", cx.spec.name),
         )
     }
 }
@@ -322,7 +320,7 @@ impl Reconcile for Service {
                 .unwrap_or_default();
             StepError::transient(
                 format!("{error}\n{log}"),
-                format!("check the log excerpt in the error message. To read the full log, run `journalctl -b -u {}` (requires a shell on the node)", self.unit),
+                format!("check the log excerpt in the error message. To read the full log, run `kindling node logs {} --unit {}`", cx.spec.name, self.unit),
             )
         })?;
         self.wait_for_probe(cx)?;

@@ -28,7 +28,7 @@ impl Reconcile for Timezone {
         if zone.contains("..") || !exists(cx.host, &source)? {
             return Err(StepError::permanent(
                 format!("unknown time zone `{zone}`"),
-                "set a valid time zone, such as Asia/Shanghai, in cluster.toml. Then run `kindling render` and boot the node with the new seed. To list the valid names, run `timedatectl list-timezones` on a Linux host",
+                "set a valid time zone, such as Asia/Shanghai, in cluster.toml. Then run `kindling render` and boot the node with the new seed. The valid names are those of the IANA time zone database",
             ));
         }
         cx.host.run(&Command::new("ln", ["-sfn", &source, LOCALTIME]))?;

@@ -7,6 +7,7 @@ use super::context::{Coordinator, Progress};
 use super::node_checks::{NodeChecks, Verdict};
 use crate::rollout::etcd_leader::LeadershipTransfer;
 use crate::system::drain;
+use crate::system::events;
 use host::api::admin_client::administrator_pair;
 use host::api::control_planes::set_leaving;
 use host::date;
@@ -91,7 +92,17 @@ impl Coordinator<'_> {
         log::info!("{name}: assigning task {task:?}");
         // Cordon and assign in one request. A cordoned Node without an assignment would never be uncordoned.
         let cordon = (task == Task::Drain && !cordoned_before).then_some(true);
-        self.start_task(view, name, task, cordon, cordoned_before, baseline).map(|()| Step::Done)
+        self.start_task(view, name, task, cordon, cordoned_before, baseline)?;
+        if task == Task::Drain && view.node(name).is_some() {
+            events::record_for(
+                self.host,
+                self.spec,
+                name,
+                "Draining",
+                &format!("draining {name} for the upgrade"),
+            );
+        }
+        Ok(Step::Done)
     }
 
     /// Records what works on the node before `task`. The inner error says what the coordinator is waiting for.

@@ -38,6 +38,6 @@ pub fn wait_until_ready(
         }
         api.check_ready().map_err(not_ready)
     };
-    let remedy = "run `crictl ps -a` and `crictl logs` to find out why the API server does not start (requires a shell on the node)";
+    let remedy = "run `kindling node containers NODE` and `kindling node logs NODE --container kube-apiserver` to find out why the API server does not start";
     wait(host, RetryPolicy::seconds(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), remedy)
 }

@@ -38,7 +38,7 @@ pub fn upgrade(
     let Some(((version, text), wanted)) = manifest::with_etcd(&before, tag).zip(wanted) else {
         return Err(StepError::permanent(
             format!("cannot determine the etcd version from {ETCD_MANIFEST}"),
-            "edit the etcd manifest so that its image has a version tag such as 3.6.8-0 (requires a shell on the node). Then run `kindling upgrade resume` on the workstation",
+            "the etcd image needs a version tag such as 3.6.8-0. Check `imageTag` with `kubectl -n kube-system edit configmap kubeadm-config`. To regenerate the manifest, replace the node's disk with a fresh copy of the cluster's current image, and boot the node with the same seed. If this is the only control plane node, first run `kindling snapshot fetch`, and restore that snapshot afterwards",
         ));
     };
     let etcd = Etcd::of_control_plane(host, role)?;
@@ -78,10 +78,13 @@ pub fn wait_until_healthy(
     let retry_policy =
         RetryPolicy { first: Duration::from_secs(1), ..RetryPolicy::seconds(START_TIMEOUT_SECS) };
     let remedy = match spec.etcd() {
-        Some(_) => "run `journalctl -u etcd` to read the etcd logs (requires a shell on the node)",
+        Some(_) => format!("run `kindling node logs {} --unit etcd` to read the etcd logs", spec.name),
         None => {
-            "check that the node can pull the etcd container image. To read the etcd logs, run `crictl logs` (requires a shell on the node)"
+            format!(
+                "check that the node can pull the etcd container image. To read the etcd logs, run `kindling node logs {} --container etcd`",
+                spec.name
+            )
         }
     };
-    wait(host, retry_policy, &mut log_wait, || Attempt::from(attempt()), remedy)
+    wait(host, retry_policy, &mut log_wait, || Attempt::from(attempt()), &remedy)
 }

@@ -58,6 +58,7 @@ pub fn serve(spec: &NodeSpec) -> io::Result<()> {
         name: "upgrade-status",
         timeout: TIMEOUT,
         max_body_bytes: 0,
+        privileged: None,
         max_connections: MAX_CONNECTIONS,
         // Any control plane node may be the coordinator, and an external etcd node does not have their addresses.
         peers: BTreeSet::new(),

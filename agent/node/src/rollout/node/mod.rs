@@ -27,9 +27,12 @@ pub mod traffic;
 use std::any::Any;
 use std::time::Duration;
 
+pub use reboot::stop_for_reboot;
+
 use super::etcd_leader;
 use super::state::{self, POLL_INTERVAL, upgrade_state};
 use crate::system::api::{API_RETRY_SECS, API_UNAVAILABLE_REMEDY, log_wait};
+use crate::system::events;
 use crate::system::facts::Facts;
 use crate::system::image::running;
 use crate::system::snapshots::retention;
@@ -135,7 +138,7 @@ impl NodeUpgrader<'_> {
                     "this node did not become Ready in three boots of image {}, and was rolled back automatically",
                     plan.image
                 ),
-                "check the node's console for the cause. To read the log of the last failed boot, run `journalctl -b -1 -u kindling` (requires a shell on the node)",
+                "check the node's console for the cause. To read the log of the last failed boot, run `kindling node logs NODE --unit kindling`",
             )),
             _ if must_report && has_image => Ok(Outcome::Reached(done.max(Done::Staged))),
             _ if must_report => self.check_previous_image(plan).map(reached(done.max(Done::Staged))),
@@ -146,7 +149,13 @@ impl NodeUpgrader<'_> {
             None => Ok(Outcome::Idle),
         };
         match result {
-            Ok(Outcome::Reached(done)) => self.report(upgrade_spec, done, None).map(|()| false),
+            Ok(Outcome::Reached(done)) => {
+                self.report(upgrade_spec, done, None)?;
+                let message =
+                    format!("completed the step {} for image {}", serde_json::json!(done), plan.image);
+                events::record(self.host, self.spec, "UpgradeProgressed", &message);
+                Ok(false)
+            }
             Ok(outcome) => Ok(matches!(outcome, Outcome::Rebooting)),
             Err(error) => self.fail(upgrade_spec, done, &error),
         }
@@ -206,6 +215,7 @@ impl NodeUpgrader<'_> {
     /// Returns `Ok(false)`, which means that the node is not rebooting.
     fn fail(&self, upgrade_spec: &UpgradeSpec, done: Done, error: &StepError) -> Result<bool, StepError> {
         log::error!("{error}");
+        events::record(self.host, self.spec, "UpgradeFailed", &error.cause);
         self.report(upgrade_spec, done, Some(format!("{error}; {}", error.remedy)))?;
         Ok(false)
     }
@@ -354,7 +364,7 @@ impl NodeUpgrader<'_> {
                     Attempt::Ready,
                 )
             },
-            "wait for the command that holds the node lock to finish, then run `kindling upgrade resume`. To identify that command, run `journalctl -u kindling -u kindling-certs` (requires a shell on the node)",
+            "wait for the command that holds the node lock to finish, then run `kindling upgrade resume`. To identify that command, run `kindling node services NODE`",
         )?;
         work()
     }

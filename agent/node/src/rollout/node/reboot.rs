@@ -3,12 +3,13 @@
 use std::path::Path;
 
 use super::{NodeUpgrader, containers, fallback, kubeadm, traffic};
+use crate::system::events;
 use crate::system::static_pods::stop_control_plane;
 use crate::system::systemd::{self, Action};
 use host::error::StepError;
-use host::read_text;
+use host::{Host, read_text};
 use model::paths::{UPGRADE_BOOTED, unit};
-use model::role::Role;
+use model::role::{NodeSpec, Role};
 use model::upgrade::{Assignment, Plan, UpgradeSpec};
 
 impl NodeUpgrader<'_> {
@@ -60,17 +61,8 @@ impl NodeUpgrader<'_> {
 
     fn reboot(&self, image: &str) -> Result<(), StepError> {
         log::info!("rebooting into image {image}");
-        // Move traffic away first, while this node's services still respond.
-        traffic::leave(self.host, self.spec);
-        if self.spec.kubernetes().is_some() {
-            // Stop the control plane in order: the API server exits at once if etcd is still up, but otherwise
-            // takes up to 90 seconds. The reboot kills anything that fails to stop here.
-            let stopped = self.host.run(&systemd::command(Action::Stop, unit::KUBELET));
-            let stopped = stopped.map_err(StepError::from).and_then(|_| stop_control_plane(self.host));
-            if let Err(error) = stopped.and_then(|()| containers::stop_all(self.host)) {
-                log::warn!("{error}");
-            }
-        }
+        events::record(self.host, self.spec, "Rebooting", &format!("rebooting into image {image}"));
+        stop_for_reboot(self.host, self.spec);
         self.host.run(&systemd::reboot())?;
         Ok(())
     }
@@ -89,4 +81,19 @@ impl NodeUpgrader<'_> {
 /// If the file contains this text while the node is running the previous image, the node was rolled back automatically.
 fn boot_marker(upgrade_spec: &UpgradeSpec) -> String {
     format!("{} {}\n", upgrade_spec.plan.id, upgrade_spec.attempt)
+}
+
+/// Moves API traffic off this node, and stops its containers. Failures are only logged.
+pub fn stop_for_reboot(host: &dyn Host, spec: &NodeSpec) {
+    // Move traffic away first, while this node's services still respond.
+    traffic::leave(host, spec);
+    if spec.kubernetes().is_some() {
+        // Stop the control plane in order: the API server exits at once if etcd is still up, but otherwise
+        // takes up to 90 seconds. The reboot kills anything that fails to stop here.
+        let stopped = host.run(&systemd::command(Action::Stop, unit::KUBELET));
+        let stopped = stopped.map_err(StepError::from).and_then(|_| stop_control_plane(host));
+        if let Err(error) = stopped.and_then(|()| containers::stop_all(host)) {
+            log::warn!("{error}");
+        }
+    }
 }

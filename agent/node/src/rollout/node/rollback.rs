@@ -169,6 +169,6 @@ fn check_etcd(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Resu
 fn cannot_roll_back(cause: String) -> StepError {
     StepError::permanent(
         cause,
-        "to complete the upgrade, run `kindling upgrade SOURCE`. To return to the previous version instead, run `kindling restore` with an etcd snapshot from before the upgrade (requires a shell on the node)",
+        "to complete the upgrade, run `kindling upgrade SOURCE`. To return to the previous version instead, run `kindling restore` with an etcd snapshot from before the upgrade",
     )
 }

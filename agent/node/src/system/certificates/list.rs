@@ -40,10 +40,20 @@ impl Renewer {
             Self::Kindling => "kindling-certs.timer, from the CA in the role file",
             Self::Kubelet => "the kubelet, automatically",
             Self::Copy => "kindling-certs.timer, as a copy of admin.conf",
-            Self::Never => {
-                "not renewed, because no client verifies this certificate; to get a new one, delete the file and restart the kubelet"
-            }
+            Self::Never => "not renewed, because no client verifies this certificate",
             Self::Manual => "an operator, manually (a CA is valid for ten years)",
+        }
+    }
+
+    /// The stable name of the renewer in JSON output.
+    pub fn keyword(self) -> &'static str {
+        match self {
+            Self::Kubeadm => "kubeadm",
+            Self::Kindling => "kindling",
+            Self::Kubelet => "kubelet",
+            Self::Copy => "copy",
+            Self::Never => "none",
+            Self::Manual => "operator",
         }
     }
 

@@ -113,7 +113,7 @@ impl Error {
             Self::NoChecksums(_) | Self::InvalidChecksums { .. } | Self::NoUpdate(_) | Self::InvalidUrl => {
                 "pass the path or URL of the `update` directory that `make image UPDATE=1` creates"
             }
-            Self::ChecksumMismatch(_) => "copy the update to this node again",
+            Self::ChecksumMismatch(_) => "stage the update again with `kindling upgrade`",
             Self::CredentialsInUrl => "download the update to this node, then pass the local path",
             Self::UnsignedOverHttp => {
                 "use an https:// URL. If you must use HTTP, sign the update and remove SIGNED=no from the environment"
@@ -135,9 +135,7 @@ impl Error {
             }
             Self::BootNotConfirmed => "wait until the node is Ready, then try again",
             Self::NoRunningEntry(_) => "reboot the node, then try again",
-            Self::NotStaged | Self::EmptySlot => {
-                "stage a version first, with `kindling upgrade` or `kindling-slot stage`"
-            }
+            Self::NotStaged | Self::EmptySlot => "stage a version first, with `kindling upgrade`",
             Self::EntryNotCreated(_) | Self::NoVerityPartition(_) => "stage the version again",
             Self::NoEntry(_) | Self::NotInSlot(_) => {
                 "replace the node's disk with a fresh copy of the image version that you need, and boot the node with the same seed"

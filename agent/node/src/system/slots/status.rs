@@ -19,15 +19,15 @@ pub struct Status {
     /// The version of this JSON schema. It increases if a field is removed or changes its meaning.
     schema_version: u32,
     platform: Platform,
-    running: String,
+    pub running: String,
     /// Whether boot attempts are still being counted for an automatic rollback. Counting stops when a boot of the
     /// running version is marked as good. No update can be staged until then.
-    counting_boots: bool,
+    pub counting_boots: bool,
     /// The version that has been written to the inactive slot and is waiting for `kindling-slot arm` to create its
     /// boot loader entry.
-    staged: Option<String>,
+    pub staged: Option<String>,
     roots: Vec<Root>,
-    entries: Vec<Entry>,
+    pub entries: Vec<Entry>,
 }
 
 impl Status {

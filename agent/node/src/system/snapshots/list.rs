@@ -9,17 +9,18 @@ use serde::{Deserialize, Serialize};
 use host::api::objects::Time;
 use host::error::StepError;
 use host::{Host, exists, read_text};
+use model::node_api::call::{SNAPSHOT_DATA, SNAPSHOT_KEYS, SNAPSHOT_RECORD};
 use model::paths::{SNAPSHOT_BEGUN, SNAPSHOTS};
 
 /// The format version of the snapshot metadata ([`Metadata`]).
 pub const VERSION: u32 = 1;
 
 /// The etcd database file in a snapshot directory.
-pub const DATA: &str = "etcd.db";
+pub const DATA: &str = SNAPSHOT_DATA;
 /// The file in a snapshot directory that holds the API server's encryption configuration. The encryption keys in this
 /// file are needed to decrypt the data in the snapshot.
-pub const KEYS: &str = "encryption.yaml";
-pub const RECORD: &str = "record.json";
+pub const KEYS: &str = SNAPSHOT_KEYS;
+pub const RECORD: &str = SNAPSHOT_RECORD;
 /// A marker file in a snapshot directory. It exists if the snapshot has been copied off this node.
 pub const COPIED: &str = "copied";
 

@@ -31,7 +31,7 @@ impl Member {
         } else {
             return Err(StepError::permanent(
                 format!("{} does not run an etcd member", spec.name),
-                "if etcd is external, run the command on an etcd node. Otherwise, run the command on a control plane node that has joined the cluster",
+                "if etcd is external, choose an etcd node. Otherwise, choose a control plane node that has joined the cluster",
             ));
         };
         Ok(Self {

@@ -169,7 +169,7 @@ impl Snapshotter<'_> {
         let keys = keys.ok_or_else(|| {
             StepError::permanent(
                 format!("encryption configuration {} does not exist, and the snapshot cannot be decrypted without it", file.display()),
-                "if the cluster uses encryption at rest, restore the encryption configuration file. If not, remove `encryption-provider-config` from [api_server_args]",
+                "if the cluster uses encryption at rest, provision the encryption configuration file again, in the same way as when the node was created. If not, remove `encryption-provider-config` from [api_server_args]",
             )
         })?;
         self.write(to, &keys)
@@ -186,7 +186,10 @@ impl Snapshotter<'_> {
             let has_room = |percent| space.require_free("a snapshot", bytes, percent);
             if has_room(TARGET_FREE_PERCENT).is_ok() || !self.remove_least_valuable()? {
                 return has_room(MIN_FREE_PERCENT).map_err(|error| {
-                    let remedy = format!("{}; to reduce the snapshot size, defragment etcd", error.remedy);
+                    let remedy = format!(
+                        "{}; to reduce the snapshot size, defragment etcd with `kindling etcd defrag`",
+                        error.remedy
+                    );
                     StepError { remedy, ..error }
                 });
             }

@@ -23,7 +23,7 @@ pub fn outputs(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Resu
     let mut outputs = vec![text("vsphere/deploy.sh", include_str!("deploy.sh"))];
     let mut list = String::new();
     for node in &cluster.nodes {
-        let seed = Seed::new(cluster, node, &seeds::role_file(cluster, secrets, node));
+        let seed = seeds::seed_of(cluster, secrets, node)?;
         writeln!(list, "{} {} {} {}", node.name, machine(cluster, &node.name), node.mac, seed.instance_id)
             .expect("writing to a String cannot fail");
         if only.is_some_and(|name| node.name.as_str() != name) {

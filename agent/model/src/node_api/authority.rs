@@ -1,0 +1,94 @@
+//! Derives the node API's CA and all of its certificates from one secret.
+//!
+//! Ed25519 signatures are deterministic, so the same secrets file always renders the same seeds. The certificates are
+//! valid at any date, so a wrong clock locks nobody out. Credentials are revoked instead of expiring.
+
+use std::net::Ipv4Addr;
+
+use aws_lc_rs::hmac;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyPair, KeyUsagePurpose, SanType,
+};
+use time::OffsetDateTime;
+use time::macros::datetime;
+
+use super::operator::Operator;
+use crate::pki::{Pair, PkiError};
+use crate::role::types::{Certificate, DnsName, Secret};
+
+/// What precedes the 32 bytes of an Ed25519 private key in PKCS#8 (RFC 8410, section 7).
+const PKCS8_PREFIX: [u8; 16] = [48, 46, 2, 1, 0, 48, 5, 6, 3, 43, 101, 112, 4, 34, 4, 32];
+
+/// The DNS name in a node's server certificate. Clients verify it, so a wrong address cannot select another node.
+pub fn server_name(node: &DnsName) -> String {
+    format!("{node}.node.invalid")
+}
+
+pub struct Authority {
+    root: hmac::Key,
+    issuer: Issuer<'static, KeyPair>,
+    pub certificate: Certificate,
+}
+
+impl Authority {
+    pub fn new(secret: &Secret) -> Result<Self, PkiError> {
+        let root = hmac::Key::new(hmac::HMAC_SHA256, secret.expose().as_bytes());
+        let key = derive_key(&root, "ca")?;
+        let mut params = params("kindling-node-api-ca");
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        let certificate = Pair::new(&params.self_signed(&key)?.pem(), &key).certificate;
+        Ok(Self { root, issuer: Issuer::new(params, key), certificate })
+    }
+
+    /// Issues a node's certificate. It is not valid for a client, so a stolen seed gives no access to any node.
+    pub fn server(&self, node: &DnsName, address: Ipv4Addr) -> Result<Pair, PkiError> {
+        let mut params = params(node.as_str());
+        params.subject_alt_names =
+            vec![SanType::DnsName(server_name(node).try_into()?), SanType::IpAddress(address.into())];
+        self.issue(params, ExtendedKeyUsagePurpose::ServerAuth, &format!("server {node} {address}"))
+    }
+
+    /// Returns an operator's credential file: the client certificate, its key and the CA certificate, in PEM format.
+    pub fn credential(&self, operator: &Operator) -> Result<Secret, PkiError> {
+        let Operator { name, role, id } = operator;
+        let mut params = params(name.as_str());
+        params.distinguished_name.push(DnType::OrganizationName, role.name());
+        params.distinguished_name.push(DnType::OrganizationalUnitName, id.to_string());
+        let pair = self.issue(
+            params,
+            ExtendedKeyUsagePurpose::ClientAuth,
+            &format!("client {name} {} {id}", role.name()),
+        )?;
+        Ok(Secret::new(format!("{}{}", pair.in_one().expose(), self.certificate)))
+    }
+
+    fn issue(
+        &self,
+        mut params: CertificateParams,
+        usage: ExtendedKeyUsagePurpose,
+        label: &str,
+    ) -> Result<Pair, PkiError> {
+        let key = derive_key(&self.root, label)?;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![usage];
+        params.use_authority_key_identifier_extension = true;
+        Ok(Pair::new(&params.signed_by(&key, &self.issuer)?.pem(), &key))
+    }
+}
+
+/// The labels are part of the secrets file's format: changing one changes the key that existing clusters use.
+fn derive_key(root: &hmac::Key, label: &str) -> Result<KeyPair, PkiError> {
+    Ok(KeyPair::try_from([&PKCS8_PREFIX, hmac::sign(root, label.as_bytes()).as_ref()].concat())?)
+}
+
+fn params(common_name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    params.not_before = OffsetDateTime::UNIX_EPOCH;
+    // This date means "no expiry" (RFC 5280, section 4.1.2.5).
+    params.not_after = datetime!(9999-12-31 23:59:59 UTC);
+    params
+}

@@ -1,0 +1,271 @@
+//! Parses and encodes the requests of the node API, and defines the role that each request needs.
+
+use std::collections::BTreeSet;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::operation::{Operation, OperationRequest, SERVICES};
+use super::operator::Access;
+use super::{Id, MAX_REQUEST_BYTES, Refusal};
+use crate::text::hidden::shown;
+
+/// The files of a snapshot directory, which are the only files that can be uploaded or downloaded.
+pub const SNAPSHOT_DATA: &str = "etcd.db";
+pub const SNAPSHOT_KEYS: &str = "encryption.yaml";
+pub const SNAPSHOT_RECORD: &str = "record.json";
+pub const SNAPSHOT_FILES: [&str; 3] = [SNAPSHOT_DATA, SNAPSHOT_KEYS, SNAPSHOT_RECORD];
+
+pub const MAX_LOG_LINES: u32 = 100_000;
+const VERSION_REMEDY: &str = "use the `kindling` version that the node's image was baked with";
+
+/// What a GET request reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum View {
+    Status,
+    /// The agent's whole status record.
+    Record,
+    Services,
+    Containers,
+    Certs,
+    Slots,
+    Disk,
+    Network,
+    Snapshots,
+    Etcd,
+    Versions,
+    /// The role file without its secrets.
+    Config,
+}
+
+impl View {
+    pub const ALL: [Self; 12] = [
+        Self::Status,
+        Self::Record,
+        Self::Services,
+        Self::Containers,
+        Self::Certs,
+        Self::Slots,
+        Self::Disk,
+        Self::Network,
+        Self::Snapshots,
+        Self::Etcd,
+        Self::Versions,
+        Self::Config,
+    ];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Status => "status",
+            Self::Record => "record",
+            Self::Services => "services",
+            Self::Containers => "containers",
+            Self::Certs => "certs",
+            Self::Slots => "slots",
+            Self::Disk => "disk",
+            Self::Network => "network",
+            Self::Snapshots => "snapshots",
+            Self::Etcd => "etcd",
+            Self::Versions => "versions",
+            Self::Config => "config",
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub enum LogSource {
+    Journal,
+    Kernel,
+    Kubeadm,
+    Unit(String),
+    /// `name` is a container's name, or the start of its ID. `previous` selects the last instance that exited.
+    Container {
+        name: String,
+        previous: bool,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LogRequest {
+    pub source: LogSource,
+    /// How many of the most recent lines to send.
+    pub lines: u32,
+    /// The maximum age of a line. It is relative, because the node's clock may be wrong.
+    pub since_secs: Option<u64>,
+    pub follow: bool,
+}
+
+/// One JSON line in the response to a [`LogRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LogEvent {
+    Line(String),
+    /// Sent while there is no output, so that both sides notice a dead connection.
+    Idle,
+    Failed(super::Problem),
+}
+
+/// A valid request. It has no `Debug`, because an upload contains secrets.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Call {
+    Get(View),
+    Metrics,
+    Logs(LogRequest),
+    /// The client chooses the ID, so that it can repeat the request without repeating the operation.
+    Start(Id, OperationRequest),
+    Progress(Id),
+    Upload {
+        id: Id,
+        file: &'static str,
+        offset: u64,
+        bytes: Vec<u8>,
+    },
+    DiscardUpload(Id),
+    /// Reads one file of a snapshot that [`View::Snapshots`] lists.
+    Download {
+        snapshot: String,
+        file: &'static str,
+    },
+    Revoke(BTreeSet<Id>),
+}
+
+impl Call {
+    pub fn parse(method: &str, path: &str, body: Vec<u8>) -> Result<Self, Refusal> {
+        let unknown = || {
+            Refusal::new(
+                404,
+                format!("the node API has no call {}", shown(&format!("{method} {path}"))),
+                VERSION_REMEDY,
+            )
+        };
+        let id = |text: &str| text.parse::<Id>().map_err(invalid);
+        let snapshot_file =
+            |name: &str| SNAPSHOT_FILES.into_iter().find(|known| *known == name).ok_or_else(unknown);
+        let segments: Vec<&str> = path.strip_prefix('/').ok_or_else(unknown)?.split('/').collect();
+        let call = match (method, segments.as_slice()) {
+            ("GET", ["metrics"]) => Self::Metrics,
+            ("GET", ["v1", name]) => {
+                Self::Get(View::ALL.into_iter().find(|view| view.name() == *name).ok_or_else(unknown)?)
+            }
+            ("POST", ["v1", "logs"]) => Self::Logs(json(&body)?),
+            ("PUT", ["v1", "operations", name]) => Self::Start(id(name)?, json(&body)?),
+            ("GET", ["v1", "operations", name]) => Self::Progress(id(name)?),
+            ("PUT", ["v1", "uploads", name, file, offset]) => Self::Upload {
+                id: id(name)?,
+                file: snapshot_file(file)?,
+                offset: offset.parse().map_err(|_| invalid("the offset is not a number"))?,
+                bytes: body,
+            },
+            ("DELETE", ["v1", "uploads", name]) => Self::DiscardUpload(id(name)?),
+            ("POST", ["v1", "downloads", file]) => {
+                Self::Download { snapshot: json(&body)?, file: snapshot_file(file)? }
+            }
+            ("POST", ["v1", "revocations"]) => Self::Revoke(json(&body)?),
+            _ => return Err(unknown()),
+        };
+        call.validate().map(|()| call)
+    }
+
+    /// Checks the values that become arguments of a command on the node.
+    fn validate(&self) -> Result<(), Refusal> {
+        match self {
+            Self::Logs(LogRequest { lines, .. }) if *lines > MAX_LOG_LINES => Err(Refusal::new(
+                400,
+                format!("a request can read at most {MAX_LOG_LINES} log lines"),
+                "request fewer lines",
+            )),
+            Self::Logs(LogRequest {
+                source: LogSource::Unit(name) | LogSource::Container { name, .. },
+                ..
+            }) if !is_plain_name(name) => Err(Refusal::new(
+                400,
+                "the unit or container name is invalid",
+                "pass a name from `kindling node services` or `kindling node containers`",
+            )),
+            Self::Start(_, OperationRequest { operation: Operation::Restart { service, .. }, .. })
+                if !SERVICES.contains(&service.as_str()) =>
+            {
+                Err(Refusal::new(
+                    400,
+                    "this service cannot be restarted",
+                    format!("choose one of {}", SERVICES.join(", ")),
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the method, the path and the body.
+    pub fn encode(&self) -> (&'static str, String, Vec<u8>) {
+        fn body(value: &impl Serialize) -> Vec<u8> {
+            serde_json::to_vec(value).expect("a request serializes to JSON")
+        }
+        match self {
+            Self::Get(view) => ("GET", format!("/v1/{}", view.name()), Vec::new()),
+            Self::Metrics => ("GET", "/metrics".into(), Vec::new()),
+            Self::Logs(request) => ("POST", "/v1/logs".into(), body(request)),
+            Self::Start(id, request) => ("PUT", format!("/v1/operations/{id}"), body(request)),
+            Self::Progress(id) => ("GET", format!("/v1/operations/{id}"), Vec::new()),
+            Self::Upload { id, file, offset, bytes } => {
+                ("PUT", format!("/v1/uploads/{id}/{file}/{offset}"), bytes.clone())
+            }
+            Self::DiscardUpload(id) => ("DELETE", format!("/v1/uploads/{id}"), Vec::new()),
+            Self::Download { snapshot, file } => ("POST", format!("/v1/downloads/{file}"), body(snapshot)),
+            Self::Revoke(ids) => ("POST", "/v1/revocations".into(), body(ids)),
+        }
+    }
+
+    pub fn required_access(&self) -> Access {
+        match self {
+            Self::Revoke(_) => Access::Owner,
+            Self::Get(View::Config)
+            | Self::Logs(_)
+            | Self::Start(..)
+            | Self::Progress(_)
+            | Self::Upload { .. }
+            | Self::Download { .. }
+            | Self::DiscardUpload(_) => Access::Admin,
+            Self::Get(_) | Self::Metrics => Access::Viewer,
+        }
+    }
+
+    /// Describes a change or a download for the audit log. Returns `None` for any other call.
+    pub fn change(&self) -> Option<String> {
+        match self {
+            Self::Get(_) | Self::Metrics | Self::Logs(_) | Self::Progress(_) => None,
+            Self::Start(id, request) => Some(format!("operation {id}: {}", serde_json::json!(request))),
+            Self::Upload { id, file, offset, bytes } => {
+                Some(format!("upload {id}: {} bytes of {file} at offset {offset}", bytes.len()))
+            }
+            Self::Download { snapshot, file } => {
+                Some(format!("download of {file} from snapshot {snapshot:?}"))
+            }
+            Self::DiscardUpload(id) => Some(format!("removal of upload {id}")),
+            Self::Revoke(ids) => Some(format!("revocation of the credentials {}", serde_json::json!(ids))),
+        }
+    }
+}
+
+/// Whether a name cannot be mistaken for an option, a path or a pattern.
+fn is_plain_name(name: &str) -> bool {
+    name.len() <= 255
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.@:".contains(&b))
+}
+
+fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
+    if body.len() > MAX_REQUEST_BYTES {
+        return Err(Refusal::new(
+            413,
+            format!("the request is larger than {} KiB", MAX_REQUEST_BYTES >> 10),
+            "send a smaller request",
+        ));
+    }
+    serde_json::from_slice(body).map_err(invalid)
+}
+
+fn invalid(why: impl ToString) -> Refusal {
+    Refusal::new(400, format!("invalid request: {}", shown(&why.to_string())), VERSION_REMEDY)
+}

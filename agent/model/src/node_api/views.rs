@@ -1,0 +1,128 @@
+//! The responses of the node API that the workstation interprets. Clients ignore unknown fields.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+
+use super::Id;
+use crate::status::State;
+
+/// The health of one node, as the node itself sees it.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct NodeStatus {
+    pub image: Option<String>,
+    pub boot_id: String,
+    pub uptime_secs: u64,
+    /// The node's clock, in seconds since the epoch.
+    pub clock: u64,
+    /// The agent's state in this boot; `None` until the agent starts.
+    pub agent: Option<State>,
+    /// The step that the agent is running, or that failed.
+    pub step: Option<Step>,
+    pub joined: bool,
+    pub owns_vip: bool,
+    pub has_etcd_data: bool,
+    /// Whether a restore keeps this node's etcd member from starting.
+    pub fenced: bool,
+    /// The credentials that this node refuses.
+    pub revoked: BTreeSet<Id>,
+    pub faults: Vec<Fault>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Step {
+    pub number: usize,
+    pub total: usize,
+    pub id: String,
+    /// What the step does, or what it is waiting for.
+    pub detail: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fault {
+    pub kind: FaultKind,
+    /// The step, unit or container.
+    pub name: String,
+    pub cause: String,
+    pub remedy: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FaultKind {
+    Step,
+    Service,
+    Container,
+    Etcd,
+    Clock,
+    Revocations,
+    /// A check could not run, or a newer node reports another kind of fault.
+    #[serde(other)]
+    Unknown,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Service {
+    pub unit: String,
+    pub enabled: bool,
+    /// systemd's ActiveState and SubState.
+    pub state: String,
+    pub detail: String,
+    pub restarts: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Container {
+    pub id: String,
+    pub namespace: String,
+    pub pod: String,
+    pub name: String,
+    /// `created`, `running`, `exited` or `unknown`.
+    pub state: String,
+    pub restarts: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredSnapshot {
+    pub name: String,
+    /// The time in the format of RFC 3339.
+    pub taken: String,
+    pub revision: u64,
+    pub bytes: u64,
+    pub kubernetes: String,
+    pub pre_upgrade: bool,
+    /// Whether the snapshot includes an encryption configuration.
+    pub has_keys: bool,
+}
+
+/// What a node's own etcd member reports.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EtcdView {
+    pub members: Vec<EtcdMember>,
+    pub has_quorum: bool,
+    /// `None` if the member serves no clients, as after a start without quorum.
+    pub status: Option<EtcdStatus>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EtcdMember {
+    /// The ID in hexadecimal, as etcd logs it.
+    pub id: String,
+    pub name: String,
+    pub address: Option<Ipv4Addr>,
+    pub learner: bool,
+    pub started: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EtcdStatus {
+    pub cluster_id: String,
+    pub version: String,
+    pub is_leader: bool,
+    pub revision: u64,
+    pub bytes: u64,
+    pub bytes_in_use: u64,
+    /// The cluster's active alarms: `NOSPACE` or `CORRUPT`, with the member that raised each.
+    pub alarms: Vec<String>,
+}

@@ -1,0 +1,56 @@
+//! Lists this node's containers through the container runtime, without the Kubernetes API.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::{query, unparsable};
+use host::Host;
+use host::error::StepError;
+use model::node_api::views::Container;
+use model::text::output::short_list;
+
+/// The length of the abbreviated IDs that crictl prints.
+const ID_CHARS: usize = 13;
+
+/// Returns all containers, sorted by pod and name. The instances of one container are listed newest first.
+pub fn list(host: &dyn Host) -> Result<Vec<Container>, StepError> {
+    let output = query(host, "crictl", &["ps", "--all", "--output=json"])?;
+    let parsed: Value = serde_json::from_str(&output).map_err(|_| unparsable("crictl"))?;
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let mut items: Vec<&Value> = parsed["containers"].as_array().into_iter().flatten().collect();
+    items.sort_by_key(|item| Reverse(text(&item["createdAt"]).parse::<u64>().unwrap_or(0)));
+    let container = |item: &Value| Container {
+        id: text(&item["id"]).chars().take(ID_CHARS).collect(),
+        namespace: text(&item["labels"]["io.kubernetes.pod.namespace"]),
+        pod: text(&item["labels"]["io.kubernetes.pod.name"]),
+        name: text(&item["metadata"]["name"]),
+        state: item["state"].as_str().unwrap_or("created").trim_start_matches("CONTAINER_").to_lowercase(),
+        restarts: item["metadata"]["attempt"].as_u64().and_then(|count| count.try_into().ok()).unwrap_or(0),
+    };
+    let mut list: Vec<Container> = items.into_iter().map(container).collect();
+    list.sort_by(|a, b| (&a.namespace, &a.pod, &a.name).cmp(&(&b.namespace, &b.pod, &b.name)));
+    Ok(list)
+}
+
+/// Finds the newest instance of the container with this name or ID. With `previous`, finds the newest that has exited.
+pub fn find<'a>(list: &'a [Container], name: &str, previous: bool) -> Result<&'a Container, StepError> {
+    const REMEDY: &str = "pass a name or an ID from `kindling node containers NODE`";
+    let has_name = list.iter().any(|it| it.name == name);
+    let matches = |it: &&Container| {
+        if has_name { it.name == name } else { it.id.starts_with(name) || name.starts_with(&it.id) }
+    };
+    let found: Vec<&Container> =
+        list.iter().filter(matches).filter(|it| !previous || it.state == "exited").collect();
+    let pods: BTreeSet<String> = found.iter().map(|it| format!("{}/{}", it.namespace, it.pod)).collect();
+    if pods.len() > 1 {
+        let pods = short_list(&Vec::from_iter(pods));
+        return Err(StepError::permanent(format!("several pods have a container {name}: {pods}"), REMEDY));
+    }
+    let kind = if previous { "exited container" } else { "container" };
+    found
+        .first()
+        .copied()
+        .ok_or_else(|| StepError::permanent(format!("this node has no {kind} {name}"), REMEDY))
+}

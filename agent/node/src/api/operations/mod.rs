@@ -1,0 +1,142 @@
+//! Runs the changes that operators request. Each operation runs its checks first, and stops there in a dry run.
+
+mod cluster;
+mod etcd;
+mod lifecycle;
+mod recovery;
+pub mod store;
+mod upkeep;
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use super::{load_spec, mask_of};
+use crate::system::events;
+use crate::system::systemd::{self, Action};
+use host::error::StepError;
+use host::{Command, Host};
+use model::node_api::operation::{Operation, OperationRequest, Outcome};
+use model::node_api::{Id, Problem};
+use model::role::NodeSpec;
+
+/// The time for the client to read the result before the node reboots or powers off.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
+
+struct Run<'a> {
+    host: &'a dyn Host,
+    /// An error on a node without a valid role file. Such a node can still be rebooted.
+    spec: &'a Result<NodeSpec, StepError>,
+    operator: &'a str,
+    dry_run: bool,
+    report: &'a dyn Fn(&str),
+    /// The command to run after the result has been saved.
+    finally: Cell<Option<Command>>,
+}
+
+/// Runs the operation `id`, and saves its result.
+pub fn run(host: &dyn Host, id: &Id) -> Result<(), StepError> {
+    let store::Job { operator, request: OperationRequest { operation, dry_run } } = store::job(host, id)?;
+    let spec = load_spec(host);
+    let mask = mask_of(&spec);
+    let report = |text: &str| {
+        for line in mask.hide(text).lines() {
+            log::info!("{line}");
+            store::append(id, line);
+        }
+    };
+    let run =
+        Run { host, spec: &spec, operator: &operator, dry_run, report: &report, finally: Cell::default() };
+    let outcome = match run.perform(&operation) {
+        Ok(()) => Outcome::Done,
+        Err(error) => Outcome::Failed(Problem { cause: mask.hide(&error.cause), remedy: error.remedy }),
+    };
+    log::info!(KINDLING_OPERATOR = operator.as_str(); "operation {id} of {operator} has finished: {}", serde_json::json!(outcome));
+    let saved = store::finish(host, id, &outcome);
+    if let Some(command) = run.finally.take() {
+        store::wait_for_delivery(host, id, DELIVERY_TIMEOUT);
+        host.run(&command)?;
+    }
+    saved
+}
+
+impl Run<'_> {
+    fn perform(&self, operation: &Operation) -> Result<(), StepError> {
+        match operation {
+            Operation::Restart { service, force } => self.restart(service, *force),
+            Operation::Reboot { force } => {
+                self.power("reboot the node", "Rebooting", systemd::reboot(), *force)
+            }
+            Operation::Shutdown { force } => {
+                self.power("power the node off", "ShuttingDown", systemd::power_off(), *force)
+            }
+            Operation::Reset { force } => self.reset(*force),
+            Operation::RenewCerts { force } => self.renew_certs(*force),
+            Operation::TakeSnapshot => self.take_snapshot(),
+            Operation::UpdateKubelet => self.update_kubelet(),
+            Operation::Drain { node, boot_id, timeout_secs } => {
+                self.drain(node.as_str(), boot_id, *timeout_secs)
+            }
+            Operation::Uncordon { node } => self.uncordon(node.as_str()),
+            Operation::DeleteNode { node, gone } => self.delete_node(node, *gone),
+            Operation::EtcdDefragment => self.defragment(),
+            Operation::EtcdDisarm => self.disarm(),
+            Operation::EtcdRemoveMember { id } => self.remove_member(id),
+            Operation::Fence => self.fence(),
+            Operation::Unfence => self.unfence(),
+            Operation::Restore { snapshot, fenced } => self.restore(snapshot, fenced),
+            Operation::Rejoin { peer } => self.rejoin(*peer),
+            Operation::FollowRestore { etcd_cluster } => self.follow_restore(etcd_cluster),
+        }
+    }
+
+    fn spec(&self) -> Result<&NodeSpec, StepError> {
+        self.spec.as_ref().map_err(Clone::clone)
+    }
+
+    /// Returns the progress callback in the form that the features accept.
+    fn progress(&self) -> impl FnMut(&str) {
+        self.report
+    }
+
+    /// Runs `work`. In a dry run, only reports `action`, which is a phrase in the imperative.
+    fn change(&self, action: &str, work: impl FnOnce() -> Result<(), StepError>) -> Result<(), StepError> {
+        if self.dry_run {
+            (self.report)(&format!("would {action}"));
+            return Ok(());
+        }
+        work()
+    }
+
+    /// Reports `message`, and records it as an Event of this node.
+    fn announce(&self, reason: &str, message: &str) {
+        if let Ok(spec) = self.spec {
+            self.announce_for(spec.name.as_str(), reason, message);
+        }
+    }
+
+    fn announce_for(&self, node: &str, reason: &str, message: &str) {
+        (self.report)(message);
+        if let Ok(spec) = self.spec {
+            events::record_for(
+                self.host,
+                spec,
+                node,
+                reason,
+                &format!("{message} (requested by {})", self.operator),
+            );
+        }
+    }
+
+    /// Stops the operations that may hold the node lock while they wait for a broken cluster.
+    fn interrupt_upkeep(&self) -> Result<(), StepError> {
+        for (id, job) in store::running(self.host)? {
+            if matches!(
+                job.request.operation,
+                Operation::RenewCerts { .. } | Operation::TakeSnapshot | Operation::UpdateKubelet
+            ) {
+                self.host.run(&systemd::command(Action::Stop, &store::unit_name(&id)))?;
+            }
+        }
+        Ok(())
+    }
+}

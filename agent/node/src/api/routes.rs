@@ -1,0 +1,73 @@
+//! Serves each admitted call from this node's state.
+
+use serde_json::{Value, json};
+
+use super::gate::{Backend, Reply};
+use super::inspect::{config, containers, etcd, health, services, snapshots, system};
+use super::operations::store;
+use super::{load_spec, logs, mask_of, metrics, settings, uploads};
+use crate::system::certificates::list::{Entry, entries};
+use crate::system::{status_record, vip_state};
+use host::Host;
+use host::error::StepError;
+use host::linux::Linux;
+use model::node_api::call::{Call, View};
+use model::node_api::config::Config;
+use model::node_api::operator::Operator;
+use model::node_api::views::NodeStatus;
+use model::status::Status;
+
+pub struct ThisNode;
+
+impl Backend for ThisNode {
+    fn serve(&self, call: Call, operator: &Operator, config: &Config) -> Result<Reply, StepError> {
+        let host = &Linux::default();
+        let accepted = |()| Reply::Json(json!({}));
+        match call {
+            Call::Get(view) => read(host, view, config).map(Reply::Json),
+            Call::Metrics => Ok(Reply::Metrics(metrics::render(host, load_spec(host).ok().as_ref()))),
+            Call::Logs(request) => logs::stream(host, &request, mask_of(&load_spec(host))),
+            Call::Start(id, request) => store::start(host, &id, request, operator).map(accepted),
+            Call::Progress(id) => Ok(Reply::Json(json!(store::progress(host, &id)?))),
+            Call::Upload { id, file, offset, bytes } => {
+                uploads::write(host, &id, file, offset, &bytes).map(accepted)
+            }
+            Call::DiscardUpload(id) => uploads::discard(host, &id).map(accepted),
+            Call::Download { snapshot, file } => {
+                let path = snapshots::find(host, load_spec(host).ok().as_ref(), &snapshot)?.join(file);
+                std::fs::File::open(&path)
+                    .map(Reply::File)
+                    .map_err(|error| StepError::file("read", &path, &error))
+            }
+            Call::Revoke(_) => settings::save(host, config).map(accepted),
+        }
+    }
+}
+
+fn read(host: &dyn Host, view: View, settings: &Config) -> Result<Value, StepError> {
+    Ok(match view {
+        View::Status => {
+            json!(NodeStatus { revoked: settings.revoked.clone(), ..health::check(host, &load_spec(host)) })
+        }
+        View::Record => {
+            json!(status_record::load(host)?.map(|status| Status { vip: vip_state::moves(), ..status }))
+        }
+        View::Services => json!(services::list(host)?),
+        View::Containers if load_spec(host).is_ok_and(|spec| spec.kubernetes().is_none()) => json!([]),
+        View::Containers => json!(containers::list(host)?),
+        View::Certs => entries(host).iter().map(certificate).collect(),
+        View::Slots => json!(system::slots(host)?),
+        View::Disk => json!(system::file_systems(host)?),
+        View::Network => system::network(host)?,
+        View::Snapshots => json!(snapshots::list(host, load_spec(host).ok().as_ref())?),
+        View::Etcd => json!(etcd::view(host, &load_spec(host)?)?),
+        View::Versions => system::versions(host),
+        View::Config => config::masked(host)?,
+    })
+}
+
+fn certificate(entry: &Entry) -> Value {
+    let mut value = json!(entry);
+    value["renewer"] = entry.renewed_by.keyword().into();
+    value
+}

@@ -1,0 +1,61 @@
+//! Stores a snapshot that an operator uploads in parts.
+
+use std::fs::{DirBuilder, OpenOptions};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use super::operations::store;
+use crate::system::disk_space::{MIN_FREE_PERCENT, Space};
+use crate::system::files;
+use host::error::StepError;
+use host::{Host, exists};
+use model::node_api::Id;
+use model::node_api::operation::Operation;
+use model::paths::UPLOADS;
+
+pub fn directory(id: &Id) -> PathBuf {
+    Path::new(UPLOADS).join(id.to_string())
+}
+
+/// Writes one part. A repeated part overwrites itself. A new upload replaces any abandoned one.
+pub fn write(host: &dyn Host, id: &Id, name: &str, offset: u64, bytes: &[u8]) -> Result<(), StepError> {
+    let path = directory(id).join(name);
+    let failed = |error| StepError::file("write", &path, &error);
+    if offset > path.metadata().map_or(0, |it| it.len()) {
+        return Err(StepError::permanent(
+            "an earlier part of the upload is missing",
+            "check that no other operator is restoring the cluster, then run `kindling restore` again",
+        ));
+    }
+    check_no_restore(host)?;
+    if !exists(host, directory(id))? {
+        files::remove(host, UPLOADS)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(directory(id)).map_err(failed)?;
+    }
+    Space::of_var(host)?.require_free("the uploaded snapshot", bytes.len() as u64, MIN_FREE_PERCENT)?;
+    let file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(&path)
+        .map_err(failed)?;
+    // Sync each part, because etcd's own syncs would wait for a large backlog.
+    file.write_all_at(bytes, offset).and_then(|()| file.sync_data()).map_err(failed)
+}
+
+pub fn discard(host: &dyn Host, id: &Id) -> Result<(), StepError> {
+    check_no_restore(host)?;
+    files::remove(host, directory(id))
+}
+
+fn check_no_restore(host: &dyn Host) -> Result<(), StepError> {
+    if store::running(host)?.iter().any(|(_, job)| matches!(job.request.operation, Operation::Restore { .. }))
+    {
+        return Err(StepError::permanent(
+            "a restore is running on this node",
+            "wait for it to finish, then retry",
+        ));
+    }
+    Ok(())
+}

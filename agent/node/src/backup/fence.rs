@@ -1,0 +1,60 @@
+//! Keeps this node's etcd member stopped, across reboots, while the cluster is restored on another node.
+
+use super::restore::EtcdTopology;
+use crate::system::systemd::{self, Action};
+use crate::system::{files, split_brain, status_record};
+use host::error::StepError;
+use host::{Host, exists};
+use model::file_spec::FileSpec;
+use model::paths::{ETCD_MEMBER, FENCED};
+use model::role::NodeSpec;
+
+/// Fails if this node is fenced.
+pub fn check(host: &dyn Host) -> Result<(), StepError> {
+    if !exists(host, FENCED)? {
+        return Ok(());
+    }
+    let node = host.hostname();
+    Err(StepError::permanent(
+        "this node is fenced: a restore has stopped its etcd member",
+        format!(
+            "if the cluster has been restored, run `kindling node rejoin {node}`. Otherwise run `kindling restore` again, or cancel the restore with `kindling node unfence {node}`"
+        ),
+    ))
+}
+
+pub fn set(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+    let topology = EtcdTopology::of(spec)?;
+    files::write(host, &FileSpec::public(FENCED, ""))?;
+    topology.stop(host)
+}
+
+/// Fails unless the member can safely continue with the data that it has.
+pub fn check_can_lift(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+    EtcdTopology::of(spec)?;
+    // Without its data, etcd could start a second cluster from the initial member list in its manifest.
+    if has_joined(host)? && !exists(host, ETCD_MEMBER)? {
+        return Err(StepError::permanent(
+            "this node has no etcd data",
+            format!("run `kindling node rejoin {}`", spec.name),
+        ));
+    }
+    split_brain::check(host, spec)
+}
+
+pub fn lift(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+    if !has_joined(host)? {
+        return files::remove(host, FENCED);
+    }
+    // Enable the unit first. After a power cut, the node is then either still fenced or starts etcd.
+    let unit = EtcdTopology::of(spec)?.unit();
+    host.run(&systemd::command(Action::Enable, unit))?;
+    host.sync();
+    files::remove(host, FENCED)?;
+    host.run(&systemd::command(Action::QueueStart, unit))?;
+    Ok(())
+}
+
+pub(super) fn has_joined(host: &dyn Host) -> Result<bool, StepError> {
+    Ok(status_record::load(host)?.is_some_and(|status| status.has_joined()))
+}

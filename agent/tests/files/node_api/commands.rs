@@ -1,0 +1,100 @@
+//! How the workstation's commands order their steps, and what they do if a node fails.
+
+use std::fs;
+use std::io::Read;
+use std::net::TcpListener;
+
+use serde_json::Value;
+
+use super::Site;
+use crate::support::forms;
+use model::node_api::MAX_UPLOAD_PART_BYTES;
+
+#[test]
+fn unreachable_and_hung_nodes_are_reported_and_the_others_are_served() {
+    let Some(site) = Site::with_nodes(&["node3"]) else { return };
+    let _hung = TcpListener::bind(site.address("node2")).unwrap();
+    let output: Value =
+        serde_json::from_str(&site.expect("node restart kubelet --role worker --json", 1, "")).unwrap();
+    assert_eq!([0, 1].map(|index| &output["nodes"][index]["error"]["reason"]), ["unreachable"; 2]);
+    assert_eq!(site.take_performed(), ["node3 restart"]);
+}
+
+#[test]
+fn status_reports_the_nodes_if_the_kubernetes_api_is_down() {
+    let Some(site) = Site::with_nodes(&["master1"]) else { return };
+    let output: Value =
+        serde_json::from_str(&site.expect("status --json", 1, "Kubernetes API is unavailable")).unwrap();
+    assert_eq!(output["findings"][0]["reason"], "api-unavailable");
+    assert!(output["node_reports"].as_array().unwrap().iter().any(|it| it["result"]["agent"] == "done"));
+    site.expect("status --watch 1s", 1, "with 7 node(s) left");
+}
+
+#[test]
+fn rolling_reboot_needs_confirmation_and_stops_at_the_first_failure() {
+    let Some(site) = Site::with_nodes(&["master1", "node1", "node2"]) else { return };
+    site.expect("node reboot", 2, "no node is selected");
+    site.expect("node reboot nod1", 78, "node1");
+    site.expect("node reboot node1", 2, "add --yes");
+    site.expect("node reboot node1 --dry-run --yes", 0, "nothing was changed");
+    assert!(site.take_performed().is_empty());
+    site.script.lock().unwrap().failing = "node1 reboot".into();
+    site.expect("node reboot node1,node2 --yes", 1, "node2: skipped after an earlier failure");
+    assert_eq!(site.take_performed(), ["master1 drain", "node1 reboot", "master1 uncordon"]);
+}
+
+#[test]
+fn restore_discards_no_member_before_the_snapshot_is_restored() {
+    let Some(site) = Site::with_nodes(&["master1", "master2"]) else { return };
+    let snapshot: Vec<u8> = (0..MAX_UPLOAD_PART_BYTES + 9).map(|index| (index % 251) as u8).collect();
+    fs::write(site.directory.path("a.db"), &snapshot).unwrap();
+    site.expect("restore missing.db", 78, "missing.db does not exist");
+    site.expect("restore a.db --node node1", 1, "node1 is not a reachable etcd member");
+    site.expect("restore a.db", 2, "must be powered off: master3");
+    assert!(site.take_performed().is_empty() && site.script.lock().unwrap().uploaded == snapshot);
+    let steps = ["master2 fence", "master1 restore", "master2 rejoin", "master1 follow-restore"];
+    for (failing, performed, message) in [
+        (0, 1, "node unfence master2"),
+        (1, 2, "node unfence master2"),
+        (2, 4, "1 node(s) have not recovered"),
+    ] {
+        site.script.lock().unwrap().failing = steps[failing].into();
+        site.expect("restore a.db --yes", 1, message);
+        assert_eq!(site.take_performed(), steps[..performed]);
+    }
+    // A member that cannot be authenticated is running, and cannot be fenced.
+    site.boot("node1", "master3");
+    site.expect("restore a.db --yes", 1, "is not this node");
+    assert!(site.take_performed().is_empty());
+}
+
+#[test]
+fn support_archive_holds_no_secret() {
+    let Some(site) = Site::with_nodes(&["master1"]) else { return };
+    let secrets = crate::canary::all(&site.secrets);
+    let encoded =
+        secrets.iter().map(|it| base64::Engine::encode(&base64::engine::general_purpose::STANDARD, it));
+    site.script.lock().unwrap().log =
+        secrets.iter().cloned().chain(encoded).map(|it| format!("leaked {it}")).collect();
+
+    let identity = age::x25519::Identity::generate();
+    let key = age::secrecy::ExposeSecret::expose_secret(&identity.to_string()).to_owned();
+    workstation::files::write(&site.directory.path("identity"), key.as_bytes(), 0o600).unwrap();
+    let sealed = workstation::secrets::Secrets {
+        recipients: vec![identity.to_public().to_string()],
+        ..site.secrets.clone()
+    };
+    let path = site.directory.path("secrets.toml");
+    fs::write(path.with_extension("toml.age"), sealed.to_file(&path).unwrap()).unwrap();
+    fs::remove_file(path).unwrap();
+    site.expect("support --out archive", 78, "no age identity");
+    site.expect("support --out archive --age-identity identity", 1, "wrote archive (encrypted)");
+
+    let compressed = age::decrypt(&identity, &fs::read(site.directory.path("archive")).unwrap()).unwrap();
+    let mut text = String::new();
+    for entry in tar::Archive::new(flate2::read::GzDecoder::new(&compressed[..])).entries().unwrap() {
+        entry.unwrap().read_to_string(&mut text).unwrap();
+    }
+    assert!(text.contains("leaked ***") && text.contains("nodes/node1/status.json: "), "{text}");
+    assert_eq!(secrets.iter().flat_map(|secret| forms(secret)).find(|form| text.contains(form)), None);
+}

@@ -1,0 +1,167 @@
+//! The workstation's commands against the node API's real TLS server and gate, in a private network namespace.
+//!
+//! Only the backend is simulated, to stage faults. `tests/cluster/ha stacked manual` tests real nodes.
+
+mod access;
+mod commands;
+mod formats;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::TcpListener;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use nix::sched::{CloneFlags, unshare};
+use serde_json::json;
+
+use crate::support::{Scratch, here};
+use host::error::StepError;
+use model::node_api::Problem;
+use model::node_api::call::{Call, LogEvent, View};
+use model::node_api::config::Config;
+use model::node_api::operation::{Outcome, Progress};
+use model::node_api::operator::Operator;
+use model::node_api::views::NodeStatus;
+use model::role::types::Secret;
+use model::status::State;
+use node::api::gate::{self, Backend, Reply};
+use workstation::cluster_file::{self, Cluster};
+use workstation::remote::Fleet;
+use workstation::secrets::Secrets;
+use workstation::seeds;
+
+#[derive(Default)]
+struct Script {
+    /// Each operation that was not a dry run, as `NODE KIND`.
+    performed: Vec<String>,
+    /// The operation that fails, in the same form.
+    failing: String,
+    outcomes: BTreeMap<String, Outcome>,
+    /// What every node logs.
+    log: Vec<String>,
+    uploaded: Vec<u8>,
+}
+
+struct SimulatedNode(String, Arc<Mutex<Script>>);
+
+impl Backend for SimulatedNode {
+    fn serve(&self, call: Call, _: &Operator, config: &Config) -> Result<Reply, StepError> {
+        let mut script = self.1.lock().unwrap();
+        Ok(Reply::Json(match call {
+            Call::Get(View::Status) => json!(NodeStatus {
+                agent: Some(State::Done),
+                joined: true,
+                clock: time::OffsetDateTime::now_utc().unix_timestamp().unsigned_abs(),
+                revoked: config.revoked.clone(),
+                ..NodeStatus::default()
+            }),
+            Call::Get(View::Etcd) => json!({ "members": [], "has_quorum": true, "status": {
+                "cluster_id": "7", "version": "3.7.0", "is_leader": true, "revision": 1, "bytes": 1, "bytes_in_use": 1, "alarms": [] } }),
+            Call::Logs(request) => {
+                let lines = script.log.clone();
+                return Ok(Reply::Logs(Box::new(move |send| {
+                    lines.into_iter().try_for_each(|line| send(LogEvent::Line(line)))?;
+                    (0..if request.follow { 3000 } else { 0 }).try_for_each(|_| {
+                        std::thread::sleep(Duration::from_millis(100));
+                        send(LogEvent::Line("tick".into()))
+                    })
+                })));
+            }
+            Call::Start(id, request) => {
+                let name =
+                    format!("{} {}", self.0, json!(request.operation).to_string().split('"').nth(1).unwrap());
+                let failure =
+                    Outcome::Failed(Problem { cause: "staged failure".into(), remedy: "check NODE".into() });
+                let outcome =
+                    if name == script.failing && !request.dry_run { failure } else { Outcome::Done };
+                script.outcomes.insert(id.to_string(), outcome);
+                script.performed.extend((!request.dry_run).then_some(name));
+                json!({})
+            }
+            Call::Progress(id) => {
+                json!(Progress { outcome: script.outcomes[&id.to_string()].clone(), lines: Vec::new() })
+            }
+            Call::Upload { offset, bytes, .. } => {
+                script.uploaded.truncate(offset as usize);
+                script.uploaded.extend(bytes);
+                json!({})
+            }
+            _ => json!([]),
+        }))
+    }
+}
+
+/// A rendered cluster of the reference topology.
+struct Site {
+    directory: Scratch,
+    cluster: Cluster,
+    secrets: Secrets,
+    script: Arc<Mutex<Script>>,
+}
+
+impl Site {
+    /// Moves this thread, and all threads and processes that it starts, into a new network namespace.
+    fn with_nodes(names: &[&str]) -> Option<Self> {
+        if unshare(CloneFlags::CLONE_NEWNET).is_err() {
+            here::skip("a network namespace needs root");
+            return None;
+        }
+        let script = "ip link set lo up && ip address add 10.0.0.1/24 dev lo";
+        assert!(Command::new("sh").args(["-c", script]).status().unwrap().success());
+        let (directory, now) = (Scratch::new(), time::OffsetDateTime::now_utc());
+        workstation::secrets::new::create(&directory.0, Some("lecture"), now).unwrap();
+        let cluster = cluster_file::load(&directory.path("cluster.toml")).unwrap().0;
+        let secrets = Secrets::load(&directory.path("secrets.toml"), None, now).unwrap().0;
+        let site = Self { directory, cluster, secrets, script: Arc::default() };
+        site.expect("render", 0, "admin.pem");
+        names.iter().for_each(|name| site.boot(name, name));
+        Some(site)
+    }
+
+    fn config(&self, name: &str) -> Config {
+        seeds::node_api::config(&self.cluster, &self.secrets, self.cluster.node(name).unwrap())
+            .unwrap()
+            .unwrap()
+    }
+
+    fn address(&self, name: &str) -> (std::net::Ipv4Addr, u16) {
+        (self.cluster.node(name).unwrap().address.ip(), self.cluster.node_api_port())
+    }
+
+    /// Starts the node `name` with its original seed, at the address of the node `at`.
+    fn boot(&self, name: &str, at: &str) {
+        let backend = SimulatedNode(name.to_owned(), Arc::clone(&self.script));
+        gate::start(TcpListener::bind(self.address(at)).unwrap(), self.config(name), backend).unwrap();
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kindling"));
+        command.args(line.split(' ')).current_dir(&self.directory.0).stdin(Stdio::null());
+        command
+    }
+
+    /// Checks the exit code and a part of the output. Returns standard output.
+    #[track_caller]
+    fn expect(&self, line: &str, code: i32, fragment: &str) -> String {
+        let output = self.command(line).output().unwrap();
+        let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        let is_right =
+            output.status.code() == Some(code) && (stdout.contains(fragment) || stderr.contains(fragment));
+        assert!(is_right, "{line}: {}\n{stdout}{stderr}", output.status);
+        stdout
+    }
+
+    fn fleet(&self, credential: &str) -> Fleet {
+        Fleet::new(
+            self.cluster.clone(),
+            &Secret::new(fs::read_to_string(self.directory.path(credential)).unwrap()),
+        )
+        .unwrap()
+    }
+
+    fn take_performed(&self) -> Vec<String> {
+        std::mem::take(&mut self.script.lock().unwrap().performed)
+    }
+}

@@ -1,0 +1,174 @@
+//! Defines `kindling node` and `kindling etcd`, which inspect and change nodes through the node API.
+
+pub mod download;
+pub mod etcd;
+mod inspect;
+mod lifecycle;
+mod logs;
+mod rolling;
+
+use std::time::Duration;
+
+use crate::remote::{FleetAccess, Selector};
+use lifecycle::DrainFlags;
+use model::error::CliResult;
+use model::node_api::call::LogSource;
+use model::node_api::operation::{Operation, SERVICES};
+use model::text::duration;
+use rolling::{Change, Confirmed};
+
+#[derive(clap::Args)]
+#[group(id = "node-options")]
+pub struct Options {
+    #[command(flatten)]
+    access: FleetAccess,
+    /// Print JSON
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(clap::Subcommand)]
+enum Command {
+    /// Show the agent's state, and each failing step, service or container
+    Status {
+        #[command(flatten)]
+        selector: Selector,
+        /// Show every step of the agent's last run instead
+        #[arg(long)]
+        steps: bool,
+    },
+    /// Print the journal, or the log of one unit or container
+    Logs {
+        #[command(flatten)]
+        flags: logs::LogFlags,
+        #[command(flatten)]
+        source: logs::SourceFlags,
+    },
+    /// Print the kernel log of the current boot
+    Dmesg(logs::LogFlags),
+    /// List the services that Kindling manages, and all failed units
+    Services(Selector),
+    /// List the containers, including those that have exited
+    Containers(Selector),
+    /// List the certificates and their expiry dates
+    Certs {
+        #[command(flatten)]
+        selector: Selector,
+        /// Exit with code 1 if a certificate expires within this time
+        #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = duration::parse)]
+        expires_within: Duration,
+    },
+    /// List the images in the A/B slots
+    Slots(Selector),
+    /// Show the usage of the local file systems
+    Disk(Selector),
+    /// Show the links, addresses, routes and listening ports
+    Network(Selector),
+    /// List the etcd snapshots that each node can restore
+    Snapshots(Selector),
+    /// Print the Prometheus metrics
+    Metrics(Selector),
+    /// Restart a service or a control plane component
+    Restart {
+        /// The service
+        #[arg(value_parser = SERVICES)]
+        service: String,
+        #[command(flatten)]
+        change: Change,
+        /// Restart etcd even if that breaks quorum, or during an upgrade
+        #[arg(long)]
+        force: bool,
+    },
+    /// Drain and reboot nodes, one at a time
+    Reboot(lifecycle::PowerFlags),
+    /// Drain nodes and power them off, one at a time
+    Shutdown(lifecycle::PowerFlags),
+    /// Take nodes out of the cluster, and erase their keys and configuration
+    Reset {
+        #[command(flatten)]
+        confirmed: Confirmed,
+        #[command(flatten)]
+        drain: DrainFlags,
+        /// Only erase the node: do not drain it, and keep its Node and its etcd membership
+        #[arg(long)]
+        force: bool,
+    },
+    /// Reset nodes and power them off, or remove dead nodes from the cluster
+    Remove {
+        #[command(flatten)]
+        confirmed: Confirmed,
+        #[command(flatten)]
+        drain: DrainFlags,
+        /// The node is dead: remove its etcd member and its Node without it
+        #[arg(long)]
+        gone: bool,
+    },
+    /// Set a node's stale or corrupt etcd data aside, and add it to etcd as a new member
+    Rejoin(Confirmed),
+    /// Start a node's etcd member again after a restore was cancelled
+    Unfence(Change),
+    /// Renew the certificates that expire soon, and restart the components that use them
+    RenewCerts {
+        #[command(flatten)]
+        change: Change,
+        /// Renew the control plane's certificates even if none expires soon
+        #[arg(long)]
+        force: bool,
+    },
+    /// Take an etcd snapshot, and copy it to the configured destinations
+    TakeSnapshot(Change),
+    /// Download a snapshot that a node has stored; this works without quorum
+    FetchSnapshot(download::Fetch),
+    /// Apply the cluster's kubelet-config ConfigMap and the node's own kubelet settings
+    UpdateKubelet(Change),
+}
+
+impl Options {
+    pub fn run(self) -> CliResult {
+        let (fleet, json) = (&self.access.connect()?, self.json);
+        let view = inspect::Inspector { fleet, json };
+        let simply = |change: Change, operation: Operation| {
+            change.run(fleet, json, &|runner, node| runner.run(node, operation.clone()))
+        };
+        match self.command {
+            Command::Status { selector, steps: false } => view.status(&selector),
+            Command::Status { selector, steps: true } => view.steps(&selector),
+            Command::Logs { flags, source } => flags.run(fleet, source.source(), json),
+            Command::Dmesg(flags) => flags.run(fleet, LogSource::Kernel, json),
+            Command::Services(selector) => view.table(&selector, &inspect::SERVICES),
+            Command::Containers(selector) => view.table(&selector, &inspect::CONTAINERS),
+            Command::Certs { selector, expires_within } => view.certs(&selector, expires_within),
+            Command::Slots(selector) => view.table(&selector, &inspect::SLOTS),
+            Command::Disk(selector) => view.table(&selector, &inspect::DISK),
+            Command::Network(selector) => view.network(&selector),
+            Command::Snapshots(selector) => view.table(&selector, &inspect::SNAPSHOTS),
+            Command::Metrics(selector) => view.metrics(&selector),
+            Command::Restart { service, change, force } => {
+                simply(change, Operation::Restart { service, force })
+            }
+            Command::Reboot(flags) => {
+                flags.confirmed.run(fleet, json, &|runner, node| flags.reboot(runner, node))
+            }
+            Command::Shutdown(flags) => {
+                flags.confirmed.run(fleet, json, &|runner, node| flags.shut_down(runner, node))
+            }
+            Command::Reset { confirmed, drain, force } => {
+                confirmed.run(fleet, json, &|runner, node| lifecycle::reset(runner, node, &drain, force))
+            }
+            Command::Remove { confirmed, gone: true, .. } => {
+                confirmed.run_without_nodes(fleet, json, &lifecycle::remove_gone)
+            }
+            Command::Remove { confirmed, drain, gone: false } => {
+                confirmed.run(fleet, json, &|runner, node| lifecycle::remove(runner, node, &drain))
+            }
+            Command::Rejoin(confirmed) => confirmed.run(fleet, json, &lifecycle::rejoin),
+            Command::Unfence(change) => simply(change, Operation::Unfence),
+            Command::RenewCerts { change, force } => simply(change, Operation::RenewCerts { force }),
+            Command::TakeSnapshot(change) => simply(change, Operation::TakeSnapshot),
+            Command::FetchSnapshot(fetch) => fetch.run(fleet, json),
+            Command::UpdateKubelet(change) => simply(change, Operation::UpdateKubelet),
+        }
+    }
+}

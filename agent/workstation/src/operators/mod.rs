@@ -1,0 +1,306 @@
+//! Implements `kindling operator`, which issues and revokes named credentials.
+
+mod rbac;
+
+use std::fs::{File, TryLockError};
+use std::path::PathBuf;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use serde_json::{Value, json};
+use time::OffsetDateTime;
+
+use crate::cluster_file::Cluster;
+use crate::flags::{Context, Inputs};
+use crate::remote::Fleet;
+use crate::remote::results::{self, row, successes};
+use crate::secrets::kubeconfig::kubeconfig_for;
+use crate::secrets::node_api::{ADMIN, Issued, NodeApiSecrets};
+use crate::secrets::sealed::SecretsFile;
+use crate::secrets::{Expired, Secrets, new};
+use crate::{files, survey};
+use host::api::kubeconfig::Kubeconfig;
+use host::atomic::folder_of;
+use host::kube::{Kube, KubeError};
+use model::error::{CliError, CliResult, Exit};
+use model::node_api::Id;
+use model::node_api::call::Call;
+use model::node_api::operator::{Access, Operator};
+use model::pki::{self, Leaf};
+use model::role::types::DnsName;
+use model::text::output::DRY_RUN;
+use model::text::table;
+
+const KUBECONFIG_VALIDITY: time::Duration = time::Duration::days(365);
+
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Write a credential for the node API and a kubeconfig; for an existing name, renew the kubeconfig
+    Add(Add),
+    /// List the issued credentials
+    List(Common),
+    /// Revoke a credential on all nodes, and remove its permissions in Kubernetes
+    Revoke(Revoke),
+    /// Repeat all revocations, for nodes that were unreachable and after a restore
+    Sync {
+        #[command(flatten)]
+        common: Common,
+        /// Count the revocations; change nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+#[derive(clap::Args)]
+pub struct Common {
+    #[command(flatten)]
+    inputs: Inputs,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(clap::Args)]
+pub struct Add {
+    /// The operator's name, in lower case
+    name: DnsName,
+    /// A viewer reads status and metrics; an admin also reads logs and changes nodes
+    #[arg(long, value_parser = PossibleValuesParser::new(["viewer", "admin"]).map(|it| if it == "admin" { Access::Admin } else { Access::Viewer }))]
+    role: Access,
+    /// The ClusterRole for the kubeconfig, or none [default for a new name: view for a viewer, cluster-admin for an admin]
+    #[arg(long, value_name = "NAME")]
+    cluster_role: Option<String>,
+    /// The directory for NAME.pem and NAME.conf
+    #[arg(long, value_name = "DIRECTORY", default_value = "operators")]
+    out: PathBuf,
+    #[command(flatten)]
+    common: Common,
+    /// Print the files that would be written; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(clap::Args)]
+pub struct Revoke {
+    /// The operator's name
+    #[arg(required_unless_present = "id")]
+    name: Option<String>,
+    /// Revoke the credential with this ID, even if the secrets file does not list it
+    #[arg(long, conflicts_with = "name")]
+    id: Option<Id>,
+    #[command(flatten)]
+    common: Common,
+    /// Check the name; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The loaded input files.
+struct Registry {
+    cluster: Cluster,
+    secrets: Secrets,
+    api: NodeApiSecrets,
+    file: SecretsFile,
+    _lock: Option<File>,
+    json: bool,
+}
+
+impl Command {
+    pub fn run(self, cx: &Context) -> CliResult {
+        match self {
+            Self::Add(options) => Registry::load(cx, &options.common)?.add(&options),
+            Self::List(common) => Ok(Registry::load(cx, &common)?.list()),
+            Self::Revoke(options) => Registry::load(cx, &options.common)?.revoke(options),
+            Self::Sync { common, dry_run } => Registry::load(cx, &common)?.sync(dry_run),
+        }
+    }
+}
+
+impl Registry {
+    fn load(cx: &Context, common: &Common) -> Result<Self, CliError> {
+        let file = common.inputs.secrets_file.file(cx);
+        // The file is replaced on each change, so its directory is locked. Some file systems cannot lock a directory.
+        let lock = File::open(folder_of(file.path())).ok();
+        if lock.as_ref().is_some_and(|it| matches!(it.try_lock(), Err(TryLockError::WouldBlock))) {
+            return Err(CliError::new(
+                Exit::Failed,
+                "another command is changing the credentials",
+                "wait for it to finish, then retry",
+            ));
+        }
+        let (cluster, secrets) = common.inputs.load(cx, Expired::All)?;
+        let api = secrets.node_api.clone().ok_or_else(|| {
+            files::problem(
+                file.path(),
+                "the file has no keys for the node API",
+                "run `kindling secrets add-node-api`",
+            )
+        })?;
+        Ok(Self { cluster, secrets, api, file, json: common.json, _lock: lock })
+    }
+
+    fn save(&self) -> Result<(), CliError> {
+        Ok(new::change(&self.file, OffsetDateTime::now_utc(), false, |old| {
+            Ok(Secrets { node_api: Some(self.api.clone()), ..old })
+        })?)
+    }
+
+    /// Connects with a new admin certificate, so that an expired one cannot prevent a revocation.
+    fn kubernetes(&self) -> Result<Kube, KubeError> {
+        let admin = pki::admin(&self.secrets.ca, OffsetDateTime::now_utc())
+            .map_err(|error| KubeError::Client(error.to_string()))?;
+        let config = Kubeconfig::parse(kubeconfig_for(&self.cluster, &self.secrets, ADMIN, &admin).expose())
+            .expect("a rendered kubeconfig is valid");
+        survey::reach(&config, Some(&self.cluster)).map(|(kube, ..)| kube)
+    }
+
+    fn issue(&mut self, name: DnsName, role: Access) -> Result<Operator, CliError> {
+        let operator = Operator { name, role, id: Id::random()? };
+        self.api.credentials.push(Issued { operator: operator.clone(), revoked: false });
+        Ok(operator)
+    }
+
+    fn print(&self, mut value: Value, text: &str) -> Exit {
+        value["version"] = 1.into();
+        if self.json {
+            println!("{value:#}")
+        } else {
+            println!("{text}")
+        }
+        Exit::Done
+    }
+
+    fn list(&self) -> Exit {
+        let mut rows = vec![row(["NAME", "ROLE", "ID", "STATE"])];
+        for Issued { operator: Operator { name, role, id }, revoked } in &self.api.credentials {
+            rows.push(row([
+                name.as_str(),
+                role.name(),
+                &id.to_string(),
+                if *revoked { "revoked" } else { "active" },
+            ]));
+        }
+        self.print(json!({ "credentials": self.api.credentials }), table(rows, usize::MAX).trim_end())
+    }
+
+    fn add(mut self, options: &Add) -> CliResult {
+        let Add { name, role, out, .. } = options;
+        let existing = self.api.active(name.as_str()).cloned();
+        if let Some(existing) = existing.as_ref().filter(|it| it.role != *role) {
+            let cause = format!("{name} already has a credential with the role {}", existing.role.name());
+            return Err(CliError::new(
+                Exit::Config,
+                cause,
+                format!("run `kindling operator revoke {name}` first, or choose another name"),
+            ));
+        }
+        let [credential, kubeconfig] =
+            ["pem", "conf"].map(|extension| out.join(format!("{name}.{extension}")));
+        let paths = format!("{} and {}", credential.display(), kubeconfig.display());
+        let mut result = json!({ "dry_run": options.dry_run, "credential": credential.to_string_lossy(), "kubeconfig": kubeconfig.to_string_lossy() });
+        if options.dry_run {
+            return Ok(self.print(result, &format!("would write {paths}\n{DRY_RUN}")));
+        }
+        // A renewal must not widen permissions that were restricted.
+        let default =
+            existing.is_none().then_some(if *role == Access::Admin { "cluster-admin" } else { "view" });
+        let binding =
+            options.cluster_role.as_deref().or(default).filter(|it| *it != "none" || existing.is_some());
+        files::make_private_folder(out)?;
+        let operator = existing.map_or_else(|| self.issue(name.clone(), *role), Ok)?;
+        // Record the credential before it exists, so that it can always be revoked.
+        self.save()?;
+        let user = rbac::user_name(&operator);
+        let leaf = Leaf {
+            common_name: &user,
+            organization: None,
+            names: &[],
+            server: false,
+            life: KUBECONFIG_VALIDITY,
+        };
+        let pair = pki::issue(&self.secrets.ca, &leaf, OffsetDateTime::now_utc())?;
+        files::write(&credential, self.api.authority()?.credential(&operator)?.expose().as_bytes(), 0o600)?;
+        files::write(
+            &kubeconfig,
+            kubeconfig_for(&self.cluster, &self.secrets, name.as_str(), &pair).expose().as_bytes(),
+            0o600,
+        )?;
+        let mut text = format!("wrote {paths}\nthe Kubernetes user is {user}");
+        if let Some(cluster_role) = binding {
+            self.kubernetes().and_then(|kube| rbac::bind(&kube, &operator, Some(cluster_role).filter(|it| *it != "none"))).map_err(|error| {
+                let remedy = format!("the node credential already works. When the Kubernetes API responds, repeat the command with --cluster-role {cluster_role}");
+                CliError::new(Exit::Failed, format!("wrote {paths}, but cannot bind the ClusterRole: {error}"), remedy)
+            })?;
+            text += &format!(", with the ClusterRole {cluster_role}");
+        }
+        (result["id"], result["user"]) = (json!(operator.id), json!(user));
+        Ok(self.print(result, &text))
+    }
+
+    fn revoke(mut self, Revoke { name, id, dry_run, .. }: Revoke) -> CliResult {
+        let named =
+            self.api.credentials.iter().rfind(|it| Some(it.operator.name.as_str()) == name.as_deref());
+        let id = id.or(named.map(|it| it.operator.id.clone())).ok_or_else(|| {
+            let cause = format!("the secrets file lists no operator {}", name.unwrap_or_default());
+            CliError::new(Exit::Config, cause, "choose a name from `kindling operator list`")
+        })?;
+        let has_new_admin = self.api.revoke(id)?;
+        if !dry_run {
+            self.save()?;
+            if has_new_admin {
+                eprintln!(
+                    "kindling: run `kindling render` to write a new seeds/admin.pem. The kubeconfig seeds/admin.conf cannot be revoked"
+                );
+            }
+        }
+        self.sync(dry_run)
+    }
+
+    fn sync(&self, dry_run: bool) -> CliResult {
+        const REMEDY: &str =
+            "the revoked credentials still work there. Run `kindling operator sync` when it responds";
+        let revoked = self.api.revoked();
+        if dry_run {
+            let text = format!(
+                "would revoke {} credential(s) on {} nodes and in Kubernetes\n{DRY_RUN}",
+                revoked.len(),
+                self.cluster.nodes.len()
+            );
+            return Ok(self.print(json!({ "dry_run": true, "revoked": revoked }), &text));
+        }
+        let owner = Operator {
+            name: Access::Owner.name().parse().expect("the name is valid"),
+            role: Access::Owner,
+            id: Id::random()?,
+        };
+        let fleet = Fleet::new(self.cluster.clone(), &self.api.authority()?.credential(&owner)?)
+            .expect("a new credential is valid");
+        let mut results =
+            fleet.each(&fleet.all(), |node| fleet.call::<Value>(node, &Call::Revoke(revoked.clone())));
+        results
+            .iter_mut()
+            .filter_map(|(_, it)| it.as_mut().err())
+            .filter(|it| it.is_unreachable())
+            .for_each(|it| it.remedy = REMEDY.into());
+        let unbound = self.kubernetes().and_then(|kube| rbac::unbind(&kube, &|id| revoked.contains(id)));
+        let exit = results::print(&results, self.json, || {
+            let bindings: String = unbound
+                .iter()
+                .flatten()
+                .map(|name| format!("removed a revoked user from {name}\n"))
+                .collect();
+            format!(
+                "{} of {} nodes refuse the {} revoked credential(s)\n{bindings}",
+                successes(&results).count(),
+                results.len(),
+                revoked.len()
+            )
+        });
+        unbound.map(|_| exit).map_err(|error| {
+            CliError::new(
+                Exit::Failed,
+                format!("cannot remove the permissions in Kubernetes: {error}"),
+                REMEDY,
+            )
+        })
+    }
+}

@@ -1,0 +1,183 @@
+//! Finds the snapshot that the operator has specified, and uploads it to the node that restores it.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use serde::de::IgnoredAny;
+
+use crate::cluster_file::Node;
+use crate::nodes::download::find_snapshot;
+use crate::remote::results::size;
+use crate::remote::{Fleet, NodeError, Runner};
+use crate::secrets::sealed::SecretsFile;
+use crate::secrets::{Expired, Secrets};
+use host::s3::download::Reader;
+use model::error::{CliError, Exit};
+use model::node_api::call::{Call, SNAPSHOT_DATA, SNAPSHOT_FILES, SNAPSHOT_KEYS, SNAPSHOT_RECORD};
+use model::node_api::{Id, MAX_UPLOAD_PART_BYTES};
+use model::role::S3;
+use model::role::types::Secret;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+const SOURCES: &str =
+    "pass a snapshot file or directory, a node's snapshot as NODE:NAME or NODE:latest, or s3://BUCKET";
+
+enum Location {
+    File(PathBuf),
+    Object(String),
+}
+
+#[derive(Default)]
+pub struct Source<'f> {
+    /// The node that has the snapshot, and the snapshot's name there.
+    pub stored: Option<(&'f Node, String)>,
+    /// The files to upload, each with its name in a snapshot directory.
+    files: Vec<(&'static str, Location)>,
+    bucket: Option<Reader>,
+}
+
+fn invalid(cause: String, remedy: &str) -> CliError {
+    CliError::new(Exit::Config, cause, remedy)
+}
+
+impl<'f> Source<'f> {
+    pub fn find(
+        fleet: &'f Fleet,
+        argument: &Path,
+        keys: Option<&Path>,
+        secrets: &SecretsFile,
+    ) -> Result<Self, CliError> {
+        let text = argument.to_string_lossy();
+        let mut source = match (text.strip_prefix("s3://"), text.split_once(':')) {
+            (Some(path), _) => Self::in_bucket(fleet, path, secrets)?,
+            (None, Some((node, name))) if !argument.exists() && !node.contains('/') => {
+                Self::on_node(fleet, fleet.cluster.named(node)?, name)?
+            }
+            _ => Self::local(argument),
+        };
+        if let Some(keys) = keys {
+            source.files.retain(|(name, _)| *name != SNAPSHOT_KEYS);
+            source.files.push((SNAPSHOT_KEYS, Location::File(keys.into())));
+        }
+        for (name, location) in &source.files {
+            if let Location::File(path) = location
+                && !path.metadata().is_ok_and(|it| it.is_file() && it.len() > 0)
+            {
+                let remedy = if *name == SNAPSHOT_DATA { SOURCES } else { "check the path" };
+                return Err(invalid(
+                    format!("{} does not exist, is empty, or is not a regular file", path.display()),
+                    remedy,
+                ));
+            }
+        }
+        Ok(source)
+    }
+
+    fn local(path: &Path) -> Self {
+        let data = if path.is_dir() { path.join(SNAPSHOT_DATA) } else { path.into() };
+        let siblings = [SNAPSHOT_KEYS, SNAPSHOT_RECORD].map(|name| (name, data.with_file_name(name)));
+        let mut files = Vec::from(siblings);
+        files.retain(|(name, path)| {
+            path.exists() && (*name == SNAPSHOT_KEYS || data.ends_with(SNAPSHOT_DATA))
+        });
+        files.push((SNAPSHOT_DATA, data));
+        Self {
+            files: files.into_iter().map(|(name, path)| (name, Location::File(path))).collect(),
+            ..Self::default()
+        }
+    }
+
+    fn on_node(fleet: &Fleet, node: &'f Node, name: &str) -> Result<Self, NodeError> {
+        Ok(Self { stored: Some((node, find_snapshot(fleet, node, name)?.name)), ..Self::default() })
+    }
+
+    /// Selects the newest complete snapshot below `path`, which is `BUCKET` or `BUCKET/PREFIX`.
+    fn in_bucket(fleet: &Fleet, path: &str, secrets: &SecretsFile) -> Result<Self, CliError> {
+        let configured = fleet.cluster.snapshots.s3.clone().ok_or_else(|| {
+            invalid(
+                "the cluster file configures no S3 server".into(),
+                "add [snapshots.s3] to it, or download the snapshot and pass its path",
+            )
+        })?;
+        let path = path.trim_end_matches(SNAPSHOT_DATA).trim_end_matches('/');
+        let (name, prefix) = path.split_once('/').unwrap_or((path, fleet.cluster.name.as_str()));
+        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let (access_key, secret_key, token) =
+            match variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY")) {
+                Some((id, key)) => (id, Some(Secret::new(key)), variable("AWS_SESSION_TOKEN")),
+                None => {
+                    let (secrets, _) =
+                        Secrets::load_with(secrets, None, time::OffsetDateTime::now_utc(), Expired::All)?;
+                    (configured.access_key.clone(), secrets.s3_key, None)
+                }
+            };
+        let bucket =
+            Reader::new(&S3 { bucket: name.to_owned(), access_key, secret_key, ..configured }, token)?;
+        let objects = bucket.list(&format!("{prefix}/"))?;
+        // The record is uploaded last, and the directory's name is the time of the snapshot.
+        let complete = objects.iter().filter_map(|it| it.strip_suffix(SNAPSHOT_RECORD)?.strip_suffix('/'));
+        let newest = complete.max_by_key(|directory| directory.rsplit('/').next()).ok_or_else(|| {
+            invalid(
+                format!("s3://{name}/{prefix} contains no complete snapshot"),
+                "check the prefix: snapshots are stored under CLUSTER/NODE/TIME",
+            )
+        })?;
+        let files = SNAPSHOT_FILES
+            .into_iter()
+            .map(|file| (file, format!("{newest}/{file}")))
+            .filter(|(_, object)| objects.contains(object));
+        Ok(Self {
+            stored: None,
+            files: files.map(|(file, object)| (file, Location::Object(object))).collect(),
+            bucket: Some(bucket),
+        })
+    }
+
+    pub fn upload(&self, runner: &Runner<'_>, node: &Node, id: &Id) -> Result<(), CliError> {
+        for (file, location) in &self.files {
+            let name = match location {
+                Location::File(path) => path.display().to_string(),
+                Location::Object(object) => format!("the S3 object {object}"),
+            };
+            // The error of an S3 download could quote the signed URL.
+            let unreadable = |error: std::io::Error| {
+                CliError::new(
+                    Exit::Failed,
+                    format!("cannot read {name}: {}", error.kind()),
+                    "check the snapshot, then retry",
+                )
+            };
+            let mut reader: Box<dyn Read> = match location {
+                Location::File(path) => Box::new(File::open(path).map_err(unreadable)?),
+                Location::Object(object) => {
+                    Box::new(self.bucket.as_ref().expect("an object has a bucket").open(object)?)
+                }
+            };
+            runner.report(node, &format!("receiving {name}"));
+            let (mut offset, mut reported) = (0, Instant::now());
+            loop {
+                let mut bytes = Vec::new();
+                let length = reader
+                    .by_ref()
+                    .take(MAX_UPLOAD_PART_BYTES as u64)
+                    .read_to_end(&mut bytes)
+                    .map_err(unreadable)?;
+                if length == 0 {
+                    break;
+                }
+                runner.fleet.call_with_retries::<IgnoredAny>(
+                    node,
+                    &Call::Upload { id: id.clone(), file, offset, bytes },
+                )?;
+                offset += length as u64;
+                if reported.elapsed() >= PROGRESS_INTERVAL {
+                    runner.report(node, &format!("received {}", size(offset)));
+                    reported = Instant::now();
+                }
+            }
+        }
+        Ok(())
+    }
+}

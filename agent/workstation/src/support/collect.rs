@@ -1,0 +1,132 @@
+//! Collects the files of a support archive. Whatever cannot be read is listed in `errors.txt`.
+
+use std::io::{self, Write};
+use std::ops::ControlFlow;
+
+use serde_json::Value;
+
+use super::objects::redact;
+use crate::cluster_file::Node;
+use crate::remote::{Fleet, NodeError};
+use host::api::paths::{KUBE_SYSTEM, SUPPORT_COLLECTIONS};
+use host::api::read::Reader;
+use host::kube::Kube;
+use model::node_api::call::{Call, LogRequest, LogSource, View};
+use model::node_api::views::Container;
+use model::paths::unit;
+use model::role::Mask;
+
+/// How many nodes are collected at once. Their files are held in memory.
+const BATCH_NODES: usize = 32;
+const MAX_LOG_BYTES: usize = 32 << 20;
+
+type File = (String, Result<String, String>);
+
+pub struct Archive<'a, W: Write> {
+    pub tar: tar::Builder<W>,
+    pub mask: &'a Mask,
+    pub errors: Vec<String>,
+}
+
+impl<W: Write> Archive<'_, W> {
+    pub fn add(&mut self, (path, content): File) -> io::Result<()> {
+        let text = match content {
+            Ok(text) => self.mask.hide(&text),
+            Err(error) => {
+                self.errors.push(self.mask.hide(&format!("{path}: {error}")));
+                return Ok(());
+            }
+        };
+        let mut header = tar::Header::new_gnu();
+        header.set_size(text.len() as u64);
+        header.set_mode(0o600);
+        header.set_mtime(time::OffsetDateTime::now_utc().unix_timestamp().unsigned_abs());
+        self.tar.append_data(&mut header, format!("support/{path}"), text.as_bytes())
+    }
+
+    pub fn add_nodes(&mut self, fleet: &Fleet, nodes: &[&Node], lines: u32) -> io::Result<()> {
+        for (index, batch) in nodes.chunks(BATCH_NODES).enumerate() {
+            eprintln!(
+                "collecting nodes {} to {} of {}",
+                index * BATCH_NODES + 1,
+                index * BATCH_NODES + batch.len(),
+                nodes.len()
+            );
+            for (node, files) in fleet.each(batch, |node| of_node(fleet, node, lines)) {
+                files.into_iter().try_for_each(|(name, content)| {
+                    self.add((format!("nodes/{}/{name}", node.name), content))
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn add_objects(&mut self, kube: Result<Kube, String>) -> io::Result<()> {
+        eprintln!("collecting the Kubernetes objects");
+        // Without etcd, each of the requests would time out.
+        let kube = match kube.and_then(|kube| kube.nodes().map(|_| kube).map_err(|error| error.to_string())) {
+            Ok(kube) => kube,
+            Err(error) => return self.add(("kubernetes".into(), Err(error))),
+        };
+        for (group, resource) in
+            SUPPORT_COLLECTIONS.into_iter().flat_map(|(group, list)| list.iter().map(move |it| (group, it)))
+        {
+            let content = kube.items::<Value>(&format!("{group}/{resource}")).map(|mut items| {
+                items.iter_mut().for_each(|item| redact(resource, item));
+                format!("{:#}\n", Value::Array(items))
+            });
+            self.add((format!("kubernetes/{resource}.json"), content.map_err(|error| error.to_string())))?;
+        }
+        Ok(())
+    }
+}
+
+fn of_node(fleet: &Fleet, node: &Node, lines: u32) -> Vec<File> {
+    let mut files = Vec::new();
+    // The first unreachable call ends the collection, and is already listed.
+    let _ = collect_node(fleet, node, lines, &mut |name, result| {
+        let is_unreachable = result.as_ref().is_err_and(NodeError::is_unreachable);
+        files.push((name, result.map_err(|error| error.cause)));
+        if is_unreachable { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    });
+    files
+}
+
+fn collect_node(
+    fleet: &Fleet,
+    node: &Node,
+    lines: u32,
+    add: &mut impl FnMut(String, Result<String, NodeError>) -> ControlFlow<()>,
+) -> ControlFlow<()> {
+    for view in
+        View::ALL.into_iter().filter(|view| *view != View::Etcd || node.role == fleet.cluster.etcd_role())
+    {
+        add(
+            format!("{}.json", view.name()),
+            fleet.get::<Value>(node, view).map(|value| format!("{value:#}\n")),
+        )?;
+    }
+    add("metrics.txt".into(), fleet.text(node, &Call::Metrics))?;
+    let mut logs = vec![("journal".to_owned(), LogSource::Journal), ("kernel".to_owned(), LogSource::Kernel)];
+    // A busy kubelet soon pushes these units out of the journal's last lines.
+    logs.extend(
+        [unit::AGENT, unit::API, unit::UPGRADE, unit::CERTS, unit::SNAPSHOT]
+            .map(|it| (it.to_owned(), LogSource::Unit(it.into()))),
+    );
+    logs.extend(node.role.runs_kubelet().then(|| ("kubeadm".to_owned(), LogSource::Kubeadm)));
+    let containers: Vec<Container> = fleet.get(node, View::Containers).unwrap_or_default();
+    for Container { id, name, .. } in containers.into_iter().filter(|it| it.namespace == KUBE_SYSTEM) {
+        let file = format!("{name}-{id}").replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+        logs.push((format!("containers/{file}"), LogSource::Container { name: id, previous: false }));
+    }
+    logs.into_iter().try_for_each(|(name, source)| {
+        let mut text = String::new();
+        let result =
+            fleet.logs(node, &LogRequest { source, lines, since_secs: None, follow: false }, |line| {
+                let is_full = text.len() > MAX_LOG_BYTES;
+                text.extend([if is_full { "[truncated]" } else { line }, "\n"]);
+                if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            });
+        add(format!("logs/{name}.log"), result.map(|()| text))
+    })
+}
