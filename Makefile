@@ -106,6 +106,7 @@ check-kvm: ## Fail unless QEMU can use KVM
 .PHONY: e2e-lifecycle
 e2e-lifecycle: test-build test-tree ## Test power cuts during bootstrap, lost disks, rebuilt etcd nodes and the seeds of another cluster (root)
 	tests/cluster/e2e machines load-balancer
+	tests/cluster/ha lecture form cold rebuild
 	tests/cluster/ha stacked form_blank lost_disk
 	tests/cluster/ha external-etcd form rebuild_etcd foreign_seed
 	tests/cluster/chaos 1 4
@@ -118,6 +119,7 @@ e2e-operator: test-build test-tree ## Test the slow day-2 operations: libvirt, a
 	tests/cluster/ha grown
 	tests/cluster/ha direct form certs restore
 	tests/cluster/ha external-etcd form restore
+	PLANES=1 tests/cluster/ha external-etcd form live_restore
 	tests/cluster/ha single form copies
 	tests/cluster/upgrade
 	tests/cluster/upgrade external-etcd form upgrade
@@ -163,7 +165,7 @@ fuzz: ## Fuzz every parser for one minute: READERS="cluster pem" SECONDS_EACH=60
 	tests/fuzz/run $(READERS)
 
 .PHONY: bench
-bench: build test-image ## Run the benchmarks, compared with a plain kubeadm script: WHAT="demo image simulation formation vip" RUNS=3
+bench: build test-image ## Run the benchmarks, compared with a plain kubeadm script: WHAT="demo image simulation node_api formation vip" RUNS=3
 	tools/bench
 
 .PHONY: lint

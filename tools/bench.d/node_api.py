@@ -1,0 +1,43 @@
+"""The node API: its idle memory on real nodes, and `kindling node status` for 1,000 simulated nodes."""
+
+import json
+import os
+import pathlib
+import subprocess
+import tempfile
+from typing import Any
+
+KINDLING = os.environ.get("KINDLING", "target/release/kindling")
+MEMORY_AIM_MB = 10
+STATUS_AIM_SECONDS = 10
+
+
+def simulate(unresponsive: int) -> float:
+    with tempfile.TemporaryDirectory() as directory:
+        command = ["target/debug/examples/thousand_nodes", KINDLING, directory, str(unresponsive)]
+        output = subprocess.run(command, check=True, stdout=subprocess.PIPE, timeout=300).stdout
+    return float(json.loads(output)["seconds"])
+
+
+def measure(count: int) -> dict[str, Any]:
+    # The simulator is not what is measured, so a debug build is enough.
+    subprocess.run(["image/cargo", "build", "--locked", "--quiet", "--example", "thousand_nodes"], check=True)
+    seconds = {hung: [simulate(hung) for _ in range(count)] for hung in (0, 100)}
+    subprocess.run(["tests/cluster/ha", "single", "form", "api_memory"], check=True, stdout=subprocess.DEVNULL)
+    lines = pathlib.Path("build/ha-single/api-memory").read_text().splitlines()
+    memory = {name: int(kib) * 1024 / 1e6 for name, kib in map(str.split, lines)}
+    return {"status_seconds": seconds, "memory_mb": memory}
+
+
+def line(title: str, value: float, unit: str, aim: int) -> str:
+    return f"  {title}: {value:.1f} {unit} (aim < {aim}: {'met' if value < aim else 'MISSED'})"
+
+
+def text(result: dict[str, Any]) -> str:
+    lines = ["The node API"]
+    for name, megabytes in result["memory_mb"].items():
+        lines.append(line(f"idle resident memory on {name}", megabytes, "MB", MEMORY_AIM_MB))
+    for hung, runs in result["status_seconds"].items():
+        title = f"status of 1,000 nodes, {hung} of them hung, worst of {len(runs)}"
+        lines.append(line(title, max(runs), "s", STATUS_AIM_SECONDS))
+    return "\n".join(lines)
