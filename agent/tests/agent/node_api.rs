@@ -6,10 +6,10 @@ use crate::support::{cluster, machine, run, secrets, spec};
 use host::fake::{Cut, Fake};
 use model::node_api::Id;
 use model::node_api::config::Config;
-use model::paths::{ETCD_MANIFEST, FENCED, NODE_API_FILE, NODE_API_STATE, REJOINING};
+use model::paths::{ETCD_MANIFEST, FENCED, NODE_API_FILE, NODE_API_STATE, REJOINING, RESTORING};
 use model::status::State;
 use node::api::settings;
-use node::backup::{fence, rejoin};
+use node::backup::{fence, rejoin, restore};
 use workstation::seeds::node_api::config;
 
 const PEER: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 11);
@@ -65,6 +65,19 @@ fn fence_survives_a_reboot_and_is_not_lifted_after_the_restore() {
     host.boot();
     assert!(fence::check(&host).is_err());
     assert!(fence::check_can_lift(&host, &spec("cp2")).unwrap_err().cause.contains("stale etcd data"));
+}
+
+#[test]
+fn fence_cancels_an_unfinished_restore_on_the_same_node() {
+    let (host, spec) = (joined("cp2"), spec("cp2"));
+    fence::set(&host, &spec).unwrap();
+    assert_eq!(fence::check_can_lift(&host, &spec), Ok(()));
+    host.put(RESTORING, "");
+    for _ in 0..2 {
+        fence::set(&host, &spec).unwrap();
+        assert_eq!(restore::finish(&host, &spec, &mut |_| {}), Ok(false));
+        assert!(fence::check(&host).is_err() && fence::check_can_lift(&host, &spec).is_err());
+    }
 }
 
 #[test]

@@ -25,6 +25,9 @@ pub struct NodeStatus {
     pub has_etcd_data: bool,
     /// Whether a restore keeps this node's etcd member from starting.
     pub fenced: bool,
+    /// Whether a restore is running on this node, or will resume at its next boot.
+    #[serde(default)]
+    pub restoring: bool,
     /// The credentials that this node refuses.
     pub revoked: BTreeSet<Id>,
     pub faults: Vec<Fault>,

@@ -49,7 +49,7 @@ pub fn discard(host: &dyn Host, id: &Id) -> Result<(), StepError> {
     files::remove(host, directory(id))
 }
 
-fn check_no_restore(host: &dyn Host) -> Result<(), StepError> {
+pub fn check_no_restore(host: &dyn Host) -> Result<(), StepError> {
     if store::running(host)?.iter().any(|(_, job)| matches!(job.request.operation, Operation::Restore { .. }))
     {
         return Err(StepError::permanent(

@@ -4,10 +4,13 @@ use super::restore::EtcdTopology;
 use crate::system::systemd::{self, Action};
 use crate::system::{files, split_brain, status_record};
 use host::error::StepError;
-use host::{Host, exists};
+use host::{Host, exists, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{ETCD_MEMBER, FENCED};
+use model::paths::{ETCD_MEMBER, FENCED, RESTORED, RESTORING};
 use model::role::NodeSpec;
+
+/// The content of the fence on a node whose own restore was abandoned. Its data may belong to neither cluster.
+const SUPERSEDED: &str = "superseded restore";
 
 /// Fails if this node is fenced.
 pub fn check(host: &dyn Host) -> Result<(), StepError> {
@@ -25,7 +28,14 @@ pub fn check(host: &dyn Host) -> Result<(), StepError> {
 
 pub fn set(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let topology = EtcdTopology::of(spec)?;
-    files::write(host, &FileSpec::public(FENCED, ""))?;
+    let is_restoring = exists(host, RESTORING)?;
+    if is_restoring || !exists(host, FENCED)? {
+        files::write(host, &FileSpec::public(FENCED, if is_restoring { SUPERSEDED } else { "" }))?;
+    }
+    // The agent must not resume an unfinished restore on this node, which would start a second cluster.
+    for path in [RESTORING, RESTORED] {
+        files::remove(host, path)?;
+    }
     topology.stop(host)
 }
 
@@ -33,9 +43,10 @@ pub fn set(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
 pub fn check_can_lift(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     EtcdTopology::of(spec)?;
     // Without its data, etcd could start a second cluster from the initial member list in its manifest.
-    if has_joined(host)? && !exists(host, ETCD_MEMBER)? {
+    let is_empty = has_joined(host)? && !exists(host, ETCD_MEMBER)?;
+    if is_empty || exists(host, RESTORING)? || read_text(host, FENCED)?.as_deref() == Some(SUPERSEDED) {
         return Err(StepError::permanent(
-            "this node has no etcd data",
+            "this node no longer has its original etcd data",
             format!("run `kindling node rejoin {}`", spec.name),
         ));
     }

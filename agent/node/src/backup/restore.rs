@@ -312,6 +312,8 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
     let topology = EtcdTopology::of(spec)?;
     let restored = format!("{RESTORED}/member");
     if exists(host, &restored)? {
+        // The other members may have returned while the restore was interrupted.
+        check_others_are_off(host, spec, &topology, &[])?;
         waiting("stopping etcd and the components that depend on it");
         topology.stop(host)?;
         if !exists(host, ETCD_BEFORE)? {

@@ -44,6 +44,15 @@ fn rolling_reboot_needs_confirmation_and_stops_at_the_first_failure() {
 }
 
 #[test]
+fn last_working_load_balancer_is_not_stopped() {
+    let Some(site) = Site::with_nodes(&["ha1"]) else { return };
+    site.expect("node shutdown ha1 --yes", 1, "the only load-balancer node that is ready");
+    site.boot("ha2", "ha2");
+    site.expect("node reboot ha1 --dry-run", 0, "nothing was changed");
+    assert!(site.take_performed().is_empty());
+}
+
+#[test]
 fn restore_discards_no_member_before_the_snapshot_is_restored() {
     let Some(site) = Site::with_nodes(&["master1", "master2"]) else { return };
     let snapshot: Vec<u8> = (0..MAX_UPLOAD_PART_BYTES + 9).map(|index| (index % 251) as u8).collect();
@@ -53,15 +62,14 @@ fn restore_discards_no_member_before_the_snapshot_is_restored() {
     site.expect("restore a.db", 2, "must be powered off: master3");
     assert!(site.take_performed().is_empty() && site.script.lock().unwrap().uploaded == snapshot);
     let steps = ["master2 fence", "master1 restore", "master2 rejoin", "master1 follow-restore"];
-    for (failing, performed, message) in [
-        (0, 1, "node unfence master2"),
-        (1, 2, "node unfence master2"),
-        (2, 4, "1 node(s) have not recovered"),
-    ] {
+    for (failing, performed, message) in
+        [(0, 1, "node unfence master2"), (1, 2, "node unfence master2"), (2, 4, "do not repeat the restore")]
+    {
         site.script.lock().unwrap().failing = steps[failing].into();
         site.expect("restore a.db --yes", 1, message);
         assert_eq!(site.take_performed(), steps[..performed]);
     }
+    site.expect("node unfence master2", 1, "master3 cannot be queried");
     // A member that cannot be authenticated is running, and cannot be fenced.
     site.boot("node1", "master3");
     site.expect("restore a.db --yes", 1, "is not this node");

@@ -33,7 +33,7 @@ pub struct PowerFlags {
     pub confirmed: Confirmed,
     #[command(flatten)]
     drain: DrainFlags,
-    /// Continue even if etcd loses quorum, or during an upgrade
+    /// Continue even if etcd loses quorum or the Kubernetes API goes down, or during an upgrade
     #[arg(long)]
     force: bool,
     /// How long to wait for each node to be ready again, or to be off
@@ -89,7 +89,29 @@ impl DrainFlags {
 }
 
 impl PowerFlags {
+    /// Fails if `node` is the last working one of several load balancers, or of several API servers with an external etcd.
+    fn check_redundancy(&self, fleet: &Fleet, node: &Node) -> Result<(), NodeError> {
+        // An etcd member checks the quorum itself.
+        if self.force || node.role == RoleName::Worker || node.role == fleet.cluster.etcd_role() {
+            return Ok(());
+        }
+        let results =
+            fleet.each(&Vec::from_iter(fleet.cluster.with_role(node.role)), |it| fleet.get(it, View::Status));
+        let ready =
+            successes(&results).filter(|(_, status)| health::is_ready(status)).map(|(it, _)| &it.name);
+        if results.len() > 1 && ready.eq([&node.name]) {
+            let remedy = "repair another one first. To accept an outage of the Kubernetes API, add --force";
+            return Err(NodeError::failed(
+                node,
+                format!("this is the only {} node that is ready", node.role),
+                remedy,
+            ));
+        }
+        Ok(())
+    }
+
     pub fn reboot(&self, runner: &Runner<'_>, node: &Node) -> Result<(), NodeError> {
+        self.check_redundancy(runner.fleet, node)?;
         let before = self.drain.drain_and_run(runner, node, Operation::Reboot { force: self.force })?;
         // A node that has been reset has no API after its reboot.
         if runner.dry_run || (before.agent.is_none() && !before.joined) {
@@ -107,6 +129,7 @@ impl PowerFlags {
     }
 
     pub fn shut_down(&self, runner: &Runner<'_>, node: &Node) -> Result<(), NodeError> {
+        self.check_redundancy(runner.fleet, node)?;
         self.drain.drain_and_run(runner, node, Operation::Shutdown { force: self.force })?;
         if !runner.dry_run {
             health::wait(
@@ -190,4 +213,22 @@ pub fn rejoin(runner: &Runner<'_>, node: &Node) -> Result<(), NodeError> {
         runner.run(node, Operation::FollowRestore { etcd_cluster: status.cluster_id })?;
     }
     runner.wait_until_ready(&[node], REJOIN_TIMEOUT)
+}
+
+/// Refuses while another member may be about to start the restored cluster.
+pub fn unfence(runner: &Runner<'_>, node: &Node, force: bool) -> Result<(), NodeError> {
+    for (member, result) in health::collect(runner.fleet, &runner.fleet.etcd_nodes()) {
+        let (state, remedy) = match result {
+            Ok(status) if status.restoring => {
+                ("is restoring a snapshot", "run `kindling restore` again to finish the restore")
+            }
+            Err(_) if !force => (
+                "cannot be queried, and may be restoring a snapshot",
+                "if that node never started the restore, or has lost its disk, add --force",
+            ),
+            _ => continue,
+        };
+        return Err(NodeError::failed(node, format!("{} {state}", member.name), remedy));
+    }
+    runner.run(node, Operation::Unfence)
 }

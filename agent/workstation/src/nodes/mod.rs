@@ -108,7 +108,13 @@ enum Command {
     /// Set a node's stale or corrupt etcd data aside, and add it to etcd as a new member
     Rejoin(Confirmed),
     /// Start a node's etcd member again after a restore was cancelled
-    Unfence(Change),
+    Unfence {
+        #[command(flatten)]
+        change: Change,
+        /// Continue although an unreachable member may be restoring a snapshot
+        #[arg(long)]
+        force: bool,
+    },
     /// Renew the certificates that expire soon, and restart the components that use them
     RenewCerts {
         #[command(flatten)]
@@ -164,7 +170,9 @@ impl Options {
                 confirmed.run(fleet, json, &|runner, node| lifecycle::remove(runner, node, &drain))
             }
             Command::Rejoin(confirmed) => confirmed.run(fleet, json, &lifecycle::rejoin),
-            Command::Unfence(change) => simply(change, Operation::Unfence),
+            Command::Unfence { change, force } => {
+                change.run(fleet, json, &|runner, node| lifecycle::unfence(runner, node, force))
+            }
             Command::RenewCerts { change, force } => simply(change, Operation::RenewCerts { force }),
             Command::TakeSnapshot(change) => simply(change, Operation::TakeSnapshot),
             Command::FetchSnapshot(fetch) => fetch.run(fleet, json),

@@ -1,7 +1,7 @@
 //! Implements `kindling restore` on a workstation.
 //!
-//! Each step is an operation on one node, which continues if the connection drops. After any failure the whole command
-//! can be repeated. No member's data is set aside before the restored member has quorum.
+//! Each step is an operation on one node, which continues if the connection drops. Until the snapshot is restored, the
+//! whole command can be repeated. No member's data is set aside before the restored member has quorum.
 
 mod plan;
 mod source;
@@ -171,59 +171,64 @@ fn execute(runner: &Runner<'_>, plan: &Plan<'_>, restore: Operation) -> Result<(
             NodeError { remedy, ..error }
         }
     })?;
-    let view: EtcdView = fleet.call_with_retries(plan.first, &Call::Get(View::Etcd))?;
-    let status = view.status.ok_or_else(|| {
-        NodeError::failed(
-            plan.first,
-            "the restored etcd member is not responding",
-            "run `kindling node status NODE`",
-        )
-    })?;
-
     // From here on, one node's failure must not keep the others from recovering.
-    let mut errors = Vec::new();
-    errors.extend(
-        plan.members
-            .iter()
-            .filter_map(|node| runner.run(node, Operation::Rejoin { peer: plan.first.address.ip() }).err()),
-    );
-    let intact = |nodes: &[&'_ Node], errors: &[NodeError]| -> Vec<&Node> {
-        let is_intact = |node: &&Node| {
-            nodes.iter().any(|it| it.name == node.name)
-                && errors.iter().all(|it| it.node != node.name.as_str())
-        };
-        fleet.cluster.nodes.iter().filter(is_intact).collect()
-    };
-    for role in [RoleName::ControlPlane, RoleName::Worker] {
-        let nodes: Vec<&Node> =
-            intact(&plan.followers, &errors).into_iter().filter(|node| node.role == role).collect();
-        let results = fleet.each(&nodes, |node| {
-            runner.run(node, Operation::FollowRestore { etcd_cluster: status.cluster_id.clone() })
-        });
-        errors.extend(results.into_iter().filter_map(|(_, result)| result.err()));
-    }
+    let errors = recover_nodes(runner, plan);
     errors.iter().for_each(|error| eprintln!("kindling: {}", error.with_remedy()));
-    runner.wait_until_ready(
-        &intact(&[&[plan.first][..], &plan.members, &plan.followers].concat(), &errors),
-        READY_TIMEOUT,
-    )?;
-    if !errors.is_empty() {
-        let cause = format!("the snapshot is restored, but {} node(s) have not recovered", errors.len());
-        return Err(CliError::new(
-            Exit::Failed,
-            cause,
-            "follow the remedies above, and run `kindling node status`",
+    if errors.is_empty() {
+        runner.print(&format!(
+            "cluster {} is restored, and its reachable nodes are ready after {} s",
+            fleet.cluster.name,
+            start.elapsed().as_secs()
         ));
     }
-    runner.print(&format!(
-        "cluster {} is restored, and its reachable nodes are ready after {} s",
-        fleet.cluster.name,
-        start.elapsed().as_secs()
-    ));
     for name in names(&plan.lost_members) {
         runner.print(&format!(
             "next: boot {name} with a new disk and a seed from `kindling render --node {name}`; if it still has its disk, boot it and run `kindling node rejoin {name}`"
         ));
     }
-    Ok(())
+    if plan.has_revocations {
+        runner.print("next: run `kindling operator sync`, because the snapshot may grant permissions to a revoked operator");
+    }
+    if errors.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::new(
+        Exit::Failed,
+        "the snapshot is restored, but some nodes have not recovered",
+        "do not repeat the restore, which would discard all newer data. Follow the remedies of `kindling node status`",
+    ))
+}
+
+/// Rejoins the other members, restarts the kubelets, and waits until these nodes are ready. Returns all failures.
+fn recover_nodes<'n>(runner: &Runner<'_>, plan: &Plan<'n>) -> Vec<NodeError> {
+    let rejoin = |node: &&Node| runner.run(node, Operation::Rejoin { peer: plan.first.address.ip() }).err();
+    let etcd_cluster = match runner.fleet.call_with_retries(plan.first, &Call::Get(View::Etcd)) {
+        Ok(EtcdView { status: Some(status), .. }) => status.cluster_id,
+        Ok(_) => {
+            return vec![NodeError::failed(
+                plan.first,
+                "the restored etcd member is not responding",
+                "run `kindling node status NODE`",
+            )];
+        }
+        Err(error) => return vec![error],
+    };
+    let mut errors: Vec<NodeError> = plan.members.iter().filter_map(rejoin).collect();
+    let intact = |mut nodes: Vec<&'n Node>, errors: &[NodeError]| {
+        nodes.retain(|node| errors.iter().all(|it| it.node != node.name.as_str()));
+        nodes.sort_by_key(|node| &node.name);
+        nodes.dedup_by_key(|node| &node.name);
+        nodes
+    };
+    for role in [RoleName::ControlPlane, RoleName::Worker] {
+        let nodes =
+            intact(plan.followers.iter().copied().filter(|node| node.role == role).collect(), &errors);
+        let results = runner.fleet.each(&nodes, |node| {
+            runner.run(node, Operation::FollowRestore { etcd_cluster: etcd_cluster.clone() })
+        });
+        errors.extend(results.into_iter().filter_map(|(_, result)| result.err()));
+    }
+    let nodes = intact([&[plan.first][..], &plan.members, &plan.followers].concat(), &errors);
+    errors.extend(runner.wait_until_ready(&nodes, READY_TIMEOUT).err());
+    errors
 }

@@ -1,5 +1,6 @@
 //! Finds the snapshot that the operator has specified, and uploads it to the node that restores it.
 
+use std::cmp::Reverse;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -21,6 +22,10 @@ use model::role::S3;
 use model::role::types::Secret;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// How many of the newest snapshots in a bucket are checked for a break in the cluster's history.
+const COMPARED_SNAPSHOTS: usize = 20;
+/// Members that take their snapshots at the same time may be this many revisions apart.
+const MAX_REVISION_LAG: u64 = 100;
 const SOURCES: &str =
     "pass a snapshot file or directory, a node's snapshot as NODE:NAME or NODE:latest, or s3://BUCKET";
 
@@ -118,12 +123,24 @@ impl<'f> Source<'f> {
         let objects = bucket.list(&format!("{prefix}/"))?;
         // The record is uploaded last, and the directory's name is the time of the snapshot.
         let complete = objects.iter().filter_map(|it| it.strip_suffix(SNAPSHOT_RECORD)?.strip_suffix('/'));
-        let newest = complete.max_by_key(|directory| directory.rsplit('/').next()).ok_or_else(|| {
+        let mut complete: Vec<&str> = complete.collect();
+        complete.sort_by_key(|directory| Reverse(directory.rsplit('/').next()));
+        let newest = complete.first().ok_or_else(|| {
             invalid(
                 format!("s3://{name}/{prefix} contains no complete snapshot"),
                 "check the prefix: snapshots are stored under CLUSTER/NODE/TIME",
             )
         })?;
+        let revision = |directory: &&str| {
+            let record = bucket.open(&format!("{directory}/{SNAPSHOT_RECORD}"))?.take(1 << 16);
+            let revision = serde_json::from_reader::<_, serde_json::Value>(record)
+                .ok()
+                .and_then(|it| it["revision"].as_u64());
+            Ok::<_, CliError>((format!("s3://{name}/{directory}"), revision.unwrap_or(0)))
+        };
+        check_history(
+            &complete.iter().take(COMPARED_SNAPSHOTS).map(revision).collect::<Result<Vec<_>, _>>()?,
+        )?;
         let files = SNAPSHOT_FILES
             .into_iter()
             .map(|file| (file, format!("{newest}/{file}")))
@@ -179,5 +196,35 @@ impl<'f> Source<'f> {
             }
         }
         Ok(())
+    }
+}
+
+/// Fails if the newest snapshot has a lower revision than an older one. Nodes with new disks bootstrap an empty cluster,
+/// and upload its snapshots to the same place. `snapshots` has the names and revisions, newest first.
+fn check_history(snapshots: &[(String, u64)]) -> Result<(), CliError> {
+    let Some((newest, revision)) = snapshots.first() else { return Ok(()) };
+    let Some((older, _)) = snapshots.iter().find(|(_, it)| it.saturating_sub(*revision) > MAX_REVISION_LAG)
+    else {
+        return Ok(());
+    };
+    Err(invalid(
+        format!(
+            "the newest snapshot, {newest}, has a lower revision than {older}: it may be from a new, empty cluster"
+        ),
+        "pass the full name of the snapshot that you want",
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::check_history;
+
+    #[test]
+    fn snapshot_of_a_new_empty_cluster_is_not_selected() {
+        let check = |revisions: [u64; 3]| {
+            check_history(&revisions.map(|it| (format!("r{it}"), it))).err().map(|it| it.cause())
+        };
+        assert_eq!(check([9000, 9010, 5000]), None);
+        assert!(check([700, 600, 9000]).unwrap().contains("lower revision than r9000"));
     }
 }

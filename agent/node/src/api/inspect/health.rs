@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{containers, services, system};
-use crate::api::mask_of;
+use crate::api::{mask_of, uploads};
 use crate::backup::fence;
 use crate::bootstrap::crash_log;
 use crate::system::kubeadm_files::COMPONENTS;
@@ -15,13 +15,15 @@ use host::error::StepError;
 use host::kube::Server;
 use host::{Host, may_exist};
 use model::node_api::views::{Fault, FaultKind, NodeStatus, Service, Step};
-use model::paths::{ETCD_MEMBER, FENCED, unit};
+use model::paths::{ETCD_MEMBER, FENCED, RESTORING, unit};
 use model::ports::API_SERVER;
 use model::role::NodeSpec;
 use model::role::components::Component;
 use model::status::{State, Status, StepState};
 use model::text::hidden::short;
 
+/// The agent starts only after cloud-init and the network.
+const BOOT_GRACE_SECS: u64 = 300;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 struct Check<'a> {
@@ -39,6 +41,7 @@ pub fn check(host: &dyn Host, spec: &Result<NodeSpec, StepError>) -> NodeStatus 
         owns_vip: vip_state::has_vip(),
         has_etcd_data: may_exist(host, ETCD_MEMBER),
         fenced: may_exist(host, FENCED),
+        restoring: may_exist(host, RESTORING) || uploads::check_no_restore(host).is_err(),
         ..NodeStatus::default()
     };
     let mut check = Check { host, node: host.hostname(), status };
@@ -94,6 +97,20 @@ impl Check<'_> {
             (agent, self.status.agent, self.status.fenced)
         {
             self.service_fault(agent);
+        } else if let NodeStatus {
+            agent: None,
+            joined: true,
+            fenced: false,
+            restoring: false,
+            uptime_secs: BOOT_GRACE_SECS..,
+            ..
+        } = self.status
+        {
+            let remedy = format!(
+                "if a reset has failed, repeat it. Otherwise run `kindling node restart kindling {}`",
+                self.node
+            );
+            self.fault(FaultKind::Service, unit::AGENT, "the agent is not running".into(), remedy);
         }
     }
 

@@ -114,6 +114,12 @@ impl Run<'_> {
         self.change(action, || {
             self.interrupt_upkeep()?;
             let lock = interrupt::take_lock(self.host, "node reboot", &mut self.progress())?;
+            // Another member may have stopped during the wait for the lock.
+            if !force && let Err(error) = self.check_can_stop() {
+                drop(lock);
+                self.host.run(&systemd::command(Action::QueueStart, unit::AGENT))?;
+                return Err(error);
+            }
             self.announce(reason, &format!("stopping the services to {action}"));
             if let Ok(spec) = self.spec {
                 stop_for_reboot(self.host, spec);
