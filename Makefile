@@ -114,6 +114,7 @@ e2e-lifecycle: test-build test-tree ## Test power cuts during bootstrap, lost di
 .PHONY: e2e-operator
 e2e-operator: test-build test-tree ## Test the slow day-2 operations: libvirt, adding nodes, certificate renewal, etcd restore and upgrades (root)
 	tests/hypervisor/libvirt
+	tests/cluster/ha stacked manual
 	tests/cluster/ha later
 	tests/cluster/ha direct
 	tests/cluster/ha grown

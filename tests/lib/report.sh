@@ -26,8 +26,9 @@ say entries "$(find "$(bootctl --print-boot-path)/EFI/Linux" -name '*.efi' -prin
 say cmdline "$(cat /proc/cmdline)"
 say image "$(kindling status | sed -n 's/^image //p')"
 # Who listens: protocol, address, program.
+# shellcheck disable=SC2154  # the seed sets it; with braces, systemd would expand it
 say node-api "$(
-    umask 077 && echo "${credential-}" >/run/report.pem
+    umask 077 && echo "$credential" >/run/report.pem
     python3 - 2>&1 <<'END' | tail -n 1
 import http.client, json, ssl
 tls = ssl.create_default_context(cafile="/run/report.pem")

@@ -21,7 +21,7 @@ def simulate(unresponsive: int) -> float:
 
 def measure(count: int) -> dict[str, Any]:
     # The simulator is not what is measured, so a debug build is enough.
-    subprocess.run(["image/cargo", "build", "--locked", "--quiet", "--example", "thousand_nodes"], check=True)
+    subprocess.run(["image/cargo", "build", "--locked", "--workspace", "--example", "thousand_nodes"], check=True)
     seconds = {hung: [simulate(hung) for _ in range(count)] for hung in (0, 100)}
     subprocess.run(["tests/cluster/ha", "single", "form", "api_memory"], check=True, stdout=subprocess.DEVNULL)
     lines = pathlib.Path("build/ha-single/api-memory").read_text().splitlines()

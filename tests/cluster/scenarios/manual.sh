@@ -4,14 +4,22 @@
 
 . tests/lib/manual.sh
 
-# Scenario: A `stacked` cluster is bootstrapped and operated without a shell, by every command of the node, backup and certificate pages.
-manual() {
-    # shellcheck disable=SC2317  # replaces the function of checks.sh
-    inside() { fail "this scenario must not enter a node"; }
-    need_packages promtool:prometheus age:age
+# Scenario: A `stacked` cluster is inspected, rebooted and restored after quorum loss, by the manual's commands and without a shell.
+manual_core() {
     manual_bootstrap
     manual_inspection
     manual_credentials
+    manual_reboot
+    manual_quorum_loss
+}
+
+# Scenario: The same, with every other command of the node, backup and certificate pages.
+manual() {
+    manual_bootstrap
+    manual_inspection
+    manual_credentials
+    manual_upkeep
+    manual_reboot
     manual_maintenance
     manual_quorum_loss
     manual_new_disks
@@ -23,6 +31,9 @@ manual() {
 NEW_NODE=$(grep '^node4 = ' docs/nodes.md)
 
 manual_bootstrap() {
+    # shellcheck disable=SC2317  # replaces the function of checks.sh
+    inside() { fail "this scenario must not enter a node"; }
+    need_packages promtool:prometheus age:age
     eventually "the image has no SSH server" 1 test -e "$image/tree/usr/bin/kindling" -a ! -e "$image/tree/usr/sbin/sshd"
     # Without a host name, the kubeconfigs use the VIP. The hypervisor also gets a VM for the node that is added later.
     sed -i -e '/^host = "kubeapi/d' -e "\$a $NEW_NODE" "$work/cluster.toml"
@@ -95,7 +106,7 @@ manual_credentials() {
 is_schedulable() { [[ $(kubectl get node "$1" -o 'jsonpath={.metadata.name}{.spec.unschedulable}') == "$1" ]]; }
 api_certificate_of() { on_workstation kindling node certs "$1" | grep /apiserver.crt; }
 
-manual_maintenance() {
+manual_upkeep() {
     local before
     follow_manual nodes "Restart a service"
     eventually "the scheduler has restarted" 1 prints 'kube-scheduler +running +[1-9]' kindling node containers master2
@@ -106,12 +117,18 @@ manual_maintenance() {
     before=$(api_certificate_of master3)
     follow_manual certificates-and-secrets Certificates
     eventually "the certificate is new" 1 test "$(api_certificate_of master3)" != "$before"
+}
 
+manual_reboot() {
     follow_manual nodes "Reboot a node"
     eventually "the node was drained first" 1 section_has 'draining master2' 'master2: ready'
     eventually "it has uncordoned itself" 1 is_schedulable master2
     eventually "the revocation has survived the reboot" 1 fails_with 'has been revoked' kindling node status master2 --credential operators/on-call.pem
+    follow_manual backup-and-restore "Rejoin an etcd member"
+}
 
+manual_maintenance() {
+    local before
     kubectl -n kube-system create poddisruptionbudget dns --selector k8s-app=kube-dns --min-available 2
     before=$(kubectl -n kube-system get pods -l k8s-app=kube-dns -o 'jsonpath={.items[0].spec.nodeName}')
     eventually "a disruption budget stops a reboot" 1 fails_with 'cannot evict kube-system/coredns' kindling node reboot "$before" --yes --drain-timeout 2s
@@ -126,7 +143,6 @@ manual_maintenance() {
     eventually "etcd has a leader and no alarm" 1 section_has '^master[123] +yes +yes ' "^master3 +[0-9a-f]+ +${address[master3]}" 'no alarms'
     follow_manual backup-and-restore Defragmentation
     eventually "a healthy member is not removed" 1 fails_with 'is healthy' kindling etcd remove-member master3 --yes
-    follow_manual backup-and-restore "Rejoin an etcd member"
     within "the worker uncordons itself" 120 is_schedulable node1
 }
 
