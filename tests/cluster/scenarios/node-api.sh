@@ -42,12 +42,20 @@ node_reports() {
     eventually "the support archive is complete" 1 on_workstation kindling support --lines 10
 }
 
+# An nspawn container has no seed drive: its seed is a directory on its disk.
+attach_seed() { # MACHINE
+    local var
+    var=$(find "$work/state" -maxdepth 3 -path "*/$1/var")
+    install -D -m 600 -t "${var:?$1 has no disk}/lib/cloud/seed/nocloud" "$work/seeds/$1"/{meta-data,network-config,user-data}
+}
+
 # Scenario: An upgraded 121c2fb cluster gets the node API as the manual describes.
 released_node_api() {
     local machine
     follow_manual certificates-and-secrets "Enable the node API on an existing cluster"
     for machine in "${machines[@]}"; do
         power off "$machine"
+        attach_seed "$machine"
         power on "$machine"
         within "$machine serves the node API" 300 on_workstation kindling node status "$machine"
     done
