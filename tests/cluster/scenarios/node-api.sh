@@ -44,9 +44,8 @@ node_reports() {
 
 # An nspawn container has no seed drive: its seed is a directory on its disk.
 attach_seed() { # MACHINE
-    local var
-    var=$(find "$work/state" -maxdepth 3 -path "*/$1/var")
-    install -D -m 600 -t "${var:?$1 has no disk}/lib/cloud/seed/nocloud" "$work/seeds/$1"/{meta-data,network-config,user-data}
+    [[ -d $work/state/nodes/$1/var ]] || fail "$1 has no disk"
+    install -D -m 600 -t "$work/state/nodes/$1/var/lib/cloud/seed/nocloud" "$work/seeds/$1"/{meta-data,network-config,user-data}
 }
 
 # Scenario: An upgraded 121c2fb cluster gets the node API as the manual describes.
