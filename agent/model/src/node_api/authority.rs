@@ -1,7 +1,7 @@
 //! Derives the node API's CA and all of its certificates from one secret.
 //!
 //! Ed25519 signatures are deterministic, so the same secrets file always renders the same seeds. The certificates are
-//! valid at any date, so a wrong clock locks nobody out. Credentials are revoked instead of expiring.
+//! valid at any date, so a wrong clock cannot block access. Credentials are revoked instead of expiring.
 
 use std::net::Ipv4Addr;
 
