@@ -56,7 +56,7 @@ test-build: node-build
 	image/cargo build --locked
 node-build:
 	image/build node
-e2e e2e-ha e2e-faults e2e-lifecycle e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
+e2e e2e-ha e2e-faults e2e-lifecycle e2e-apply e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
 
 .PHONY: image
 image: build ## Bake the node image: build/image/DISTRO/kindling.{qcow2,raw}
@@ -110,6 +110,13 @@ e2e-lifecycle: test-build test-tree ## Test power cuts during bootstrap, lost di
 	tests/cluster/ha stacked form_blank lost_disk
 	tests/cluster/ha external-etcd form rebuild_etcd foreign_seed
 	tests/cluster/chaos 1 4
+
+.PHONY: e2e-apply
+e2e-apply: test-build test-tree ## Test configuration changes, their automatic revert, added nodes and rolling reboots (root)
+	tests/cluster/ha stacked form apply_core apply_crash apply_faults apply_drift apply_direct
+	tests/cluster/ha lecture form apply_classes apply_services
+	PLANES=1 tests/cluster/ha external-etcd form rolling_reboot apply_services apply_vip
+	tests/cluster/ha grown form apply_new_nodes
 
 .PHONY: e2e-operator
 e2e-operator: test-build test-tree ## Test the slow day-2 operations: libvirt, adding nodes, certificate renewal, etcd restore and upgrades (root)
@@ -166,7 +173,7 @@ fuzz: ## Fuzz every parser for one minute: READERS="cluster pem" SECONDS_EACH=60
 	tests/fuzz/run $(READERS)
 
 .PHONY: bench
-bench: build test-image ## Run the benchmarks, compared with a plain kubeadm script: WHAT="demo image simulation node_api formation vip" RUNS=3
+bench: build test-image ## Run the benchmarks, compared with a plain kubeadm script: WHAT="demo image simulation node_api apply formation vip" RUNS=3
 	tools/bench
 
 .PHONY: lint

@@ -1,9 +1,13 @@
-//! Times `kindling node status` against 1,000 simulated nodes, and prints the result as JSON. Needs root.
+//! Times `kindling node status` or a dry run of `kindling apply --cluster` against 1,000 simulated nodes, and prints the
+//! result as JSON. Needs root.
 //!
 //! Each node is the node API's real TLS server and gate, with its own address and certificate, in a private network
-//! namespace. Only the status is simulated.
+//! namespace. The responses and the Kubernetes API are simulated.
 //!
-//!     thousand_nodes KINDLING EMPTY_DIRECTORY UNRESPONSIVE_NODES
+//!     thousand_nodes KINDLING EMPTY_DIRECTORY UNRESPONSIVE_NODES status|apply
+
+#[path = "../tests/files/node_api/kubernetes.rs"]
+mod kubernetes;
 
 use std::error::Error;
 use std::net::{Ipv4Addr, TcpListener};
@@ -17,6 +21,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 
 use host::error::StepError;
+use model::config::change::{Change, Class, Comparison};
 use model::node_api::call::Call;
 use model::node_api::config::Config;
 use model::node_api::operator::Operator;
@@ -24,12 +29,15 @@ use model::node_api::views::NodeStatus;
 use model::status::State;
 use node::api::gate::{self, Backend, Reply};
 use workstation::secrets::Secrets;
+use workstation::secrets::kubeconfig::kubeconfig;
 use workstation::seeds::node_api::{admin_credential, config};
 use workstation::{cluster_file, files};
 
 const NODES: u32 = 1000;
 /// Stands for the network latency and for the checks of a real node.
 const RESPONSE_DELAY: Duration = Duration::from_millis(300);
+/// Stands for the dry runs of kubeadm on a real node.
+const COMPARISON_DELAY: Duration = Duration::from_secs(1);
 const SETTINGS: &str = r#"version = 1
 name = "large"
 kubernetes = "v1.37.2"
@@ -42,7 +50,12 @@ network = { gateway = "10.0.0.2" }
 struct HealthyNode;
 
 impl Backend for HealthyNode {
-    fn serve(&self, _: Call, _: &Operator, _: &Config) -> Result<Reply, StepError> {
+    fn serve(&self, call: Call, _: &Operator, _: &Config) -> Result<Reply, StepError> {
+        if matches!(call, Call::Compare(_)) {
+            std::thread::sleep(COMPARISON_DELAY);
+            let changes = vec![Change::drift("/etc/hosts", Class::Reload, Vec::new())];
+            return Ok(Reply::Json(json!(Comparison { joined: true, changes, ..Comparison::default() })));
+        }
         std::thread::sleep(RESPONSE_DELAY);
         let clock = OffsetDateTime::now_utc().unix_timestamp().unsigned_abs();
         Ok(Reply::Json(json!(NodeStatus { agent: Some(State::Done), clock, ..NodeStatus::default() })))
@@ -51,8 +64,8 @@ impl Backend for HealthyNode {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let [kindling, directory, unresponsive] = &args[..] else {
-        return Err("usage: thousand_nodes KINDLING EMPTY_DIRECTORY UNRESPONSIVE_NODES".into());
+    let [kindling, directory, unresponsive, what] = &args[..] else {
+        return Err("usage: thousand_nodes KINDLING EMPTY_DIRECTORY UNRESPONSIVE_NODES status|apply".into());
     };
     let unresponsive: usize = unresponsive.parse()?;
     unshare(CloneFlags::CLONE_NEWNET)?;
@@ -86,17 +99,29 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
     }
 
+    let is_apply = what == "apply";
+    let admin_conf = Path::new(directory).join("admin.conf");
+    files::write(&admin_conf, kubeconfig(&cluster, &secrets).expose().as_bytes(), 0o600)?;
+    files::write(&cluster_path.with_file_name("secrets.toml"), secrets.to_toml().expose().as_bytes(), 0o600)?;
+    kubernetes::serve(&cluster, &secrets.ca, |_| true);
+
     let start = Instant::now();
     let mut status = Command::new("prlimit");
     status
-        .args(["--nofile=1024", kindling, "node", "status", "--json", "--cluster"])
+        .env("KUBECONFIG", admin_conf)
+        .args(["--nofile=1024", kindling])
+        .args(if is_apply { ["apply", "--dry-run"] } else { ["node", "status"] })
+        .args(["--json", "--cluster"])
         .arg(cluster_path)
         .arg("--credential")
         .arg(credential);
     let output: Value = serde_json::from_slice(&status.output()?.stdout)?;
     let seconds = start.elapsed().as_secs_f64();
-    let responded =
-        output["nodes"].as_array().into_iter().flatten().filter(|it| it["result"]["agent"] == "done").count();
+    let responded = if is_apply {
+        output["diff"]["nodes"].as_array().map_or(0, Vec::len)
+    } else {
+        output["nodes"].as_array().into_iter().flatten().filter(|it| it["result"]["agent"] == "done").count()
+    };
     if responded + unresponsive != NODES as usize {
         return Err(format!("only {responded} nodes have responded").into());
     }

@@ -10,12 +10,12 @@ pub const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Operate a cluster",
         &[
-            "status", "node", "etcd", "upgrade", "snapshot", "restore", "secrets", "operator", "support",
-            "report",
+            "status", "node", "etcd", "apply", "upgrade", "reboot", "rollout", "snapshot", "restore",
+            "secrets", "operator", "support", "report",
         ],
     ),
     ("Run a cluster on this host", &["up", "power", "down"]),
-    ("On a node itself", &["apply", "certs", "reset"]),
+    ("On a node itself", &["certs", "reset"]),
     ("Reference", &["explain", "schema", "man", "completions"]),
 ];
 
@@ -33,8 +33,9 @@ Exit codes:
   0    success
   1    failure, or an unhealthy result; a retry may succeed
   2    invalid command line, or a change that was not confirmed
-  3    the node's agent or the upgrade has not finished yet
+  3    the node's agent or the rollout has not finished yet
   4    the agent has never run on this host
+  5    a dry run of `kindling apply --cluster` found a difference
   78   invalid file, or an unmet requirement; fix the cause before retrying";
 
 /// Replaces clap's single list of commands by [`GROUPS`].

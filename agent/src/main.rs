@@ -12,7 +12,7 @@ use model::text::duration;
 use node::commands::restore::RestoreOptions;
 use node::commands::support::RoleFileFlag;
 #[cfg(feature = "workstation")]
-use workstation::access::{ClusterAccess, in_cluster_directory};
+use workstation::access::{ClusterAccess, in_cluster_directory, is_cluster_file};
 
 #[derive(Parser)]
 #[command(
@@ -37,6 +37,20 @@ pub enum Command {
     #[cfg(feature = "workstation")]
     #[command(flatten)]
     Workstation(workstation::cli::Command),
+    /// Change a running cluster to match its cluster file or, on a node, apply the role file
+    #[cfg_attr(
+        feature = "workstation",
+        command(
+            after_help = "Examples:\n  kindling apply --cluster --dry-run\n  kindling apply --cluster prod/cluster.toml --yes\n  kindling apply --cluster --direct cp1"
+        )
+    )]
+    Apply {
+        #[command(flatten)]
+        options: node::commands::apply::Options,
+        #[cfg(feature = "workstation")]
+        #[command(flatten)]
+        remote: Box<workstation::apply::Flags>,
+    },
     /// Print the bootstrap steps and files of a node; change nothing
     #[cfg_attr(
         feature = "workstation",
@@ -164,6 +178,7 @@ fn is_about_cluster(access: &ClusterAccess, node_flag: Option<&str>) -> Result<b
 fn run(cli: Cli) -> CliResult {
     let reads_secrets = match &cli.command {
         Command::Workstation(command) => command.reads_secrets(),
+        Command::Apply { remote, .. } => remote.is_given(),
         Command::Plan(plan) => plan.target.reads_secrets(),
         Command::Snapshot { what } => matches!(what, Snapshot::Workstation(_)),
         Command::Restore { options, .. } => options.snapshot.starts_with("s3:"),
@@ -186,6 +201,23 @@ fn run(cli: Cli) -> CliResult {
             }
             None => run_on_node(Command::Plan(plan)),
         },
+        Command::Apply { options, remote } if remote.is_given() => match options.role_file.explicit_path() {
+            None => remote.run(&cx, options.dry_run),
+            Some(_) => Err(CliError::new(
+                Exit::Usage,
+                "a role file applies only on a node, not to a whole cluster",
+                "pass the cluster file with --cluster FILE",
+            )),
+        },
+        Command::Apply { options, .. }
+            if options.role_file.explicit_path().map_or_else(in_cluster_directory, is_cluster_file) =>
+        {
+            Err(CliError::new(
+                Exit::Config,
+                "without --cluster, this command configures the local host from a role file",
+                "to change a running cluster, run `kindling apply --cluster FILE`",
+            ))
+        }
         Command::Restore { options: RestoreOptions { role_file: Some(_), .. }, remote }
             if remote.is_given() =>
         {
@@ -239,6 +271,7 @@ fn run_on_node(command: Command) -> CliResult {
         Command::Snapshot { what: Snapshot::Now { here, dry_run, .. } } => here.run(dry_run),
         Command::Snapshot { what: Snapshot::List { json, .. } } => node::commands::snapshot::show(json),
         Command::Restore { options, .. } => node::commands::restore::restore(&options),
+        Command::Apply { options, .. } => options.run(),
         Command::Node(command) => command.run(),
         Command::Completions { shell } => completion::completions(shell),
         #[cfg(feature = "workstation")]

@@ -12,16 +12,20 @@ MEMORY_AIM_MB = 10
 STATUS_AIM_SECONDS = 10
 
 
-def simulate(unresponsive: int) -> float:
+def simulate(unresponsive: int, what: str = "status") -> float:
     with tempfile.TemporaryDirectory() as directory:
-        command = ["target/debug/examples/thousand_nodes", KINDLING, directory, str(unresponsive)]
+        command = ["target/debug/examples/thousand_nodes", KINDLING, directory, str(unresponsive), what]
         output = subprocess.run(command, check=True, stdout=subprocess.PIPE, timeout=300).stdout
     return float(json.loads(output)["seconds"])
 
 
-def measure(count: int) -> dict[str, Any]:
+def build_simulator() -> None:
     # The simulator is not what is measured, so a debug build is enough.
     subprocess.run(["image/cargo", "build", "--locked", "--workspace", "--example", "thousand_nodes"], check=True)
+
+
+def measure(count: int) -> dict[str, Any]:
+    build_simulator()
     seconds = {hung: [simulate(hung) for _ in range(count)] for hung in (0, 100)}
     subprocess.run(["tests/cluster/ha", "single", "form", "api_memory"], check=True, stdout=subprocess.DEVNULL)
     lines = pathlib.Path("build/ha-single/api-memory").read_text().splitlines()

@@ -15,6 +15,8 @@ pub enum Exit {
     Running,
     /// `kindling status`: the agent has never run on this host.
     NeverRan,
+    /// `kindling apply --cluster --dry-run`: the cluster differs from the cluster file.
+    Differs,
     /// A file is invalid, or a requirement is not met (EX_CONFIG in sysexits.h). The operator must fix the cause, so
     /// the unit does not retry.
     Config,
@@ -32,6 +34,7 @@ impl Exit {
             Self::Usage => 2,
             Self::Running => 3,
             Self::NeverRan => 4,
+            Self::Differs => 5,
             Self::Config => 78,
             // As in a shell, a signal results in 128 plus its number.
             Self::Interrupted => 130,

@@ -4,11 +4,13 @@
 //! - [`role`]: a role file and the validated node spec that is made from it.
 //! - [`render`]: from a node spec to the text of a file, one file a format.
 //! - [`status`]: what the agent records and prints; [`pki`]: certificates and keys; [`upgrade`]: who changes next.
+//! - [`config`]: the differences between the cluster file and a running node.
 //! - [`paths`], [`ports`]: where everything lies and listens on a node.
 
 #[macro_use]
 pub mod text;
 
+pub mod config;
 pub mod cri_socket;
 pub mod error;
 pub mod file_spec;

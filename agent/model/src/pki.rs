@@ -99,8 +99,38 @@ pub struct Leaf<'a> {
 
 /// Makes a key, P-256 for its small cost, and a certificate for it that `ca` signs.
 pub fn issue(ca: &Pair, leaf: &Leaf<'_>, now: OffsetDateTime) -> Result<Pair, PkiError> {
+    let usages = [
+        Some(ExtendedKeyUsagePurpose::ClientAuth),
+        leaf.server.then_some(ExtendedKeyUsagePurpose::ServerAuth),
+    ];
+    sign(ca, leaf, &KeyPair::generate()?, usages.into_iter().flatten().collect(), now)
+}
+
+/// Issues the API server's certificate for its existing `key`, with kubeadm's subject, usage and validity period.
+pub fn api_server(
+    ca: &Pair,
+    key: &str,
+    names: &[String],
+    now: OffsetDateTime,
+) -> Result<Certificate, PkiError> {
+    let leaf = Leaf {
+        common_name: "kube-apiserver",
+        organization: None,
+        names,
+        server: true,
+        life: Duration::days(365),
+    };
+    Ok(sign(ca, &leaf, &KeyPair::from_pem(key)?, vec![ExtendedKeyUsagePurpose::ServerAuth], now)?.certificate)
+}
+
+fn sign(
+    ca: &Pair,
+    leaf: &Leaf<'_>,
+    key: &KeyPair,
+    usages: Vec<ExtendedKeyUsagePurpose>,
+    now: OffsetDateTime,
+) -> Result<Pair, PkiError> {
     let issuer = Issuer::from_ca_cert_pem(&ca.certificate, KeyPair::from_pem(ca.key.expose())?)?;
-    let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(leaf.names)?;
     let named = named(leaf.common_name, now, leaf.life);
     params.distinguished_name = named.distinguished_name;
@@ -109,13 +139,10 @@ pub fn issue(ca: &Pair, leaf: &Leaf<'_>, now: OffsetDateTime) -> Result<Pair, Pk
         params.distinguished_name.push(DnType::OrganizationName, organization);
     }
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    if leaf.server {
-        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
-    }
+    params.extended_key_usages = usages;
     params.use_authority_key_identifier_extension = true;
-    let certificate = params.signed_by(&key, &issuer)?;
-    Ok(Pair::new(&certificate.pem(), &key))
+    let certificate = params.signed_by(key, &issuer)?;
+    Ok(Pair::new(&certificate.pem(), key))
 }
 
 /// Makes a client certificate with the rights of cluster-admin, as in kubeadm's super-admin.conf. Unlike
@@ -261,6 +288,11 @@ pub fn outdated(pair: &Pair, ca: &Certificate, leaf: &Leaf<'_>, now: OffsetDateT
         (end - now < leaf.life / 2 && possible - end > Duration::days(1))
             .then(|| format!("expires in {} days", (end - now).whole_days()))
     })
+}
+
+/// Returns the subject alternative names of a PEM certificate, or `None` if it cannot be parsed.
+pub fn alternative_names(certificate: &str) -> Option<BTreeSet<String>> {
+    with(&certificate.parse().ok()?, |certificate| Some(names_of(certificate)))
 }
 
 /// The alternative names, as text.

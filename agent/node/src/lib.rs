@@ -1,10 +1,11 @@
-//! The agent and the services that run on a node. The crate has four layers, and no layer imports from a layer above
+//! The agent and the services that run on a node. The crate has five layers, and no layer imports from a layer above
 //! it:
 //!
 //! 1. [`commands`] parses options, prints output, and returns exit codes.
 //! 2. [`api`] serves the node API.
-//! 3. [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`vip`] and [`reset`] are the features. None imports another.
-//! 4. [`system`] contains the code that several features share.
+//! 3. [`reconfigure`] changes a running node, using the bootstrap plan.
+//! 4. [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`vip`] and [`reset`] are the features. None imports another.
+//! 5. [`system`] contains the code that several features share.
 //!
 //! `tools/house --check` enforces these import rules.
 
@@ -16,6 +17,7 @@ pub mod backup;
 pub mod bootstrap;
 pub mod certs;
 pub mod commands;
+pub mod reconfigure;
 pub mod reset;
 pub mod rollout;
 pub mod system;

@@ -19,6 +19,7 @@ mod node_api;
 mod orders;
 mod post_boot;
 mod preflight;
+mod reconfigure;
 mod released;
 mod repair;
 mod reset;

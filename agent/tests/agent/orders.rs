@@ -135,6 +135,6 @@ fn stored_plan_of_version_2_and_its_assignment_are_read_whole_and_verified() {
         serde_json::from_str(include_str!("../data/upgrade-plan-2/assignment.json")).unwrap();
     assert_eq!((assignment.task, assignment.verify("master1", plan, verifier)), (Task::Revert, Ok(())));
 
-    let newer = Recorded(config_map.replace(r#"{\"version\":2"#, r#"{\"version\":3"#));
+    let newer = Recorded(config_map.replace(r#"{\"version\":2"#, r#"{\"version\":99"#));
     assert!(upgrade::read(&newer).unwrap_err().to_string().ends_with("needs a newer Kindling"));
 }

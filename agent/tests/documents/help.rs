@@ -66,6 +66,8 @@ fn every_command_that_changes_something_has_a_dry_run() {
         "snapshot list",
         "upgrade status",
         "upgrade watch",
+        "rollout status",
+        "rollout watch",
         "etcd members",
         "etcd status",
         "operator list",

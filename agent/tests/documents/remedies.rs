@@ -155,7 +155,7 @@ fn kindling_problem(arguments: &[&str]) -> Option<String> {
     const SAMPLES: &[&str] = &["cp1", "kubelet", "1", "10m", "127.0.0.1:8080"];
     let mut definition = command();
     let name = *arguments.first()?;
-    if NODE_SUBCOMMANDS.contains(&name)
+    if (NODE_SUBCOMMANDS.contains(&name) && !arguments.starts_with(&["apply", "--cluster"]))
         || definition.find_subcommand(name).is_some_and(clap::Command::is_hide_set)
         || (name == "status" && arguments.contains(&"--wait"))
     {

@@ -2,7 +2,9 @@
 
 use std::fs;
 
+use crate::support::cluster_file;
 use crate::support::*;
+use model::config::network::NodeNetwork;
 use model::role::types::RoleName;
 use workstation::cluster_file::Cluster;
 use workstation::secrets::new;
@@ -73,6 +75,30 @@ fn its_networkd_renderer_sets_address_route_and_servers() {
         ] {
             assert!(network.lines().any(|l| l == line), "no line {line} in\n{network}");
         }
+    }
+}
+
+/// Otherwise `kindling apply --cluster` would find a difference on a new node, and reboot the node.
+#[test]
+fn network_settings_are_read_back_from_the_files_of_cloud_init() {
+    let edit = r#"network = { mtu = 1400, search = ["b.test", "a.test"], dns = ["10.0.0.9", "10.0.0.8"] }
+        nodes.node1.cards = [{ mac = "52:54:00:AA:00:01" }, { mac = "52:54:00:aa:00:02", address = "10.7.0.7/24" }]"#;
+    for interface in ["", "network.interface = 'ens3'"] {
+        let (scratch, cluster) =
+            (Scratch::new(), cluster(&cluster_file(&[new::EXAMPLES[1].1, edit, interface])));
+        let node = cluster.node("node1").unwrap();
+        let input = scratch.write("network-config", &seeds::seed::network_config(&cluster, node));
+        let line = format!(
+            "devel net-convert --kind yaml -O networkd -D debian -p {} -d {}",
+            input.display(),
+            scratch.0.display()
+        );
+        let Some((good, text)) = run(CLOUD_INIT, &Vec::from_iter(line.split(' '))) else { return };
+        assert!(good, "{text}");
+        let files = fs::read_dir(scratch.path("etc/systemd/network")).unwrap();
+        let texts = Vec::from_iter(files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()));
+        let wanted = seeds::node_config(&cluster, node, seeds::role_file(&cluster, &dummies(), node)).network;
+        assert_eq!(NodeNetwork::parse(texts.iter().map(String::as_str), node.address), wanted);
     }
 }
 

@@ -183,3 +183,23 @@ pub fn forms(secret: &str) -> Vec<String> {
     }
     forms
 }
+
+/// Merges tables key by key, and replaces any other value.
+fn merge(into: &mut toml::Table, from: toml::Table) {
+    for (key, value) in from {
+        match (into.get_mut(&key), value) {
+            (Some(toml::Value::Table(into)), toml::Value::Table(from)) => merge(into, from),
+            (_, value) => {
+                into.insert(key, value);
+            }
+        }
+    }
+}
+
+pub fn cluster_file(parts: &[&str]) -> String {
+    let mut whole = toml::Table::new();
+    for part in parts {
+        merge(&mut whole, part.parse().unwrap_or_else(|error| panic!("{error}\n{part}")));
+    }
+    whole.to_string()
+}

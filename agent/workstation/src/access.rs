@@ -8,6 +8,7 @@ use crate::flags::{ClusterFile, DEFAULT_CLUSTER_FILE};
 use host::api::kubeconfig::Kubeconfig;
 use model::error::{CliError, Exit};
 use model::paths::ROLE_FILE;
+use model::role::RoleFile;
 
 /// Where `kindling render` writes the admin kubeconfig by default.
 const RENDERED_KUBECONFIG: &str = "seeds/admin.conf";
@@ -18,12 +19,17 @@ pub struct ClusterAccess {
     pub file: ClusterFile,
     /// The admin kubeconfig [default: seeds/admin.conf; if that does not exist, $KUBECONFIG]
     #[arg(long, value_name = "FILE", global = true)]
-    kubeconfig: Option<PathBuf>,
+    pub kubeconfig: Option<PathBuf>,
 }
 
 /// Whether this process runs on a workstation, in a directory with a cluster file.
 pub fn in_cluster_directory() -> bool {
     Path::new(DEFAULT_CLUSTER_FILE).exists() && !Path::new(ROLE_FILE).exists()
+}
+
+pub fn is_cluster_file(path: &Path) -> bool {
+    path.is_file()
+        && host::input_file::read_text(path).is_ok_and(|text| RoleFile::is_in(&text) == Some(false))
 }
 
 impl ClusterAccess {

@@ -99,22 +99,29 @@ pub struct Inputs {
 }
 
 impl Inputs {
-    /// Loads both files and prints their warnings. The error lists every problem in both.
     pub fn load(&self, cx: &Context, expired: Expired) -> Result<(Cluster, Secrets), CliError> {
-        let cluster = cluster_file::load(self.cluster_file.path());
-        let known = cluster.as_ref().ok().map(|(cluster, _)| cluster);
-        let secrets =
-            Secrets::load_with(&self.secrets_file.file(cx), known, time::OffsetDateTime::now_utc(), expired);
-        match (cluster, secrets) {
-            (Ok((cluster, warnings)), Ok((secrets, more))) => {
-                for report in [warnings, more].iter().filter(|report| !report.problems.is_empty()) {
-                    eprintln!("{report}");
-                }
-                Ok((cluster, secrets))
+        load_inputs(self.cluster_file.path(), &self.secrets_file.file(cx), expired)
+    }
+}
+
+/// Loads both files and prints their warnings. The error lists every problem in both.
+pub fn load_inputs(
+    cluster_file: &Path,
+    secrets_file: &SecretsFile,
+    expired: Expired,
+) -> Result<(Cluster, Secrets), CliError> {
+    let cluster = cluster_file::load(cluster_file);
+    let known = cluster.as_ref().ok().map(|(cluster, _)| cluster);
+    let secrets = Secrets::load_with(secrets_file, known, time::OffsetDateTime::now_utc(), expired);
+    match (cluster, secrets) {
+        (Ok((cluster, warnings)), Ok((secrets, more))) => {
+            for report in [warnings, more].iter().filter(|report| !report.problems.is_empty()) {
+                eprintln!("{report}");
             }
-            (cluster, secrets) => {
-                Err(CliError::InvalidFiles([cluster.err(), secrets.err()].into_iter().flatten().collect()))
-            }
+            Ok((cluster, secrets))
+        }
+        (cluster, secrets) => {
+            Err(CliError::InvalidFiles([cluster.err(), secrets.err()].into_iter().flatten().collect()))
         }
     }
 }

@@ -6,6 +6,7 @@ extern crate model;
 
 pub mod access;
 mod admin_key;
+pub mod apply;
 pub mod cli;
 pub mod cluster_file;
 pub mod endpoint;

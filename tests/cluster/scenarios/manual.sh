@@ -188,7 +188,7 @@ manual_new_disks() {
 
 manual_removal() {
     echo "$NEW_NODE" >>"$work/cluster.toml"
-    follow_manual nodes "2. Render its seed"
+    follow_manual nodes "2. Apply the file"
     power new-disk node4
     eventually "a running node is not taken for dead" 1 fails_with 'the node is running' kindling node remove master3 --gone --yes
     power off master3

@@ -9,6 +9,7 @@ pub mod dns;
 pub mod endpoint;
 pub mod etcd;
 pub mod events;
+pub mod flannel;
 pub mod formation;
 pub mod kept;
 pub mod kubeadm_addons;

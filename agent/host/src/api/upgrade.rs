@@ -32,10 +32,13 @@ use model::image::VERSION_LABEL;
 use model::order::{Invalid, Kind, Signature, Signer, UnusableKey, Verifier};
 use model::role::types::{KubernetesVersion, RoleName};
 use model::upgrade::{
-    ASSIGNMENT, Assignment, DesiredState, NodeStatus, PLAN_VERSION, Phase, Plan, REPORT, State, UpgradeSpec,
+    ASSIGNMENT, Assignment, DesiredState, NodeStatus, Phase, Plan, REPORT, State, UpgradeSpec,
+    WORK_PLAN_VERSION,
 };
 
 pub const NAME: &str = "kindling-upgrade";
+/// The ConfigMap that keeps the state of the last upgrade while [`NAME`] holds other work, so that a rollback stays possible.
+pub const LAST_UPGRADE: &str = "kindling-last-upgrade";
 const PLAN: &str = "plan";
 const SIGNATURE: &str = "signature";
 const DESIRED_STATE: &str = "wish";
@@ -119,13 +122,21 @@ impl UpgradeState {
 /// Returns an error if a value in the ConfigMap cannot be parsed. Such a value must not be ignored, because another
 /// version of Kindling may have written it.
 pub fn read(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
-    read_in(api, KUBE_SYSTEM)
+    read_in(api, KUBE_SYSTEM, NAME)
 }
 
-fn read_in(api: &impl Reader, namespace: &str) -> Result<Option<UpgradeState>, KubeError> {
-    let Some(ConfigMap { data, .. }) = api.find_config_map(namespace, NAME)? else { return Ok(None) };
+/// Reads the state of the last upgrade, even if other work has followed it.
+pub fn read_last_upgrade(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
+    match read(api)? {
+        Some(state) if !state.upgrade_spec.plan.work.is_upgrade() => read_in(api, KUBE_SYSTEM, LAST_UPGRADE),
+        state => Ok(state),
+    }
+}
+
+fn read_in(api: &impl Reader, namespace: &str, name: &str) -> Result<Option<UpgradeState>, KubeError> {
+    let Some(ConfigMap { data, .. }) = api.find_config_map(namespace, name)? else { return Ok(None) };
     let plan: Plan = parse(&data, PLAN)?;
-    if plan.version > PLAN_VERSION {
+    if plan.version > WORK_PLAN_VERSION {
         let reason = format!("the plan has format version {}, which needs a newer Kindling", plan.version);
         return Err(KubeError::Answer { path: super::paths::UPGRADE_STATE.to_owned(), reason });
     }
@@ -165,7 +176,7 @@ pub fn read_as_node(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError
 /// Reads the copy of the upgrade state in `kube-public`, for hosts without API credentials. Returns `None` if access is
 /// denied or there is no copy.
 pub fn read_public(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
-    none_if_denied(read_in(api, KUBE_PUBLIC))
+    none_if_denied(read_in(api, KUBE_PUBLIC, NAME))
 }
 
 fn none_if_denied(

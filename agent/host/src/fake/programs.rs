@@ -376,6 +376,8 @@ impl Fake {
                 let mut disk = self.disk.borrow_mut();
                 if let Some(file) = disk.files.get(Path::new(target)).cloned() {
                     disk.files.insert(path.into(), file);
+                } else if path == model::paths::LOCALTIME {
+                    disk.files.remove(Path::new(path));
                 }
                 Ok(String::new())
             }

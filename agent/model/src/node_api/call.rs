@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::operation::{Operation, OperationRequest, SERVICES};
 use super::operator::Access;
 use super::{Id, MAX_REQUEST_BYTES, Refusal};
+use crate::config::{CompareRequest, MAX_CONFIG_BYTES, Staged};
 use crate::text::hidden::shown;
 
 /// The files of a snapshot directory, which are the only files that can be uploaded or downloaded.
@@ -36,10 +37,12 @@ pub enum View {
     Versions,
     /// The role file without its secrets.
     Config,
+    /// The current or last trial of a configuration change.
+    Trial,
 }
 
 impl View {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Status,
         Self::Record,
         Self::Services,
@@ -52,6 +55,7 @@ impl View {
         Self::Etcd,
         Self::Versions,
         Self::Config,
+        Self::Trial,
     ];
 
     pub fn name(self) -> &'static str {
@@ -68,6 +72,7 @@ impl View {
             Self::Etcd => "etcd",
             Self::Versions => "versions",
             Self::Config => "config",
+            Self::Trial => "trial",
         }
     }
 }
@@ -129,6 +134,13 @@ pub enum Call {
         file: &'static str,
     },
     Revoke(BTreeSet<Id>),
+    /// Compares the node with a configuration, and changes nothing.
+    Compare(Box<CompareRequest>),
+    Stage(Box<Staged>),
+    /// Confirms the trial of this revision.
+    Confirm(String),
+    /// Makes the node check for a rollout now, instead of within the next minute.
+    Wake,
 }
 
 impl Call {
@@ -163,6 +175,10 @@ impl Call {
                 Self::Download { snapshot: json(&body)?, file: snapshot_file(file)? }
             }
             ("POST", ["v1", "revocations"]) => Self::Revoke(json(&body)?),
+            ("POST", ["v1", "config", "compare"]) => Self::Compare(json_within(&body, MAX_CONFIG_BYTES)?),
+            ("PUT", ["v1", "config", "staged"]) => Self::Stage(json_within(&body, MAX_CONFIG_BYTES)?),
+            ("POST", ["v1", "config", "confirm"]) => Self::Confirm(json(&body)?),
+            ("POST", ["v1", "rollout", "wake"]) => Self::Wake,
             _ => return Err(unknown()),
         };
         call.validate().map(|()| call)
@@ -214,6 +230,10 @@ impl Call {
             Self::DiscardUpload(id) => ("DELETE", format!("/v1/uploads/{id}"), Vec::new()),
             Self::Download { snapshot, file } => ("POST", format!("/v1/downloads/{file}"), body(snapshot)),
             Self::Revoke(ids) => ("POST", "/v1/revocations".into(), body(ids)),
+            Self::Compare(request) => ("POST", "/v1/config/compare".into(), body(request)),
+            Self::Stage(staged) => ("PUT", "/v1/config/staged".into(), body(staged)),
+            Self::Confirm(revision) => ("POST", "/v1/config/confirm".into(), body(revision)),
+            Self::Wake => ("POST", "/v1/rollout/wake".into(), Vec::new()),
         }
     }
 
@@ -226,6 +246,10 @@ impl Call {
             | Self::Progress(_)
             | Self::Upload { .. }
             | Self::Download { .. }
+            | Self::Compare(_)
+            | Self::Stage(_)
+            | Self::Confirm(_)
+            | Self::Wake
             | Self::DiscardUpload(_) => Access::Admin,
             Self::Get(_) | Self::Metrics => Access::Viewer,
         }
@@ -234,7 +258,17 @@ impl Call {
     /// Describes a change or a download for the audit log. Returns `None` for any other call.
     pub fn change(&self) -> Option<String> {
         match self {
-            Self::Get(_) | Self::Metrics | Self::Logs(_) | Self::Progress(_) => None,
+            Self::Get(_)
+            | Self::Metrics
+            | Self::Logs(_)
+            | Self::Progress(_)
+            | Self::Compare(_)
+            | Self::Wake => None,
+            Self::Stage(staged) => {
+                let keys = Vec::from_iter(staged.approved.iter().map(|change| &change.key));
+                Some(format!("staging of configuration {:?}, which changes {keys:?}", staged.revision))
+            }
+            Self::Confirm(revision) => Some(format!("confirmation of configuration {revision:?}")),
             Self::Start(id, request) => Some(format!("operation {id}: {}", serde_json::json!(request))),
             Self::Upload { id, file, offset, bytes } => {
                 Some(format!("upload {id}: {} bytes of {file} at offset {offset}", bytes.len()))
@@ -256,10 +290,14 @@ fn is_plain_name(name: &str) -> bool {
 }
 
 fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
-    if body.len() > MAX_REQUEST_BYTES {
+    json_within(body, MAX_REQUEST_BYTES)
+}
+
+fn json_within<T: DeserializeOwned>(body: &[u8], max_bytes: usize) -> Result<T, Refusal> {
+    if body.len() > max_bytes {
         return Err(Refusal::new(
             413,
-            format!("the request is larger than {} KiB", MAX_REQUEST_BYTES >> 10),
+            format!("the request is larger than {} KiB", max_bytes >> 10),
             "send a smaller request",
         ));
     }

@@ -50,6 +50,12 @@ pub enum Operation {
     },
     TakeSnapshot,
     UpdateKubelet,
+    /// Starts the trial of the staged configuration. `force` skips the check for etcd quorum.
+    Apply {
+        revision: String,
+        timeout_secs: u32,
+        force: bool,
+    },
     /// On a control plane node: cordons and drains `node`. That node uncordons itself in any boot after `boot_id`.
     Drain {
         node: DnsName,

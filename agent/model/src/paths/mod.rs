@@ -64,6 +64,22 @@ pub const UPLOADS: &str = "/var/lib/kindling/uploads";
 pub const FENCED: &str = "/var/lib/kindling/fenced";
 /// A marker file that exists from the moment that a node sets its etcd data aside until its new member votes.
 pub const REJOINING: &str = "/var/lib/kindling/rejoining";
+/// The state of `kindling apply --cluster` on this node. It contains passwords.
+pub const CONFIG_STATE: &str = "/var/lib/kindling/config";
+/// The configuration that the node has received, until it is committed.
+pub const CONFIG_STAGED: &str = "/var/lib/kindling/config/staged.json";
+/// The state of the current or last trial of a configuration.
+pub const CONFIG_TRIAL: &str = "/var/lib/kindling/config/trial.json";
+/// What the current trial must restore in order to revert.
+pub const CONFIG_UNDO: &str = "/var/lib/kindling/config/undo.json";
+/// While this file exists, the settings in [`ACCEPTED_ROLE_FILE`] take precedence over those in the seed.
+pub const CONFIG_APPLIED: &str = "/var/lib/kindling/config/applied.json";
+/// The confirmation or rejection of the current trial.
+pub const CONFIG_VERDICT: &str = "/run/kindling/config-verdict.json";
+/// The requests and results of the comparisons that the node API is serving.
+pub const COMPARISONS: &str = "/run/kindling/comparisons";
+/// The temporary output of kubeadm's dry runs.
+pub const KUBEADM_PREVIEWS: &str = "/run/kindling/previews";
 pub const STATUS_FILE: &str = "/var/lib/kindling/status.json";
 /// A copy of the last role file that was applied, scrubbed. cloud-init replaces [`ROLE_FILE`] before the agent can
 /// refuse a seed, and the CA key of an external etcd is in no other file.
@@ -169,6 +185,9 @@ pub const ROOTS_IN_CONTAINER: &str = "/boot/roots";
 pub const SEED: &str = "/var/lib/cloud/instance";
 /// A mark that all that cloud-init wrote of the seed is on stable storage. Without it the next boot begins with the seed anew.
 pub const SEED_IS_READ: &str = "/var/lib/cloud/instance/kindling";
+/// The instance ID of the seed that the node booted with.
+pub const SEED_ID: &str = "/var/lib/cloud/data/instance-id";
+pub const NETWORK_FILES: &str = "/etc/systemd/network";
 pub const HOSTNAME: &str = "/etc/hostname";
 pub const HOSTS: &str = "/etc/hosts";
 /// A link to the time zone.
@@ -272,6 +291,7 @@ pub mod unit {
     pub const SNAPSHOT: &str = "kindling-snapshot.service";
     pub const API: &str = "kindling-api.service";
     pub const UPGRADE: &str = "kindling-upgrade.service";
+    pub const TRIAL: &str = "kindling-trial.service";
     pub const CERTS: &str = "kindling-certs.service";
     pub const HAPROXY: &str = "haproxy.service";
     pub const NGINX: &str = "nginx.service";

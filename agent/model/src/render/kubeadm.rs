@@ -98,6 +98,39 @@ pub fn kubeadm_join(
         .with("timeouts", timeouts(env))])
 }
 
+/// Renders the configuration for a dry run of kubeadm, which previews this node's files. It contains no secret.
+///
+/// On a worker, kubeadm takes the CA certificate without its key for an incomplete external CA. `certificates` is the
+/// empty directory that a worker uses instead.
+pub fn kubeadm_preview(
+    spec: &NodeSpec,
+    kubernetes: &Kubernetes,
+    env: &Environment,
+    patch_directory: &str,
+    certificates: &str,
+) -> String {
+    let init = document("InitConfiguration")
+        .with("localAPIEndpoint", local_endpoint(spec))
+        .with("nodeRegistration", registration(spec, kubernetes, env))
+        .with_some("patches", patches(kubernetes, env).map(|_| Map::new().with("directory", patch_directory)))
+        .with("timeouts", timeouts(env));
+    let cluster = match spec.control_plane() {
+        Some(cp) => cluster_configuration(spec, cp, env),
+        None => document("ClusterConfiguration")
+            .with("kubernetesVersion", kubernetes.version.to_string())
+            .with("certificatesDir", certificates)
+            .with("networking", networking(kubernetes)),
+    };
+    documents([init, cluster, kubelet_configuration(kubernetes, env)])
+}
+
+fn networking(kubernetes: &Kubernetes) -> Map {
+    Map::new()
+        .with("dnsDomain", kubernetes.networking.dns_domain.as_str())
+        .with("podSubnet", kubernetes.networking.pods.to_string())
+        .with("serviceSubnet", kubernetes.networking.services.to_string())
+}
+
 fn init_configuration(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Environment) -> Map {
     let token = Map::new()
         .with("token", cp.kubernetes.token.expose())
@@ -115,7 +148,7 @@ fn init_configuration(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Environment)
         .with("timeouts", timeouts(env))
 }
 
-fn cluster_configuration(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Environment) -> Map {
+pub fn cluster_configuration(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Environment) -> Map {
     let kubernetes = &cp.kubernetes;
     let api_server = Map::new()
         .with("certSANs", certificate_names(spec, cp))
@@ -129,13 +162,7 @@ fn cluster_configuration(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Environme
         .with_some("imageRepository", kubernetes.images.image_repository.clone())
         // With kubeadm's RSA, keys and handshakes take a tenth of the processors' time in a formation.
         .with("encryptionAlgorithm", "ECDSA-P256")
-        .with(
-            "networking",
-            Map::new()
-                .with("dnsDomain", kubernetes.networking.dns_domain.as_str())
-                .with("podSubnet", kubernetes.networking.pods.to_string())
-                .with("serviceSubnet", kubernetes.networking.services.to_string()),
-        )
+        .with("networking", networking(kubernetes))
         .with("apiServer", api_server)
         .with_some("controllerManager", component(&cp.arguments.controller_manager_args, env))
         .with_some("scheduler", component(&cp.arguments.scheduler_args, env))
@@ -189,6 +216,17 @@ fn certificate_names(spec: &NodeSpec, cp: &ControlPlaneRole) -> Vec<String> {
     let mut seen = std::collections::BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));
     names
+}
+
+/// Returns all names in the API server's certificate, including those that kubeadm adds (`GetAPIServerAltNames`).
+pub fn api_server_names(spec: &NodeSpec, cp: &ControlPlaneRole) -> Vec<String> {
+    let networking = &cp.kubernetes.networking;
+    let service = ["kubernetes", "kubernetes.default", "kubernetes.default.svc"].map(str::to_owned);
+    let mut names: std::collections::BTreeSet<String> =
+        certificate_names(spec, cp).into_iter().chain(service).collect();
+    names.extend([spec.name.to_string(), format!("kubernetes.default.svc.{}", networking.dns_domain)]);
+    names.extend(networking.services.net().hosts().next().map(|address| address.to_string()));
+    names.into_iter().collect()
 }
 
 /// The KubeletConfiguration that joining nodes read from the cluster. It holds for all machines, which are of one

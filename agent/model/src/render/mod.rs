@@ -28,7 +28,10 @@ pub use haproxy::{HAPROXY_BACKEND, HEALTH_PATH, haproxy, haproxy_checks};
 pub use hosts::hosts;
 pub use keepalived::{PENALTY, keepalived};
 pub use kernel::{modules, modules_conf, sysctl_conf, sysctls};
-pub use kubeadm::{Environment, kubeadm_form, kubeadm_init, kubeadm_join, kubeadm_repair, kubelet_patch};
+pub use kubeadm::{
+    Environment, api_server_names, cluster_configuration, kubeadm_form, kubeadm_init, kubeadm_join,
+    kubeadm_preview, kubeadm_repair, kubelet_patch,
+};
 pub use nginx::{nginx, nginx_server};
 pub use upgrade::kubeadm_upgrade;
 pub use watched::watched;

@@ -22,8 +22,13 @@ pub enum Task {
     Drain,
     /// Reboot into the new image.
     Boot,
-    /// Reboot into [`Baseline::image`], because the node failed its health checks with the new image.
+    /// Reboot into [`Baseline::image`], because the node failed its health checks with the new image. In a
+    /// configuration change, revert to the previous configuration.
     Revert,
+    /// Activate the staged configuration or, in a rolling reboot, reboot.
+    Apply,
+    /// Keep the new configuration. Without this task, the node reverts the configuration.
+    Confirm,
 }
 
 impl Task {
@@ -52,8 +57,7 @@ pub struct Assignment {
     pub task: Task,
     /// When the task was assigned, in seconds since the epoch.
     pub since: u64,
-    /// Whether the node was already cordoned before the upgrade drained it. If so, the upgrade does not uncordon the
-    /// node.
+    /// Whether the rollout must not uncordon the node: the node was already cordoned, or is changed without a drain.
     #[serde(default)]
     pub cordoned_before: bool,
     /// `None` if the node is not checked after its reboot: in a rollback, and on a host without a Node object.
@@ -72,7 +76,7 @@ impl Assignment {
 
     /// Whether the upgrade cordoned the node and must therefore uncordon it.
     pub fn has_cordoned(&self) -> bool {
-        matches!(self.task, Task::Drain | Task::Boot | Task::Revert) && !self.cordoned_before
+        !matches!(self.task, Task::Stage | Task::Etcd | Task::Kubeadm) && !self.cordoned_before
     }
 
     /// Signs the assignment for the node `node`.

@@ -5,18 +5,23 @@
 //! and removes each assignment when its task is complete. All state is stored in the cluster, and [`next()`] decides
 //! from that state alone. Another control plane node can therefore take over as coordinator at any time.
 //!
+//! The same coordinator rolls out configuration changes and reboots; see [`Work`].
+//!
 //! The serialized names `kindling/turn`, `turn` and `goesBack` must not be renamed, because released agents read them.
 
 mod assignment;
 mod next;
 mod node_state;
 mod transition;
+mod work;
+mod work_steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::change::Outage;
 use crate::role::types::{KubernetesVersion, RoleName};
 use crate::window::Window;
 
@@ -24,6 +29,7 @@ pub use assignment::{Assignment, Baseline, Task};
 pub use next::{Action, Next, before_stop, left_behind, next};
 pub use node_state::NodeState;
 pub use transition::{Command, State, Transition};
+pub use work::{FollowUp, Target, Targets, Work};
 
 /// The Node annotation that holds the upgrade task assigned to the node, an [`Assignment`]. The upgrade coordinator
 /// writes this annotation.
@@ -31,8 +37,10 @@ pub const ASSIGNMENT: &str = "kindling/turn";
 /// The Node annotation in which a node reports its own upgrade progress, as a [`Report`].
 pub const REPORT: &str = "kindling/upgrade";
 
-/// The format version of the plans that this release writes. Version 1 has no signature and no health checks.
+/// The format version of the upgrade plans that this release writes. Version 1 has no signature and no health checks.
 pub const PLAN_VERSION: u32 = 2;
+/// The format version of the plans for any other [`Work`].
+pub const WORK_PLAN_VERSION: u32 = 3;
 /// The default of [`Plan::health_timeout`].
 pub const HEALTH_TIMEOUT_MINUTES: u64 = 10;
 /// Replaces the list of nodes in [`Plan::unhealthy`] if a DaemonSet is unhealthy on too many nodes to list.
@@ -102,6 +110,14 @@ pub struct Plan {
     /// The publisher's signature of the image (the file SHA256SUMS.gpg) in base64, if the update has that file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub publisher_signature: Option<String>,
+    /// For work other than an upgrade, `image` and `source` are empty.
+    #[serde(default, skip_serializing_if = "Work::is_upgrade")]
+    pub work: Work,
+    /// The nodes that work other than an upgrade changes, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub targets: Targets,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follow_up: Option<FollowUp>,
 }
 
 fn first_version() -> u32 {
@@ -175,6 +191,10 @@ pub enum Done {
     Etcd,
     /// The node's control plane components run the plan's Kubernetes version.
     Kubeadm,
+    /// The node has rebooted, or is healthy with a configuration that is not confirmed yet.
+    Applied,
+    /// The node has committed the new configuration.
+    Confirmed,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -232,6 +252,14 @@ impl NodeStatus {
         }
     }
 
+    /// Whether the node has finished the plan's main task. For an upgrade, the node then runs the target image.
+    pub fn has_changed(&self, plan: &Plan) -> bool {
+        match plan.work {
+            Work::Upgrade => self.runs_target_image(plan),
+            work => !plan.includes(&self.name) || self.done(plan) >= work.last_step(),
+        }
+    }
+
     /// Whether the node runs the upgrade plan's target image.
     pub fn runs_target_image(&self, plan: &Plan) -> bool {
         self.image.as_ref() == Some(&plan.image)
@@ -262,12 +290,14 @@ impl NodeStatus {
 
     /// Whether the node failed its health checks after the upgrade, and runs its previous image again.
     pub fn is_reverted(&self, plan: &Plan) -> bool {
-        self.assignment(plan).is_some_and(|it| it.task == Task::Revert) && !self.runs_target_image(plan)
+        plan.work.is_upgrade()
+            && self.assignment(plan).is_some_and(|it| it.task == Task::Revert)
+            && !self.runs_target_image(plan)
     }
 
     /// Whether this is a control plane node whose assigned task stops its API server.
     pub fn stops_api_server(&self, plan: &Plan) -> bool {
-        let stops = |assignment: &Assignment| assignment.task.stops_servers();
+        let stops = |assignment: &Assignment| plan.outage(&self.name, assignment.task) != Outage::None;
         self.role == RoleName::ControlPlane && self.assignment(plan).is_some_and(stops)
     }
 
@@ -277,13 +307,14 @@ impl NodeStatus {
     /// left the old image.
     pub fn has_new_api(&self, plan: &Plan) -> bool {
         self.role != RoleName::ControlPlane
+            || !plan.work.is_upgrade()
             || self.done(plan) >= Done::Kubeadm
             || (self.runs_target_image(plan) && !plan.downgrades_kubernetes())
     }
 
-    /// Whether the node has reached the plan's image and Kubernetes version.
+    /// Whether the plan has nothing left to change on the node.
     pub fn is_upgraded(&self, plan: &Plan) -> bool {
-        self.runs_target_image(plan) && self.has_new_api(plan)
+        self.has_changed(plan) && self.has_new_api(plan)
     }
 
     /// Returns the node's last progress report if the report belongs to `plan`. The report may be from an earlier
@@ -324,6 +355,20 @@ impl Plan {
             unsigned_assignments: false,
             unsigned_rollback: false,
             publisher_signature: None,
+            work: Work::Upgrade,
+            targets: Targets::new(),
+            follow_up: None,
+        }
+    }
+
+    /// Creates a plan for work other than an upgrade, in a cluster that runs the version `kubernetes`.
+    pub fn for_work(id: &str, work: Work, kubernetes: KubernetesVersion, targets: Targets) -> Self {
+        let source = Source { url: String::new(), sums: String::new() };
+        Self {
+            version: WORK_PLAN_VERSION,
+            work,
+            targets,
+            ..Self::new(id, "", kubernetes, kubernetes, source)
         }
     }
 

@@ -1,6 +1,7 @@
 //! Decides the upgrade coordinator's next actions from the state stored in the cluster.
 
-use super::{DesiredState, Done, NodeStatus, Plan, Task, UpgradeSpec};
+use super::{DesiredState, Done, NodeStatus, Plan, Task, UpgradeSpec, Work};
+use crate::config::change::Class;
 use crate::role::types::RoleName;
 
 /// The timeout for one upgrade task on one node. If the timeout expires, the upgrade stops.
@@ -19,6 +20,9 @@ const INTERRUPTED_TASK_SECS: u64 = 300;
 /// The maximum number of workers and load balancers that download the image at the same time, unless
 /// [`Plan::workers`] is higher. More downloads would only compete for the image server's bandwidth.
 const MAX_PARALLEL_DOWNLOADS: usize = 16;
+/// The maximum number of workers that apply a change of the class [`Class::Reload`] at the same time, unless
+/// [`Plan::workers`] is higher. One worker must have succeeded first.
+const MAX_PARALLEL_RELOADS: usize = 32;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
@@ -28,9 +32,9 @@ pub enum Action {
     /// Assign the node's current task again, which restarts the task's timeout. This is needed after the operator
     /// resumes the upgrade.
     Renew(String),
-    /// Evict the node's pods, then assign [`Task::Boot`] once none remain.
+    /// Evict the node's pods, then assign [`Plan::main_task`] once none remain.
     Drain(String),
-    /// Run the health checks of a node that has rebooted into the new image. Then remove its assignment, or assign
+    /// Run the health checks of a node that has changed. Then remove its assignment, or assign [`Task::Confirm`] or
     /// [`Task::Revert`].
     Verify(String),
     /// Remove the node's assignment because the task is finished or abandoned.
@@ -96,7 +100,7 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
             return Next::Actions(actions);
         }
         behind.retain(is_staged);
-    } else if !behind.iter().all(is_staged) {
+    } else if plan.work.is_upgrade() && !behind.iter().all(is_staged) {
         // Stage the image on all nodes before upgrading any, because some node may lack the disk space.
         actions.extend(staging_actions(plan, &behind, at_work));
         return Next::Actions(actions);
@@ -110,15 +114,27 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
             actions.push(Action::Assign(name, task));
         }
     } else {
-        let free = plan.workers.saturating_sub(at_work);
+        let free = parallel_workers(plan, members).saturating_sub(at_work);
         // Upgrade one zone at a time: replicas spread across zones tolerate the loss of one zone, not two.
         let busy = members.iter().find(|member| member.assignment(plan).is_some());
         let zone = busy.map(|member| &member.zone).or_else(|| behind.iter().map(|member| &member.zone).min());
         let waiting =
             behind.iter().filter(|member| member.assignment.is_none() && Some(&member.zone) == zone);
-        actions.extend(waiting.take(free).map(|member| Action::Assign(member.name.clone(), Task::Drain)));
+        actions.extend(
+            waiting
+                .take(free)
+                .map(|member| Action::Assign(member.name.clone(), plan.first_task(&member.name))),
+        );
     }
     Next::Actions(actions)
+}
+
+/// Returns how many workers may have a task at the same time.
+fn parallel_workers(plan: &Plan, members: &[NodeStatus]) -> usize {
+    let included = members.iter().filter(|it| it.role == RoleName::Worker && plan.includes(&it.name));
+    let (changed, left): (Vec<_>, Vec<_>) = included.partition(|it| it.is_upgraded(plan));
+    let only_reloads = left.iter().all(|it| plan.class_of(&it.name) == Class::Reload);
+    if only_reloads && !changed.is_empty() { plan.workers.max(MAX_PARALLEL_RELOADS) } else { plan.workers }
 }
 
 /// Returns the name of each node that a rollback must continue without, and the reason.
@@ -146,9 +162,14 @@ pub fn left_behind(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], now: u64)
 pub fn before_stop(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], now: u64) -> Option<Vec<Action>> {
     let plan = &upgrade_spec.plan;
     let mut actions = None;
-    for member in members.iter().filter(|member| member.fault(upgrade_spec, now).is_none()) {
+    for member in members {
         let action = match member.assignment(plan).map(|assignment| assignment.task) {
             None | Some(Task::Stage) => continue,
+            // The node has its previous configuration again, so it need not stay cordoned.
+            Some(_) if plan.work == Work::Apply && member.failed(upgrade_spec).is_some() => {
+                Some(Action::Complete(member.name.clone()))
+            }
+            Some(_) if member.fault(upgrade_spec, now).is_some() => continue,
             // Keep this assignment, so that the node stays cordoned and the status shows why.
             Some(Task::Revert) if member.is_reverted(plan) && member.ready => continue,
             Some(Task::Drain) => Some(Action::Complete(member.name.clone())),
@@ -198,7 +219,7 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
     let plane =
         |task, is_behind: &dyn Fn(&NodeStatus) -> bool| Some((*planes.iter().find(|m| is_behind(m))?, task));
     let boot =
-        |those: &[&'a NodeStatus]| Some((*those.iter().find(|m| !m.runs_target_image(plan))?, Task::Boot));
+        |those: &[&'a NodeStatus]| Some((*those.iter().find(|m| !m.has_changed(plan))?, plan.main_task()));
     let mut external: Vec<&NodeStatus> = with(RoleName::Etcd).collect();
     external.sort_by_key(|member| can_wait(member));
     let etcd_hosts = if external.is_empty() { &planes } else { &external };
@@ -208,7 +229,8 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
     let next = boot(&balancers).or(unpatched.map(|member| (*member, Task::Etcd))).or_else(|| boot(&external));
     // Version skew policy: a kubelet must not be newer than any API server that it connects to.
     let next = next.or_else(|| plane(Task::Kubeadm, &|m| plan.changes_kubernetes() && !m.has_new_api(plan)));
-    let next = next.or_else(|| plane(Task::Drain, &|m| !m.runs_target_image(plan)));
+    let next =
+        next.or_else(|| planes.iter().find(|m| !m.has_changed(plan)).map(|m| (*m, plan.first_task(&m.name))));
     next.map(|(member, task)| (member.name.clone(), task))
 }
 
@@ -251,7 +273,8 @@ impl NodeStatus {
             // A node that is waiting to be assigned the staging task never times out. The timeout applies only if the
             // node must report unprompted, because its image version is still unknown.
             None => {
-                let is_silent = self.done(plan) < Done::Staged && self.image.is_none();
+                let is_silent =
+                    plan.work.is_upgrade() && self.done(plan) < Done::Staged && self.image.is_none();
                 is_silent.then_some(self.since.max(upgrade_spec.since))
             }
         };
@@ -288,6 +311,11 @@ fn action_for_assignment(upgrade_spec: &UpgradeSpec, member: &NodeStatus, now: u
         Task::Boot if has_rebooted && assignment.baseline.is_some() => return Some(Action::Verify(name())),
         Task::Boot => has_rebooted,
         Task::Revert => member.is_reverted(plan) && member.ready,
+        Task::Apply if member.done(plan) >= Done::Applied && member.ready => {
+            return Some(Action::Verify(name()));
+        }
+        Task::Apply => false,
+        Task::Confirm => member.has_changed(plan),
     };
     is_done.then(|| Action::Complete(name()))
 }

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{Done, NodeStatus, Task, UpgradeSpec};
+use super::{Done, NodeStatus, Plan, Task, UpgradeSpec, Work};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -27,6 +27,12 @@ pub enum NodeState {
     Upgraded,
     Skipped,
     Failed,
+    /// This and the following states occur only in a configuration change or a rolling reboot.
+    Waiting,
+    Applying,
+    Confirming,
+    Done,
+    Unchanged,
 }
 
 impl NodeStatus {
@@ -41,6 +47,9 @@ impl NodeStatus {
         }
         if self.failed(upgrade_spec).is_some() {
             return NodeState::Failed;
+        }
+        if !plan.work.is_upgrade() {
+            return self.state_in_other_work(plan);
         }
         let has_baseline = self.assignment(plan).is_some_and(|assignment| assignment.baseline.is_some());
         match (self.assignment(plan).map(|assignment| assignment.task), self.done(plan)) {
@@ -58,7 +67,7 @@ impl NodeStatus {
             (Some(Task::Boot), _) if self.report(plan).is_some_and(|it| it.failed.is_some()) => {
                 NodeState::RetryingReboot
             }
-            (Some(Task::Boot), _) => NodeState::Rebooting,
+            (Some(Task::Boot | Task::Apply | Task::Confirm), _) => NodeState::Rebooting,
             (None, _) if self.is_upgraded(plan) => NodeState::Upgraded,
             (None, Done::Nothing) if !self.role.runs_kubelet() && self.image.is_none() => {
                 NodeState::WaitingForAgent
@@ -67,14 +76,37 @@ impl NodeStatus {
             (None, Done::Nothing) if plan.is_rollback => NodeState::CheckingPreviousImage,
             (None, Done::Nothing) => NodeState::WaitingToDownload,
             (None, Done::Staged | Done::Etcd) => NodeState::Staged,
-            (None, Done::Kubeadm) => NodeState::WaitingToDrain,
+            (None, Done::Kubeadm | Done::Applied | Done::Confirmed) => NodeState::WaitingToDrain,
+        }
+    }
+
+    fn state_in_other_work(&self, plan: &Plan) -> NodeState {
+        match self.assignment(plan).map(|assignment| assignment.task) {
+            Some(Task::Drain) => NodeState::Draining,
+            Some(Task::Revert) => NodeState::Reverting,
+            Some(Task::Confirm) => NodeState::Confirming,
+            Some(_) if self.done(plan) >= Done::Applied => NodeState::CheckingHealth,
+            Some(task) if plan.reboots(&self.name, task) => NodeState::Rebooting,
+            Some(_) => NodeState::Applying,
+            None if !plan.includes(&self.name) => NodeState::Unchanged,
+            None if self.has_changed(plan) => NodeState::Done,
+            None => NodeState::Waiting,
         }
     }
 
     /// Describes the node's current upgrade state for the operator.
     pub fn state(&self, upgrade_spec: &UpgradeSpec) -> String {
-        let is_rollback = upgrade_spec.plan.is_rollback;
+        let Plan { is_rollback, work, .. } = upgrade_spec.plan;
         let text = match self.node_state(upgrade_spec) {
+            NodeState::Rebooting if work == Work::Apply => "rebooting with the new configuration",
+            NodeState::Rebooting if work == Work::Reboot => "rebooting",
+            NodeState::CheckingHealth if !work.is_upgrade() => "waiting for the health checks",
+            NodeState::Reverting if !work.is_upgrade() => "failed the health checks, reverting the change",
+            NodeState::Waiting => "waiting",
+            NodeState::Applying => "applying the new configuration",
+            NodeState::Confirming => "healthy, committing the change",
+            NodeState::Done => "done",
+            NodeState::Unchanged => "no change",
             NodeState::Staged if is_rollback => "waiting to be rolled back",
             NodeState::WaitingToDrain if is_rollback => {
                 "control plane rolled back, waiting to drain and reboot"

@@ -3,6 +3,7 @@
 //! [`gate`] authenticates, authorizes and limits each request, and [`routes`] serves it. The service only reads. A change
 //! runs in a separate systemd unit ([`operations`]).
 
+pub mod comparison;
 pub mod gate;
 mod inspect;
 mod logs;

@@ -5,8 +5,10 @@ use serde_json::{Value, json};
 use super::gate::{Backend, Reply};
 use super::inspect::{config, containers, etcd, health, services, snapshots, system};
 use super::operations::store;
-use super::{load_spec, logs, mask_of, metrics, settings, uploads};
+use super::{comparison, load_spec, logs, mask_of, metrics, settings, uploads};
 use crate::system::certificates::list::{Entry, entries};
+use crate::system::config::trial::{self, Verdict};
+use crate::system::systemd::{self, Action};
 use crate::system::{status_record, vip_state};
 use host::Host;
 use host::error::StepError;
@@ -15,6 +17,7 @@ use model::node_api::call::{Call, View};
 use model::node_api::config::Config;
 use model::node_api::operator::Operator;
 use model::node_api::views::NodeStatus;
+use model::paths::unit;
 use model::status::Status;
 
 pub struct ThisNode;
@@ -40,6 +43,12 @@ impl Backend for ThisNode {
                     .map_err(|error| StepError::file("read", &path, &error))
             }
             Call::Revoke(_) => settings::save(host, config).map(accepted),
+            Call::Compare(request) => Ok(Reply::Json(json!(comparison::request(host, &request)?))),
+            Call::Stage(staged) => trial::stage(host, &staged).map(accepted),
+            Call::Confirm(revision) => trial::decide(host, &revision, Verdict::Confirmed).map(accepted),
+            Call::Wake => {
+                Ok(accepted(host.run(&systemd::command(Action::QueueStart, unit::UPGRADE)).map(drop)?))
+            }
         }
     }
 }
@@ -63,6 +72,7 @@ fn read(host: &dyn Host, view: View, settings: &Config) -> Result<Value, StepErr
         View::Etcd => json!(etcd::view(host, &load_spec(host)?)?),
         View::Versions => system::versions(host),
         View::Config => config::masked(host)?,
+        View::Trial => json!(trial::read(host)?),
     })
 }
 

@@ -25,8 +25,8 @@ pub fn abort_upgrade(client: &AdminClient<'_>) -> Result<(), KubeError> {
     let Some(upgrade_state) = read(client)? else { return Ok(()) };
     if upgrade_state.phase != Phase::Done {
         log::info!(
-            "aborting the upgrade to image {}, which was in progress when the restored snapshot was taken",
-            upgrade_state.upgrade_spec.plan.image
+            "aborting the {}, which was in progress when the restored snapshot was taken",
+            upgrade_state.upgrade_spec.plan.title()
         );
         update(client, &abort())?;
     }

@@ -11,9 +11,6 @@ use crate::system::api::API_SERVER_DOWN_REMEDY;
 use crate::system::files;
 use host::api::admin_client::AdminClient;
 use host::api::lease::Lock;
-use host::api::objects::ConfigMap;
-use host::api::paths::KUBE_SYSTEM;
-use host::api::read::Reader;
 use host::api::upgrade;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
@@ -36,6 +33,20 @@ impl Addons {
         self.names.iter().map(render).collect()
     }
 
+    /// Like [`Self::manifests`], but keeps flannel's backend once the cluster has been bootstrapped.
+    fn manifests_to_apply(&self, cx: &mut Context<'_>) -> Result<Vec<FileSpec>, StepError> {
+        let (host, spec) = (cx.host, cx.spec);
+        let configured = spec.kubernetes().expect(KUBERNETES_NODES_ONLY);
+        let Some(role) = spec.control_plane().filter(|_| cx.completed) else {
+            return self.manifests(host, configured);
+        };
+        let client = AdminClient::own_first(host, spec, role)?;
+        self.manifests(
+            host,
+            &retry_api(cx, API_SERVER_DOWN_REMEDY, || addons::with_running_backend(&client, configured))?,
+        )
+    }
+
     /// Checks whether the add-on manifests in the node image differ from the manifests that this node last applied.
     /// They can differ after an image upgrade.
     ///
@@ -53,13 +64,14 @@ impl Addons {
         if cx.interrupted {
             return Ok(CheckResult::Differs("a previous run was interrupted during this step".into()));
         }
-        let differing = files::differing(cx.host, &manifests)?;
+        let mut differing = files::differing(cx.host, &manifests)?;
         if let Some(role) = cx.spec.control_plane().filter(|_| !differing.is_empty()) {
             let client = AdminClient::own_first(cx.host, cx.spec, role)?;
-            let has_upgraded = || client.exists::<ConfigMap>(Some(KUBE_SYSTEM), upgrade::NAME);
+            let has_upgraded = || upgrade::read_last_upgrade(&client).map(|state| state.is_some());
             if retry_api(cx, API_SERVER_DOWN_REMEDY, has_upgraded)? {
                 return Ok(CheckResult::matches());
             }
+            differing = files::differing(cx.host, &self.manifests_to_apply(cx)?)?;
         }
         Ok(CheckResult::differing(&differing))
     }
@@ -69,8 +81,7 @@ impl Addons {
     /// During cluster bootstrap, `lock` is the Lease that lets only one control plane node create the cluster-wide
     /// resources. If this node loses the Lease, the function stops with an error.
     pub fn apply(&self, cx: &mut Context<'_>, lock: Option<&Lock<'_>>) -> Result<(), StepError> {
-        let manifests = self.manifests(cx.host, cx.spec.kubernetes().expect(KUBERNETES_NODES_ONLY))?;
-        manifests.iter().try_for_each(|file| apply(cx, file, lock))
+        self.manifests_to_apply(cx)?.iter().try_for_each(|file| apply(cx, file, lock))
     }
 
     pub fn commands(&self) -> Vec<String> {

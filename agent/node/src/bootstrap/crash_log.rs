@@ -24,6 +24,29 @@ pub fn of_unit(host: &dyn Host, unit: &str) -> String {
     journal.map(|o| format!("\n{}", o.stdout.trim())).unwrap_or_default()
 }
 
+/// Returns the last error that a unit's own processes have logged, as text to append to an error message.
+pub fn last_error_of_unit(host: &dyn Host, unit: &str) -> String {
+    last_error_in(
+        host,
+        &Command::query("journalctl", ["-b", "-o", "cat", "-n", "20", &format!("_SYSTEMD_UNIT={unit}")]),
+    )
+}
+
+/// Like [`last_error_of_unit`], for the container with this ID.
+pub fn last_error_of_container(host: &dyn Host, id: &str) -> String {
+    last_error_in(host, &Command::query("crictl", ["logs", "--tail=20", id]))
+}
+
+fn last_error_in(host: &dyn Host, print_log: &Command) -> String {
+    let log = host.run(print_log).map(|output| output.stdout + &output.stderr).unwrap_or_default();
+    let line = log.lines().rfind(|line| is_error(line)).or_else(|| log.trim_end().lines().next_back());
+    let describe = |line: &str| {
+        let kind = if is_error(line) { "error" } else { "message" };
+        format!("; last {kind}: {}", String::from_iter(line.chars().take(MAX_LINE_CHARS)))
+    };
+    line.map(describe).unwrap_or_default()
+}
+
 /// Returns the name and last logged error of a control plane component that crashed recently, as text to append to an
 /// error message. If several components crashed, reports the one that is listed first in `COMPONENTS`. That list is in
 /// dependency order, so this crash may have caused the others.

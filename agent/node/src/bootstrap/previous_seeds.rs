@@ -11,17 +11,16 @@ use std::path::Path;
 use crate::system::files::remove;
 use host::error::StepError;
 use host::{Host, read_text};
-use model::paths::SEED_IS_READ;
+use model::paths::{SEED_ID, SEED_IS_READ};
 
 const INSTANCES: &str = "/var/lib/cloud/instances";
-const CURRENT_ID: &str = "/var/lib/cloud/data/instance-id";
 /// The subdirectory of each instance directory in which cloud-init records which of its modules have already run.
 const SEMAPHORES: &str = "sem";
 
 /// Makes cloud-init treat every previous seed as not yet applied. To do so, removes the "already applied" marker files
 /// of every cloud-init instance ID except the current ID.
 pub fn forget(host: &dyn Host) -> Result<(), StepError> {
-    let current = read_text(host, CURRENT_ID)?.unwrap_or_default();
+    let current = read_text(host, SEED_ID)?.unwrap_or_default();
     let instances = Path::new(INSTANCES);
     let ids = host.list(instances).map_err(|error| StepError::file("read", instances, &error))?;
     // Applying the current seed again would revert the Kubernetes version that an upgrade wrote to the role file.
@@ -54,7 +53,7 @@ mod tests {
         host.put(&semaphore("second"), "");
         forget(&host).unwrap();
         assert_eq!(remaining(), [true, true], "the current instance is unknown");
-        host.put(CURRENT_ID, "second\n");
+        host.put(SEED_ID, "second\n");
         forget(&host).unwrap();
         assert_eq!(remaining(), [false, true]);
     }

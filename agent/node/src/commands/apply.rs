@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::plan::plan_here;
-use super::support::{RoleFileFlag, facts_error, lock};
+use super::support::{RoleFileFlag, lock};
 use crate::backup::{fence, rejoin, restore};
 use crate::bootstrap::plan::plan;
 use crate::bootstrap::steps::Action;
@@ -12,16 +12,17 @@ use crate::bootstrap::{banner, guestinfo, peer_server, previous_seeds};
 use crate::rollout::node::{fallback, manifests};
 use crate::system::api::{as_kubelet, log_wait};
 use crate::system::certificates::renewal;
+use crate::system::config::applied;
 use crate::system::console::{Lines, Observer};
-use crate::system::facts::Facts;
-use crate::system::{events, identity, image, maintenance, status_record};
+use crate::system::facts::{Facts, facts_error};
+use crate::system::{console, events, identity, image, maintenance, status_record, systemd};
 use host::error::StepError;
 use host::linux::Linux;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::role_file::load_here;
 use host::{Host, exists};
 use model::error::{CliResult, Exit};
-use model::paths::{SEED, SEED_IS_READ, STATUS_FILE};
+use model::paths::{ROLE_FILE, SEED, SEED_IS_READ, STATUS_FILE};
 use model::role::{NodeSpec, emulated};
 use model::status::{ConsoleLine, Event, Failure, Moment, State, Status, StepState, step_id};
 use model::text::input::Report;
@@ -30,10 +31,10 @@ use model::text::input::Report;
 #[group(id = "apply-options")]
 pub struct Options {
     #[command(flatten)]
-    role_file: RoleFileFlag,
-    /// Print the bootstrap steps and the files that they write, like `kindling plan --short`; change nothing
+    pub role_file: RoleFileFlag,
+    /// Change nothing: print the differences or, on a node, the bootstrap steps
     #[arg(long)]
-    dry_run: bool,
+    pub dry_run: bool,
 }
 
 impl Options {
@@ -54,6 +55,11 @@ pub fn run(role_file: &Path) -> CliResult {
     // previous seed.
     if let Err(error) = previous_seeds::forget(&host) {
         log::warn!("{error}");
+    }
+    if role_file == Path::new(ROLE_FILE) && applied::override_seed(&host)? {
+        console::print("kindling: rebooting to use the network settings of the rescue seed");
+        host.run(&systemd::reboot()).map_err(StepError::from)?;
+        return Ok(Exit::Running);
     }
     let spec = match load_here(role_file, &host) {
         Ok((spec, warnings)) => {

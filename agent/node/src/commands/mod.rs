@@ -12,6 +12,7 @@ pub mod slot;
 pub mod snapshot;
 pub mod status;
 pub mod support;
+pub mod trial;
 pub mod upgrade_agent;
 
 use std::path::Path;
@@ -22,9 +23,6 @@ use model::paths::CA_FILE;
 
 #[derive(clap::Subcommand)]
 pub enum Command {
-    /// Configure this node from its role file; kindling.service runs this at every boot
-    #[command(after_help = "Examples:\n  kindling apply --dry-run")]
-    Apply(apply::Options),
     /// Show the expiry dates of this node's certificates, or renew them
     #[command(
         after_help = "Examples:\n  kindling certs --expires-within 60d\n  kindling certs renew --force"
@@ -41,6 +39,16 @@ pub enum Command {
     /// Run a change that an operator has requested through the node API (run by kindling-operation@.service)
     #[command(hide = true)]
     RunOperation { id: model::node_api::Id },
+    /// Compare this node with a configuration (run by kindling-api.service)
+    #[command(hide = true)]
+    RunComparison { id: model::node_api::Id },
+    /// Try the staged configuration, and revert it unless it is confirmed (run by kindling-trial.service)
+    #[command(hide = true)]
+    RunTrial {
+        /// Only restore the files of an unconfirmed change (run by kindling-revert.service)
+        #[arg(long)]
+        at_boot: bool,
+    },
     /// Import container image archives into containerd (run by `kindling apply`)
     #[command(hide = true)]
     ImportImages,
@@ -62,11 +70,12 @@ pub enum Command {
 impl Command {
     pub fn run(self) -> CliResult {
         match self {
-            Self::Apply(options) => options.run(),
             Self::Certs(options) => certs::run(&options),
             Self::Reset(options) => options.run(),
             Self::ServeApi => serve_api::serve(),
             Self::RunOperation { id } => serve_api::run_operation(&id),
+            Self::RunComparison { id } => serve_api::run_comparison(&id),
+            Self::RunTrial { at_boot } => trial::run(at_boot),
             Self::ImportImages => import_images::import_images(),
             Self::MayStart => may_start::may_start(),
             Self::UpgradeAgent { wait } => {

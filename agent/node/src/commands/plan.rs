@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use super::support::{facts_error, require_node};
+use super::support::require_node;
 use crate::bootstrap::plan::plan;
 use crate::bootstrap::steps::Action;
-use crate::system::facts::Facts;
+use crate::system::facts::{Facts, facts_error};
 use crate::system::identity;
 use host::linux::Linux;
 use host::role_file::load_here;

@@ -1,9 +1,9 @@
-//! Implements `kindling serve-api` and `kindling run-operation`, which the node API's systemd units run.
+//! Implements `kindling serve-api`, and the commands that the node API runs in other processes.
 
 use std::net::{Ipv4Addr, TcpListener};
 
 use crate::api::routes::ThisNode;
-use crate::api::{gate, operations, settings};
+use crate::api::{comparison, gate, operations, settings};
 use crate::system::console::{self, Lines};
 use host::error::StepError;
 use host::linux::Linux;
@@ -38,5 +38,10 @@ fn start() -> Result<(), StepError> {
 pub fn run_operation(id: &Id) -> CliResult {
     let _lines = Lines::new();
     operations::run(&Linux::default(), id)?;
+    Ok(Exit::Done)
+}
+
+pub fn run_comparison(id: &Id) -> CliResult {
+    comparison::run(&Linux::default(), id)?;
     Ok(Exit::Done)
 }

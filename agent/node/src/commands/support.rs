@@ -81,14 +81,6 @@ pub fn load_spec(role_file: &Path, host: &dyn Host) -> Result<NodeSpec, CliError
     Ok(emulated::suit(identity::accepted(host, spec)?, host::emulated::here()))
 }
 
-/// Converts an I/O error from `Facts::gather`, which inspects this node, into a retryable error with a remedy.
-pub fn facts_error(error: std::io::Error) -> StepError {
-    StepError::transient(
-        format!("cannot gather facts about this node: {error}"),
-        "check the node's console for kernel errors, then reboot the node",
-    )
-}
-
 /// Prints `plan`, which describes what a destructive command would do.
 ///
 /// Call this only if the operator did not pass `--yes`. Returns the success exit code if `dry_run` is set, and the exit

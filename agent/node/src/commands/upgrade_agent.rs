@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::restore::recover_after_restore;
-use super::support::{facts_error, load_spec, lock};
+use super::support::{load_spec, lock};
 use crate::rollout::coordinator::Coordinator;
 use crate::rollout::node::{NodeUpgrader, host_report};
 use crate::rollout::state::{POLL_INTERVAL, upgrade_state, wait_for_start};
 use crate::system::control_planes;
-use crate::system::facts::Facts;
+use crate::system::facts::{Facts, facts_error};
 use crate::system::files;
 use crate::system::identity;
 use crate::system::snapshots::take::Snapshotter;
@@ -49,6 +49,8 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
         return Ok(Exit::Done);
     }
     wait_for_agent(&host, &spec);
+    // The agent may have replaced the settings of an outdated seed.
+    let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
     // This command already polls the cluster every minute, so it also checks for a restore, for new control plane nodes
     // and for a snapshot request.
     if is_node && recover_after_restore(&host, &spec)? {
@@ -86,7 +88,6 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
     if let Ok((seed, _)) = host::role_file::load(ROLE_FILE.as_ref()) {
         identity::check(&host, &seed)?;
     }
-    let facts = Facts::gather(&spec, &host).map_err(facts_error)?;
     if !is_node && let Err(error) = host_report::serve(&spec) {
         return Err(StepError::transient(
             format!("cannot serve this host's upgrade status on port {UPGRADE}: {error}"),
@@ -95,22 +96,32 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
             ),
         ).into());
     }
-    let copy = spec.clone();
-    std::thread::spawn(move || coordinate(&copy));
+    if spec.control_plane().is_some() {
+        std::thread::spawn(coordinate);
+    }
     let try_node_lock = || {
         let lock = lock("upgrade").inspect_err(|error| eprintln!("kindling: {}", error.with_remedy()));
         lock.ok().map(|lock| -> Box<dyn std::any::Any> { Box::new(lock) })
     };
-    let upgrader = NodeUpgrader { host: &host, spec: &spec, facts: &facts, try_node_lock: &try_node_lock };
     loop {
+        // The previous rollout may have changed the role file.
+        let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
+        let facts = Facts::gather(&spec, &host).map_err(facts_error)?;
+        let upgrader =
+            NodeUpgrader { host: &host, spec: &spec, facts: &facts, try_node_lock: &try_node_lock };
         let is_rebooting = upgrader.run();
-        host.sleep(if is_rebooting { REBOOT_TIMEOUT } else { SHUTDOWN_DELAY });
+        if is_rebooting {
+            host.sleep(REBOOT_TIMEOUT);
+            return Ok(Exit::Done);
+        }
         // If the upgrade was resumed during the delay, the coordinator may have started a drain. Do not exit in that
         // case: no pods would be evicted until the timer restarts this command, but the drain timeout would keep
         // running.
-        if is_rebooting
-            || read_and_record_phase(&host, &spec).is_none_or(|state| state.phase != Phase::Running)
-        {
+        let is_running = |_| {
+            host.sleep(POLL_INTERVAL);
+            read_and_record_phase(&host, &spec).is_some_and(|state| state.phase == Phase::Running)
+        };
+        if !(0..SHUTDOWN_DELAY.as_secs() / POLL_INTERVAL.as_secs()).any(is_running) {
             return Ok(Exit::Done);
         }
     }
@@ -148,17 +159,22 @@ fn wait_for_agent(host: &dyn Host, spec: &NodeSpec) {
     }
 }
 
-/// Runs the upgrade coordinator in a loop until the process exits. Does nothing unless this is a control plane node.
+/// Runs the upgrade coordinator in a loop until the process exits.
 ///
 /// The loop is needed if an upgrade is stopped and then quickly resumed. [`Coordinator::run`] returns when the upgrade
 /// stops. The main thread may not notice such a short stop, so the process keeps running. The systemd timer does not
 /// start a unit that is still running, so only this loop can restart the coordinator.
-fn coordinate(spec: &NodeSpec) {
-    let Some(role) = spec.control_plane() else { return };
+fn coordinate() {
     // Create a separate `Host`, because a `Host` is not shared between threads.
     let host = Linux::reusing_connections();
     loop {
-        Coordinator { host: &host, spec, role }.run();
+        match &load_spec(ROLE_FILE.as_ref(), &host) {
+            Ok(spec) => spec
+                .control_plane()
+                .into_iter()
+                .for_each(|role| Coordinator { host: &host, spec, role }.run()),
+            Err(error) => log::warn!("{}", error.cause()),
+        }
         host.sleep(POLL_INTERVAL);
     }
 }

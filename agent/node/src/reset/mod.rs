@@ -12,6 +12,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::system::config::network;
 use crate::system::files::remove;
 use crate::system::leftovers::Leftover;
 use crate::system::snapshots::take::Snapshotter;
@@ -193,6 +194,7 @@ fn files(spec: &NodeSpec, host: &dyn Host) -> Result<Files, StepError> {
         }
     }
     files.restore_defaults.sort_by_key(|path| !SECRETS.contains(path));
+    files.others.extend(network::own_files(host)?);
     for directory in Removal::ResetOfRegistries.paths() {
         files.others.extend(registries(host, directory)?);
     }

@@ -3,7 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use host::api::flannel;
+use host::api::read::Reader;
 use host::error::StepError;
+use host::kube::KubeError;
 use host::{Command, Host, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{ADDONS, ADMIN_CONF, APPLIED_ADDONS};
@@ -39,4 +42,10 @@ pub fn kubectl(spec: &NodeSpec, args: &[&str]) -> Command {
     let server = format!("--server=https://{}:{API_SERVER}", spec.address());
     let args = ["--kubeconfig", ADMIN_CONF].into_iter().chain(args.iter().copied()).chain([server.as_str()]);
     Command::new("kubectl", args).timeout(Duration::from_secs(90))
+}
+
+/// Replaces the flannel settings by those that the cluster runs with. A manifest with another backend would reach each
+/// node at a different time, and split the pod network.
+pub fn with_running_backend(api: &impl Reader, kubernetes: &Kubernetes) -> Result<Kubernetes, KubeError> {
+    Ok(Kubernetes { flannel: flannel::running(api)?.unwrap_or(kubernetes.flannel), ..kubernetes.clone() })
 }

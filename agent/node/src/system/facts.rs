@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::images;
 use super::systemd;
 use crate::system::image;
+use host::error::StepError;
 use host::{Command, Host, may_exist, readable_text};
 use model::image::Image;
 use model::paths::{
@@ -41,7 +42,7 @@ pub struct Facts {
     pub listening: BTreeSet<u16>,
     /// The size and free space of /var, which the kubelet monitors for disk pressure.
     pub disk: Option<Disk>,
-    /// Whether this process lacks CAP_SYS_RESOURCE, which it needs to lower an OOM score (capabilities(7)).
+    /// Whether the node lacks CAP_SYS_RESOURCE, which is needed to lower an OOM score (capabilities(7)).
     pub no_sys_resource: bool,
     /// Kernel modules that are loaded or built in.
     pub modules: BTreeSet<String>,
@@ -176,7 +177,7 @@ impl Facts {
             image: image::running(host),
             product_uuid: readable_text(host, "/sys/class/dmi/id/product_uuid")
                 .map(|t| t.trim().to_lowercase()),
-            no_sys_resource: lines("/proc/self/status")
+            no_sys_resource: lines("/proc/1/status")
                 .iter()
                 .find_map(|line| u64::from_str_radix(line.strip_prefix("CapEff:")?.trim(), 16).ok())
                 .is_some_and(|capabilities| capabilities & CAP_SYS_RESOURCE == 0),
@@ -386,6 +387,14 @@ async fn read_network(
         }
     }
     Ok((found.into_iter().map(|(_, interface)| interface).collect(), gateway))
+}
+
+/// Converts an I/O error from `Facts::gather`, which inspects this node, into a retryable error with a remedy.
+pub fn facts_error(error: std::io::Error) -> StepError {
+    StepError::transient(
+        format!("cannot gather facts about this node: {error}"),
+        "check the node's console for kernel errors, then reboot the node",
+    )
 }
 
 #[cfg(test)]

@@ -21,9 +21,9 @@ use model::paths::{
     KUBELET_INSTANCE_CONFIG, KUBELET_PKI, KUBERNETES, MANIFESTS, PKI,
 };
 use model::pki::validity;
-use model::role::ControlPlaneRole;
 use model::role::components::Component;
 use model::role::types::KubernetesVersion;
+use model::role::{ControlPlaneRole, NodeSpec};
 use model::text::yaml;
 
 /// The base names of the CA files in the [`PKI`] directory. Each CA has a .crt and a .key file.
@@ -56,6 +56,13 @@ pub const COMPONENTS: [&str; 4] = [
     Component::ControllerManager.name(),
     Component::Scheduler.name(),
 ];
+
+/// Returns the [`COMPONENTS`] that run on this node.
+pub fn components_of(spec: &NodeSpec) -> impl Iterator<Item = &'static str> {
+    let runs =
+        |name: &&str| spec.control_plane().is_some() && (spec.has_etcd() || *name != Component::Etcd.name());
+    COMPONENTS.into_iter().filter(runs)
+}
 
 /// The first minor version of kubeadm that writes [`KUBELET_INSTANCE_CONFIG`] by default (feature gate
 /// NodeLocalCRISocket).

@@ -8,6 +8,7 @@ pub mod addons;
 pub mod api;
 pub mod certificates;
 pub mod cluster_dns;
+pub mod config;
 pub mod console;
 pub mod control_planes;
 pub mod disk_space;

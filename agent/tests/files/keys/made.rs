@@ -18,27 +18,8 @@ use workstation::seeds::{self, hypervisor};
 
 use super::registries::PASSWORD;
 use super::samples::Place;
+pub use crate::support::cluster_file;
 use crate::support::dummies;
-
-/// Tables become one; anything else takes the place of what was there.
-fn merge(into: &mut toml::Table, from: toml::Table) {
-    for (key, value) in from {
-        match (into.get_mut(&key), value) {
-            (Some(toml::Value::Table(into)), toml::Value::Table(from)) => merge(into, from),
-            (_, value) => {
-                into.insert(key, value);
-            }
-        }
-    }
-}
-
-pub fn cluster_file(parts: &[&str]) -> String {
-    let mut whole = toml::Table::new();
-    for part in parts {
-        merge(&mut whole, part.parse().unwrap_or_else(|error| panic!("{error}\n{part}")));
-    }
-    whole.to_string()
-}
 
 /// A machine that lacks nothing, of this version.
 pub fn facts(spec: &NodeSpec, containerd: (u32, u32)) -> Facts {

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::Site;
 use crate::support::REAL;
 use host::kube::{Credentials, Kube, KubeError, Method, Request, Server};
+use model::config::{CompareRequest, FirstVersion, Scope, Staged};
 use model::node_api::call::{Call, LogRequest, LogSource, SNAPSHOT_DATA, View};
 use model::node_api::operation::{Operation, OperationRequest};
 use model::node_api::{Id, MAX_REQUEST_BYTES};
@@ -59,8 +60,24 @@ fn viewer_can_only_read_status() {
     let (node, id) = (site.cluster.node("master1").unwrap(), Id::random().unwrap());
     let revoke = Call::Revoke([id.clone()].into());
     assert_eq!(site.fleet("seeds/admin.pem").call::<Value>(node, &revoke).unwrap_err().reason, Cause::Denied);
+    let config = workstation::seeds::node_config(
+        &site.cluster,
+        node,
+        workstation::seeds::role_file(&site.cluster, &site.secrets, node),
+    );
     for call in [
         FOLLOW,
+        Call::Compare(Box::new(CompareRequest { config: config.clone(), scope: Scope::default() })),
+        Call::Stage(Box::new(Staged {
+            version: FirstVersion,
+            revision: "a".into(),
+            issued: 0,
+            config,
+            direct: true,
+            approved: Vec::new(),
+        })),
+        Call::Confirm("a".into()),
+        Call::Wake,
         Call::Get(View::Config),
         Call::Start(id.clone(), OperationRequest { operation: Operation::Fence, dry_run: false }),
         Call::Progress(id.clone()),

@@ -3,8 +3,10 @@
 //! Only the backend is simulated, to stage faults. `tests/cluster/ha stacked manual` tests real nodes.
 
 mod access;
+mod apply;
 mod commands;
 mod formats;
+mod kubernetes;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,6 +20,7 @@ use serde_json::json;
 
 use crate::support::{Scratch, here};
 use host::error::StepError;
+use model::config::change::{Change, Comparison};
 use model::node_api::Problem;
 use model::node_api::call::{Call, LogEvent, View};
 use model::node_api::config::Config;
@@ -42,6 +45,8 @@ struct Script {
     /// What every node logs.
     log: Vec<String>,
     uploaded: Vec<u8>,
+    /// How every node differs from the cluster file.
+    changes: Vec<Change>,
 }
 
 struct SimulatedNode(String, Arc<Mutex<Script>>);
@@ -86,6 +91,13 @@ impl Backend for SimulatedNode {
             Call::Upload { offset, bytes, .. } => {
                 script.uploaded.truncate(offset as usize);
                 script.uploaded.extend(bytes);
+                json!({})
+            }
+            Call::Compare(_) => {
+                json!(Comparison { joined: true, changes: script.changes.clone(), ..Comparison::default() })
+            }
+            Call::Stage(_) => {
+                script.performed.push(format!("{} stage", self.0));
                 json!({})
             }
             _ => json!([]),

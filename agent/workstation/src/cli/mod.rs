@@ -53,6 +53,14 @@ pub enum Command {
     #[command(after_help = "Examples:\n  kindling upgrade build/image/ubuntu/update --dry-run\n  \
                       kindling upgrade build/image/ubuntu/update --drain-timeout 30m\n  kindling upgrade status --json")]
     Upgrade(Box<crate::upgrade::Options>),
+    /// Drain and reboot the nodes of a running cluster, with the health checks of an upgrade
+    #[command(
+        after_help = "Examples:\n  kindling reboot --cluster --dry-run\n  kindling reboot --role worker --workers 3"
+    )]
+    Reboot(Box<crate::upgrade::RebootOptions>),
+    /// Show, pause, resume or abort an upgrade, a configuration change or a rolling reboot
+    #[command(after_help = "Examples:\n  kindling rollout status\n  kindling rollout resume --skip w3")]
+    Rollout(crate::upgrade::ControlOptions),
     /// Inspect, restart, reboot or remove nodes through the node API
     #[command(
         after_help = "Examples:\n  kindling node status\n  kindling node logs cp1 --container etcd --follow\n  \
@@ -145,6 +153,8 @@ impl Command {
             Self::Power(options) => options.run(),
             Self::Down(options) => options.run(),
             Self::Upgrade(options) => options.run(),
+            Self::Reboot(options) => options.run(),
+            Self::Rollout(options) => options.run(),
             Self::Node(options) => options.run(),
             Self::Etcd(options) => options.run(),
             Self::Operator { what } => what.run(cx),

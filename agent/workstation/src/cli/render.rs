@@ -47,6 +47,9 @@ pub struct RenderOptions {
     /// Do not check which cluster runs at the endpoint; also set by KINDLING_NO_ENDPOINT_CHECK=1
     #[arg(long)]
     no_endpoint_check: bool,
+    /// Let the seeds override the settings that `kindling apply --cluster` has made until now
+    #[arg(long)]
+    rescue: bool,
     /// Print which files would change; write nothing and create no token
     #[arg(long)]
     dry_run: bool,
@@ -67,7 +70,8 @@ impl RenderOptions {
         let (check, access) = (self.identity_check(), self.access());
         // For a single node, the running cluster can supply the token.
         let expired = if self.node.is_some() { Expired::Token } else { Expired::Refused };
-        let (cluster, mut secrets) = self.inputs.load(cx, expired)?;
+        let (mut cluster, mut secrets) = self.inputs.load(cx, expired)?;
+        cluster.rescue = self.rescue.then(|| OffsetDateTime::now_utc().unix_timestamp().unsigned_abs());
         let node = self.node.as_deref().map(|name| cluster.named(name)).transpose()?;
         // Report an unusable --server or --kubeconfig even if no request needs it.
         token::address(&cluster, &access)?;
@@ -214,7 +218,7 @@ fn token_for(
                 && cluster.vip_holders().count() > 1
             {
                 println!(
-                    "note      if {} is a new VRRP peer, it joins the cluster but cannot own the VIP until the other VRRP peers also have new seeds",
+                    "note      if {} is a new VRRP peer, run `kindling apply --cluster` before it boots; otherwise it joins the cluster but cannot own the VIP",
                     node.name
                 );
             }

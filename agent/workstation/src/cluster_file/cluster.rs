@@ -38,6 +38,8 @@ pub struct Cluster {
     pub libvirt: Option<Libvirt>,
     /// The machines in the order of the file.
     pub nodes: Vec<Node>,
+    /// Not a key of the file: the time of `kindling render --rescue`, in seconds since the epoch.
+    pub rescue: Option<u64>,
     _validated: Validated,
 }
 
@@ -88,6 +90,7 @@ impl Cluster {
             registries: draft.registries,
             vsphere: draft.vsphere,
             libvirt: draft.libvirt,
+            rescue: None,
             name,
             _validated: Validated,
         })

@@ -175,6 +175,7 @@ impl Fleet {
                     "run `kindling node status NODE` to check that the credential has not been revoked",
                 ));
             }
+            404 => Cause::Unsupported,
             429 => Cause::Busy,
             _ => Cause::Failed,
         };

@@ -17,6 +17,8 @@ pub enum Cause {
     Denied,
     /// The node is at its limit of concurrent requests.
     Busy,
+    /// The node's agent is too old for the call.
+    Unsupported,
     Failed,
     /// The command stopped at an earlier node.
     Skipped,

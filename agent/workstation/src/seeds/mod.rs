@@ -9,11 +9,13 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use crate::cluster_file::{Cluster, NoSuchNode, Node};
+use crate::cluster_file::{Card, Cluster, NoSuchNode, Node};
 use crate::files::{self, FileError};
 use crate::secrets::Secrets;
 use crate::secrets::kubeconfig::kubeconfig;
 use crate::seeds::seed::Seed;
+use model::config::network::{DHCP, NodeNetwork};
+use model::config::{NodeConfig, UNKNOWN_PASSWORD};
 use model::error::{Diagnostic, Exit};
 use model::pki::PkiError;
 use model::ports;
@@ -164,6 +166,54 @@ pub fn seed_of(cluster: &Cluster, secrets: &Secrets, node: &Node) -> Result<Seed
 /// The role file of one node, with only what this node may know.
 pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::RoleFile {
     let runs_kubelet = node.role.runs_kubelet();
+    let mut file = file::RoleFile {
+        scrubbed: false,
+        token: runs_kubelet.then(|| secrets.token.clone()),
+        token_expires: secrets.token_expires(cluster).filter(|_| runs_kubelet).map(Timestamp),
+        pki: pki(secrets, node.role),
+        ..role_file_without_secrets(cluster, &secrets.ca.certificate, node)
+    };
+    for registry in file.registries.iter_mut().filter(|it| it.username.is_some()) {
+        registry.password = secrets.registries.get(&registry.host).cloned();
+    }
+    if let Some(bucket) = &mut file.snapshots.s3 {
+        bucket.secret_key = secrets.s3_key.clone();
+    }
+    if let Some(vrrp) = &mut file.vrrp {
+        vrrp.password = secrets.vrrp_password.clone();
+    }
+    if let Some(password) = file.proxy.as_mut().and_then(|proxy| proxy.stats_password.as_mut()) {
+        *password = secrets.stats_password.clone();
+    }
+    if let Some(control_plane) = &mut file.control_plane {
+        control_plane.joins = secrets.is_token_of_cluster();
+    }
+    file
+}
+
+/// Returns what `kindling apply --cluster` sends to a node.
+pub fn node_config(cluster: &Cluster, node: &Node, role: file::RoleFile) -> NodeConfig {
+    let settings = &cluster.network.settings;
+    let address = |card: &Card| card.address.map_or(DHCP.into(), |address| address.to_string());
+    let network = NodeNetwork {
+        interface: settings.interface.clone(),
+        mac: settings.interface.is_none().then(|| node.mac.to_string()),
+        gateway: Some(cluster.network.gateway.to_string()),
+        dns: settings.dns.iter().map(ToString::to_string).collect(),
+        search: settings.search.iter().map(ToString::to_string).collect(),
+        mtu: settings.mtu,
+        cards: node.cards.iter().map(|card| (card.mac.to_string(), address(card))).collect(),
+    };
+    NodeConfig::new(role, network)
+}
+
+fn placeholder() -> Secret {
+    Secret::new(UNKNOWN_PASSWORD)
+}
+
+/// Returns a node's role file without the token and the keys, and with a placeholder for each password.
+pub fn role_file_without_secrets(cluster: &Cluster, ca: &Certificate, node: &Node) -> file::RoleFile {
+    let runs_kubelet = node.role.runs_kubelet();
     let etcd = etcd(cluster, node.role);
     file::RoleFile {
         version: file::VERSION,
@@ -171,7 +221,7 @@ pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::Rol
         cluster: cluster.name.clone(),
         name: node.name.clone(),
         role: node.role,
-        scrubbed: false,
+        scrubbed: true,
         kubernetes: cluster.kubernetes,
         runtime: cluster.runtime,
         networking: cluster.networking.clone(),
@@ -190,18 +240,14 @@ pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::Rol
         endpoint: cluster.endpoint.clone(),
         hosts: cluster.nodes.iter().map(|n| (n.name.clone(), n.address.ip())).collect(),
         deadlines: cluster.deadlines,
-        snapshots: if node.role == cluster.etcd_role() {
-            snapshots(cluster, secrets)
-        } else {
-            Snapshots::default()
-        },
+        snapshots: if node.role == cluster.etcd_role() { snapshots(cluster) } else { Snapshots::default() },
         kubelet: if runs_kubelet { cluster.kubelet.clone() } else { KubeletSettings::default() },
         node: node.settings.clone(),
-        registries: if runs_kubelet { registries(cluster, secrets) } else { Vec::new() },
-        vrrp: vrrp(cluster, secrets, node),
-        proxy: proxy(cluster, secrets, node),
+        registries: if runs_kubelet { registries(cluster) } else { Vec::new() },
+        vrrp: vrrp(cluster, node),
+        proxy: proxy(cluster, node),
         control_plane: (node.role == RoleName::ControlPlane).then(|| file::ControlPlane {
-            joins: secrets.is_token_of_cluster(),
+            joins: false,
             peers: addresses(cluster.with_role(RoleName::ControlPlane), node),
             settings: cluster.control_plane.clone(),
             arguments: Arguments {
@@ -211,9 +257,18 @@ pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::Rol
             },
         }),
         etcd,
-        token: runs_kubelet.then(|| secrets.token.clone()),
-        token_expires: secrets.token_expires(cluster).filter(|_| runs_kubelet).map(Timestamp),
-        pki: pki(secrets, node.role),
+        token: None,
+        token_expires: None,
+        pki: file::Pki {
+            ca: ca.clone(),
+            ca_key: None,
+            front_proxy_ca: None,
+            front_proxy_ca_key: None,
+            etcd_ca: None,
+            etcd_ca_key: None,
+            sa_public: None,
+            sa_key: None,
+        },
     }
 }
 
@@ -222,18 +277,17 @@ fn addresses<'n>(nodes: impl Iterator<Item = &'n Node>, node: &Node) -> Vec<Ipv4
     nodes.filter(|n| n.name != node.name).map(|n| n.address.ip()).collect()
 }
 
-fn snapshots(cluster: &Cluster, secrets: &Secrets) -> Snapshots {
+fn snapshots(cluster: &Cluster) -> Snapshots {
     let mut snapshots = cluster.snapshots.clone();
     if let Some(bucket) = &mut snapshots.s3 {
-        bucket.secret_key = secrets.s3_key.clone();
+        bucket.secret_key = Some(placeholder());
     }
     snapshots
 }
 
-fn registries(cluster: &Cluster, secrets: &Secrets) -> Vec<Registry> {
+fn registries(cluster: &Cluster) -> Vec<Registry> {
     let with_password = |registry: &Registry| {
-        let password =
-            registry.username.as_ref().and_then(|_| secrets.registries.get(&registry.host).cloned());
+        let password = registry.username.as_ref().map(|_| placeholder());
         Registry { password, ..registry.clone() }
     };
     cluster.registries.iter().map(with_password).collect()
@@ -241,18 +295,18 @@ fn registries(cluster: &Cluster, secrets: &Secrets) -> Vec<Registry> {
 
 /// VRRP's part of the role file, for a machine that may hold the VIP. Priorities fall from 100 in the order of the
 /// file, so that no two healthy machines have the same.
-fn vrrp(cluster: &Cluster, secrets: &Secrets, node: &Node) -> Option<file::Vrrp> {
+fn vrrp(cluster: &Cluster, node: &Node) -> Option<file::Vrrp> {
     let place = cluster.vip_holders().position(|holder| holder.name == node.name)?;
     Some(file::Vrrp {
         settings: cluster.vrrp,
         priority: 100_u8.saturating_sub(u8::try_from(place).unwrap_or(u8::MAX)).max(1),
         peers: addresses(cluster.vip_holders(), node),
-        password: secrets.vrrp_password.clone(),
+        password: placeholder(),
     })
 }
 
 /// The proxy's part of the role file, for a machine that may hold the VIP.
-fn proxy(cluster: &Cluster, secrets: &Secrets, node: &Node) -> Option<file::Proxy> {
+fn proxy(cluster: &Cluster, node: &Node) -> Option<file::Proxy> {
     if cluster.endpoint.proxy == ProxyKind::None || !cluster.vip_holders().any(|h| h.name == node.name) {
         return None;
     }
@@ -261,8 +315,7 @@ fn proxy(cluster: &Cluster, secrets: &Secrets, node: &Node) -> Option<file::Prox
     Some(file::Proxy {
         servers,
         stats_port: ports::PROXY_STATS,
-        stats_password: (cluster.endpoint.proxy == ProxyKind::Haproxy)
-            .then(|| secrets.stats_password.clone()),
+        stats_password: (cluster.endpoint.proxy == ProxyKind::Haproxy).then(placeholder),
     })
 }
 

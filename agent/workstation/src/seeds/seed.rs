@@ -2,8 +2,7 @@
 //!
 //! The instance id contains a digest of the whole seed, because cloud-init runs `write_files` only for a new id. A
 //! node with an unchanged seed therefore does nothing, and a node with a new seed takes the new role file at its next
-//! boot. That holds for members of the cluster too: the agent checks before each step, and does only what does not
-//! match.
+//! boot. After `kindling apply --cluster` has changed a node, only a rescue seed changes its settings.
 
 use std::fmt::Write as _;
 use std::io::{self, Cursor, Write as _};
@@ -14,6 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use fatfs::{Date, DateTime, FileSystem, FormatVolumeOptions, FsOptions, Time, TimeProvider};
 
 use crate::cluster_file::{Card, Cluster, Network, Node};
+use model::config::RESCUE_MARKER;
 use model::node_api::config::Config;
 use model::paths::{NODE_API_FILE, ROLE_FILE};
 use model::render::{Map, document_of};
@@ -97,6 +97,7 @@ fn instance_id(cluster: &Cluster, node: &Node, texts: &[&str]) -> String {
     for byte in &digest_of(texts)[..8] {
         write!(id, "{byte:02x}").expect("writing to a String cannot fail");
     }
+    id.extend(cluster.rescue.map(|time| format!("{RESCUE_MARKER}{time}")));
     format!("{}-{}-{id}", cluster.name, node.name)
 }
 

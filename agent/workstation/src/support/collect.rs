@@ -110,7 +110,7 @@ fn collect_node(
     let mut logs = vec![("journal".to_owned(), LogSource::Journal), ("kernel".to_owned(), LogSource::Kernel)];
     // A busy kubelet soon pushes these units out of the journal's last lines.
     logs.extend(
-        [unit::AGENT, unit::API, unit::UPGRADE, unit::CERTS, unit::SNAPSHOT]
+        [unit::AGENT, unit::API, unit::UPGRADE, unit::TRIAL, unit::CERTS, unit::SNAPSHOT]
             .map(|it| (it.to_owned(), LogSource::Unit(it.into()))),
     );
     logs.extend(node.role.runs_kubelet().then(|| ("kubeadm".to_owned(), LogSource::Kubeadm)));

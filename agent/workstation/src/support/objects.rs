@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use host::api::paths::{KUBE_PUBLIC, KUBE_SYSTEM};
+use host::api::upgrade;
 
 const HIDDEN: &str = "***";
 /// The ConfigMaps whose values are kept, besides Kindling's own.
@@ -18,7 +19,8 @@ pub fn redact(resource: &str, object: &mut Value) {
         "configmaps" => {
             is_system
                 && (SYSTEM_CONFIG_MAPS.contains(&name)
-                    || (name.starts_with("kindling-") && name != host::api::upgrade::NAME))
+                    || (name.starts_with("kindling-")
+                        && ![upgrade::NAME, upgrade::LAST_UPGRADE].contains(&name)))
         }
         _ => is_system && object["metadata"]["labels"]["tier"] == "control-plane",
     };

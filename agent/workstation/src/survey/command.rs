@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::{Finding, Reason, ask, judge, node_reports};
+use super::{Finding, Reason, ask, drift, judge, node_reports};
 use crate::access::ClusterAccess;
 use crate::admin_key::AdminKey;
 use crate::cluster_file::Cluster;
@@ -57,6 +57,9 @@ pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> C
     })?;
     let mut survey = judge(&answers);
     node_reports::add(&mut survey, &reports);
+    if let Some((fleet, ca)) = fleet.as_ref().zip(config.ca.parse().ok()) {
+        drift::add(&mut survey, fleet, &ca, &answers.nodes, &reports);
+    }
     if cluster.is_none() {
         survey.notes.push(format!(
             "{} does not exist: skipped the checks for missing nodes, the VIP and external etcd",

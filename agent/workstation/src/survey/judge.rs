@@ -45,6 +45,7 @@ pub fn judge(answers: &Answers) -> Survey {
     judge.tokens();
     let vip = judge.vip();
     Survey {
+        drift: None,
         version: 1,
         server: answers.server.clone(),
         state: if judge.findings.is_empty() { Health::Healthy } else { Health::Unhealthy },

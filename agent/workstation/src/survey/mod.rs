@@ -6,6 +6,7 @@
 mod ask;
 mod command;
 mod dns;
+mod drift;
 mod finding;
 mod judge;
 mod kubelets;
@@ -133,6 +134,9 @@ pub struct Survey {
     pub dns: DnsRow,
     pub certificates: Vec<CertificateRow>,
     pub findings: Vec<Finding>,
+    /// The differences from the cluster file. `None` without access to the node API.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drift: Option<crate::apply::diff::Diff>,
     /// Remarks that are no faults, and what could not be checked from here.
     pub notes: Vec<String>,
 }

@@ -38,7 +38,7 @@ impl Judge<'_> {
                     Reason::PodNetworkUnreachable,
                     "pod network",
                     format!("the API server cannot reach the pods on {name}: {error}"),
-                    "allow the VXLAN UDP port (8472, unless changed in [flannel]) between all nodes. If some or all TCP packets are still lost, the hypervisor may be dropping VXLAN traffic: set a different `vxlan_port` or `backend`",
+                    "allow the VXLAN UDP port (8472, unless changed in [flannel]) between all nodes. If some or all TCP packets are still lost, the hypervisor may be dropping VXLAN traffic: set a different `vxlan_port` or `backend`, then run `kindling apply --cluster --dry-run` for the steps",
                 );
             }
         }

@@ -52,6 +52,12 @@ impl fmt::Display for Survey {
         for note in &self.notes {
             writeln!(f, "note: {}", shown(note))?;
         }
+        if let Some(diff) = &self.drift {
+            if diff.differs() {
+                writeln!(f, "\ndrift from the cluster file, which `kindling apply --cluster` corrects:")?;
+            }
+            write!(f, "{diff}")?;
+        }
         writeln!(f)?;
         for finding in &self.findings {
             let [about, what, remedy] =

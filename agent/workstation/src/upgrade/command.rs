@@ -1,7 +1,6 @@
 //! Defines the `kindling upgrade` command line, and starts a new upgrade.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use serde_json::json;
 use time::OffsetDateTime;
@@ -10,6 +9,7 @@ use super::cri_socket;
 use super::describe::describe;
 use super::fits::KUBELET_CONFIG;
 use super::overrides::Overrides;
+use super::pace::Pace;
 use super::plan::{ClusterState, RolloutOptions, from, upgrade_spec};
 use super::prechecks::refusals;
 use super::session::Session;
@@ -27,9 +27,7 @@ use host::api::read::Reader;
 use host::api::upgrade::read;
 use host::error::StepError;
 use model::error::{CliError, CliResult, Diagnostic, Exit};
-use model::text::duration::{self, DurationError};
 use model::text::output::{DRY_RUN, plain};
-use model::window::Window;
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -48,21 +46,11 @@ pub struct Options {
     /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
-    /// The number of workers to upgrade at the same time; only workers in the same zone are upgraded together
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
-    workers: u16,
-    /// How long a node's drain may take before the upgrade stops; rounded up to whole minutes
-    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = drain_timeout)]
-    drain_timeout: Duration,
-    /// How long a rebooted node may fail its health checks before it returns to the previous image; rounded up to whole minutes
-    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = health_timeout)]
-    health_timeout: Duration,
+    #[command(flatten)]
+    pace: Pace,
     /// The drain timeout in minutes. `--drain` is the old name of `--drain-timeout`, kept for compatibility.
     #[arg(long, hide = true, conflicts_with = "drain_timeout", value_parser = clap::value_parser!(u64).range(1..1440))]
     drain: Option<u64>,
-    /// A maintenance window, in UTC, in which a node may start its upgrade; may be repeated [default: any time]
-    #[arg(long = "window", value_name = "[DAYS ]HH:MM-HH:MM")]
-    windows: Vec<Window>,
     /// Do not upgrade the load balancers and external etcd nodes
     #[arg(long)]
     nodes_only: bool,
@@ -85,19 +73,10 @@ struct Serve {
 }
 
 #[derive(Debug, clap::Args)]
-struct DryRun {
+pub(super) struct DryRun {
     /// Print what would be done; change nothing
     #[arg(long)]
-    dry_run: bool,
-}
-
-fn drain_timeout(text: &str) -> Result<Duration, DurationError> {
-    duration::parse_within(text, Duration::from_secs(1)..Duration::from_secs(24 * 3600))
-}
-
-/// The limit keeps the checks within the two-hour timeout of the node's task.
-fn health_timeout(text: &str) -> Result<Duration, DurationError> {
-    duration::parse_within(text, Duration::from_secs(1)..Duration::from_secs(3601))
+    pub dry_run: bool,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -200,19 +179,14 @@ impl Options {
         }
         cri_socket::annotate_nodes(kube).map_err(refused)?;
         let url = session.offer(&image, &nodes, self.serve.listen)?;
-        let options = RolloutOptions {
-            workers: self.workers.into(),
-            drain: self.drain_minutes(),
-            health_timeout: self.health_timeout.as_secs().div_ceil(60),
-            windows: self.windows.clone(),
-        };
+        let options = RolloutOptions { drain: self.drain_minutes(), ..self.pace.options() };
         let mut upgrade_spec = upgrade_spec(&before, &image, url, options, OffsetDateTime::now_utc());
         upgrade_spec.plan.unhealthy = unhealthy::find(&pods);
         session.start(&upgrade_spec)
     }
 
     fn drain_minutes(&self) -> u64 {
-        self.drain.unwrap_or(self.drain_timeout.as_secs().div_ceil(60))
+        self.drain.unwrap_or(self.pace.options().drain)
     }
 
     /// Prints the upgrade plan, the failed pre-checks and the warnings. Returns whether all pre-checks passed.
@@ -223,7 +197,7 @@ impl Options {
         pods: &[Pod],
         image: &Image,
     ) -> Result<bool, StepError> {
-        let plan = describe(before, image, self.workers.into());
+        let plan = describe(before, image, self.pace.options().workers);
         session.print(&plan.to_string());
         let refusals = refusals(before, image);
         for refusal in &refusals {

@@ -1,17 +1,23 @@
 //! Implements `kindling upgrade`, which writes an upgrade plan to the cluster and watches its progress.
 //!
-//! The nodes carry out the plan themselves, so the upgrade continues even if the command exits.
+//! The nodes carry out the plan themselves, so the upgrade continues even if the command exits. Configuration changes
+//! and rolling reboots are plans for the same coordinator; see [`launch`].
 
+pub(crate) mod agents;
 mod command;
+mod control;
 mod cri_socket;
 mod describe;
 mod edits;
 mod fits;
+pub(crate) mod launch;
 mod node_policy;
 mod overrides;
+mod pace;
 mod plan;
 mod prechecks;
-mod refusal;
+mod reboot;
+pub(crate) mod refusal;
 mod rollback;
 mod serve;
 mod session;
@@ -26,4 +32,6 @@ mod warnings;
 mod watch;
 
 pub use command::Options;
+pub use control::ControlOptions;
+pub use reboot::RebootOptions;
 pub use status::Status;

@@ -4,9 +4,9 @@ use host::api::objects::Node;
 use host::error::StepError;
 use model::upgrade::Plan;
 
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 pub struct Overrides {
-    /// Leave this worker on its current image; may be repeated
+    /// Leave this worker unchanged; may be repeated
     #[arg(long, value_name = "NODE")]
     pub skip: Vec<String>,
     /// Drain this node by deleting its pods, ignoring their PodDisruptionBudgets; may be repeated

@@ -88,7 +88,7 @@ pub fn machines(before: &ClusterState<'_>) -> BTreeMap<String, Machine> {
 }
 
 /// Whether the node's agent signs and verifies orders. The agent of release 121c2fb does not.
-fn signs_orders(node: &Node) -> bool {
+pub fn signs_orders(node: &Node) -> bool {
     let version = node.metadata.labels.get(VERSION_LABEL);
     version.is_some() && node.metadata.annotations.get(SIGNING_ANNOTATION) == version
 }
@@ -151,6 +151,7 @@ pub fn node_needing_download<'a>(
     let (upgrade_spec, plan) = (&upgrade_state.upgrade_spec, &upgrade_state.upgrade_spec.plan);
     members
         .iter()
+        .filter(|_| plan.work.is_upgrade())
         .filter(|member| !plan.is_rollback && !member.runs_target_image(plan) && !member.is_skipped(plan))
         .find(|member| {
             let boots = member.assignment(plan).is_some_and(|assignment| assignment.task == Task::Boot);

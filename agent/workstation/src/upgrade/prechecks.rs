@@ -5,7 +5,7 @@ use super::fits;
 use super::plan::{ClusterState, from, machines, newest};
 use super::refusal::{Reason, Refusal};
 use super::source::Image;
-use model::upgrade::{Command, Transition};
+use model::upgrade::{Command, Plan, Transition};
 
 /// Runs all pre-checks and returns the failures.
 pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
@@ -13,19 +13,11 @@ pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
     if let Some(last) =
         before.last.filter(|last| last.state().transition(Command::Start) == Transition::Refuse)
     {
-        found.push(Refusal::new(
-            Reason::UpgradeInProgress,
-            format!("an upgrade to {} is already in progress", last.upgrade_spec.plan.image),
-            "check the running upgrade with `kindling upgrade status`. To cancel it, run `kindling upgrade abort`",
-        ));
+        found.push(in_progress(&last.upgrade_spec.plan));
     }
     let planes = before.nodes.iter().filter(|node| node.is_control_plane()).count();
     if planes == 2 && !before.kubeadm.as_ref().is_some_and(|kubeadm| kubeadm.has_external_etcd()) {
-        found.push(Refusal::new(
-            Reason::TwoControlPlaneNodes,
-            "the cluster has two control plane nodes: etcd loses quorum while either node restarts",
-            "add a third control plane node first",
-        ));
+        found.push(two_control_plane_nodes());
     }
     found.extend(published_credentials(before, image));
     for node in before.included_nodes().filter(|node| !node.is_ready()) {
@@ -61,6 +53,23 @@ pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
         }
     }
     found
+}
+
+pub fn in_progress(plan: &Plan) -> Refusal {
+    let (article, command) = (if plan.work.is_upgrade() { "an" } else { "the" }, plan.work.command());
+    Refusal::new(
+        Reason::UpgradeInProgress,
+        format!("{article} {} is already in progress", plan.title()),
+        format!("check its progress with `{command} status`. To cancel it, run `{command} abort`"),
+    )
+}
+
+pub fn two_control_plane_nodes() -> Refusal {
+    Refusal::new(
+        Reason::TwoControlPlaneNodes,
+        "the cluster has two control plane nodes: etcd loses quorum while either node restarts",
+        "add a third control plane node first",
+    )
 }
 
 /// Refuses an image URL with a user name or password if the plan is copied to `kube-public`, where anyone can read it.

@@ -17,6 +17,8 @@ pub enum Reason {
     UnsupportedFeatureGate,
     InvalidKubeletConfig,
     CredentialsInUrl,
+    ChangeNotPossible,
+    NodeMissingFromFile,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, thiserror::Error)]

@@ -2,7 +2,7 @@
 
 use super::overrides::Overrides;
 use super::plan::{node_needing_download, seconds};
-use super::prechecks::{PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY};
+use super::prechecks::{PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY, in_progress};
 use super::rollback::plan_rollback;
 use super::source::{Image, ImageLocation, inspect};
 use super::status::Status;
@@ -13,7 +13,9 @@ use crate::prompt::confirm;
 use crate::survey::refused;
 use host::api::objects::{Node, Patch, Pod};
 use host::api::read::Reader;
-use host::api::upgrade::{StoredPlan, UpgradeState, pause, read, set_desired_state, update};
+use host::api::upgrade::{
+    StoredPlan, UpgradeState, pause, read, read_last_upgrade, set_desired_state, update,
+};
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
@@ -118,12 +120,19 @@ impl Session<'_> {
         dry_run: bool,
     ) -> Result<Exit, StepError> {
         if !changes_state(upgrade_state, command)? {
-            self.print(&format!("there is no running upgrade to {}; nothing was changed", verb(command)));
+            self.print(&format!(
+                "there is no running {} to {}; nothing was changed",
+                upgrade_state.upgrade_spec.plan.work.noun(),
+                verb(command)
+            ));
             return self.accepted();
         }
         if dry_run {
-            let image = &upgrade_state.upgrade_spec.plan.image;
-            return self.report_dry_run(&format!("{} the upgrade to {image}", verb(command)));
+            return self.report_dry_run(&format!(
+                "{} the {}",
+                verb(command),
+                upgrade_state.upgrade_spec.plan.title()
+            ));
         }
         self.patch(patch)?;
         self.accepted()
@@ -134,6 +143,9 @@ impl Session<'_> {
     /// The returned plan includes the nodes passed to `--skip` and `--force-drain`. Nothing is written to the cluster.
     fn prepare(&self, command: Command, overrides: &Overrides) -> Result<UpgradeState, StepError> {
         let mut upgrade_state = self.upgrade_state()?;
+        if command == Command::Rollback && !upgrade_state.upgrade_spec.plan.work.is_upgrade() {
+            upgrade_state = self.upgrade_before(&upgrade_state)?;
+        }
         changes_state(&upgrade_state, command)?;
         self.key.check()?;
         // The command signs a plan that is derived from the stored plan, so that plan must be genuine.
@@ -150,6 +162,24 @@ impl Session<'_> {
         overrides.check(&self.kube.nodes().map_err(refused)?)?;
         overrides.apply(&mut upgrade_state.upgrade_spec.plan);
         Ok(upgrade_state)
+    }
+
+    /// Returns the upgrade that preceded a configuration change or a rolling reboot.
+    fn upgrade_before(&self, later: &UpgradeState) -> Result<UpgradeState, StepError> {
+        if later.state().transition(Command::Start) == Transition::Refuse {
+            let refusal = in_progress(&later.upgrade_spec.plan);
+            return Err(StepError::permanent(refusal.cause, refusal.remedy));
+        }
+        let upgrade = read_last_upgrade(self.kube).map_err(refused)?.ok_or_else(|| {
+            StepError::permanent(
+                "cannot roll back: the cluster has had no upgrade",
+                "to undo a configuration change, restore the previous cluster file and run `kindling apply --cluster`",
+            )
+        })?;
+        eprintln!(
+            "kindling: warning: the rollback may undo settings that were applied after the upgrade; run `kindling apply --cluster` afterwards"
+        );
+        Ok(upgrade)
     }
 
     /// Resumes a paused or stopped upgrade.
@@ -196,7 +226,7 @@ impl Session<'_> {
                 .for_each(|text| eprintln!("kindling: warning: {}", plain(&text)));
         }
         if dry_run {
-            return self.report_dry_run(&format!("resume the upgrade to {}", plan.image));
+            return self.report_dry_run(&format!("resume the {}", plan.title()));
         }
         cri_socket::annotate_nodes(self.kube).map_err(refused)?;
         let (attempt, since) = (upgrade_state.upgrade_spec.attempt + 1, seconds(OffsetDateTime::now_utc()));
@@ -215,8 +245,12 @@ impl Session<'_> {
 
     /// Signs and stores a new upgrade or rollback, then watches it until it finishes or stops.
     pub fn start(&self, upgrade_spec: &UpgradeSpec) -> Result<Exit, StepError> {
-        write(self.kube, upgrade_spec, &self.key.sign_plan(&upgrade_spec.plan)?).map_err(unconfirmed)?;
+        self.store(upgrade_spec)?;
         self.watch_to_the_end()
+    }
+
+    pub fn store(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
+        write(self.kube, upgrade_spec, &self.key.sign_plan(&upgrade_spec.plan)?).map_err(unconfirmed)
     }
 
     pub fn roll_back(&self, overrides: &Overrides, yes: bool, dry_run: bool) -> Result<Exit, StepError> {
@@ -286,8 +320,9 @@ fn changes_state(upgrade_state: &UpgradeState, command: Command) -> Result<bool,
             ("has not finished", "run `kindling upgrade status`")
         }
     };
-    let image = &upgrade_state.upgrade_spec.plan.image;
-    Err(StepError::permanent(format!("cannot {}: the upgrade to {image} {what}", verb(command)), remedy))
+    let plan = &upgrade_state.upgrade_spec.plan;
+    let remedy = if plan.work.is_upgrade() { remedy } else { "run `kindling rollout status`" };
+    Err(StepError::permanent(format!("cannot {}: the {} {what}", verb(command), plan.title()), remedy))
 }
 
 fn verb(command: Command) -> &'static str {

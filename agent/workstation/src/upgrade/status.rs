@@ -7,7 +7,7 @@ use serde::Serialize;
 use host::api::upgrade::UpgradeState;
 use model::error::Exit;
 use model::text::output::plain;
-use model::upgrade::{DesiredState, NodeState, NodeStatus, Phase, State, Task};
+use model::upgrade::{DesiredState, NodeState, NodeStatus, Phase, State, Task, Work};
 
 /// Why a node failed, or why the upgrade stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
@@ -18,6 +18,8 @@ enum Reason {
     KubeadmFailed,
     DrainFailed,
     BootFailed,
+    /// The node did not keep the new configuration.
+    ApplyFailed,
     /// The node was unhealthy with the new image, and was returned to its previous image.
     HealthCheckFailed,
     /// No node reported an error, but a task, a drain, the health checks or the coordinator's retries timed out.
@@ -33,8 +35,12 @@ struct NodeDetail {
 #[derive(Debug, PartialEq, Serialize)]
 pub struct Status {
     version: u32,
+    work: Work,
+    #[serde(skip)]
+    title: String,
+    /// Empty unless `work` is an upgrade.
     image: String,
-    state: State,
+    pub state: State,
     /// Why the upgrade stopped. `None` unless `state` is `Stopped`.
     reason: Option<Reason>,
     message: String,
@@ -55,12 +61,13 @@ impl Status {
             let task = member.assignment(&upgrade_spec.plan).map(|assignment| assignment.task);
             let has_failed = member.failed(upgrade_spec).is_some() || task == Some(Task::Revert);
             (has_failed && !member.is_skipped(&upgrade_spec.plan)).then_some(match task {
+                _ if upgrade_spec.plan.work == Work::Apply => Reason::ApplyFailed,
                 // Workers stage the image without an assignment.
                 None | Some(Task::Stage) => Reason::StageFailed,
                 Some(Task::Etcd) => Reason::EtcdFailed,
                 Some(Task::Kubeadm) => Reason::KubeadmFailed,
                 Some(Task::Drain) => Reason::DrainFailed,
-                Some(Task::Boot) => Reason::BootFailed,
+                Some(Task::Boot | Task::Apply | Task::Confirm) => Reason::BootFailed,
                 Some(Task::Revert) => Reason::HealthCheckFailed,
             })
         };
@@ -70,6 +77,8 @@ impl Status {
         };
         Self {
             version: 1,
+            work: upgrade_spec.plan.work,
+            title: upgrade_spec.plan.title(),
             image: upgrade_spec.plan.image.clone(),
             state,
             reason: (state == State::Stopped)
@@ -98,7 +107,7 @@ impl Status {
             State::Aborting => "aborting".into(),
             State::Aborted => format!("aborted{remark}"),
             State::Stopped => {
-                format!("stopped: {}; run `kindling upgrade resume` to retry", plain(&self.message))
+                format!("stopped: {}; run `{} resume` to retry", plain(&self.message), self.work.command())
             }
             State::Done => format!("done{remark}"),
         }
@@ -110,7 +119,7 @@ impl Status {
         let is_waiting = self.phase == Phase::Running && !self.message.is_empty();
         let detail =
             if is_waiting { format!("\ncoordinator: {}", plain(&self.message)) } else { String::new() };
-        format!("upgrade to {}: {}{}{detail}", self.image, self.summary(), nodes.collect::<String>())
+        format!("{}: {}{}{detail}", self.title, self.summary(), nodes.collect::<String>())
     }
 
     pub fn exit(&self) -> Exit {

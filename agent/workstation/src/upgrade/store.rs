@@ -1,8 +1,9 @@
 //! Stores the upgrade plan in a ConfigMap, and creates the RBAC rules that let nodes read it.
 
-use host::api::objects::{Reference, readers};
+use host::api::objects::{ConfigMap, Metadata, Reference, readers};
 use host::api::paths::KUBE_SYSTEM;
-use host::api::upgrade::{NAME, StoredPlan, config_map};
+use host::api::read::Reader;
+use host::api::upgrade::{LAST_UPGRADE, NAME, StoredPlan, config_map, read};
 use host::api::write::Writer;
 use host::kube::{Kube, KubeError};
 use model::upgrade::UpgradeSpec;
@@ -21,5 +22,14 @@ pub fn write(kube: &Kube, upgrade_spec: &UpgradeSpec, plan: &StoredPlan) -> Resu
     kube.create_or_replace(&role)?;
     kube.create_or_replace(&binding)?;
     super::node_policy::install(kube)?;
+    if !upgrade_spec.plan.work.is_upgrade()
+        && read(kube)?.is_some_and(|it| it.upgrade_spec.plan.work.is_upgrade())
+    {
+        let data = kube.config_map(KUBE_SYSTEM, NAME)?.data;
+        kube.create_or_replace(&ConfigMap {
+            metadata: Metadata::new(Some(KUBE_SYSTEM), LAST_UPGRADE),
+            data,
+        })?;
+    }
     kube.create_or_replace(&config_map(upgrade_spec, plan))
 }

@@ -15,6 +15,17 @@ pub fn without_upstream(corefile: &str) -> Option<String> {
     Some(kept.map(|line| format!("{line}\n")).collect())
 }
 
+/// Returns the Corefile with kubeadm's `forward` block before its `cache` line. Returns `None` if the Corefile already
+/// forwards all queries, or has no such line.
+pub fn with_upstream(corefile: &str) -> Option<String> {
+    let position = |start: &str| corefile.lines().position(|line| line.trim_start().starts_with(start));
+    let at = position("cache").filter(|_| position("forward . ").is_none())?;
+    let mut lines: Vec<String> = corefile.lines().map(|line| format!("{line}\n")).collect();
+    let [open, limit, close] = FORWARD;
+    lines.insert(at, format!("    {open}\n       {limit}\n    {close}\n"));
+    Some(lines.concat())
+}
+
 /// Whether a resolv.conf(5) names a server that a pod can ask. A loopback address is the pod's own, so that CoreDNS
 /// would ask itself, and pods reach no IPv6 address.
 pub fn has_upstream(resolv_conf: &str) -> bool {

@@ -10,7 +10,7 @@ use crate::api::paths::{self, KUBE_SYSTEM};
 use crate::api::read::Reader;
 use crate::kube::KubeError;
 
-pub use corefile::{has_upstream, without_upstream};
+pub use corefile::{has_upstream, with_upstream, without_upstream};
 pub use resync::resync_unready_pods;
 use spread::taints;
 pub use spread::{Spread, spread};

@@ -149,6 +149,12 @@ impl Toleration {
 }
 
 impl Pod {
+    /// Whether every container has been running since before `time`, in seconds since the epoch.
+    pub fn predates(&self, time: u64) -> bool {
+        let mut starts = self.status.container_statuses.iter().map(|it| it.state.running.as_ref()?.since);
+        starts.all(|start| start.is_some_and(|it| it.0.unix_timestamp().unsigned_abs() < time))
+    }
+
     pub fn name(&self) -> &str {
         &self.metadata.name
     }

@@ -36,7 +36,7 @@ pub struct NodeSettings {
     pub taints: Option<Vec<Taint>>,
 
     /// Kubelet settings for this node, with the same fields as `[kubelet]`. They override `[kubelet]` and are applied
-    /// as a kubeadm patch when the node joins. Tables are merged key by key; any other value replaces the
+    /// as a kubeadm patch. Tables are merged key by key; any other value replaces the
     /// cluster-wide value.
     #[cfg_attr(feature = "schema", schemars(
         example = serde_json::json!({ "systemReserved": { "memory": "1Gi" } }),

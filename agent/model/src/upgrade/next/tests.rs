@@ -1,5 +1,7 @@
 //! Tests of the coordinator's decisions.
 
+mod other_work;
+
 use super::*;
 use crate::role::etcd_version::etcd_before;
 use crate::upgrade::{Assignment, Baseline, Machine, Report, Source};
@@ -60,6 +62,7 @@ fn play(upgrade_spec: &UpgradeSpec, members: &mut Vec<NodeStatus>, coordinator: 
                         Task::Kubeadm => set_done(&mut members[at], Done::Kubeadm),
                         Task::Boot => members[at].image = Some(upgrade_spec.plan.image.clone()),
                         Task::Drain | Task::Revert => {}
+                        Task::Apply | Task::Confirm => panic!("{name}: {task:?} is not part of an upgrade"),
                     }
                 }
                 Action::Verify(name) => panic!("{name}: no baseline was recorded"),

@@ -6,7 +6,7 @@ use super::{containers, services, system};
 use crate::api::{mask_of, uploads};
 use crate::backup::fence;
 use crate::bootstrap::crash_log;
-use crate::system::kubeadm_files::COMPONENTS;
+use crate::system::kubeadm_files::components_of;
 use crate::system::{maintenance, status_record, vip_state};
 use host::api::admin_client::administrator;
 use host::api::etcd::Etcd;
@@ -152,7 +152,7 @@ impl Check<'_> {
         else {
             return;
         };
-        for name in COMPONENTS.into_iter().filter(|name| spec.has_etcd() || *name != Component::Etcd.name()) {
+        for name in components_of(spec) {
             let newest = list.iter().find(|it| it.namespace == KUBE_SYSTEM && it.name == name);
             let cause = match newest {
                 None if self.status.joined => "the kubelet has not started this container".to_owned(),

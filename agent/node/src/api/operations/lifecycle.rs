@@ -1,11 +1,13 @@
-//! Restarts a service, and reboots, shuts down or resets this node.
+//! Restarts a service, and reconfigures, reboots, shuts down or resets this node.
 
 use std::time::Duration;
 
 use super::Run;
+use crate::api::comparison;
 use crate::reset::{self, Reset};
 use crate::rollout::node::stop_for_reboot;
 use crate::rollout::state::upgrade_state;
+use crate::system::config::trial;
 use crate::system::kubeadm_files::COMPONENTS;
 use crate::system::systemd::{self, Action};
 use crate::system::{interrupt, quorum, static_pods};
@@ -13,6 +15,9 @@ use host::api::etcd::Etcd;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, exists};
+use model::config::change::Outage;
+use model::config::trial::Trial;
+use model::config::{CompareRequest, Scope};
 use model::paths::{ETCD_MEMBER, ROLE_FILE, unit};
 use model::role::Role;
 use model::role::components::Component;
@@ -36,11 +41,24 @@ impl Run<'_> {
             })
         }) {
             return Err(StepError::permanent(
-                "an upgrade is in progress",
+                "an upgrade or another rollout is in progress",
                 "run `kindling upgrade pause` first, or add --force",
             ));
         }
         Ok(())
+    }
+
+    pub(super) fn apply(&self, revision: &str, timeout_secs: u32, force: bool) -> Result<(), StepError> {
+        let staged = trial::staged(self.host, revision)?;
+        let scope = Scope { direct: true, ..Scope::default() };
+        match comparison::request(self.host, &CompareRequest { config: staged.config, scope })?.outage {
+            _ if force => {}
+            Outage::Etcd => self.check_can_stop()?,
+            _ => self.check_no_upgrade()?,
+        }
+        self.change("try the staged configuration", || {
+            trial::request(self.host, &Trial::new(revision, 1, timeout_secs.into()))
+        })
     }
 
     pub(super) fn restart(&self, service: &str, force: bool) -> Result<(), StepError> {

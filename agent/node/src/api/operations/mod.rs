@@ -73,6 +73,7 @@ impl Run<'_> {
             Operation::RenewCerts { force } => self.renew_certs(*force),
             Operation::TakeSnapshot => self.take_snapshot(),
             Operation::UpdateKubelet => self.update_kubelet(),
+            Operation::Apply { revision, timeout_secs, force } => self.apply(revision, *timeout_secs, *force),
             Operation::Drain { node, boot_id, timeout_secs } => {
                 self.drain(node.as_str(), boot_id, *timeout_secs)
             }

@@ -104,7 +104,7 @@ impl Reconcile for Clock {
     }
 }
 
-fn synchronised(host: &dyn Host) -> bool {
+pub fn synchronised(host: &dyn Host) -> bool {
     // The last field of the report is the leap status (chronyc(1)).
     host.run(&Command::query("chronyc", ["-c", "tracking"]).timeout(Duration::from_secs(5))).is_ok_and(
         |output| output.stdout.trim().rsplit(',').next().is_some_and(|leap| leap != "Not synchronised"),

@@ -123,7 +123,7 @@ impl Service {
         self
     }
 
-    fn left_over(&self, host: &dyn Host) -> Result<Vec<PathBuf>, StepError> {
+    pub fn left_over(&self, host: &dyn Host) -> Result<Vec<PathBuf>, StepError> {
         let mut all = Vec::new();
         for leftover in &self.leftovers {
             all.extend(leftover.found(host, &self.files)?);
@@ -176,20 +176,20 @@ impl Service {
         settled.unwrap_or_else(|_| "still starting".to_owned())
     }
 
+    /// Whether a reload can apply the differences between the main configuration file on disk and the new one.
+    pub fn can_reload(&self, host: &dyn Host) -> bool {
+        self.restarted_for.as_ref().zip(self.files.first()).is_some_and(|(words, file)| {
+            parts(&readable_text(host, &file.path).unwrap_or_default(), words) == parts(&file.content, words)
+        })
+    }
+
     /// Decides whether to reload or restart the service. The decision compares the new configuration with the file on
     /// disk, so call this function before overwriting that file.
     ///
     /// A reload is preferred: HAProxy and nginx then keep their open connections, and keepalived keeps the VIP.
     fn activation(&self, cx: &mut Context<'_>) -> Result<Action, StepError> {
-        let (Some(words), Some(file)) = (&self.restarted_for, self.files.first()) else {
-            return Ok(Action::Restart);
-        };
-        let before = readable_text(cx.host, &file.path).unwrap_or_default();
         // After an interrupted run, the daemon may be using an older configuration than the one on disk.
-        if cx.interrupted
-            || parts(&before, words) != parts(&file.content, words)
-            || self.settled_state(cx) != "active"
-        {
+        if cx.interrupted || !self.can_reload(cx.host) || self.settled_state(cx) != "active" {
             return Ok(Action::Restart);
         }
         if !systemd::needs_daemon_reload(cx.host, self.unit)? {

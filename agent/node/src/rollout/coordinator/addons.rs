@@ -59,7 +59,9 @@ impl Coordinator<'_> {
         if applied.as_ref() == Some(&digest) {
             return Ok(());
         }
-        let manifest = addons::render(name, &template, &self.role.kubernetes);
+        let kubernetes =
+            addons::with_running_backend(view.client, &self.role.kubernetes).map_err(retryable)?;
+        let manifest = addons::render(name, &template, &kubernetes);
         files::write(self.host, &manifest)?;
         let path = addons::rendered_path(name);
         let kubectl = |args: &[&str]| -> Result<String, StepError> {

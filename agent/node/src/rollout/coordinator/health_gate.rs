@@ -40,21 +40,29 @@ impl HealthGate<'_> {
         }
         let has_failed_later = |member: &&NodeStatus| {
             !member.ready
+                && plan.includes(&member.name)
                 && member.is_upgraded(plan)
                 && member.assignment.is_none()
                 && !member.is_skipped(plan)
         };
         if let Some(member) = members.iter().find(has_failed_later) {
             let name = &member.name;
-            return Err(format!("{name} runs the new image and is not Ready; to continue without this worker, run `kindling upgrade resume --skip {name}`").into());
+            let what = if plan.work.is_upgrade() { "runs the new image" } else { "has finished its task" };
+            return Err(format!("{name} {what} and is not Ready; to continue without this worker, run `{} resume --skip {name}`", plan.work.command()).into());
         }
         // Check the API server on each control plane Node. If an etcd member has no Node, the etcd check below detects
         // it.
         let control_planes = nodes.iter().filter(|node| node.is_control_plane());
         let addresses =
             control_planes.map(|node| self.api_server(node)).collect::<Result<BTreeSet<_>, _>>()?;
-        let etcd_hosts =
-            self.role.etcd.as_ref().map_or(addresses, |external| external.values().copied().collect());
+        let etcd_hosts = match &self.role.etcd {
+            None => addresses,
+            Some(external) if plan.work.is_upgrade() => external.values().copied().collect(),
+            // The role file may list a member that has been removed, or that has not booted yet.
+            Some(_) => {
+                plan.machines.values().filter(|it| it.role == RoleName::Etcd).map(|it| it.address).collect()
+            }
+        };
         let etcd =
             Etcd::of_control_plane(self.client.host(), self.role).map_err(|error| error.to_string())?;
         etcd.check_health(&etcd_hosts).map_err(|error| error.to_string())?;

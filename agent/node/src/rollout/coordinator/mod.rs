@@ -5,6 +5,7 @@
 
 mod addons;
 pub mod cluster_view;
+mod configuration;
 mod context;
 pub mod health_gate;
 mod node_checks;
@@ -30,7 +31,7 @@ use host::api::upgrade::{
 use host::error::StepError;
 use model::order::{Invalid, Verifier};
 use model::text::output::short_list;
-use model::upgrade::{Action, DesiredState, Next, NodeStatus, Phase, before_stop, left_behind, next};
+use model::upgrade::{Action, DesiredState, Next, NodeStatus, Phase, Work, before_stop, left_behind, next};
 use status::{MAX_BLOCKED_MINUTES, StatusWriter};
 use tasks::Step;
 
@@ -204,7 +205,8 @@ impl Coordinator<'_> {
             && let Some(why) = &blocker
         {
             let message = format!(
-                "health checks blocked the upgrade of the next node for {MAX_BLOCKED_MINUTES} minutes: {why}"
+                "health checks blocked the {} of the next node for {MAX_BLOCKED_MINUTES} minutes: {why}",
+                plan.work.noun()
             );
             return status.end(Phase::Stopped, &message);
         }
@@ -305,7 +307,11 @@ impl Coordinator<'_> {
         let upgrade_spec = &view.upgrade_state.upgrade_spec;
         let mut notes = Vec::new();
         if upgrade_spec.desired_state != DesiredState::Abort {
-            self.update_addons(view)?;
+            match upgrade_spec.plan.work {
+                Work::Upgrade => self.update_addons(view)?,
+                Work::Apply => self.update_cluster_objects(view)?,
+                Work::Reboot => {}
+            }
             let left = left_behind(upgrade_spec, &view.members, self.host.wall_clock()).into_iter();
             let left: Vec<String> = left.map(|(name, why)| format!("{name} ({why})")).collect();
             if !left.is_empty() {
@@ -320,7 +326,9 @@ impl Coordinator<'_> {
                 short_list(&cordoned)
             ));
         }
-        rebalance(self.spec, view.client);
+        if upgrade_spec.plan.drains() {
+            rebalance(self.spec, view.client);
+        }
         status.end(Phase::Done, &notes.join("; "))
     }
 }

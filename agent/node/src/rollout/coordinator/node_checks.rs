@@ -13,9 +13,10 @@ use host::api::read::Reader;
 use host::api::upgrade::{set_has_network, update};
 use host::api::write::Writer;
 use host::kube::KubeError;
+use model::config::change::Class;
 use model::role::Kubernetes;
 use model::text::output::short_list;
-use model::upgrade::{Assignment, Baseline, HEALTH_TIMEOUT_MINUTES};
+use model::upgrade::{Assignment, Baseline, HEALTH_TIMEOUT_MINUTES, Work};
 
 /// How long the probe may fail before a node's upgrade until the node's network counts as already broken.
 const BASELINE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -135,7 +136,12 @@ impl NodeChecks {
             Verdict::Pending(short_list(&faults))
         } else {
             Verdict::Harmed(format!(
-                "unhealthy for {minutes} minutes with the new image: {}",
+                "unhealthy for {minutes} minutes {}: {}",
+                match view.upgrade_state.upgrade_spec.plan.work {
+                    Work::Upgrade => "with the new image",
+                    Work::Apply => "with the new configuration",
+                    Work::Reboot => "after its reboot",
+                },
                 short_list(&faults)
             ))
         })
@@ -171,7 +177,11 @@ impl NodeChecks {
         let since =
             self.containers.take().filter(|(seen, _)| *seen == containers).map_or(now, |(_, since)| since);
         self.containers = faults.is_empty().then_some((containers, since));
-        if faults.is_empty() && !baseline.daemon_sets.is_empty() && now - since < STABLE_TIME {
+        // After a reboot, the API may still show the previous containers.
+        let is_untouched = view.upgrade_state.upgrade_spec.plan.class_of(node.name()) < Class::Reboot
+            && pods.values().all(|pod| pod.predates(view.assignment_of(node.name()).since));
+        if faults.is_empty() && !is_untouched && !baseline.daemon_sets.is_empty() && now - since < STABLE_TIME
+        {
             faults.push(format!("the DaemonSet pods have not stayed ready for {} s", STABLE_TIME.as_secs()));
         }
         Ok(faults)

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::cluster_view::{ClusterView, retryable};
+use super::configuration::edit_node;
 use super::context::{Coordinator, Progress};
 use super::node_checks::{NodeChecks, Verdict};
 use crate::rollout::etcd_leader::LeadershipTransfer;
@@ -13,9 +14,10 @@ use host::api::control_planes::set_leaving;
 use host::date;
 use host::error::StepError;
 use host::retry::Reason;
+use model::config::change::{Class, Outage};
 use model::role::types::RoleName;
 use model::text::output::short_list;
-use model::upgrade::{Action, Assignment, Baseline, Task, UpgradeSpec};
+use model::upgrade::{Action, Assignment, Baseline, Task, UpgradeSpec, Work};
 
 /// The delay between announcing an API server shutdown or an etcd leadership transfer and carrying it out.
 ///
@@ -87,8 +89,8 @@ impl Coordinator<'_> {
             Ok(baseline) => baseline,
             Err(why) => return Ok(Step::Blocked(format!("{name}: {why}"))),
         };
-        let cordoned_before =
-            task == Task::Drain && view.node(name).is_some_and(|node| node.spec.unschedulable);
+        let cordoned_before = task == Task::Apply
+            || (task == Task::Drain && view.node(name).is_some_and(|node| node.spec.unschedulable));
         log::info!("{name}: assigning task {task:?}");
         // Cordon and assign in one request. A cordoned Node without an assignment would never be uncordoned.
         let cordon = (task == Task::Drain && !cordoned_before).then_some(true);
@@ -99,7 +101,7 @@ impl Coordinator<'_> {
                 self.spec,
                 name,
                 "Draining",
-                &format!("draining {name} for the upgrade"),
+                &format!("draining {name} for the {}", view.upgrade_state.upgrade_spec.plan.work.noun()),
             );
         }
         Ok(Step::Done)
@@ -115,8 +117,10 @@ impl Coordinator<'_> {
     ) -> Result<Result<Option<Baseline>, String>, StepError> {
         let (state, kubernetes) = (view.upgrade_state, &self.role.kubernetes);
         let plan = &state.upgrade_spec.plan;
+        let is_disruptive =
+            task == Task::Drain || (task == Task::Apply && plan.class_of(name) > Class::Reload);
         // Probe once before kubeadm too, so that a network fault that kubeadm causes does not count as an old fault.
-        let is_needed = task == Task::Drain || (task == Task::Kubeadm && !state.has_network);
+        let is_needed = is_disruptive || (task == Task::Kubeadm && !state.has_network);
         // A node can be reverted only under a signed plan.
         let Some(node) = view.node(name).filter(|_| is_needed && !plan.is_rollback && plan.version > 1)
         else {
@@ -125,7 +129,9 @@ impl Coordinator<'_> {
         let key = (name.to_owned(), None);
         let checks = progress.checks.entry(key.clone()).or_insert_with(|| NodeChecks::new(self.host.now()));
         let baseline = match task {
-            Task::Drain => checks.baseline(view, node, kubernetes).map_err(retryable)?.map(Some),
+            Task::Drain | Task::Apply => {
+                checks.baseline(view, node, kubernetes).map_err(retryable)?.map(Some)
+            }
             _ => checks.has_network(view, node, kubernetes, false).map_err(retryable)?.map(|_| None),
         };
         if baseline.is_ok() {
@@ -144,7 +150,8 @@ impl Coordinator<'_> {
     ) -> Result<Step, StepError> {
         let Assignment { cordoned_before, baseline, .. } = view.assignment_of(name).clone();
         self.start_task(view, name, task, cordon, cordoned_before, baseline)?;
-        let reboots_itself = name == self.spec.name.as_str() && matches!(task, Task::Boot | Task::Revert);
+        let reboots_itself =
+            name == self.spec.name.as_str() && view.upgrade_state.upgrade_spec.plan.reboots(name, task);
         Ok(if reboots_itself && view.assignment_of(name).task != task { Step::HandOver } else { Step::Done })
     }
 
@@ -160,10 +167,11 @@ impl Coordinator<'_> {
         cordoned_before: bool,
         baseline: Option<Baseline>,
     ) -> Result<(), StepError> {
-        if task.stops_servers() {
-            self.shift_traffic_from(view, name)?;
-        }
         let UpgradeSpec { plan, attempt, .. } = &view.upgrade_state.upgrade_spec;
+        match plan.outage(name, task) {
+            Outage::None => {}
+            outage => self.shift_traffic_from(view, name, outage)?,
+        }
         let unsigned = Assignment::new(&plan.id, *attempt, task, self.host.wall_clock());
         let mut assignment = Assignment { cordoned_before, baseline, ..unsigned };
         if plan.version > 1 {
@@ -176,10 +184,15 @@ impl Coordinator<'_> {
 
     /// Tells the API server proxies to stop routing new connections to the node `name`. If that node runs the etcd
     /// leader, also transfers leadership to another member.
-    fn shift_traffic_from(&self, view: &ClusterView<'_>, name: &str) -> Result<(), StepError> {
+    fn shift_traffic_from(
+        &self,
+        view: &ClusterView<'_>,
+        name: &str,
+        outage: Outage,
+    ) -> Result<(), StepError> {
         let is_control_plane = view.member(name).role == RoleName::ControlPlane;
         let leaves = is_control_plane && set_leaving(view.client, Some(name)).map_err(retryable)?;
-        let transfer = match view.etcd_of(name, self.role) {
+        let transfer = match view.etcd_of(name, self.role).filter(|_| outage == Outage::Etcd) {
             Some(leader) => LeadershipTransfer::announce(
                 view.client,
                 self.role,
@@ -203,7 +216,7 @@ impl Coordinator<'_> {
         view.patch(name, view.assignment_of(name).has_cordoned().then_some(false), None)
     }
 
-    /// Evicts the node's pods. Once all of them are gone, assigns the reboot task to the node.
+    /// Evicts the node's pods. Once all of them are gone, assigns the plan's main task to the node.
     fn drain(&self, view: &ClusterView<'_>, name: &str, progress: &mut Progress) -> Result<Step, StepError> {
         let plan = &view.upgrade_state.upgrade_spec.plan;
         let assignment = view.assignment_of(name);
@@ -229,7 +242,7 @@ impl Coordinator<'_> {
         {
             ("health checks still block the reboot", reason.text)
         } else {
-            return self.continue_with(view, name, Task::Boot, None);
+            return self.continue_with(view, name, plan.main_task(), None);
         };
         if self.host.wall_clock().saturating_sub(assignment.since) < timeout.as_secs() {
             return Ok(Step::Waiting(format!("{name}: {why}")));
@@ -239,18 +252,44 @@ impl Coordinator<'_> {
         Ok(Step::Failed { node: name.to_owned(), why })
     }
 
-    /// Checks a node that has rebooted into the new image. If the checks time out, returns the node to its previous
-    /// image and stops the upgrade.
+    /// Confirms the configuration of a healthy node, or completes the node's task in any other kind of work.
+    fn accept(&self, view: &ClusterView<'_>, name: &str) -> Result<Step, StepError> {
+        let plan = &view.upgrade_state.upgrade_spec.plan;
+        if !plan.work.is_upgrade() && self.gate(view).has_failing_server(view, name) {
+            return Ok(Step::Waiting(format!("{name}: the API server or the etcd member is not ready")));
+        }
+        if plan.work != Work::Apply {
+            return self.complete(view, name).map(|()| Step::Done);
+        }
+        if let Some(target) = plan.targets.get(name).filter(|target| !target.edit.is_empty()) {
+            edit_node(view.client, name, &target.edit).map_err(retryable)?;
+        }
+        self.continue_with(view, name, Task::Confirm, None)
+    }
+
+    /// Checks a node after its change. If the checks time out, returns the node to its previous image or configuration,
+    /// and stops the rollout.
     fn verify(&self, view: &ClusterView<'_>, name: &str, progress: &mut Progress) -> Result<Step, StepError> {
         let assignment = view.assignment_of(name);
-        let node = view.node(name).expect("a node with a baseline should have a Node object");
+        let Some(node) = view.node(name) else { return self.accept(view, name) };
+        let work = view.upgrade_state.upgrade_spec.plan.work;
         let key = (name.to_owned(), Some(assignment.since));
         let checks = progress.checks.entry(key).or_insert_with(|| NodeChecks::new(self.host.now()));
         match checks.verify(view, node, assignment, &self.role.kubernetes).map_err(retryable)? {
-            Verdict::Healthy => self.complete(view, name).map(|()| Step::Done),
+            Verdict::Healthy => self.accept(view, name),
             Verdict::Pending(why) => Ok(Step::Waiting(format!("{name}: {why}"))),
+            // A reboot cannot be undone. The node stays cordoned.
+            Verdict::Harmed(why) if work == Work::Reboot => {
+                self.schedule_stop(
+                    view,
+                    &format!("{name}: {why}; after repairing the node, run `kubectl uncordon {name}`"),
+                )?;
+                view.patch(name, None, None).map(|()| Step::Done)
+            }
             Verdict::Harmed(why) => {
-                if let Err(reason) = self.check_health(view, name, Task::Revert) {
+                if work.is_upgrade()
+                    && let Err(reason) = self.check_health(view, name, Task::Revert)
+                {
                     let blocker = reason.text;
                     return Ok(Step::Blocked(format!(
                         "{name}: {why}; cannot return to the previous image: {blocker}"

@@ -19,6 +19,7 @@ pub mod kubeadm;
 mod kubelet;
 mod kubelet_files;
 pub mod manifests;
+mod other_work;
 mod reboot;
 pub mod rollback;
 pub mod stage;
@@ -32,6 +33,7 @@ pub use reboot::stop_for_reboot;
 use super::etcd_leader;
 use super::state::{self, POLL_INTERVAL, upgrade_state};
 use crate::system::api::{API_RETRY_SECS, API_UNAVAILABLE_REMEDY, log_wait};
+use crate::system::config::trial;
 use crate::system::events;
 use crate::system::facts::Facts;
 use crate::system::image::running;
@@ -51,7 +53,7 @@ use model::image::VERSION_LABEL;
 use model::order::{Invalid, Verifier};
 use model::paths::{STAGED, unit};
 use model::role::{NodeSpec, Role};
-use model::upgrade::{Assignment, Done, NodeStatus, Phase, Plan, REPORT, Report, Task, UpgradeSpec};
+use model::upgrade::{Assignment, Done, NodeStatus, Phase, Plan, REPORT, Report, Task, UpgradeSpec, Work};
 
 /// The remedy for an upgrade plan that fails verification.
 pub const UNVERIFIED_PLAN_REMEDY: &str = "if the admin certificate has expired, run `kindling secrets renew`, `kindling render` and `kindling upgrade resume`. Otherwise, run `kindling upgrade abort`, then start the upgrade again with the current `kindling`";
@@ -78,13 +80,21 @@ impl NodeUpgrader<'_> {
     ///
     /// Returns whether this node is rebooting.
     pub fn run(&self) -> bool {
+        // The ID of a configuration change, after which `self.spec` is outdated.
+        let mut applying = None;
         loop {
+            // Also check before the poll, so that the end of a trial is reported without delay.
+            let is_on_trial = || trial::check_none_open(self.host).is_err();
+            let was_on_trial = is_on_trial();
             // Without a state, keep polling: the API server may be the component that is being upgraded.
             let mut node = None;
+
             if let Some(upgrade_state) = upgrade_state(self.host, self.spec) {
-                if upgrade_state.phase != Phase::Running {
+                let plan = &upgrade_state.upgrade_spec.plan;
+                if upgrade_state.phase != Phase::Running || applying.is_some_and(|id| id != plan.id) {
                     return false;
                 }
+                applying = (plan.work == Work::Apply).then(|| plan.id.clone());
                 etcd_leader::pause_apiserver(self.host, self.spec, &upgrade_state);
                 let polled = self.own_node().and_then(|own| {
                     node = own;
@@ -99,7 +109,9 @@ impl NodeUpgrader<'_> {
                     }
                 }
             }
-            if matches!(self.spec.role, Role::Worker(_)) {
+            if was_on_trial || is_on_trial() {
+                self.host.sleep(POLL_INTERVAL / 4);
+            } else if matches!(self.spec.role, Role::Worker(_)) {
                 state::wait_for_node_change(self.host, self.spec, node.as_ref());
             } else {
                 self.host.sleep(POLL_INTERVAL.mul_f64(0.5 + self.host.random()));
@@ -117,6 +129,9 @@ impl NodeUpgrader<'_> {
         let upgrade_spec = &upgrade_state.upgrade_spec;
         let plan = &upgrade_spec.plan;
         let member = self.member(upgrade_state, node);
+        if !plan.work.is_upgrade() {
+            return self.act_on_other_work(upgrade_state, &member);
+        }
         let (done, has_image) = (member.done(plan), member.runs_target_image(plan));
         let must_revert = member.assignment(plan).is_some_and(|it| it.task == Task::Revert) && has_image;
         // In a rollback, every node reports. The report shows that the node has finished its earlier task.
@@ -215,7 +230,8 @@ impl NodeUpgrader<'_> {
     /// Returns `Ok(false)`, which means that the node is not rebooting.
     fn fail(&self, upgrade_spec: &UpgradeSpec, done: Done, error: &StepError) -> Result<bool, StepError> {
         log::error!("{error}");
-        events::record(self.host, self.spec, "UpgradeFailed", &error.cause);
+        let reason = if upgrade_spec.plan.work.is_upgrade() { "UpgradeFailed" } else { "RolloutFailed" };
+        events::record(self.host, self.spec, reason, &error.cause);
         self.report(upgrade_spec, done, Some(format!("{error}; {}", error.remedy)))?;
         Ok(false)
     }

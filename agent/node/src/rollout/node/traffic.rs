@@ -10,7 +10,7 @@ use crate::system::{control_planes, files};
 use host::Host;
 use host::error::StepError;
 use model::file_spec::FileSpec;
-use model::paths::{VIP_LEAVES, unit};
+use model::paths::{VIP_LEAVES, VRRP_WAITS, unit};
 use model::role::NodeSpec;
 
 /// How long to wait for another healthy node to take over the VIP.
@@ -53,25 +53,32 @@ pub fn with_traffic_shifted(
         stop_api_server(host);
     }
     let done = work();
-    if vip_routes_here && has_vrrp_peers(spec) {
+    allow_vip(host);
+    done
+}
+
+/// Lets this node own the VIP again after [`release_vip`].
+pub fn allow_vip(host: &dyn Host) {
+    if host::may_exist(host, VIP_LEAVES) {
         if let Err(error) = files::remove(host, VIP_LEAVES) {
             log::warn!("{error}");
         }
         change_unit(host, Action::Start, unit::KEEPALIVED);
     }
-    done
 }
 
 fn has_vrrp_peers(spec: &NodeSpec) -> bool {
     spec.vrrp().is_some_and(|vrrp| !vrrp.peers.is_empty())
 }
 
-fn release_vip(host: &dyn Host, spec: &NodeSpec) {
-    if !has_vrrp_peers(spec) {
+pub fn release_vip(host: &dyn Host, spec: &NodeSpec) {
+    // A node that its VRRP peers do not list yet has no VIP, and must not start keepalived afterwards.
+    if !has_vrrp_peers(spec) || host::may_exist(host, VRRP_WAITS) {
         return;
     }
     if let Err(error) = files::write(host, &FileSpec::public(VIP_LEAVES, "this machine is upgraded\n")) {
         log::warn!("{error}");
+        return;
     }
     let end = host.now() + VIP_FAILOVER_TIMEOUT;
     while has_vip() && host.now() < end {

@@ -1,0 +1,111 @@
+//! Assigns a class to the change of each key. `docs/apply.md` shows the same table.
+
+use super::change::Class::{self, Drain, NotPossible, Reboot, Reload, Restart};
+use crate::role::RoleFile;
+use crate::role::types::RuntimeName;
+
+const NEW_CLUSTER: &str = "create a new cluster with this value, and move the workloads to it";
+pub const REPLACE_NODE: &str = "restore the previous value, run `kindling node remove NODE`, then add the node again with the new value and a new disk";
+
+/// Returns the class of a change to `key`, with a note or an empty text. Returns `None` for an unknown key.
+pub fn classify(
+    key: &str,
+    current: &RoleFile,
+    wanted: &RoleFile,
+    direct: bool,
+) -> Option<(Class, &'static str)> {
+    // Docker stops all containers when it restarts.
+    let runtime_restart = if current.runtime == RuntimeName::Docker { Reboot } else { Restart };
+    Some(match key.split('.').collect::<Vec<_>>()[..] {
+        ["name" | "pods" | "services" | "dns_domain"] | ["endpoint", "by" | "port"] => (NotPossible, NEW_CLUSTER),
+        ["endpoint", "host"] => (
+            NotPossible,
+            "every node's kubeconfigs contain this host. To reach the API under another name, add that name to `cert_sans`",
+        ),
+        ["endpoint", "vip"] if direct => (Reboot, ""),
+        ["endpoint", "vip"] => (
+            NotPossible,
+            "a rollout depends on the VIP. If `endpoint.host` is a DNS name, run `kindling apply --cluster --direct NODE` for each node, starting with the nodes that can own the VIP",
+        ),
+        ["kubernetes"] => (NotPossible, "run `kindling upgrade SOURCE`, or set the key to the version that the cluster runs"),
+        ["image_repository"] => (
+            NotPossible,
+            "the preloaded images are named after it. To pull from another registry, set `mirrors` in [[registries]]",
+        ),
+        ["etcd_members", ..] if current.etcd.is_some() != wanted.etcd.is_some() => (NotPossible, NEW_CLUSTER),
+        ["address"] if current.network.address.ip() == wanted.network.address.ip() => (Reboot, ""),
+        ["address" | "host_name" | "role"] => (NotPossible, REPLACE_NODE),
+        ["runtime"] => (
+            NotPossible,
+            "replace one node at a time: run `kindling node remove NODE` and `kindling render --node NODE`, then boot the node with a new disk",
+        ),
+        ["node", "kubelet", "providerID"] if current.node.kubelet.get("providerID").is_some() => (NotPossible, REPLACE_NODE),
+
+        ["mac" | "cards", ..] | ["network", "gateway" | "interface" | "mtu"] => (Reboot, ""),
+        ["kubelet", field, ..] | ["node", "kubelet", field, ..] => (of_kubelet_field(field), ""),
+        ["network", "search"] if current.role.runs_kubelet() => {
+            (Drain, "DaemonSet pods keep the previous search domains until they are recreated")
+        }
+        // The taint would evict the pods regardless of their disruption budgets.
+        ["taints"] if adds_no_execute(current, wanted) => (Drain, ""),
+
+        ["api_server_args" | "controller_manager_args" | "scheduler_args" | "etcd_args" | "etcd_members", ..]
+        | ["endpoint", "proxy"]
+        | ["network", "ntp"] => (Restart, ""),
+        ["vrrp", "vrid"] => (Restart, "two nodes own the VIP until all have the new ID, so API connections may be reset"),
+        ["network", "http_proxy" | "https_proxy" | "no_proxy"] | ["registries", .., "username" | "password"] => (runtime_restart, ""),
+        // containerd reads these settings at each pull.
+        ["registries", ..] if current.runtime == RuntimeName::Containerd => (Reload, ""),
+        ["registries", ..] => (runtime_restart, ""),
+
+        ["network", "dns"] if direct => (Reload, "pods keep the previous servers. Afterwards, run `kubectl -n kube-system rollout restart deployment coredns`"),
+        ["network", "dns"] => (Reload, "CoreDNS restarts at the end. Pods in the host's network keep the previous servers until they are recreated"),
+        ["addons"] => (Reload, "a new add-on is installed. A removed add-on keeps running, but upgrades no longer update it"),
+        ["token_ttl_hours"] => (Reload, "existing bootstrap tokens keep their expiry time"),
+        ["network", "timezone" | "search"]
+        | ["cert_sans" | "taints" | "control_plane_peers"]
+        | ["labels" | "nodes" | "deadlines" | "snapshots" | "vrrp" | "proxy", ..]
+        // This only records the value. The comparison with flannel's ConfigMap refuses another backend.
+        | ["flannel", _] => (Reload, ""),
+        _ => return None,
+    })
+}
+
+/// Returns the class of a change to a top-level field of the KubeletConfiguration.
+pub fn of_kubelet_field(field: &str) -> Class {
+    // These move the cgroups or the user IDs of all pods, including those that a drain leaves.
+    const REBOOT: [&str; 5] =
+        ["cgroup", "kubeletCgroups", "systemCgroups", "userNamespaces", "topologyManager"];
+    // These apply only to new containers, or may make the kubelet reject running pods when it restarts.
+    const DRAIN: [&str; 16] = [
+        "allowedUnsafeSysctls",
+        "cpuCFSQuota",
+        "cpuManagerPolicy",
+        "enforceNodeAllocatable",
+        "evictionHard",
+        "featureGates",
+        "kubeReserved",
+        "maxPods",
+        "memory",
+        "podPidsLimit",
+        "podsPerCore",
+        "qosReserved",
+        "reserved",
+        "seccompDefault",
+        "singleProcessOOMKill",
+        "systemReserved",
+    ];
+    let is_among = |prefixes: &[&str]| prefixes.iter().any(|prefix| field.starts_with(prefix));
+    if is_among(&REBOOT) {
+        Reboot
+    } else if is_among(&DRAIN) {
+        Drain
+    } else {
+        Restart
+    }
+}
+
+fn adds_no_execute(current: &RoleFile, wanted: &RoleFile) -> bool {
+    let [old, new] = [current, wanted].map(|file| file.node.taints.as_deref().unwrap_or_default());
+    new.iter().any(|taint| taint.effect == "NoExecute" && !old.contains(taint))
+}

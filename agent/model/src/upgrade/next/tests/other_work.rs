@@ -1,0 +1,93 @@
+//! Tests of the coordinator's decisions in a configuration change and in a rolling reboot.
+
+use super::*;
+use crate::upgrade::Target;
+
+fn rollout(work: Work, targets: &[(&str, Class)]) -> UpgradeSpec {
+    let targets =
+        targets.iter().map(|&(name, class)| (name.to_owned(), Target { class, ..Target::default() }));
+    let upgrade = upgrade_spec();
+    UpgradeSpec { plan: Plan::for_work("a", work, upgrade.plan.kubernetes, targets.collect()), ..upgrade }
+}
+
+/// Returns the first task of each node, with the nodes that start together on one line.
+fn batches(spec: &UpgradeSpec, mut members: Vec<NodeStatus>) -> Vec<String> {
+    let mut lines = Vec::new();
+    while let Next::Actions(actions) = next(spec, &members, "cp1", 0) {
+        assert!(!actions.is_empty(), "the rollout is stuck after {lines:?}");
+        let started = actions.into_iter().map(|action| {
+            let Action::Assign(name, task) = action else { panic!("{action:?}") };
+            set_done(members.iter_mut().find(|it| it.name == name).unwrap(), spec.plan.work.last_step());
+            format!("{name} {task:?}")
+        });
+        lines.push(Vec::from_iter(started).join(", "));
+    }
+    lines
+}
+
+#[test]
+fn only_targets_get_a_task_and_only_disruptive_classes_drain() {
+    let targets = [
+        ("cp1", Class::Restart),
+        ("cp3", Class::Reboot),
+        ("ha1", Class::Reboot),
+        ("w2", Class::Drain),
+        ("w3", Class::Restart),
+    ];
+    let members = [cluster(), vec![member("ha1"), member("ha2")]].concat();
+    assert_eq!(
+        batches(&rollout(Work::Apply, &targets), members),
+        ["ha1 Apply", "cp3 Drain", "cp1 Apply", "w2 Drain", "w3 Apply"]
+    );
+}
+
+#[test]
+fn workers_reload_together_after_one_has_succeeded() {
+    let workers = |class| ["w1", "w2", "w3"].map(|name| (name, class));
+    assert_eq!(
+        batches(&rollout(Work::Apply, &workers(Class::Reload)), cluster()),
+        ["w1 Apply", "w2 Apply, w3 Apply"]
+    );
+    assert_eq!(
+        batches(&rollout(Work::Reboot, &workers(Class::Reboot)), cluster()),
+        ["w1 Drain", "w2 Drain", "w3 Drain"]
+    );
+}
+
+#[test]
+fn next_node_waits_until_the_change_is_verified_and_committed() {
+    let spec = rollout(Work::Apply, &[("cp2", Class::Restart), ("cp3", Class::Restart)]);
+    for (task, done, ready, expected) in [
+        (Task::Apply, Done::Nothing, true, None),
+        (Task::Apply, Done::Applied, false, None),
+        (Task::Apply, Done::Applied, true, Some(Action::Verify("cp2".into()))),
+        (Task::Confirm, Done::Applied, true, None),
+        (Task::Confirm, Done::Confirmed, true, Some(Action::Complete("cp2".into()))),
+        (Task::Revert, Done::Applied, true, None),
+    ] {
+        let mut members = cluster();
+        (members[1].assignment, members[1].ready) = (Some(Assignment::new("a", 1, task, 0)), ready);
+        set_done(&mut members[1], done);
+        assert_eq!(
+            next(&spec, &members, "cp1", 0),
+            Next::Actions(Vec::from_iter(expected)),
+            "{task:?} {done:?}"
+        );
+    }
+}
+
+#[test]
+fn reverted_node_is_uncordoned_and_is_retried_after_a_resume() {
+    let (spec, mut members) =
+        (rollout(Work::Apply, &[("w1", Class::Drain), ("w2", Class::Drain)]), cluster());
+    members[3].assignment = Some(Assignment::new("a", 1, Task::Apply, 0));
+    members[3].report =
+        Some(Report { plan: "a".into(), attempt: 1, done: Done::Nothing, failed: Some("crashed".into()) });
+    assert_eq!(before_stop(&spec, &members, 0), Some(vec![Action::Complete("w1".into())]));
+    members[3].assignment = None;
+    assert_eq!(
+        (next(&spec, &members, "cp1", 0), before_stop(&spec, &members, 0)),
+        (Next::Stopped("w1: crashed".into()), None)
+    );
+    assert_eq!(batches(&UpgradeSpec { attempt: 2, ..spec }, members), ["w1 Drain", "w2 Drain"]);
+}

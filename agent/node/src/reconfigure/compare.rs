@@ -1,0 +1,269 @@
+//! Compares this node with a configuration, and plans the transition to it. Nothing outside /run is written.
+
+use super::outdated::{Content, Outdated};
+use super::transition::{Resolver, Transition, UnitAction};
+use super::{host_files, kubernetes_files};
+use crate::bootstrap::plan::plan;
+use crate::bootstrap::preflight;
+use crate::bootstrap::steps::Step;
+use crate::bootstrap::steps::preflight::Severity;
+use crate::system::config::cluster_objects::ClusterObjects;
+use crate::system::config::{current_role, network, read_role, rejected, spec_of};
+use crate::system::facts::Facts;
+use crate::system::kubeadm::environment;
+use crate::system::{status_record, systemd};
+use host::api::admin_client::AdminClient;
+use host::error::StepError;
+use host::{Command, Host, exists};
+use model::config::change::{Change, Class, Comparison};
+use model::config::keys::{self, Settings};
+use model::config::{NodeConfig, Scope};
+use model::identity::fingerprint;
+use model::paths::{ACCEPTED_ROLE_FILE, LOCALTIME, ROLE_FILE, unit};
+use model::role::{NodeSpec, RoleFile};
+use model::status::step_id;
+use model::text::input::Source;
+
+const ZONES: &str = "/usr/share/zoneinfo";
+
+pub struct Planned {
+    pub comparison: Comparison,
+    /// Empty if a change is not possible.
+    pub transition: Transition,
+}
+
+/// The current or the wanted configuration.
+struct Side {
+    settings: Settings,
+    spec: NodeSpec,
+    steps: Vec<Step>,
+}
+
+struct Planner<'a> {
+    host: &'a dyn Host,
+    facts: &'a Facts,
+    current: Side,
+    wanted: Side,
+    comparison: Comparison,
+    transition: Transition,
+}
+
+pub fn compare(
+    host: &dyn Host,
+    facts: &Facts,
+    config: &NodeConfig,
+    scope: Scope,
+) -> Result<Planned, StepError> {
+    let role = current_role(host)?;
+    let current = Settings { network: network::current(host, role.network.address)?, role };
+    let mut comparison = Comparison { joined: has_joined(host)?, ..Comparison::default() };
+    let wanted = wanted_settings(&current.role, config, scope, &mut comparison)?;
+    comparison.changes = keys::compare(&current, &wanted, scope.direct);
+    comparison.class = highest(&comparison.changes);
+    if comparison.class == Class::NotPossible {
+        return Ok(Planned { comparison, transition: Transition::default() });
+    }
+    let side = |settings: Settings| {
+        spec_of(host, &settings.role, facts.emulated).map(|spec| Side {
+            steps: plan(&spec, facts),
+            spec,
+            settings,
+        })
+    };
+    let (current, wanted) = (side(current)?, side(wanted)?);
+    let mut planner = Planner { host, facts, current, wanted, comparison, transition: Transition::default() };
+    planner.check_requirements()?;
+    planner.plan_role_file()?;
+    planner.plan_network()?;
+    // Before the join, the agent's next run configures everything else.
+    if planner.comparison.joined {
+        planner.plan_timezone()?;
+        planner.plan_units()?;
+        planner.plan_files()?;
+    }
+    if let Some(role) = planner.wanted.spec.control_plane().filter(|_| scope.cluster_objects) {
+        let spec = &planner.wanted.spec;
+        let (client, env) =
+            (&AdminClient::own_first(host, spec, role)?, &environment(spec, &role.kubernetes, facts));
+        planner.comparison.cluster = ClusterObjects { client, spec, role, env }.compare()?;
+    }
+    let Planner { mut comparison, mut transition, current, .. } = planner;
+    comparison.class = comparison.class.max(highest(&comparison.changes));
+    transition.reboot = comparison.class == Class::Reboot;
+    (comparison.outage, comparison.actions) = (transition.outage(&current.spec), transition.describe());
+    Ok(Planned { comparison, transition })
+}
+
+fn highest(changes: &[Change]) -> Class {
+    changes.iter().map(|change| change.class).max().unwrap_or_default()
+}
+
+/// A load balancer has no join step, and counts as joined once it has been ready.
+fn has_joined(host: &dyn Host) -> Result<bool, StepError> {
+    let status = status_record::load(host)?;
+    Ok(status.is_some_and(|it| {
+        it.has_joined() || it.steps.iter().any(|step| step.id == step_id::READY && step.completed)
+    }))
+}
+
+fn wanted_settings(
+    current: &RoleFile,
+    config: &NodeConfig,
+    scope: Scope,
+    comparison: &mut Comparison,
+) -> Result<Settings, StepError> {
+    let (role, _) = RoleFile::parse(Source::new("role file", config.role.expose())).map_err(rejected)?;
+    if fingerprint(&role.pki.ca) != fingerprint(&current.pki.ca) {
+        return Err(StepError::permanent(
+            "the configuration belongs to another cluster",
+            "pass this cluster's secrets file with --secrets",
+        ));
+    }
+    if !config.network.is_valid() {
+        return Err(StepError::permanent("the network settings are invalid", "run `kindling check`"));
+    }
+    let mut role = role.with_credentials_of(current);
+    if scope.without_secrets {
+        role = role.with_passwords_of(current);
+    }
+    // Recording these now would hide from the next rollout what it must change in the cluster.
+    let of_cluster = |file: &RoleFile| {
+        (file.node.labels.clone(), file.node.taints.clone(), file.images.addons.clone(), file.flannel)
+    };
+    if scope.direct
+        && comparison.joined
+        && role.role.runs_kubelet()
+        && of_cluster(&role) != of_cluster(current)
+    {
+        (role.node.labels, role.node.taints, role.images.addons, role.flannel) = of_cluster(current);
+        comparison.notes.push("--direct leaves out the changes to `labels`, `taints`, `addons` and [flannel], which need the Kubernetes API".into());
+    }
+    Ok(Settings { role, network: config.network.clone() })
+}
+
+impl Planner<'_> {
+    /// Refuses settings with which the agent would fail at the next boot.
+    fn check_requirements(&self) -> Result<(), StepError> {
+        let [before, after] =
+            [&self.current, &self.wanted].map(|side| preflight::check(&side.spec, self.facts));
+        let new = after.into_iter().filter(|it| it.weight == Severity::Permanent && !before.contains(it));
+        let mut problems: Vec<String> = new.map(|finding| finding.message).collect();
+        let [old, new] = [&self.current, &self.wanted].map(|side| &side.settings.network);
+        if let Some(mac) = new.mac.as_ref().filter(|_| new.mac != old.mac)
+            && !self.facts.interfaces.iter().filter_map(|it| it.mac).any(|it| it.to_string() == *mac)
+        {
+            problems.push(format!("`mac`: the node has no interface with the MAC address {mac}"));
+        }
+        // `ip` also accepts an interface's alternative names.
+        if let Some(name) = new.interface.as_ref().filter(|_| new.interface != old.interface)
+            && self.host.run(&Command::query("ip", ["link", "show", "dev", name])).is_err()
+        {
+            problems.push(format!("`network.interface`: the node has no interface named {name}"));
+        }
+        if let Some(zone) = &self.wanted.spec.network.time.timezone
+            && !exists(self.host, format!("{ZONES}/{zone}"))?
+        {
+            problems.push(format!("`network.timezone`: the image has no time zone {zone}"));
+        }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(StepError::permanent(problems.join("; "), "correct the cluster file"))
+        }
+    }
+
+    fn plan_role_file(&mut self) -> Result<(), StepError> {
+        if read_role(self.host, ROLE_FILE)?.as_ref() != Some(&self.current.settings.role) {
+            self.comparison.changes.push(Change::drift(ROLE_FILE, Class::Reload, Vec::new()));
+        }
+        let role = &self.wanted.settings.role;
+        for (path, text) in
+            [(ROLE_FILE, role.to_toml()), (ACCEPTED_ROLE_FILE, role.clone().scrub().to_toml())]
+        {
+            self.transition.files.insert(path.into(), Some(Content::new(text, 0o600)));
+        }
+        Ok(())
+    }
+
+    fn plan_network(&mut self) -> Result<(), StepError> {
+        let [old, new] =
+            [&self.current, &self.wanted].map(|side| (&side.settings.network, side.spec.network.address));
+        if old == new {
+            return Ok(());
+        }
+        let files = &mut self.transition.files;
+        files.extend(network::own_files(self.host)?.into_iter().map(|path| (path.into(), None)));
+        files.extend(
+            network::render(self.host, new.0, new.1)?
+                .iter()
+                .map(|file| (file.path.clone(), Some(file.into()))),
+        );
+        let interface = self.facts.interface_of(self.current.spec.address());
+        self.transition.resolver = interface.map(|interface| Resolver::of(interface, new.0));
+        Ok(())
+    }
+
+    fn plan_timezone(&mut self) -> Result<(), StepError> {
+        let [old, new] = [&self.current, &self.wanted].map(|side| side.spec.network.time.timezone.as_deref());
+        let Some(zone) = new.or(old.map(|_| "UTC")) else { return Ok(()) };
+        if !Transition::current_timezone(self.host).ends_with(&format!("zoneinfo/{zone}")) {
+            self.transition.timezone = Some(format!("{ZONES}/{zone}"));
+            self.comparison
+                .changes
+                .extend((old == new).then(|| Change::drift(LOCALTIME, Class::Reload, Vec::new())));
+        }
+        Ok(())
+    }
+
+    /// Disables the services that the node no longer runs, and enables the new ones.
+    fn plan_units(&mut self) -> Result<(), StepError> {
+        let units = |side: &Side| {
+            host_files::services(self.host, &side.steps)
+                .map(|all| Vec::from_iter(all.iter().map(|it| it.unit)))
+        };
+        let (old, new) = (units(&self.current)?, units(&self.wanted)?);
+        // Without `network.ntp`, chrony keeps running with the image's servers.
+        for unit in old.iter().filter(|name| !new.contains(name) && **name != unit::CHRONY) {
+            self.transition.units.push(((*unit).into(), UnitAction::Disable));
+        }
+        for unit in new.iter().filter(|unit| !systemd::is_enabled(self.host, unit)) {
+            self.transition.units.push(((*unit).into(), UnitAction::Enable));
+            let drift = || Change::drift(*unit, Class::Restart, vec!["enabled".into()]);
+            self.comparison.changes.extend(old.contains(unit).then(drift));
+        }
+        Ok(())
+    }
+
+    fn outdated(&self, side: &Side, notes: &mut Vec<String>) -> Result<Vec<Outdated>, StepError> {
+        let of_host = host_files::outdated(self.host, &side.steps)?;
+        Ok([of_host, kubernetes_files::outdated(self.host, &side.spec, self.facts, notes)?].concat())
+    }
+
+    /// Plans to replace each outdated file. A difference that the current settings do not explain is drift.
+    fn plan_files(&mut self) -> Result<(), StepError> {
+        let mut notes = Vec::new();
+        let outdated = self.outdated(&self.wanted, &mut notes)?;
+        let drifted = if outdated.is_empty() || self.current.spec == self.wanted.spec {
+            outdated.clone()
+        } else {
+            self.outdated(&self.current, &mut Vec::new())?
+        };
+        self.comparison.notes.extend(notes);
+        for file in outdated {
+            if let Some(drift) = drifted.iter().find(|it| it.path == file.path) {
+                let fields =
+                    Vec::from_iter(file.fields.iter().filter(|field| drift.fields.contains(field)).cloned());
+                if fields.is_empty() == file.fields.is_empty() {
+                    self.comparison.changes.push(Change::drift(
+                        file.path.to_string_lossy(),
+                        drift.effect.class().min(file.effect.class()),
+                        fields,
+                    ));
+                }
+            }
+            self.comparison.class = self.comparison.class.max(file.effect.class());
+            self.transition.add(file);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,248 @@
+//! Checks this node's health during a trial.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use super::transition::Transition;
+use crate::bootstrap::crash_log;
+use crate::bootstrap::steps::clock::synchronised;
+use crate::system::api::as_kubelet;
+use crate::system::config::network;
+use crate::system::kubeadm_files::components_of;
+use crate::system::{static_pods, systemd};
+use host::api::admin_client::administrator;
+use host::api::etcd::Etcd;
+use host::api::paths::READYZ;
+use host::api::read::Reader;
+use host::error::StepError;
+use host::kube::Server;
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
+use host::{Command, Host};
+use model::paths::{NETWORK_FILES, unit};
+use model::ports::{API_SERVER, KUBELET};
+use model::role::NodeSpec;
+use model::role::components::Component;
+use model::role::types::RuntimeName;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const DNS_PORT: u16 = 53;
+/// A restarted service fails the trial once it has crashed this often, without waiting for the timeout.
+const MAX_CRASHES: usize = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Check {
+    Gateway,
+    Dns,
+    Clock,
+    Unit(&'static str),
+    Component(&'static str),
+    Quorum,
+    ApiServer,
+    Kubelet,
+    Node,
+}
+
+impl Check {
+    /// The name under which a trial stores that the check had failed before.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Gateway => "gateway",
+            Self::Dns => "dns",
+            Self::Clock => "clock",
+            Self::Unit(name) | Self::Component(name) => name,
+            Self::Quorum => "quorum",
+            Self::ApiServer => "readyz",
+            Self::Kubelet => "kubelet",
+            Self::Node => "node",
+        }
+    }
+}
+
+pub struct Health<'a> {
+    pub host: &'a dyn Host,
+    pub spec: &'a NodeSpec,
+    /// The change, or its inverse.
+    pub transition: &'a Transition,
+}
+
+impl Health<'_> {
+    /// Returns the checks in dependency order, so that the first failure is the cause of the others.
+    fn checks(&self) -> Vec<Check> {
+        let Self { spec, transition, .. } = self;
+        let changes_network = transition.files.keys().any(|path| path.starts_with(NETWORK_FILES));
+        let runtime = spec.kubernetes().map(|it| match it.runtime {
+            RuntimeName::Containerd => unit::CONTAINERD,
+            RuntimeName::Docker => unit::DOCKER,
+            RuntimeName::Crio => unit::CRIO,
+        });
+        let mut checks = Vec::new();
+        checks.extend((changes_network && transition.reboot).then_some(Check::Gateway));
+        checks.extend(changes_network.then_some(Check::Dns));
+        checks.extend(transition.changes_unit(unit::CHRONY).then_some(Check::Clock));
+        checks.extend(spec.proxy().map(|_| Check::Unit(unit::proxy(spec.endpoint.proxy))));
+        checks.extend(model::render::watched(spec).map(|_| Check::Unit(unit::WATCHER)));
+        checks.extend(spec.vrrp().map(|_| Check::Unit(unit::KEEPALIVED)));
+        checks.extend(spec.etcd().iter().flat_map(|_| [Check::Unit(unit::ETCD), Check::Quorum]));
+        checks.extend(
+            runtime.iter().flat_map(|name| [Check::Unit(name), Check::Unit(unit::KUBELET), Check::Kubelet]),
+        );
+        for name in components_of(spec) {
+            checks.push(Check::Component(name));
+            checks.extend((name == Component::Etcd.name()).then_some(Check::Quorum));
+            checks.extend((name == Component::ApiServer.name()).then_some(Check::ApiServer));
+        }
+        checks.extend(runtime.map(|_| Check::Node));
+        checks.extend(transition.reboot.then_some(Check::Unit(unit::AGENT)));
+        checks
+    }
+
+    /// Returns the checks that already fail before the change, and that the change therefore need not pass.
+    ///
+    /// In a rollout, this covers only what a healthy node can lack. With `direct`, the node may be broken in any way.
+    pub fn tolerated(&self, direct: bool) -> BTreeSet<String> {
+        let is_optional = |check: &Check| {
+            matches!(check, Check::Gateway | Check::Dns | Check::Clock | Check::Unit(unit::KEEPALIVED))
+        };
+        let (mut tolerated, mut lacks_dependency) = (BTreeSet::new(), false);
+        for check in self.checks().into_iter().filter(|check| direct || is_optional(check)) {
+            // A crashing component may happen to be running now.
+            if lacks_dependency || self.run(check).is_err() {
+                tolerated.insert(check.name().to_owned());
+                tolerated.extend((check == Check::ApiServer).then(|| Component::ApiServer.name().to_owned()));
+                lacks_dependency |= matches!(check, Check::Component(_) | Check::Quorum | Check::ApiServer);
+            }
+        }
+        tolerated
+    }
+
+    /// Waits until all checks except `tolerated` have passed for the time `stable` without interruption.
+    pub fn wait(
+        &self,
+        tolerated: &BTreeSet<String>,
+        timeout_secs: u64,
+        stable: Duration,
+        report: &mut dyn FnMut(&str),
+    ) -> Result<(), StepError> {
+        let checks =
+            Vec::from_iter(self.checks().into_iter().filter(|check| !tolerated.contains(check.name())));
+        let (mut healthy_since, mut crashes) = (None, BTreeSet::new());
+        let attempt = || {
+            let Some((check, reason)) =
+                checks.iter().find_map(|check| Some((*check, self.run(*check).err()?)))
+            else {
+                let now = self.host.now();
+                let is_stable = now - *healthy_since.get_or_insert(now) >= stable;
+                return if is_stable {
+                    Attempt::Ready(())
+                } else {
+                    Attempt::not_yet("checking that the node stays healthy")
+                };
+            };
+            healthy_since = None;
+            crashes.extend(self.failed_instance(check).map(|instance| (check.name(), instance)));
+            // The first instance may be the one that the change has stopped.
+            if crashes.iter().filter(|(name, _)| *name == check.name()).count() > MAX_CRASHES {
+                return Attempt::Never(reason.into());
+            }
+            Attempt::NotYet(reason)
+        };
+        let policy = RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(timeout_secs) };
+        wait(self.host, policy, report, attempt, "")
+    }
+
+    /// Identifies the container or the start of a unit that has just failed its check.
+    fn failed_instance(&self, check: Check) -> Option<String> {
+        match check {
+            // At a boot, services may crash while they wait for each other.
+            _ if self.transition.reboot => None,
+            Check::Component(name) => self.last_container(name),
+            Check::Unit(name) => {
+                let show = Command::query("systemctl", ["show", "--property=NRestarts", "--value", name]);
+                self.host.run(&show).ok().map(|output| output.stdout)
+            }
+            _ => None,
+        }
+    }
+
+    /// crictl lists the newest container first.
+    fn last_container(&self, name: &str) -> Option<String> {
+        static_pods::all_containers(self.host, name).ok()?.into_iter().next()
+    }
+
+    fn run(&self, check: Check) -> Result<(), Reason> {
+        let Self { host, spec, .. } = *self;
+        let require = |is_met: bool, otherwise: &dyn Fn() -> String| {
+            if is_met { Ok(()) } else { Err(otherwise().into()) }
+        };
+        let links = || network::current(host, spec.network.address).map_err(cause);
+        match check {
+            Check::Gateway => self.gateway(&links()?.gateway.unwrap_or_default()),
+            Check::Dns => {
+                let servers = links()?.dns;
+                let mut addresses = servers.iter().filter_map(|server| server.parse::<Ipv4Addr>().ok());
+                let responds =
+                    addresses.any(|address| host.accepts((address, DNS_PORT).into(), PROBE_TIMEOUT));
+                require(responds || servers.is_empty(), &|| {
+                    format!("no DNS server accepts TCP connections: {}", servers.join(", "))
+                })
+            }
+            Check::Clock => {
+                require(synchronised(host), &|| "chrony has not synchronized with an NTP server".into())
+            }
+            Check::Unit(name) => require(systemd::is_active(host, name), &|| {
+                format!("{name} is not running{}", crash_log::last_error_of_unit(host, name))
+            }),
+            Check::Component(name) => {
+                require(!static_pods::containers(host, name).map_err(cause)?.is_empty(), &|| {
+                    let error =
+                        self.last_container(name).map(|id| crash_log::last_error_of_container(host, &id));
+                    format!("{name} is not running{}", error.unwrap_or_default())
+                })
+            }
+            Check::Quorum => {
+                let response = Etcd::of_member(host, spec).map_err(cause)?.answers(spec.address());
+                response.map_err(|error| format!("the etcd member has no quorum: {error}").into())
+            }
+            Check::ApiServer => {
+                let role = spec.control_plane().expect("only a control plane node has components");
+                let (server, credentials) = (
+                    Server::at(&spec.ca, spec.address(), API_SERVER),
+                    administrator(host, spec, role).map_err(cause)?,
+                );
+                let response = host.get(&server, &credentials, READYZ, PROBE_TIMEOUT);
+                response.map(drop).map_err(|error| format!("the API server is not ready: {error}").into())
+            }
+            Check::Kubelet => require(host.accepts((spec.address(), KUBELET).into(), PROBE_TIMEOUT), &|| {
+                format!("the kubelet does not listen on {}:{KUBELET}", spec.address())
+            }),
+            Check::Node => require(as_kubelet(host, spec)?.node(spec.name.as_str())?.is_ready(), &|| {
+                "the Node is not Ready".into()
+            }),
+        }
+    }
+
+    /// The coordinator is in the node's subnet, so its confirmation says nothing about the gateway.
+    fn gateway(&self, gateway: &str) -> Result<(), Reason> {
+        let unreachable = |why: &str| Reason::from(format!("the gateway {gateway} is unreachable: {why}"));
+        let address: Ipv4Addr = gateway.parse().map_err(|_| unreachable("it is not an IPv4 address"))?;
+        let own = self.spec.address().to_string();
+        let listed = self.host.run(&Command::query("ip", ["-oneline", "address", "show", "to", &own]));
+        let listed = listed.map_err(|error| unreachable(&error.to_string()))?.stdout;
+        let interface = listed
+            .split_whitespace()
+            .nth(1)
+            .ok_or_else(|| unreachable("no interface has the node's address"))?;
+        let heard =
+            self.host.ask_link(interface, &[address]).map_err(|error| unreachable(&error.to_string()))?;
+        if heard.owners.iter().any(|(owner, _)| *owner == address) {
+            Ok(())
+        } else {
+            Err(unreachable("it does not respond to ARP requests"))
+        }
+    }
+}
+
+fn cause(error: StepError) -> Reason {
+    error.cause.into()
+}

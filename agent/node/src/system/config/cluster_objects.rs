@@ -1,0 +1,130 @@
+//! Compares the cluster-wide ConfigMaps with a control plane node's settings.
+//!
+//! kubeadm configures joining and upgraded nodes from its ConfigMaps, so outdated ones would undo an applied change.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::preview::{Preview, differing_kubelet_fields};
+use crate::system::api::api_error;
+use host::api::admin_client::AdminClient;
+use host::api::flannel;
+use host::api::objects::Patch;
+use host::api::paths::KUBE_SYSTEM;
+use host::api::read::Reader;
+use host::api::write::Writer;
+use host::error::StepError;
+use model::config::change::{Change, Class, Difference};
+use model::render::{self, Environment};
+use model::role::shared::FlannelBackend;
+use model::role::{ControlPlaneRole, Kubernetes, NodeSettings, NodeSpec};
+use model::text::yaml;
+
+/// The lists in the ClusterConfiguration that the cluster file determines. All other fields keep their values.
+const MANAGED_LISTS: [&str; 6] = [
+    "apiServer.certSANs",
+    "apiServer.extraArgs",
+    "controllerManager.extraArgs",
+    "scheduler.extraArgs",
+    "etcd.local.extraArgs",
+    "etcd.external.endpoints",
+];
+const FLANNEL_NOTE: &str = "a rollout would split the pod network. During planned downtime, set `Backend` with `kubectl -n kube-flannel edit configmap kube-flannel-cfg`, then run `kubectl -n kube-flannel delete pods --all` and `kindling reboot --cluster`";
+
+pub struct ClusterObjects<'a> {
+    pub client: &'a AdminClient<'a>,
+    pub spec: &'a NodeSpec,
+    pub role: &'a ControlPlaneRole,
+    pub env: &'a Environment,
+}
+
+/// The new text for one key of a ConfigMap, with the fields that change.
+struct Update {
+    name: &'static str,
+    key: &'static str,
+    text: String,
+    fields: Vec<String>,
+}
+
+impl ClusterObjects<'_> {
+    pub fn compare(&self) -> Result<Vec<Change>, StepError> {
+        let change = |it: Update| {
+            Change::drift(format!("ConfigMap {KUBE_SYSTEM}/{}", it.name), Class::Reload, it.fields)
+        };
+        Ok(self.updates()?.into_iter().map(change).chain(self.flannel()?).collect())
+    }
+
+    pub fn update(&self) -> Result<(), StepError> {
+        self.updates()?.into_iter().try_for_each(|Update { name, key, text, .. }| {
+            let patch = Patch { data: [(key.to_owned(), Some(text))].into(), ..Patch::default() };
+            self.client.patch_config_map(KUBE_SYSTEM, name, &patch).map_err(api_error)
+        })
+    }
+
+    fn updates(&self) -> Result<Vec<Update>, StepError> {
+        Ok([self.kubeadm()?, self.kubelet()?].into_iter().filter(|it| !it.fields.is_empty()).collect())
+    }
+
+    fn read(&self, name: &str, key: &str) -> Result<String, StepError> {
+        Ok(self.client.config_map(KUBE_SYSTEM, name).map_err(api_error)?.data.remove(key).unwrap_or_default())
+    }
+
+    fn kubeadm(&self) -> Result<Update, StepError> {
+        let (name, key) = ("kubeadm-config", "ClusterConfiguration");
+        let invalid = || {
+            StepError::permanent(
+                "the ConfigMap kube-system/kubeadm-config has no valid ClusterConfiguration",
+                "correct it with `kubectl -n kube-system edit configmap kubeadm-config`",
+            )
+        };
+        let mut stored: Value =
+            yaml::read(&self.read(name, key)?).ok().filter(Value::is_object).ok_or_else(invalid)?;
+        let wanted = render::document_of(render::cluster_configuration(self.spec, self.role, self.env));
+        let wanted: Value = yaml::read(&wanted).expect("Kindling renders valid YAML");
+        let mut fields = Vec::new();
+        for path in MANAGED_LISTS {
+            let list = |config: &Value| {
+                path.split('.').fold(config, |value, key| &value[key]).as_array().cloned().unwrap_or_default()
+            };
+            let set = |config: &Value| BTreeSet::from_iter(list(config).iter().map(canonical));
+            if set(&stored) != set(&wanted) {
+                let field = path.split('.').try_fold(&mut stored, |value, key| {
+                    (value.is_object() || value.is_null()).then(|| &mut value[key])
+                });
+                *field.ok_or_else(invalid)? = list(&wanted).into();
+                fields.push(path.to_owned());
+            }
+        }
+        Ok(Update { name, key, text: render::document_of(stored), fields })
+    }
+
+    fn kubelet(&self) -> Result<Update, StepError> {
+        let (name, key) = ("kubelet-config", "kubelet");
+        let shared = Kubernetes { node: NodeSettings::default(), ..self.role.kubernetes.clone() };
+        let stored = self.read(name, key)?;
+        let text = Preview::generate(self.client.host(), self.spec, &shared, self.env)?.kubelet(&stored)?;
+        Ok(Update { name, key, fields: differing_kubelet_fields(&stored, &text), text })
+    }
+
+    fn flannel(&self) -> Result<Option<Change>, StepError> {
+        let Kubernetes { flannel: wanted, images, .. } = &self.role.kubernetes;
+        let running = flannel::running(self.client).map_err(api_error)?;
+        let Some(running) = running.filter(|_| images.addons.iter().any(|name| name == "flannel")) else {
+            return Ok(None);
+        };
+        let field = match wanted.backend {
+            backend if backend != running.backend => "backend",
+            FlannelBackend::Vxlan if wanted.vxlan_port != running.vxlan_port => "vxlan_port",
+            _ => return Ok(None),
+        };
+        let [from, to] = [running, *wanted].map(|it| serde_json::json!(it)[field].take());
+        let (key, difference) = (format!("flannel.{field}"), Difference::Value { from, to });
+        Ok(Some(Change { key, class: Class::NotPossible, difference, note: Some(FLANNEL_NOTE.into()) }))
+    }
+}
+
+/// Returns a text that is equal for equal list entries, whatever the order of their keys.
+fn canonical(entry: &Value) -> String {
+    entry.as_str().map_or_else(|| format!("{}={}", entry["name"], entry["value"]), str::to_owned)
+}

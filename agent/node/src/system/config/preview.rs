@@ -1,0 +1,133 @@
+//! Generates the static pod manifests and the kubelet's configuration with dry runs of kubeadm.
+//!
+//! The result is what `kubeadm upgrade` and `kubeadm join` would write, whatever the Kubernetes version.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use serde_json::{Value, json};
+
+use crate::system::files;
+use crate::system::kubeadm::describe_failure;
+use host::error::StepError;
+use host::{Command, Host, read_text};
+use model::config::change::differing;
+use model::config::keys::flatten;
+use model::file_spec::FileSpec;
+use model::paths::{KUBEADM_PREVIEWS, KUBELET_PATCH, PATCHES, PKI};
+use model::render::{self, Environment};
+use model::role::{Kubernetes, NodeSpec};
+use model::text::yaml;
+
+const REMEDY: &str =
+    "if an upgrade is unfinished, finish it or roll it back. Otherwise, fix the cause that kubeadm reports";
+
+/// The generated files, by name without `.yaml`.
+pub struct Preview(BTreeMap<String, String>);
+
+impl Preview {
+    pub fn generate(
+        host: &dyn Host,
+        spec: &NodeSpec,
+        kubernetes: &Kubernetes,
+        env: &Environment,
+    ) -> Result<Self, StepError> {
+        static NEXT: AtomicUsize = AtomicUsize::new(0);
+        let directory =
+            format!("{KUBEADM_PREVIEWS}/{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+        let result = Self::generate_in(host, spec, kubernetes, env, &directory);
+        files::remove(host, &directory).and(result)
+    }
+
+    fn generate_in(
+        host: &dyn Host,
+        spec: &NodeSpec,
+        kubernetes: &Kubernetes,
+        env: &Environment,
+        directory: &str,
+    ) -> Result<Self, StepError> {
+        let [config, patches, certificates, output] =
+            ["kubeadm.yaml", "patches", "pki", "output"].map(|name| format!("{directory}/{name}"));
+        let text = render::kubeadm_preview(spec, kubernetes, env, &patches, &certificates);
+        files::write(host, &FileSpec::secret(&config, text))?;
+        copy_patches(host, kubernetes, &patches)?;
+        // Older versions of kubeadm need the directory to exist.
+        files::write(host, &FileSpec::secret(format!("{output}/.keep"), ""))?;
+        let phases = [
+            ("kubelet-start", true),
+            ("control-plane all", spec.control_plane().is_some()),
+            ("etcd local", spec.has_etcd()),
+        ];
+        for (phase, _) in phases.into_iter().filter(|(_, is_needed)| *is_needed) {
+            let line = format!(
+                "KUBEADM_INIT_DRYRUN_DIR={output} kubeadm init phase {phase} --dry-run --config={config}"
+            );
+            host.run(&Command::query("env", line.split(' ')))
+                .map_err(|error| StepError::permanent(describe_failure(&error, "dry run", ""), REMEDY))?;
+        }
+        let mut found = BTreeMap::new();
+        collect(host, output.as_ref(), &mut found)?;
+        Ok(Self(found.into_iter().map(|(name, text)| (name, text.replace(&certificates, PKI))).collect()))
+    }
+
+    /// Returns the manifest of a control plane component.
+    pub fn manifest(&self, name: &str) -> Result<&str, StepError> {
+        let missing =
+            || StepError::permanent(format!("the dry run of kubeadm did not generate {name}.yaml"), REMEDY);
+        self.0.get(name).map(String::as_str).ok_or_else(missing)
+    }
+
+    /// Returns the KubeletConfiguration, with the fields that kubeadm detects on each node taken from `current`.
+    pub fn kubelet(&self, current: &str) -> Result<String, StepError> {
+        let generated = self.manifest("config")?;
+        let source =
+            if yaml::read::<Value>(current).is_ok_and(|it| it.is_object()) { current } else { generated };
+        let is_detected =
+            |line: &&str| line.starts_with("resolvConf:") || line.starts_with("containerRuntimeEndpoint:");
+        let lines =
+            generated.lines().filter(|line| !is_detected(line)).chain(source.lines().filter(is_detected));
+        Ok(lines.map(|line| format!("{line}\n")).collect())
+    }
+}
+
+fn list(host: &dyn Host, directory: &Path) -> Result<Vec<String>, StepError> {
+    host.list(directory).map_err(|error| StepError::file("read", directory, &error))
+}
+
+/// Copies this node's kubeadm patches, and replaces the patch of the kubelet settings.
+fn copy_patches(host: &dyn Host, kubernetes: &Kubernetes, to: &str) -> Result<(), StepError> {
+    let mut patches = BTreeMap::new();
+    for path in list(host, PATCHES.as_ref())?.iter().map(|name| format!("{PATCHES}/{name}")) {
+        patches.insert(path.clone(), read_text(host, &path)?);
+    }
+    patches.insert(KUBELET_PATCH.into(), render::kubelet_patch(kubernetes));
+    let copies = patches
+        .into_iter()
+        .filter_map(|(path, text)| Some(FileSpec::secret(path.replacen(PATCHES, to, 1), text?)));
+    files::write_all(host, &Vec::from_iter(copies))
+}
+
+/// Older versions of kubeadm write each run into a new subdirectory.
+fn collect(host: &dyn Host, directory: &Path, found: &mut BTreeMap<String, String>) -> Result<(), StepError> {
+    for name in list(host, directory)? {
+        if let Some(stem) = name.strip_suffix(".yaml") {
+            found.extend(read_text(host, directory.join(&name))?.map(|text| (stem.to_owned(), text)));
+        } else if !name.contains('.') {
+            collect(host, &directory.join(name), found)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the paths of the fields that differ between two KubeletConfigurations.
+pub fn differing_kubelet_fields(current: &str, wanted: &str) -> Vec<String> {
+    // kubeadm writes zero values for unset fields, and the set of those fields depends on its version.
+    let unset = [json!("0s"), json!("")];
+    let [current, wanted] = [current, wanted].map(|text| {
+        let mut fields = flatten(yaml::read(text).unwrap_or_default());
+        fields.retain(|_, value| !unset.contains(value));
+        fields
+    });
+    differing(&current, &wanted).map(|(path, ..)| path.clone()).collect()
+}

@@ -1,0 +1,31 @@
+//! The files and the plan that a configuration change stores. Each fixture must stay readable without loss.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use model::config::Staged;
+use model::config::trial::Trial;
+use model::upgrade::Plan;
+use node::reconfigure::trial::Undo;
+use node::system::config::applied::Applied;
+
+fn assert_lossless<T: Serialize + DeserializeOwned>(name: &str) -> Value {
+    let text =
+        std::fs::read_to_string(format!("{}/tests/data/apply/{name}.json", env!("CARGO_MANIFEST_DIR")))
+            .unwrap();
+    let stored: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(json!(serde_json::from_str::<T>(&text).unwrap()), stored, "{name}");
+    stored
+}
+
+#[test]
+fn stored_formats_are_read_whole_and_a_newer_version_is_refused() {
+    assert_lossless::<Plan>("plan-3");
+    assert_lossless::<Staged>("staged-1");
+    assert_lossless::<Undo>("undo-1");
+    assert_lossless::<Applied>("applied-1");
+    let mut trial = assert_lossless::<Trial>("trial-1");
+    trial["version"] = 2.into();
+    assert!(serde_json::from_value::<Trial>(trial).is_err());
+}

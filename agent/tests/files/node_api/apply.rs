@@ -1,0 +1,75 @@
+//! What `kindling apply --cluster` and `kindling reboot --cluster` report or refuse before a rollout starts.
+
+use serde_json::{Value, json};
+
+use super::{Site, kubernetes};
+use model::config::change::{Change, Class, Difference};
+use model::pki::Pair;
+
+const WITHOUT_TWO_WORKERS: [&str; 6] = ["master1", "master2", "master3", "node1", "ha1", "ha2"];
+
+#[test]
+fn old_agents_are_named_and_nothing_starts() {
+    let Some(site) = Site::with_nodes(&WITHOUT_TWO_WORKERS) else { return };
+    kubernetes::serve(&site.cluster, &site.secrets.ca, |_| true);
+    // node2 has a node API without the new calls. node3 runs a released agent, which has no node API.
+    let config = site.config("node2");
+    kubernetes::serve_paths(
+        site.address("node2"),
+        &Pair { certificate: config.certificate, key: config.key },
+        Vec::new(),
+    );
+    site.script.lock().unwrap().changes = vec![Change::drift("/etc/hosts", Class::Reload, Vec::new())];
+    for command in ["apply", "reboot"] {
+        for node in ["node2", "node3"] {
+            site.expect(
+                &format!("{command} --cluster --yes"),
+                78,
+                &format!("{node}: the node's agent is too old"),
+            );
+        }
+        site.expect(&format!("{command} --cluster --skip node2 --skip node3"), 2, "add --yes");
+    }
+    assert_eq!(site.take_performed(), [""; 0]);
+}
+
+#[test]
+fn dry_run_tells_no_difference_from_a_difference_and_from_an_unknown_state() {
+    let Some(site) = Site::with_nodes(&WITHOUT_TWO_WORKERS[..5]) else { return };
+    kubernetes::serve(&site.cluster, &site.secrets.ca, |node| node.name.as_str() != "node3");
+    site.boot("node2", "node2");
+    let dry_run = |code, state| -> Value {
+        let output = site.expect("apply --cluster --dry-run --json", code, &format!("\"state\":\"{state}\""));
+        serde_json::from_str::<Value>(&output).unwrap()["diff"].take()
+    };
+    let edit = |from: &str, to: &str| {
+        let text = std::fs::read_to_string(site.directory.path("cluster.toml")).unwrap();
+        site.directory.write("cluster.toml", &text.replace(from, to));
+    };
+    assert_eq!(dry_run(1, "unknown")["errors"]["ha2"]["reason"], "unreachable");
+    site.boot("ha2", "ha2");
+    assert_eq!(dry_run(5, "differs")["new_nodes"], json!(["node3"]));
+    edit("\nnode3", "\n# node3");
+    assert_eq!(dry_run(0, "unchanged")["nodes"], json!([]));
+
+    edit("10.0.0.105", "10.0.0.155");
+    site.expect("apply --cluster --yes", 78, "not possible  address: \"10.0.0.105\" -> \"10.0.0.155\"");
+    edit("\nnode2", "\n# node2");
+    edit("\nha2", "\n# ha2");
+    let difference = Difference::Value { from: json!(site.address("ha2").0), to: Value::Null };
+    site.script.lock().unwrap().changes =
+        vec![Change { key: "nodes.ha2".into(), class: Class::Reload, difference, note: None }];
+    let missing =
+        json!([{ "name": "node2", "blocks_apply": false }, { "name": "ha2", "blocks_apply": true }]);
+    assert_eq!(dry_run(5, "differs")["missing_from_file"], missing);
+    site.expect("apply --cluster --yes", 78, "ha2 is still part of the cluster");
+    assert_eq!(site.take_performed(), [""; 0]);
+}
+
+#[test]
+fn cluster_file_is_never_applied_to_the_workstation() {
+    let Some(site) = Site::with_nodes(&[]) else { return };
+    site.expect("apply", 78, "kindling apply --cluster FILE");
+    site.expect("apply cluster.toml", 78, "kindling apply --cluster FILE");
+    site.expect("apply --cluster --role-file seeds/node1/role.toml", 2, "only on a node");
+}

@@ -1,0 +1,58 @@
+//! A read-only mock of the Kubernetes API, which lists Ready Nodes. The benchmark `thousand_nodes` uses it too.
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, TcpListener};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+
+use host::server::{self, Options, Response, StatusCode, tls};
+use model::pki::{Leaf, Pair, issue};
+use workstation::cluster_file::{Cluster, Node};
+
+/// Serves the Nodes for which `has_joined` is true, at the cluster's VIP.
+pub fn serve(cluster: &Cluster, ca: &Pair, has_joined: impl Fn(&Node) -> bool) {
+    let vip = cluster.endpoint.vip.expect("the cluster has a VIP");
+    let nodes = cluster.nodes.iter().filter(|node| node.role.runs_kubelet() && has_joined(node)).map(|node| {
+        json!({
+            "metadata": { "name": node.name, "uid": node.name, "labels": { format!("node-role.kubernetes.io/{}", node.role): "" } },
+            "status": {
+                "addresses": [{ "type": "InternalIP", "address": node.address.ip() }],
+                "conditions": [{ "type": "Ready", "status": "True" }],
+            },
+        })
+    });
+    let list = json!({ "items": Vec::from_iter(nodes) }).to_string();
+    let names = &[vip.to_string(), cluster.endpoint.host.to_string()];
+    let leaf =
+        Leaf { common_name: "mock", organization: None, names, server: true, life: time::Duration::DAY };
+    let pair = issue(ca, &leaf, time::OffsetDateTime::now_utc()).expect("the CA can sign");
+    serve_paths(
+        (vip, cluster.endpoint.port),
+        &pair,
+        vec![("/version", "{}".into()), ("/api/v1/nodes", list)],
+    );
+}
+
+/// Responds with HTTP 404 to every path that `bodies` does not list.
+pub fn serve_paths(address: (Ipv4Addr, u16), pair: &Pair, bodies: Vec<(&'static str, String)>) {
+    let config = Arc::new(tls::config_for(pair, None).expect("the key matches the certificate"));
+    let options = Options {
+        name: "mock",
+        timeout: Duration::from_secs(60),
+        max_body_bytes: 1 << 20,
+        privileged: None,
+        max_connections: 64,
+        peers: BTreeSet::new(),
+        tls: Some(Box::new(move || Ok(Arc::clone(&config)))),
+    };
+    let started =
+        server::start(TcpListener::bind(address).expect("the address is free"), options, move |request| {
+            Ok(match bodies.iter().find(|(path, _)| request.path.split('?').next() == Some(path)) {
+                Some((_, body)) => Response::ok(body.clone()),
+                None => Response { status: StatusCode::NOT_FOUND, ..Response::ok("{}") },
+            })
+        });
+    started.expect("the server starts");
+}

@@ -1,0 +1,251 @@
+//! Defines the flags of `kindling apply --cluster`, and runs the command.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap_complete::ArgValueCompleter;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+use time::OffsetDateTime;
+
+use super::diff::{Comparer, Diff};
+use super::direct;
+use crate::cluster_file::{Cluster, Node};
+use crate::flags::{Context, SecretsFlags, load_inputs};
+use crate::help::shell;
+use crate::remote::{Fleet, NodeError, Runner};
+use crate::secrets::{Expired, Secrets};
+use crate::seeds::hypervisor::{self, Target as Hypervisor};
+use crate::seeds::{self, existing};
+use crate::token::{self, ApiAccess};
+use crate::upgrade::agents;
+use crate::upgrade::launch::{Launch, LaunchFlags};
+use crate::upgrade::refusal::{Reason, Refusal};
+use model::config::change::{Change, Class};
+use model::config::{FirstVersion, Scope, Staged};
+use model::error::{CliError, CliResult, Diagnostic, Exit};
+use model::node_api::Id;
+use model::node_api::call::Call;
+use model::text::output::DRY_RUN;
+use model::upgrade::{FollowUp, Target, Work};
+
+#[derive(clap::Args)]
+#[group(id = "apply-cluster-flags")]
+pub struct Flags {
+    #[command(flatten)]
+    launch: LaunchFlags,
+    #[command(flatten)]
+    secrets: SecretsFlags,
+    /// Change only this node, without the Kubernetes API and without a drain
+    #[arg(long, value_name = "NODE", add = ArgValueCompleter::new(shell::nodes),
+        conflicts_with_all = ["workers", "windows", "skip", "force_drain", "drain_timeout", "out", "target"])]
+    direct: Option<String>,
+    /// With --direct: continue even if that breaks etcd's quorum, or during a rollout
+    #[arg(long, requires = "direct")]
+    force: bool,
+    /// The directory for the seeds of new nodes [default: seeds in the cluster file's directory]
+    #[arg(long, value_name = "DIRECTORY")]
+    out: Option<PathBuf>,
+    /// Also write a script that creates the VM of each new node on this hypervisor
+    #[arg(long, value_enum)]
+    target: Option<Hypervisor>,
+}
+
+impl Flags {
+    pub fn is_given(&self) -> bool {
+        self.launch.is_given() || self.secrets.is_given() || self.direct.is_some()
+    }
+
+    pub fn run(&self, cx: &Context, dry_run: bool) -> CliResult {
+        let file = &self.launch.access.file;
+        let (_, secrets) = load_inputs(file.path(), &self.secrets.file_near(cx, file.path()), Expired::All)?;
+        let fleet = &self.launch.credential.connect(file)?;
+        let role_file = |node: &Node| seeds::role_file(&fleet.cluster, &secrets, node);
+        if let Some(name) = &self.direct {
+            return self.run_direct(
+                fleet,
+                &Comparer::new(fleet, &role_file, &[]),
+                fleet.cluster.named(name)?,
+                dry_run,
+            );
+        }
+        let launch = Launch::connect(&self.launch, fleet)?;
+        let (comparer, nodes) = (Comparer::new(fleet, &role_file, &launch.nodes), launch.included());
+        eprintln!("comparing {} nodes with {}", nodes.len(), file.path().display());
+        let diff = comparer.compare(&nodes, false);
+        let targets = diff.nodes.iter().map(|it| {
+            (it.name.clone(), Target { class: it.class, outage: it.outage, edit: it.edit.clone() })
+        });
+        let mut plan = launch.plan(Work::Apply, targets.collect(), &diff.new_nodes)?;
+        plan.follow_up = Some(follow_up(&diff));
+        let has_changes = diff.changes().next().is_some();
+        let blockers = if has_changes { launch.refusals(&plan)? } else { Vec::new() };
+        if let Some(exit) = self.review(&diff, blockers, &launch.warnings(&plan), dry_run) {
+            if exit == Exit::Done && !dry_run {
+                launch.close_stopped_apply()?;
+            }
+            return Ok(exit);
+        }
+        if has_changes {
+            launch.check_idle()?;
+            self.stage(fleet, &comparer, &diff, &plan.id)?;
+            if let Some(exit) = launch.run(plan)? {
+                return Ok(exit);
+            }
+        }
+        diff.new_nodes.iter().try_for_each(|name| self.write_seed(&fleet.cluster, &secrets, name))?;
+        Ok(Exit::Done)
+    }
+
+    fn run_direct(&self, fleet: &Fleet, comparer: &Comparer<'_>, node: &Node, dry_run: bool) -> CliResult {
+        let mut diff = Diff::default();
+        match comparer.compare_node(node, Scope { direct: true, ..Scope::default() }) {
+            Ok(comparison) => diff.add(node, comparison, None),
+            Err(error) => drop(diff.errors.insert(node.name.to_string(), error)),
+        }
+        let warning = (node.role.runs_kubelet()
+            && diff.nodes.iter().any(|it| matches!(it.class, Class::Drain | Class::Reboot)))
+        .then(|| format!("--direct does not drain {}", node.name));
+        if let Some(exit) = self.review(&diff, Vec::new(), warning.as_slice(), dry_run) {
+            return Ok(exit);
+        }
+        let (revision, runner) = (Id::random()?.to_string(), Runner::new(fleet, false, self.launch.json));
+        let result = self.stage(fleet, comparer, &diff, &revision).and_then(|()| {
+            direct::apply(&runner, node, &revision, self.launch.pace.health_timeout, self.force)
+        });
+        if self.launch.json {
+            let state = if result.is_ok() { "done" } else { "stopped" };
+            println!("{}", json!({ "version": 1, "state": state, "error": result.as_ref().err() }));
+        }
+        Ok(result.map(|()| Exit::Done)?)
+    }
+
+    /// Prints the differences, and asks for confirmation. Returns the exit code if the command ends here.
+    fn review(
+        &self,
+        diff: &Diff,
+        blockers: Vec<Refusal>,
+        warnings: &[String],
+        dry_run: bool,
+    ) -> Option<Exit> {
+        let refusals = Vec::from_iter(refusals(diff).chain(blockers));
+        let failure = agents::exit_for(diff.errors.values());
+        let mut text = diff.to_string();
+        let state = match (failure, diff.differs()) {
+            (Some(_), _) => "unknown",
+            (None, true) => "differs",
+            (None, false) => {
+                text += "no difference";
+                "unchanged"
+            }
+        };
+        self.launch.print(text.trim_end());
+        if self.launch.json {
+            println!(
+                "{}",
+                json!({ "version": 1, "state": state, "diff": diff, "refusals": refusals, "warnings": warnings })
+            );
+        }
+        diff.errors.values().for_each(|error| eprintln!("kindling: {}", error.with_remedy()));
+        LaunchFlags::print_checks(&refusals, warnings);
+        if failure.is_some() || !diff.differs() {
+            failure.or(Some(Exit::Done))
+        } else if dry_run {
+            self.launch.print(DRY_RUN);
+            Some(Exit::Differs)
+        } else if !refusals.is_empty() {
+            Some(Exit::Config)
+        } else if diff.changes().next().is_none() && diff.new_nodes.is_empty() {
+            Some(Exit::Done)
+        } else {
+            (!self.launch.confirm()).then_some(Exit::Usage)
+        }
+    }
+
+    fn stage(
+        &self,
+        fleet: &Fleet,
+        comparer: &Comparer<'_>,
+        diff: &Diff,
+        revision: &str,
+    ) -> Result<(), NodeError> {
+        let changes = BTreeMap::from_iter(diff.nodes.iter().map(|it| (it.name.as_str(), &it.changes)));
+        let nodes = Vec::from_iter(
+            fleet.cluster.nodes.iter().filter(|node| changes.contains_key(node.name.as_str())),
+        );
+        let results = fleet.each(&nodes, |node| {
+            let staged = Staged {
+                version: FirstVersion,
+                revision: revision.into(),
+                issued: OffsetDateTime::now_utc().unix_timestamp().unsigned_abs(),
+                config: comparer.config(node),
+                direct: self.direct.is_some(),
+                approved: changes[node.name.as_str()].clone(),
+            };
+            fleet.call_with_retries::<IgnoredAny>(node, &Call::Stage(Box::new(staged)))
+        });
+        results.into_iter().try_for_each(|(_, result)| result.map(drop))
+    }
+
+    fn write_seed(&self, cluster: &Cluster, secrets: &Secrets, name: &str) -> Result<(), CliError> {
+        let access = &self.launch.access;
+        let out = self.out.clone().unwrap_or_else(|| access.file.path().with_file_name("seeds"));
+        existing::check(&out, &secrets.identity())?;
+        let mut secrets = secrets.clone();
+        if cluster.named(name)?.role.runs_kubelet() {
+            let api = access.kubeconfig.clone().map(ApiAccess::Kubeconfig).unwrap_or_default();
+            let created = token::create(cluster, &secrets, &api, OffsetDateTime::now_utc())?;
+            secrets = secrets.with_token(created.token, created.expires);
+        }
+        match self.target {
+            Some(target) => hypervisor::all(cluster, &secrets, &out, Some(name), target)?,
+            None => seeds::all(cluster, &secrets, &out, Some(name))?,
+        };
+        self.launch.print(&format!(
+            "{name}: wrote its seed to {}; boot the node with that seed",
+            out.join(name).display()
+        ));
+        Ok(())
+    }
+}
+
+fn refusals(diff: &Diff) -> impl Iterator<Item = Refusal> {
+    let impossible = diff.changes().filter(|change| change.class == Class::NotPossible);
+    let by_key = BTreeMap::from_iter(
+        impossible.map(|change| (&change.key, change.note.as_deref().unwrap_or_default())),
+    );
+    let keys = by_key.into_iter().map(|(key, remedy)| {
+        let [key, remedy] = [key, remedy].map(model::text::hidden::shown);
+        Refusal::new(
+            Reason::ChangeNotPossible,
+            format!("`{key}` cannot be changed in a running cluster"),
+            remedy,
+        )
+    });
+    let missing = diff.missing_from_file.iter().filter(|it| it.blocks_apply).map(|it| {
+        Refusal::new(
+            Reason::NodeMissingFromFile,
+            format!("{} is still part of the cluster, but is missing from the cluster file", it.name),
+            "restore its line. Delete a line only after `kindling node remove NODE`",
+        )
+    });
+    keys.chain(missing)
+}
+
+fn follow_up(diff: &Diff) -> FollowUp {
+    let list = |value: &Value| serde_json::from_value::<Vec<String>>(value.clone()).unwrap_or_default();
+    let lists = |key: &str| {
+        diff.changes()
+            .find(|it| it.key == key)
+            .and_then(Change::values)
+            .map(|(from, to)| (list(from), list(to)))
+    };
+    let (dns, (old_addons, addons)) = (lists("network.dns"), lists("addons").unwrap_or_default());
+    FollowUp {
+        install_addons: addons.into_iter().filter(|name| !old_addons.contains(name)).collect(),
+        restart_dns: dns.is_some(),
+        dns_forwarding: dns
+            .filter(|(old, new)| old.is_empty() != new.is_empty())
+            .map(|(old, _)| old.is_empty()),
+    }
+}

@@ -1,0 +1,81 @@
+//! Applies a staged configuration to one node without Kubernetes. The workstation confirms the change itself.
+
+use std::time::{Duration, Instant};
+
+use serde::de::IgnoredAny;
+
+use crate::cluster_file::Node;
+use crate::remote::{Cause, NodeError, Runner, health};
+use model::config::trial::{Phase, Trial};
+use model::node_api::call::{Call, View};
+use model::node_api::operation::Operation;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for the reboots into the change and out of it.
+const REBOOT_TIME: Duration = Duration::from_secs(900);
+
+pub fn apply(
+    runner: &Runner<'_>,
+    node: &Node,
+    revision: &str,
+    health_timeout: Duration,
+    force: bool,
+) -> Result<(), NodeError> {
+    let timeout_secs = health_timeout.as_secs().try_into().unwrap_or(u32::MAX);
+    runner.run(node, Operation::Apply { revision: revision.into(), timeout_secs, force })?;
+    // The node may wait for its health, for the confirmation, and for its health after a revert.
+    let (fleet, timeout, start, mut last) =
+        (runner.fleet, health_timeout * 3 + REBOOT_TIME, Instant::now(), String::new());
+    while start.elapsed() < timeout {
+        let progress = match fleet
+            .get::<Option<Trial>>(node, View::Trial)
+            .map(|it| it.filter(|trial| trial.revision == revision))
+        {
+            Err(error) if matches!(error.reason, Cause::Unreachable | Cause::Busy) => "not responding".into(),
+            Err(error) => return Err(error),
+            Ok(None) => {
+                return Err(NodeError::failed(
+                    node,
+                    "another change has replaced this one",
+                    "repeat the command",
+                ));
+            }
+            Ok(Some(Trial { phase, message, .. })) => match phase {
+                Phase::Committed => {
+                    runner.report(
+                        node,
+                        &format!("applied; status: {}", health::summary(&fleet.get(node, View::Status))),
+                    );
+                    return Ok(());
+                }
+                Phase::Failed => {
+                    let cause = format!("{message}; the node has its previous configuration");
+                    return Err(NodeError::failed(
+                        node,
+                        cause,
+                        "correct the cluster file, and repeat the command",
+                    ));
+                }
+                // Each call opens a new connection, which proves that the node is still reachable.
+                Phase::Healthy => match fleet.call::<IgnoredAny>(node, &Call::Confirm(revision.into())) {
+                    Ok(_) => "confirming the change".into(),
+                    Err(error) => error.cause,
+                },
+                Phase::Reverting | Phase::Restored => format!("reverting: {message}"),
+                _ if message.is_empty() => "applying the new configuration".into(),
+                _ => message,
+            },
+        };
+        if progress != last {
+            runner.report(node, &progress);
+            last = progress;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    let cause = format!("timed out after {} s: {last}", timeout.as_secs());
+    Err(NodeError::failed(
+        node,
+        cause,
+        "read the node's console. The node reverts an unconfirmed change, also at its next boot",
+    ))
+}
