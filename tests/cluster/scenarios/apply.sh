@@ -133,7 +133,9 @@ apply_crash() {
     eventually "all API servers are ready" 1 all_serve kubernetes
     set_key api_server_args.event-ttl
     expect "the corrected file closes the rollout" 0 apply --cluster --yes
-    output_has '^no difference' '^aborted'
+    # After `manual_core`, the file has another difference, so a new rollout replaces the stopped one.
+    output_has '^(aborted|done)'
+    expect_no_difference
 }
 
 # Scenario: A node reverts without help after it is cut off, gets a dead gateway, or loses power during a change.
