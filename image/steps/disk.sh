@@ -6,6 +6,8 @@
 KERNEL_NEEDS=(dm-verity erofs overlay ext4 virtio_blk virtio_net
     bridge br_netfilter veth vxlan nf_conntrack nf_nat nf_tables nft_compat
     nft_chain_nat xt_comment xt_conntrack xt_statistic xt_MASQUERADE ip_set)
+# For the add-on network-policies.
+KERNEL_NEEDS+=(nfnetlink_queue nft_queue nft_ct)
 # A disk and a network card of vSphere, which the OVA asks for.
 KERNEL_NEEDS_amd64=(vmw_pvscsi vmxnet3)
 
@@ -140,6 +142,8 @@ describe() {
     [[ -z ${SECURE_BOOT_CERTIFICATE-} ]] || options+=("material=secure-boot-certificate=$SECURE_BOOT_CERTIFICATE")
     [[ -z ${EXTRA_CA-} ]] || options+=("material=extra-ca=$EXTRA_CA")
     [[ -z ${SSH_KEY-} ]] || options+=("material=ssh-key=$SSH_KEY")
+    [[ -z ${UNITS-} ]] || options+=("key=UNITS=${EXTRA_UNITS[*]}")
+    for file in "${SELECTED_ADDONS[@]}"; do options+=("material=addons/${file##*/}=$file"); done
     for file in "${DEBS[@]}"; do options+=("material=package/${file##*/}=$file"); done
     for file in "${IMAGE_ARCHIVES[@]}"; do options+=("material=images/${file##*/}=$file"); done
     "$IMAGE/steps/describe" "$OUT" "${options[@]}"

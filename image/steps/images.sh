@@ -40,18 +40,6 @@ add_archives() { # FOLDER
     mapfile -t -O ${#IMAGE_ARCHIVES[@]} IMAGE_ARCHIVES <<<"$found"
 }
 
-# The manifests of add-ons that the image will have: its own, and the folder's, which come over these.
-addon_manifests() {
-    local file own=$IMAGE/mkosi.extra/usr/share/kindling/addons folder=
-    [[ $KUBERNETES != dir ]] || folder=$KUBERNETES_DIR/addons
-    for file in "$own"/*.yaml; do
-        [[ -n $folder && -e $folder/${file##*/} ]] || printf '%s\n' "$file"
-    done
-    for file in ${folder:+"$folder"/*.yaml}; do
-        [[ ! -e $file ]] || printf '%s\n' "$file"
-    done
-}
-
 # Where an image is fetched from: its own registry, or what IMAGE_MIRRORS= puts in its place.
 image_source() { # NAME
     local pair
@@ -76,13 +64,12 @@ wanted_images() {
     printf '%s\n' "$wanted"
 }
 
-# Those that this version of kubeadm wants and those that the add-ons name, each an archive in the cache. What an archive
-# holds that was given is not fetched.
+# Downloads the images of kubeadm and the add-ons into the cache, except those in a supplied archive.
 fetch_images() {
-    [[ -n $IMAGES_OF_KUBEADM ]] || return 0
-    local image wanted named held manifests
-    wanted=$(wanted_images)
-    mapfile -t manifests < <(addon_manifests)
+    local image wanted='' named held manifests
+    mapfile -t manifests < <(preloaded_manifests)
+    [[ -n $IMAGES_OF_KUBEADM${manifests[*]} ]] || return 0
+    [[ -z $IMAGES_OF_KUBEADM ]] || wanted=$(wanted_images)
     named=$("$IMAGE/steps/image-names" "${IMAGE_REPOSITORY:-registry.k8s.io}" "${manifests[@]}")
     held=$("$IMAGE/steps/image-names" - "${IMAGE_ARCHIVES[@]}")
     mkdir -p "$CACHE/images"

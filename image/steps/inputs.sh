@@ -113,8 +113,8 @@ keys() {
     local debs kubernetes=none images manifests=()
     debs=$(digest -L "${DEBS[@]}")
     [[ $KUBERNETES != dir ]] || kubernetes=$(digest -L "$KUBERNETES_DIR"/{VERSION,bin,addons,cni})
-    [[ -z $IMAGES_OF_KUBEADM ]] || mapfile -t manifests < <(addon_manifests)
-    images=$(combine "$(digest -L "${IMAGE_ARCHIVES[@]}")" "${IMAGES_OF_KUBEADM:+$KUBERNETES_VERSION $IMAGE_REPOSITORY}" \
+    mapfile -t manifests < <(preloaded_manifests)
+    images=$(combine "$(digest -L "${IMAGE_ARCHIVES[@]}")" "${IMAGES_OF_KUBEADM:+$KUBERNETES_VERSION}" "${manifests[0]:+$IMAGE_REPOSITORY}" \
         "$(digest -L "${manifests[@]}")" "$ARCHITECTURE")
     local common
     common=$(digest "$IMAGE/release" "$IMAGE/tools" "$IMAGE/steps/base.sh")
@@ -136,7 +136,8 @@ keys() {
     KEY_IMAGES=$(combine "$images" "$(digest "$IMAGE"/steps/{store.sh,images.sh,image-names,image-file,fill-store,settle-store})")
     KEY_TREE=$(combine "$EPOCH" "$KEY_BASE" "$KEY_IMAGES" "$kubernetes" "$(digest "$AGENT")" "$(cri_dockerd_key)" \
         "$(digest -L ${EXTRA_CA:+"$EXTRA_CA"} ${SSH_KEY:+"$SSH_KEY"} ${PUBLISHER_KEY:+"$PUBLISHER_KEY"})" \
-        "$(digest "$IMAGE"/steps/{tree.sh,extras.sh,cri-dockerd.sh,settle-times} "$ROOT/docs/image.md")")
+        "$(digest -L "${USER_ADDONS[@]}")" "${EXTRA_UNITS[*]}" \
+        "$(digest "$IMAGE"/steps/{tree.sh,extras.sh,addons.sh,units.sh,cri-dockerd.sh,settle-times} "$ROOT/docs/image.md")")
     KEY_DISK=$(combine "$KEY_TREE" "$KEY_INITRD" "$(digest ${SECURE_BOOT_CERTIFICATE:+"$(realpath "$SECURE_BOOT_CERTIFICATE")"})" "$(digest "$IMAGE/disk" "$IMAGE/steps/disk.sh")")
     # Versions are compared by the boot loader and by systemd-sysupdate: Kubernetes first, then time. With `kindling_` it is a
     # partition's label, which has at most 36 characters.

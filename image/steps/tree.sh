@@ -13,11 +13,13 @@ node_tree() {
     install -D -m 0644 "$ROOT/docs/image.md" "$TREE/usr/share/doc/kindling/README.md"
     mkdir -p "$TREE/usr/share/kindling/addons"
     [[ $KUBERNETES != dir ]] || lay_kubernetes
+    install_addons
     lay_cri_dockerd
     lay_cni_plugins
     lay_store
     lay_etcd
     lay_extras
+    enable_units
     lay_comforts
     lay_factory
     printf 'IMAGE_VERSION="%s"\n' "$VERSION" >>"$TREE/usr/lib/os-release"
