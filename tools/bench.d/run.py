@@ -9,7 +9,7 @@ import threading
 import time
 
 KINDLING = os.environ.get("KINDLING", "target/release/kindling")
-IMAGE = "build/image/test"
+IMAGE = os.environ.get("TEST_IMAGE") or "build/image/test"
 
 # The role file, or the script, is there from the end of this stage on; the agent starts then, while the script's
 # turn comes in cloud-init's last stage.
