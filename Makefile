@@ -56,7 +56,7 @@ test-build: node-build
 	image/cargo build --locked
 node-build:
 	image/build node
-e2e e2e-ha e2e-faults e2e-lifecycle e2e-apply e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
+e2e e2e-ha e2e-faults e2e-lifecycle e2e-apply e2e-addons e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
 
 .PHONY: image
 image: build ## Bake the node image: build/image/DISTRO/kindling.{qcow2,raw}
@@ -117,6 +117,13 @@ e2e-apply: test-build test-tree ## Test configuration changes, their automatic r
 	tests/cluster/ha lecture form apply_classes apply_services
 	PLANES=1 tests/cluster/ha external-etcd form rolling_reboot apply_services apply_vip
 	tests/cluster/ha grown form apply_new_nodes
+
+.PHONY: e2e-addons
+e2e-addons: export TEST_IMAGE = build/image/addons
+e2e-addons: test-build ## Compile the optional add-ons, and test each by its effect; network policies with a worker in QEMU (root)
+	ADDONS="metrics-server local-path metallb network-policies" tools/test-image
+	HARDENED=1 tests/cluster/ha single form addon_metrics addon_metallb addon_local_path
+	HARDENED=1 tests/cluster/ha single form_with_vm addon_policies
 
 .PHONY: e2e-operator
 e2e-operator: test-build test-tree ## Test the slow day-2 operations: libvirt, adding nodes, certificate renewal, etcd restore and upgrades (root)
