@@ -85,7 +85,7 @@ spec:
           command: [/usr/bin/local-path-provisioner, start, --config=/etc/config/config.json]
           env:
             - name: POD_NAMESPACE
-              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+              valueFrom: {fieldRef: {apiVersion: v1, fieldPath: metadata.namespace}}
             - {name: CONFIG_MOUNT_PATH, value: /etc/config}
             - {name: HEALTH_PORT, value: "8080"}
           readinessProbe:

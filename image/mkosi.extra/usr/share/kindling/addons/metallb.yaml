@@ -273,7 +273,7 @@ spec:
           args: [--webhook-mode=disabled, --port=0, --deployment=controller, --ml-secret-name=memberlist]
           env:
             - name: METALLB_POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+              valueFrom: {fieldRef: {apiVersion: v1, fieldPath: metadata.name}}
           readinessProbe:
             httpGet: {port: 17472, path: /readyz}
             timeoutSeconds: 5
@@ -313,11 +313,11 @@ spec:
             - --ml-secret-key-path=/etc/ml_secret_key
           env:
             - name: METALLB_POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+              valueFrom: {fieldRef: {apiVersion: v1, fieldPath: metadata.name}}
             - name: METALLB_NODE_NAME
-              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+              valueFrom: {fieldRef: {apiVersion: v1, fieldPath: spec.nodeName}}
             - name: METALLB_ML_BIND_ADDR
-              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+              valueFrom: {fieldRef: {apiVersion: v1, fieldPath: status.podIP}}
           # The speakers detect a failed node through this port.
           ports:
             - {name: memberlist-tcp, containerPort: 7946, protocol: TCP}

@@ -42,7 +42,7 @@ spec:
             - --metrics-bind-address=127.0.0.1:9080
           env:
             - name: NODE_NAME
-              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+              valueFrom: {fieldRef: {apiVersion: v1, fieldPath: spec.nodeName}}
           resources:
             requests: {cpu: 100m, memory: 50Mi}
           securityContext:
