@@ -3,6 +3,7 @@
 # One virtual machine under test, for what needs a firmware, a boot loader and a disk. A script that sources this sets `work`.
 # UEFI as the qemu driver has it; SECURE=1 takes the firmware that checks signatures, with the keys of VARS;
 # FORWARD=tcp:HOST:PORT-GUEST:PORT leads to a port of the guest; MEMORY is in MiB; CARD is another network card.
+# TAP=NAME connects the VM to that tap device instead of QEMU's isolated user network.
 # SCREEN=FILE gives the VM a screen, whose text is collected in FILE, and no first serial port, as on vSphere. CONSOLE is then the second
 # serial port, which is not a console of the kernel.
 
@@ -31,6 +32,8 @@ power_on() { # DISK SEED CONSOLE [QEMU ARGUMENTS...]
     local disk=$1 seed=$2 console=$3 code=/usr/share/OVMF/OVMF_CODE_4M.fd machine=q35 accel='tcg,thread=multi' cpu=max
     shift 3
     local more=() output=(-serial chardev:console)
+    local network="user,restrict=on,ipv6=off${FORWARD:+,net=10.0.0.0/24,hostfwd=$FORWARD}"
+    [[ -z ${TAP-} ]] || network="tap,ifname=$TAP,script=no,downscript=no"
     if [[ -n ${SECURE-} ]]; then
         code=/usr/share/OVMF/OVMF_CODE_4M.secboot.fd machine=q35,smm=on
         more=(-global 'driver=cfi.pflash01,property=secure,value=on')
@@ -46,7 +49,7 @@ power_on() { # DISK SEED CONSOLE [QEMU ARGUMENTS...]
         -display none "${more[@]}" -drive "if=pflash,unit=0,format=raw,readonly=on,file=$code" \
         -drive "if=pflash,unit=1,format=raw,file=${VARS:-$work/vars.fd}" \
         -drive "if=virtio,format=qcow2,discard=unmap,file=$disk" -drive "if=virtio,format=raw,readonly=on,file=$seed" \
-        -netdev "user,id=net,restrict=on,ipv6=off${FORWARD:+,net=10.0.0.0/24,hostfwd=$FORWARD}" -device "${CARD:-virtio-net-pci},netdev=net,mac=$mac" -device virtio-rng-pci \
+        -netdev "$network,id=net" -device "${CARD:-virtio-net-pci},netdev=net,mac=$mac" -device virtio-rng-pci \
         -chardev "file,id=console,path=$console" "${output[@]}" "$@" >"$console.qemu" 2>&1 &
     qemu_pid=$!
     # It exits when QEMU does.
@@ -68,6 +71,17 @@ console_shows() { # CONSOLE PATTERN
         ((SECONDS < deadline)) || return 1
         sleep 1
     done
+}
+
+# Repeats the command until it succeeds; fails after PATIENCE, or if QEMU exits.
+retry_until() { # WHAT COMMAND...
+    local deadline=$((SECONDS + PATIENCE)) output
+    until output=$("${@:2}" 2>&1); do
+        [[ -z $qemu_pid ]] || kill -0 "$qemu_pid" 2>/dev/null || fail "$1: QEMU has exited"
+        ((SECONDS < deadline)) || fail "$1: timed out: $output"
+        sleep 5
+    done
+    ok "$1"
 }
 
 reported() { # CONSOLE KEY
