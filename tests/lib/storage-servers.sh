@@ -15,7 +15,8 @@ start_storage_servers() {
     mkdir -p /run/{ganesha,rpcbind} /var/lib/nfs/{ganesha,sm,sm.bak}
     cat >"$work/ganesha.conf" <<'END'
 NFS_CORE_PARAM { Enable_RQUOTA = false; }
-NFSV4 { Graceless = true; }
+# Over NFS 4.2, reads from Ganesha 4.3's memory backend return zeros.
+NFSV4 { Graceless = true; Minor_Versions = 1; }
 MEM { Inode_Size = 4096; }
 EXPORT_DEFAULTS { Access_Type = RW; Squash = None; SecType = sys; }
 EXPORT { Export_Id = 3; Path = /v3; Protocols = 3; FSAL { Name = MEM; } }
