@@ -56,7 +56,7 @@ test-build: node-build
 	image/cargo build --locked
 node-build:
 	image/build node
-e2e e2e-ha e2e-faults e2e-lifecycle e2e-apply e2e-addons e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
+e2e e2e-ha e2e-faults e2e-lifecycle e2e-apply e2e-addons e2e-security e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
 
 .PHONY: image
 image: build ## Bake the node image: build/image/DISTRO/kindling.{qcow2,raw}
@@ -118,6 +118,14 @@ e2e-apply: test-build test-tree ## Test configuration changes, their automatic r
 	PLANES=1 tests/cluster/ha external-etcd form rolling_reboot apply_services apply_vip
 	tests/cluster/ha grown form apply_new_nodes
 
+.PHONY: e2e-security
+e2e-security: test-build test-tree ## Test the hardened profile, key rotation, component files, manifests and kube-proxy's settings (root)
+	tests/cluster/ha stacked form harden cis rotate_key restore_old_key hardened_replace
+	HARDENED=1 tests/cluster/ha grown form hardened_join
+	HARDENED=1 tests/cluster/ha single form oidc unharden
+	HARDENED=1 tests/cluster/ha single form_with_manifests sync_manifests invalid_manifest change_kube_proxy host_settings
+	HARDENED=1 tests/cluster/ha single form_bare
+
 .PHONY: e2e-addons
 e2e-addons: export TEST_IMAGE = build/image/addons
 e2e-addons: test-build ## Compile the optional add-ons, and test each by its effect; network policies with a worker in QEMU (root)
@@ -152,6 +160,7 @@ e2e-operator: test-build test-tree ## Test the slow day-2 operations: libvirt, a
 e2e-image: test-build test-image ## Test the disk in QEMU (dm-verity, update, rollback, Secure Boot, Docker) and the bake (reproducibility, options, packages)
 	tests/disk/verity another-card
 	tests/disk/initrd-failure
+	tests/disk/storage
 	tests/disk/update
 	tests/disk/update control-plane
 	tests/cluster/upgrade qemu
@@ -180,7 +189,7 @@ fuzz: ## Fuzz every parser for one minute: READERS="cluster pem" SECONDS_EACH=60
 	tests/fuzz/run $(READERS)
 
 .PHONY: bench
-bench: build test-image ## Run the benchmarks, compared with a plain kubeadm script: WHAT="demo image simulation node_api apply formation vip" RUNS=3
+bench: build test-image ## Run the benchmarks, compared with a plain kubeadm script: WHAT="demo image simulation node_api apply formation hardening vip" RUNS=3
 	tools/bench
 
 .PHONY: lint

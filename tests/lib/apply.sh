@@ -57,3 +57,10 @@ clients_lost_at_most() { # REQUESTS
     eventually "the clients lost at most $1 requests and no acknowledged write" 1 jq -e \
         ".writes.requests > 100 and .reads.lost + .writes.lost <= $1 and .forgotten == []" "$work/requests.json"
 }
+
+# Succeeds if the output of kubectl matches PATTERN, whatever its exit code.
+kubectl_says() { # PATTERN ARGUMENT...
+    kubectl "${@:2}" >"$work/said" 2>&1 || true
+    cat "$work/said"
+    grep -qE -- "$1" "$work/said"
+}

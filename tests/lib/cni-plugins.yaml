@@ -3,6 +3,8 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: cni-plugins
+  # Pod Security forbids host paths elsewhere.
+  namespace: kube-system
 spec:
   restartPolicy: Never
   tolerations: [{operator: Exists}]

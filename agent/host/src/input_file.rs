@@ -20,7 +20,12 @@ pub fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
 
 /// Like [`read`], for a text of at most [`WRITTEN`] bytes. If it is not UTF-8, the error's kind is [`ErrorKind::InvalidData`].
 pub fn read_text(path: &Path) -> io::Result<String> {
-    String::from_utf8(read(path, WRITTEN)?).map_err(|error| {
+    read_text_within(path, WRITTEN)
+}
+
+/// Like [`read_text`], with another size limit.
+pub fn read_text_within(path: &Path, max_bytes: u64) -> io::Result<String> {
+    String::from_utf8(read(path, max_bytes)?).map_err(|error| {
         let message = match model::text::syntax::utf16_error(error.as_bytes()) {
             Some(utf16) => utf16.cause,
             None => {

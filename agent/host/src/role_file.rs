@@ -23,7 +23,7 @@ pub fn load(path: &Path) -> Result<(NodeSpec, Report), Report> {
         ),
         _ => unreadable(format!("cannot read the role file: {error}"), "run as root"),
     })?;
-    let text = input_file::read_text(path).map_err(|error| {
+    let text = input_file::read_text_within(path, model::role::file::MAX_ROLE_BYTES).map_err(|error| {
         unreadable(
             format!("cannot read the role file: {error}"),
             "run as root, and pass the path of a role file",

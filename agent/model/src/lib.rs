@@ -24,6 +24,7 @@ pub mod pki;
 pub mod ports;
 pub mod render;
 pub mod role;
+pub mod serving_request;
 pub mod status;
 pub mod upgrade;
 pub mod window;

@@ -4,7 +4,8 @@
 //! 1. [`commands`] parses options, prints output, and returns exit codes.
 //! 2. [`api`] serves the node API.
 //! 3. [`reconfigure`] changes a running node, using the bootstrap plan.
-//! 4. [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`vip`] and [`reset`] are the features. None imports another.
+//! 4. [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`controller`], [`vip`] and [`reset`] are the features.
+//!    None imports another.
 //! 5. [`system`] contains the code that several features share.
 //!
 //! `tools/house --check` enforces these import rules.
@@ -17,6 +18,7 @@ pub mod backup;
 pub mod bootstrap;
 pub mod certs;
 pub mod commands;
+pub mod controller;
 pub mod reconfigure;
 pub mod reset;
 pub mod rollout;

@@ -64,6 +64,16 @@ pub fn step(host: &Fake, frozen_at: Option<usize>) -> Vec<String> {
 }
 
 #[test]
+fn node_that_gets_the_lease_after_the_rollout_has_ended_changes_nothing() {
+    for phase in [model::upgrade::Phase::Done, model::upgrade::Phase::Stopped] {
+        let (host, spec) = (draining(&[], &[]), spec("cp1@v1.36.3"));
+        let client = AdminClient::own_first(&host, &spec, spec.control_plane().unwrap()).unwrap();
+        host::api::upgrade::update(&client, &host::api::upgrade::set_status(phase, "")).unwrap();
+        assert_eq!(step(&host, None), [""; 0]);
+    }
+}
+
+#[test]
 fn what_serves_other_pods_leaves_after_them() {
     let pods = [pod("storage", "ReplicaSet", 1000), pod("web", "ReplicaSet", 0), pod("db", "StatefulSet", 0)];
     let effects = step(&draining(&pods, &[]), None);

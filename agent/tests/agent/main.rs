@@ -6,6 +6,7 @@ mod client;
 mod control_plane_upgrade;
 mod control_planes;
 mod coordinator;
+mod data_disks;
 mod dns;
 mod formation;
 mod guestinfo;

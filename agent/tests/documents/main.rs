@@ -54,7 +54,7 @@ const NO_COMMAND_LINES: [(&str, &str, &str); 1] =
     [("CONTRIBUTING.md", "kindling render --target", "only named: one of two words is missing")];
 
 /// Programs that documents may name besides ours.
-const OTHERS: [&str; 32] = [
+const OTHERS: [&str; 33] = [
     "age",
     "age-keygen",
     "apt-get",
@@ -73,6 +73,7 @@ const OTHERS: [&str; 32] = [
     "kindling-slot",
     "kubeadm",
     "kubectl",
+    "helm",
     "ls",
     "mkdir",
     "mv",
@@ -340,7 +341,11 @@ fn every_link_leads_somewhere() {
 #[test]
 fn each_claim_about_security_has_its_test() {
     let page = std::fs::read_to_string(root().join("docs/security.md")).unwrap();
-    let claims = page.lines().filter(|line| line.starts_with("| ")).skip(1);
+    let claims = page
+        .lines()
+        .skip_while(|line| *line != "## Threat model")
+        .filter(|line| line.starts_with("| "))
+        .skip(1);
     let shown =
         claims.filter_map(|row| row.trim_end_matches(" |").rsplit_once(" | ")).map(|(_, shown)| shown);
     let names: Vec<&str> = shown.flat_map(|shown| shown.split('`').skip(1).step_by(2)).collect();

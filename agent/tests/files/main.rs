@@ -6,6 +6,7 @@ mod canary;
 mod cli;
 mod cloud_init;
 mod components;
+mod features;
 mod formation;
 mod golden;
 mod help;

@@ -217,7 +217,7 @@ fn the_proxy_on_a_control_plane_binds_the_vip_beside_the_api_server() {
             "\n    server cp2 10.0.0.12:6443 check-sni cp2 verifyhost cp2\n",
         ],
     );
-    has(&render::sysctl_conf(&spec), &["\nnet.ipv4.ip_forward = 1\nnet.ipv4.ip_nonlocal_bind = 1\n"]);
+    has(&render::sysctl_conf(&spec, false), &["\nnet.ipv4.ip_forward = 1\nnet.ipv4.ip_nonlocal_bind = 1\n"]);
     has(
         &render::keepalived(&spec, "eth0"),
         &[

@@ -192,6 +192,15 @@ const WHOLE: &str = r#"
 version = 1
 name = "c"
 kubernetes = "v1.37.2"
+addons = ["flannel", "metallb"]
+containerd = [{ name = "a", content = "" }]
+files = [{ name = "a", content = "" }]
+manifests = [{ name = "a", content = "{apiVersion: v1, kind: Namespace, metadata: {name: a}}" }]
+[kube_proxy]
+[metallb]
+addresses = ["10.0.0.200"]
+[metrics]
+[security]
 [endpoint]
 by = "stacked"
 vip = "10.0.0.10"
@@ -213,7 +222,7 @@ host = "docker.io"
 [vsphere]
 [libvirt]
 [nodes]
-cp1 = { role = "control-plane", address = "10.0.0.11/24", cards = [{ mac = "52:54:00:12:34:99" }] }
+cp1 = { role = "control-plane", address = "10.0.0.11/24", cards = [{ mac = "52:54:00:12:34:99" }], disks = [{ serial = "a", mount = "/var/mnt/a" }], containerd = [{ name = "a", content = "" }] }
 "#;
 
 #[test]
@@ -235,6 +244,7 @@ fn the_schema_has_the_keys_that_the_reader_reads() {
     file.node.labels.insert("zone".into(), "a".into());
     file.flannel.vxlan_port = 4789;
     file.snapshots.keep = 9;
+    file.host.disks = crate::support::cluster(WHOLE).nodes.remove(0).disks;
     file.snapshots.folder = Some("/var/mnt/backup".into());
     file.snapshots.s3 = Some(S3 {
         endpoint: "https://s3.test".into(),
@@ -245,10 +255,16 @@ fn the_schema_has_the_keys_that_the_reader_reads() {
         secret_key: Some(Secret::new("b")),
     });
     let mut table: toml::Table = file.to_toml().parse().unwrap();
-    with_strangers(&mut table, "", &[".hosts", ".node.labels", ".etcd.members", ".proxy.servers"]);
+    with_strangers(
+        &mut table,
+        "",
+        &[".hosts", ".host.sysctls", ".node.labels", ".etcd.members", ".proxy.servers"],
+    );
     let report = RoleFile::parse(Source::new("role.toml", table.to_string())).unwrap_err();
     let mut expected = BTreeMap::new();
     properties(&schema::role(), "", "", &mut expected);
+    // serde reads these tables from the same types that the schema is derived from.
+    expected.retain(|table, _| !table.starts_with("setup") && table != "host.containerd[0]");
     let mut known = known_to(&report);
     known.retain(|table, _| !table.starts_with("registries[1]"));
     assert_eq!(known, expected);
@@ -337,9 +353,15 @@ fn the_examples_of_the_keys_are_right() {
     for key in help::keys() {
         let Some(example) = key.example else { continue };
         let mut whole = to_json(WHOLE);
+        // Lists are merged entry by entry, and the entries of these lists have keys that exclude each other.
+        whole
+            .as_object_mut()
+            .unwrap()
+            .retain(|key, _| !["containerd", "files", "manifests"].contains(&key.as_str()));
+        whole["nodes"]["cp1"].as_object_mut().unwrap().retain(|key, _| key != "containerd" && key != "disks");
         merge(&mut whole, to_json(&example));
         let text = toml::to_string(&whole).unwrap();
-        let read = Cluster::parse(Source::new(&key.key, text));
+        let read = Cluster::parse(Source::new(crate::features::fixture(&key.key), text));
         read.unwrap_or_else(|report| panic!("{example}\n{report}"));
     }
 }

@@ -85,6 +85,7 @@ pub fn dummies() -> Secrets {
         registries: [("harbor.kang.org".to_owned(), Secret::new("dummyharbor"))].into(),
         s3_key: None,
         node_api: None,
+        components: Default::default(),
     }
 }
 

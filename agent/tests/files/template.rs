@@ -23,7 +23,7 @@ w1  = { role = \"worker\", address = \"10.0.0.21/24\" }
 ";
 
 /// Keys that a cluster can do without, and this one has.
-const CHOSEN: [&str; 3] = ["endpoint.host", "endpoint.vip", "network.dns"];
+const CHOSEN: [&str; 4] = ["security.profile", "endpoint.host", "endpoint.vip", "network.dns"];
 
 /// The text of agent/workstation/src/secrets/template.toml.
 pub fn template() -> String {
@@ -34,7 +34,7 @@ pub fn template() -> String {
         if key.key == "nodes.*" {
             text.push_str(NODES);
         } else if key.table {
-            is_in_use = key.required;
+            is_in_use = key.required || key.key == "security";
             let head = if key.kind == Kind::ListOfTables {
                 format!("[[{}]]", key.key.replace('*', "cp4"))
             } else {
@@ -62,8 +62,9 @@ const EMPTY: [&str; 2] = ["{}", "[]"];
 
 /// The default if it is a value that says something, or else the example.
 fn value(key: &Key) -> String {
-    let default =
-        key.default.clone().filter(|default| default != "false" && !EMPTY.contains(&default.as_str()));
+    let default = key.default.clone().filter(|default| {
+        default != "false" && !CHOSEN.contains(&key.key.as_str()) && !EMPTY.contains(&default.as_str())
+    });
     if let Some(default) = default.filter(|default| default.parse::<toml::Value>().is_ok()) {
         return default;
     }

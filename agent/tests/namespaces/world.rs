@@ -160,7 +160,9 @@ impl World {
     pub fn plug_node(&self, name: &str) -> NodeSpec {
         let spec = self.spec(name);
         self.plug(name, &spec.network.address.to_string());
-        for (key, value) in render::sysctls(&spec).iter().filter(|(key, _)| key.starts_with("net.ipv4.")) {
+        for (key, value) in
+            render::sysctls(&spec, false).iter().filter(|(key, _)| key.starts_with("net.ipv4."))
+        {
             self.sysctl(name, &format!("{key}={value}"));
         }
         spec

@@ -53,7 +53,7 @@ impl ClusterFile {
         if is_missing && self.named().is_none() {
             return Ok(None);
         }
-        Ok(Some(cluster_file::load(self.path())?.0))
+        Ok(Some(cluster_file::load_for_access(self.path())?.0))
     }
 }
 

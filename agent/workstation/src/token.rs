@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 
-use crate::cluster_file::Cluster;
+use crate::cluster_file::{Cluster, Node};
 use crate::secrets::{Secrets, new_token};
-use host::api::bootstrap_token;
 use host::api::kubeconfig::{self, API_SERVER_NAME, host_and_port, server_host_and_port};
 use host::api::write::Writer;
+use host::api::{bootstrap_token, setup_record};
 use host::kube::{Credentials, Kube, KubeError, Server};
 use model::error::{Diagnostic, Exit};
 use model::pki::PkiError;
@@ -79,6 +79,7 @@ impl Diagnostic for TokenError {
 pub fn create(
     cluster: &Cluster,
     secrets: &Secrets,
+    node: &Node,
     access: &ApiAccess,
     now: OffsetDateTime,
 ) -> Result<Created, TokenError> {
@@ -91,11 +92,23 @@ pub fn create(
         now.to_offset(time::UtcOffset::UTC).replace_nanosecond(0).expect("0 is a valid nanosecond value");
     let made = Created { token: new_token()?, expires: now + time::Duration::hours(i64::from(hours)) };
     let at = address(cluster, access)?;
-    let secret = bootstrap_token::secret(
+    let mut secret = bootstrap_token::secret(
         &made.token,
         made.expires,
         "Created by `kindling render` to add a node to the running cluster.",
     );
+    if cluster.setup.delete_bootstrap_tokens {
+        secret.metadata.annotations.insert(bootstrap_token::NODE_ANNOTATION.into(), node.name.to_string());
+    }
+    // The control plane nodes approve only the kubelet certificates of nodes that an administrator has listed.
+    let register = |kube: &Kube| match cluster.host.kubelet_certificates {
+        true => setup_record::set(
+            kube,
+            &format!("{}{}", setup_record::NODE, node.name),
+            Some(node.address.ip().to_string()),
+        ),
+        false => Ok(()),
+    };
     let identity = secrets.admin.in_one();
     let mut last = None;
     for address in resolve(&at)? {
@@ -105,7 +118,7 @@ pub fn create(
             name: Some(API_SERVER_NAME.to_owned()),
         };
         let kube = Kube::new(server, Credentials::Certificate(identity.clone()), TIMEOUT);
-        match kube.and_then(|kube| kube.create(&secret)) {
+        match kube.and_then(|kube| register(&kube).and_then(|()| kube.create(&secret))) {
             Ok(()) => return Ok(made),
             Err(source @ KubeError::Status { .. }) => return Err(TokenError::Refused { at, source }),
             Err(source @ KubeError::Untrusted { .. }) => return Err(TokenError::Untrusted { at, source }),

@@ -6,6 +6,11 @@ use time::format_description::well_known::Rfc3339;
 use super::objects::{Metadata, NewToken, Secret};
 use model::role::types::BootstrapToken;
 
+/// On a token's Secret: the name of the one node for which the token was created.
+pub const NODE_ANNOTATION: &str = "kindling/node";
+/// On a Node: the public ID of the token in the seed with which the node has joined.
+pub const TOKEN_ANNOTATION: &str = "kindling/bootstrap-token-id";
+
 /// The Secret of a bootstrap token, as kubeadm writes it.
 pub fn secret(token: &BootstrapToken, expires: OffsetDateTime, description: &'static str) -> Secret {
     let (id, secret) = token.expose().split_at(6);

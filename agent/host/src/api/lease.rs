@@ -23,6 +23,9 @@ pub const ETCD_JOIN: &str = "kindling-etcd-join";
 /// Held by the control plane that gives a new cluster what it gets once.
 pub const FORMATION: &str = "kindling-formation";
 
+/// Held by the control plane node that applies the manifests of the cluster file.
+pub const MANIFESTS: &str = "kindling-manifests";
+
 /// Held by the control plane node that coordinates an upgrade.
 pub const UPGRADE: &str = "kindling-upgrade";
 
@@ -108,6 +111,7 @@ fn work(name: &str, holder: &str) -> String {
     let what = match name {
         ETCD_JOIN => "adding its etcd member",
         FORMATION => "creating the bootstrap tokens, cluster DNS and kube-proxy",
+        MANIFESTS => "applying the manifests",
         UPGRADE => "coordinating the upgrade",
         _ => "renewing its certificates",
     };

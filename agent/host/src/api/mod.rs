@@ -20,5 +20,6 @@ pub mod paths;
 mod public;
 pub mod read;
 pub mod restored;
+pub mod setup_record;
 pub mod upgrade;
 pub mod write;

@@ -40,6 +40,11 @@ impl Fake {
                 let uid = if foreign { "5c0f" } else { "1d2e" };
                 Ok(json!({ "metadata": { "name": "kube-system", "uid": uid } }).to_string())
             }
+            // The record is not stored. A test that needs one provides it in `answers`.
+            _ if request.body.is_some_and(|body| body["metadata"]["name"] == "kindling-setup") => {
+                Ok("{}".into())
+            }
+            path if path.ends_with("/kindling-setup") && request.method == Method::Get => Err(MISSING),
             path if path.ends_with("/configmaps/kindling-upgrade") => self.upgrade(request),
             path if path.ends_with("/configmaps/kindling-restored") => self.restored(request),
             path if path.ends_with("/kubeadm-config") => self.kubeadm_config(request),

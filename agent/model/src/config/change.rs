@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::passes::Pass;
 use crate::role::types::Taint;
 
 /// What applying a change takes, from the least to the most disruptive.
@@ -107,6 +108,9 @@ pub struct Comparison {
     pub notes: Vec<String>,
     /// The differences in the cluster-wide ConfigMaps, if the request included them.
     pub cluster: Vec<Change>,
+    /// The rollouts that must precede this change.
+    #[serde(default)]
+    pub passes: BTreeSet<Pass>,
 }
 
 /// Returns the entries that differ between two maps, as (key, old value, new value).

@@ -1,6 +1,6 @@
 //! Compares two configurations of a node key by key, under the names that the keys have in the cluster file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -8,6 +8,9 @@ use super::change::{Change, Class, Difference, differing};
 use super::network::NodeNetwork;
 use super::rules;
 use crate::role::RoleFile;
+use crate::role::encryption::Key;
+use crate::role::host::HostSettings;
+use crate::role::setup::{File, Setup};
 
 /// The prefix of the keys that list the cluster's nodes, each with its address.
 pub const NODES: &str = "nodes.";
@@ -31,7 +34,9 @@ pub fn compare(current: &Settings, wanted: &Settings, direct: bool) -> Vec<Chang
         let [from, to] = [from, to].map(|value| value.cloned().unwrap_or_default());
         let is_hidden = ["password", "secret_key", ".ca"].iter().any(|suffix| key.ends_with(suffix))
             && ![NODES, LABELS].iter().any(|prefix| key.starts_with(prefix));
-        let difference = if is_hidden { Difference::Hidden } else { Difference::Value { from, to } };
+        let is_file = key.starts_with("files.") || key == "containerd";
+        let difference =
+            if is_hidden || is_file { Difference::Hidden } else { Difference::Value { from, to } };
         Change { key: key.clone(), class, difference, note: (!note.is_empty()).then(|| note.to_owned()) }
     };
     differing(&old, &new).map(change).collect()
@@ -61,6 +66,8 @@ fn by_key(Settings { role: file, network: links }: &Settings) -> BTreeMap<String
         snapshots,
         kubelet,
         node,
+        host,
+        setup,
         registries,
         vrrp,
         proxy,
@@ -96,7 +103,47 @@ fn by_key(Settings { role: file, network: links }: &Settings) -> BTreeMap<String
         ]);
     }
     parts.extend(etcd.iter().map(|etcd| json!({ "etcd_members": etcd.members, "etcd_args": etcd.args })));
+    parts.extend([of_host(host), of_setup(setup)]);
     parts.into_iter().flat_map(flatten).collect()
+}
+
+fn contents(files: &[File]) -> BTreeMap<&str, &str> {
+    files.iter().map(|file| (file.name.as_str(), file.encoded.expose())).collect()
+}
+
+fn of_host(host: &HostSettings) -> Value {
+    let HostSettings {
+        external_cloud_provider,
+        kubelet_certificates,
+        file_modes,
+        kernel_modules,
+        sysctls,
+        containerd,
+        disks,
+    } = host;
+    json!({ "cloud_provider": external_cloud_provider.then_some("external"), "kernel_modules": kernel_modules,
+        "sysctls": sysctls, "containerd": containerd, "disks": disks,
+        "security": { "kubelet_certificates": kubelet_certificates, "file_modes": file_modes } })
+}
+
+fn of_setup(setup: &Setup) -> Value {
+    let Setup {
+        delete_bootstrap_tokens,
+        kube_proxy_metrics,
+        kube_proxy,
+        kubelets,
+        encryption,
+        files,
+        manifests,
+    } = setup;
+    let manifests = BTreeMap::from_iter(
+        manifests.iter().map(|it| (&it.name, json!({ "mode": it.mode, "sha256": it.sha256.get(..12) }))),
+    );
+    let keys = BTreeSet::from_iter(encryption.keys.iter().map(Key::name));
+    json!({ "kube_proxy": kube_proxy, "metrics": { "kube_proxy": kube_proxy_metrics.then_some("0.0.0.0") },
+        "kubelets": kubelets, "files": contents(files), "manifests": manifests,
+        "encryption": { "write_key": encryption.write_key(), "keys": keys },
+        "security": { "delete_bootstrap_tokens": delete_bootstrap_tokens } })
 }
 
 /// Returns each value that is neither a table nor `null`, by its dotted path.

@@ -3,6 +3,7 @@
 pub mod change;
 pub mod keys;
 pub mod network;
+pub mod passes;
 pub mod rules;
 pub mod trial;
 
@@ -13,7 +14,7 @@ use crate::role::types::Secret;
 use network::NodeNetwork;
 
 /// The size limit of a request that contains a [`NodeConfig`].
-pub const MAX_CONFIG_BYTES: usize = 2 << 20;
+pub const MAX_CONFIG_BYTES: usize = 4 << 20;
 /// Precedes the time of rendering in the instance ID of a seed from `kindling render --rescue`.
 pub const RESCUE_MARKER: &str = "_rescue_";
 /// Replaces each password in a [`NodeConfig`] that was rendered without the secrets file.
@@ -26,13 +27,16 @@ pub struct NodeConfig {
     /// The role file, without the bootstrap token and without any private key.
     pub role: Secret,
     pub network: NodeNetwork,
+    /// Limits the configuration to what this pass may change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pass: Option<passes::Pass>,
 }
 
 impl NodeConfig {
     pub fn new(role: RoleFile, network: NodeNetwork) -> Self {
         let mut role = role.scrub();
         role.pki.etcd_ca_key = None;
-        Self { role: Secret::new(role.to_toml()), network }
+        Self { role: Secret::new(role.to_toml()), network, pass: None }
     }
 }
 
@@ -126,6 +130,14 @@ impl RoleFile {
         }
         if let Some((own, other)) = self.snapshots.s3.as_mut().zip(other.snapshots.s3.as_ref()) {
             copy(&mut own.secret_key, other.secret_key.as_ref());
+        }
+        for file in self.setup.files.iter_mut().filter(|it| it.secret) {
+            if let Some(same) = other.setup.files.iter().find(|it| it.name == file.name) {
+                file.encoded.clone_from(&same.encoded);
+            }
+        }
+        if self.setup.encryption.encrypts && !other.setup.encryption.keys.is_empty() {
+            self.setup.encryption.keys.clone_from(&other.setup.encryption.keys);
         }
         self
     }

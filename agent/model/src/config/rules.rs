@@ -1,7 +1,10 @@
 //! Assigns a class to the change of each key. `docs/apply.md` shows the same table.
 
 use super::change::Class::{self, Drain, NotPossible, Reboot, Reload, Restart};
+use super::passes::Pass;
 use crate::role::RoleFile;
+use crate::role::encryption;
+use crate::role::manifest::Mode;
 use crate::role::types::RuntimeName;
 
 const NEW_CLUSTER: &str = "create a new cluster with this value, and move the workloads to it";
@@ -40,6 +43,23 @@ pub fn classify(
             "replace one node at a time: run `kindling node remove NODE` and `kindling render --node NODE`, then boot the node with a new disk",
         ),
         ["node", "kubelet", "providerID"] if current.node.kubelet.get("providerID").is_some() => (NotPossible, REPLACE_NODE),
+
+        ["encryption", _] if has_own_encryption(current) || has_own_encryption(wanted) => (
+            NotPossible,
+            "the Secrets would become unreadable. First decrypt them and remove the current encryption settings, in a separate apply",
+        ),
+        ["encryption", _] if is_outdated_key_list(current, wanted) => (
+            NotPossible,
+            "the secrets file lacks the cluster's current encryption key. Use the latest copy of the file. If that copy is lost, run `kindling secrets rotate-encryption-key`",
+        ),
+        ["encryption", "keys"] if Pass::needed(current, wanted).contains(&Pass::Rewrite) => (Reload, "to restore an earlier snapshot, you will need the removed keys"),
+        ["sysctls" | "kernel_modules" | "disks", ..] => (Reboot, ""),
+        ["containerd"] | ["security", "kubelet_certificates"] => (Restart, ""),
+        ["cloud_provider"] => (Restart, "the cloud provider initializes only Nodes that have the taint node.cloudprovider.kubernetes.io/uninitialized, which existing Nodes lack"),
+        ["kube_proxy", "enabled" | "mode"] => (Reload, "kube-proxy changes at the end. Afterwards, run `kindling reboot --cluster` to remove its previous rules"),
+        ["manifests", .., "sha256"] if is_applied_once(key, current, wanted) => (Reload, "the mode is \"once\", so objects that have been applied stay as they are"),
+        // If a component must restart for one of these, the comparison of its files raises the class.
+        ["encryption" | "files" | "manifests" | "kube_proxy" | "metrics" | "kubelets" | "security", ..] => (Reload, ""),
 
         ["mac" | "cards", ..] | ["network", "gateway" | "interface" | "mtu"] => (Reboot, ""),
         ["kubelet", field, ..] | ["node", "kubelet", field, ..] => (of_kubelet_field(field), ""),
@@ -108,4 +128,19 @@ pub fn of_kubelet_field(field: &str) -> Class {
 fn adds_no_execute(current: &RoleFile, wanted: &RoleFile) -> bool {
     let [old, new] = [current, wanted].map(|file| file.node.taints.as_deref().unwrap_or_default());
     new.iter().any(|taint| taint.effect == "NoExecute" && !old.contains(taint))
+}
+
+fn has_own_encryption(file: &RoleFile) -> bool {
+    file.control_plane.as_ref().is_some_and(|it| it.arguments.api_server_args.contains_key(encryption::FLAG))
+}
+
+fn is_outdated_key_list(current: &RoleFile, wanted: &RoleFile) -> bool {
+    let (old, new) = (&current.setup.encryption, &wanted.setup.encryption);
+    old.write_key().is_some_and(|name| !new.has(&name)) && new.write_key().is_some_and(|name| old.has(&name))
+}
+
+fn is_applied_once(key: &str, current: &RoleFile, wanted: &RoleFile) -> bool {
+    let [old, new] = [current, wanted]
+        .map(|file| file.setup.manifests.iter().find(|it| key == format!("manifests.{}.sha256", it.name)));
+    old.is_some_and(|old| new.unwrap_or(old).mode == Mode::Once)
 }

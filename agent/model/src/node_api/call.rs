@@ -83,6 +83,8 @@ pub enum LogSource {
     Journal,
     Kernel,
     Kubeadm,
+    /// The API server's audit log.
+    Audit,
     Unit(String),
     /// `name` is a container's name, or the start of its ID. `previous` selects the last instance that exited.
     Container {

@@ -8,9 +8,10 @@ use super::{Id, Problem};
 use crate::role::types::DnsName;
 
 /// The services that can be restarted. The last four are static pods on a control plane node.
-pub const SERVICES: [&str; 15] = [
+pub const SERVICES: [&str; 16] = [
     "kindling",
     "kindling-watcher",
+    "kindling-controller",
     "chrony",
     "containerd",
     "docker",

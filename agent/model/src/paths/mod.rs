@@ -134,6 +134,8 @@ pub const ETCD_PATCHES: &str = "/var/lib/kindling/etcd-patches";
 pub const OTHER_SLOTS_ETCD: &str = "/run/kindling/slot/usr/bin/etcd";
 /// The folder below which a file system for copies of snapshots is mounted; kindling-snapshot.service may write there.
 pub const MOUNTS: &str = "/var/mnt";
+/// Identifies the data disk that is being formatted, so that an interrupted format is repeated.
+pub const FORMATTING: &str = "/var/lib/kindling/formatting";
 /// The files of an image that the machine changes to, until they are in the other slot.
 pub const FETCHED: &str = "/var/lib/kindling/fetched";
 /// Its container images as one archive, until they are in [`ARCHIVES`].
@@ -217,6 +219,13 @@ pub const CRIO_REGISTRIES: &str = "/etc/containers/certs.d";
 pub const CRICTL_CONFIG: &str = "/etc/crictl.yaml";
 
 pub const KUBERNETES: &str = "/etc/kubernetes";
+/// The files of `[[files]]` and of the hardened profile.
+pub const COMPONENT_FILES: &str = "/etc/kubernetes/files";
+/// Mounted only into the API server.
+pub const ENCRYPTION_DIRECTORY: &str = "/etc/kubernetes/encryption";
+pub const ENCRYPTION_CONFIG: &str = "/etc/kubernetes/encryption/config.yaml";
+pub const AUDIT_LOGS: &str = "/var/log/kubernetes/audit";
+pub const AUDIT_LOG: &str = "/var/log/kubernetes/audit/audit.log";
 pub const MANIFESTS: &str = "/etc/kubernetes/manifests";
 /// Where kubeadm keeps copies of what an upgrade replaces, etcd's data among them.
 pub const KUBEADM_COPIES: &str = "/etc/kubernetes/tmp";
@@ -246,6 +255,7 @@ pub const ETCD_PKI: &str = "/etc/etcd/pki";
 pub const ETCD_FILE: &str = "/etc/default/etcd";
 
 pub const KUBELET_PKI: &str = "/var/lib/kubelet/pki";
+pub const KUBELET_SERVING_CERTIFICATE: &str = "/var/lib/kubelet/pki/kubelet-server-current.pem";
 /// The kubelet's client certificate, which the controller manager signs and the kubelet's kubeconfig refers to.
 pub const KUBELET_CERTIFICATE: &str = "/var/lib/kubelet/pki/kubelet-client-current.pem";
 pub const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
@@ -292,6 +302,7 @@ pub mod unit {
     pub const API: &str = "kindling-api.service";
     pub const UPGRADE: &str = "kindling-upgrade.service";
     pub const TRIAL: &str = "kindling-trial.service";
+    pub const CONTROLLER: &str = "kindling-controller.service";
     pub const CERTS: &str = "kindling-certs.service";
     pub const HAPROXY: &str = "haproxy.service";
     pub const NGINX: &str = "nginx.service";

@@ -4,17 +4,23 @@
 use std::collections::BTreeMap;
 
 use super::etcd::{ETCD_QUOTA, client_url, peer_url};
+use super::kube_proxy::kube_proxy_fields;
+use super::volumes::volumes;
 use super::yaml::{Map, Yaml, documents};
 use crate::formation::Formation;
 use crate::paths::PATCHES;
 use crate::paths::{DISCOVERY_FILE, ETCD_CLIENT_PAIR, PKI};
 use crate::ports::API_SERVER;
+use crate::role::setup::Setup;
 use crate::role::shared::KubeletSettings;
 use crate::role::types::KubernetesVersion;
 use crate::role::{ControlPlaneRole, Deadlines, Kubernetes, NodeSpec};
 
 /// The only API that every supported kubeadm reads: it came with 1.31, and 1.37 reads no older one.
 const API: &str = "kubeadm.k8s.io/v1beta4";
+
+/// The description of the bootstrap token that all seeds of a new cluster share.
+pub const INITIAL_TOKEN: &str = "Kindling's, for nodes that join";
 
 pub(super) fn document(kind: &str) -> Map {
     Map::new().with("apiVersion", API).with("kind", kind)
@@ -46,7 +52,7 @@ pub fn kubeadm_init(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Environment) -
         init_configuration(spec, cp, env),
         cluster_configuration(spec, cp, env),
         kubelet_configuration(&cp.kubernetes, env),
-        kube_proxy_configuration(&cp.kubernetes, env),
+        kube_proxy_configuration(cp, env),
     ])
 }
 
@@ -134,7 +140,7 @@ fn networking(kubernetes: &Kubernetes) -> Map {
 fn init_configuration(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Environment) -> Map {
     let token = Map::new()
         .with("token", cp.kubernetes.token.expose())
-        .with("description", "Kindling's, for nodes that join")
+        .with("description", INITIAL_TOKEN)
         // The time counts from `kubeadm init`, not from the render; 0 means for ever.
         .with("ttl", format!("{}h", cp.settings.token_ttl_hours))
         .with("usages", vec!["signing", "authentication"])
@@ -153,6 +159,7 @@ pub fn cluster_configuration(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Envir
     let api_server = Map::new()
         .with("certSANs", certificate_names(spec, cp))
         .with_some("extraArgs", own_arguments(&cp.arguments.api_server_args))
+        .with_some("extraVolumes", volumes(&cp.arguments.api_server_args))
         .with_some("extraEnvs", variables(env));
     document("ClusterConfiguration")
         .with("clusterName", spec.cluster.as_str())
@@ -167,6 +174,7 @@ pub fn cluster_configuration(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Envir
         .with_some("controllerManager", component(&cp.arguments.controller_manager_args, env))
         .with_some("scheduler", component(&cp.arguments.scheduler_args, env))
         .with_some("etcd", external_etcd(cp).or_else(|| local_etcd(cp, env)))
+        .with_some("proxy", (!cp.setup.kube_proxy.enabled).then(|| Map::new().with("disabled", true)))
 }
 
 fn own_arguments(args: &BTreeMap<String, String>) -> Option<Yaml> {
@@ -182,7 +190,10 @@ fn variables(env: &Environment) -> Option<Yaml> {
 /// The section of a component; `None` where kubeadm's own settings are enough.
 fn component(args: &BTreeMap<String, String>, env: &Environment) -> Option<Map> {
     (!args.is_empty() || env.emulated).then(|| {
-        Map::new().with_some("extraArgs", own_arguments(args)).with_some("extraEnvs", variables(env))
+        Map::new()
+            .with_some("extraArgs", own_arguments(args))
+            .with_some("extraVolumes", volumes(args))
+            .with_some("extraEnvs", variables(env))
     })
 }
 
@@ -239,6 +250,7 @@ fn kubelet_configuration(kubernetes: &Kubernetes, env: &Environment) -> Map {
         // This is also kubeadm's default; it is explicit because containerd 1.7 does not report its driver to the
         // kubelet.
         .with("cgroupDriver", "systemd")
+        .with_some("serverTLSBootstrap", kubernetes.host.kubelet_certificates.then_some(true))
         .with_some("failSwapOn", env.container.then_some(false))
         // The host chooses the cgroup version. From 1.35 on a kubelet refuses cgroup v1 by default.
         .with_some("failCgroupV1", env.container.then_some(false))
@@ -278,14 +290,20 @@ fn eviction_in_a_container() -> Map {
         .with("nodefs.inodesFree", "5%")
 }
 
-fn kube_proxy_configuration(kubernetes: &Kubernetes, env: &Environment) -> Map {
+fn kube_proxy_configuration(cp: &ControlPlaneRole, env: &Environment) -> Map {
     // Outside the first network namespace nf_conntrack_max cannot be written: 0 leaves it alone.
     let conntrack = env.container.then(|| Map::new().with("maxPerCore", 0).with("min", 0));
-    Map::new()
+    let base = Map::new()
         .with("apiVersion", "kubeproxy.config.k8s.io/v1alpha1")
         .with("kind", "KubeProxyConfiguration")
-        .with("clusterCIDR", kubernetes.networking.pods.to_string())
-        .with_some("conntrack", conntrack)
+        .with("clusterCIDR", cp.kubernetes.networking.pods.to_string())
+        .with_some("conntrack", conntrack);
+    let defaults = kube_proxy_fields(&Setup::default());
+    let fields = kube_proxy_fields(&cp.setup).into_iter().filter(|field| !defaults.contains(field));
+    fields.fold(base, |map, (path, value)| match path.split_once('.') {
+        Some((table, field)) => map.with(table, Map::new().with(field, value)),
+        None => map.with(path, value),
+    })
 }
 
 /// The address of this machine's API server. Without it kubeadm may take the VIP for the node's address
@@ -296,6 +314,7 @@ fn local_endpoint(spec: &NodeSpec) -> Map {
 
 fn registration(spec: &NodeSpec, kubernetes: &Kubernetes, env: &Environment) -> Map {
     let mut flags = vec![("node-ip", spec.address().to_string())];
+    flags.extend(kubernetes.host.external_cloud_provider.then(|| ("cloud-provider", "external".into())));
     if !kubernetes.node.labels.is_empty() {
         let labels: Vec<String> =
             kubernetes.node.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();

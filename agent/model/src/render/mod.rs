@@ -12,9 +12,11 @@ mod haproxy;
 mod hosts;
 mod keepalived;
 mod kernel;
+mod kube_proxy;
 mod kubeadm;
 mod nginx;
 mod upgrade;
+mod volumes;
 mod watched;
 mod web_proxies;
 mod written_by;
@@ -28,12 +30,14 @@ pub use haproxy::{HAPROXY_BACKEND, HEALTH_PATH, haproxy, haproxy_checks};
 pub use hosts::hosts;
 pub use keepalived::{PENALTY, keepalived};
 pub use kernel::{modules, modules_conf, sysctl_conf, sysctls};
+pub use kube_proxy::kube_proxy_fields;
 pub use kubeadm::{
-    Environment, api_server_names, cluster_configuration, kubeadm_form, kubeadm_init, kubeadm_join,
-    kubeadm_preview, kubeadm_repair, kubelet_patch,
+    Environment, INITIAL_TOKEN, api_server_names, cluster_configuration, kubeadm_form, kubeadm_init,
+    kubeadm_join, kubeadm_preview, kubeadm_repair, kubelet_patch,
 };
 pub use nginx::{nginx, nginx_server};
 pub use upgrade::kubeadm_upgrade;
+pub use volumes::VOLUME_PREFIX;
 pub use watched::watched;
 pub use web_proxies::web_proxies;
 pub use written_by::{WRITTEN_BY, WRITTEN_BY_KEY, is_written_by_us};

@@ -11,7 +11,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::components::Component;
+use super::encryption::Key;
 use super::first_shape::{self, Shape};
+use super::host::HostSettings;
+use super::setup::Setup;
 use super::shared::kubelet::{Scope, judge};
 use super::shared::{
     Arguments, ControlPlaneSettings, Deadlines, Endpoint, EndpointKeys, Flannel, Images, KubeletSettings,
@@ -21,8 +24,10 @@ use super::shared::{
 use super::types::*;
 use crate::text::input::{Report, Section, Source};
 
-/// The newest role file version this binary reads and the one it writes.
-pub const VERSION: i64 = 1;
+/// The newest role file version this binary reads. Version 2 adds `[host]`, `[setup]` and etcd's metrics address.
+pub const VERSION: i64 = 2;
+/// The size limit of a role file, most of which is for manifests.
+pub const MAX_ROLE_BYTES: u64 = 3 << 20;
 
 /// The remedy for a mistake in a role file, which is not meant to be edited by hand.
 const RENDER: &str = "the role file is generated: fix cluster.toml and run `kindling render` again";
@@ -80,6 +85,14 @@ pub struct RoleFile {
     #[serde(skip_serializing_if = "NodeSettings::is_empty")]
     #[cfg_attr(feature = "schema", schemars(default, extend("additionalProperties" = false)))]
     pub node: NodeSettings,
+    /// The operating system settings of a node that runs a kubelet.
+    #[serde(skip_serializing_if = "HostSettings::is_default")]
+    #[cfg_attr(feature = "schema", schemars(default))]
+    pub host: HostSettings,
+    /// What a control plane node provides to its components and to the cluster.
+    #[serde(skip_serializing_if = "Setup::is_default")]
+    #[cfg_attr(feature = "schema", schemars(default))]
+    pub setup: Setup,
     /// Registries that have mirrors, a custom CA or credentials.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(default))]
@@ -207,6 +220,19 @@ pub struct Pki {
 }
 
 impl RoleFile {
+    /// Sets the lowest version that supports the content, so that an older image accepts the file if it can.
+    pub fn with_lowest_version(self) -> Self {
+        let mut etcd_flags = self
+            .etcd
+            .iter()
+            .map(|it| &it.args)
+            .chain(self.control_plane.iter().map(|it| &it.arguments.etcd_args));
+        let is_first = self.host.is_default()
+            && self.setup.is_default()
+            && !etcd_flags.any(|flags| flags.contains_key("listen-metrics-urls"));
+        Self { version: if is_first { 1 } else { VERSION }, ..self }
+    }
+
     /// The text that [`RoleFile::parse`] reads back.
     pub fn to_toml(&self) -> String {
         const REPRESENTABLE: &str = "TOML supports every type in a role file";
@@ -322,6 +348,11 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Option<RoleFile> {
         let control_plane = control_plane.map(|section| read_control_plane(section, kubernetes));
         (control_plane, root.section("etcd").map(|section| read_etcd(section, kubernetes)))
     });
+    let host = root.section("host").map(|section| HostSettings::read(section, RENDER)).unwrap_or_default();
+    let setup: Setup = root.optional("setup", RENDER).unwrap_or_default();
+    if !setup.encryption.keys.iter().all(Key::is_valid) {
+        root.error("setup", "an encryption key is not 32 bytes in base64", RENDER);
+    }
     let token = root.optional_secret("token", RENDER);
     let token_expires = root.optional_secret("token_expires", RENDER);
     let pki = root.required_section("pki", RENDER).and_then(read_pki);
@@ -344,6 +375,8 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Option<RoleFile> {
         snapshots,
         kubelet,
         node,
+        host,
+        setup,
         registries,
         vrrp: flip(vrrp)?,
         proxy: flip(proxy)?,

@@ -13,6 +13,8 @@ use super::{NodeSpec, Registry};
 
 /// The shortest secret that is hidden inside other words, too.
 const LONG: usize = 8;
+/// Shorter words in a secret file are mostly field names, which logs need.
+const MIN_FILE_SECRET_BYTES: usize = 16;
 const HIDDEN: &str = "***";
 
 /// The secrets of one machine.
@@ -40,6 +42,12 @@ impl Mask {
         spec.vrrp().into_iter().for_each(|vrrp| mask.add(vrrp.password.expose()));
         let stats = spec.proxy().and_then(|proxy| proxy.stats_password.as_ref());
         stats.into_iter().for_each(|password| mask.add(password.expose()));
+        if let Some(setup) = spec.control_plane().map(|role| &role.setup) {
+            setup.encryption.keys.iter().for_each(|key| mask.add(key.encoded.expose()));
+            let texts = setup.files.iter().filter(|file| file.secret).map(|file| file.encoded.expose());
+            let words = texts.flat_map(|text| text.split([' ', '\r', '\n', ',', '"', '\'']));
+            words.filter(|word| word.len() >= MIN_FILE_SECRET_BYTES).for_each(|word| mask.add(word));
+        }
         let control_plane = spec.control_plane().map(|role| &role.pki).into_iter();
         let keys = control_plane.flat_map(|pki| {
             [&pki.ca_key, &pki.front_proxy_ca_key, &pki.etcd_ca_key, &pki.sa_key].map(|key| key.expose())

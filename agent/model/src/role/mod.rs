@@ -3,11 +3,15 @@
 
 pub mod components;
 pub mod emulated;
+pub mod encryption;
 pub mod etcd_version;
 pub mod file;
 mod first_shape;
+pub mod host;
+pub mod manifest;
 mod mask;
 mod read;
+pub mod setup;
 pub mod shared;
 pub mod types;
 
@@ -64,6 +68,7 @@ pub struct Kubernetes {
     /// Settings that all kubelets of the cluster share.
     pub kubelet: KubeletSettings,
     pub node: NodeSettings,
+    pub host: host::HostSettings,
     pub token: BootstrapToken,
     /// When the bootstrap token ends; `None` if it never does.
     pub token_expires: Option<Timestamp>,
@@ -78,6 +83,7 @@ pub struct ControlPlaneRole {
     pub settings: ControlPlaneSettings,
     /// Flags of the control plane's components; with an external etcd there are none for etcd.
     pub arguments: Arguments,
+    pub setup: setup::Setup,
     pub pki: ControlPlanePki,
     /// VRRP, if this machine may hold the VIP (`stacked`).
     pub vrrp: Option<Vrrp>,

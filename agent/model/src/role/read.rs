@@ -123,6 +123,7 @@ fn kubernetes(file: &RoleFile, findings: &Findings) -> Option<Kubernetes> {
         },
         kubelet: file.kubelet.clone(),
         node: file.node.clone(),
+        host: file.host.clone(),
         token: token?,
         token_expires: file.token_expires,
     })
@@ -132,13 +133,20 @@ fn control_plane(file: &RoleFile, findings: &Findings) -> Option<ControlPlaneRol
     let kubernetes = kubernetes(file, findings);
     let pki = control_plane_pki(file, findings);
     let own = Needs { role: file.role, findings }.need("control_plane", file.control_plane.as_ref());
-    let own = own?;
+    let mut own = own?;
+    if let Some(config) = file.setup.encryption.file() {
+        own.arguments.api_server_args.extend([
+            (encryption::FLAG.into(), config.path.display().to_string()),
+            (format!("{}-automatic-reload", encryption::FLAG), "true".into()),
+        ]);
+    }
     Some(ControlPlaneRole {
         kubernetes: kubernetes?,
         joins: own.joins,
         peers: own.peers,
         settings: own.settings,
         arguments: own.arguments,
+        setup: file.setup.clone(),
         pki: pki?,
         vrrp: file.vrrp.clone(),
         proxy: file.proxy.clone(),

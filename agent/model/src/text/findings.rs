@@ -276,6 +276,10 @@ impl Findings {
         self.problems.borrow().iter().any(|p| p.severity == Severity::Error)
     }
 
+    pub fn has_error_at(&self, key: &str) -> bool {
+        self.problems.borrow().iter().any(|p| p.severity == Severity::Error && p.key == key)
+    }
+
     /// Whether anything below a dotted path is wrong already.
     pub fn has_errors_in(&self, path: &str) -> bool {
         let below = |key: &str| key.strip_prefix(path).is_some_and(|rest| rest.starts_with(['.', '[']));

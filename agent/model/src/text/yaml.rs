@@ -16,6 +16,13 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
         .map_err(|error| YamlError { line: error.location().map(|location| location.line()) })
 }
 
+/// Reads a file of several documents, and skips the empty ones.
+pub fn read_all<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, YamlError> {
+    let documents = yaml_serde::Deserializer::from_str(text).map(serde::Deserialize::deserialize);
+    let read: Result<Vec<T>, yaml_serde::Error> = documents.filter_map(Result::transpose).collect();
+    read.map_err(|error| YamlError { line: error.location().map(|location| location.line()) })
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;

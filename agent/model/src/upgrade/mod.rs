@@ -29,7 +29,7 @@ pub use assignment::{Assignment, Baseline, Task};
 pub use next::{Action, Next, before_stop, left_behind, next};
 pub use node_state::NodeState;
 pub use transition::{Command, State, Transition};
-pub use work::{FollowUp, Target, Targets, Work};
+pub use work::{CLUSTER_STEP, FollowUp, Target, Targets, Work};
 
 /// The Node annotation that holds the upgrade task assigned to the node, an [`Assignment`]. The upgrade coordinator
 /// writes this annotation.

@@ -48,12 +48,18 @@ pub struct Target {
 
 pub type Targets = BTreeMap<String, Target>;
 
+/// Starts a status message that concerns no node, so that a watching command prints it.
+pub const CLUSTER_STEP: &str = "cluster: ";
+
 /// What the coordinator does after the last node of a configuration change, besides updating kubeadm's ConfigMaps.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct FollowUp {
     pub install_addons: Vec<String>,
     pub restart_dns: bool,
+    /// Rewrites all Secrets, even if the cluster's record shows the current encryption key.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub rewrite_secrets: bool,
     /// Set if the nodes gain their first DNS server (`true`) or lose their last one (`false`).
     pub dns_forwarding: Option<bool>,
 }

@@ -11,7 +11,7 @@ use host::error::StepError;
 use host::{Command, Host};
 use model::node_api::Problem;
 use model::node_api::call::{LogEvent, LogRequest, LogSource};
-use model::paths::KUBEADM_LOG;
+use model::paths::{AUDIT_LOG, KUBEADM_LOG};
 use model::role::Mask;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,6 +52,19 @@ fn command(host: &dyn Host, request: &LogRequest) -> Result<Command, StepError> 
         LogSource::Unit(unit) => journal(Some(format!("--unit={unit}"))),
         LogSource::Kubeadm => {
             Command::query("tail", [format!("--lines={lines}"), KUBEADM_LOG.into()].into_iter().chain(follow))
+        }
+        LogSource::Audit => {
+            if !host::exists(host, AUDIT_LOG)? {
+                return Err(StepError::permanent(
+                    "this node has no audit log",
+                    "select a control plane node, and set audit_log = true in [security]",
+                ));
+            }
+            // The API server renames the file when it rotates the log.
+            Command::query(
+                "tail",
+                [format!("--lines={lines}"), AUDIT_LOG.into()].into_iter().chain(follow.map(|_| "-F".into())),
+            )
         }
         LogSource::Container { name, previous } => {
             let id = containers::find(&containers::list(host)?, name, *previous)?.id.clone();

@@ -17,17 +17,21 @@
 use super::pod_cidr;
 use super::restored_upgrade::{abort_upgrade, reconcile_version};
 use crate::system::api::{api_error, as_kubelet, retry_api};
+use crate::system::config::cluster_objects::ClusterObjects;
+use crate::system::encryption;
 use crate::system::facts::Facts;
+use crate::system::kubeadm::environment;
 use crate::system::systemd::{self, Action};
 use crate::system::{files, kubeadm, static_pods};
 use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
+use host::api::paths::KUBEADM_CONFIG;
 use host::api::read::Reader;
 use host::api::restored;
 use host::error::StepError;
 use host::{Command, Host, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{ETCD_CONFIG, RESTORE_SEEN, unit};
+use model::paths::{ENCRYPTION_CONFIG, ETCD_CONFIG, RESTORE_SEEN, unit};
 use model::render::kubeadm_init;
 use model::role::{ControlPlaneRole, NodeSpec};
 
@@ -50,6 +54,16 @@ pub fn reconcile_cluster(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) ->
     }
     retry_api(host, || abort_upgrade(client).map_err(api_error))?;
     reconcile_version(client, spec)?;
+    // With kubeadm's ConfigMap from before encryption was turned on, a joining API server could not read new Secrets.
+    if let Some(role) = spec.control_plane().filter(|role| !role.setup.encryption.keys.is_empty())
+        && !retry_api(host, || client.get(KUBEADM_CONFIG).map_err(api_error))?.contains(ENCRYPTION_CONFIG)
+        && encryption::in_use(host, &role.setup.encryption)?.is_some_and(|it| !it.keys.is_empty())
+    {
+        let facts = Facts { emulated: host::emulated::here(), ..Facts::of_system(spec, host) };
+        retry_api(host, || {
+            ClusterObjects { client, spec, role, env: &environment(spec, &role.kubernetes, &facts) }.update()
+        })?;
+    }
     retry_api(host, || restored::note(client, id).map_err(api_error))
 }
 

@@ -85,7 +85,10 @@ impl Addons {
     }
 
     pub fn commands(&self) -> Vec<String> {
-        self.names.iter().map(|name| format!("kubectl apply -f {}", rendered_path(name))).collect()
+        self.names
+            .iter()
+            .map(|name| format!("kubectl {}", addons::apply(&rendered_path(name)).join(" ")))
+            .collect()
     }
 }
 
@@ -94,7 +97,7 @@ const KUBERNETES_NODES_ONLY: &str = "a node with add-ons should have Kubernetes 
 fn apply(cx: &mut Context<'_>, file: &FileSpec, lock: Option<&Lock<'_>>) -> Result<(), StepError> {
     files::write(cx.host, file)?;
     let path = file.path.display().to_string();
-    let command = addons::kubectl(cx.spec, &["apply", "-f", &path]);
+    let command = addons::kubectl(cx.spec, &addons::apply(&path));
     let host = cx.host;
     let run = || match lock {
         Some(lock) => lock.fence(|meanwhile| host.run_watched(&command, Duration::from_secs(1), meanwhile)),

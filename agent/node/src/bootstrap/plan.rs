@@ -8,9 +8,9 @@ use super::etcd::stacked_member::JoinEtcd;
 use super::kubeadm_phases::JoinPhases;
 use super::steps::join::JoinControlPlane;
 use super::steps::{
-    Certificates, Clock, Cluster, CriSocket, Dns, EtcdMember, Files, Hostname, Init, Join, Kernel,
-    Kubeconfig, KubeletAccess, NodeImage, Off, OneCluster, Preflight, Publish, Ready, Repair, Scrub, Service,
-    Step, SwapOff, Timezone, UnitFiles, VipFree, step,
+    Certificates, Clock, Cluster, ComponentFiles, ControllerResult, CriSocket, Disks, Dns, EtcdMember,
+    FileModes, Files, Hostname, Init, Join, Kernel, Kubeconfig, KubeletAccess, NodeImage, Off, OneCluster,
+    Preflight, Publish, Ready, Repair, Scrub, Service, Step, SwapOff, Timezone, UnitFiles, VipFree, step,
 };
 use super::{preflight, runtime};
 use crate::system::facts::Facts;
@@ -59,6 +59,13 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         Files(vec![FileSpec::public(CA_FILE, &*spec.ca)]),
     ));
     if let Some(kubernetes) = spec.kubernetes() {
+        if !kubernetes.host.disks.is_empty() {
+            steps.push(step(
+                "disks",
+                "mount the data disks, and format those that are blank",
+                Disks(kubernetes.host.disks.clone()),
+            ));
+        }
         steps.extend(runtime::steps(spec, kubernetes, facts));
         if let Some(text) = render::kubelet_patch(kubernetes) {
             let patch = Files(vec![FileSpec::public(KUBELET_PATCH, text)]);
@@ -87,14 +94,22 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         Role::Worker(kubernetes) => steps.push(join(spec, kubernetes, facts)),
         Role::ControlPlane(role) => {
             steps.push(step("pki", "install the cluster CAs and service account keys", Files(pki(spec))));
+            steps.extend(component_files(role, facts));
             if facts.joined {
                 // Must run after the clock is set, and before any step that needs the API server, etcd or the kubelet.
                 steps.push(repair(spec, role, facts));
             }
             steps.extend(external_etcd(spec));
             steps.extend(form_or_join(spec, role, facts));
+            if role.setup.needs_controller() {
+                let title = "start the controller for kubelet certificates, bootstrap tokens and manifests";
+                steps.push(step("controller", title, Service::new(unit::CONTROLLER, Vec::new())));
+            }
             steps.push(step("kubeconfig", "write a kubeconfig for the root user", Kubeconfig));
         }
+    }
+    if spec.kubernetes().is_some_and(|it| it.host.file_modes) {
+        steps.push(step("file-modes", "restrict access to the kubelet's configuration", FileModes));
     }
     steps.push(ready(spec));
     if let (Some(_), Some(image)) = (spec.kubernetes(), &facts.image) {
@@ -117,8 +132,42 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         steps.push(step("publish", "register this API server with the load balancers", Publish));
         steps.push(step("one-cluster", "verify that all API servers belong to the same cluster", OneCluster));
     }
+    steps.extend(controller_results(spec));
     steps.extend(dns(spec));
     steps.push(step("scrub", "remove secrets that are no longer needed", Scrub));
+    steps
+}
+
+fn component_files(role: &ControlPlaneRole, facts: &Facts) -> Option<Step> {
+    let (files, encryption) = (role.setup.component_files(), role.setup.encryption.file());
+    (!files.is_empty() || encryption.is_some()).then(|| {
+        step(
+            "files",
+            "write the files of the control plane components",
+            ComponentFiles { files, encryption, has_joined: facts.joined },
+        )
+    })
+}
+
+fn controller_results(spec: &NodeSpec) -> Vec<Step> {
+    let mut steps = Vec::new();
+    if spec.kubernetes().is_some_and(|it| it.host.kubelet_certificates) {
+        steps.push(step(
+            "kubelet-cert",
+            "wait for the kubelet's serving certificate",
+            ControllerResult::KubeletCertificate,
+        ));
+    }
+    let names = Vec::from_iter(
+        spec.control_plane().into_iter().flat_map(|role| &role.setup.manifests).map(|it| it.name.to_string()),
+    );
+    if !names.is_empty() {
+        steps.push(step(
+            "manifests",
+            format!("wait for the manifests: {}", names.join(", ")),
+            ControllerResult::Manifests(names),
+        ));
+    }
     steps
 }
 
@@ -145,10 +194,10 @@ fn time(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
 fn kernel(spec: &NodeSpec, facts: &Facts) -> Kernel {
     Kernel {
         modules: render::modules(spec).into_iter().map(str::to_owned).collect(),
-        sysctls: render::sysctls(spec),
+        sysctls: render::sysctls(spec, facts.container.is_some()),
         files: vec![
             FileSpec::public(MODULES_CONFIG, render::modules_conf(spec)),
-            FileSpec::public(SYSCTL_CONFIG, render::sysctl_conf(spec)),
+            FileSpec::public(SYSCTL_CONFIG, render::sysctl_conf(spec, facts.container.is_some())),
         ],
         container: facts.container.is_some(),
     }
@@ -285,7 +334,10 @@ fn form_or_join(spec: &NodeSpec, role: &ControlPlaneRole, facts: &Facts) -> [Ste
     let join = build_join(spec, &role.kubernetes, facts);
     let init = Init { config: config.clone(), environment, join, pki: pki(spec) };
     let cluster = Cluster { config, addons: Addons::new(&role.kubernetes) };
-    let once = ["tokens", "DNS", "kube-proxy"].into_iter().map(str::to_owned);
+    let once = ["tokens", "DNS"]
+        .into_iter()
+        .chain(role.setup.kube_proxy.enabled.then_some("kube-proxy"))
+        .map(str::to_owned);
     let flannel = role.kubernetes.flannel;
     let named = |addon: &String| if addon == "flannel" { flannel.named() } else { addon.clone() };
     let once: Vec<String> = once.chain(role.kubernetes.images.addons.iter().map(named)).collect();
@@ -331,7 +383,7 @@ fn ready(spec: &NodeSpec) -> Step {
     match spec.kubernetes() {
         Some(kubernetes) => {
             let ready =
-                Ready::Node { name: spec.name.clone(), network_addon: !kubernetes.images.addons.is_empty() };
+                Ready::Node { name: spec.name.clone(), network_addon: kubernetes.images.has_pod_network() };
             step(step_id::READY, format!("wait for Node {} to be Ready", spec.name), ready)
         }
         None => {
@@ -350,7 +402,7 @@ fn ready(spec: &NodeSpec) -> Step {
 /// Returns the steps that wait for cluster DNS and spread the CoreDNS pods across nodes.
 fn dns(spec: &NodeSpec) -> Vec<Step> {
     let Some(role) = spec.control_plane() else { return Vec::new() };
-    let network_addon = !role.kubernetes.images.addons.is_empty();
+    let network_addon = role.kubernetes.images.has_pod_network();
     vec![
         step("dns", "wait for cluster DNS", Dns::Available { network_addon }),
         step("dns-spread", "spread the CoreDNS pods across nodes", Dns::Spread),

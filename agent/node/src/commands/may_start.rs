@@ -5,6 +5,8 @@ use std::path::Path;
 
 use crate::backup::fence;
 use crate::rollout::node::etcd_service;
+use crate::system::config::current_role;
+use crate::system::data_disks;
 use crate::system::{identity, split_brain, status_record};
 use host::linux::Linux;
 use host::role_file::load_here;
@@ -16,6 +18,10 @@ use model::paths::ROLE_FILE;
 pub fn may_start() -> CliResult {
     let host = Linux::default();
     fence::check(&host)?;
+    // Without its disk, a pod would write to the empty mount point.
+    for disk in current_role(&host).iter().flat_map(|role| &role.host.disks) {
+        data_disks::mount(&host, disk, false)?;
+    }
     // Skip the check until the node has joined, because a join in progress can look like a removed etcd member.
     if !status_record::load(&host).is_ok_and(|status| status.is_some_and(|status| status.has_joined())) {
         return Ok(Exit::Done);

@@ -2,6 +2,7 @@
 
 pub mod apply;
 pub mod certs;
+pub mod controller;
 pub mod import_images;
 pub mod may_start;
 pub mod plan;
@@ -49,6 +50,9 @@ pub enum Command {
         #[arg(long)]
         at_boot: bool,
     },
+    /// Approve kubelet certificates, delete used tokens and apply manifests (run by kindling-controller.service)
+    #[command(hide = true)]
+    RunController,
     /// Import container image archives into containerd (run by `kindling apply`)
     #[command(hide = true)]
     ImportImages,
@@ -76,6 +80,7 @@ impl Command {
             Self::RunOperation { id } => serve_api::run_operation(&id),
             Self::RunComparison { id } => serve_api::run_comparison(&id),
             Self::RunTrial { at_boot } => trial::run(at_boot),
+            Self::RunController => controller::run(),
             Self::ImportImages => import_images::import_images(),
             Self::MayStart => may_start::may_start(),
             Self::UpgradeAgent { wait } => {

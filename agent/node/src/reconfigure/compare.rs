@@ -2,24 +2,26 @@
 
 use super::outdated::{Content, Outdated};
 use super::transition::{Resolver, Transition, UnitAction};
-use super::{host_files, kubernetes_files};
+use super::{component_files, host_files, kubernetes_files};
 use crate::bootstrap::plan::plan;
 use crate::bootstrap::preflight;
 use crate::bootstrap::steps::Step;
+use crate::bootstrap::steps::kernel::proc_path;
 use crate::bootstrap::steps::preflight::Severity;
 use crate::system::config::cluster_objects::ClusterObjects;
 use crate::system::config::{current_role, network, read_role, rejected, spec_of};
 use crate::system::facts::Facts;
 use crate::system::kubeadm::environment;
-use crate::system::{status_record, systemd};
+use crate::system::{data_disks, encryption, status_record, systemd};
 use host::api::admin_client::AdminClient;
 use host::error::StepError;
 use host::{Command, Host, exists};
 use model::config::change::{Change, Class, Comparison};
 use model::config::keys::{self, Settings};
+use model::config::passes::Pass;
 use model::config::{NodeConfig, Scope};
 use model::identity::fingerprint;
-use model::paths::{ACCEPTED_ROLE_FILE, LOCALTIME, ROLE_FILE, unit};
+use model::paths::{ACCEPTED_ROLE_FILE, API_SERVER_MANIFEST, LOCALTIME, ROLE_FILE, unit};
 use model::role::{NodeSpec, RoleFile};
 use model::status::step_id;
 use model::text::input::Source;
@@ -55,9 +57,20 @@ pub fn compare(
     scope: Scope,
 ) -> Result<Planned, StepError> {
     let role = current_role(host)?;
-    let current = Settings { network: network::current(host, role.network.address)?, role };
+    let mut current = Settings { network: network::current(host, role.network.address)?, role };
     let mut comparison = Comparison { joined: has_joined(host)?, ..Comparison::default() };
+    let mut has_foreign_keys = false;
+    if current.role.control_plane.is_some() && exists(host, API_SERVER_MANIFEST)? {
+        let keys = encryption::in_use(host, &current.role.setup.encryption)?;
+        (has_foreign_keys, current.role.setup.encryption) = (keys.is_none(), keys.unwrap_or_default());
+    }
     let wanted = wanted_settings(&current.role, config, scope, &mut comparison)?;
+    if has_foreign_keys && wanted.role.setup.encryption.file().is_some() {
+        return Err(StepError::permanent(
+            "the API server uses your own encryption configuration, so `encrypt_secrets` would make the Secrets unreadable",
+            "set encrypt_secrets = false in [security], and keep `encryption-provider-config` in [api_server_args]",
+        ));
+    }
     comparison.changes = keys::compare(&current, &wanted, scope.direct);
     comparison.class = highest(&comparison.changes);
     if comparison.class == Class::NotPossible {
@@ -138,6 +151,16 @@ fn wanted_settings(
         (role.node.labels, role.node.taints, role.images.addons, role.flannel) = of_cluster(current);
         comparison.notes.push("--direct leaves out the changes to `labels`, `taints`, `addons` and [flannel], which need the Kubernetes API".into());
     }
+    let (old, new) = (&current.setup.encryption, &mut role.setup.encryption);
+    if scope.direct && old.also_reading(new).file() != new.file() {
+        *new = old.also_reading(new);
+        comparison.notes.push(
+            "--direct only adds encryption keys for reading. A rollout activates or removes them".into(),
+        );
+    }
+    comparison.passes = Pass::needed(current, &role);
+    config.pass.into_iter().for_each(|pass| pass.limit(current, &mut role));
+    let role = role.with_lowest_version();
     Ok(Settings { role, network: config.network.clone() })
 }
 
@@ -165,6 +188,7 @@ impl Planner<'_> {
         {
             problems.push(format!("`network.timezone`: the image has no time zone {zone}"));
         }
+        problems.extend(self.unmet_host_requirements());
         if problems.is_empty() {
             Ok(())
         } else {
@@ -172,8 +196,27 @@ impl Planner<'_> {
         }
     }
 
+    /// Finds the mistakes that would otherwise cost a reboot and a revert.
+    fn unmet_host_requirements(&self) -> Vec<String> {
+        let (host, [old, new]) =
+            (self.host, [&self.current, &self.wanted].map(|side| &side.settings.role.host));
+        let disks = new.disks.iter().filter(|disk| !old.disks.contains(disk));
+        let mut problems = Vec::from_iter(
+            disks.filter_map(|disk| data_disks::find(host, disk).err()).map(|error| error.cause),
+        );
+        // A new module may add sysctls.
+        if new.kernel_modules.is_subset(&old.kernel_modules) {
+            let unknown = new
+                .sysctls
+                .keys()
+                .filter(|key| !old.sysctls.contains_key(*key) && !host::may_exist(host, proc_path(key)));
+            problems.extend(unknown.map(|key| format!("`sysctls`: the kernel has no {key}")));
+        }
+        problems
+    }
+
     fn plan_role_file(&mut self) -> Result<(), StepError> {
-        if read_role(self.host, ROLE_FILE)?.as_ref() != Some(&self.current.settings.role) {
+        if read_role(self.host, ROLE_FILE)? != Some(current_role(self.host)?) {
             self.comparison.changes.push(Change::drift(ROLE_FILE, Class::Reload, Vec::new()));
         }
         let role = &self.wanted.settings.role;
@@ -236,7 +279,12 @@ impl Planner<'_> {
 
     fn outdated(&self, side: &Side, notes: &mut Vec<String>) -> Result<Vec<Outdated>, StepError> {
         let of_host = host_files::outdated(self.host, &side.steps)?;
-        Ok([of_host, kubernetes_files::outdated(self.host, &side.spec, self.facts, notes)?].concat())
+        Ok([
+            of_host,
+            component_files::outdated(self.host, &side.spec)?,
+            kubernetes_files::outdated(self.host, &side.spec, self.facts, notes)?,
+        ]
+        .concat())
     }
 
     /// Plans to replace each outdated file. A difference that the current settings do not explain is drift.
@@ -264,6 +312,7 @@ impl Planner<'_> {
             self.comparison.class = self.comparison.class.max(file.effect.class());
             self.transition.add(file);
         }
+        self.comparison.changes.dedup();
         Ok(())
     }
 }

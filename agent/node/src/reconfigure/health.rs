@@ -2,30 +2,34 @@
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::path::Path;
 use std::time::Duration;
 
 use super::transition::Transition;
 use crate::bootstrap::crash_log;
 use crate::bootstrap::steps::clock::synchronised;
+use crate::bootstrap::steps::controller::check_kubelet_certificate;
 use crate::system::api::as_kubelet;
 use crate::system::config::network;
 use crate::system::kubeadm_files::components_of;
 use crate::system::{static_pods, systemd};
 use host::api::admin_client::administrator;
 use host::api::etcd::Etcd;
-use host::api::paths::READYZ;
+use host::api::paths::{METRICS, READYZ};
 use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::Server;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Command, Host};
-use model::paths::{NETWORK_FILES, unit};
+use model::config::change::Outage;
+use model::paths::{ENCRYPTION_CONFIG, NETWORK_FILES, unit};
 use model::ports::{API_SERVER, KUBELET};
 use model::role::NodeSpec;
 use model::role::components::Component;
-use model::role::types::RuntimeName;
+use model::role::types::{RuntimeName, sha256};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const METRICS_TIMEOUT: Duration = Duration::from_secs(20);
 const DNS_PORT: u16 = 53;
 /// A restarted service fails the trial once it has crashed this often, without waiting for the timeout.
 const MAX_CRASHES: usize = 3;
@@ -39,6 +43,8 @@ enum Check {
     Component(&'static str),
     Quorum,
     ApiServer,
+    Encryption,
+    KubeletCertificate,
     Kubelet,
     Node,
 }
@@ -55,6 +61,8 @@ impl Check {
             Self::ApiServer => "readyz",
             Self::Kubelet => "kubelet",
             Self::Node => "node",
+            Self::Encryption => "encryption",
+            Self::KubeletCertificate => "kubelet-certificate",
         }
     }
 }
@@ -92,7 +100,11 @@ impl Health<'_> {
             checks.extend((name == Component::Etcd.name()).then_some(Check::Quorum));
             checks.extend((name == Component::ApiServer.name()).then_some(Check::ApiServer));
         }
-        checks.extend(runtime.map(|_| Check::Node));
+        let restarts_api_server = transition.outage(spec) != Outage::None;
+        let reloads_keys =
+            transition.files.contains_key(Path::new(ENCRYPTION_CONFIG)) && !restarts_api_server;
+        checks.extend(reloads_keys.then_some(Check::Encryption));
+        checks.extend(runtime.iter().flat_map(|_| [Check::Node, Check::KubeletCertificate]));
         checks.extend(transition.reboot.then_some(Check::Unit(unit::AGENT)));
         checks
     }
@@ -102,7 +114,14 @@ impl Health<'_> {
     /// In a rollout, this covers only what a healthy node can lack. With `direct`, the node may be broken in any way.
     pub fn tolerated(&self, direct: bool) -> BTreeSet<String> {
         let is_optional = |check: &Check| {
-            matches!(check, Check::Gateway | Check::Dns | Check::Clock | Check::Unit(unit::KEEPALIVED))
+            matches!(
+                check,
+                Check::Gateway
+                    | Check::Dns
+                    | Check::Clock
+                    | Check::Unit(unit::KEEPALIVED)
+                    | Check::KubeletCertificate
+            )
         };
         let (mut tolerated, mut lacks_dependency) = (BTreeSet::new(), false);
         for check in self.checks().into_iter().filter(|check| direct || is_optional(check)) {
@@ -204,15 +223,21 @@ impl Health<'_> {
                 let response = Etcd::of_member(host, spec).map_err(cause)?.answers(spec.address());
                 response.map_err(|error| format!("the etcd member has no quorum: {error}").into())
             }
-            Check::ApiServer => {
-                let role = spec.control_plane().expect("only a control plane node has components");
-                let (server, credentials) = (
-                    Server::at(&spec.ca, spec.address(), API_SERVER),
-                    administrator(host, spec, role).map_err(cause)?,
-                );
-                let response = host.get(&server, &credentials, READYZ, PROBE_TIMEOUT);
-                response.map(drop).map_err(|error| format!("the API server is not ready: {error}").into())
+            Check::ApiServer => self.get(READYZ, PROBE_TIMEOUT).map(drop),
+            Check::Encryption => {
+                let Some(file) = host::read_text(host, ENCRYPTION_CONFIG).map_err(cause)? else {
+                    return Ok(());
+                };
+                let is_loaded = self
+                    .get(METRICS, METRICS_TIMEOUT)?
+                    .contains(&format!("hash=\"sha256:{}\"", sha256(&file)));
+                require(is_loaded, &|| {
+                    "the API server has not reloaded its encryption keys, which it does once a minute".into()
+                })
+                // The metrics are large, so poll them less often than the other checks.
+                .inspect_err(|_| host.sleep(PROBE_TIMEOUT))
             }
+            Check::KubeletCertificate => check_kubelet_certificate(host),
             Check::Kubelet => require(host.accepts((spec.address(), KUBELET).into(), PROBE_TIMEOUT), &|| {
                 format!("the kubelet does not listen on {}:{KUBELET}", spec.address())
             }),
@@ -220,6 +245,18 @@ impl Health<'_> {
                 "the Node is not Ready".into()
             }),
         }
+    }
+
+    /// Sends a request to this node's API server.
+    fn get(&self, path: &str, timeout: Duration) -> Result<String, Reason> {
+        let Self { host, spec, .. } = *self;
+        let role = spec.control_plane().expect("only a control plane node has components");
+        let (server, credentials) = (
+            Server::at(&spec.ca, spec.address(), API_SERVER),
+            administrator(host, spec, role).map_err(cause)?,
+        );
+        host.get(&server, &credentials, path, timeout)
+            .map_err(|error| format!("the API server is not ready: {error}").into())
     }
 
     /// The coordinator is in the node's subnet, so its confirmation says nothing about the gateway.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::outdated::{Content, Effect, Outdated};
+use crate::system::config::cluster_objects::is_managed_volume;
 use crate::system::config::preview::{Preview, differing_kubelet_fields};
 use crate::system::facts::Facts;
 use crate::system::kubeadm::environment;
@@ -37,20 +38,25 @@ pub fn outdated(
     let Some(kubernetes) = spec.kubernetes() else { return Ok(Vec::new()) };
     let preview = Preview::generate(host, spec, kubernetes, &environment(spec, kubernetes, facts))?;
     let mut found = Vec::new();
-    let mut check =
-        |path: &str, update: &mut dyn FnMut(&str) -> Result<Update, StepError>| -> Result<(), StepError> {
-            let current = Content::read(host, path)?.unwrap_or_else(|| Content::new("", 0o600));
-            let Update { text, fields, effect } = update(current.text.expose())?;
-            if !fields.is_empty() {
-                found.push(Outdated {
-                    path: path.into(),
-                    content: Some(Content::new(text, current.mode)),
-                    effect,
-                    fields,
-                });
-            }
-            Ok(())
-        };
+    let mut check = |path: &str,
+                     update: &mut dyn FnMut(&str) -> Result<Update, StepError>|
+     -> Result<(), StepError> {
+        let current = Content::read(host, path)?.unwrap_or_else(|| Content::new("", 0o600));
+        let Update { text, mut fields, mut effect } = update(current.text.expose())?;
+        let mode = if path == KUBELET_CONFIG && kubernetes.host.file_modes { 0o600 } else { current.mode };
+        if mode != current.mode && fields.is_empty() {
+            (fields, effect) = (vec!["the file mode".into()], Effect::None);
+        }
+        if !fields.is_empty() {
+            found.push(Outdated {
+                path: path.into(),
+                content: Some(Content::new(text, mode)),
+                effect,
+                fields,
+            });
+        }
+        Ok(())
+    };
     check(KUBELET_CONFIG, &mut |current| {
         let text = preview.kubelet(current)?;
         let fields = differing_kubelet_fields(current, &text);
@@ -103,6 +109,10 @@ fn kubelet_flags(current: &str, spec: &NodeSpec, kubernetes: &Kubernetes) -> Upd
     let taints = kubernetes.node.taints.iter().flatten().filter(|_| spec.control_plane().is_none());
     let lists = [
         ("--node-ip", vec![spec.address().to_string()]),
+        (
+            "--cloud-provider",
+            Vec::from_iter(kubernetes.host.external_cloud_provider.then(|| "external".into())),
+        ),
         (labels_flag, labels.collect()),
         (taints_flag, taints.map(ToString::to_string).collect()),
     ];
@@ -181,6 +191,7 @@ fn keep_additions(wanted: &mut Value, current: &Value) -> BTreeSet<String> {
             |pod: &Value| pod.pointer(parent).and_then(|it| it[key].as_array()).cloned().unwrap_or_default();
         let (own, mut added) = (entries(wanted), entries(current));
         added.retain(|entry| own.iter().all(|it| it["name"] != entry["name"]));
+        added.retain(|entry| !is_managed_volume(entry));
         names.extend(added.iter().filter_map(|entry| entry["name"].as_str().map(str::to_owned)));
         if let Some(parent) = wanted.pointer_mut(parent).filter(|_| !added.is_empty()) {
             parent[key] = [own, added].concat().into();

@@ -5,6 +5,7 @@
 //! that transition, performs the transition, and performs the inverse unless the change is healthy and confirmed.
 
 pub mod compare;
+mod component_files;
 mod health;
 mod host_files;
 mod kubernetes_files;

@@ -14,6 +14,15 @@ use model::ports::API_SERVER;
 use model::render;
 use model::role::{Kubernetes, NodeSpec};
 
+/// The arguments of kubectl that precede a manifest's path. A client-side apply would copy each object into an
+/// annotation, which is too small for large CRDs.
+const APPLY: [&str; 4] = ["apply", "--server-side", "--force-conflicts", "-f"];
+
+/// Returns the arguments of kubectl that apply the manifest at `path`.
+pub fn apply(path: &str) -> Vec<&str> {
+    [&APPLY[..], &[path]].concat()
+}
+
 /// Returns the path of an add-on's rendered manifest, which has the cluster's settings filled in.
 pub fn rendered_path(name: &str) -> String {
     format!("{APPLIED_ADDONS}/{name}.yaml")

@@ -24,7 +24,7 @@ pub const CLOUD_INIT_SENSITIVE: &str = "/run/cloud-init/instance-data-sensitive.
 const SEED_DISK: &str = "/dev/disk/by-label/CIDATA";
 const MAX_DIRECTORY_DEPTH: usize = 8;
 /// Files larger than this many bytes are not scanned for secrets. cloud-init does not write files that large.
-const MAX_FILE_BYTES: usize = 4 << 20;
+const MAX_FILE_BYTES: usize = 64 << 20;
 
 /// Removes the secrets from cloud-init's copies of the seed (the node's first-boot configuration). The disk that
 /// delivered the seed (label `CIDATA`) keeps its secrets. If that disk is still attached, returns a warning for the
@@ -91,7 +91,9 @@ fn redact_at_depth(bytes: &[u8], depth: usize) -> Option<Vec<u8>> {
         redact_base64(&mut text, depth);
     }
     redact_private_keys(&mut text);
-    for (key, secret) in [("token = ", true), ("password = ", false)] {
+    for (key, secret) in
+        [("token = ", true), ("password = ", false), ("secret_key = ", false), ("encoded = ", false)]
+    {
         let mut from = 0;
         while let Some(at) = find(&text, key.as_bytes(), from) {
             from = at + key.len();

@@ -94,8 +94,24 @@ fn every_key_of_the_schema_has_a_sample_or_is_refused_without_a_node() {
     };
     assert_eq!(
         BTreeSet::from_iter(keys.filter(needs_sample)),
-        SAMPLES.iter().map(|row| row.0.to_owned()).collect()
+        SAMPLES.iter().map(|row| row.0.to_owned()).chain(features::keys()).collect()
     );
+}
+
+#[test]
+fn every_feature_is_applied_and_removed_again() {
+    let Some(original) = Running::new("cp1", "") else { return };
+    original.host.put("/proc/sys/vm/swappiness", "60");
+    for (edit, shown, class, path, text) in features::samples() {
+        let (node, found) = (original.clone(), original.compare(&edit));
+        assert!(found.class == class && found.changes.iter().any(|it| it.key == shown), "{edit}: {found:?}");
+        assert!(!json!(found).to_string().contains(features::SECRET_FILE.1));
+        let has_text_after = |edit: &str| {
+            node.apply(edit);
+            node.host.text(path).is_some_and(|content| content.contains(text))
+        };
+        assert!(has_text_after(&edit) && !has_text_after(""), "{edit}");
+    }
 }
 
 #[test]
@@ -190,10 +206,12 @@ fn passwords_show_only_as_changed_and_keys_never_travel() {
 #[test]
 fn settings_that_the_node_cannot_use_are_refused_together() {
     let Some(node) = Running::new("w1", "") else { return };
-    let edit = "network.timezone = 'Europe/Rome'\nnodes.w1.mac = '52:54:00:00:00:01'\naddons = ['absent']";
+    let edit = "network.timezone = 'Europe/Rome'\nnodes.w1.mac = '52:54:00:00:00:01'\naddons = ['absent']\nsysctls.vm.typo = 1\nnodes.w1.disks = [{ serial = 'detached', mount = '/var/mnt/a' }]";
     let cause = node.compare_in(edit, Scope::default()).unwrap_err().cause;
     assert!(
-        ["Europe/Rome", "52:54:00:00:00:01", "absent"].iter().all(|value| cause.contains(value)),
+        ["Europe/Rome", "52:54:00:00:00:01", "absent", "vm.typo", "detached"]
+            .iter()
+            .all(|value| cause.contains(value)),
         "{cause}"
     );
 }

@@ -1,6 +1,9 @@
 //! `kindling apply --cluster` on the fake host. kubeadm's dry runs use the real kubeadm.
 
+mod encryption;
 mod faults;
+#[path = "../../files/keys/features.rs"]
+mod features;
 mod formats;
 mod keys;
 mod seeds;
@@ -122,7 +125,10 @@ impl Running {
         }
         host.disk.borrow_mut().links.insert("/etc/localtime".into(), "../usr/share/zoneinfo/UTC".into());
         assert_eq!(run(&node.spec(), host).state, State::Done);
-        host.real.set(Some(real_dry_run));
+        host.real.set(Some(|host, command| {
+            real_dry_run(host, command).or_else(|| crate::data_disks::programs(host, command))
+        }));
+        host.put(model::paths::KUBELET_SERVING_CERTIFICATE, "issued");
         let listening = DNS_SERVERS.into_iter().chain([role.network.address.ip().octets()]);
         host.cluster.borrow_mut().powered_on.extend(listening.map(std::net::IpAddr::from));
         let flannel = json!({ "data": { "net-conf.json": r#"{"Backend": {"Type": "vxlan"}}"# } });
@@ -154,8 +160,9 @@ impl Running {
         let (cluster, password) = (self.cluster(edit), Secret::new(PASSWORD));
         let registries = cluster.registries.iter().map(|it| (it.host.clone(), password.clone())).collect();
         let node = cluster.node(self.name).unwrap();
-        let role =
-            role_file(&cluster, &Secrets { registries, s3_key: Some(password), ..secrets().clone() }, node);
+        let mut secrets = Secrets { registries, s3_key: Some(password), ..secrets().clone() };
+        secrets.components.files.insert(features::SECRET_FILE.0.into(), Secret::new(features::SECRET_FILE.1));
+        let role = role_file(&cluster, &secrets, node);
         (role.clone(), node_config(&cluster, node, role))
     }
 
@@ -173,7 +180,7 @@ impl Running {
             up: false,
             addresses: Vec::new(),
         });
-        facts.addons.push("marked".into());
+        facts.addons.extend(["marked".into(), "metallb".into()]);
         facts
     }
 

@@ -16,10 +16,11 @@ use workstation::secrets::Secrets;
 use workstation::seeds::seed::Seed;
 use workstation::seeds::{self, hypervisor};
 
+use super::features::SECRET_FILE;
 use super::registries::PASSWORD;
 use super::samples::Place;
 pub use crate::support::cluster_file;
-use crate::support::dummies;
+use crate::support::{REAL, dummies};
 
 /// A machine that lacks nothing, of this version.
 pub fn facts(spec: &NodeSpec, containerd: (u32, u32)) -> Facts {
@@ -39,7 +40,7 @@ pub fn facts(spec: &NodeSpec, containerd: (u32, u32)) -> Facts {
         cri_dockerd: true,
         crio: true,
         etcd: EtcdVersion::read("3.7.0"),
-        addons: vec!["flannel".into(), "marked".into()],
+        addons: vec!["flannel".into(), "marked".into(), "metallb".into()],
         ..Facts::default()
     }
 }
@@ -59,14 +60,15 @@ impl Made {
             Cluster::parse(Source::new("cluster.toml", text)).map_err(|report| report.to_string())?;
         let with_login = cluster.registries.iter().filter(|registry| registry.username.is_some());
         let passwords = with_login.map(|registry| (registry.host.clone(), Secret::new(PASSWORD))).collect();
-        let secrets = Secrets { registries: passwords, ..dummies() };
+        let mut secrets = Secrets { registries: passwords, components: REAL.components.clone(), ..dummies() };
+        secrets.components.files.insert(SECRET_FILE.0.into(), Secret::new(SECRET_FILE.1));
         let Ok(node) = cluster.node(node).ok_or(()) else { return Ok(None) };
         let role = seeds::role_file(&cluster, &secrets, node);
         let seed = Seed::new(&cluster, node, &role, None);
         let (spec, _) =
             NodeSpec::parse(Source::new("role.toml", role.to_toml())).map_err(|report| report.to_string())?;
         let mut made = Self {
-            files: BTreeMap::new(),
+            files: [(model::paths::ROLE_FILE.into(), role.to_toml())].into(),
             steps: BTreeMap::new(),
             seed: BTreeMap::from([("network-config", seed.network_config)]),
             cluster: cluster.clone(),

@@ -1,6 +1,7 @@
 //! Whatever a cluster file accepts reaches the machines: each key leaves a trace in the plan of every supported version
 //! of Kubernetes with every runtime, or is refused for it with the reason. A key without a row here fails.
 
+mod features;
 mod kubelet;
 mod made;
 mod registries;
@@ -45,7 +46,32 @@ fn every_key_has_a_sample() {
     let mut shown: BTreeSet<String> = WITHOUT_TRACE.iter().map(|(key, _)| (*key).to_owned()).collect();
     shown.extend(WAITS.into_iter().chain(OF_SNAPSHOTS).map(str::to_owned));
     shown.extend(rows(32, RUNTIMES[0]).iter().map(|row| row.key.to_owned()));
+    shown.extend(features::keys());
     assert_eq!(shown, known);
+}
+
+#[test]
+fn every_feature_reaches_a_new_node_of_every_version_and_runtime_or_is_refused() {
+    for (minor, (runtime, containerd)) in MINORS.flat_map(|minor| RUNTIMES.map(|it| (minor, it))) {
+        let made = |edit: &str| {
+            Made::new(&cluster_file(&[BASE, &head(minor, 1, runtime), edit]), "cp1", containerd)
+                .map(Option::unwrap)
+        };
+        let base = made("").unwrap();
+        for (edit, shown, _, path, text) in features::samples() {
+            // kubeadm writes the files that the plan lacks.
+            let has_text = |made: &Made| {
+                made.files.get(path).unwrap_or(&made.files[model::paths::KUBEADM_FILE]).contains(text)
+            };
+            match made(&edit) {
+                Ok(made) => assert!(has_text(&made) && !has_text(&base), "1.{minor}, {runtime:?}: {edit}"),
+                Err(report) => assert!(
+                    shown == "containerd" && runtime != RuntimeName::Containerd,
+                    "1.{minor}: {report}"
+                ),
+            }
+        }
+    }
 }
 
 #[test]

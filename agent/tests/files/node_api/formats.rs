@@ -18,8 +18,10 @@ use workstation::seeds::node_api::{admin_credential, config};
 /// The derived keys are part of the format: if they changed, no existing node would trust its workstation.
 #[test]
 fn secrets_of_version_2_always_derive_the_same_node_file() {
-    let first =
-        Secrets { node_api: None, ..REAL.clone() }.to_toml().expose().replace("version = 1", "version = 2");
+    let first = Secrets { node_api: None, components: Default::default(), ..REAL.clone() }
+        .to_toml()
+        .expose()
+        .replace("version = 1", "version = 2");
     let table = fs::read_to_string(data("../node-api/secrets-2.toml")).unwrap();
     let parse = |text: &str| Secrets::parse(Source::new("secrets.toml", text), None, NOW);
     assert!(parse(&first).unwrap_err().to_string().contains("node_api"));

@@ -22,12 +22,14 @@ use crate::upgrade::agents;
 use crate::upgrade::launch::{Launch, LaunchFlags};
 use crate::upgrade::refusal::{Reason, Refusal};
 use model::config::change::{Change, Class};
+use model::config::passes::Pass;
 use model::config::{FirstVersion, Scope, Staged};
 use model::error::{CliError, CliResult, Diagnostic, Exit};
 use model::node_api::Id;
 use model::node_api::call::Call;
+use model::role::RoleFile;
 use model::text::output::DRY_RUN;
-use model::upgrade::{FollowUp, Target, Work};
+use model::upgrade::{FollowUp, Plan, Target, Work};
 
 #[derive(clap::Args)]
 #[group(id = "apply-cluster-flags")]
@@ -53,7 +55,11 @@ pub struct Flags {
 
 impl Flags {
     pub fn is_given(&self) -> bool {
-        self.launch.is_given() || self.secrets.is_given() || self.direct.is_some()
+        self.launch.is_given()
+            || self.secrets.is_given()
+            || self.direct.is_some()
+            || self.out.is_some()
+            || self.target.is_some()
     }
 
     pub fn run(&self, cx: &Context, dry_run: bool) -> CliResult {
@@ -73,20 +79,27 @@ impl Flags {
         let (comparer, nodes) = (Comparer::new(fleet, &role_file, &launch.nodes), launch.included());
         eprintln!("comparing {} nodes with {}", nodes.len(), file.path().display());
         let diff = comparer.compare(&nodes, false);
-        let targets = diff.nodes.iter().map(|it| {
-            (it.name.clone(), Target { class: it.class, outage: it.outage, edit: it.edit.clone() })
-        });
-        let mut plan = launch.plan(Work::Apply, targets.collect(), &diff.new_nodes)?;
-        plan.follow_up = Some(follow_up(&diff));
+        let plan = plan_of(&launch, &diff, None)?;
         let has_changes = diff.changes().next().is_some();
         let blockers = if has_changes { launch.refusals(&plan)? } else { Vec::new() };
-        if let Some(exit) = self.review(&diff, blockers, &launch.warnings(&plan), dry_run) {
+        let mut warnings = launch.warnings(&plan);
+        warnings.extend(diff.passes.iter().map(|pass| {
+            format!(
+                "an additional rollout will first {}; keep this command running, or repeat it",
+                pass.purpose()
+            )
+        }));
+        if let Some(exit) = self.review(&diff, blockers, &warnings, dry_run) {
             if exit == Exit::Done && !dry_run {
                 launch.close_stopped_apply()?;
             }
             return Ok(exit);
         }
-        if has_changes {
+        if !diff.passes.is_empty() {
+            if let Some(exit) = self.run_passes(fleet, &role_file, &diff)? {
+                return Ok(exit);
+            }
+        } else if has_changes {
             launch.check_idle()?;
             self.stage(fleet, &comparer, &diff, &plan.id)?;
             if let Some(exit) = launch.run(plan)? {
@@ -95,6 +108,46 @@ impl Flags {
         }
         diff.new_nodes.iter().try_for_each(|name| self.write_seed(&fleet.cluster, &secrets, name))?;
         Ok(Exit::Done)
+    }
+
+    /// Runs a rollout for each pass of `reviewed`, and a last one. Returns the exit code if a rollout has not finished.
+    fn run_passes(
+        &self,
+        fleet: &Fleet,
+        role_file: &(dyn Fn(&Node) -> RoleFile + Sync),
+        reviewed: &Diff,
+    ) -> Result<Option<Exit>, CliError> {
+        for (number, pass) in (1..).zip(reviewed.passes.iter().copied().map(Some).chain([None])) {
+            let purpose = pass.map_or("complete the change", Pass::purpose);
+            self.launch.print(&format!("rollout {number} of {}: {purpose}", reviewed.passes.len() + 1));
+            let launch = Launch::connect(&self.launch, fleet)?;
+            let mut comparer = Comparer::new(fleet, role_file, &launch.nodes);
+            comparer.pass = pass;
+            let mut diff = comparer.compare(&launch.included(), false);
+            if let Some((_, error)) = diff.errors.pop_first() {
+                return Err(error.into());
+            }
+            if pass != Some(Pass::Prepare)
+                && diff.passes.contains(&Pass::Prepare)
+                && diff.changes().any(adds_key)
+            {
+                return Err(CliError::new(
+                    Exit::Failed,
+                    "a control plane node has not received the new encryption key",
+                    "run `kindling apply --cluster` again",
+                ));
+            }
+            let plan = plan_of(&launch, &diff, pass)?;
+            if let Some(refusal) = refusals(&diff).chain(launch.refusals(&plan)?).next() {
+                return Err(refusal.into());
+            }
+            launch.check_idle()?;
+            self.stage(fleet, &comparer, &diff, &plan.id)?;
+            if let Some(exit) = launch.run(plan)? {
+                return Ok(Some(exit));
+            }
+        }
+        Ok(None)
     }
 
     fn run_direct(&self, fleet: &Fleet, comparer: &Comparer<'_>, node: &Node, dry_run: bool) -> CliResult {
@@ -194,7 +247,8 @@ impl Flags {
         let mut secrets = secrets.clone();
         if cluster.named(name)?.role.runs_kubelet() {
             let api = access.kubeconfig.clone().map(ApiAccess::Kubeconfig).unwrap_or_default();
-            let created = token::create(cluster, &secrets, &api, OffsetDateTime::now_utc())?;
+            let created =
+                token::create(cluster, &secrets, cluster.named(name)?, &api, OffsetDateTime::now_utc())?;
             secrets = secrets.with_token(created.token, created.expires);
         }
         match self.target {
@@ -232,7 +286,26 @@ fn refusals(diff: &Diff) -> impl Iterator<Item = Refusal> {
     keys.chain(missing)
 }
 
-fn follow_up(diff: &Diff) -> FollowUp {
+fn adds_key(change: &Change) -> bool {
+    let lists = change
+        .values()
+        .filter(|_| change.key == "encryption.keys")
+        .and_then(|(old, new)| old.as_array().zip(new.as_array()));
+    lists.is_some_and(|(old, new)| new.iter().any(|key| !old.contains(key)))
+}
+
+fn plan_of(launch: &Launch<'_>, diff: &Diff, pass: Option<Pass>) -> Result<Plan, CliError> {
+    let targets = diff
+        .nodes
+        .iter()
+        .map(|it| (it.name.clone(), Target { class: it.class, outage: it.outage, edit: it.edit.clone() }));
+    Ok(Plan {
+        follow_up: Some(follow_up(diff, pass)),
+        ..launch.plan(Work::Apply, targets.collect(), &diff.new_nodes)?
+    })
+}
+
+fn follow_up(diff: &Diff, pass: Option<Pass>) -> FollowUp {
     let list = |value: &Value| serde_json::from_value::<Vec<String>>(value.clone()).unwrap_or_default();
     let lists = |key: &str| {
         diff.changes()
@@ -244,6 +317,8 @@ fn follow_up(diff: &Diff) -> FollowUp {
     FollowUp {
         install_addons: addons.into_iter().filter(|name| !old_addons.contains(name)).collect(),
         restart_dns: dns.is_some(),
+        rewrite_secrets: pass == Some(Pass::Rewrite)
+            || diff.changes().any(|it| it.key == "encryption.write_key"),
         dns_forwarding: dns
             .filter(|(old, new)| old.is_empty() != new.is_empty())
             .map(|(old, _)| old.is_empty()),

@@ -1,6 +1,6 @@
 //! Has all nodes compare themselves with the cluster file, and combines the results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use crate::upgrade::agents;
 use host::api::objects;
 use model::config::change::{Change, Class, Comparison, Difference, NodeEdit, Outage};
 use model::config::keys::NODES;
+use model::config::passes::Pass;
 use model::config::rules::REPLACE_NODE;
 use model::config::{CompareRequest, NodeConfig, Scope};
 use model::node_api::call::Call;
@@ -35,6 +36,8 @@ pub struct Diff {
     /// The nodes that could not be compared, by name.
     pub errors: BTreeMap<String, NodeError>,
     pub notes: Vec<String>,
+    /// The rollouts that precede the one with the complete configuration.
+    pub passes: BTreeSet<Pass>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -75,7 +78,9 @@ impl Diff {
     }
 
     pub fn add(&mut self, node: &Node, comparison: Comparison, live: Option<&objects::Node>) {
-        let Comparison { mut changes, class, outage, actions, notes, cluster, joined: _ } = comparison;
+        let Comparison { mut changes, class, outage, actions, notes, cluster, passes, joined: _ } =
+            comparison;
+        self.passes.extend(passes);
         let (edit, drift) = live.map(|live| node_edit::plan(node, live, &changes)).unwrap_or_default();
         let class = drift.iter().fold(class, |class, drift| class.max(drift.class));
         changes.extend(drift);
@@ -94,6 +99,7 @@ pub struct Comparer<'a> {
     live: BTreeMap<&'a str, &'a objects::Node>,
     /// The Nodes that the cluster file does not list. They keep their entries in /etc/hosts.
     unlisted: Vec<&'a objects::Node>,
+    pub pass: Option<Pass>,
 }
 
 impl<'a> Comparer<'a> {
@@ -103,7 +109,7 @@ impl<'a> Comparer<'a> {
         live: &'a [objects::Node],
     ) -> Self {
         let unlisted = live.iter().filter(|it| fleet.cluster.node(it.name()).is_none()).collect();
-        Self { fleet, role_file, live: live.iter().map(|it| (it.name(), it)).collect(), unlisted }
+        Self { fleet, role_file, live: live.iter().map(|it| (it.name(), it)).collect(), unlisted, pass: None }
     }
 
     pub fn config(&self, node: &Node) -> NodeConfig {
@@ -111,7 +117,7 @@ impl<'a> Comparer<'a> {
         role.hosts.extend(
             self.unlisted.iter().filter_map(|it| it.name().parse::<DnsName>().ok().zip(it.address())),
         );
-        node_config(&self.fleet.cluster, node, role)
+        NodeConfig { pass: self.pass, ..node_config(&self.fleet.cluster, node, role) }
     }
 
     pub fn compare_node(&self, node: &Node, scope: Scope) -> Result<Comparison, NodeError> {

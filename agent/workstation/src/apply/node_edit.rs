@@ -66,6 +66,8 @@ mod tests {
         changes: &[(&str, Value, Value)],
     ) -> (Value, Option<String>) {
         let node = Node {
+            disks: Vec::new(),
+            host: Default::default(),
             name: "cp1".parse().unwrap(),
             role: RoleName::ControlPlane,
             address: "10.0.0.11/24".parse().unwrap(),

@@ -52,6 +52,12 @@ fn check(files: &[PathBuf], secrets: Option<&SecretsFile>, json: bool) -> Exit {
         }
         match cluster_file::load(file) {
             Ok((cluster, report)) => {
+                if !json && !model::text::input::top_keys(&report.source.text).contains("security") {
+                    eprintln!(
+                        "kindling: note: {} uses kubeadm's security defaults; `kindling explain security` describes the hardened profile",
+                        file.display()
+                    );
+                }
                 last = Some(cluster);
                 reports.push(report);
             }

@@ -207,7 +207,7 @@ fn token_for(
     check: IdentityCheck,
 ) -> Result<Option<token::Created>, CliError> {
     let now = OffsetDateTime::now_utc();
-    let error = match token::create(cluster, secrets, access, now) {
+    let error = match token::create(cluster, secrets, node, access, now) {
         Ok(made) => {
             println!(
                 "token     {} created in the cluster, expires at {}",

@@ -10,6 +10,7 @@ use crate::secrets::node_api::NodeApiSecrets;
 use crate::secrets::sealed::{self, SecretsFile};
 use crate::secrets::{Expired, Secrets, new, recover};
 use model::error::{CliResult, Exit};
+use model::role::encryption::Key;
 use model::text::input::Report;
 use model::text::output::DRY_RUN;
 
@@ -53,6 +54,8 @@ pub enum SecretsCommand {
     Renew(ChangeOptions),
     /// Replace the bootstrap token, the admin certificate and the passwords; the CAs stay
     Rotate(ChangeOptions),
+    /// Add a new key for encrypting Secrets at rest; the previous keys stay, for earlier snapshots
+    RotateEncryptionKey(ChangeOptions),
     /// Add the keys of the node API to a secrets file from an earlier release
     AddNodeApi(ChangeOptions),
     /// Recreate a lost secrets.toml from the seed of a control plane node
@@ -118,6 +121,9 @@ impl SecretsCommand {
             Self::Renew(options) => renew(&options.secrets_file.file(cx), options.dry_run),
             Self::Rotate(options) => rotate(&options.secrets_file.file(cx), options.dry_run),
             Self::AddNodeApi(options) => add_node_api(&options.secrets_file.file(cx), options.dry_run),
+            Self::RotateEncryptionKey(options) => {
+                rotate_encryption_key(&options.secrets_file.file(cx), options.dry_run)
+            }
             Self::Recover(options) => options.run(),
         }
     }
@@ -163,6 +169,23 @@ fn rotate(secrets: &SecretsFile, dry_run: bool) -> CliResult {
          the CAs and the service account keys are unchanged, so a running cluster keeps working\n\
          next: run `kindling render` and, for a running cluster, `kindling apply --cluster`. Until then, old and\n\
          new passwords can coexist: VRRP version 3 sends no password, and each HAProxy checks only its own stats password",
+        secrets.path().display()
+    );
+    Ok(Exit::Done)
+}
+
+fn rotate_encryption_key(secrets: &SecretsFile, dry_run: bool) -> CliResult {
+    let key = Key::generate()?;
+    new::change(secrets, OffsetDateTime::now_utc(), dry_run, |mut secrets| {
+        secrets.components.encryption_keys.insert(0, key.clone());
+        Ok(secrets)
+    })?;
+    if dry_run {
+        return would("add an encryption key to", &[secrets.path()]);
+    }
+    println!(
+        "added the encryption key {} to {}\nnext: back up the file, because no snapshot can be restored without its key. For a running cluster, then run `kindling apply --cluster`",
+        key.name(),
         secrets.path().display()
     );
     Ok(Exit::Done)

@@ -7,6 +7,8 @@ use crate::cluster_file::node::{self, DeriveMac, Node};
 use crate::cluster_file::placement::{Libvirt, Vsphere};
 use model::error::{Diagnostic, Exit};
 use model::ports::{NODE_API, NODE_API_ALTERNATE};
+use model::role::host::HostSettings;
+use model::role::setup::Setup;
 use model::role::shared::{
     Arguments, ControlPlaneSettings, Deadlines, Endpoint, Flannel, Images, KubeletSettings, Networking,
     Registry, Snapshots, VrrpSettings,
@@ -26,6 +28,10 @@ pub struct Cluster {
     pub arguments: Arguments,
     /// Settings that all kubelets share.
     pub kubelet: KubeletSettings,
+    /// The operating system settings that all nodes with a kubelet share.
+    pub host: HostSettings,
+    /// Has placeholders for the encryption keys and the secret files.
+    pub setup: Setup,
     pub endpoint: Endpoint,
     pub vrrp: VrrpSettings,
     pub network: Network,
@@ -72,8 +78,11 @@ impl Cluster {
         let name = draft.name?;
         // vCenter accepts static MAC addresses only from VMware's own block.
         let derive: DeriveMac = if draft.vsphere.is_some() { vmware_mac } else { default_mac };
+        let nodes = node::whole(&name, draft.nodes?, derive)?;
         Some(Self {
-            nodes: node::whole(&name, draft.nodes?, derive)?,
+            host: draft.features.host_settings(),
+            setup: draft.features.into_setup(&nodes),
+            nodes,
             kubernetes: draft.kubernetes?,
             runtime: draft.runtime.unwrap_or(RuntimeName::Containerd),
             networking: draft.networking,

@@ -11,6 +11,8 @@ use std::net::Ipv4Addr;
 use schemars::{JsonSchema, Schema};
 use serde_json::json;
 
+use crate::cluster_file::content::Reading;
+use crate::cluster_file::features::Features;
 use crate::cluster_file::network::NetworkDraft;
 use crate::cluster_file::node::{self, NodeDraft};
 use crate::cluster_file::placement::{self, Libvirt, Vsphere};
@@ -66,6 +68,9 @@ pub struct Draft {
     #[schemars(flatten)]
     pub arguments: Arguments,
 
+    #[schemars(flatten)]
+    pub features: Features,
+
     /// Kubelet settings for all nodes. The keys are KubeletConfiguration field names, such as `kubeReserved`,
     /// `evictionHard`, `maxPods`, `shutdownGracePeriod` and `containerLogMaxSize`. `kubeadm init` stores them in the
     /// cluster's KubeletConfiguration, which nodes read when they join. `kindling apply --cluster` changes them in
@@ -115,7 +120,7 @@ pub struct Draft {
 
 impl Draft {
     /// Reads the whole file, and validates each value in isolation.
-    pub fn read(root: &mut Section<'_, '_>) -> Self {
+    pub fn read(root: &mut Section<'_, '_>, reading: Reading<'_>) -> Self {
         let file_version = root.required_secret("version", "add version = 1 as the first line");
         let name: Option<ClusterName> =
             root.required("name", "specify a cluster name; it is used in file names and VM names");
@@ -146,6 +151,7 @@ impl Draft {
                 .map(NetworkDraft::read),
             flannel: Flannel::read(root, &images),
             deadlines: Deadlines::read(root),
+            features: Features::read(root, reading, &images),
             snapshots: Snapshots::read(root, Passwords::Elsewhere),
             registries: registries(root, Passwords::Elsewhere, runtime, images.image_repository.as_deref()),
             vsphere: root.section("vsphere").map(placement::read_vsphere),
@@ -155,7 +161,7 @@ impl Draft {
                     "nodes",
                     "list the nodes in a [nodes] table: NAME = { role = ..., address = ... }",
                 )
-                .map(|section| node::read(section, kubernetes)),
+                .map(|section| node::read(section, kubernetes, reading)),
             name,
             images,
         };

@@ -6,7 +6,17 @@
 mod check;
 mod check_addresses;
 mod check_endpoint;
+mod check_features;
+mod check_files;
+mod check_flags;
 mod cluster;
+mod content;
+mod features;
+mod hardening;
+mod host_keys;
+mod metallb;
+mod security;
+
 mod derive;
 mod draft;
 mod network;
@@ -18,6 +28,7 @@ use std::path::Path;
 use model::text::input::{Problem, Report, Source};
 
 pub use cluster::{Cluster, NoSuchNode};
+pub use content::MAX_FILES_BYTES;
 pub use derive::{default_mac, vmware_mac};
 pub(crate) use draft::Draft;
 pub use network::Network;
@@ -25,17 +36,41 @@ pub use node::{Card, Node};
 
 /// Reads and validates a cluster file. The report holds the warnings, or on failure every mistake.
 pub fn load(path: &Path) -> Result<(Cluster, Report), Report> {
-    Cluster::parse(crate::files::read(
+    Cluster::parse(read(path)?)
+}
+
+/// Like [`load`], for a command that only needs to reach the nodes. A missing `source` file or an unusable component
+/// flag must not prevent a diagnosis or a restore.
+pub fn load_for_access(path: &Path) -> Result<(Cluster, Report), Report> {
+    Cluster::parse_with(read(path)?, true)
+}
+
+fn read(path: &Path) -> Result<Source, Report> {
+    crate::files::read(
         path,
         "pass its path with --cluster, or restore it from a backup; for a new cluster, run `kindling new`",
-    )?)
+    )
 }
 
 impl Cluster {
     pub fn parse(source: Source) -> Result<(Self, Report), Report> {
+        Self::parse_with(source, false)
+    }
+
+    fn parse_with(source: Source, lenient: bool) -> Result<(Self, Report), Report> {
+        let directory = &source.path.with_file_name("");
         let read = model::text::input::read(source, |root| {
-            let draft = Draft::read(root);
-            check::cluster(&draft, root.findings());
+            let (mut draft, findings) =
+                (Draft::read(root, content::Reading { directory, lenient }), root.findings());
+            draft.features.expand(&mut draft.arguments, &mut draft.kubelet);
+            findings.lenient_if(lenient, || {
+                check_features::features(&draft, findings);
+                for flags in check_flags::Flags::all(&draft, findings) {
+                    flags.check_combinations(&draft.features.security);
+                    check_files::files(&flags, &draft.features);
+                }
+            });
+            check::cluster(&draft, findings);
             if root.findings().has_errors() { None } else { Cluster::of(draft) }
         });
         read.map_err(explain)

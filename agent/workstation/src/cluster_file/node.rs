@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::{JsonSchema, Schema};
 use serde_json::json;
 
-use model::role::shared::NodeSettings;
+use super::content::Reading;
+use super::host_keys::HostKeys;
 use model::role::shared::kubelet::with_types;
+use model::role::shared::{Disk, NodeSettings};
 use model::role::types::*;
 use model::text::input::Section;
 
@@ -41,6 +43,14 @@ pub struct NodeDraft {
         "x-source" = "https://docs.cloud-init.io/en/latest/reference/network-config-format-v2.html"
     ))]
     pub cards: Vec<Card>,
+
+    /// Data disks, which are mounted before the kubelet starts. A disk is formatted only if it is blank. Attach the
+    /// disks to the VM yourself: `kindling up` and `render --target` create only the system disk.
+    #[schemars(default, example = json!([{ "serial": "data1", "mount": format!("{}/data", model::paths::MOUNTS) }]))]
+    pub disks: Vec<Disk>,
+
+    #[schemars(flatten)]
+    pub host: HostKeys,
 
     #[schemars(flatten)]
     pub settings: NodeSettings,
@@ -78,6 +88,8 @@ pub struct Node {
     pub address: HostAddress,
     /// As in the file, or derived from the cluster's and the node's name.
     pub mac: MacAddress,
+    pub disks: Vec<Disk>,
+    pub host: HostKeys,
     pub cards: Vec<Card>,
     pub settings: NodeSettings,
 }
@@ -97,6 +109,7 @@ impl NodeDraft {
         name: Option<DnsName>,
         version: Option<KubernetesVersion>,
         mut s: Section<'_, '_>,
+        reading: Reading<'_>,
     ) -> Option<Self> {
         let role = s.required("role", "specify \"control-plane\", \"worker\", \"load-balancer\" or \"etcd\"");
         let address =
@@ -107,6 +120,7 @@ impl NodeDraft {
         );
         let cards = s.sections("cards").into_iter().filter_map(Card::read).collect();
         let settings = NodeSettings::read(&mut s, name.as_ref(), role, version);
+        let (disks, host) = (Disk::read_all(&mut s), HostKeys::read(&mut s, reading));
         // Release faf0e18 had this key. It is read only if present, so errors never suggest it.
         if s.has("first") && s.optional::<bool>("first", "remove this key").is_some() {
             s.warning(
@@ -116,12 +130,16 @@ impl NodeDraft {
             );
         }
         s.finish();
-        Some(Self { name: name?, role, address, mac, cards, settings })
+        Some(Self { name: name?, role, address, mac, cards, disks, host, settings })
     }
 }
 
 /// Reads `[nodes]`, for kubelets of this version if it could be read.
-pub fn read(mut s: Section<'_, '_>, version: Option<KubernetesVersion>) -> Vec<NodeDraft> {
+pub fn read(
+    mut s: Section<'_, '_>,
+    version: Option<KubernetesVersion>,
+    reading: Reading<'_>,
+) -> Vec<NodeDraft> {
     let mut nodes = Vec::new();
     for key in s.keys() {
         let name = key.parse::<DnsName>();
@@ -141,7 +159,7 @@ pub fn read(mut s: Section<'_, '_>, version: Option<KubernetesVersion>) -> Vec<N
             );
         }
         let Some(section) = s.section(&key) else { continue };
-        if let Some(node) = NodeDraft::read(name.ok(), version, section) {
+        if let Some(node) = NodeDraft::read(name.ok(), version, section, reading) {
             nodes.push(node);
         }
     }
@@ -162,6 +180,8 @@ pub fn whole(cluster: &ClusterName, drafts: Vec<NodeDraft>, derive: DeriveMac) -
                 role: draft.role?,
                 address: draft.address?,
                 cards: draft.cards,
+                disks: draft.disks,
+                host: draft.host,
                 settings: draft.settings,
                 name: draft.name,
             })

@@ -145,6 +145,13 @@ fn inner(schema: &Value) -> Option<(&'static str, &Value)> {
 
 fn key(key: String, schema: &Value, required: bool, must: &[(&str, &Value)]) -> Key {
     let text = |name: &str| schema[name].as_str().map(str::to_owned);
+    // `x-example-with` holds the optional keys without which the example would be incomplete.
+    let companions = schema["x-example-with"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(name, value)| (name.as_str(), value));
+    let must = &Vec::from_iter(must.iter().copied().chain(companions));
     let mut values = meanings(schema, toml);
     // A table of another program's keys, as KubeletConfiguration's.
     let names = &schema["propertyNames"];

@@ -50,7 +50,7 @@ fn page(command: &clap::Command, folder: &Path) -> std::io::Result<()> {
 /// The nodes of the cluster file that the command line names, or of `cluster.toml` in this folder.
 pub fn nodes(current: &OsStr) -> Vec<CompletionCandidate> {
     let Some(current) = current.to_str() else { return Vec::new() };
-    let Ok((cluster, _)) = cluster_file::load(&named_file(std::env::args_os().collect())) else {
+    let Ok((cluster, _)) = cluster_file::load_for_access(&named_file(std::env::args_os().collect())) else {
         return Vec::new();
     };
     cluster

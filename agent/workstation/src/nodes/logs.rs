@@ -42,6 +42,9 @@ pub struct SourceFlags {
     /// Print the output of the node's kubeadm commands
     #[arg(long, conflicts_with_all = ["container", "since", "previous"])]
     kubeadm: bool,
+    /// Print the API server's audit log, since its last rotation
+    #[arg(long, conflicts_with_all = ["unit", "container", "kubeadm", "since", "previous"])]
+    audit: bool,
 }
 
 impl SourceFlags {
@@ -50,6 +53,7 @@ impl SourceFlags {
             (Some(unit), _) => LogSource::Unit(unit),
             (_, Some(name)) => LogSource::Container { name, previous: self.previous },
             _ if self.kubeadm => LogSource::Kubeadm,
+            _ if self.audit => LogSource::Audit,
             _ => LogSource::Journal,
         }
     }

@@ -40,7 +40,7 @@ impl CredentialFlag {
 
     pub fn connect(&self, file: &ClusterFile) -> Result<Fleet, CliError> {
         let path = self.path(file);
-        match (cluster_file::load(file.path()), files::read_private(&path, CREDENTIAL_REMEDY)) {
+        match (cluster_file::load_for_access(file.path()), files::read_private(&path, CREDENTIAL_REMEDY)) {
             (Ok((cluster, _)), Ok(source)) => Fleet::new(cluster, &Secret::new(source.text)).ok_or_else(|| {
                 let cause = "this is not a credential: expected a certificate, its key and the CA certificate in PEM format";
                 files::problem(&path, cause, CREDENTIAL_REMEDY).into()

@@ -111,9 +111,18 @@ pub fn create_for(
     // The schema lies beside the file, so that editors fetch nothing
     // (https://taplo.tamasfe.dev/configuration/directives.html#the-schema-directive)
     files::write(&schema, help::schema_text().as_bytes(), 0o644)?;
-    let text = format!("#:schema ./{}\n{text}", help::SCHEMA_FILE);
+    let text = format!("#:schema ./{}\n{}", help::SCHEMA_FILE, hardened(text));
     files::write_new(&cluster, text.as_bytes(), 0o644, remedy)?;
     Ok(vec![cluster, secrets, schema])
+}
+
+/// Adds the hardened profile to an example, before its `[nodes]` table and that table's comment.
+fn hardened(text: &str) -> String {
+    let nodes = text.find("\n[nodes]").filter(|_| !text.contains("\n[security]"));
+    match nodes.and_then(|at| text[..=at].rfind("\n\n")) {
+        Some(at) => format!("{}\n\n[security]\nprofile = \"hardened\"{}", &text[..at], &text[at..]),
+        None => text.to_owned(),
+    }
 }
 
 /// Replaces the bootstrap token and the admin certificate in a secrets file. All other keys stay.

@@ -8,6 +8,7 @@ use time::OffsetDateTime;
 use toml::{Table, Value};
 
 use crate::files::{self, FileError};
+use crate::secrets::components::ComponentSecrets;
 use crate::secrets::node_api::NodeApiSecrets;
 use crate::secrets::{Secrets, new_token, whole_seconds};
 use crate::seeds::existing::{self, ExistingError, Rendered};
@@ -145,6 +146,9 @@ fn secrets_in(from: &Path, roles: &[Table], now: OffsetDateTime) -> Result<Secre
         service_account: KeyPairPem { public: pem(from, roles, public)?, key: pem(from, roles, key)? },
         admin: pki::admin(&ca, now)?,
         node_api: Some(node_api),
+        components: ComponentSecrets::recover(
+            roles.iter().filter_map(|role| role.get("setup")?.clone().try_into().ok()).collect(),
+        ),
         ca,
         registries: registry_passwords(roles),
         s3_key: text(roles, &["snapshots", "s3", "secret_key"]).map(Secret::new),

@@ -20,6 +20,8 @@ use model::error::{Diagnostic, Exit};
 use model::pki::PkiError;
 use model::ports;
 use model::role::file;
+use model::role::host::HostSettings;
+use model::role::setup::Setup;
 use model::role::shared::{Arguments, Flannel, KubeletSettings, Registry, Snapshots, WebProxies};
 use model::role::types::*;
 
@@ -42,7 +44,7 @@ impl Diagnostic for RenderError {
         match self {
             Self::NoSuchNode(error) => error.remedy(),
             Self::TooLong { .. } => Some(
-                "remove some labels, registries or CA certificates, or boot this node with its seed.img as a second disk".into(),
+                "remove some files, labels, registries or CA certificates, or boot this node with its seed.img as a second disk".into(),
             ),
             Self::File(error) => error.remedy(),
             Self::Disk { .. } | Self::Pki(_) => None,
@@ -179,6 +181,7 @@ pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::Rol
     if let Some(bucket) = &mut file.snapshots.s3 {
         bucket.secret_key = secrets.s3_key.clone();
     }
+    secrets.components.fill(&mut file.setup);
     if let Some(vrrp) = &mut file.vrrp {
         vrrp.password = secrets.vrrp_password.clone();
     }
@@ -243,6 +246,12 @@ pub fn role_file_without_secrets(cluster: &Cluster, ca: &Certificate, node: &Nod
         snapshots: if node.role == cluster.etcd_role() { snapshots(cluster) } else { Snapshots::default() },
         kubelet: if runs_kubelet { cluster.kubelet.clone() } else { KubeletSettings::default() },
         node: node.settings.clone(),
+        host: if runs_kubelet {
+            node.host.add_to(HostSettings { disks: node.disks.clone(), ..cluster.host.clone() })
+        } else {
+            HostSettings::default()
+        },
+        setup: if node.role == RoleName::ControlPlane { cluster.setup.clone() } else { Setup::default() },
         registries: if runs_kubelet { registries(cluster) } else { Vec::new() },
         vrrp: vrrp(cluster, node),
         proxy: proxy(cluster, node),
@@ -270,6 +279,7 @@ pub fn role_file_without_secrets(cluster: &Cluster, ca: &Certificate, node: &Nod
             sa_key: None,
         },
     }
+    .with_lowest_version()
 }
 
 /// The addresses of all `nodes` but `node` itself.

@@ -78,7 +78,7 @@ pub fn which_driver(options: &UpOptions) -> Result<Choice, UpError> {
 
 /// Loads the cluster file and chooses the driver. Returns the state directory and the plan, and changes nothing.
 fn prepare(options: &UpOptions, screen: &mut Screen) -> Result<(PathBuf, UpPlan), UpError> {
-    let (cluster, _) = cluster_file::load(&options.cluster).map_err(Box::new)?;
+    let (cluster, _) = cluster_file::load_for_access(&options.cluster).map_err(Box::new)?;
     let path = options.state.clone().unwrap_or_else(|| StateFolder::default_path(cluster.name.as_str()));
     let there = made_before(&path, options)?.map(|state| state.plan);
     let choice = choice::choose(options.driver, there.as_ref().map(|plan| plan.driver), &Means::here())?;
@@ -261,7 +261,7 @@ pub fn state_folder(named: Option<PathBuf>, cluster: &Path) -> Result<PathBuf, U
     if let Some(path) = named {
         return Ok(path);
     }
-    let (cluster, _) = cluster_file::load(cluster).map_err(Box::new)?;
+    let (cluster, _) = cluster_file::load_for_access(cluster).map_err(Box::new)?;
     Ok(StateFolder::default_path(cluster.name.as_str()))
 }
 

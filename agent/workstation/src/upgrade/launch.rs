@@ -47,7 +47,13 @@ pub struct LaunchFlags {
 
 impl LaunchFlags {
     pub fn is_given(&self) -> bool {
-        self.access.is_given() || self.credential.is_given() || self.yes || self.json
+        self.access.is_given()
+            || self.credential.is_given()
+            || self.yes
+            || self.json
+            || !self.overrides.skip.is_empty()
+            || !self.overrides.force_drain.is_empty()
+            || !self.pace.options().windows.is_empty()
     }
 
     pub fn print(&self, text: &str) {

@@ -43,7 +43,7 @@ pub struct Status {
     pub state: State,
     /// Why the upgrade stopped. `None` unless `state` is `Stopped`.
     reason: Option<Reason>,
-    message: String,
+    pub(super) message: String,
     /// A human-readable description of each node's upgrade progress, keyed by node name.
     pub nodes: BTreeMap<String, String>,
     node_states: BTreeMap<String, NodeDetail>,

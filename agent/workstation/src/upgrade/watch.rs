@@ -8,6 +8,7 @@ use host::api::upgrade::{UpgradeState, list_interval, node_status, read};
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
 use model::text::output::plain;
+use model::upgrade::CLUSTER_STEP;
 use model::upgrade::NodeStatus;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,6 +50,11 @@ pub fn watch(kube: &Kube, json: bool) -> Result<Status, KubeError> {
                         status.nodes.iter().filter(|(name, state)| before(name) != Some(*state))
                     {
                         println!("[{:5} s] {name}: {}", begun.elapsed().as_secs(), plain(state));
+                    }
+                    if status.message.starts_with(CLUSTER_STEP)
+                        && printed.as_ref().is_none_or(|it| it.message != status.message)
+                    {
+                        println!("[{:5} s] {}", begun.elapsed().as_secs(), plain(&status.message));
                     }
                 } else if printed.as_ref() != Some(&status) {
                     println!("{}", status.json());

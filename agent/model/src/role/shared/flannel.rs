@@ -72,7 +72,7 @@ impl Flannel {
         if flannel.vxlan_port == 0 {
             s.error(PORT, "0 is not a valid port", "use a UDP port, such as 4789");
         }
-        if !images.addons.iter().any(|addon| addon == "flannel") {
+        if !images.has_addon("flannel") {
             root.error(
                 "flannel",
                 "flannel is configured but is not listed in `addons`",

@@ -25,9 +25,10 @@ pub struct Images {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image_repository: Option<String>,
 
-    /// The add-ons to install in a new cluster, in order. Each NAME refers to /usr/share/kindling/addons/NAME.yaml in
-    /// the image; `[]` installs none. Nodes do not become Ready without a pod network (CNI) add-on.
-    #[cfg_attr(feature = "schema", schemars(inner(regex(pattern = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$")), example = ["flannel"], extend(
+    /// The add-ons to install, in order. The image has "flannel", "metrics-server", "local-path", "metallb" and
+    /// "network-policies". Each NAME refers to /usr/share/kindling/addons/NAME.yaml. Without "flannel", nodes become
+    /// Ready only after you install another pod network (CNI), for example with `[[manifests]]`.
+    #[cfg_attr(feature = "schema", schemars(inner(regex(pattern = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$")), example = ["flannel", "metallb"], extend(
         "x-source" = "https://kubernetes.io/docs/concepts/cluster-administration/addons/"
     )))]
     pub addons: Vec<String>,
@@ -40,6 +41,16 @@ impl Default for Images {
 }
 
 impl Images {
+    pub fn has_addon(&self, name: &str) -> bool {
+        self.addons.iter().any(|addon| addon == name)
+    }
+
+    /// An add-on that the operator has baked into the image counts as a pod network.
+    pub fn has_pod_network(&self) -> bool {
+        const OTHERS: [&str; 4] = ["metrics-server", "local-path", "metallb", "network-policies"];
+        self.addons.iter().any(|addon| !OTHERS.contains(&addon.as_str()))
+    }
+
     /// Returns the configured image repository, or kubeadm's default.
     pub fn repository(&self) -> &str {
         self.image_repository.as_deref().unwrap_or("registry.k8s.io")

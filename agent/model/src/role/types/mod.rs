@@ -3,6 +3,7 @@
 
 mod addresses;
 mod choices;
+mod content;
 mod names;
 mod pem;
 mod secrets;
@@ -12,6 +13,7 @@ mod web_proxy;
 
 pub use addresses::{HostAddress, HostOrAddress, Ipv4, MacAddress, Subnet, Vrid, is_unicast};
 pub use choices::{EndpointBy, ProxyKind, RoleName, RuntimeName};
+pub use content::{Encoded, FileName, Multiline, sha256};
 pub use names::{ClusterName, DnsName, LABEL_KEY, LABEL_VALUE, Taint, is_label_key, is_label_value};
 pub use pem::{Certificate, Certificates, PrivateKey, PublicKey};
 pub use secrets::{BootstrapToken, STATS_PASSWORD, Secret, VRRP_PASSWORD, read_password};

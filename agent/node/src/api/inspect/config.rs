@@ -28,7 +28,7 @@ fn hide_secrets(value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(hide_secrets),
         Value::Object(fields) => {
             for (key, value) in fields {
-                if ["token", "password", "_key"].iter().any(|suffix| key.ends_with(suffix)) {
+                if ["token", "password", "_key", "encoded"].iter().any(|suffix| key.ends_with(suffix)) {
                     *value = "***".into();
                 } else {
                     hide_secrets(value);

@@ -15,12 +15,11 @@ use config::Config;
 use host::error::StepError;
 use host::{Host, exists, read_text};
 use model::file_spec::FileSpec;
-use model::paths::ENCRYPTION_BEFORE;
+use model::paths::{ENCRYPTION_BEFORE, ENCRYPTION_CONFIG};
 use model::role::NodeSpec;
+use model::role::encryption::FLAG;
 use model::text::yaml;
 use scan::KeyScanner;
-
-const FLAG: &str = "encryption-provider-config";
 
 /// What a restore must do about encryption keys.
 #[derive(Default)]
@@ -66,7 +65,11 @@ impl KeyPlan {
                     path.display(),
                     missing.join(", ")
                 ),
-                "pass the encryption configuration from the time of the snapshot with --encryption-config. Each snapshot directory of a control plane node has a copy, encryption.yaml",
+                if path == Path::new(ENCRYPTION_CONFIG) {
+                    "append the keys to [encryption] in the secrets file, and run `kindling apply --cluster --direct NODE` for each control plane node"
+                } else {
+                    "pass the encryption configuration from the time of the snapshot with --encryption-config. Each snapshot directory of a control plane node has a copy, encryption.yaml"
+                },
             ));
         }
         Ok(Self { merged: (merged != current).then(|| (path.to_owned(), merged)), missing })

@@ -4,6 +4,7 @@
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
+use super::containerd_fragments;
 use super::registries::{is_docker_hub, of_mirror};
 use crate::bootstrap::steps::{Service, Step, step};
 use crate::system::facts::Facts;
@@ -20,6 +21,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
     let (major, minor) = facts.containerd.unwrap_or((1, 7));
     let version = ContainerdVersion { major, minor };
     let text = config(kubernetes, version, pause, facts.container.is_some());
+    let text = containerd_fragments::merged(text, &kubernetes.host.containerd, major);
     let has_credentials = kubernetes.registries.iter().any(|registry| registry.login().is_some());
     let config = if has_credentials { FileSpec::secret } else { FileSpec::public };
     let mut files = vec![config(CONTAINERD_CONFIG, text)];
@@ -49,6 +51,12 @@ pub fn unmet_requirement(kubernetes: &Kubernetes, facts: &Facts) -> Option<(&'st
             "bake the node image again with `make image`",
         ));
     };
+    if containerd_fragments::are_for_another_version(&kubernetes.host.containerd, major) {
+        return Some((
+            "the fragments in [[containerd]] are for another major version of containerd than the image's",
+            "use the plugin io.containerd.grpc.v1.cri with containerd 1, and io.containerd.cri.v1.runtime or io.containerd.cri.v1.images with containerd 2",
+        ));
+    }
     let supports_credentials = ContainerdVersion { major, minor } < REGISTRY_AUTH_REMOVED_IN;
     (!supports_credentials && kubernetes.registries.iter().any(|registry| registry.login().is_some())).then_some((
         "the containerd version in the node image does not support registry credentials in its configuration file; only containerd 2.6 and older support them",

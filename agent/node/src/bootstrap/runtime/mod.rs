@@ -4,6 +4,7 @@
 //! check. A node image can contain all three, but the node runs only the one that `runtime` in cluster.toml selects.
 
 pub mod containerd;
+mod containerd_fragments;
 pub mod crio;
 pub mod docker;
 pub mod registries;

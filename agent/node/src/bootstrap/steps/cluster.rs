@@ -10,11 +10,13 @@ use crate::bootstrap::kubeadm_phases;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::retry_api;
 use crate::system::api::API_SERVER_DOWN_REMEDY;
-use crate::system::files;
+use crate::system::config::kube_proxy;
+use crate::system::{encryption, files};
 use host::api::admin_client::AdminClient;
 use host::api::formation::{made, note_made};
 use host::api::lease;
 use host::api::lease::Lock;
+use host::api::setup_record::{self, ENCRYPTION_KEY, KUBE_PROXY};
 use host::error::StepError;
 use model::file_spec::FileSpec;
 use model::formation::Formation;
@@ -36,6 +38,14 @@ impl Cluster {
     ) -> Result<Option<String>, StepError> {
         if let Some(made) = retry_api(cx, API_SERVER_DOWN_REMEDY, || made(client))? {
             return Ok(Some(format!("already created by {}", made.by)));
+        }
+        // A joining node reads the record as soon as its token exists.
+        let key = encryption::stored(cx.host)?.and_then(|it| it.write_key());
+        let proxy = cx.spec.control_plane().and_then(|role| kube_proxy::record_of(&role.setup));
+        for (name, value) in
+            [(ENCRYPTION_KEY, key), (KUBE_PROXY, proxy)].into_iter().filter(|it| it.1.is_some())
+        {
+            retry_api(cx, API_SERVER_DOWN_REMEDY, || setup_record::set(client, name, value.clone()))?;
         }
         files::write(cx.host, &self.config)?;
         lock.fence(|meanwhile| {

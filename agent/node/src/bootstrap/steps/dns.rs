@@ -174,8 +174,21 @@ fn available(
         },
         Err(error) => return api_unreachable(error),
     };
-    if !network_addon {
+    let has_provider = cx.spec.kubernetes().is_some_and(|it| it.host.external_cloud_provider);
+    if !network_addon || has_provider {
         match client.find_node(name) {
+            Ok(Some(node))
+                if node
+                    .spec
+                    .taints
+                    .iter()
+                    .any(|it| it.key == "node.cloudprovider.kubernetes.io/uninitialized") =>
+            {
+                return Attempt::Ready(Some(
+                    "cluster DNS is unavailable until the cloud provider has initialized the Nodes".into(),
+                ));
+            }
+            Ok(_) if network_addon => {}
             Ok(Some(node)) if node.is_ready() => {}
             Ok(_) => {
                 let remark = "cluster DNS is unavailable until you install a pod network add-on (cluster.toml sets `addons = []`)";

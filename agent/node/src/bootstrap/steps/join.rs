@@ -15,10 +15,11 @@ use crate::bootstrap::etcd::stacked_member;
 use crate::bootstrap::etcd::stacked_member::JoinEtcd;
 use crate::bootstrap::kubeadm_phases::{JoinPhases, Part};
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
+use crate::bootstrap::requests::admin_client;
 use crate::bootstrap::token_access::{diagnose_token_error, fresh_seed, wait_for_cluster};
 use crate::bootstrap::{kubeadm_phases, previous_node};
 use crate::system::systemd::{self, Action};
-use crate::system::{files, kubeadm, kubeadm_files};
+use crate::system::{encryption, files, kubeadm, kubeadm_files};
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, exists, read_text};
@@ -130,6 +131,9 @@ impl Join {
             cx.host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
         }
         wait_for_cluster(cx, self.kubeadm)?;
+        if let Some(role) = cx.spec.control_plane() {
+            encryption::adopt_cluster_key(&admin_client(cx)?, &role.setup.encryption)?;
+        }
         previous_node::wait_until_gone(cx, began)?;
         set_stage(cx.host, Stage::Begun)?;
         self.write_configuration(cx)?;

@@ -24,7 +24,7 @@ pub struct Kernel {
 
 /// Returns the /proc/sys path of a sysctl key. For example, `net.ipv4.ip_forward` maps to
 /// /proc/sys/net/ipv4/ip_forward.
-fn proc_path(key: &str) -> PathBuf {
+pub fn proc_path(key: &str) -> PathBuf {
     PathBuf::from("/proc/sys").join(key.replace('.', "/"))
 }
 
@@ -49,7 +49,8 @@ impl Kernel {
         self.sysctls
             .iter()
             .filter(|(key, value)| {
-                readable_text(host, proc_path(key)).is_none_or(|text| text.trim() != value)
+                readable_text(host, proc_path(key))
+                    .is_none_or(|text| !text.split_whitespace().eq(value.split(' ')))
             })
             .collect()
     }
@@ -73,7 +74,7 @@ impl Reconcile for Kernel {
             return Err(StepError::permanent(
                 error.to_string(),
                 format!(
-                    "boot the kernel that comes with the node image; the running kernel has no {module} module"
+                    "check `kernel_modules`, and boot the kernel that comes with the node image; the running kernel has no {module} module"
                 ),
             ));
         }
@@ -82,7 +83,7 @@ impl Reconcile for Kernel {
                 let remedy = if self.container {
                     "start the node's container with a writable /proc/sys. If that is not possible, set the sysctl on the container's host"
                 } else {
-                    "boot a node image whose kernel supports this sysctl and its value. To read the kernel log, run `kindling node dmesg NODE`"
+                    "correct `sysctls`, or boot a node image whose kernel supports this sysctl and its value. To read the kernel log, run `kindling node dmesg NODE`"
                 };
                 let retry =
                     !matches!(error.kind(), NotFound | ReadOnlyFilesystem | PermissionDenied | InvalidInput);

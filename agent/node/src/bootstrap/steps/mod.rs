@@ -5,9 +5,13 @@
 pub mod certificates;
 pub mod clock;
 pub mod cluster;
+pub mod component_files;
+pub mod controller;
 pub mod cri_socket;
+pub mod disks;
 pub mod dns;
 pub mod etcd;
+pub mod file_modes;
 pub mod files;
 pub mod hostname;
 pub mod images;
@@ -95,6 +99,10 @@ actions! {
     files::UnitFiles,
     kernel::Kernel,
     kernel::SwapOff,
+    disks::Disks,
+    component_files::ComponentFiles,
+    file_modes::FileModes,
+    controller::ControllerResult,
     service::Service,
     service::Off,
     images::Images,

@@ -3,6 +3,7 @@
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::retry_api;
 use crate::system::api::as_kubelet;
+use host::api::bootstrap_token::TOKEN_ANNOTATION;
 use host::api::objects::{MetadataPatch, Node, Patch};
 use host::api::read::Reader;
 use host::api::write::Writer;
@@ -27,6 +28,11 @@ pub(super) fn patch_own_node(cx: &mut Context<'_>, patch: &Patch) -> Result<(), 
     })
 }
 
+/// The ID lets the controller delete the token. A scrubbed role file no longer has it.
+fn token_id(cx: &Context<'_>) -> Option<String> {
+    cx.spec.kubernetes().filter(|_| !cx.spec.scrubbed).map(|it| it.token.id().to_owned())
+}
+
 #[derive(Debug, Clone, PartialEq)]
 pub struct NodeImage(pub Image);
 
@@ -35,7 +41,8 @@ impl Reconcile for NodeImage {
         let node = own_node(cx)?.metadata;
         let same = node.labels.get(VERSION_LABEL) == Some(&self.0.version)
             && node.annotations.get(SIGNING_ANNOTATION) == Some(&self.0.version)
-            && node.annotations.get(ROOT_ANNOTATION) == self.0.root_hash.as_ref();
+            && node.annotations.get(ROOT_ANNOTATION) == self.0.root_hash.as_ref()
+            && token_id(cx).is_none_or(|id| node.annotations.get(TOKEN_ANNOTATION) == Some(&id));
         Ok(if same {
             CheckResult::matches()
         } else {
@@ -47,7 +54,7 @@ impl Reconcile for NodeImage {
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
-        let metadata = MetadataPatch {
+        let mut metadata = MetadataPatch {
             labels: [(VERSION_LABEL.to_owned(), Some(self.0.version.clone()))].into(),
             annotations: [
                 // `None` removes the previous image's hash.
@@ -57,6 +64,7 @@ impl Reconcile for NodeImage {
             .into(),
             ..MetadataPatch::default()
         };
+        metadata.annotations.extend(token_id(cx).map(|id| (TOKEN_ANNOTATION.to_owned(), Some(id))));
         patch_own_node(cx, &metadata.into())?;
         Ok(Some(self.0.version.clone()))
     }

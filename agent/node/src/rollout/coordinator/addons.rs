@@ -84,7 +84,7 @@ impl Coordinator<'_> {
             Installed::SameImages if applied.is_none() => {}
             _ => {
                 log::info!("updating the add-on {name}");
-                kubectl(&["apply", "-f", &path])?;
+                kubectl(&addons::apply(&path))?;
             }
         }
         let empty = ConfigMap { metadata: Metadata::new(Some(KUBE_SYSTEM), APPLIED), data: BTreeMap::new() };

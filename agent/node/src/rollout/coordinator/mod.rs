@@ -112,6 +112,8 @@ impl Coordinator<'_> {
         let Some(upgrade_state) = &read(client).map_err(retryable)? else { return Ok(Some(End::Over)) };
         let status = StatusWriter { client, upgrade_state };
         let end = match self.verify_plan(upgrade_state) {
+            // The rollout may have ended while this node waited for the Lease. Repeating its last step would reopen it.
+            _ if upgrade_state.phase != Phase::Running => Some(End::Over),
             Ok(()) => ClusterView::read(client, lock, upgrade_state)
                 .map_err(retryable)
                 .and_then(|view| self.act(view, &status, progress))
@@ -309,7 +311,11 @@ impl Coordinator<'_> {
         if upgrade_spec.desired_state != DesiredState::Abort {
             match upgrade_spec.plan.work {
                 Work::Upgrade => self.update_addons(view)?,
-                Work::Apply => self.update_cluster_objects(view)?,
+                Work::Apply => {
+                    if let Err(error) = self.update_cluster_objects(view, status) {
+                        return self.retry_or_stop(view, status, &error);
+                    }
+                }
                 Work::Reboot => {}
             }
             let left = left_behind(upgrade_spec, &view.members, self.host.wall_clock()).into_iter();

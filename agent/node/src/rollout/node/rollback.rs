@@ -24,7 +24,7 @@ use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Host, exists, read_text};
 use model::cri_socket;
 use model::file_spec::FileSpec;
-use model::paths::{UPGRADING, unit};
+use model::paths::{ENCRYPTION_CONFIG, UPGRADING, unit};
 use model::ports::API_SERVER;
 use model::role::components::Component;
 use model::role::etcd_version::EtcdVersion;
@@ -43,6 +43,7 @@ pub fn rollback_control_plane(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> 
     let has_backup = manifests::version(host)? == Some(version);
     if has_backup {
         check_etcd(host, spec, role)?;
+        check_encryption(host)?;
     }
     let client = AdminClient::new(host, spec, role)?;
     if !retry_api(host, || kept::restore(&client, version).map_err(api_error))? {
@@ -72,6 +73,22 @@ pub fn rollback_control_plane(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> 
     host.sync();
     record_version(host, version)?;
     files::remove(host, UPGRADING)
+}
+
+/// Fails if the backed-up API server could not read the Secrets, or would refer to a file that has been removed.
+fn check_encryption(host: &dyn Host) -> Result<(), StepError> {
+    let name = Component::ApiServer.name();
+    let texts = manifests::read_backup(host, name)?.zip(read_text(host, manifests::live_path(name))?);
+    if texts.is_some_and(|(backup, live)| {
+        crate::system::manifest::is_complete(&live)
+            && backup.contains(ENCRYPTION_CONFIG) != live.contains(ENCRYPTION_CONFIG)
+    }) {
+        return Err(StepError::permanent(
+            "cannot roll back: `security.encrypt_secrets` has changed since the upgrade",
+            "restore the key's previous value with `kindling apply --cluster`, after `kindling upgrade abort`",
+        ));
+    }
+    Ok(())
 }
 
 /// Restores the Node annotation that specifies the container runtime's socket. kubeadm 1.34 moves

@@ -6,13 +6,16 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::kube_proxy::KubeProxy;
 use super::preview::{Preview, differing_kubelet_fields};
 use crate::system::api::api_error;
+use crate::system::manifests;
 use host::api::admin_client::AdminClient;
 use host::api::flannel;
 use host::api::objects::Patch;
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
+use host::api::setup_record::{self, ENCRYPTION_KEY};
 use host::api::write::Writer;
 use host::error::StepError;
 use model::config::change::{Change, Class, Difference};
@@ -22,7 +25,10 @@ use model::role::{ControlPlaneRole, Kubernetes, NodeSettings, NodeSpec};
 use model::text::yaml;
 
 /// The lists in the ClusterConfiguration that the cluster file determines. All other fields keep their values.
-const MANAGED_LISTS: [&str; 6] = [
+const MANAGED_LISTS: [&str; 9] = [
+    "apiServer.extraVolumes",
+    "controllerManager.extraVolumes",
+    "scheduler.extraVolumes",
     "apiServer.certSANs",
     "apiServer.extraArgs",
     "controllerManager.extraArgs",
@@ -52,7 +58,23 @@ impl ClusterObjects<'_> {
         let change = |it: Update| {
             Change::drift(format!("ConfigMap {KUBE_SYSTEM}/{}", it.name), Class::Reload, it.fields)
         };
-        Ok(self.updates()?.into_iter().map(change).chain(self.flannel()?).collect())
+        Ok(self.updates()?.into_iter().map(change).chain(self.flannel()?).chain(self.setup()?).collect())
+    }
+
+    /// Compares what the coordinator updates besides kubeadm's ConfigMaps.
+    fn setup(&self) -> Result<Vec<Change>, StepError> {
+        let (setup, record) = (&self.role.setup, setup_record::read(self.client).map_err(api_error)?);
+        let has_other_key = record.get(ENCRYPTION_KEY) != setup.encryption.write_key().as_ref();
+        let found = [
+            ("stored Secrets", Vec::from_iter(has_other_key.then(|| "the encryption key".to_owned()))),
+            ("kube-proxy", KubeProxy::read(self.client, setup)?.differing_fields()?),
+            ("applied manifests", manifests::pending(&record, &setup.manifests)?),
+        ];
+        Ok(found
+            .into_iter()
+            .filter(|it| !it.1.is_empty())
+            .map(|(key, fields)| Change::drift(key, Class::Reload, fields))
+            .collect())
     }
 
     pub fn update(&self) -> Result<(), StepError> {
@@ -87,14 +109,23 @@ impl ClusterObjects<'_> {
             let list = |config: &Value| {
                 path.split('.').fold(config, |value, key| &value[key]).as_array().cloned().unwrap_or_default()
             };
-            let set = |config: &Value| BTreeSet::from_iter(list(config).iter().map(canonical));
-            if set(&stored) != set(&wanted) {
+            let set = |entries: &[Value]| BTreeSet::from_iter(entries.iter().map(canonical));
+            let kept =
+                list(&stored).into_iter().filter(|it| path.ends_with("Volumes") && !is_managed_volume(it));
+            let entries = Vec::from_iter(kept.chain(list(&wanted)));
+            if set(&list(&stored)) != set(&entries) {
                 let field = path.split('.').try_fold(&mut stored, |value, key| {
                     (value.is_object() || value.is_null()).then(|| &mut value[key])
                 });
-                *field.ok_or_else(invalid)? = list(&wanted).into();
+                *field.ok_or_else(invalid)? = entries.into();
                 fields.push(path.to_owned());
             }
+        }
+        if let Some(is_enabled) = KubeProxy::read(self.client, &self.role.setup)?.is_enabled()
+            && (stored["proxy"]["disabled"] == true) == is_enabled
+        {
+            stored["proxy"] = serde_json::json!({ "disabled": !is_enabled });
+            fields.push("proxy.disabled".into());
         }
         Ok(Update { name, key, text: render::document_of(stored), fields })
     }
@@ -110,7 +141,7 @@ impl ClusterObjects<'_> {
     fn flannel(&self) -> Result<Option<Change>, StepError> {
         let Kubernetes { flannel: wanted, images, .. } = &self.role.kubernetes;
         let running = flannel::running(self.client).map_err(api_error)?;
-        let Some(running) = running.filter(|_| images.addons.iter().any(|name| name == "flannel")) else {
+        let Some(running) = running.filter(|_| images.has_addon("flannel")) else {
             return Ok(None);
         };
         let field = match wanted.backend {
@@ -127,4 +158,9 @@ impl ClusterObjects<'_> {
 /// Returns a text that is equal for equal list entries, whatever the order of their keys.
 fn canonical(entry: &Value) -> String {
     entry.as_str().map_or_else(|| format!("{}={}", entry["name"], entry["value"]), str::to_owned)
+}
+
+/// Whether a volume or a volume mount comes from the cluster file, and not from a manual edit.
+pub fn is_managed_volume(entry: &Value) -> bool {
+    entry["name"].as_str().is_some_and(|name| name.starts_with(render::VOLUME_PREFIX))
 }

@@ -164,6 +164,10 @@ impl Snapshotter<'_> {
         else {
             return Ok(());
         };
+        // The secrets file holds these keys. Next to the snapshot, they would let anyone with a copy decrypt it.
+        if file == model::paths::ENCRYPTION_CONFIG {
+            return Ok(());
+        }
         let file = Path::new(file);
         let keys = self.host.read(file).map_err(|error| StepError::file("read", file, &error))?;
         let keys = keys.ok_or_else(|| {

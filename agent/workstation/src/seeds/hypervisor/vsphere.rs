@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::shared::{machine, quoted, text};
-use crate::cluster_file::Cluster;
+use crate::cluster_file::{Cluster, Node};
 use crate::secrets::Secrets;
 use crate::seeds::seed::Seed;
 use crate::seeds::{self, Output, RenderError};
@@ -23,11 +23,17 @@ pub fn outputs(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Resu
     let mut outputs = vec![text("vsphere/deploy.sh", include_str!("deploy.sh"))];
     let mut list = String::new();
     for node in &cluster.nodes {
-        let seed = seeds::seed_of(cluster, secrets, node)?;
+        let (seed, lacks_manifests) = fitting_seed(cluster, secrets, node)?;
         writeln!(list, "{} {} {} {}", node.name, machine(cluster, &node.name), node.mac, seed.instance_id)
             .expect("writing to a String cannot fail");
         if only.is_some_and(|name| node.name.as_str() != name) {
             continue;
+        }
+        if lacks_manifests {
+            eprintln!(
+                "kindling: warning: the manifests do not fit into the guestinfo of {0}; after that node has booted, run `kindling apply --cluster --direct {0}`",
+                node.name
+            );
         }
         for (key, value) in [("metadata", metadata(&seed)), ("userdata", seed.user_data.expose().to_owned())]
         {
@@ -42,6 +48,21 @@ pub fn outputs(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Resu
     }
     outputs.push(text("vsphere/settings", settings(cluster, &list)));
     Ok(outputs)
+}
+
+/// Returns the node's seed, and whether the manifests had to be left out. The node API can deliver them later.
+fn fitting_seed(cluster: &Cluster, secrets: &Secrets, node: &Node) -> Result<(Seed, bool), RenderError> {
+    let (mut role, api) =
+        (seeds::role_file(cluster, secrets, node), seeds::node_api::config(cluster, secrets, node)?);
+    let seed = Seed::new(cluster, node, &role, api.as_ref());
+    if api.is_none()
+        || role.setup.manifests.is_empty()
+        || STANDARD.encode(seed.user_data.expose()).len() <= LONGEST
+    {
+        return Ok((seed, false));
+    }
+    role.setup.manifests.clear();
+    Ok((Seed::new(cluster, node, &role, api.as_ref()), true))
 }
 
 /// The metadata with the network in it, because guestinfo has no `network-config`.

@@ -15,7 +15,7 @@ use self::refused::{
     Refusal, not_a_flag, refused_by_api_server, refused_by_controller_manager, refused_by_etcd,
     refused_by_scheduler,
 };
-use crate::paths::{PKI, SCHEDULER_CONF};
+use crate::paths::{AUDIT_LOGS, COMPONENT_FILES, PKI, SCHEDULER_CONF};
 use crate::ports::{self, NODE_PORTS, PROXY_STATS, WAITING_ROOM};
 use crate::role::components::{Component, Objection, objections};
 use crate::role::types::KubernetesVersion;
@@ -28,10 +28,10 @@ use crate::text::input::Section;
 pub struct Arguments {
     /// Extra flags for the API server, such as audit logging, OIDC or admission flags. Omit the leading dashes.
     /// In a running cluster, `kindling apply --cluster` changes the flags on one node at a time. Any
-    /// file that a flag refers to must be under /etc/kubernetes/pki or /etc/ssl/certs, which the API server pod can
-    /// read. Do not put secrets here: every user on a control plane node can see process arguments. Flags that
+    /// file that a flag refers to must be listed in `[[files]]` or `image_files`. These flags override those of
+    /// `[security]`. Do not put secrets here: every user on a control plane node can see process arguments. Flags that
     /// kubeadm uses to connect the cluster components are rejected.
-    #[cfg_attr(feature = "schema", schemars(example = BTreeMap::from([("audit-log-path", "-"), ("event-ttl", "24h")]), transform = flag_names, extend(
+    #[cfg_attr(feature = "schema", schemars(example = BTreeMap::from([("event-ttl", "24h")]), transform = flag_names, extend(
         "default" = {},
         "x-source" = "https://kubernetes.io/docs/reference/command-line-tools-reference/kube-apiserver/ (kubeadm's apiServer.extraArgs)"
     )))]
@@ -77,6 +77,16 @@ pub struct Arguments {
 }
 
 impl Arguments {
+    /// Returns each component with the name of its table and its flags.
+    pub fn tables(&self) -> [(Component, &'static str, &BTreeMap<String, String>); 4] {
+        [
+            (Component::ApiServer, "api_server_args", &self.api_server_args),
+            (Component::ControllerManager, "controller_manager_args", &self.controller_manager_args),
+            (Component::Scheduler, "scheduler_args", &self.scheduler_args),
+            (Component::Etcd, "etcd_args", &self.etcd_args),
+        ]
+    }
+
     /// Reads the tables of flags. The version is `None` if it could not be read.
     pub fn read(s: &mut Section<'_, '_>, version: Option<KubernetesVersion>) -> Self {
         let mut table = |key: &str, component| {
@@ -133,7 +143,10 @@ pub fn flags(
             refuse_lost_leases(&s, &arguments);
         }
         Component::Scheduler => refuse_lost_leases(&s, &arguments),
-        Component::Etcd => refuse_short_elections(&s, &arguments),
+        Component::Etcd => {
+            refuse_short_elections(&s, &arguments);
+            refuse_other_metrics_urls(&s, &arguments);
+        }
     }
     for Objection { flag, message, remedy, stops } in
         version.map_or_else(Vec::new, |version| objections(component, &arguments, version))
@@ -185,7 +198,8 @@ fn refuse_lost_trust(s: &Section<'_, '_>, arguments: &BTreeMap<String, String>) 
 /// The host directories and files that kubeadm mounts into the component's pod (see
 /// cmd/kubeadm/app/phases/controlplane/volumes.go); `None` if the component may have others.
 fn seen_by(component: Component) -> Option<&'static [&'static str]> {
-    const TRUST: [&str; 5] = [
+    const TRUST: [&str; 6] = [
+        COMPONENT_FILES,
         PKI,
         "/etc/ssl/certs",
         "/etc/ca-certificates",
@@ -194,7 +208,7 @@ fn seen_by(component: Component) -> Option<&'static [&'static str]> {
     ];
     match component {
         Component::ApiServer | Component::ControllerManager => Some(&TRUST),
-        Component::Scheduler => Some(&[SCHEDULER_CONF]),
+        Component::Scheduler => Some(&[COMPONENT_FILES, SCHEDULER_CONF]),
         Component::Etcd => None,
     }
 }
@@ -211,11 +225,11 @@ fn refuse_unseen_files(s: &Section<'_, '_>, component: Component, arguments: &BT
     };
     for (flag, value) in arguments.iter().filter(|(flag, _)| *flag != ORIGINS) {
         if component == Component::ApiServer && flag == LOG {
-            if value != "-" {
+            if value != "-" && Path::new(value).parent() != Some(AUDIT_LOGS.as_ref()) {
                 s.error(
                     flag,
                     "the audit log file would be written inside the API server container and lost with that container",
-                    "use \"-\" to send the audit log to the container log on the node",
+                    format!("use a file in {AUDIT_LOGS}, or \"-\" for the container log"),
                 );
             }
         } else if let Some(path) = value.split(',').find(|path| path.starts_with('/') && !has(path)) {
@@ -224,7 +238,7 @@ fn refuse_unseen_files(s: &Section<'_, '_>, component: Component, arguments: &BT
                 format!(
                     "{path} is not mounted in the {component} pod, and {component} exits if a file is missing"
                 ),
-                format!("use a file in {}, which is mounted from the node into the pod", seen[0]),
+                format!("add the file to [[files]], and use {COMPONENT_FILES}/NAME"),
             );
         }
     }
@@ -371,6 +385,19 @@ fn refuse_short_elections(s: &Section<'_, '_>, arguments: &BTreeMap<String, Stri
             s.error(ELECTION, "must be set together with heartbeat-interval", REMEDY);
         }
         _ => {}
+    }
+}
+
+/// All members share the value, and the probes and the agent use plain HTTP on the loopback address.
+fn refuse_other_metrics_urls(s: &Section<'_, '_>, arguments: &BTreeMap<String, String>) {
+    const FLAG: &str = "listen-metrics-urls";
+    let allowed = ["127.0.0.1", "0.0.0.0"].map(|address| format!("http://{address}:{}", ports::ETCD_METRICS));
+    if arguments.get(FLAG).is_some_and(|url| !allowed.contains(url)) {
+        s.error(
+            FLAG,
+            format!("must be {}, which work on every etcd member", allowed.join(" or ")),
+            "set `etcd` in [metrics] instead",
+        );
     }
 }
 

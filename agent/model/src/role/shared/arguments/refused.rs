@@ -54,7 +54,7 @@ const SCHEDULERS: [&str; 4] =
 
 /// Flags by which etcd's members find and trust one another. kubeadm gives them, or Kindling on etcd's own machines
 /// (kubeadm's cmd/kubeadm/app/phases/etcd/local.go).
-const MEMBERS: [&str; 18] = [
+const MEMBERS: [&str; 17] = [
     "advertise-client-urls",
     "cert-file",
     "client-cert-auth",
@@ -65,7 +65,6 @@ const MEMBERS: [&str; 18] = [
     "initial-cluster-token",
     "key-file",
     "listen-client-urls",
-    "listen-metrics-urls",
     "listen-peer-urls",
     "name",
     "peer-cert-file",
@@ -138,10 +137,6 @@ pub fn refused_by_controller_manager(name: &str) -> Option<Refusal> {
 pub fn refused_by_scheduler(name: &str) -> Option<Refusal> {
     match name {
         "leader-elect" => Some(LEADER),
-        "config" => Some((
-            "refers to a file that is not mounted in the scheduler container",
-            "remove this flag; if a setting has an equivalent flag, set that flag here",
-        )),
         _ => SCHEDULERS.contains(&name).then_some(FOUND_BY),
     }
 }

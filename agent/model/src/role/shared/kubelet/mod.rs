@@ -41,6 +41,11 @@ impl KubeletSettings {
         s.section(key).map_or_else(Self::default, |section| Self(read::settings(section, scope, version)))
     }
 
+    /// Sets a top-level field, unless the operator has set it.
+    pub fn set_default(&mut self, field: &str, value: impl Into<Value>) {
+        self.0.entry(field).or_insert(value.into());
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -65,7 +70,8 @@ impl KubeletSettings {
     }
 }
 
-fn merge(into: &mut Table, from: &Table) {
+/// Merges tables key by key, and replaces any other value.
+pub fn merge(into: &mut Table, from: &Table) {
     for (key, value) in from {
         match (into.get_mut(key), value) {
             (Some(Value::Table(into)), Value::Table(from)) => merge(into, from),

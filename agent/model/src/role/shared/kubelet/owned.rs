@@ -72,7 +72,7 @@ const OWNED: &[(&[&str], &str, &str)] = &[
     (
         &["serverTLSBootstrap"],
         "the kubelet would wait for a serving certificate that is never approved, so kubectl logs and exec would fail",
-        "remove this key",
+        "set kubelet_certificates = true in [security] instead",
     ),
     (
         &["tlsCertFile", "tlsPrivateKeyFile"],

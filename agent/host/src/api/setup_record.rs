@@ -1,0 +1,46 @@
+//! The ConfigMap `kube-system/kindling-setup`, which records what has been done for the whole cluster.
+//!
+//! It is stored in etcd, so after a restore it describes the restored data.
+
+use std::collections::BTreeMap;
+
+use super::objects::{ConfigMap, Metadata, Patch};
+use super::paths::KUBE_SYSTEM;
+use super::read::Reader;
+use super::write::Writer;
+use crate::kube::KubeError;
+
+const NAME: &str = "kindling-setup";
+const VERSION: (&str, &str) = ("version", "1");
+
+/// The name of the key with which all Secrets were last written. Every API server can read with that key.
+pub const ENCRYPTION_KEY: &str = "encryption-key";
+/// The paths of kube-proxy's settings that the cluster file has changed from their defaults, separated by commas.
+pub const KUBE_PROXY: &str = "kube-proxy";
+/// Precedes the name of a node that `kindling render --node` has added since the last apply. The value is its address.
+pub const NODE: &str = "node.";
+/// Precedes the name of an applied manifest. The value is JSON.
+pub const MANIFEST: &str = "manifest.";
+/// Precedes the name of a manifest that could not be applied. The value is the error.
+pub const MANIFEST_ERROR: &str = "error.";
+
+pub type Record = BTreeMap<String, String>;
+
+pub fn read(api: &impl Reader) -> Result<Record, KubeError> {
+    let record = api.find_config_map(KUBE_SYSTEM, NAME)?.map(|it| it.data).unwrap_or_default();
+    if record.get(VERSION.0).is_some_and(|version| version != VERSION.1) {
+        return Err(KubeError::Client(format!("the ConfigMap {KUBE_SYSTEM}/{NAME} needs a newer Kindling")));
+    }
+    Ok(record)
+}
+
+/// Sets one entry, or removes it if `value` is `None`.
+pub fn set(api: &impl Writer, key: &str, value: Option<String>) -> Result<(), KubeError> {
+    let data = [(VERSION.0.to_owned(), VERSION.1.to_owned())].into();
+    api.create_if_absent(&ConfigMap { metadata: Metadata::new(Some(KUBE_SYSTEM), NAME), data })?;
+    api.patch_config_map(
+        KUBE_SYSTEM,
+        NAME,
+        &Patch { data: [(key.to_owned(), value)].into(), ..Patch::default() },
+    )
+}

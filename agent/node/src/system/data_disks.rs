@@ -1,0 +1,177 @@
+//! Finds, formats and mounts the data disks.
+//!
+//! The mounts are transient units. Both the agent and the kubelet's start check create them, so the role file is the only
+//! state.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use super::files;
+use host::error::StepError;
+use host::{Command, CommandError, Host, exists, read_text};
+use model::file_spec::FileSpec;
+use model::paths::FORMATTING;
+use model::role::shared::{Disk, Filesystem};
+
+/// A blank disk has no known signature, and only zeros in this many bytes at each end.
+const BLANK_BYTES: u64 = 1 << 20;
+const TIMEOUT: Duration = Duration::from_secs(600);
+const ATTACH: &str =
+    "attach the disk to the VM, or correct `disks` and run `kindling apply --cluster --direct NODE`";
+
+#[derive(Deserialize)]
+pub struct Device {
+    path: String,
+    serial: Option<String>,
+    size: u64,
+    mountpoints: Vec<Option<String>>,
+}
+
+impl Device {
+    pub fn is_mounted_at(&self, disk: &Disk) -> bool {
+        self.mountpoints.iter().flatten().any(|path| *path == disk.mount)
+    }
+}
+
+pub fn find(host: &dyn Host, disk: &Disk) -> Result<Device, StepError> {
+    #[derive(Deserialize)]
+    struct Listing {
+        blockdevices: Vec<Device>,
+    }
+    let list =
+        Command::query("lsblk", ["--json", "--bytes", "--nodeps", "--output=PATH,SERIAL,SIZE,MOUNTPOINTS"]);
+    let listing: Listing = serde_json::from_str(&host.run(&list)?.stdout)
+        .map_err(|error| StepError::transient(format!("cannot read the output of lsblk: {error}"), ATTACH))?;
+    let target =
+        disk.device.as_ref().and_then(|link| host.run(&Command::query("readlink", ["-e", link])).ok());
+    let (mut found, others): (Vec<Device>, _) =
+        listing.blockdevices.into_iter().partition(|it| match &disk.serial {
+            Some(serial) => it.serial.as_ref().is_some_and(|own| own.trim() == serial),
+            None => target.as_ref().is_some_and(|target| target.stdout.trim() == it.path),
+        });
+    if found.len() > 1 {
+        return Err(StepError::permanent(
+            format!("{disk} is ambiguous: {} disks match", found.len()),
+            "give each disk a unique serial number, or set `device`",
+        ));
+    }
+    found.pop().ok_or_else(|| {
+        let (what, mut known) = match disk.device.as_ref().and_then(|link| link.rsplit_once('/')) {
+            Some((directory, _)) => ("links", host.list(directory.as_ref()).unwrap_or_default()),
+            None => ("serial numbers", others.into_iter().filter_map(|it| it.serial).collect()),
+        };
+        known.retain(|name| !name.contains("-part"));
+        StepError::transient(
+            format!("{disk} is not attached; the node has these {what}: [{}]", known.join(", ")),
+            ATTACH,
+        )
+    })
+}
+
+/// Mounts the disk unless it is mounted. With `may_format`, first creates the file system on a blank disk.
+pub fn mount(host: &dyn Host, disk: &Disk, may_format: bool) -> Result<(), StepError> {
+    let device = find(host, disk)?;
+    if device.is_mounted_at(disk) {
+        return Ok(());
+    }
+    let refuse = |what: String| {
+        StepError::permanent(
+            format!("{disk} ({}) {what}; it was neither formatted nor mounted", device.path),
+            "attach a blank disk and run `kindling node restart kindling NODE`, or correct `disks` and run `kindling apply --cluster --direct NODE`",
+        )
+    };
+    if let Some(other) = device.mountpoints.iter().flatten().next() {
+        return Err(refuse(format!("is in use at {other}")));
+    }
+    if !host
+        .list(disk.mount.as_ref())
+        .map_err(|error| StepError::file("read", disk.mount.as_ref(), &error))?
+        .is_empty()
+        && !find(host, disk)?.is_mounted_at(disk)
+    {
+        return Err(StepError::permanent(
+            format!("mounting {disk} would hide the files in {}", disk.mount),
+            "set another `mount`, and run `kindling apply --cluster --direct NODE`. A pod can then move the files",
+        ));
+    }
+    let wanted = disk.filesystem.name();
+    let printed = host
+        .run(&Command::query("wipefs", ["--no-act", "--noheadings", "--output=TYPE", &device.path]))?
+        .stdout;
+    let mut signatures = Vec::from_iter(printed.split_whitespace());
+    signatures.dedup();
+    let has_filesystem = signatures == [wanted];
+    if !has_filesystem && !signatures.is_empty() {
+        return Err(refuse(format!("contains {} instead of {wanted}", signatures.join(", "))));
+    }
+    if !has_filesystem && !has_blank_ends(host, &device)? {
+        return Err(refuse("is not blank".into()));
+    }
+    // The marker holds the UUID of the new file system, so a disk that was swapped in meanwhile is not formatted.
+    // If mkfs has not written its superblock, nothing identifies the disk, and it must still be blank.
+    let marker = format!("{FORMATTING}/{}", model::role::types::sha256(&format!("{disk} {}", device.size)));
+    let unfinished = read_text(host, &marker)?;
+    if !may_format && (unfinished.is_some() || !has_filesystem) {
+        return Err(StepError::transient(
+            format!("{disk} has not been formatted"),
+            "run `kindling node status NODE`",
+        ));
+    }
+    let uuid =
+        || host.run(&Command::query("wipefs", ["--no-act", "--noheadings", "--output=UUID", &device.path]));
+    if !has_filesystem || (unfinished.is_some() && unfinished.as_deref() == Some(uuid()?.stdout.trim())) {
+        format(host, disk, &device, &marker, unfinished)?;
+    }
+    if exists(host, &marker)? {
+        files::remove(host, &marker)?;
+        host.sync();
+    }
+    let command =
+        Command::new("systemd-mount", ["--collect", &format!("--type={wanted}"), &device.path, &disk.mount]);
+    match host.run(&command.timeout(TIMEOUT)) {
+        Err(error) if !find(host, disk)?.is_mounted_at(disk) => Err(StepError::transient(
+            format!("cannot mount {disk}: {error}"),
+            "run `kindling node dmesg NODE` for the cause",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn has_blank_ends(host: &dyn Host, device: &Device) -> Result<bool, StepError> {
+    for offset in [0, device.size.saturating_sub(BLANK_BYTES)] {
+        let args = [
+            &format!("--bytes={BLANK_BYTES}"),
+            &format!("--ignore-initial={offset}:0"),
+            &device.path,
+            "/dev/zero",
+        ];
+        match host.run(&Command::query("cmp", args)) {
+            Err(CommandError::Failed { output, .. }) if output.stderr.is_empty() => return Ok(false),
+            compared => drop(compared?),
+        }
+    }
+    Ok(true)
+}
+
+fn format(
+    host: &dyn Host,
+    disk: &Disk,
+    device: &Device,
+    marker: &str,
+    uuid: Option<String>,
+) -> Result<(), StepError> {
+    let uuid =
+        uuid.or(read_text(host, "/proc/sys/kernel/random/uuid")?).unwrap_or_default().trim().to_owned();
+    files::write(host, &FileSpec::public(marker, &uuid))?;
+    log::info!("creating an {} file system on {disk}", disk.filesystem.name());
+    let command = match disk.filesystem {
+        Filesystem::Ext4 => Command::new("mkfs.ext4", ["-q", "-F", "-m0", "-U", &uuid, &device.path]),
+        Filesystem::Xfs => {
+            Command::new("mkfs.xfs", ["-q", "-f", "-m", &format!("uuid={uuid}"), &device.path])
+        }
+    };
+    host.run(&command.timeout(TIMEOUT))?;
+    host.sync();
+    Ok(())
+}
