@@ -187,3 +187,13 @@ fn without_an_answer_of_the_cluster_a_good_token_of_the_secrets_is_taken_and_an_
     assert!(said.contains("--server") && said.contains("`kindling secrets renew`"), "{said}");
     assert!(!scratch.path("seeds").exists());
 }
+
+#[test]
+fn fallback_token_comes_with_a_warning_if_the_cluster_deletes_it() {
+    let (scratch, _) = folder(Duration::hours(1));
+    let path = scratch.path("cluster.toml");
+    let file = std::fs::read_to_string(&path).unwrap();
+    std::fs::write(path, file + "\n[security]\ndelete_bootstrap_tokens = true\n").unwrap();
+    let (output, said) = render(&scratch, &[]);
+    assert!(output.status.success() && said.contains("is deleted once all nodes have joined"), "{said}");
+}

@@ -164,7 +164,8 @@ hardened_replace() {
     key=$(newest_key)
     power off master3
     expect "a key is added" 0 secrets rotate-encryption-key
-    within "the seed is rendered" 60 exits_with 0 render --node master3
+    expect "the seed is rendered during the failover" 0 render --node master3
+    output_has 'created in the cluster'
     power new-disk master3
     eventually "the node becomes ready" 1 on_workstation kindling status --watch 10m
     eventually "its API server stores a Secret" 5 api_at "${address[master3]}:6443" create secret generic replaced

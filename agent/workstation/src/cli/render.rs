@@ -207,7 +207,13 @@ fn token_for(
     check: IdentityCheck,
 ) -> Result<Option<token::Created>, CliError> {
     let now = OffsetDateTime::now_utc();
-    let error = match token::create(cluster, secrets, node, access, now) {
+    let create = || token::create(cluster, secrets, node, access, now);
+    // If the replaced node has just been powered off, the first request can be lost in the failover.
+    let created = create().or_else(|error| match error {
+        TokenError::Silent { .. } if cluster.setup.delete_bootstrap_tokens => create(),
+        _ => Err(error),
+    });
+    let error = match created {
         Ok(made) => {
             println!(
                 "token     {} created in the cluster, expires at {}",
@@ -248,8 +254,11 @@ fn token_for(
             ),
         )),
         end => {
-            let life = end
+            let mut life = end
                 .map_or_else(|| "never expires".to_owned(), |end| format!("expires at {}", Timestamp(end)));
+            if cluster.setup.delete_bootstrap_tokens {
+                life += " but is deleted once all nodes have joined";
+            }
             eprintln!(
                 "kindling: {error}\n  the seed of {} uses the bootstrap token from the secrets file, which {life}; if the cluster is already bootstrapped, {REACH_THE_API}",
                 node.name
