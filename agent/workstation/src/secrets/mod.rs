@@ -5,6 +5,7 @@ pub mod components;
 pub mod kubeconfig;
 pub mod new;
 pub mod node_api;
+mod passwords;
 pub mod recover;
 pub mod sealed;
 
@@ -20,6 +21,7 @@ use crate::cluster_file::Cluster;
 use crate::files::FileError;
 use crate::secrets::components::ComponentSecrets;
 use crate::secrets::node_api::NodeApiSecrets;
+use crate::secrets::passwords::{check_registries, check_s3_key, read_registries, read_s3_key};
 use crate::secrets::sealed::{Recipients, SecretsFile};
 use model::identity::{Identity, Part};
 use model::pki::{self, Flaw, KeyPairPem, Pair, PkiError};
@@ -41,7 +43,6 @@ const RESTORE_FILE: &str = "restore the file from a backup, or move it elsewhere
                     a running cluster accepts only its own keys";
 const ONE_CERTIFICATE: &str = "specify exactly one certificate here, and its private key in the matching `_key` entry; if the certificate \
                                is lost, restore the file from a backup: a running cluster accepts only its own keys";
-const REGISTRY: &str = "add [registries.\"HOST\"] password = \"...\"";
 
 /// How expired secrets are treated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -359,83 +360,6 @@ fn read_machines_password(mut s: Section<'_, '_>, lengths: RangeInclusive<usize>
     let password = read_password(&mut s, "password", lengths, RESTORE_FILE);
     s.finish();
     password
-}
-
-fn read_registries(mut s: Section<'_, '_>) -> BTreeMap<String, Option<Secret>> {
-    let mut registries = BTreeMap::new();
-    for host in s.keys() {
-        let Some(mut section) = s.section(&host) else { continue };
-        let password: Option<Secret> = section.required_secret("password", REGISTRY);
-        if password.as_ref().is_some_and(|p| {
-            p.expose().is_empty() || !p.expose().bytes().all(|b| b.is_ascii_graphic() || b == b' ')
-        }) {
-            section.error(
-                "password",
-                "the password is empty or contains characters other than printable ASCII",
-                "change the registry user's password, or use a dedicated access token",
-            );
-        }
-        section.finish();
-        registries.insert(host, password);
-    }
-    registries
-}
-
-/// Checks that every user in the cluster file has a password here, and every password a user there.
-fn check_registries(root: &Section<'_, '_>, cluster: &Cluster, passwords: &BTreeMap<String, Option<Secret>>) {
-    for registry in &cluster.registries {
-        if registry.username.is_some() && !passwords.contains_key(&registry.host) {
-            root.error(
-                "registries",
-                format!(
-                    "missing password for registry {}, which has a `username` in the cluster file",
-                    registry.host
-                ),
-                format!("add [registries.\"{}\"] password = \"...\"", registry.host),
-            );
-        }
-    }
-    for host in passwords.keys() {
-        if !cluster.registries.iter().any(|r| r.host == *host && r.username.is_some()) {
-            root.error(
-                "registries",
-                format!("registry {host} has a password, but no `username` in the cluster file"),
-                format!("add [[registries]] host = \"{host}\" and its `username` to the cluster file, or remove the password from this file"),
-            );
-        }
-    }
-}
-
-fn read_s3_key(mut s: Section<'_, '_>) -> Option<Secret> {
-    let key: Option<Secret> = s.required_secret("secret_key", "specify the S3 secret access key");
-    if key
-        .as_ref()
-        .is_some_and(|key| key.expose().is_empty() || !key.expose().bytes().all(|b| b.is_ascii_graphic()))
-    {
-        s.error(
-            "secret_key",
-            "the secret access key is empty or contains invalid characters",
-            "copy the secret access key from the service that issued it",
-        );
-    }
-    s.finish();
-    key
-}
-
-fn check_s3_key(root: &Section<'_, '_>, cluster: &Cluster, is_there: bool) {
-    if cluster.snapshots.s3.is_some() && !is_there {
-        root.error(
-            "s3",
-            "the [s3] table is missing, but the cluster file configures an S3 bucket for snapshots",
-            "add [s3] secret_key = \"...\" with the secret for the `access_key` in the cluster file",
-        );
-    } else if cluster.snapshots.s3.is_none() && is_there {
-        root.error(
-            "s3",
-            "the [s3] table is set, but the cluster file configures no S3 bucket",
-            "add [snapshots.s3] to the cluster file, or remove [s3] from this file",
-        );
-    }
 }
 
 struct Pki {
