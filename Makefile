@@ -56,7 +56,7 @@ test-build: node-build
 	image/cargo build --locked
 node-build:
 	image/build node
-e2e e2e-ha e2e-faults e2e-lifecycle e2e-apply e2e-addons e2e-security e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
+e2e e2e-ha e2e-faults e2e-lifecycle e2e-apply e2e-addons e2e-security e2e-networks e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
 
 .PHONY: image
 image: build ## Bake the node image: build/image/DISTRO/kindling.{qcow2,raw}
@@ -65,6 +65,23 @@ image: build ## Bake the node image: build/image/DISTRO/kindling.{qcow2,raw}
 .PHONY: ova
 ova: image ## Package the image for vSphere: build/image/DISTRO/kindling.{ova,ovf,vmdk}
 	image/ova
+
+.PHONY: package
+package: build ## Build the Debian package: build/package/kindling_ARCHITECTURE.deb
+	tools/package
+
+.PHONY: release release-build release-boot release-sign release-publish
+release: $(if $(PACKAGE),,package) ## Build, boot and sign the files of a release in build/release; needs RELEASE_KEY= and the options of image (root)
+	tools/release build boot sign
+# The release workflow runs the stages in separate jobs.
+release-build:
+	tools/release build
+release-boot:
+	tools/release boot
+release-sign:
+	tools/release sign
+release-publish:
+	tools/release publish
 
 .PHONY: test
 test: ## Run the unit tests, and test the dm-verity disk in QEMU, keepalived, HAProxy and etcd in namespaces, and clusters in nspawn containers
@@ -125,6 +142,16 @@ e2e-security: test-build test-tree ## Test the hardened profile, key rotation, c
 	HARDENED=1 tests/cluster/ha single form oidc unharden
 	HARDENED=1 tests/cluster/ha single form_with_manifests sync_manifests invalid_manifest change_kube_proxy host_settings
 	HARDENED=1 tests/cluster/ha single form_bare
+
+.PHONY: e2e-networks
+e2e-networks: test-build test-tree ## Test a dual-stack cluster with a second subnet and a DHCP worker (root)
+	HARDENED=1 tests/cluster/ha routed
+
+.PHONY: e2e-install
+e2e-install: package ## Install from git and from the package, then bake and boot without the checkout; test a Debian release (root)
+	tests/install/run git
+	tests/install/run package
+	tests/install/release debian
 
 .PHONY: e2e-addons
 e2e-addons: export TEST_IMAGE = build/image/addons

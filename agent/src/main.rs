@@ -17,7 +17,7 @@ use workstation::access::{ClusterAccess, in_cluster_directory, is_cluster_file};
 #[derive(Parser)]
 #[command(
     name = "kindling",
-    version,
+    version = env!("KINDLING_VERSION"),
     about = "Create and operate highly available Kubernetes clusters from one cluster file and an immutable node image"
 )]
 pub struct Cli {
@@ -189,7 +189,11 @@ fn run(cli: Cli) -> CliResult {
             "kindling: warning: --age-identity has no effect: this command reads no secrets file"
         );
     }
-    let cx = workstation::flags::Context { age_identity: cli.age_identity, command_line: command };
+    let cx = workstation::flags::Context {
+        age_identity: cli.age_identity,
+        command_line: command,
+        image_sources: include_bytes!(concat!(env!("OUT_DIR"), "/sources.tar")),
+    };
     match cli.command {
         Command::Workstation(command) => command.run(&cx),
         Command::Snapshot { what: Snapshot::Workstation(command) } => command.run(&cx),

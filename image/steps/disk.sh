@@ -133,7 +133,7 @@ describe() {
         "key=DISTRO=$DISTRO" "key=KUBERNETES=$KUBERNETES" "key=KUBERNETES_VERSION=$KUBERNETES_VERSION"
         "material=docs/image.md=$ROOT/docs/image.md"
         "material=agent=$AGENT" "material=image=$IMAGE" "material=packages=$OUT/manifest.json" "material=mkosi-tools=$TOOLS/var/lib/dpkg/status"
-        "revision=$(git -c safe.directory="$ROOT" -C "$ROOT" log -1 --format=%H -- "${inputs[@]}" 2>/dev/null || true)")
+        "revision=$(last_commit "${inputs[@]}" | cut -d ' ' -f 2)")
     if [[ $KUBERNETES == dir ]]; then
         for folder in bin cni addons; do options+=("material=kubernetes/$folder=$KUBERNETES_DIR/$folder"); done
     fi

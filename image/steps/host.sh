@@ -3,13 +3,17 @@
 
 # The only packages that are installed on the host, and only those that are missing. Everything else comes from
 # the tools tree.
-host_packages() {
-    local missing=() package
-    local wanted=(apt ca-certificates curl debian-archive-keyring dpkg fdisk python3 tar util-linux xz-utils zstd)
+missing_host_packages() {
+    local package
     # An installed mkosi that is new enough brings its own dependencies.
-    for package in "${wanted[@]}"; do
-        dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'install ok installed' || missing+=("$package")
+    for package in apt ca-certificates curl debian-archive-keyring dpkg fdisk python3 tar util-linux xz-utils zstd; do
+        dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'install ok installed' || echo "$package"
     done
+}
+
+host_packages() {
+    local missing
+    mapfile -t missing < <(missing_host_packages)
     ((${#missing[@]})) || return 0
     say "installing packages on this host: ${missing[*]}"
     [[ $EUID == 0 ]] || die "install these packages first: ${missing[*]}"

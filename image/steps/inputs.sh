@@ -98,10 +98,19 @@ digest() { # [-L] PATH...
     printf '%s\n' "$sum"
 }
 
+# Prints "TIME COMMIT", or nothing outside a clone. In the copy that `kindling image build` unpacks, agent/build.rs has listed both.
+last_commit() { # PATH...
+    if [[ -f $ROOT/commits ]]; then
+        awk -v paths=" $* " 'index(paths, " " $1 " ") { print $2, $3 }' "$ROOT/commits" | sort -n | tail -n 1
+    else
+        git -c safe.directory="$ROOT" -C "$ROOT" log -1 --format='%ct %H' -- "$@" 2>/dev/null || true
+    fi
+}
+
 # When the newest of some inputs was committed: the time that files of the image bear, and the part of its version that
 # grows.
 epoch() { # PATH...
-    git -c safe.directory="$ROOT" -C "$ROOT" log -1 --format=%ct -- "$@" 2>/dev/null | grep . || echo "${SOURCE_DATE_EPOCH-}" | grep . ||
+    last_commit "$@" | cut -d ' ' -f 1 | grep . || echo "${SOURCE_DATE_EPOCH-}" | grep . ||
         # Not a clone.
         (cd "$ROOT" && find "$@" -type f -printf '%Ts\n' | sort -n | tail -n 1)
 }

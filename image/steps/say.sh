@@ -1,8 +1,11 @@
 # shellcheck shell=bash
 # Logging and error reporting for `image/bake` and `image/ova`. PROGRAM is the script's name.
 
-say() { printf '[%4ds] %s\n' "$SECONDS" "$*" | masked >&2; }
-die() { printf '%s: %s\n' "$PROGRAM" "$*" | masked >&2; exit 1; }
+# `kindling image build` sets KINDLING_COMMAND to its command line.
+SHOWN_PROGRAM=${KINDLING_COMMAND:+kindling} SHOWN_PROGRAM=${SHOWN_PROGRAM:-${PROGRAM-}}
+
+say() { printf '[%4ds] %s\n' "$SECONDS" "$*" | masked | as_flags >&2; }
+die() { printf '%s: %s\n' "$SHOWN_PROGRAM" "$*" | masked | as_flags >&2; exit 1; }
 # The URL of a proxy or mirror may contain a password.
 masked() { sed -E 's|(://)[^/[:space:]]+@|\1...@|g'; }
 
@@ -23,8 +26,20 @@ OPTIONS=(DISTRO KUBERNETES KUBERNETES_DIR KUBERNETES_VERSION KUBERNETES_MIRROR A
 # By which whatever fetches goes where PROXY= is not given.
 PROXIES=(http_proxy https_proxy no_proxy HTTP_PROXY HTTPS_PROXY NO_PROXY)
 
+# Under `kindling image build`, replaces the options in a message by their flags.
+as_flags() {
+    [[ -n ${KINDLING_COMMAND-} ]] || { cat && return; }
+    local name flag script='s/\b(TREE_ONLY|UPDATE|UPDATE_XZ|REFRESH)=1/\1=/g;'
+    for name in "${OPTIONS[@]}"; do
+        flag=${name#KINDLING_} flag=${flag//_/-} flag=--${flag,,}
+        script+="s/\b$name=([[:space:],:;.]( |$)|[[:space:]]|$)/$flag\1/g; s/\b$name=/$flag /g;"
+    done
+    sed -E "$script"
+}
+
 # Prints the command that repeats this call as root. sudo does not pass on the caller's variables.
 again() {
+    [[ -z ${KINDLING_COMMAND-} ]] || { echo "sudo $KINDLING_COMMAND" && return; }
     local name words=()
     for name in "${OPTIONS[@]}" "${PROXIES[@]}"; do
         [[ -z ${!name-} ]] || words+=("$name=${!name@Q}")

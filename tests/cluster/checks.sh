@@ -27,10 +27,15 @@ api_at() {
         --server "https://$server" --tls-server-name kubernetes "$@"
 }
 
+# A node without an entry in `address` uses DHCP.
+declare -A address6=()
+addresses_of() { echo "${address[$1]:-$(lease_of "$1")}${address6[$1]:+ ${address6[$1]}}"; } # NODE
+lease_of() { awk -v node="$1" '$4 == node { print $3 }' "$work/state/dhcp.leases"; } # NODE
+
 nodes_ready() {
     local got want
     got=$(kubectl get nodes -o jsonpath='{range .items[*]}{.metadata.name}{" "}{.status.addresses[?(@.type=="InternalIP")].address}{" "}{.status.conditions[?(@.type=="Ready")].status}{"\n"}{end}')
-    want=$(for node in "${nodes[@]}"; do echo "$node ${address[$node]} True"; done)
+    want=$(for node in "${nodes[@]}"; do echo "$node $(addresses_of "$node") True"; done)
     echo "$got"
     [[ $got == "$want" ]]
 }

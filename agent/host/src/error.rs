@@ -55,7 +55,7 @@ impl From<CommandError> for StepError {
     fn from(error: CommandError) -> Self {
         let remedy = match &error {
             CommandError::Start { .. } => {
-                "bake the image again with `make image`: this binary is missing from the image"
+                "bake the image again with `kindling image build`: this binary is missing from the image"
             }
             CommandError::Timeout { .. } => {
                 "check whether the node is starved of CPU or disk I/O; the operation is retried automatically"

@@ -5,6 +5,7 @@ pub mod atomic;
 mod capture;
 mod client_cache;
 mod command;
+pub mod dhcp;
 pub mod download;
 pub mod emulated;
 pub mod error;

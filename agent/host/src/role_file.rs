@@ -43,6 +43,12 @@ pub fn load(path: &Path) -> Result<(NodeSpec, Report), Report> {
     Err(report)
 }
 
+/// Adds what the role file lacks: the DHCP address and the scrubbed keys. Returns a description of each missing key.
+pub fn complete(spec: &mut NodeSpec, host: &dyn Host) -> Vec<String> {
+    spec.lease = crate::dhcp::lease(host, spec);
+    restore_keys(spec, host)
+}
+
 /// Restores the keys that were scrubbed from a control plane's role file, out of kubeadm's files. Returns the paths of
 /// those that are missing.
 pub fn restore_keys(spec: &mut NodeSpec, host: &dyn Host) -> Vec<String> {
@@ -74,7 +80,7 @@ pub fn restore_keys(spec: &mut NodeSpec, host: &dyn Host) -> Vec<String> {
 /// Loads the role file of a node that may have joined, with its keys from kubeadm's files.
 pub fn load_here(path: &Path, host: &dyn Host) -> Result<(NodeSpec, Report), Report> {
     let (mut spec, report) = load(path)?;
-    let missing = restore_keys(&mut spec, host);
+    let missing = complete(&mut spec, host);
     if missing.is_empty() {
         return Ok((spec, report));
     }

@@ -3,12 +3,12 @@
 //! The cluster's CA also signs the API servers' certificates, so a kubelet with any other name or address in its
 //! certificate could impersonate them. Kubernetes itself does not check the alternative names.
 
-use std::net::Ipv4Addr;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509CertificationRequest};
+
+use crate::role::types::KubeletAddresses;
 
 const NODES_GROUP: &str = "system:nodes";
 
@@ -37,12 +37,12 @@ pub enum Mismatch {
     #[error("the subject is not the requesting node")]
     Subject,
     #[error("the alternative names are not exactly the node's name and {0}")]
-    Names(Ipv4Addr),
+    Names(KubeletAddresses),
 }
 
 impl ServingRequest {
     /// `address_of` must not depend on anything that a kubelet can write, such as its Node.
-    pub fn check(&self, address_of: impl Fn(&str) -> Option<Ipv4Addr>) -> Result<(), Mismatch> {
+    pub fn check(&self, address_of: impl Fn(&str) -> Option<KubeletAddresses>) -> Result<(), Mismatch> {
         let node = self
             .username
             .strip_prefix("system:node:")
@@ -67,11 +67,10 @@ impl ServingRequest {
         {
             return Err(Mismatch::Subject);
         }
-        let (extensions, octets) =
-            (Vec::from_iter(request.requested_extensions().into_iter().flatten()), address.octets());
+        let extensions = Vec::from_iter(request.requested_extensions().into_iter().flatten());
         match (info.attributes(), &extensions[..]) {
             ([_], [ParsedExtension::SubjectAlternativeName(names)])
-                if names.general_names == [GeneralName::DNSName(node), GeneralName::IPAddress(&octets)] =>
+                if are_own(&names.general_names, node, address) =>
             {
                 Ok(())
             }
@@ -89,13 +88,20 @@ impl ServingRequest {
     }
 }
 
+/// The kubelet sorts the addresses as text, so either family may come first.
+fn are_own(names: &[GeneralName<'_>], node: &str, own: KubeletAddresses) -> bool {
+    let is_ipv4 = |name: &GeneralName<'_>| matches!(name, GeneralName::IPAddress([a, b, c, d]) if own.ipv4.contains([*a, *b, *c, *d].into()));
+    names.len() == 2 + usize::from(own.ipv6.is_some())
+        && names.contains(&GeneralName::DNSName(node))
+        && names.iter().any(is_ipv4)
+        && own.ipv6.is_none_or(|address| names.contains(&GeneralName::IPAddress(&address.octets())))
+}
+
 #[cfg(test)]
 mod tests {
     use rcgen::{CertificateParams, DnType, KeyPair};
 
     use super::*;
-
-    const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 11);
 
     fn request(subject: &str, names: &str) -> ServingRequest {
         let mut params =
@@ -113,8 +119,25 @@ mod tests {
     }
 
     #[test]
+    fn dual_stack_dhcp_node_gets_one_address_of_each_family() {
+        let is_approved =
+            |names| request("cp1", names).check(|_| "10.0.0.100-10.0.0.199,fd00::1".parse().ok()).is_ok();
+        assert!(is_approved("cp1 10.0.0.100 fd00::1") && is_approved("cp1 fd00::1 10.0.0.199"));
+        for names in [
+            "cp1 10.0.0.100",
+            "cp1 10.0.0.99 fd00::1",
+            "cp1 10.0.0.100 fd00::2",
+            "cp1 10.0.0.100 10.0.0.101",
+            "cp1 10.0.0.100 10.0.0.101 fd00::1",
+        ] {
+            assert!(!is_approved(names), "{names}");
+        }
+    }
+
+    #[test]
     fn only_the_nodes_own_name_and_address_are_approved() {
-        let check = |request: ServingRequest| request.check(|name| (name == "cp1").then_some(ADDRESS)).err();
+        let address = "10.0.0.11".parse().unwrap();
+        let check = |request: ServingRequest| request.check(|name| (name == "cp1").then_some(address)).err();
         let valid = || request("cp1", "cp1 10.0.0.11");
         assert_eq!(check(valid()), None);
         for names in [
@@ -126,7 +149,7 @@ mod tests {
             "cp1 10.0.0.11 10.0.0.10",
             "cp1 10.0.0.11 kubernetes",
         ] {
-            assert_eq!(check(request("cp1", names)), Some(Mismatch::Names(ADDRESS)), "{names}");
+            assert_eq!(check(request("cp1", names)), Some(Mismatch::Names(address)), "{names}");
         }
         let two_blocks = STANDARD.encode(STANDARD.decode(valid().request).unwrap().repeat(2));
         for (request, mismatch) in [

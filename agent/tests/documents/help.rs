@@ -56,6 +56,7 @@ fn every_flag_has_a_help_text() {
 #[test]
 fn every_command_that_changes_something_has_a_dry_run() {
     let read_only = [
+        "doctor",
         "check",
         "plan",
         "status",

@@ -15,7 +15,7 @@ use crate::support::here;
 
 /// Documents whose commands are run, in their order, in a folder of their own; all but the first begin with the lecture's
 /// cluster in it, and with the records of a formation.
-const RUN: [&str; 9] = [
+const RUN: [&str; 10] = [
     "docs/getting-started.md",
     "docs/README.md",
     "docs/nodes.md",
@@ -25,6 +25,7 @@ const RUN: [&str; 9] = [
     "docs/air-gap.md",
     "docs/vsphere.md",
     "docs/libvirt.md",
+    "docs/proxmox.md",
 ];
 
 /// Commands that need no machine.
@@ -44,7 +45,8 @@ const HARMLESS: [&str; 12] = [
 ];
 
 /// What `kindling render` writes, and a document has its reader run: it must be there by then.
-pub const RENDERED: [&str; 2] = ["seeds/vsphere/deploy.sh", "seeds/libvirt/define.sh"];
+pub const RENDERED: [&str; 3] =
+    ["seeds/proxmox/create.sh", "seeds/vsphere/deploy.sh", "seeds/libvirt/define.sh"];
 
 /// Runs something where there is no network: `render --node` would ask the cluster of an example for a token.
 static ALONE: LazyLock<Option<Vec<&str>>> = LazyLock::new(|| {

@@ -83,9 +83,14 @@ fn its_networkd_renderer_sets_address_route_and_servers() {
 fn network_settings_are_read_back_from_the_files_of_cloud_init() {
     let edit = r#"network = { mtu = 1400, search = ["b.test", "a.test"], dns = ["10.0.0.9", "10.0.0.8"] }
         nodes.node1.cards = [{ mac = "52:54:00:AA:00:01" }, { mac = "52:54:00:aa:00:02", address = "10.7.0.7/24" }]"#;
-    for interface in ["", "network.interface = 'ens3'"] {
-        let (scratch, cluster) =
-            (Scratch::new(), cluster(&cluster_file(&[new::EXAMPLES[1].1, edit, interface])));
+    let routed = crate::keys::networks::FILE;
+    for (base, interface) in [
+        (new::EXAMPLES[1].1, ""),
+        (new::EXAMPLES[1].1, "network.interface = 'ens3'"),
+        (&routed.replace("w1", "node1"), ""),
+        (&routed.replace("w2", "node1"), ""),
+    ] {
+        let (scratch, cluster) = (Scratch::new(), cluster(&cluster_file(&[base, edit, interface])));
         let node = cluster.node("node1").unwrap();
         let input = scratch.write("network-config", &seeds::seed::network_config(&cluster, node));
         let line = format!(

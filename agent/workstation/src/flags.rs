@@ -16,6 +16,8 @@ pub struct Context {
     pub age_identity: Option<PathBuf>,
     /// The whole command line, for the man pages.
     pub command_line: fn() -> clap::Command,
+    /// A tar archive of the scripts and files that bake the image.
+    pub image_sources: &'static [u8],
 }
 
 impl Context {

@@ -75,8 +75,24 @@ impl Diagnostic for TokenError {
     }
 }
 
-/// Makes a token; at most a few seconds for each address of the endpoint.
+/// Creates a token. Waits a few seconds at most for each address of the endpoint.
 pub fn create(
+    cluster: &Cluster,
+    secrets: &Secrets,
+    node: &Node,
+    access: &ApiAccess,
+    now: OffsetDateTime,
+) -> Result<Created, TokenError> {
+    let attempt = || create_once(cluster, secrets, node, access, now);
+    // If a replaced node has just been powered off, the first request can be lost in the failover. A cluster that deletes
+    // its tokens has no other token to fall back on.
+    attempt().or_else(|error| match error {
+        TokenError::Silent { .. } if cluster.setup.delete_bootstrap_tokens => attempt(),
+        _ => Err(error),
+    })
+}
+
+fn create_once(
     cluster: &Cluster,
     secrets: &Secrets,
     node: &Node,
@@ -105,7 +121,7 @@ pub fn create(
         true => setup_record::set(
             kube,
             &format!("{}{}", setup_record::NODE, node.name),
-            Some(node.address.ip().to_string()),
+            cluster.setup.kubelets.get(&node.name).map(ToString::to_string),
         ),
         false => Ok(()),
     };

@@ -58,7 +58,7 @@ END
 }
 
 mismatching_requests_stay_pending() {
-    local own=DNS:node1,IP:${address[node1]}
+    local own=DNS:node1,IP:${address[node1]}${address6[node1]:+,IP:${address6[node1]}}
     request_certificate with-vip "$own,IP:$vip"
     request_certificate other-name "DNS:master1,IP:${address[node1]}"
     request_certificate exact "$own"

@@ -74,13 +74,14 @@ fn by_key(Settings { role: file, network: links }: &Settings) -> BTreeMap<String
         control_plane,
         etcd,
     } = file;
-    let NodeNetwork { interface, mac, gateway, dns, search, mtu, cards } = links;
+    let NodeNetwork { interface, mac, gateway, gateway6, dns, search, mtu, cards } = links;
     let mut parts = vec![
         json!({ "name": cluster, "host_name": name, "role": role, "address": network.address, "mac": mac,
             "cards": cards, "endpoint": endpoint, "nodes": hosts, "deadlines": deadlines, "snapshots": snapshots }),
         json!({ "network": network.time }),
         json!({ "network": network.proxies }),
         json!({ "network": { "interface": interface, "gateway": gateway, "dns": dns, "search": search, "mtu": mtu } }),
+        json!({ "address6": network.address6, "network": { "gateway6": gateway6 } }),
         json!({ "proxy": proxy }),
     ];
     // The other roles ignore these keys, and an upgrade does not update their Kubernetes version.

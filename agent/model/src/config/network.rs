@@ -8,7 +8,7 @@ use std::fmt::Write;
 use serde::{Deserialize, Serialize};
 
 use crate::render::WRITTEN_BY;
-use crate::role::types::HostAddress;
+use crate::role::types::{HostAddress6, NodeAddress};
 
 /// The prefix of Kindling's files. systemd-networkd uses the first matching file in the order of their names.
 pub const FILE_PREFIX: &str = "05-kindling-";
@@ -23,6 +23,9 @@ pub struct NodeNetwork {
     pub interface: Option<String>,
     pub mac: Option<String>,
     pub gateway: Option<String>,
+    /// Accompanies only a role file of version 3 or later. Earlier agents reject the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway6: Option<String>,
     pub dns: Vec<String>,
     pub search: Vec<String>,
     pub mtu: Option<u16>,
@@ -33,7 +36,7 @@ pub struct NodeNetwork {
 impl NodeNetwork {
     /// Whether the primary interface is specified, and each value is one word that cannot be taken for an option.
     pub fn is_valid(&self) -> bool {
-        let singles = [&self.interface, &self.mac, &self.gateway].into_iter().flatten();
+        let singles = [&self.interface, &self.mac, &self.gateway, &self.gateway6].into_iter().flatten();
         let mut words = singles.chain(&self.dns).chain(&self.search).chain(self.cards.values());
         self.interface.is_some() != self.mac.is_some()
             && self.cards.keys().all(|mac| mac.parse::<crate::role::types::MacAddress>().is_ok())
@@ -43,7 +46,7 @@ impl NodeNetwork {
     }
 
     /// Reads the settings from the contents of the node's `.network` files.
-    pub fn parse<'t>(files: impl IntoIterator<Item = &'t str>, address: HostAddress) -> Self {
+    pub fn parse<'t>(files: impl IntoIterator<Item = &'t str>, address: NodeAddress) -> Self {
         let mut network = Self::default();
         for text in files {
             let all = |key: &str| -> Vec<String> {
@@ -51,13 +54,22 @@ impl NodeNetwork {
                 let values = pairs.filter(|(name, _)| name.trim() == key);
                 values.flat_map(|(_, value)| value.split_whitespace()).map(str::to_owned).collect()
             };
-            let one = |key: &str| Some(all(key).join(",")).filter(|value| !value.is_empty());
-            if all("Address").iter().any(|it| it.starts_with(&format!("{}/", address.ip()))) {
+            let joined = |values: Vec<String>| Some(values.join(",")).filter(|value| !value.is_empty());
+            let one = |key: &str| joined(all(key));
+            let is_primary = match address.static_ip() {
+                Some(ip) => all("Address").iter().any(|it| it.starts_with(&format!("{ip}/"))),
+                // An additional interface ignores the routes from DHCP.
+                None => all("DHCP") == ["ipv4"] && one("UseRoutes").is_none(),
+            };
+            if is_primary {
+                let (ipv6, ipv4): (Vec<_>, Vec<_>) =
+                    all("Gateway").into_iter().partition(|it| it.contains(':'));
                 network = Self {
                     // cloud-init adds the name of the interface that has the MAC address.
                     interface: one("Name").filter(|_| one("MACAddress").is_none()),
                     mac: one("MACAddress"),
-                    gateway: one("Gateway"),
+                    gateway: joined(ipv4),
+                    gateway6: joined(ipv6),
                     dns: all("DNS"),
                     search: all("Domains"),
                     mtu: one("MTUBytes").and_then(|mtu| mtu.parse().ok()),
@@ -71,15 +83,19 @@ impl NodeNetwork {
     }
 
     /// Returns the contents of the `.network` files by file name.
-    pub fn render(&self, address: HostAddress) -> BTreeMap<String, String> {
+    pub fn render(&self, address: NodeAddress, address6: Option<HostAddress6>) -> BTreeMap<String, String> {
         let list = |words: &[String]| (!words.is_empty()).then(|| words.join(" "));
         let primary = ini(&[
             ("Match", "Name", self.interface.clone()),
             ("Match", "MACAddress", self.mac.clone()),
             ("Match", "Type", self.mac.as_ref().map(|_| NOT_STACKED.into())),
             ("Link", "MTUBytes", self.mtu.map(|mtu| mtu.to_string())),
-            ("Network", "Address", Some(address.to_string())),
+            ("Network", "DHCP", address.is_dhcp().then(|| "ipv4".into())),
+            ("Network", "Address", address.static_ip().map(|_| address.to_string())),
+            ("Network", "Address", address6.map(|it| it.to_string())),
+            ("Network", "IPv6AcceptRA", address6.map(|_| "no".into())),
             ("Network", "Gateway", self.gateway.clone()),
+            ("Network", "Gateway", self.gateway6.clone()),
             ("Network", "DNS", list(&self.dns)),
             ("Network", "Domains", list(&self.search)),
         ]);

@@ -19,8 +19,9 @@ pub fn classify(
 ) -> Option<(Class, &'static str)> {
     // Docker stops all containers when it restarts.
     let runtime_restart = if current.runtime == RuntimeName::Docker { Reboot } else { Restart };
+    let ipv6 = |file: &RoleFile| file.network.address6.map(|it| it.ip());
     Some(match key.split('.').collect::<Vec<_>>()[..] {
-        ["name" | "pods" | "services" | "dns_domain"] | ["endpoint", "by" | "port"] => (NotPossible, NEW_CLUSTER),
+        ["name" | "pods" | "pods6" | "services" | "services6" | "dns_domain"] | ["endpoint", "by" | "port"] => (NotPossible, NEW_CLUSTER),
         ["endpoint", "host"] => (
             NotPossible,
             "every node's kubeconfigs contain this host. To reach the API under another name, add that name to `cert_sans`",
@@ -37,7 +38,8 @@ pub fn classify(
         ),
         ["etcd_members", ..] if current.etcd.is_some() != wanted.etcd.is_some() => (NotPossible, NEW_CLUSTER),
         ["address"] if current.network.address.ip() == wanted.network.address.ip() => (Reboot, ""),
-        ["address" | "host_name" | "role"] => (NotPossible, REPLACE_NODE),
+        ["address6"] if !current.role.runs_kubelet() || ipv6(current) == ipv6(wanted) => (Reboot, ""),
+        ["address" | "address6" | "host_name" | "role"] => (NotPossible, REPLACE_NODE),
         ["runtime"] => (
             NotPossible,
             "replace one node at a time: run `kindling node remove NODE` and `kindling render --node NODE`, then boot the node with a new disk",
@@ -61,8 +63,10 @@ pub fn classify(
         // If a component must restart for one of these, the comparison of its files raises the class.
         ["encryption" | "files" | "manifests" | "kube_proxy" | "metrics" | "kubelets" | "security", ..] => (Reload, ""),
 
-        ["mac" | "cards", ..] | ["network", "gateway" | "interface" | "mtu"] => (Reboot, ""),
+        ["mac" | "cards", ..] | ["network", "gateway" | "gateway6" | "interface" | "mtu"] => (Reboot, ""),
         ["kubelet", field, ..] | ["node", "kubelet", field, ..] => (of_kubelet_field(field), ""),
+        // Changing these at run time would also remove the DNS servers of the lease.
+        ["network", "dns" | "search"] if current.network.address.is_dhcp() => (Reboot, ""),
         ["network", "search"] if current.role.runs_kubelet() => {
             (Drain, "DaemonSet pods keep the previous search domains until they are recreated")
         }

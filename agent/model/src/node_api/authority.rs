@@ -43,10 +43,13 @@ impl Authority {
     }
 
     /// Issues a node's certificate. It is not valid for a client, so a stolen seed gives no access to any node.
+    /// `address` is 0.0.0.0 for a node that uses DHCP.
     pub fn server(&self, node: &DnsName, address: Ipv4Addr) -> Result<Pair, PkiError> {
         let mut params = params(node.as_str());
-        params.subject_alt_names =
-            vec![SanType::DnsName(server_name(node).try_into()?), SanType::IpAddress(address.into())];
+        params.subject_alt_names = vec![SanType::DnsName(server_name(node).try_into()?)];
+        params
+            .subject_alt_names
+            .extend((!address.is_unspecified()).then(|| SanType::IpAddress(address.into())));
         self.issue(params, ExtendedKeyUsagePurpose::ServerAuth, &format!("server {node} {address}"))
     }
 

@@ -260,6 +260,7 @@ pub const KUBELET_SERVING_CERTIFICATE: &str = "/var/lib/kubelet/pki/kubelet-serv
 pub const KUBELET_CERTIFICATE: &str = "/var/lib/kubelet/pki/kubelet-client-current.pem";
 pub const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 pub const KUBEADM_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
+pub const ISCSI_INITIATOR: &str = "/etc/iscsi/initiatorname.iscsi";
 /// The runtime's socket, which kubeadm lays over the cluster's KubeletConfiguration.
 pub const KUBELET_INSTANCE_CONFIG: &str = "/var/lib/kubelet/instance-config.yaml";
 /// The kubelet's logins to registries (its root folder, kubernetes/pkg/credentialprovider/config.go).

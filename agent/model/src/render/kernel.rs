@@ -33,6 +33,9 @@ pub fn sysctls(spec: &NodeSpec, is_container: bool) -> Vec<(String, String)> {
             "net.ipv4.ip_forward",
         ]);
     }
+    if spec.kubernetes().is_some_and(|it| it.networking.pods6.is_some()) {
+        keys.extend(["net.ipv6.conf.all.forwarding", "net.ipv6.conf.default.forwarding"]);
+    }
     if spec.proxy().is_some() && spec.endpoint.vip.is_some() {
         keys.push("net.ipv4.ip_nonlocal_bind");
     }

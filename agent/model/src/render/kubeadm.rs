@@ -133,8 +133,8 @@ pub fn kubeadm_preview(
 fn networking(kubernetes: &Kubernetes) -> Map {
     Map::new()
         .with("dnsDomain", kubernetes.networking.dns_domain.as_str())
-        .with("podSubnet", kubernetes.networking.pods.to_string())
-        .with("serviceSubnet", kubernetes.networking.services.to_string())
+        .with("podSubnet", kubernetes.networking.pod_cidrs())
+        .with("serviceSubnet", kubernetes.networking.service_cidrs())
 }
 
 fn init_configuration(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Environment) -> Map {
@@ -296,7 +296,7 @@ fn kube_proxy_configuration(cp: &ControlPlaneRole, env: &Environment) -> Map {
     let base = Map::new()
         .with("apiVersion", "kubeproxy.config.k8s.io/v1alpha1")
         .with("kind", "KubeProxyConfiguration")
-        .with("clusterCIDR", cp.kubernetes.networking.pods.to_string())
+        .with("clusterCIDR", cp.kubernetes.networking.pod_cidrs())
         .with_some("conntrack", conntrack);
     let defaults = kube_proxy_fields(&Setup::default());
     let fields = kube_proxy_fields(&cp.setup).into_iter().filter(|field| !defaults.contains(field));
@@ -313,7 +313,7 @@ fn local_endpoint(spec: &NodeSpec) -> Map {
 }
 
 fn registration(spec: &NodeSpec, kubernetes: &Kubernetes, env: &Environment) -> Map {
-    let mut flags = vec![("node-ip", spec.address().to_string())];
+    let mut flags = vec![("node-ip", spec.node_ips())];
     flags.extend(kubernetes.host.external_cloud_provider.then(|| ("cloud-provider", "external".into())));
     if !kubernetes.node.labels.is_empty() {
         let labels: Vec<String> =

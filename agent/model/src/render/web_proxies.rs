@@ -12,13 +12,16 @@ pub fn web_proxies(spec: &NodeSpec) -> Option<String> {
     }
     proxies.given().next()?;
     let mut without = vec!["localhost".to_owned(), "127.0.0.0/8".to_owned()];
-    without.push(spec.network.address.subnet().to_string());
+    let subnet = spec.network.address.subnet();
+    without.push(subnet.to_string());
+    without.extend(spec.network.address6.map(|address| address.subnet().to_string()));
+    without.extend(spec.hosts.values().filter(|address| !subnet.contains(*address)).map(ToString::to_string));
     without.push(spec.endpoint.host.to_string());
     without.extend(spec.endpoint.vip.map(|vip| vip.to_string()));
     without.extend(spec.hosts.keys().map(ToString::to_string));
     if let Some(kubernetes) = spec.kubernetes() {
         let networking = &kubernetes.networking;
-        without.extend([networking.pods.to_string(), networking.services.to_string()]);
+        without.extend([networking.pod_cidrs(), networking.service_cidrs()]);
         without.extend([".svc".to_owned(), format!(".{}", networking.dns_domain)]);
     }
     without.extend(proxies.no_proxy.iter().map(ToString::to_string));

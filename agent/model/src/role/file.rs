@@ -25,7 +25,8 @@ use super::types::*;
 use crate::text::input::{Report, Section, Source};
 
 /// The newest role file version this binary reads. Version 2 adds `[host]`, `[setup]` and etcd's metrics address.
-pub const VERSION: i64 = 2;
+/// Version 3 adds IPv6, DHCP and a VIP in another subnet.
+pub const VERSION: i64 = 3;
 /// The size limit of a role file, most of which is for manifests.
 pub const MAX_ROLE_BYTES: u64 = 3 << 20;
 
@@ -68,7 +69,7 @@ pub struct RoleFile {
     pub network: Network,
     #[cfg_attr(feature = "schema", schemars(with = "EndpointKeys"))]
     pub endpoint: Endpoint,
-    /// The addresses of all nodes by name, for /etc/hosts.
+    /// The static addresses of all nodes by name, for /etc/hosts.
     pub hosts: BTreeMap<DnsName, Ipv4Addr>,
     /// The node's timeouts.
     #[cfg_attr(feature = "schema", schemars(default))]
@@ -123,8 +124,11 @@ pub struct RoleFile {
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(deny_unknown_fields))]
 pub struct Network {
-    /// The node's IPv4 address with its prefix length.
-    pub address: HostAddress,
+    /// The node's IPv4 address with its prefix length, or the subnet in which it uses DHCP.
+    pub address: NodeAddress,
+    /// The node's IPv6 address with its prefix length.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address6: Option<HostAddress6>,
     #[serde(flatten)]
     pub time: Time,
     #[serde(flatten)]
@@ -230,7 +234,20 @@ impl RoleFile {
         let is_first = self.host.is_default()
             && self.setup.is_default()
             && !etcd_flags.any(|flags| flags.contains_key("listen-metrics-urls"));
-        Self { version: if is_first { 1 } else { VERSION }, ..self }
+        let Network { address, address6, .. } = &self.network;
+        let is_third = address.is_dhcp()
+            || address6.is_some()
+            || self.networking.pods6.is_some()
+            || self.endpoint.vip.is_some_and(|vip| !address.subnet().contains(&vip))
+            || !self.setup.kubelets.values().all(KubeletAddresses::is_single);
+        let version = if is_third {
+            3
+        } else if is_first {
+            1
+        } else {
+            2
+        };
+        Self { version, ..self }
     }
 
     /// The text that [`RoleFile::parse`] reads back.
@@ -398,10 +415,11 @@ fn flip<T>(value: Option<Option<T>>) -> Option<Option<T>> {
 
 fn read_network(mut s: Section<'_, '_>) -> Option<Network> {
     let address = s.required("address", RENDER);
+    let address6 = s.optional("address6", RENDER);
     let time = Time::read(&mut s);
     let proxies = WebProxies::read(&mut s);
     s.finish();
-    Some(Network { address: address?, time, proxies })
+    Some(Network { address: address?, address6, time, proxies })
 }
 
 fn read_node(

@@ -35,6 +35,8 @@ pub struct NodeSpec {
     pub cluster: ClusterName,
     pub name: DnsName,
     pub network: Network,
+    /// The current address of a node that uses DHCP. It is read from the host, not from the role file.
+    pub lease: Option<Ipv4Addr>,
     pub endpoint: Endpoint,
     pub hosts: BTreeMap<DnsName, Ipv4Addr>,
     pub deadlines: Deadlines,
@@ -199,8 +201,15 @@ impl NodeSpec {
         }
     }
 
+    /// Returns 0.0.0.0 while a node that uses DHCP has no lease.
     pub fn address(&self) -> Ipv4Addr {
-        self.network.address.ip()
+        self.lease.unwrap_or(self.network.address.ip())
+    }
+
+    /// Returns the value of the kubelet's `--node-ip`.
+    pub fn node_ips(&self) -> String {
+        let ipv6 = self.network.address6.map(|address| format!(",{}", address.ip()));
+        format!("{}{}", self.address(), ipv6.unwrap_or_default())
     }
 
     /// `host:port`, as kubeadm's `controlPlaneEndpoint` wants it.

@@ -21,10 +21,15 @@ impl NodeSpec {
 fn validate(file: RoleFile, findings: &Findings) -> Option<NodeSpec> {
     // Preflight decides whether the image supports an older cluster.
     findings.lenient_if(file.shape != Shape::Current, || check_version(&file, findings));
-    check_own_name("hosts", &file.hosts, &file, findings);
+    if !file.network.address.is_dhcp() {
+        check_own_name("hosts", &file.hosts, &file, findings);
+    } else if file.role != RoleName::Worker {
+        findings.error("network.address", "only a worker can use DHCP", RENDER);
+    }
     if let Some(vip) = file.endpoint.vip {
         let holder = file.hosts.iter().find(|(_, address)| **address == vip).map(|(name, _)| name);
-        shared::check_vip(vip, Some(file.network.address.subnet()), holder, findings);
+        let is_on_link = file.vrrp.is_some() || file.version < 3;
+        shared::check_vip(vip, is_on_link.then(|| file.network.address.subnet()), holder, findings);
     }
     let role = match file.role {
         RoleName::ControlPlane => Role::ControlPlane(Box::new(control_plane(&file, findings)?)),
@@ -36,6 +41,7 @@ fn validate(file: RoleFile, findings: &Findings) -> Option<NodeSpec> {
         cluster: file.cluster,
         name: file.name,
         network: file.network,
+        lease: None,
         endpoint: file.endpoint,
         hosts: file.hosts,
         deadlines: file.deadlines,

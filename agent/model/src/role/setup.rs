@@ -1,7 +1,6 @@
 //! The role file's `[setup]` table: what control plane nodes provide to their components and to the cluster.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
 
 #[cfg(feature = "schema")]
 use schemars::JsonSchema;
@@ -10,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::encryption::Encryption;
 use super::manifest::Manifest;
 use super::shared::KubeProxy;
-use super::types::{DnsName, Encoded, FileName};
+use super::types::{DnsName, Encoded, FileName, KubeletAddresses};
 use crate::file_spec::FileSpec;
 use crate::paths::COMPONENT_FILES;
 
@@ -23,8 +22,8 @@ pub struct Setup {
     /// Whether kube-proxy serves its metrics on all addresses.
     pub kube_proxy_metrics: bool,
     pub kube_proxy: KubeProxy,
-    /// The address of each node that runs a kubelet. Empty unless serving certificates or token deletion need it.
-    pub kubelets: BTreeMap<DnsName, Ipv4Addr>,
+    /// The addresses of each node that runs a kubelet. Empty unless serving certificates or token deletion need it.
+    pub kubelets: BTreeMap<DnsName, KubeletAddresses>,
     pub encryption: Encryption,
     /// The files for the control plane components.
     pub files: Vec<File>,

@@ -138,7 +138,7 @@ pub struct Machine {
 /// The location from which nodes download the image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
-    /// The URL of the directory from which nodes download the new image's files. `make image UPDATE=1` builds those
+    /// The URL of the directory from which nodes download the new image's files. `kindling image build --update` builds those
     /// files.
     pub url: String,
     /// The SHA-256 digest, in hexadecimal, of the SHA256SUMS file at `url`. Every download is verified against that

@@ -16,7 +16,7 @@ mod uploads;
 use crate::system::identity;
 use host::Host;
 use host::error::StepError;
-use host::role_file::{load, restore_keys};
+use host::role_file::{complete, load};
 use model::paths::{ACCEPTED_ROLE_FILE, ROLE_FILE};
 use model::role::{Mask, NodeSpec, emulated};
 
@@ -30,7 +30,7 @@ fn load_spec(host: &dyn Host) -> Result<NodeSpec, StepError> {
             )
         })?;
     // A missing key fails only the calls that need it.
-    restore_keys(&mut spec, host);
+    complete(&mut spec, host);
     Ok(emulated::suit(identity::accepted(host, spec)?, host::emulated::here()))
 }
 

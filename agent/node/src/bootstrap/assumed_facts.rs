@@ -10,7 +10,9 @@ pub fn assumed(spec: &NodeSpec) -> Facts {
         name: "eth0".into(),
         mac: None,
         up: true,
-        addresses: ipnet::Ipv4Net::new(spec.address(), spec.network.address.prefix()).into_iter().collect(),
+        addresses: ipnet::Ipv4Net::new(spec.address(), spec.network.address.subnet().prefix_len())
+            .into_iter()
+            .collect(),
     };
     Facts {
         interfaces: vec![interface],

@@ -32,13 +32,15 @@ fn fixed(spec: &NodeSpec) -> Vec<Fixed> {
     let mut all = vec![
         fixed("name", "the node's name", spec.name.to_string()),
         fixed("role", "the node's role", spec.role_name().to_string()),
-        fixed("address", "the node's address", spec.address().to_string()),
+        fixed("address", "the node's address", spec.network.address.label()),
     ];
     if let Some(kubernetes) = spec.kubernetes() {
         let networking = &kubernetes.networking;
+        let ipv6 = spec.network.address6.map(|address| address.ip().to_string());
+        all.extend(ipv6.map(|address| fixed("address6", "the node's IPv6 address", address)));
         all.extend([
-            fixed("pods", "the pod CIDR", networking.pods.to_string()),
-            fixed("services", "the service CIDR", networking.services.to_string()),
+            fixed("pods", "the pod CIDR", networking.pod_cidrs()),
+            fixed("services", "the service CIDR", networking.service_cidrs()),
             fixed("dns_domain", "the cluster's DNS domain", networking.dns_domain.to_string()),
             fixed("endpoint", "the control plane endpoint", spec.control_plane_endpoint()),
             fixed("runtime_socket", "the container runtime's socket", socket(kubernetes.runtime).to_owned()),

@@ -3,6 +3,7 @@
 
 use super::steps::preflight::{Finding, Severity};
 use super::{joined, runtime};
+use crate::system::dhcp;
 use crate::system::facts::Facts;
 use model::ports::{CONTROL_PLANE, ETCD, Listener, NODE};
 use model::role::etcd_version::oldest_etcd;
@@ -61,6 +62,10 @@ fn address(spec: &NodeSpec, facts: &Facts, found: &mut Vec<Finding>) {
             format!("{} ({mac}): {addresses}", interface.name)
         })
         .collect();
+    if spec.network.address.is_dhcp() {
+        let message = format!("{}; found: {}", dhcp::no_lease(spec), have.join(", "));
+        return add(found, Severity::Transient, message, dhcp::NO_LEASE_REMEDY);
+    }
     add(
         found,
         Severity::Transient,
@@ -154,7 +159,7 @@ fn version(kubernetes: &Kubernetes, may_bootstrap: bool, facts: &Facts, found: &
     use Severity::*;
     let wanted = kubernetes.version;
     let Some(kubeadm) = facts.kubeadm else {
-        let remedy = "bake the node image again with the option KUBERNETES=apt or KUBERNETES=dir";
+        let remedy = "bake the node image again with `kindling image build`";
         return add(found, Permanent, "kubeadm is missing from the node image or cannot be run", remedy);
     };
     let is_same_minor = (kubeadm.major, kubeadm.minor) == (wanted.major, wanted.minor);
@@ -293,7 +298,7 @@ fn addons(kubernetes: &Kubernetes, facts: &Facts, found: &mut Vec<Finding>) {
 
 fn etcd(kubernetes: KubernetesVersion, facts: &Facts, found: &mut Vec<Finding>) {
     let oldest = oldest_etcd(kubernetes);
-    let remedy = "run `make image` with `IMAGES=kubeadm`, or add an archive of kubeadm's etcd container image to `IMAGES=`. If you bake with `KUBERNETES=dir`, you can instead put the etcd binary in $KUBERNETES_DIR/bin/";
+    let remedy = "run `kindling image build --images kubeadm`, or add an archive of kubeadm's etcd container image to that list. If you bake from a Kubernetes directory, you can instead put the etcd binary in its bin/";
     match facts.etcd {
         None => {
             add(found, Severity::Permanent, "etcd is missing from the node image or cannot be run", remedy)

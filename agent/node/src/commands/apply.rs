@@ -15,7 +15,7 @@ use crate::system::certificates::renewal;
 use crate::system::config::applied;
 use crate::system::console::{Lines, Observer};
 use crate::system::facts::{Facts, facts_error};
-use crate::system::{console, events, identity, image, maintenance, status_record, systemd};
+use crate::system::{console, dhcp, events, identity, image, maintenance, status_record, systemd};
 use host::error::StepError;
 use host::linux::Linux;
 use host::retry::{Attempt, RetryPolicy, wait};
@@ -61,7 +61,7 @@ pub fn run(role_file: &Path) -> CliResult {
         host.run(&systemd::reboot()).map_err(StepError::from)?;
         return Ok(Exit::Running);
     }
-    let spec = match load_here(role_file, &host) {
+    let mut spec = match load_here(role_file, &host) {
         Ok((spec, warnings)) => {
             if !warnings.problems.is_empty() {
                 log::warn!("{warnings}");
@@ -107,6 +107,7 @@ pub fn run(role_file: &Path) -> CliResult {
     if let Some(spec) = &accepted {
         rejoin::finish(&host, spec, &mut log_wait)?;
     }
+    wait_for_lease(&mut spec, &host);
     let facts = facts(&spec, &host).map_err(facts_error)?;
     if let Some(container) = &facts.container {
         log::info!(
@@ -195,11 +196,22 @@ fn sync_seed(host: &dyn Host) -> Result<(), StepError> {
     Ok(())
 }
 
+/// Ignores a timeout, because preflight reports a missing lease.
+fn wait_for_lease(spec: &mut NodeSpec, host: &dyn Host) {
+    if spec.network.address.is_dhcp() {
+        let attempt = || {
+            host::dhcp::lease(host, spec)
+                .map_or_else(|| Attempt::not_yet(dhcp::no_lease(spec)), Attempt::Ready)
+        };
+        spec.lease = wait(host, RetryPolicy::seconds(60), &mut log_wait, attempt, "").ok();
+    }
+}
+
 /// Collects the information about this host that is needed to plan the bootstrap steps. Waits up to a minute for the
 /// node's IP address to appear on a network interface.
 fn facts(spec: &NodeSpec, host: &dyn Host) -> std::io::Result<Facts> {
     let mut last = Facts::gather(spec, host)?;
-    if last.interface_of(spec.address()).is_none() {
+    if !spec.network.address.is_dhcp() && last.interface_of(spec.address()).is_none() {
         let retry_policy = RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(60) };
         let address = spec.address();
         // Ignore a timeout: preflight reports a missing address.

@@ -5,9 +5,9 @@ use std::path::Path;
 
 use crate::backup::fence;
 use crate::rollout::node::etcd_service;
-use crate::system::config::current_role;
+use crate::system::config::{current_role, spec_of};
 use crate::system::data_disks;
-use crate::system::{identity, split_brain, status_record};
+use crate::system::{dhcp, identity, split_brain, status_record};
 use host::linux::Linux;
 use host::role_file::load_here;
 use model::error::{CliResult, Exit};
@@ -18,9 +18,12 @@ use model::paths::ROLE_FILE;
 pub fn may_start() -> CliResult {
     let host = Linux::default();
     fence::check(&host)?;
-    // Without its disk, a pod would write to the empty mount point.
-    for disk in current_role(&host).iter().flat_map(|role| &role.host.disks) {
-        data_disks::mount(&host, disk, false)?;
+    if let Ok(role) = current_role(&host) {
+        // Without its disk, a pod would write to the empty mount point.
+        for disk in &role.host.disks {
+            data_disks::mount(&host, disk, false)?;
+        }
+        dhcp::update_kubelet_flags(&host, &spec_of(&host, &role, false)?)?;
     }
     // Skip the check until the node has joined, because a join in progress can look like a removed etcd member.
     if !status_record::load(&host).is_ok_and(|status| status.is_some_and(|status| status.has_joined())) {

@@ -68,7 +68,7 @@ enum Command {
 
 #[derive(clap::Args)]
 struct SourceArg {
-    /// The path or URL of the `update` directory that `make image UPDATE=1` creates
+    /// The path or URL of the `update` directory that `kindling image build --update` creates
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     from: String,
 }

@@ -8,6 +8,7 @@ use crate::rollout::coordinator::Coordinator;
 use crate::rollout::node::{NodeUpgrader, host_report};
 use crate::rollout::state::{POLL_INTERVAL, upgrade_state, wait_for_start};
 use crate::system::control_planes;
+use crate::system::dhcp;
 use crate::system::facts::{Facts, facts_error};
 use crate::system::files;
 use crate::system::identity;
@@ -51,6 +52,12 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
     wait_for_agent(&host, &spec);
     // The agent may have replaced the settings of an outdated seed.
     let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
+    if dhcp::reboot_if_changed(&host, &spec)? {
+        return Ok(Exit::Done);
+    }
+    if let Err(error) = dhcp::announce_to_flannel(&host, &spec) {
+        log::warn!("cannot announce the DHCP address to flannel: {}", StepError::from(error));
+    }
     // This command already polls the cluster every minute, so it also checks for a restore, for new control plane nodes
     // and for a snapshot request.
     if is_node && recover_after_restore(&host, &spec)? {

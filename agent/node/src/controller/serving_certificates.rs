@@ -1,7 +1,6 @@
 //! Approves the kubelets' requests for serving certificates. All control plane nodes do so; the first approval wins.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use host::api::setup_record::{self, NODE, Record};
 use host::api::write::send;
 use host::kube::{KubeError, Method};
 use model::role::setup::Setup;
+use model::role::types::KubeletAddresses;
 use model::serving_request::ServingRequest;
 
 /// Each new watch evaluates the pending requests again, with the current list of nodes.
@@ -51,7 +51,7 @@ pub fn watch(
     result
 }
 
-fn address_of(node: &str, setup: &Setup, record: &Record) -> Option<Ipv4Addr> {
+fn address_of(node: &str, setup: &Setup, record: &Record) -> Option<KubeletAddresses> {
     let added = record.get(&format!("{NODE}{node}")).and_then(|address| address.parse().ok());
     added.or_else(|| setup.kubelets.get(&node.parse().ok()?).copied())
 }

@@ -229,15 +229,15 @@ impl Planner<'_> {
     }
 
     fn plan_network(&mut self) -> Result<(), StepError> {
-        let [old, new] =
-            [&self.current, &self.wanted].map(|side| (&side.settings.network, side.spec.network.address));
+        let [old, new] = [&self.current, &self.wanted]
+            .map(|side| (&side.settings.network, side.spec.network.address, side.spec.network.address6));
         if old == new {
             return Ok(());
         }
         let files = &mut self.transition.files;
         files.extend(network::own_files(self.host)?.into_iter().map(|path| (path.into(), None)));
         files.extend(
-            network::render(self.host, new.0, new.1)?
+            network::render(self.host, new.0, new.1, new.2)?
                 .iter()
                 .map(|file| (file.path.clone(), Some(file.into()))),
         );

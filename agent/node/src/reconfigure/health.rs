@@ -11,6 +11,7 @@ use crate::bootstrap::steps::clock::synchronised;
 use crate::bootstrap::steps::controller::check_kubelet_certificate;
 use crate::system::api::as_kubelet;
 use crate::system::config::network;
+use crate::system::dhcp;
 use crate::system::kubeadm_files::components_of;
 use crate::system::{static_pods, systemd};
 use host::api::admin_client::administrator;
@@ -196,6 +197,9 @@ impl Health<'_> {
         };
         let links = || network::current(host, spec.network.address).map_err(cause);
         match check {
+            Check::Gateway if spec.network.address.is_dhcp() => {
+                require(host::dhcp::lease(host, spec).is_some(), &|| dhcp::no_lease(spec))
+            }
             Check::Gateway => self.gateway(&links()?.gateway.unwrap_or_default()),
             Check::Dns => {
                 let servers = links()?.dns;
@@ -259,7 +263,7 @@ impl Health<'_> {
             .map_err(|error| format!("the API server is not ready: {error}").into())
     }
 
-    /// The coordinator is in the node's subnet, so its confirmation says nothing about the gateway.
+    /// The coordinator may be in the node's subnet, so its confirmation says nothing about the gateway.
     fn gateway(&self, gateway: &str) -> Result<(), Reason> {
         let unreachable = |why: &str| Reason::from(format!("the gateway {gateway} is unreachable: {why}"));
         let address: Ipv4Addr = gateway.parse().map_err(|_| unreachable("it is not an IPv4 address"))?;

@@ -108,7 +108,7 @@ fn kubelet_flags(current: &str, spec: &NodeSpec, kubernetes: &Kubernetes) -> Upd
     // kubeadm taints a control plane node through the API.
     let taints = kubernetes.node.taints.iter().flatten().filter(|_| spec.control_plane().is_none());
     let lists = [
-        ("--node-ip", vec![spec.address().to_string()]),
+        ("--node-ip", vec![spec.node_ips()]),
         (
             "--cloud-provider",
             Vec::from_iter(kubernetes.host.external_cloud_provider.then(|| "external".into())),

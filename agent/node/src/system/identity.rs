@@ -4,7 +4,7 @@
 //! role file that was last applied.
 
 use host::error::StepError;
-use host::role_file::restore_keys;
+use host::role_file::complete;
 use host::{Host, exists, read_text};
 use model::identity::{Identity, Mismatch, Part, fingerprint};
 use model::paths::{ACCEPTED_ROLE_FILE, CA_FILE, ETCD_MEMBER, ETCD_PKI, KUBELET_CONF, PKI, STATUS_FILE};
@@ -44,7 +44,7 @@ pub fn accepted(host: &dyn Host, spec: NodeSpec) -> Result<NodeSpec, StepError> 
     let Ok((mut previous, _)) = NodeSpec::parse(Source::new(ACCEPTED_ROLE_FILE, text)) else {
         return Err(refusal);
     };
-    if !restore_keys(&mut previous, host).is_empty() || check(host, &previous).is_err() {
+    if !complete(&mut previous, host).is_empty() || check(host, &previous).is_err() {
         return Err(refusal);
     }
     super::console::warn(&format!("{}; using the previous role file", refusal.cause));

@@ -168,7 +168,7 @@ pub fn import(host: &dyn Host) -> Result<Vec<String>, StepError> {
     }
     Err(StepError::transient(
         failed.join("; "),
-        "run `kindling node disk NODE` to check for a full disk. If an archive is damaged, recreate the archive, then bake the image again with `make image`",
+        "run `kindling node disk NODE` to check for a full disk. If an archive is damaged, recreate the archive, then bake the image again with `kindling image build`",
     ))
 }
 

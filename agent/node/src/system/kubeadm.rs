@@ -86,7 +86,7 @@ pub fn log_result_with_detail(
     }
     result.map(|_| ()).map_err(|error| {
         let remedy = match &error {
-            CommandError::Start { .. } => "bake the node image again with `make image`: the binary named in the error is missing from the image".to_owned(),
+            CommandError::Start { .. } => "bake the node image again with `kindling image build`: the binary named in the error is missing from the image".to_owned(),
             CommandError::Timeout { .. } => format!("{timeout_remedy}. To read kubeadm's output, run `kindling node logs {} --kubeadm`", spec.name),
             _ => format!("fix the cause that kubeadm reports. For details, run `kindling node logs {0} --kubeadm`, `kindling node logs {0} --unit kubelet` and `kindling node containers {0}`", spec.name),
         };

@@ -12,6 +12,7 @@ pub mod config;
 pub mod console;
 pub mod control_planes;
 pub mod data_disks;
+pub mod dhcp;
 pub mod disk_space;
 pub mod drain;
 pub mod encryption;

@@ -87,14 +87,14 @@ fn every_key_of_the_schema_has_a_sample_or_is_refused_without_a_node() {
     };
     let needs_sample = |key: &String| match key.split('.').next().unwrap() {
         "version" => parse("version = 2").is_ok(),
-        table @ ("vsphere" | "libvirt") => !Diff::new(&parse(&format!("[{table}]")).unwrap().0)
+        table @ ("vsphere" | "libvirt" | "proxmox") => !Diff::new(&parse(&format!("[{table}]")).unwrap().0)
             .to_string()
             .contains(&format!("[{table}] is not applied")),
         _ => true,
     };
     assert_eq!(
         BTreeSet::from_iter(keys.filter(needs_sample)),
-        SAMPLES.iter().map(|row| row.0.to_owned()).chain(features::keys()).collect()
+        SAMPLES.iter().map(|row| row.0.to_owned()).chain(features::keys()).chain(networks::keys()).collect()
     );
 }
 
@@ -267,4 +267,19 @@ fn etcd_keeps_its_version_and_its_initial_members() {
             .text(ETCD_MANIFEST)
             .is_some_and(|text| text.contains("etcd:3.7.77-0") && text.contains("cp2=https://"))
     );
+}
+
+#[test]
+fn every_network_key_is_applied_or_refused() {
+    for (keys, old, new, name, class) in networks::SAMPLES {
+        let [before, after] = [networks::FILE.to_owned(), networks::FILE.replace(old, new)].map(|text| {
+            let cluster = Cluster::parse(Source::new("cluster.toml", text)).unwrap().0;
+            let node = cluster.node(name).unwrap();
+            let role = workstation::seeds::role_file(&cluster, secrets(), node);
+            model::config::keys::Settings { network: node_config(&cluster, node, role.clone()).network, role }
+        });
+        let changes = model::config::keys::compare(&before, &after, false);
+        assert_eq!(changes.iter().map(|it| it.class).max(), Some(class), "{keys}: {changes:?}");
+        assert!(!format!("{changes:?}").contains("kindling upgrade"), "{keys} has no rule");
+    }
 }

@@ -6,6 +6,8 @@ mod faults;
 mod features;
 mod formats;
 mod keys;
+#[path = "../../files/keys/networks.rs"]
+mod networks;
 mod seeds;
 
 use std::collections::BTreeMap;
@@ -120,7 +122,7 @@ impl Running {
         let node = Self { host: machine(&format!("{name}@{version}")), name, file };
         let (host, (role, config)) = (&node.host, node.render(""));
         host.put(ROLE_FILE, &role.to_toml());
-        for (name, text) in config.network.render(role.network.address) {
+        for (name, text) in config.network.render(role.network.address, role.network.address6) {
             host.put(&format!("/etc/systemd/network/10-cloud-init-{name}"), &text);
         }
         host.disk.borrow_mut().links.insert("/etc/localtime".into(), "../usr/share/zoneinfo/UTC".into());

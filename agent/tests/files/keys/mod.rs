@@ -4,6 +4,7 @@
 mod features;
 mod kubelet;
 mod made;
+pub mod networks;
 mod registries;
 mod samples;
 
@@ -46,7 +47,7 @@ fn every_key_has_a_sample() {
     let mut shown: BTreeSet<String> = WITHOUT_TRACE.iter().map(|(key, _)| (*key).to_owned()).collect();
     shown.extend(WAITS.into_iter().chain(OF_SNAPSHOTS).map(str::to_owned));
     shown.extend(rows(32, RUNTIMES[0]).iter().map(|row| row.key.to_owned()));
-    shown.extend(features::keys());
+    shown.extend(features::keys().chain(networks::keys()));
     assert_eq!(shown, known);
 }
 

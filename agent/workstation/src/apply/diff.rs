@@ -62,10 +62,17 @@ pub struct Missing {
 impl Diff {
     /// Starts with a note for each table that no node can compare.
     pub fn new(cluster: &Cluster) -> Self {
-        let tables = [("vsphere", cluster.vsphere.is_some()), ("libvirt", cluster.libvirt.is_some())];
+        let tables = [
+            ("vsphere", cluster.vsphere.is_some()),
+            ("libvirt", cluster.libvirt.is_some()),
+            ("proxmox", cluster.proxmox.is_some()),
+        ];
         let notes = tables.into_iter().filter(|(_, is_set)| *is_set).map(|(table, _)| {
             format!("[{table}] is not applied to existing VMs: change them in the hypervisor, after `kindling node shutdown NODE`")
         });
+        let has_links = cluster.network.subnets.iter().any(|it| it.link.is_some() || it.vlan.is_some());
+        let notes = notes
+            .chain(has_links.then(|| "a subnet's `link` and `vlan` are not applied to existing VMs".into()));
         Self { notes: notes.collect(), ..Self::default() }
     }
 
@@ -154,7 +161,8 @@ impl<'a> Comparer<'a> {
             let (name, live) = (node.name.to_string(), self.live(node));
             let has_no_node = node.role.runs_kubelet() && live.is_none();
             let address = live.map_or_else(|| known.get(&name).copied().flatten(), objects::Node::address);
-            let has_moved = !has_no_node && address.is_some_and(|it| it != node.address.ip());
+            let expected = self.fleet.cluster.network.dhcp_range_of(node).unwrap_or(node.address.ip().into());
+            let has_moved = !has_no_node && address.is_some_and(|it| !expected.contains(it));
             match result {
                 Ok(it) if it.joined && (!has_no_node || it.class == Class::NotPossible) => {
                     diff.add(node, it, live)
@@ -196,7 +204,7 @@ impl<'a> Comparer<'a> {
 /// The node cannot report this change itself, because it does not respond at the new address.
 fn address_change(current: Option<Ipv4Addr>, node: &Node) -> Comparison {
     let (class, difference) =
-        (Class::NotPossible, Difference::Value { from: json!(current), to: json!(node.address.ip()) });
+        (Class::NotPossible, Difference::Value { from: json!(current), to: json!(node.address.label()) });
     let change = Change { key: "address".into(), class, difference, note: Some(REPLACE_NODE.into()) };
     Comparison { class, changes: vec![change], ..Comparison::default() }
 }

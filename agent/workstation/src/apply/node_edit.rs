@@ -66,6 +66,7 @@ mod tests {
         changes: &[(&str, Value, Value)],
     ) -> (Value, Option<String>) {
         let node = Node {
+            address6: None,
             disks: Vec::new(),
             host: Default::default(),
             name: "cp1".parse().unwrap(),

@@ -17,6 +17,19 @@ pub use plan::PlanTarget;
 
 #[derive(clap::Subcommand)]
 pub enum Command {
+    /// Check that this host can bake the image and run a local cluster
+    #[command(
+        after_help = "Examples:\n  kindling doctor\n  kindling doctor bake --distro debian\n  kindling doctor up --json"
+    )]
+    Doctor(Box<crate::doctor::Options>),
+    /// Bake the node image
+    #[command(
+        after_help = "Examples:\n  kindling image build\n  kindling image build --kubernetes-version 1.37.2 --ova --update"
+    )]
+    Image {
+        #[command(subcommand)]
+        what: crate::image::Command,
+    },
     /// Create a commented cluster.toml and its secrets.toml
     #[command(
         after_help = "Examples:\n  kindling new\n  kindling new prod --example stacked --age-recipients-file team.txt"
@@ -145,6 +158,8 @@ impl Command {
 
     pub fn run(self, cx: &Context) -> CliResult {
         match self {
+            Self::Doctor(options) => options.run(cx),
+            Self::Image { what } => what.run(cx),
             Self::New(options) => options.run(cx),
             Self::Secrets { what } => what.run(cx),
             Self::Render(options) => options.run(cx),

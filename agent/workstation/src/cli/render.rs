@@ -207,13 +207,7 @@ fn token_for(
     check: IdentityCheck,
 ) -> Result<Option<token::Created>, CliError> {
     let now = OffsetDateTime::now_utc();
-    let create = || token::create(cluster, secrets, node, access, now);
-    // If the replaced node has just been powered off, the first request can be lost in the failover.
-    let created = create().or_else(|error| match error {
-        TokenError::Silent { .. } if cluster.setup.delete_bootstrap_tokens => create(),
-        _ => Err(error),
-    });
-    let error = match created {
+    let error = match token::create(cluster, secrets, node, access, now) {
         Ok(made) => {
             println!(
                 "token     {} created in the cluster, expires at {}",

@@ -9,37 +9,31 @@ use crate::cluster_file::check_addresses::addresses;
 use crate::cluster_file::check_endpoint::endpoint;
 use crate::cluster_file::draft::Draft;
 use crate::cluster_file::node::NodeDraft;
+use crate::cluster_file::{check_ipv6, check_subnets};
 use model::role::shared::kubelet::{Conflict, judge};
-use model::role::shared::{NODE_MASK, Networking, is_host_of, node_mask};
+use model::role::shared::{NODE_MASK, Networking, node_mask};
 use model::role::types::*;
 use model::role::{NEWEST_MINOR, OLDEST_KUBERNETES};
 use model::text::input::Findings;
 
 pub fn cluster(draft: &Draft, findings: &Findings) {
-    let subnet = draft.nodes.as_deref().and_then(common_subnet);
+    let subnet = draft.main_subnet();
     check_version(draft, findings);
     check_networks(draft, subnet, findings);
     if let Some(nodes) = &draft.nodes {
-        check_nodes(nodes, subnet, findings);
+        check_nodes(nodes, findings);
         check_roles(nodes, findings);
     }
-    check_cards(draft, findings);
+    check_cards(draft, subnet, findings);
     check_kubelets(draft, findings);
-    check_gateway(draft, subnet, findings);
+    check_subnets::subnets(draft, subnet, findings);
+    check_ipv6::dual_stack(draft, subnet, findings);
     addresses(draft, subnet, findings);
-    endpoint(draft, subnet, findings);
+    endpoint(draft, check_subnets::vip_subnet(draft, subnet, findings), findings);
     // Not among errors: an invalid `image_repository` looks like a missing one.
     if !findings.has_errors() {
         check_docker_images(draft, findings);
     }
-}
-
-/// The subnet that most nodes are in.
-fn common_subnet(nodes: &[NodeDraft]) -> Option<Ipv4Net> {
-    let subnets: Vec<_> = nodes.iter().filter_map(|n| Some(n.address?.subnet())).collect();
-    let count = |subnet: &Ipv4Net| subnets.iter().filter(|s| *s == subnet).count();
-    // Of subnets with equally many nodes, the first in the file.
-    subnets.iter().rev().max_by_key(|s| count(s)).copied()
 }
 
 fn check_version(draft: &Draft, findings: &Findings) {
@@ -74,11 +68,11 @@ fn check_docker_images(draft: &Draft, findings: &Findings) {
 }
 
 /// Two interfaces in one subnet reply to each other's ARP requests, and an overlapping subnet captures pod traffic.
-fn check_cards(draft: &Draft, findings: &Findings) {
+fn check_cards(draft: &Draft, main: Option<Ipv4Net>, findings: &Findings) {
     let Networking { pods, services, .. } = &draft.networking;
     let mut addresses: BTreeMap<Ipv4Addr, &DnsName> = BTreeMap::new();
     for node in draft.nodes.iter().flatten() {
-        let mut own: Vec<Ipv4Net> = node.address.iter().map(HostAddress::subnet).collect();
+        let mut own: Vec<Ipv4Net> = node.cidr(main).into_iter().collect();
         for (n, address) in node.cards.iter().enumerate().filter_map(|(n, card)| Some((n, card.address?))) {
             let key = node.key(&format!("cards[{n}].address"));
             let subnet = Subnet::from(address.subnet());
@@ -99,7 +93,8 @@ fn check_cards(draft: &Draft, findings: &Findings) {
                     "choose an unused subnet, or change the `pods` or `services` CIDR",
                 );
             }
-            if let Some(other) = addresses.insert(address.ip(), &node.name) {
+            if let Some(other) = addresses.insert(address.ip(), &node.name).or(draft.holder_of(address.ip()))
+            {
                 findings.error(
                     &key,
                     format!("{} is already assigned to {other}", address.ip()),
@@ -111,16 +106,17 @@ fn check_cards(draft: &Draft, findings: &Findings) {
     }
 }
 
-fn check_networks(draft: &Draft, subnet: Option<Ipv4Net>, findings: &Findings) {
+fn check_networks(draft: &Draft, main: Option<Ipv4Net>, findings: &Findings) {
     let Networking { pods, services, .. } = &draft.networking;
-    for (key, net) in [("pods", pods), ("services", services)] {
-        let Some(subnet) = subnet else { continue };
-        if net.overlaps(subnet) {
-            findings.error(
-                key,
-                format!("{net}{} overlaps the node subnet {subnet}", or_default(key, findings)),
-                "choose a private CIDR that is not used elsewhere",
-            );
+    for subnet in main.into_iter().chain(draft.subnets(None).iter().map(|(_, it)| it.cidr.net())) {
+        for (key, net) in [("pods", pods), ("services", services)] {
+            if net.overlaps(subnet) {
+                findings.error(
+                    key,
+                    format!("{net}{} overlaps the node subnet {subnet}", or_default(key, findings)),
+                    "choose a private CIDR that is not used elsewhere",
+                );
+            }
         }
     }
     check_room(draft, *pods, findings);
@@ -222,7 +218,7 @@ fn too_many_pods(draft: &Draft, node: &NodeDraft) -> Option<Conflict> {
     })
 }
 
-fn check_nodes(nodes: &[NodeDraft], subnet: Option<Ipv4Net>, findings: &Findings) {
+fn check_nodes(nodes: &[NodeDraft], findings: &Findings) {
     let mut addresses: BTreeMap<Ipv4Addr, &DnsName> = BTreeMap::new();
     let mut macs: BTreeMap<MacAddress, &DnsName> = BTreeMap::new();
     for node in nodes {
@@ -233,15 +229,6 @@ fn check_nodes(nodes: &[NodeDraft], subnet: Option<Ipv4Net>, findings: &Findings
                     &node.key("address"),
                     format!("{ip} is already assigned to {other}"),
                     "assign a unique address to each node",
-                );
-            }
-            if let Some(subnet) = subnet
-                && address.subnet() != subnet
-            {
-                findings.error(
-                    &node.key("address"),
-                    format!("this node is in subnet {}, but the other nodes are in {subnet}", address.subnet()),
-                    "put all nodes in the same subnet: they share one gateway, and the VIP is announced by ARP",
                 );
             }
         }
@@ -319,26 +306,6 @@ fn check_etcd(nodes: &[&NodeDraft], findings: &Findings) {
                 nodes.len() - 1
             ),
             "use an odd number of external etcd nodes: 1, 3, 5 or 7",
-        );
-    }
-}
-
-fn check_gateway(draft: &Draft, subnet: Option<Ipv4Net>, findings: &Findings) {
-    let Some(ip) = draft.network.as_ref().and_then(|n| n.gateway) else { return };
-    if let Some(subnet) = subnet
-        && !is_host_of(subnet, ip)
-    {
-        findings.error(
-            "network.gateway",
-            format!("{ip} is not a host address in the node subnet {subnet}"),
-            "specify the default gateway of the node subnet",
-        );
-    }
-    if let Some(node) = draft.holder_of(ip) {
-        findings.error(
-            "network.gateway",
-            format!("{ip} is also the address of node {node}"),
-            "specify the router address, or assign a different address to the node",
         );
     }
 }

@@ -51,7 +51,9 @@ pub fn endpoint(draft: &Draft, subnet: Option<Ipv4Net>, findings: &Findings) {
 }
 
 fn check_gateway(draft: &Draft, vip: Ipv4Addr, findings: &Findings) {
-    if draft.network.as_ref().and_then(|n| n.gateway) == Some(vip) {
+    if draft.network.as_ref().and_then(|n| n.gateway) == Some(vip)
+        || draft.subnets(None).iter().any(|(_, it)| it.gateway == vip)
+    {
         findings.error(
             "endpoint.vip",
             format!("{vip} is also the gateway address"),

@@ -75,8 +75,12 @@ fn check_pool(draft: &Draft, metallb: &Metallb, findings: &Findings) {
         taken.extend(endpoint.vip.or(host).map(|address| (address, "the API endpoint")));
     }
     if let Some(network) = &draft.network {
-        taken.extend(network.gateway.map(|address| (address, "the gateway")));
         taken.extend(network.settings.dns.iter().map(|address| (*address, "a DNS server")));
+    }
+    let node_subnets = draft.subnets(draft.main_subnet());
+    for (_, subnet) in &node_subnets {
+        subnets.push(subnet.cidr.net());
+        taken.push((subnet.gateway, "the gateway"));
     }
     for (at, range) in metallb.addresses.iter().enumerate() {
         let error = |what: &str| {
@@ -95,6 +99,11 @@ fn check_pool(draft: &Draft, metallb: &Metallb, findings: &Findings) {
                 error("is not within the subnet of a node, so no ARP request for it would arrive")
             }),
             _ => {}
+        }
+        for dhcp in node_subnets.iter().filter_map(|(_, subnet)| subnet.dhcp_range) {
+            if dhcp.first <= *range.end() && *range.start() <= dhcp.last {
+                error(&format!("overlaps the DHCP range {dhcp}"));
+            }
         }
         if let Some((address, owner)) = taken.iter().find(|(address, _)| range.contains(address)) {
             error(&format!("includes {address}, the address of {owner}"));

@@ -4,7 +4,7 @@ use crate::cluster_file::derive::{default_mac, vmware_mac};
 use crate::cluster_file::draft::Draft;
 use crate::cluster_file::network::Network;
 use crate::cluster_file::node::{self, DeriveMac, Node};
-use crate::cluster_file::placement::{Libvirt, Vsphere};
+use crate::cluster_file::placement::{Libvirt, Proxmox, Vsphere};
 use model::error::{Diagnostic, Exit};
 use model::ports::{NODE_API, NODE_API_ALTERNATE};
 use model::role::host::HostSettings;
@@ -42,6 +42,7 @@ pub struct Cluster {
     pub registries: Vec<Registry>,
     pub vsphere: Option<Vsphere>,
     pub libvirt: Option<Libvirt>,
+    pub proxmox: Option<Proxmox>,
     /// The machines in the order of the file.
     pub nodes: Vec<Node>,
     /// Not a key of the file: the time of `kindling render --rescue`, in seconds since the epoch.
@@ -75,13 +76,15 @@ impl Cluster {
     /// Makes the cluster of a draft without mistakes, with the defaults put in. `None` only where a problem is reported
     /// already.
     pub(super) fn of(draft: Draft) -> Option<Self> {
+        let main = draft.main_subnet()?;
+        let network = draft.network?.whole(main);
         let name = draft.name?;
         // vCenter accepts static MAC addresses only from VMware's own block.
         let derive: DeriveMac = if draft.vsphere.is_some() { vmware_mac } else { default_mac };
-        let nodes = node::whole(&name, draft.nodes?, derive)?;
+        let nodes = node::whole(&name, draft.nodes?, derive, main)?;
         Some(Self {
             host: draft.features.host_settings(),
-            setup: draft.features.into_setup(&nodes),
+            setup: draft.features.into_setup(&nodes, &network),
             nodes,
             kubernetes: draft.kubernetes?,
             runtime: draft.runtime.unwrap_or(RuntimeName::Containerd),
@@ -92,13 +95,14 @@ impl Cluster {
             kubelet: draft.kubelet,
             endpoint: draft.endpoint?.whole()?,
             vrrp: draft.vrrp.unwrap_or_else(|| VrrpSettings::of(&name)),
-            network: draft.network?.whole()?,
+            network,
             flannel: draft.flannel,
             deadlines: draft.deadlines,
             snapshots: draft.snapshots,
             registries: draft.registries,
             vsphere: draft.vsphere,
             libvirt: draft.libvirt,
+            proxmox: draft.proxmox,
             rescue: None,
             name,
             _validated: Validated,

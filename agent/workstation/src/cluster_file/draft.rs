@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use ipnet::Ipv4Net;
 use schemars::{JsonSchema, Schema};
 use serde_json::json;
 
@@ -15,7 +16,8 @@ use crate::cluster_file::content::Reading;
 use crate::cluster_file::features::Features;
 use crate::cluster_file::network::NetworkDraft;
 use crate::cluster_file::node::{self, NodeDraft};
-use crate::cluster_file::placement::{self, Libvirt, Vsphere};
+use crate::cluster_file::placement::{self, Libvirt, Proxmox, Vsphere};
+use crate::cluster_file::subnets::NodeSubnet;
 use model::role::shared::kubelet::{Scope, with_meanings};
 use model::role::shared::{
     Arguments, ControlPlaneSettings, Deadlines, EndpointKeys, Flannel, Images, KubeletSettings, Networking,
@@ -107,8 +109,10 @@ pub struct Draft {
 
     pub libvirt: Option<Libvirt>,
 
+    pub proxmox: Option<Proxmox>,
+
     /// The nodes, keyed by name. The name is used as the host name and the Kubernetes Node name, so it must be a
-    /// lower-case DNS name of at most 63 characters. All nodes must be in the same subnet. At least one control plane
+    /// lower-case DNS name of at most 63 characters. At least one control plane
     /// node is required. Three control plane nodes tolerate one failure, and five tolerate two.
     #[schemars(required, with = "BTreeMap<DnsName, NodeDraft>", extend(
         "minProperties" = 1,
@@ -156,6 +160,7 @@ impl Draft {
             registries: registries(root, Passwords::Elsewhere, runtime, images.image_repository.as_deref()),
             vsphere: root.section("vsphere").map(placement::read_vsphere),
             libvirt: root.section("libvirt").map(placement::read_libvirt),
+            proxmox: root.section("proxmox").map(placement::read_proxmox),
             nodes: root
                 .required_section(
                     "nodes",
@@ -175,6 +180,25 @@ impl Draft {
             Some(_) => root.error("version", "the version must be at least 1", "set version = 1"),
         }
         draft
+    }
+
+    /// Returns the subnet that most nodes are in, among those that `[[network.subnets]]` does not list.
+    pub fn main_subnet(&self) -> Option<Ipv4Net> {
+        let listed = self.subnets(None);
+        let of_nodes = self.nodes.iter().flatten().filter_map(|node| Some(node.address?.subnet()));
+        let subnets =
+            Vec::from_iter(of_nodes.filter(|net| listed.iter().all(|(_, it)| it.cidr.net() != *net)));
+        let gateway = self.network.as_ref().and_then(|network| network.gateway);
+        // A subnet with the gateway takes precedence. In a tie, the first in the file wins.
+        let rank = |net: &&Ipv4Net| {
+            (gateway.is_some_and(|it| net.contains(&it)), subnets.iter().filter(|it| it == net).count())
+        };
+        subnets.iter().rev().max_by_key(rank).copied()
+    }
+
+    /// See [`NetworkDraft::all_subnets`].
+    pub fn subnets(&self, main: Option<Ipv4Net>) -> Vec<(String, NodeSubnet)> {
+        self.network.iter().flat_map(|network| network.all_subnets(main)).collect()
     }
 
     pub fn node_at(&self, ip: Ipv4Addr) -> Option<&NodeDraft> {

@@ -7,6 +7,7 @@ use super::content::{self, FileTable, ManifestTable, Reading};
 use super::hardening::set_default;
 use super::host_keys::HostKeys;
 use super::metallb::Metallb;
+use super::network::Network;
 use super::node::Node;
 use super::security::Security;
 use model::ports::ETCD_METRICS;
@@ -15,6 +16,7 @@ use model::role::host::HostSettings;
 use model::role::manifest::Manifest;
 use model::role::setup::{File, Setup};
 use model::role::shared::{Arguments, Images, KubeProxy, KubeletSettings};
+use model::role::types::KubeletAddresses;
 use model::text::input::Section;
 
 #[derive(Debug, Default, JsonSchema)]
@@ -137,16 +139,20 @@ impl Features {
     }
 
     /// The result has placeholders for the encryption keys and the secret files.
-    pub fn into_setup(self, nodes: &[Node]) -> Setup {
+    pub fn into_setup(self, nodes: &[Node], network: &Network) -> Setup {
         let Security { delete_bootstrap_tokens, kubelet_certificates, encrypt_secrets, .. } = self.security;
         let kubelets = nodes
             .iter()
             .filter(|it| it.role.runs_kubelet() && (delete_bootstrap_tokens || kubelet_certificates));
+        let addresses = |node: &Node| KubeletAddresses {
+            ipv4: network.dhcp_range_of(node).unwrap_or(node.address.ip().into()),
+            ipv6: node.address6.map(|it| it.ip()),
+        };
         Setup {
             delete_bootstrap_tokens,
             kube_proxy_metrics: self.metrics.kube_proxy == MetricsAddress::All,
             kube_proxy: self.kube_proxy,
-            kubelets: kubelets.map(|it| (it.name.clone(), it.address.ip())).collect(),
+            kubelets: kubelets.map(|it| (it.name.clone(), addresses(it))).collect(),
             encryption: Encryption {
                 encrypts: encrypt_secrets,
                 keys: Vec::from_iter(encrypt_secrets.then(Key::placeholder)),

@@ -9,6 +9,8 @@ mod check_endpoint;
 mod check_features;
 mod check_files;
 mod check_flags;
+mod check_ipv6;
+mod check_subnets;
 mod cluster;
 mod content;
 mod features;
@@ -16,6 +18,7 @@ mod hardening;
 mod host_keys;
 mod metallb;
 mod security;
+mod subnets;
 
 mod derive;
 mod draft;
@@ -33,6 +36,7 @@ pub use derive::{default_mac, vmware_mac};
 pub(crate) use draft::Draft;
 pub use network::Network;
 pub use node::{Card, Node};
+pub use subnets::NodeSubnet;
 
 /// Reads and validates a cluster file. The report holds the warnings, or on failure every mistake.
 pub fn load(path: &Path) -> Result<(Cluster, Report), Report> {
@@ -73,7 +77,7 @@ impl Cluster {
             check::cluster(&draft, findings);
             if root.findings().has_errors() { None } else { Cluster::of(draft) }
         });
-        read.map_err(explain)
+        read.map_err(explain).map_err(check_ipv6::explain_unsupported)
     }
 }
 

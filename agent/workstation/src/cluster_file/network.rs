@@ -1,13 +1,16 @@
 //! `[network]`: settings shared by all nodes. A key that only the workstation needs is a field of [`NetworkSettings`] and
 //! a line in its reader.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
+use ipnet::Ipv4Net;
 use schemars::JsonSchema;
 
+use super::node::Node;
+use super::subnets::{NodeSubnet, read_dhcp_range, read_gateway6};
 use model::role::shared::{Time, WebProxies};
-use model::role::types::{DnsName, Ipv4};
+use model::role::types::{AddressRange, DnsName, Ipv4};
 use model::text::input::Section;
 
 /// IPv6's least (RFC 8200), and the greatest that is usual for Ethernet.
@@ -23,9 +26,25 @@ const MOST_LETTERS: usize = 1700;
     "x-source" = "https://docs.cloud-init.io/en/latest/reference/network-config-format-v2.html"
 ))]
 pub struct NetworkDraft {
-    /// The default gateway of the node subnet. A node without a default route cannot reach Service IP addresses.
+    /// The default gateway of the main node subnet. A node without a default route cannot reach Service IP addresses.
     #[schemars(required, example = &"10.0.0.2")]
     pub gateway: Option<Ipv4Addr>,
+
+    /// The IPv6 default gateway of the main subnet. It is required if a node in that subnet has `address6`, because
+    /// such a node ignores router advertisements. It may be a link-local address.
+    #[schemars(example = &"fd00::1", extend("x-default" = "none"))]
+    pub gateway6: Option<Ipv6Addr>,
+
+    /// The addresses that the main subnet's DHCP server assigns, at most 1024. It is required if a worker in that subnet
+    /// has `address = "dhcp"`. The workstation searches this range for such workers, and their kubelet certificates are
+    /// limited to it.
+    #[schemars(example = &"10.0.0.150-10.0.0.199", extend("x-default" = "none"))]
+    pub dhcp_range: Option<AddressRange>,
+
+    /// Additional node subnets. Add one `[[network.subnets]]` table for each. The nodes that can own the VIP must all be
+    /// in one subnet.
+    #[schemars(with = "Option<Vec<NodeSubnet>>")]
+    pub subnets: Vec<Option<NodeSubnet>>,
 
     #[schemars(flatten)]
     pub settings: NetworkSettings,
@@ -67,7 +86,8 @@ pub struct NetworkSettings {
 /// The validated `[network]`.
 #[derive(Debug, Clone)]
 pub struct Network {
-    pub gateway: Ipv4Addr,
+    /// The main subnet comes first.
+    pub subnets: Vec<NodeSubnet>,
     pub settings: NetworkSettings,
 }
 
@@ -78,14 +98,44 @@ impl NetworkDraft {
             "gateway",
             "specify the default gateway of the node subnet; a node without a default route cannot reach Service IP addresses",
         );
+        let (gateway6, dhcp_range) = (read_gateway6(&mut s), read_dhcp_range(&mut s));
+        let subnets = s.sections("subnets").into_iter().map(NodeSubnet::read).collect();
         let settings = NetworkSettings::read(&mut s);
         s.finish();
-        Self { gateway: gateway.map(|Ipv4(address)| address), settings }
+        Self { gateway: gateway.map(|Ipv4(address)| address), gateway6, dhcp_range, subnets, settings }
     }
 
-    /// The table with its gateway. `None` only if a problem has already been reported.
-    pub fn whole(self) -> Option<Network> {
-        Some(Network { gateway: self.gateway?, settings: self.settings })
+    /// Returns each valid subnet with the path of its table. `main` is the network of the main subnet.
+    pub fn all_subnets(&self, main: Option<Ipv4Net>) -> Vec<(String, NodeSubnet)> {
+        let Self { gateway6, dhcp_range, .. } = *self;
+        let main = main.zip(self.gateway).map(|(cidr, gateway)| {
+            (
+                "network".into(),
+                NodeSubnet { cidr: cidr.into(), gateway, gateway6, dhcp_range, link: None, vlan: None },
+            )
+        });
+        let listed = self.subnets.iter().enumerate();
+        main.into_iter()
+            .chain(listed.filter_map(|(n, it)| Some((format!("network.subnets[{n}]"), it.clone()?))))
+            .collect()
+    }
+
+    /// Call this only if no error has been reported.
+    pub fn whole(self, main: Ipv4Net) -> Network {
+        let subnets = self.all_subnets(Some(main)).into_iter().map(|(_, subnet)| subnet).collect();
+        Network { subnets, settings: self.settings }
+    }
+}
+
+impl Network {
+    pub fn subnet_of(&self, node: &Node) -> &NodeSubnet {
+        let subnet = self.subnets.iter().find(|it| it.cidr.net() == node.address.subnet());
+        subnet.expect("every node of a validated cluster is in a subnet")
+    }
+
+    /// Returns `None` for a node with a static address.
+    pub fn dhcp_range_of(&self, node: &Node) -> Option<AddressRange> {
+        self.subnet_of(node).dhcp_range.filter(|_| node.address.is_dhcp())
     }
 }
 

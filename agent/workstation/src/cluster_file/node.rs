@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ipnet::Ipv4Net;
 use schemars::{JsonSchema, Schema};
 use serde_json::json;
 
@@ -26,9 +27,21 @@ pub struct NodeDraft {
     ))]
     pub role: Option<RoleName>,
 
-    /// The IPv4 address of the node, with the subnet prefix length.
-    #[schemars(required, example = &"10.0.0.11/24")]
+    /// The IPv4 address of the node, with the subnet prefix length. A worker may use `"dhcp"` instead.
+    #[schemars(required, example = &"10.0.0.11/24", transform = or_dhcp)]
     pub address: Option<HostAddress>,
+
+    #[schemars(skip)]
+    pub dhcp: bool,
+
+    /// The subnet of a worker with `address = "dhcp"`: the `cidr` of a table in `[[network.subnets]]`.
+    #[schemars(example = &"10.0.1.0/24", extend("x-default" = "the main subnet"))]
+    pub subnet: Option<Subnet>,
+
+    /// The IPv6 address of the node, with the subnet prefix length. In a dual-stack cluster, every control plane node
+    /// and worker needs one. SLAAC and DHCPv6 are not supported.
+    #[schemars(example = &"fd00::11/64", extend("x-default" = "none"))]
+    pub address6: Option<HostAddress6>,
 
     /// The MAC address of the primary network interface, which gets the node address. Assign the same MAC address to
     /// the VM.
@@ -85,7 +98,8 @@ impl Card {
 pub struct Node {
     pub name: DnsName,
     pub role: RoleName,
-    pub address: HostAddress,
+    pub address: NodeAddress,
+    pub address6: Option<HostAddress6>,
     /// As in the file, or derived from the cluster's and the node's name.
     pub mac: MacAddress,
     pub disks: Vec<Disk>,
@@ -94,7 +108,29 @@ pub struct Node {
     pub settings: NodeSettings,
 }
 
+/// The value of `address`. `None` stands for DHCP.
+#[derive(serde::Deserialize)]
+#[serde(try_from = "String")]
+struct StaticOrDhcp(Option<HostAddress>);
+
+impl TryFrom<String> for StaticOrDhcp {
+    type Error = InvalidValue;
+    fn try_from(text: String) -> Result<Self, InvalidValue> {
+        (text != "dhcp" && text != "DHCP").then(|| text.parse()).transpose().map(Self)
+    }
+}
+
+fn or_dhcp(schema: &mut Schema) {
+    let pattern = schema.get("pattern").and_then(|it| it.as_str()).unwrap_or_default();
+    schema.insert("pattern".into(), format!("^(dhcp|DHCP)$|{pattern}").into());
+}
+
 impl NodeDraft {
+    /// Returns the node's IPv4 subnet. `main` is the main subnet.
+    pub fn cidr(&self, main: Option<Ipv4Net>) -> Option<Ipv4Net> {
+        if self.dhcp { self.subnet.map(|it| it.net()).or(main) } else { self.address.map(|it| it.subnet()) }
+    }
+
     /// The dotted path of the node's table.
     pub fn path(&self) -> String {
         format!("nodes.{}", self.name)
@@ -112,8 +148,14 @@ impl NodeDraft {
         reading: Reading<'_>,
     ) -> Option<Self> {
         let role = s.required("role", "specify \"control-plane\", \"worker\", \"load-balancer\" or \"etcd\"");
-        let address =
+        let address: Option<StaticOrDhcp> =
             s.required("address", "specify the node address with its prefix length, such as 10.0.0.101/24");
+        let (dhcp, address) = (matches!(address, Some(StaticOrDhcp(None))), address.and_then(|it| it.0));
+        let subnet = s.optional("subnet", "specify the `cidr` of a table in [[network.subnets]]");
+        let address6 = s.optional(
+            "address6",
+            "specify a static IPv6 address with its prefix length, such as fd00::11/64",
+        );
         let mac = s.optional(
             "mac",
             "specify the MAC address of the VM's network interface, such as 52:54:00:12:34:56",
@@ -130,7 +172,7 @@ impl NodeDraft {
             );
         }
         s.finish();
-        Some(Self { name: name?, role, address, mac, cards, disks, host, settings })
+        Some(Self { name: name?, role, address, dhcp, subnet, address6, mac, cards, disks, host, settings })
     }
 }
 
@@ -170,7 +212,12 @@ pub fn read(
 pub type DeriveMac = fn(&ClusterName, &DnsName, u32) -> MacAddress;
 
 /// The machines with their defaults. `None` only where a problem is reported already.
-pub fn whole(cluster: &ClusterName, drafts: Vec<NodeDraft>, derive: DeriveMac) -> Option<Vec<Node>> {
+pub fn whole(
+    cluster: &ClusterName,
+    drafts: Vec<NodeDraft>,
+    derive: DeriveMac,
+    main: Ipv4Net,
+) -> Option<Vec<Node>> {
     let macs = macs(cluster, &drafts, derive);
     drafts
         .into_iter()
@@ -178,7 +225,10 @@ pub fn whole(cluster: &ClusterName, drafts: Vec<NodeDraft>, derive: DeriveMac) -
             Some(Node {
                 mac: macs[&draft.name],
                 role: draft.role?,
-                address: draft.address?,
+                address: draft
+                    .address
+                    .map_or(NodeAddress::Dhcp(draft.subnet.unwrap_or(main.into())), NodeAddress::Static),
+                address6: draft.address6,
                 cards: draft.cards,
                 disks: draft.disks,
                 host: draft.host,

@@ -1,5 +1,4 @@
-//! `[vsphere]` and `[libvirt]`: where a cluster's VMs go and how large they are. Both tables and all their keys may be
-//! left out: govc's environment variables stand in for `[vsphere]`, and libvirt's usual names for `[libvirt]`.
+//! `[vsphere]`, `[libvirt]` and `[proxmox]`: the placement and size of a cluster's VMs. All tables and keys are optional.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -34,7 +33,7 @@ const MOST_CPUS: u32 = 768;
 /// The least memory of a VM: the kernel reserves a part, and kubeadm asks for 1700 MB of the rest.
 const LEAST_MEMORY_MB: u32 = 2048;
 /// The pattern of a [`name`]: no space at either end. Only [`name`] refuses characters that cannot be printed.
-const NAME: &str = r"^\S(.*\S)?$";
+pub(super) const NAME: &str = r"^\S(.*\S)?$";
 
 /// VM placement and size for `kindling render --target vsphere`. Each placement value is a name or an inventory path
 /// that govc accepts. The table and all its keys are optional.
@@ -115,6 +114,78 @@ impl Default for Libvirt {
     }
 }
 
+/// VM placement and size for `kindling render --target proxmox`. The table and all its keys are optional.
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields, default, extend("x-source" = "https://pve.proxmox.com/pve-docs/qm.1.html"))]
+pub struct Proxmox {
+    /// The storage for the VM disks. Its content types must include disk images.
+    #[schemars(regex(pattern = PROXMOX_ID), example = &"local-zfs")]
+    pub storage: String,
+    /// The bridge or SDN VNet of the VM network interfaces.
+    #[schemars(regex(pattern = PROXMOX_ID), example = &"vmbr1")]
+    pub bridge: String,
+    /// The VLAN tag of the VMs in the main subnet.
+    #[schemars(range(min = 1, max = 4094), example = 10, extend("x-default" = "untagged"))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub vlan: Option<u16>,
+    /// The CPU type. For live migration between different CPUs, choose a type that all hosts support.
+    #[schemars(regex(pattern = PROXMOX_ID), example = &"x86-64-v3")]
+    pub cpu_type: String,
+    #[serde(flatten)]
+    pub size: Size,
+}
+
+impl Default for Proxmox {
+    fn default() -> Self {
+        Self {
+            storage: "local-lvm".into(),
+            bridge: "vmbr0".into(),
+            vlan: None,
+            cpu_type: "host".into(),
+            size: Size::default(),
+        }
+    }
+}
+
+/// The pattern of [`is_proxmox_id`].
+const PROXMOX_ID: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
+
+/// Other characters could add options to the comma-separated values of `qm`.
+pub fn is_proxmox_id(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
+}
+
+pub fn read_proxmox(mut s: Section<'_, '_>) -> Proxmox {
+    let default = Proxmox::default();
+    let mut id = |key: &str, default: String| {
+        let remedy = format!("specify a name of letters, digits, `.`, `_` and `-`, such as {default}");
+        let value = s.optional(key, &remedy).unwrap_or(default);
+        if !is_proxmox_id(&value) {
+            s.error(key, format!("`{value}` is not a valid name in Proxmox"), remedy);
+        }
+        value
+    };
+    let placement = Proxmox {
+        storage: id("storage", default.storage),
+        bridge: id("bridge", default.bridge),
+        cpu_type: id("cpu_type", default.cpu_type),
+        vlan: read_vlan(&mut s),
+        size: read_size(&mut s),
+    };
+    s.finish();
+    placement
+}
+
+pub(super) fn read_vlan(s: &mut Section<'_, '_>) -> Option<u16> {
+    const REMEDY: &str = "specify a VLAN ID from 1 to 4094, or remove this key for untagged traffic";
+    let id = s.optional("vlan", REMEDY)?;
+    if !(1..=4094).contains(&id) {
+        s.error("vlan", format!("{id} is not a valid VLAN ID"), REMEDY);
+    }
+    Some(id)
+}
+
 pub fn read_vsphere(mut s: Section<'_, '_>) -> Vsphere {
     let placement = Vsphere {
         datacenter: name(&mut s, "datacenter", "specify the datacenter name, such as dc1"),
@@ -166,7 +237,7 @@ pub fn read_libvirt(mut s: Section<'_, '_>) -> Libvirt {
 }
 
 /// Reads a name, which must not be empty or have leading or trailing whitespace.
-fn name(s: &mut Section<'_, '_>, key: &str, remedy: &str) -> Option<String> {
+pub(super) fn name(s: &mut Section<'_, '_>, key: &str, remedy: &str) -> Option<String> {
     let name: String = s.optional(key, remedy)?;
     if name.trim().is_empty() || name.trim() != name {
         s.error(key, "the value is empty or has leading or trailing whitespace", remedy);

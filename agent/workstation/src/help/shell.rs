@@ -59,7 +59,7 @@ pub fn nodes(current: &OsStr) -> Vec<CompletionCandidate> {
         .filter(|node| node.name.as_str().starts_with(current))
         .map(|node| {
             CompletionCandidate::new(node.name.as_str())
-                .help(Some(format!("{}, {}", node.role, node.address.ip()).into()))
+                .help(Some(format!("{}, {}", node.role, node.address.label()).into()))
         })
         .collect()
 }

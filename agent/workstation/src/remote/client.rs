@@ -1,15 +1,16 @@
 //! Sends calls to the nodes of a cluster.
 
 use std::io::{BufRead, BufReader, Read};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::ControlFlow;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use reqwest::blocking::{Client, Response};
 use serde::de::DeserializeOwned;
 
+use super::locator::Locator;
 use super::{Cause, NodeError};
 use crate::cluster_file::{Cluster, Node};
 use host::kube::{chain, refused_certificate};
@@ -33,6 +34,7 @@ const UNREACHABLE_REMEDY: &str = "check that the node is powered on and reachabl
 pub struct Fleet {
     pub cluster: Cluster,
     client: Client,
+    locator: Arc<Locator>,
 }
 
 impl Fleet {
@@ -43,17 +45,22 @@ impl Fleet {
     pub fn new(cluster: Cluster, credential: &Secret) -> Option<Self> {
         let pem = credential.expose().as_bytes();
         let [_, ca] = <[_; 2]>::try_from(reqwest::Certificate::from_pem_bundle(pem).ok()?).ok()?;
-        let builder = Client::builder()
-            .tls_certs_only([ca])
-            .identity(reqwest::Identity::from_pem(pem).ok()?)
-            .no_proxy()
-            .redirect(reqwest::redirect::Policy::none())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(READ_TIMEOUT);
-        let builder = cluster.nodes.iter().fold(builder, |builder, node| {
+        let identity = reqwest::Identity::from_pem(pem).ok()?;
+        let builder = || {
+            Client::builder()
+                .tls_certs_only([ca.clone()])
+                .identity(identity.clone())
+                .no_proxy()
+                .redirect(reqwest::redirect::Policy::none())
+                .connect_timeout(CONNECT_TIMEOUT)
+                .timeout(READ_TIMEOUT)
+        };
+        let locator = Arc::new(Locator::new(builder(), cluster.node_api_port()).ok()?);
+        let with_static_address = cluster.nodes.iter().filter(|node| !node.address.is_dhcp());
+        let builder = with_static_address.fold(builder().dns_resolver(locator.leases()), |builder, node| {
             builder.resolve(&server_name(&node.name), SocketAddr::from((node.address.ip(), 0)))
         });
-        Some(Self { client: builder.build().ok()?, cluster })
+        Some(Self { client: builder.build().ok()?, cluster, locator })
     }
 
     pub fn all(&self) -> Vec<&Node> {
@@ -143,10 +150,18 @@ impl Fleet {
         }
     }
 
+    fn address_of(&self, node: &Node) -> Result<Ipv4Addr, NodeError> {
+        let Some(range) = self.cluster.network.dhcp_range_of(node) else { return Ok(node.address.ip()) };
+        self.locator.find(&server_name(&node.name), range).ok_or_else(|| NodeError::new(
+            node, Cause::Unreachable, format!("the node is not responding at any address in {range}"),
+            "check that the node is powered on and reachable from this host, and that `dhcp_range` includes its lease",
+        ))
+    }
+
     /// Returns the body of a successful response, for streaming.
     pub fn send(&self, node: &Node, call: &Call) -> Result<Response, NodeError> {
         let ((method, path, body), port) = (call.encode(), self.cluster.node_api_port());
-        let address = SocketAddr::from((node.address.ip(), port));
+        let address = SocketAddr::from((self.address_of(node)?, port));
         log::debug!("{method} https://{address}{path}");
         let url = format!("https://{}:{port}{path}", server_name(&node.name));
         let request = self.client.request(method.parse().expect("the method is valid"), url).body(body);
@@ -155,7 +170,8 @@ impl Fleet {
             Call::Upload { .. } => request.timeout(UPLOAD_TIMEOUT),
             _ => request.timeout(READ_TIMEOUT),
         };
-        let response = request.send().map_err(|error| match refused_certificate(&error) {
+        let sent = request.send().inspect_err(|_| self.locator.forget(&server_name(&node.name)));
+        let response = sent.map_err(|error| match refused_certificate(&error) {
             Some(why) => NodeError::new(
                 node,
                 Cause::Untrusted,

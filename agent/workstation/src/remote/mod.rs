@@ -4,6 +4,7 @@ mod client;
 mod error;
 mod flags;
 pub mod health;
+mod locator;
 mod operation;
 pub mod results;
 

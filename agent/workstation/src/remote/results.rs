@@ -16,7 +16,7 @@ pub fn successes<'r, 'n, T>(results: &'r [PerNode<'n, T>]) -> impl Iterator<Item
 
 /// Each entry has either `result` or `error`.
 pub fn entry<T: Serialize>((node, result): &PerNode<'_, T>) -> Value {
-    let mut entry = json!({ "name": node.name, "role": node.role, "address": node.address.ip() });
+    let mut entry = json!({ "name": node.name, "role": node.role, "address": node.address.static_ip() });
     match result {
         Ok(value) => entry["result"] = json!(value),
         Err(error) => entry["error"] = json!(error),

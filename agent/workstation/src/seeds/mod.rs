@@ -33,6 +33,8 @@ pub enum RenderError {
     Disk { node: DnsName, source: std::io::Error },
     #[error("guestinfo.{key} for {node} is {length} bytes, which exceeds the VMware Tools limit of 64 KiB")]
     TooLong { node: DnsName, key: &'static str, length: usize },
+    #[error("cannot connect the VMs in {subnet}: {cause}")]
+    Link { subnet: Subnet, cause: &'static str },
     #[error(transparent)]
     File(#[from] FileError),
     #[error(transparent)]
@@ -46,6 +48,7 @@ impl Diagnostic for RenderError {
             Self::TooLong { .. } => Some(
                 "remove some files, labels, registries or CA certificates, or boot this node with its seed.img as a second disk".into(),
             ),
+            Self::Link { .. } => Some("set `link` in [[network.subnets]] to the name of that network in the hypervisor".into()),
             Self::File(error) => error.remedy(),
             Self::Disk { .. } | Self::Pki(_) => None,
         }
@@ -196,12 +199,13 @@ pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::Rol
 
 /// Returns what `kindling apply --cluster` sends to a node.
 pub fn node_config(cluster: &Cluster, node: &Node, role: file::RoleFile) -> NodeConfig {
-    let settings = &cluster.network.settings;
+    let (settings, subnet) = (&cluster.network.settings, cluster.network.subnet_of(node));
     let address = |card: &Card| card.address.map_or(DHCP.into(), |address| address.to_string());
     let network = NodeNetwork {
         interface: settings.interface.clone(),
         mac: settings.interface.is_none().then(|| node.mac.to_string()),
-        gateway: Some(cluster.network.gateway.to_string()),
+        gateway: node.address.static_ip().map(|_| subnet.gateway.to_string()),
+        gateway6: node.address6.and(subnet.gateway6).map(|it| it.to_string()),
         dns: settings.dns.iter().map(ToString::to_string).collect(),
         search: settings.search.iter().map(ToString::to_string).collect(),
         mtu: settings.mtu,
@@ -233,6 +237,7 @@ pub fn role_file_without_secrets(cluster: &Cluster, ca: &Certificate, node: &Nod
         flannel: if node.role == RoleName::ControlPlane { cluster.flannel } else { Flannel::default() },
         network: file::Network {
             address: node.address,
+            address6: node.address6,
             time: cluster.network.settings.time.clone(),
             proxies: if runs_kubelet {
                 cluster.network.settings.proxies.clone()
@@ -241,7 +246,7 @@ pub fn role_file_without_secrets(cluster: &Cluster, ca: &Certificate, node: &Nod
             },
         },
         endpoint: cluster.endpoint.clone(),
-        hosts: cluster.nodes.iter().map(|n| (n.name.clone(), n.address.ip())).collect(),
+        hosts: cluster.nodes.iter().filter_map(|n| Some((n.name.clone(), n.address.static_ip()?))).collect(),
         deadlines: cluster.deadlines,
         snapshots: if node.role == cluster.etcd_role() { snapshots(cluster) } else { Snapshots::default() },
         kubelet: if runs_kubelet { cluster.kubelet.clone() } else { KubeletSettings::default() },

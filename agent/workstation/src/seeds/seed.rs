@@ -12,7 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fatfs::{Date, DateTime, FileSystem, FormatVolumeOptions, FsOptions, Time, TimeProvider};
 
-use crate::cluster_file::{Card, Cluster, Network, Node};
+use crate::cluster_file::{Card, Cluster, Node};
 use model::config::RESCUE_MARKER;
 use model::node_api::config::Config;
 use model::paths::{NODE_API_FILE, ROLE_FILE};
@@ -114,16 +114,29 @@ fn digest_of(texts: &[&str]) -> Vec<u8> {
 /// The network configuration, version 2, without the key `network:`, which old versions of cloud-init refuse here. The
 /// default route is 0.0.0.0/0, because cloud-init's networkd renderer refuses the word `default`.
 pub fn network_config(cluster: &Cluster, node: &Node) -> String {
-    let Network { gateway, settings } = &cluster.network;
+    let (settings, subnet) = (&cluster.network.settings, cluster.network.subnet_of(node));
     let (name, card) = match &settings.interface {
         Some(name) => (name.as_str(), Map::new()),
         None => ("node", Map::new().with("match", Map::new().with("macaddress", node.mac.to_string()))),
     };
+    let ipv4 =
+        node.address.static_ip().map(|_| (node.address.to_string(), "0.0.0.0/0", subnet.gateway.to_string()));
+    let ipv6 = node
+        .address6
+        .zip(subnet.gateway6)
+        .map(|(address, via)| (address.to_string(), "::/0", via.to_string()));
+    let (addresses, routes): (Vec<_>, Vec<_>) = ipv4
+        .into_iter()
+        .chain(ipv6)
+        .map(|(address, to, via)| (address, Map::new().with("to", to).with("via", via)))
+        .unzip();
     let card = card
-        .with("dhcp4", false)
+        .with("dhcp4", node.address.is_dhcp())
         .with("dhcp6", false)
-        .with("addresses", vec![node.address.to_string()])
-        .with("routes", vec![Map::new().with("to", "0.0.0.0/0").with("via", gateway.to_string())]);
+        // flannel could choose an address from SLAAC for its tunnel.
+        .with_some("accept-ra", node.address6.map(|_| false))
+        .with_some("addresses", texts(&addresses))
+        .with_some("routes", (!routes.is_empty()).then_some(routes));
     let servers = texts(&settings.dns).map(|servers| ("addresses", servers));
     let domains = texts(&settings.search).map(|domains| ("search", domains));
     let names = servers

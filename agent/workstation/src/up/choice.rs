@@ -29,7 +29,7 @@ pub enum NoKvm {
 }
 
 impl NoKvm {
-    fn remedy(&self) -> &'static str {
+    pub fn remedy(&self) -> &'static str {
         match self {
             Self::NoDevice => {
                 "enable virtualization (VT-x, AMD-V) in the firmware, or nested virtualization if this host is a VM, then run `modprobe kvm`"

@@ -20,9 +20,9 @@ pub struct UpFlags {
     /// The directory that `kindling render` wrote
     #[arg(long, value_name = "DIRECTORY", default_value = "seeds")]
     seeds: PathBuf,
-    /// The directory that `make image` wrote
-    #[arg(long, value_name = "DIRECTORY", default_value = "build/image/ubuntu")]
-    image: PathBuf,
+    /// The directory that `kindling image build` wrote [default: build/image/ubuntu, or build/image/debian if only that exists]
+    #[arg(long, value_name = "DIRECTORY")]
+    image: Option<PathBuf>,
     /// qemu (VMs), machines (systemd-nspawn containers; needs root), or auto: the existing cluster's driver, otherwise qemu if KVM works
     #[arg(long, value_enum, default_value = "auto", hide_possible_values = true)]
     driver: DriverChoice,
@@ -67,6 +67,11 @@ pub struct UpFlags {
     at_once: bool,
 }
 
+fn default_image() -> PathBuf {
+    let [ubuntu, debian] = ["build/image/ubuntu", "build/image/debian"].map(PathBuf::from);
+    if debian.exists() && !ubuntu.exists() { debian } else { ubuntu }
+}
+
 impl UpFlags {
     pub fn run(self) -> CliResult {
         let options = self.options();
@@ -106,7 +111,11 @@ impl UpFlags {
             power_cycle: self.power_cycle,
             only_prepare: self.prepare,
             at_once: self.at_once,
-            ..UpOptions::new(self.local.file.path().into(), self.seeds.clone(), self.image.clone())
+            ..UpOptions::new(
+                self.local.file.path().into(),
+                self.seeds.clone(),
+                self.image.clone().unwrap_or_else(default_image),
+            )
         }
     }
 }

@@ -12,7 +12,11 @@ pub struct Machine {
     pub index: usize,
     pub name: String,
     pub role: RoleName,
-    pub address: Ipv4Addr,
+    /// `None` for a node that uses DHCP.
+    pub address: Option<Ipv4Addr>,
+    /// The position of the node's subnet in the cluster file.
+    #[serde(default)]
+    pub network: usize,
     pub mac: MacAddress,
     pub interface: String,
     pub cpus: u32,
@@ -20,6 +24,11 @@ pub struct Machine {
 }
 
 impl Machine {
+    /// Returns an empty text for a node that uses DHCP.
+    pub fn address_text(&self) -> String {
+        self.address.map(|address| address.to_string()).unwrap_or_default()
+    }
+
     pub fn is_kubernetes_node(&self) -> bool {
         self.role.runs_kubelet()
     }
@@ -35,7 +44,8 @@ pub mod tests {
             index,
             name: name.to_owned(),
             role,
-            address: Ipv4Addr::new(10, 0, 0, last),
+            address: Some(Ipv4Addr::new(10, 0, 0, last)),
+            network: 0,
             mac: MacAddress([0x52, 0x54, 0, 0, 0, last]),
             interface: "host0".into(),
             cpus: 2,

@@ -6,27 +6,27 @@
 //! The machines run on when `up` returns; `down` removes all that `up` made.
 
 mod api;
-mod choice;
+pub(crate) mod choice;
 mod command;
 mod driver;
 mod error;
 mod forward;
 mod interrupt;
 mod machine;
-mod machines;
+pub(crate) mod machines;
 mod memory;
 mod options;
 mod plan;
 mod preview;
 mod process;
-mod qemu;
+pub(crate) mod qemu;
 mod queue;
 mod result;
 mod running;
 mod screen;
 mod state;
 mod switch;
-mod tools;
+pub(crate) mod tools;
 mod turns;
 mod wait;
 mod watch;

@@ -1,21 +1,22 @@
 //! What is brought up: a cluster and the folders it boots from, as data that is kept in the state folder,
 //! so that `down`, a power cycle and a second `up` know what the first one made.
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
-use ipnet::Ipv4Net;
+use ipnet::{Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
 
 use super::machine::Machine;
 use super::{DriverName, UpError, UpOptions, memory};
-use crate::cluster_file::{Cluster, Node};
+use crate::cluster_file::{Cluster, Node, NodeSubnet};
 use host::download::hex;
 use model::ports;
-use model::role::types::{HostOrAddress, RoleName};
+use model::role::types::{AddressRange, HostOrAddress, RoleName};
 use model::text::suggest;
 
 /// The name of a machine's interface where the cluster file leaves it open.
@@ -38,6 +39,9 @@ pub struct UpPlan {
     pub seeds_id: String,
     pub api: Api,
     pub network: Network,
+    /// The subnets after the main one.
+    #[serde(default)]
+    pub other_networks: Vec<Network>,
     pub disk_gb: u32,
     /// All machines, in the order of the cluster file.
     pub machines: Vec<Machine>,
@@ -56,11 +60,21 @@ pub struct Api {
 pub struct Network {
     pub gateway: Ipv4Addr,
     pub subnet: Ipv4Net,
+    pub gateway6: Option<Ipv6Addr>,
+    #[serde(default)]
+    pub subnets6: BTreeSet<Ipv6Net>,
+    pub dhcp_range: Option<AddressRange>,
 }
 
 impl UpPlan {
     /// Plans all but the machines' memory, which [`UpPlan::keep_memory`] or [`UpPlan::assign_memory`] sets.
     pub fn new(cluster: &Cluster, options: &UpOptions, driver: DriverName) -> Result<Self, UpError> {
+        if driver == DriverName::Qemu && needs_router(cluster) {
+            return Err(UpError::new(
+                "the QEMU driver supports only one subnet with static addresses",
+                "run the command as root with --driver machines",
+            ));
+        }
         let image = image(&options.image, driver)?;
         let seeds = fs::canonicalize(&options.seeds).map_err(|_| no_seeds(&options.seeds, "admin.conf"))?;
         let machines: Vec<Machine> = cluster
@@ -78,10 +92,15 @@ impl UpPlan {
             seeds_id: seeds_id(&seeds, &machines)?,
             seeds,
             api: api(cluster),
-            network: network(cluster)?,
+            network: network(cluster, &cluster.network.subnets[0]),
+            other_networks: cluster.network.subnets[1..].iter().map(|it| network(cluster, it)).collect(),
             disk_gb: options.disk_gb,
             machines,
         })
+    }
+
+    pub fn networks(&self) -> impl Iterator<Item = &Network> {
+        [&self.network].into_iter().chain(&self.other_networks)
     }
 
     /// See [`memory::assign`].
@@ -140,7 +159,13 @@ fn machine(cluster: &Cluster, options: &UpOptions, index: usize, node: &Node) ->
         index,
         name: node.name.to_string(),
         role: node.role,
-        address: node.address.ip(),
+        address: node.address.static_ip(),
+        network: cluster
+            .network
+            .subnets
+            .iter()
+            .position(|it| it.cidr.net() == node.address.subnet())
+            .unwrap_or_default(),
         mac: node.mac,
         interface: cluster.network.settings.interface.clone().unwrap_or_else(|| INTERFACE.to_owned()),
         cpus: options.cpus,
@@ -162,32 +187,22 @@ fn api(cluster: &Cluster) -> Api {
     Api { address: node.address.ip(), port: ports::API_SERVER, name }
 }
 
-/// The gateway's network. It exists only on this host, so every node must be in it.
-fn network(cluster: &Cluster) -> Result<Network, UpError> {
-    let gateway = cluster.network.gateway;
-    let subnets = cluster.nodes.iter().map(|n| n.address.subnet());
-    let subnet = subnets.into_iter().find(|s| s.contains(&gateway)).ok_or_else(|| {
-        UpError::new(
-            format!("the gateway {gateway} is not in the subnet of any node"),
-            "give the nodes addresses in the gateway's subnet; `kindling up` creates only that network",
-        )
-    })?;
-    let outside: Vec<String> = cluster
-        .nodes
-        .iter()
-        .filter(|n| !subnet.contains(&n.address.ip()))
-        .map(|n| format!("{} ({})", n.name, n.address))
-        .collect();
-    if outside.is_empty() {
-        return Ok(Network { gateway, subnet });
+fn network(cluster: &Cluster, subnet: &NodeSubnet) -> Network {
+    let nodes =
+        Vec::from_iter(cluster.nodes.iter().filter(|node| node.address.subnet() == subnet.cidr.net()));
+    Network {
+        gateway: subnet.gateway,
+        subnet: subnet.cidr.net(),
+        gateway6: subnet.gateway6,
+        subnets6: nodes.iter().filter_map(|node| Some(node.address6?.subnet())).collect(),
+        dhcp_range: subnet.dhcp_range.filter(|_| nodes.iter().any(|node| node.address.is_dhcp())),
     }
-    Err(UpError::new(
-        format!(
-            "these nodes are outside {subnet}, the only network that `kindling up` creates: {}",
-            outside.join(", ")
-        ),
-        "give all nodes addresses in one subnet, or deploy this cluster without `kindling up`",
-    ))
+}
+
+/// Whether the cluster needs routing between subnets or a DHCP server, which only the nspawn driver provides.
+fn needs_router(cluster: &Cluster) -> bool {
+    let main = cluster.network.subnets[0].cidr.net();
+    cluster.nodes.iter().any(|node| node.address.is_dhcp() || node.address.subnet() != main)
 }
 
 fn image(folder: &Path, driver: DriverName) -> Result<PathBuf, UpError> {
@@ -198,7 +213,7 @@ fn image(folder: &Path, driver: DriverName) -> Result<PathBuf, UpError> {
     if !folder.join(probe).exists() {
         return Err(UpError::new(
             format!("no baked image found in {}: {probe} is missing", folder.display()),
-            "bake the image with `make image`, or pass the image directory with --image",
+            "bake the image with `kindling image build`, or pass the image directory with --image",
         ));
     }
     let path = folder.join(name);
@@ -261,7 +276,11 @@ mod tests {
             seeds: "seeds".into(),
             seeds_id: String::new(),
             api: Api { address: Ipv4Addr::new(10, 0, 0, 10), port: ports::API_SERVER, name: String::new() },
+            other_networks: Vec::new(),
             network: Network {
+                gateway6: None,
+                subnets6: [].into(),
+                dhcp_range: None,
                 gateway: Ipv4Addr::new(10, 0, 0, 1),
                 subnet: "10.0.0.0/24".parse().expect("a network"),
             },

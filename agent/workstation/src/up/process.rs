@@ -28,6 +28,7 @@ pub enum Owner<'a> {
     AnyMachine,
     Switch,
     Forwarder,
+    DhcpServer,
     /// A program that `up` runs to its end, and that goes on for a while when `up` is killed.
     Helper,
     /// Whatever belongs to the cluster.
@@ -40,6 +41,7 @@ fn mark(state_folder: &StateFolder, owner: Owner<'_>) -> String {
         Owner::AnyMachine => "machine:".to_owned(),
         Owner::Switch => "switch\0".to_owned(),
         Owner::Forwarder => "forwarder\0".to_owned(),
+        Owner::DhcpServer => "dhcp\0".to_owned(),
         Owner::Helper => "helper\0".to_owned(),
         Owner::Any => String::new(),
     };

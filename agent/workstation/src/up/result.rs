@@ -141,12 +141,12 @@ impl UpResult {
                     api.internal_ip.clone(),
                 ),
                 None if node.machine.is_kubernetes_node() => {
-                    (node.machine.role.to_string(), "False", String::new(), node.machine.address.to_string())
+                    (node.machine.role.to_string(), "False", String::new(), node.machine.address_text())
                 }
                 // Not a Node: ready when its agent is done.
                 None => {
                     let ready = if node.ready { "-" } else { "False" };
-                    (node.machine.role.to_string(), ready, String::new(), node.machine.address.to_string())
+                    (node.machine.role.to_string(), ready, String::new(), node.machine.address_text())
                 }
             };
             let seconds = node.ready_after.into_iter().chain(node.progress.agent_done).reduce(f64::max);

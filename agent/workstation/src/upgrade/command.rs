@@ -35,7 +35,7 @@ use model::text::output::{DRY_RUN, plain};
 pub struct Options {
     #[command(subcommand)]
     subcommand: Option<Subcommand>,
-    /// The image to upgrade to: the path or URL of the `update` directory that `make image UPDATE=1` wrote
+    /// The image to upgrade to: the path or URL of the `update` directory that `kindling image build --update` wrote
     source: Option<String>,
     /// The SHA-256 of the SHA256SUMS file in the `update` directory; required for an http:// URL
     #[arg(long, value_name = "SHA256")]

@@ -1,4 +1,4 @@
-//! Inspects the source of an upgrade: the local or remote `update` directory that `make image UPDATE=1` writes.
+//! Inspects the source of an upgrade: the local or remote `update` directory that `kindling image build --update` writes.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read};
@@ -64,7 +64,7 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
         host::input_file::read_text(&path).map_err(|error| {
             StepError::permanent(
                 format!("cannot read {}: {error}", path.display()),
-                "pass the path or URL of the `update` directory that `make image UPDATE=1` wrote",
+                "pass the path or URL of the `update` directory that `kindling image build --update` wrote",
             )
         })?
     };
@@ -80,7 +80,7 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     let version = version(&files).ok_or_else(|| {
         StepError::permanent(
             format!("{source} contains no kindling_VERSION.efi file"),
-            "pass the path or URL of the `update` directory that `make image UPDATE=1` wrote",
+            "pass the path or URL of the `update` directory that `kindling image build --update` wrote",
         )
     })?;
     let kubernetes = version.split('-').next().unwrap_or_default().parse().map_err(|error| {
@@ -88,7 +88,7 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
             format!(
                 "{source}: the image version {version} does not start with a Kubernetes version: {error}"
             ),
-            "pass the `update` directory that `make image UPDATE=1` wrote, with its file names unchanged",
+            "pass the `update` directory that `kindling image build --update` wrote, with its file names unchanged",
         )
     })?;
     let location = if is_url {

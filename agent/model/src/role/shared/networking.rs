@@ -7,7 +7,7 @@ use ipnet::Ipv4Net;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::role::types::{DnsName, Subnet};
+use crate::role::types::{DnsName, Subnet, Subnet6};
 use crate::text::input::Section;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -27,6 +27,24 @@ pub struct Networking {
     )))]
     pub services: Subnet,
 
+    /// The IPv6 pod CIDR, with a prefix length from /48 to /64. Together with `services6`, it makes the cluster dual
+    /// stack. Each Kubernetes node is allocated a /64 from it. It cannot be added to a running cluster.
+    #[cfg_attr(feature = "schema", schemars(example = &"fd00:10:244::/56", extend(
+        "x-default" = "none (IPv4 only)",
+        "x-source" = "https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/dual-stack-support/"
+    )))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pods6: Option<Subnet6>,
+
+    /// The IPv6 service CIDR of a dual-stack cluster, with a prefix length from /108 to /124. IPv4 remains the default
+    /// family of a Service.
+    #[cfg_attr(feature = "schema", schemars(example = &"fd00:10:96::/112", extend(
+        "x-default" = "none (IPv4 only)",
+        "x-source" = "https://kubernetes.io/docs/concepts/services-networking/dual-stack/"
+    )))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub services6: Option<Subnet6>,
+
     /// The DNS domain of the cluster's Services.
     #[cfg_attr(feature = "schema", schemars(example = &"cluster.local", extend(
         "x-source" = "https://kubernetes.io/docs/reference/config-api/kubeadm-config.v1beta4/ (networking.dnsDomain)"
@@ -39,6 +57,8 @@ impl Default for Networking {
         Self {
             pods: "10.244.0.0/16".parse().expect("the default is a valid CIDR"),
             services: "10.96.0.0/12".parse().expect("the default is a valid CIDR"),
+            pods6: None,
+            services6: None,
             dns_domain: "cluster.local".parse().expect("the default is a valid domain"),
         }
     }
@@ -68,10 +88,49 @@ impl Networking {
         let networking = Self {
             pods: pods.unwrap_or(default.pods),
             services: services.unwrap_or(default.services),
+            pods6: root.optional("pods6", "use an unused IPv6 CIDR, such as fd00:10:244::/56"),
+            services6: root.optional("services6", "use an unused IPv6 CIDR, such as fd00:10:96::/112"),
             dns_domain: dns_domain.unwrap_or(default.dns_domain),
         };
         networking.check(root);
+        networking.check_ipv6(root);
         networking
+    }
+
+    /// Returns the pod CIDRs as Kubernetes expects them: separated by a comma, with the primary family first.
+    pub fn pod_cidrs(&self) -> String {
+        join(self.pods, self.pods6)
+    }
+
+    pub fn service_cidrs(&self) -> String {
+        join(self.services, self.services6)
+    }
+
+    /// The sizes are those that kubeadm accepts (`ValidateNetworking`).
+    fn check_ipv6(&self, root: &Section<'_, '_>) {
+        const REMEDY: &str =
+            "set both keys, such as pods6 = \"fd00:10:244::/56\" and services6 = \"fd00:10:96::/112\"";
+        for (key, other, cidr, sizes) in
+            [("pods6", "services6", self.pods6, 48..=64), ("services6", "pods6", self.services6, 108..=124)]
+        {
+            let Some(cidr) = cidr else { continue };
+            if !root.has(other) {
+                root.error(key, format!("a dual-stack cluster also needs `{other}`"), REMEDY);
+            }
+            if !sizes.contains(&cidr.net().prefix_len()) {
+                let remedy = format!("use a prefix length from /{} to /{}", sizes.start(), sizes.end());
+                root.error(key, format!("the size of the IPv6 CIDR {cidr} is not supported"), remedy);
+            }
+        }
+        if let Some((pods, services)) = self.pods6.zip(self.services6)
+            && pods.overlaps(services.net())
+        {
+            root.error(
+                "services6",
+                format!("pods6 ({pods}) and services6 ({services}) overlap"),
+                "use separate CIDRs",
+            );
+        }
     }
 
     fn check(&self, root: &Section<'_, '_>) {
@@ -103,4 +162,8 @@ impl Networking {
             );
         }
     }
+}
+
+fn join(ipv4: Subnet, ipv6: Option<Subnet6>) -> String {
+    ipv6.map_or_else(|| ipv4.to_string(), |ipv6| format!("{ipv4},{ipv6}"))
 }

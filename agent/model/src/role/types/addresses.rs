@@ -17,9 +17,9 @@ use super::schema_type;
 use super::{InvalidValue, string_type};
 
 #[cfg(feature = "schema")]
-const ADDRESS: &str = r"((25[0-5]|2[0-4]\d|1?\d?\d)\.){3}(25[0-5]|2[0-4]\d|1?\d?\d)";
+pub(super) const ADDRESS: &str = r"((25[0-5]|2[0-4]\d|1?\d?\d)\.){3}(25[0-5]|2[0-4]\d|1?\d?\d)";
 #[cfg(feature = "schema")]
-const PREFIX: &str = r"/(3[0-2]|[12]?\d)";
+pub(super) const PREFIX: &str = r"/(3[0-2]|[12]?\d)";
 
 /// An IPv4 address while a file is read: the error quotes the wrong text, which the standard library's does not.
 #[derive(Debug, Clone, Copy)]

@@ -4,6 +4,8 @@
 mod addresses;
 mod choices;
 mod content;
+mod dhcp;
+mod ipv6;
 mod names;
 mod pem;
 mod secrets;
@@ -14,6 +16,8 @@ mod web_proxy;
 pub use addresses::{HostAddress, HostOrAddress, Ipv4, MacAddress, Subnet, Vrid, is_unicast};
 pub use choices::{EndpointBy, ProxyKind, RoleName, RuntimeName};
 pub use content::{Encoded, FileName, Multiline, sha256};
+pub use dhcp::{AddressRange, KubeletAddresses, NodeAddress};
+pub use ipv6::{HostAddress6, Subnet6};
 pub use names::{ClusterName, DnsName, LABEL_KEY, LABEL_VALUE, Taint, is_label_key, is_label_value};
 pub use pem::{Certificate, Certificates, PrivateKey, PublicKey};
 pub use secrets::{BootstrapToken, STATS_PASSWORD, Secret, VRRP_PASSWORD, read_password};

@@ -7,6 +7,7 @@ use super::{query, unparsable};
 use crate::system::slots::{Platform, Status};
 use host::error::StepError;
 use host::{Host, readable_text};
+use model::paths::ISCSI_INITIATOR;
 
 #[derive(Serialize)]
 pub struct Slot {
@@ -88,10 +89,13 @@ pub fn network(host: &dyn Host) -> Result<Value, StepError> {
     let lines = |program, args: &[&str]| {
         query(host, program, args).map(|text| json!(Vec::from_iter(text.lines().map(str::trim_end))))
     };
+    let iscsi = host::read_text(host, ISCSI_INITIATOR)?.unwrap_or_default();
     Ok(json!({
         "links": lines("ip", &["-brief", "link"])?,
         "addresses": lines("ip", &["-brief", "address"])?,
         "routes": lines("ip", &["route"])?,
+        "routes6": lines("ip", &["-6", "route"])?,
+        "iscsi_initiator": Vec::from_iter(iscsi.lines().filter_map(|line| line.strip_prefix("InitiatorName="))),
         "listeners": lines("ss", &["--listening", "--tcp", "--udp", "--numeric", "--cgroup", "--no-header"])?,
     }))
 }

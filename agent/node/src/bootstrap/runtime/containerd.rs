@@ -48,7 +48,7 @@ pub fn unmet_requirement(kubernetes: &Kubernetes, facts: &Facts) -> Option<(&'st
     let Some((major, minor)) = facts.containerd else {
         return Some((
             "containerd is missing from the node image or cannot be run",
-            "bake the node image again with `make image`",
+            "bake the node image again with `kindling image build`",
         ));
     };
     if containerd_fragments::are_for_another_version(&kubernetes.host.containerd, major) {

@@ -38,7 +38,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
 pub fn unmet_requirement(facts: &Facts) -> Option<(&'static str, &'static str)> {
     (!facts.crio).then_some((
         "CRI-O is missing from the node image",
-        "run `make image` with `PACKAGES=` set to the CRI-O package name or .deb file. If you bake with `KUBERNETES=dir`, you can instead put the .deb file in $KUBERNETES_DIR/debs/. If you do not need CRI-O, set `runtime = \"containerd\"` in cluster.toml",
+        "run `kindling image build --packages PACKAGE` with the CRI-O package name or .deb file. If you bake from a Kubernetes directory, you can instead put the .deb file in its debs/. If you do not need CRI-O, set `runtime = \"containerd\"` in cluster.toml",
     ))
 }
 

@@ -81,7 +81,7 @@ pub fn unmet_requirement(facts: &Facts) -> Option<(&'static str, &'static str)> 
     }
     (!facts.cri_dockerd).then_some((
         "cri-dockerd is missing from the node image; the kubelet cannot use Docker without cri-dockerd",
-        "if you do not need Docker, set `runtime = \"containerd\"` in cluster.toml. Otherwise, run `make image` with `CRI_DOCKERD=` set to the cri-dockerd binary, .deb file or release archive (https://github.com/Mirantis/cri-dockerd)",
+        "if you do not need Docker, set `runtime = \"containerd\"` in cluster.toml. Otherwise, run `kindling image build --cri-dockerd FILE` with the cri-dockerd binary, .deb file or release archive (https://github.com/Mirantis/cri-dockerd)",
     ))
 }
 

@@ -53,7 +53,7 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
                 "etcd {version} must be upgraded to {wanted} before its next minor version, but the update does not contain etcd_{wanted} (the required etcd binary)"
             ),
             format!(
-                "run `kindling upgrade abort`, then run `make image UPDATE=1` to bake the image update again. Bake it on a host that can pull the container image etcd:{wanted}-0"
+                "run `kindling upgrade abort`, then run `kindling image build --update` to bake the image update again. Bake it on a host that can pull the container image etcd:{wanted}-0"
             ),
         ));
     }
@@ -132,7 +132,7 @@ fn in_use(host: &dyn Host) -> Result<PathBuf, StepError> {
     let image = running(host).ok_or_else(|| {
         StepError::permanent(
             "/usr/lib/os-release has no IMAGE_VERSION",
-            "boot an image that was baked with `make image`",
+            "boot an image that was baked with `kindling image build`",
         )
     })?;
     Ok(Path::new(ETCD_PATCHES).join(image.version))

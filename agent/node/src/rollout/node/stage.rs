@@ -103,7 +103,7 @@ fn fetch_all(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
                     "{}/{SUMS} has an invalid line (expected a digest and a file name without '/'): {line}",
                     source.url
                 ),
-                "run `make image UPDATE=1`, then use the resulting `update` directory as the upgrade source",
+                "run `kindling image build --update`, then use the resulting `update` directory as the upgrade source",
             ));
         }
         fetch_file(host, source, name, digest)?;

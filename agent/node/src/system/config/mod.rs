@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::{files, identity};
 use host::error::StepError;
-use host::role_file::restore_keys;
+use host::role_file::complete;
 use host::{Host, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{ACCEPTED_ROLE_FILE, ROLE_FILE};
@@ -58,7 +58,7 @@ pub fn current_role(host: &dyn Host) -> Result<RoleFile, StepError> {
 pub fn spec_of(host: &dyn Host, file: &RoleFile, is_emulated: bool) -> Result<NodeSpec, StepError> {
     let (mut spec, _) = NodeSpec::parse(Source::new(ROLE_FILE, file.to_toml())).map_err(rejected)?;
     // A missing key fails only the work that needs it.
-    restore_keys(&mut spec, host);
+    complete(&mut spec, host);
     Ok(emulated::suit(spec, is_emulated))
 }
 

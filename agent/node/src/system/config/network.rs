@@ -6,7 +6,7 @@ use model::config::network::{FILE_PREFIX, NodeNetwork};
 use model::file_spec::FileSpec;
 use model::paths::NETWORK_FILES;
 use model::render::WRITTEN_BY;
-use model::role::types::HostAddress;
+use model::role::types::{HostAddress6, NodeAddress};
 
 const CLOUD_INIT_PREFIX: &str = "10-cloud-init-";
 
@@ -31,7 +31,7 @@ pub fn own_files(host: &dyn Host) -> Result<Vec<String>, StepError> {
     Ok([paths, paths_with(host, FILE_PREFIX)?].concat())
 }
 
-pub fn current(host: &dyn Host, address: HostAddress) -> Result<NodeNetwork, StepError> {
+pub fn current(host: &dyn Host, address: NodeAddress) -> Result<NodeNetwork, StepError> {
     let own = paths_with(host, FILE_PREFIX)?;
     let paths = if own.is_empty() { paths_with(host, CLOUD_INIT_PREFIX)? } else { own };
     let texts = paths.iter().map(|path| read_text(host, path)).collect::<Result<Vec<_>, _>>()?;
@@ -42,10 +42,13 @@ pub fn current(host: &dyn Host, address: HostAddress) -> Result<NodeNetwork, Ste
 pub fn render(
     host: &dyn Host,
     network: &NodeNetwork,
-    address: HostAddress,
+    address: NodeAddress,
+    address6: Option<HostAddress6>,
 ) -> Result<Vec<FileSpec>, StepError> {
-    let own =
-        network.render(address).into_iter().map(|(name, text)| (format!("{NETWORK_FILES}/{name}"), text));
+    let own = network
+        .render(address, address6)
+        .into_iter()
+        .map(|(name, text)| (format!("{NETWORK_FILES}/{name}"), text));
     let disabled =
         drop_ins(host)?.into_iter().map(|path| (path, format!("{WRITTEN_BY}[Link]\nUnmanaged=yes\n")));
     Ok(own.chain(disabled).map(|(path, text)| FileSpec::public(path, text)).collect())

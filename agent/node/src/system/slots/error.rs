@@ -111,7 +111,7 @@ impl Error {
                 "move the update directory to a plain ASCII path, such as /var/tmp/update"
             }
             Self::NoChecksums(_) | Self::InvalidChecksums { .. } | Self::NoUpdate(_) | Self::InvalidUrl => {
-                "pass the path or URL of the `update` directory that `make image UPDATE=1` creates"
+                "pass the path or URL of the `update` directory that `kindling image build --update` creates"
             }
             Self::ChecksumMismatch(_) => "stage the update again with `kindling upgrade`",
             Self::CredentialsInUrl => "download the update to this node, then pass the local path",
@@ -131,7 +131,7 @@ impl Error {
             Self::ArmoredKeyring => "recreate the keyring with `gpg --export`, without --armor",
             Self::OlderVersion { .. } => {
                 "to return to the previous image, run `kindling upgrade rollback`. To build an image with \
-                 a newer version, pass REFRESH=1 to `make image`"
+                 a newer version, run `kindling image build --refresh`"
             }
             Self::BootNotConfirmed => "wait until the node is Ready, then try again",
             Self::NoRunningEntry(_) => "reboot the node, then try again",
@@ -145,7 +145,7 @@ impl Error {
             | Self::InvalidLsblkOutput(_)
             | Self::NoDefinitions(_)
             | Self::Command(CommandError::Start { .. }) => {
-                "run this command on a node that runs an image built with `make image`"
+                "run this command on a node that runs an image built with `kindling image build`"
             }
             Self::MountInContainer => {
                 "use `kindling-slot run PROGRAM`, which mounts the inactive slot only while PROGRAM runs"

@@ -36,9 +36,10 @@ fn domain(cluster: &Cluster, node: &Node) -> String {
     let placement = cluster.libvirt.clone().unwrap_or_default();
     let name = machine(cluster, &node.name);
     let disk = escaped(&format!("{}/{name}", placement.folder));
+    let link = cluster.network.subnet_of(node).link.as_ref();
     let (kind, source) = match &placement.link {
-        Link::Network(name) => ("network", format!("network='{}'", escaped(name))),
-        Link::Bridge(name) => ("bridge", format!("bridge='{}'", escaped(name))),
+        Link::Network(name) => ("network", format!("network='{}'", escaped(link.unwrap_or(name)))),
+        Link::Bridge(name) => ("bridge", format!("bridge='{}'", escaped(link.unwrap_or(name)))),
     };
     format!(
         "<!-- Written by `kindling render`: {role} {node} of cluster {cluster}. -->

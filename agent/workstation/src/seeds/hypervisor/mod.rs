@@ -1,6 +1,7 @@
 //! `kindling render --target`: what a hypervisor needs beside the seeds, and a script that makes its VMs.
 
 mod libvirt;
+mod proxmox;
 mod shared;
 mod vsphere;
 
@@ -9,14 +10,16 @@ use std::path::Path;
 use crate::cluster_file::Cluster;
 use crate::secrets::Secrets;
 use crate::seeds::{self, Output, RenderError, Written};
+pub(crate) use shared::quoted;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Target {
     Vsphere,
     Libvirt,
+    Proxmox,
 }
 
-/// Writes the seeds, and the hypervisor's files below `folder`/vsphere or `folder`/libvirt. Files have mode 0600, the
+/// Writes the seeds, and the hypervisor's files below `folder`/TARGET. Files have mode 0600, the
 /// script 0700; nothing is written before everything is rendered.
 pub fn all(
     cluster: &Cluster,
@@ -38,7 +41,13 @@ pub fn outputs(
     only: Option<&str>,
     target: Target,
 ) -> Result<Vec<Output>, RenderError> {
+    if target != Target::Proxmox
+        && let Some(subnet) = cluster.network.subnets.iter().find(|it| it.vlan.is_some() && it.link.is_none())
+    {
+        return Err(RenderError::Link { subnet: subnet.cidr, cause: "`vlan` applies only to Proxmox" });
+    }
     match target {
+        Target::Proxmox => proxmox::outputs(cluster),
         Target::Vsphere => vsphere::outputs(cluster, secrets, only),
         Target::Libvirt => Ok(libvirt::outputs(cluster, only)),
     }

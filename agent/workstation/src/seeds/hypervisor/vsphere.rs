@@ -24,8 +24,17 @@ pub fn outputs(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Resu
     let mut list = String::new();
     for node in &cluster.nodes {
         let (seed, lacks_manifests) = fitting_seed(cluster, secrets, node)?;
-        writeln!(list, "{} {} {} {}", node.name, machine(cluster, &node.name), node.mac, seed.instance_id)
-            .expect("writing to a String cannot fail");
+        let link =
+            cluster.network.subnet_of(node).link.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
+        writeln!(
+            list,
+            "{} {} {} {}{link}",
+            node.name,
+            machine(cluster, &node.name),
+            node.mac,
+            seed.instance_id
+        )
+        .expect("writing to a String cannot fail");
         if only.is_some_and(|name| node.name.as_str() != name) {
             continue;
         }
@@ -96,6 +105,6 @@ fn settings(cluster: &Cluster, nodes: &str) -> String {
     line("cpus", &placement.size.cpus.to_string());
     line("memory_mb", &placement.size.memory_mb.to_string());
     line("disk_gb", &placement.size.disk_gb.to_string());
-    line("# node, VM, MAC address, instance-id\nnodes", &quoted(nodes.trim_end()));
+    line("# node, VM, MAC address, instance-id, optional port group\nnodes", &quoted(nodes.trim_end()));
     text
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::up::machine::Machine;
 use crate::up::plan::Network;
-use crate::up::tools::text;
+use crate::up::tools::{self, text};
 
 /// The names of network namespaces and control groups of one cluster: `kindling-ID` and `kindling-ID-NODE`.
 #[derive(Debug, Clone)]
@@ -44,20 +44,59 @@ fn line(args: &[&str]) -> Line {
     args.iter().map(|a| (*a).to_owned()).collect()
 }
 
-/// A bridge in a namespace of its own, with the gateway's address. Nothing leads out of that namespace.
-pub fn bridge(names: &Names, network: &Network) -> Vec<Line> {
+/// Creates a namespace with a bridge for each subnet. It routes between them, and has no route to the host.
+pub fn bridges<'n>(names: &Names, networks: impl Iterator<Item = &'n Network>) -> Vec<Line> {
     let ns = names.bridge();
-    let address = format!("{}/{}", network.gateway, network.subnet.prefix_len());
-    vec![
-        line(&["ip", "netns", "add", ns]),
-        line(&["ip", "-n", ns, "link", "set", "lo", "up"]),
-        line(&["ip", "-n", ns, "link", "add", "br0", "type", "bridge"]),
-        line(&["ip", "-n", ns, "address", "add", &address, "dev", "br0"]),
-        line(&["ip", "-n", ns, "link", "set", "br0", "up"]),
-        // With forwarding and no route, the gateway answers "unreachable" at once to whatever leads out. Without
-        // it packets are swallowed, and a program that asks the internet waits for its own timeout.
-        line(&["ip", "netns", "exec", ns, "sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward"]),
-    ]
+    let ip = |args: &[&str]| line(&[&["ip", "-n", ns], args].concat());
+    let enable =
+        |path: &str| line(&["ip", "netns", "exec", ns, "sh", "-c", &format!("echo 1 >/proc/sys/net/{path}")]);
+    // With forwarding, the gateway rejects packets for the internet instead of dropping them, so clients fail at once.
+    let mut lines =
+        vec![line(&["ip", "netns", "add", ns]), ip(&["link", "set", "lo", "up"]), enable("ipv4/ip_forward")];
+    for (n, network) in networks.enumerate() {
+        let (bridge, address) =
+            (&format!("br{n}"), &format!("{}/{}", network.gateway, network.subnet.prefix_len()));
+        lines.extend([
+            ip(&["link", "add", bridge, "type", "bridge"]),
+            ip(&["address", "add", address, "dev", bridge]),
+            ip(&["link", "set", bridge, "up"]),
+        ]);
+        if let Some(gateway) = network.gateway6 {
+            lines.extend([
+                enable("ipv6/conf/all/forwarding"),
+                ip(&["address", "add", &gateway.to_string(), "dev", bridge, "nodad"]),
+            ]);
+            lines.extend(
+                network
+                    .subnets6
+                    .iter()
+                    .map(|subnet| ip(&["route", "add", &subnet.to_string(), "dev", bridge])),
+            );
+        }
+    }
+    lines
+}
+
+/// Returns `None` if no node uses DHCP. The server writes its leases to `directory`.
+pub fn dhcp_server<'n>(
+    names: &Names,
+    networks: impl Iterator<Item = &'n Network>,
+    directory: &Path,
+) -> Option<Line> {
+    let ranges = Vec::from_iter(
+        networks.filter_map(|it| it.dhcp_range).map(|it| format!("--dhcp-range={},{},1h", it.first, it.last)),
+    );
+    let mut args =
+        line(&["nsenter", &format!("--net=/run/netns/{}", names.bridge()), "--", &tools::path("dnsmasq")]);
+    args.extend(line(&[
+        "--no-daemon",
+        "--conf-file=/dev/null",
+        "--port=0",
+        "--no-ping",
+        "--dhcp-authoritative",
+    ]));
+    args.push(format!("--dhcp-leasefile={}", directory.join("dhcp.leases").display()));
+    (!ranges.is_empty()).then(|| [args, ranges].concat())
 }
 
 /// A namespace for a machine with a veth to the bridge. The machine's end is down and has no address: the
@@ -71,7 +110,7 @@ pub fn plug_in(names: &Names, machine: &Machine) -> Vec<Line> {
     vec![
         line(&["ip", "netns", "add", &ns]),
         veth,
-        line(&["ip", "-n", bridge, "link", "set", &port, "master", "br0", "up"]),
+        line(&["ip", "-n", bridge, "link", "set", &port, "master", &format!("br{}", machine.network), "up"]),
     ]
 }
 
@@ -165,7 +204,8 @@ mod tests {
             index: 1,
             name: "w1".into(),
             role: RoleName::Worker,
-            address: [10, 0, 0, 21].into(),
+            address: Some([10, 0, 0, 21].into()),
+            network: 0,
             mac: "52:54:00:8a:4d:57".parse().expect("a MAC"),
             interface: "host0".into(),
             cpus: 2,

@@ -26,7 +26,8 @@ use super::{UpError, forward};
 use model::paths::STATUS_FILE;
 use model::status::Status;
 
-const TOOLS: [Tool; 6] = [
+pub const DHCP_SERVER: Tool = Tool { program: "dnsmasq", deb: "dnsmasq-base", rpm: "dnsmasq" };
+pub const TOOLS: [Tool; 6] = [
     forward::LISTENER,
     Tool { program: "systemd-nspawn", deb: "systemd-container", rpm: "systemd-container" },
     Tool { program: "ip", deb: "iproute2", rpm: "iproute" },
@@ -62,6 +63,21 @@ impl Machines {
         let from = self.state.plan.image.join("var");
         let copy = ["sh", "-c", include_str!("var.sh"), "var", &text(&from), &text(var)].map(str::to_owned);
         process::help(&self.state_folder, &copy, 600).map(|_| ())
+    }
+
+    fn start_dhcp_server(&self) -> Result<(), UpError> {
+        let root = self.state_folder.root();
+        match args::dhcp_server(&self.names, self.state.plan.networks(), root) {
+            Some(args) if process::find(&self.state_folder, Owner::DhcpServer).is_empty() => {
+                let log = root.join("dhcp.log");
+                process::start(
+                    &self.state_folder,
+                    Owner::DhcpServer,
+                    &Daemon { args, folder: root.into(), stdout: log.clone(), stderr: log },
+                )
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The disk of a machine: an upper folder for all but /var, and a /var of its own.
@@ -113,7 +129,8 @@ impl Driver for Machines {
                 "run the command as root, or use VMs (--driver qemu), which do not require root",
             ));
         }
-        tools::require(&TOOLS)?;
+        let dhcp = self.state.plan.networks().find_map(|it| it.dhcp_range).map(|_| DHCP_SERVER);
+        tools::require(&[&TOOLS, dhcp.as_slice()].concat())?;
         let root = self.state_folder.root();
         if statfs(root).is_ok_and(|s| s.filesystem_type() == OVERLAYFS_SUPER_MAGIC) {
             return Err(UpError::new(
@@ -148,12 +165,14 @@ impl Driver for Machines {
         if !bridge.exists() || !whole.exists() {
             let _ = fs::remove_file(&whole);
             remove_namespace(self.names.bridge())?;
-            for line in args::bridge(&self.names, &self.state.plan.network) {
+            for line in args::bridges(&self.names, self.state.plan.networks()) {
                 tools::run(&line, 20)?;
             }
             self.state_folder.write_file(&whole, b"")?;
             process::kill_all(&self.state_folder, Owner::Forwarder)?;
+            process::kill_all(&self.state_folder, Owner::DhcpServer)?;
         }
+        self.start_dhcp_server()?;
         let api = &self.state.plan.api;
         let forward = Forward {
             listen: ([127, 0, 0, 1], self.state.port).into(),

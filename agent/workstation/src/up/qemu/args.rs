@@ -148,7 +148,7 @@ fn unused(plan: &UpPlan) -> Result<(Ipv4Addr, Ipv4Addr), UpError> {
     let taken = |address: &Ipv4Addr| {
         *address == plan.network.gateway
             || *address == plan.api.address
-            || plan.machines.iter().any(|m| m.address == *address)
+            || plan.machines.iter().any(|m| m.address == Some(*address))
     };
     let (first, last) = (u32::from(subnet.network()) + 1, u32::from(subnet.broadcast()).saturating_sub(1));
     let mut free = (first..=last).rev().map(Ipv4Addr::from).filter(|a| !taken(a));
@@ -203,7 +203,8 @@ mod tests {
             index,
             name: name.into(),
             role: RoleName::ControlPlane,
-            address: [10, 0, 0, last].into(),
+            address: Some([10, 0, 0, last].into()),
+            network: 0,
             mac: format!("52:54:00:00:00:{last:02x}").parse().expect("a MAC"),
             interface: "host0".into(),
             cpus: 2,
@@ -221,7 +222,14 @@ mod tests {
             seeds: "/seeds".into(),
             seeds_id: String::new(),
             api: Api { address: [10, 0, 0, 1].into(), port: 6443, name: "kubeapi.kindling.test".into() },
-            network: Network { gateway: [10, 0, 0, 2].into(), subnet: subnet.parse().expect("a subnet") },
+            other_networks: Vec::new(),
+            network: Network {
+                gateway6: None,
+                subnets6: [].into(),
+                dhcp_range: None,
+                gateway: [10, 0, 0, 2].into(),
+                subnet: subnet.parse().expect("a subnet"),
+            },
             disk_gb: 20,
             machines: vec![node(0, "cp1", 3), node(1, "w1", 254)],
         }

@@ -55,7 +55,7 @@ pub fn check() -> Result<(), UpError> {
         Some((major, minor)) => Err(UpError::new(
             format!("QEMU {major}.{minor} is too old: `-netdev stream` requires 7.2 or newer"),
             format!(
-                "{} (on Debian, install from backports with `image/qemu-packages`)",
+                "{} (on Debian, install it from backports)",
                 tools::install_here("qemu-system-x86", "qemu-system-x86-core")
             ),
         )),

@@ -121,10 +121,9 @@ pub fn refused_by_controller_manager(name: &str) -> Option<Refusal> {
             "is ignored by kubeadm, which validates the pod CIDR against node-cidr-mask-size-ipv4",
             "set node-cidr-mask-size-ipv4 instead",
         )),
-        "node-cidr-mask-size-ipv6" => Some((
-            "applies only to IPv6 pod networks: kube-controller-manager would exit in this cluster",
-            "remove this flag",
-        )),
+        "node-cidr-mask-size-ipv6" => {
+            Some(("is not supported: each node of a dual-stack cluster gets an IPv6 /64", "remove this flag"))
+        }
         // cluster-signing-duration applies to all signers, these files to one.
         _ if name.starts_with("cluster-signing-") && name.ends_with("-file") => Some((
             "conflicts with cluster-signing-cert-file and cluster-signing-key-file, which kubeadm sets",

@@ -1,0 +1,135 @@
+//! Finds the workers that use DHCP, by probing the node API's port in their `dhcp_range`.
+//!
+//! The Node objects also have these addresses, but not before a worker has joined or while Kubernetes is down.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use reqwest::blocking::{Client, ClientBuilder};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::tls::TlsInfo;
+use x509_parser::prelude::{GeneralName, parse_x509_certificate};
+
+use model::node_api::call::{Call, View};
+use model::role::types::AddressRange;
+
+const MAX_PARALLEL_PROBES: usize = 256;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause between two searches of a range, while a command waits for a node that is down.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
+
+pub struct Locator {
+    client: Client,
+    port: u16,
+    shared: Arc<Leases>,
+}
+
+/// The addresses that have been found. The node API's client uses them instead of DNS.
+#[derive(Default)]
+pub struct Leases {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// By the DNS name in the node's certificate.
+    found: BTreeMap<String, Ipv4Addr>,
+    /// One search at a time bounds the number of open sockets.
+    is_searching: bool,
+    /// The end of the last search, by the first address of its range.
+    finished: BTreeMap<Ipv4Addr, Instant>,
+}
+
+impl Leases {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn update(&self, change: impl FnOnce(&mut State)) {
+        change(&mut self.lock());
+        self.changed.notify_all();
+    }
+}
+
+impl Resolve for Leases {
+    fn resolve(&self, name: Name) -> Resolving {
+        let found = self.lock().found.get(name.as_str()).map(|address| SocketAddr::from((*address, 0)));
+        Box::pin(std::future::ready(Ok(Box::new(found.into_iter()) as Addrs)))
+    }
+}
+
+impl Locator {
+    /// `builder` must trust only the node API's CA. A probe verifies that CA's signature, and accepts any node's name.
+    pub fn new(builder: ClientBuilder, port: u16) -> reqwest::Result<Self> {
+        let builder =
+            builder.tls_danger_accept_invalid_hostnames(true).tls_info(true).pool_max_idle_per_host(0);
+        Ok(Self {
+            client: builder.connect_timeout(CONNECT_TIMEOUT).timeout(PROBE_TIMEOUT).build()?,
+            port,
+            shared: Arc::default(),
+        })
+    }
+
+    pub fn leases(&self) -> Arc<Leases> {
+        self.shared.clone()
+    }
+
+    /// Returns as soon as the node is found. The search continues in the background, for the other nodes.
+    pub fn find(self: &Arc<Self>, server_name: &str, range: AddressRange) -> Option<Ipv4Addr> {
+        let mut state = self.shared.lock();
+        loop {
+            let found = state.found.get(server_name).copied();
+            if found.is_some()
+                || state.finished.get(&range.first).is_some_and(|at| at.elapsed() < SEARCH_INTERVAL)
+            {
+                return found;
+            }
+            if !state.is_searching {
+                state.is_searching = true;
+                let locator = self.clone();
+                std::thread::spawn(move || locator.search(range));
+            }
+            // Each probe has a timeout, so the search ends.
+            state = self.shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+        }
+    }
+
+    /// Call this if the node does not respond, because it may have another address now.
+    pub fn forget(&self, server_name: &str) {
+        self.shared.lock().found.remove(server_name);
+    }
+
+    fn search(&self, range: AddressRange) {
+        log::debug!("searching {range} for nodes that use DHCP");
+        std::thread::scope(|scope| {
+            for start in 0..range.addresses().count().min(MAX_PARALLEL_PROBES) {
+                scope.spawn(move || {
+                    for address in range.addresses().skip(start).step_by(MAX_PARALLEL_PROBES) {
+                        if let Some(name) = self.identify(address) {
+                            self.shared.update(|state| _ = state.found.insert(name, address));
+                        }
+                    }
+                });
+            }
+        });
+        self.shared.update(|state| {
+            state.is_searching = false;
+            state.finished.insert(range.first, Instant::now());
+        });
+    }
+
+    fn identify(&self, address: Ipv4Addr) -> Option<String> {
+        let (_, path, _) = Call::Get(View::Status).encode();
+        let response = self.client.get(format!("https://{address}:{}{path}", self.port)).send().ok()?;
+        let (_, certificate) =
+            parse_x509_certificate(response.extensions().get::<TlsInfo>()?.peer_certificate()?).ok()?;
+        match certificate.subject_alternative_name().ok()??.value.general_names.first()? {
+            GeneralName::DNSName(name) => Some((*name).to_owned()),
+            _ => None,
+        }
+    }
+}
