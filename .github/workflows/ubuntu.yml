@@ -9,6 +9,12 @@ on:
   schedule:
     - cron: "17 3 * * 1"
   workflow_dispatch:
+  workflow_call:
+    inputs:
+      release:
+        description: The artifact with the files of a release, which are booted in addition to the usual tests
+        type: string
+        required: true
 
 permissions:
   contents: read
@@ -20,6 +26,7 @@ concurrency:
 jobs:
   bake:
     name: make image
+    if: ${{ !inputs.release }}
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
@@ -29,6 +36,28 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: sudo make image KUBERNETES_VERSION=1.37.2
+
+  boot-release:
+    name: make release-boot
+    if: ${{ inputs.release }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: ${{ inputs.release }}
+          path: build/release
+      - run: sudo make check-kvm release-boot
+      - uses: actions/upload-artifact@v4
+        with:
+          name: booted
+          path: build/release.booted
+          if-no-files-found: error
+          compression-level: 0
 
   test:
     name: make ${{ matrix.target }}
