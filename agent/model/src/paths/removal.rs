@@ -114,6 +114,7 @@ impl Removal {
             Self::Nothing => &[
                 HOSTNAME,
                 LOCALTIME,
+                ISCSI_INITIATOR,
                 FSTAB,
                 SWAP_TARGET,
                 ARCHIVES,
