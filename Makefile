@@ -142,6 +142,7 @@ e2e-security: test-build test-tree ## Test the hardened profile, key rotation, c
 	HARDENED=1 tests/cluster/ha single form oidc unharden
 	HARDENED=1 tests/cluster/ha single form_with_manifests sync_manifests invalid_manifest change_kube_proxy host_settings
 	HARDENED=1 tests/cluster/ha single form_bare
+	HARDENED=1 FROM=$$(cat "$$(tests/kubernetes/build)/VERSION") tests/cluster/upgrade single form upgrade hardened cis
 
 .PHONY: e2e-networks
 e2e-networks: test-build test-tree ## Test a dual-stack cluster with a second subnet and a DHCP worker (root)
