@@ -31,7 +31,7 @@ pub struct NodeSubnet {
     #[schemars(example = &"10.0.1.150-10.0.1.199", extend("x-default" = "none"))]
     pub dhcp_range: Option<AddressRange>,
 
-    /// What `kindling render --target` connects the subnet's VMs to: a vSphere port group, a Proxmox bridge, or a
+    /// The hypervisor's network for the subnet's VMs: a vSphere port group, a Proxmox bridge, or a
     /// libvirt network (a bridge if `libvirt.bridge` is set).
     #[schemars(regex(pattern = NAME), example = &"rack2", extend("x-default" = "the same as for the main subnet"))]
     pub link: Option<String>,
