@@ -39,8 +39,13 @@ as_flags() {
 
 # Prints the command that repeats this call as root. sudo does not pass on the caller's variables.
 again() {
-    [[ -z ${KINDLING_COMMAND-} ]] || { echo "sudo $KINDLING_COMMAND" && return; }
-    local name words=()
+    local name words=() kept=KINDLING_CACHE
+    if [[ -n ${KINDLING_COMMAND-} ]]; then
+        # By name, because the values may contain passwords.
+        for name in "${OPTIONS[@]/#/KINDLING_}" SOURCE_DATE_EPOCH "${PROXIES[@]}"; do kept+=${!name:+,$name}; done
+        echo "sudo --preserve-env=$kept $KINDLING_COMMAND"
+        return
+    fi
     for name in "${OPTIONS[@]}" "${PROXIES[@]}"; do
         [[ -z ${!name-} ]] || words+=("$name=${!name@Q}")
     done
