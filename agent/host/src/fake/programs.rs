@@ -284,7 +284,8 @@ impl Fake {
             "ps" => {
                 let name = args.iter().find_map(|a| a.strip_prefix("--label=io.kubernetes.container.name="));
                 let name = name.ok_or("the fake lists one container")?;
-                let is_listed = !self.rests(name) || args.iter().any(|a| a == "--all");
+                let has = |flag: &str| args.iter().any(|a| a == flag);
+                let is_listed = has("--all") || self.rests(name) == has("--state=exited");
                 Ok(if is_listed { self.container_id(name) + "\n" } else { String::new() })
             }
             "stop" => {

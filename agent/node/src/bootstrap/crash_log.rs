@@ -6,6 +6,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::system::kubeadm_files::COMPONENTS;
+use crate::system::static_pods;
 use host::{Command, Host, date, readable_text};
 
 /// The directory of container logs, laid out as NAMESPACE_POD_UID/CONTAINER/ATTEMPT.log. ATTEMPT increases with each
@@ -32,9 +33,15 @@ pub fn last_error_of_unit(host: &dyn Host, unit: &str) -> String {
     )
 }
 
-/// Like [`last_error_of_unit`], for the container with this ID.
-pub fn last_error_of_container(host: &dyn Host, id: &str) -> String {
-    last_error_in(host, &Command::query("crictl", ["logs", "--tail=20", id]))
+/// Like [`last_error_of_unit`], for the newest exited container of a static pod.
+pub fn last_error_of_component(host: &dyn Host, component: &str) -> String {
+    let read = || {
+        let id = static_pods::last_exited(host, component).ok()??;
+        let error = last_error_in(host, &Command::query("crictl", ["logs", "--tail=20", &id]));
+        (!error.is_empty()).then_some(error)
+    };
+    // The kubelet removes a container when its successor exits, which can happen between the two commands.
+    read().or_else(read).unwrap_or_default()
 }
 
 fn last_error_in(host: &dyn Host, print_log: &Command) -> String {

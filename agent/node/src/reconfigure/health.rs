@@ -176,18 +176,13 @@ impl Health<'_> {
         match check {
             // At a boot, services may crash while they wait for each other.
             _ if self.transition.reboot => None,
-            Check::Component(name) => self.last_container(name),
+            Check::Component(name) => static_pods::last_exited(self.host, name).ok()?,
             Check::Unit(name) => {
                 let show = Command::query("systemctl", ["show", "--property=NRestarts", "--value", name]);
                 self.host.run(&show).ok().map(|output| output.stdout)
             }
             _ => None,
         }
-    }
-
-    /// crictl lists the newest container first.
-    fn last_container(&self, name: &str) -> Option<String> {
-        static_pods::all_containers(self.host, name).ok()?.into_iter().next()
     }
 
     fn run(&self, check: Check) -> Result<(), Reason> {
@@ -218,9 +213,7 @@ impl Health<'_> {
             }),
             Check::Component(name) => {
                 require(!static_pods::containers(host, name).map_err(cause)?.is_empty(), &|| {
-                    let error =
-                        self.last_container(name).map(|id| crash_log::last_error_of_container(host, &id));
-                    format!("{name} is not running{}", error.unwrap_or_default())
+                    format!("{name} is not running{}", crash_log::last_error_of_component(host, name))
                 })
             }
             Check::Quorum => {

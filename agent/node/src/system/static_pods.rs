@@ -26,6 +26,12 @@ pub fn all_containers(host: &dyn Host, component: &str) -> Result<Vec<String>, S
     list_containers(host, component, &["ps", "--quiet", "--all"])
 }
 
+/// Returns the ID of a static pod's newest exited container. A newer one may exist that has not started yet.
+pub fn last_exited(host: &dyn Host, component: &str) -> Result<Option<String>, StepError> {
+    // crictl lists the newest container first.
+    Ok(list_containers(host, component, &["ps", "--quiet", "--state=exited"])?.into_iter().next())
+}
+
 fn list_containers(host: &dyn Host, component: &str, list: &[&str]) -> Result<Vec<String>, StepError> {
     let label = |key: &str, value: &str| format!("--label=io.kubernetes.{key}={value}");
     let labels = [label("container.name", component), label("pod.namespace", "kube-system")];

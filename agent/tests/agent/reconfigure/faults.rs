@@ -133,6 +133,40 @@ fn confirmation_does_not_keep_a_change_on_an_unhealthy_node() {
     assert_eq!(node.finish(true).unwrap().phase, Phase::Committed);
 }
 
+/// Acts as crictl for an API server that crashes every 4 s, at the moments that a real cluster hits only by chance.
+fn crash_loop(host: &Fake, command: &Command) -> Option<Result<String, String>> {
+    host.text("/etc/kubernetes/manifests/kube-apiserver.yaml")
+        .filter(|it| it.contains("--event-ttl=soon"))?;
+    let restarts = host::Host::now(host).as_secs() / 4;
+    let args = Vec::from_iter(command.args.iter().map(String::as_str));
+    let is_api_server = args.iter().any(|it| it.ends_with("container.name=kube-apiserver"));
+    Some(match args[..] {
+        ["ps", _, "--all", ..] if is_api_server => Ok(format!("created-{restarts}\nexited-{restarts}\n")),
+        ["ps", _, "--state=exited", ..] if is_api_server => Ok(format!("exited-{restarts}\n")),
+        ["ps", ..] if is_api_server => Ok(String::new()),
+        ["logs", _, id] if id.starts_with("created") => Err("the log file does not exist".into()),
+        ["logs", _, id] if host.text(&format!("/fake/{id}")).is_none() => {
+            host.put(&format!("/fake/{id}"), "requested");
+            Err("the container was just removed".into())
+        }
+        ["logs", ..] => Ok("Error: invalid duration\n".into()),
+        _ => return None,
+    })
+}
+
+#[test]
+fn crash_is_explained_while_the_kubelet_replaces_the_container() {
+    let Some(node) = Running::new("cp1", "") else { return };
+    node.host
+        .real
+        .set(Some(|host, command| real_dry_run(host, command).or_else(|| crash_loop(host, command))));
+    node.request(&node.staged("api_server_args.event-ttl = 'soon'")).unwrap();
+    assert_eq!(
+        node.finish(true).unwrap().message,
+        "kube-apiserver is not running; last error: Error: invalid duration"
+    );
+}
+
 #[test]
 fn unreachable_dns_server_does_not_replace_a_working_one() {
     let Some(node) = Running::new("cp1", "network.dns = ['10.0.0.53']") else { return };
