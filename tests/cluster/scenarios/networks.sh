@@ -86,11 +86,15 @@ dhcp_worker() {
     expect_no_difference
 }
 
-# Scenario: A new IPv6 gateway is applied to the static worker and the DHCP worker.
+# Scenario: A dead IPv6 gateway is reverted. A working one is applied to the static worker and the DHCP worker.
 apply_gateway() {
     local node
-    on_the_bridge ip address add fd00:1::1 dev br1 nodad
     sed -i 's/fe80::1/fd00:1::1/' "$work/cluster.toml"
+    on_the_bridge sysctl -qw net.ipv6.icmp.echo_ignore_all=1
+    expect "a dead IPv6 gateway is reverted" 1 apply --cluster --yes --direct node2 --health-timeout 20s
+    output_has 'the gateway fd00:1::1 is unreachable: it does not respond to neighbor solicitations'
+    eventually "all nodes are ready" 1 on_workstation kindling status --watch 5m
+    on_the_bridge ip address add fd00:1::1 dev br1 nodad
     show_and_apply network.gateway6
     for node in node1 node2; do eventually "$node uses the new gateway" 1 prints 'default via fd00:1::1' kindling node network "$node"; done
     dual_stack

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
+use super::gateway;
 use super::transition::Transition;
 use crate::bootstrap::crash_log;
 use crate::bootstrap::steps::clock::synchronised;
@@ -38,6 +39,7 @@ const MAX_CRASHES: usize = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Check {
     Gateway,
+    Gateway6,
     Dns,
     Clock,
     Unit(&'static str),
@@ -55,6 +57,7 @@ impl Check {
     fn name(self) -> &'static str {
         match self {
             Self::Gateway => "gateway",
+            Self::Gateway6 => "gateway6",
             Self::Dns => "dns",
             Self::Clock => "clock",
             Self::Unit(name) | Self::Component(name) => name,
@@ -86,7 +89,10 @@ impl Health<'_> {
             RuntimeName::Crio => unit::CRIO,
         });
         let mut checks = Vec::new();
-        checks.extend((changes_network && transition.reboot).then_some(Check::Gateway));
+        if changes_network && transition.reboot {
+            checks.push(Check::Gateway);
+            checks.extend(spec.network.address6.map(|_| Check::Gateway6));
+        }
         checks.extend(changes_network.then_some(Check::Dns));
         checks.extend(transition.changes_unit(unit::CHRONY).then_some(Check::Clock));
         checks.extend(spec.proxy().map(|_| Check::Unit(unit::proxy(spec.endpoint.proxy))));
@@ -118,6 +124,7 @@ impl Health<'_> {
             matches!(
                 check,
                 Check::Gateway
+                    | Check::Gateway6
                     | Check::Dns
                     | Check::Clock
                     | Check::Unit(unit::KEEPALIVED)
@@ -195,7 +202,8 @@ impl Health<'_> {
             Check::Gateway if spec.network.address.is_dhcp() => {
                 require(host::dhcp::lease(host, spec).is_some(), &|| dhcp::no_lease(spec))
             }
-            Check::Gateway => self.gateway(&links()?.gateway.unwrap_or_default()),
+            Check::Gateway => gateway::probe(host, spec, &links()?.gateway.unwrap_or_default()),
+            Check::Gateway6 => gateway::probe(host, spec, &links()?.gateway6.unwrap_or_default()),
             Check::Dns => {
                 let servers = links()?.dns;
                 let mut addresses = servers.iter().filter_map(|server| server.parse::<Ipv4Addr>().ok());
@@ -254,26 +262,6 @@ impl Health<'_> {
         );
         host.get(&server, &credentials, path, timeout)
             .map_err(|error| format!("the API server is not ready: {error}").into())
-    }
-
-    /// The coordinator may be in the node's subnet, so its confirmation says nothing about the gateway.
-    fn gateway(&self, gateway: &str) -> Result<(), Reason> {
-        let unreachable = |why: &str| Reason::from(format!("the gateway {gateway} is unreachable: {why}"));
-        let address: Ipv4Addr = gateway.parse().map_err(|_| unreachable("it is not an IPv4 address"))?;
-        let own = self.spec.address().to_string();
-        let listed = self.host.run(&Command::query("ip", ["-oneline", "address", "show", "to", &own]));
-        let listed = listed.map_err(|error| unreachable(&error.to_string()))?.stdout;
-        let interface = listed
-            .split_whitespace()
-            .nth(1)
-            .ok_or_else(|| unreachable("no interface has the node's address"))?;
-        let heard =
-            self.host.ask_link(interface, &[address]).map_err(|error| unreachable(&error.to_string()))?;
-        if heard.owners.iter().any(|(owner, _)| *owner == address) {
-            Ok(())
-        } else {
-            Err(unreachable("it does not respond to ARP requests"))
-        }
     }
 }
 

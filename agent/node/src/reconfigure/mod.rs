@@ -6,6 +6,7 @@
 
 pub mod compare;
 mod component_files;
+mod gateway;
 mod health;
 mod host_files;
 mod kubernetes_files;
