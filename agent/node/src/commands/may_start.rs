@@ -23,7 +23,9 @@ pub fn may_start() -> CliResult {
         for disk in &role.host.disks {
             data_disks::mount(&host, disk, false)?;
         }
-        dhcp::update_kubelet_flags(&host, &spec_of(&host, &role, false)?)?;
+        if role.network.address.is_dhcp() {
+            dhcp::update_kubelet_flags(&host, &spec_of(&host, &role, false)?)?;
+        }
     }
     // Skip the check until the node has joined, because a join in progress can look like a removed etcd member.
     if !status_record::load(&host).is_ok_and(|status| status.is_some_and(|status| status.has_joined())) {

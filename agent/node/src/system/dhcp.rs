@@ -36,11 +36,8 @@ fn updated_flags(host: &dyn Host, spec: &NodeSpec) -> Result<Option<FileSpec>, S
     Ok(outdated.map(|flag| FileSpec::public(KUBEADM_FLAGS, text.replace(flag, &wanted))))
 }
 
-/// Runs before each start of the kubelet. Fails without a lease, so that systemd retries the start.
+/// Runs before each start of a DHCP worker's kubelet. Fails without a lease, so that systemd retries the start.
 pub fn update_kubelet_flags(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
-    if !spec.network.address.is_dhcp() {
-        return Ok(());
-    }
     if spec.lease.is_none() {
         return Err(StepError::transient(no_lease(spec), NO_LEASE_REMEDY));
     }

@@ -189,10 +189,10 @@ impl Draft {
         let subnets =
             Vec::from_iter(of_nodes.filter(|net| listed.iter().all(|(_, it)| it.cidr.net() != *net)));
         let gateway = self.network.as_ref().and_then(|network| network.gateway);
+        let mut counts = BTreeMap::<Ipv4Net, usize>::new();
+        subnets.iter().for_each(|net| *counts.entry(*net).or_default() += 1);
         // A subnet with the gateway takes precedence. In a tie, the first in the file wins.
-        let rank = |net: &&Ipv4Net| {
-            (gateway.is_some_and(|it| net.contains(&it)), subnets.iter().filter(|it| it == net).count())
-        };
+        let rank = |net: &&Ipv4Net| (gateway.is_some_and(|it| net.contains(&it)), counts[*net]);
         subnets.iter().rev().max_by_key(rank).copied()
     }
 

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::content::RESERVED_PREFIX;
 use model::render::document_of;
 use model::role::manifest::{Manifest, Mode};
+use model::role::types::AddressRange;
 use model::text::input::Section;
 
 /// Settings for the "metallb" add-on, which assigns addresses to LoadBalancer Services and announces them with ARP.
@@ -64,6 +65,5 @@ fn parse_range(text: &str) -> Option<RangeInclusive<Ipv4Addr>> {
     if let Ok(net) = text.parse::<Ipv4Net>() {
         return (net.addr() == net.network()).then(|| net.network()..=net.broadcast());
     }
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    Some(first.trim().parse().ok()?..=last.trim().parse().ok()?).filter(|range| !range.is_empty())
+    text.trim().parse().ok().map(|AddressRange { first, last }| first..=last)
 }

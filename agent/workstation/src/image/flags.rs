@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::flags::ClusterFile;
 use model::error::{CliError, Exit};
+use model::role::shared::Images;
 
 /// Has every option of the bake. An empty value keeps the bake from inheriting an unrelated variable, such as `OUT`.
 pub type Variables = BTreeMap<String, String>;
@@ -16,7 +17,6 @@ pub type Variables = BTreeMap<String, String>;
 /// A URL may contain a password, so each of these can also be passed as the variable `KINDLING_NAME`.
 const URL_OPTIONS: [&str; 7] =
     ["MIRROR", "SECURITY_MIRROR", "DEBIAN_MIRROR", "KUBERNETES_MIRROR", "PROXY", "CONTAINERD", "CRI_DOCKERD"];
-const OPTIONAL_ADDONS: [&str; 4] = ["metrics-server", "local-path", "metallb", "network-policies"];
 
 /// The options that determine what the bake downloads and where it writes.
 #[derive(Debug, clap::Args, Serialize)]
@@ -167,8 +167,9 @@ impl SourceFlags {
             default(name, variable(&format!("KINDLING_{name}")));
         }
         if let Some(cluster) = self.file.load_optional()? {
-            let addons =
-                OPTIONAL_ADDONS.into_iter().filter(|name| cluster.images.addons.iter().any(|it| it == name));
+            let addons = Images::OPTIONAL_ADDONS
+                .into_iter()
+                .filter(|name| cluster.images.addons.iter().any(|it| it == name));
             default("ADDONS", Some(Vec::from_iter(addons).join(" ")));
             default(
                 "KUBERNETES_VERSION",

@@ -41,14 +41,16 @@ impl Default for Images {
 }
 
 impl Images {
+    /// The built-in add-ons other than flannel.
+    pub const OPTIONAL_ADDONS: [&str; 4] = ["metrics-server", "local-path", "metallb", "network-policies"];
+
     pub fn has_addon(&self, name: &str) -> bool {
         self.addons.iter().any(|addon| addon == name)
     }
 
     /// An add-on that the operator has baked into the image counts as a pod network.
     pub fn has_pod_network(&self) -> bool {
-        const OTHERS: [&str; 4] = ["metrics-server", "local-path", "metallb", "network-policies"];
-        self.addons.iter().any(|addon| !OTHERS.contains(&addon.as_str()))
+        self.addons.iter().any(|addon| !Self::OPTIONAL_ADDONS.contains(&addon.as_str()))
     }
 
     /// Returns the configured image repository, or kubeadm's default.
