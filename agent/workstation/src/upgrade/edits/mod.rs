@@ -101,13 +101,15 @@ pub fn lost_to_kubeadm(
 /// Returns a warning for each flannel object that the operator has changed.
 pub fn lost_to_flannel_update(kube: &Kube) -> Result<Vec<Warning>, KubeError> {
     const NAMESPACE: &str = "kube-flannel";
+    /// The field managers of the agent's server-side apply, and of the client-side apply of released agents.
+    const INSTALLERS: [&str; 2] = ["kubectl", "kubectl-client-side-apply"];
     let mut found = Vec::new();
     for (name, path) in [
         ("kube-flannel-ds", paths::object::<DaemonSet> as fn(Option<&str>, &str) -> String),
         ("kube-flannel-cfg", paths::object::<ConfigMap>),
     ] {
         let Some(object) = kube.find::<Value>(&path(Some(NAMESPACE), name))? else { continue };
-        let mut fields = managed_fields::edited(&object, &["kubectl-client-side-apply"]);
+        let mut fields = managed_fields::edited(&object, &INSTALLERS);
         // `kubectl rollout restart` sets an annotation.
         fields.retain(|field| field != "annotations");
         if !fields.is_empty() {
