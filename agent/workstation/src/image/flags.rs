@@ -167,9 +167,7 @@ impl SourceFlags {
             default(name, variable(&format!("KINDLING_{name}")));
         }
         if let Some(cluster) = self.file.load_optional()? {
-            let addons = Images::OPTIONAL_ADDONS
-                .into_iter()
-                .filter(|name| cluster.images.addons.iter().any(|it| it == name));
+            let addons = Images::OPTIONAL_ADDONS.into_iter().filter(|name| cluster.images.has_addon(name));
             default("ADDONS", Some(Vec::from_iter(addons).join(" ")));
             default(
                 "KUBERNETES_VERSION",
