@@ -18,9 +18,9 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 HERE = Path(__file__).resolve().parent
-HIDDEN_COMMANDS = ["import-images", "may-start", "take-turns", "watch", "watch-endpoint"]
+HIDDEN_COMMANDS = ["import-images", "may-start", "take-turns", "watch", "watch-endpoint", "serve-api", "run-trial", "run-controller"]
 # An option without a list of values gets the first of these that the release accepts.
-SAMPLE_VALUES = ["1", "x", "auto", "02:00-04:00", "https://api.example:6443", "0" * 64]
+SAMPLE_VALUES = ["1", "x", "auto", "02:00-04:00", "https://api.example:6443", "0" * 64, "1m", "127.0.0.1:1", "0" * 10]
 REGISTRY_SECRET = '\n[registries."harbor.example.org"]\npassword = "fixture"\n'
 S3_SECRET = '\n[s3]\nsecret_key = "fixture"\n'
 
@@ -57,7 +57,7 @@ def command_lines(release: Release, path: list[str]) -> Iterator[list[str]]:
     positionals: list[str] = []
     for entry in re.split(r"\n(?= {2,6}[-<[])", text)[1:]:
         head = re.match(r" +(?:(-\w), )?(--[\w-]+)?( ?[<[]\S*)?", entry)
-        if not head or head[2] in ("--help", "--version"):
+        if not head or not (head[2] or head[3]) or head[2] in ("--help", "--version"):
             continue
         flags = [[flag] for flag in head.group(1, 2) if flag]
         for prefix in ([*path, *flag] for flag in flags or [positionals]):
@@ -70,8 +70,10 @@ def command_lines(release: Release, path: list[str]) -> Iterator[list[str]]:
             yield from ([*prefix, value] for value in values)
             if not flags:
                 positionals.append(values[0])
-    commands = re.search(r"^Commands:\n(.*?)(\n\n|\Z)", text, re.DOTALL | re.MULTILINE)
-    for command in re.findall(r"^  ([a-z][\w-]*)", commands[1], re.MULTILINE) if commands else []:
+    # The top level of later releases groups its commands under several headings.
+    sections = re.findall(r"^([A-Z][\w ]*):\n(.*?)(?:\n\n|\Z)", text, re.DOTALL | re.MULTILINE)
+    commands = "\n".join(body for heading, body in sections if heading not in ("Arguments", "Options", "Examples", "Exit codes"))
+    for command in re.findall(r"^  ([a-z][\w-]*)", commands, re.MULTILINE):
         if command != "help":
             yield from command_lines(release, [*path, command])
 

@@ -22,7 +22,7 @@ use workstation::seeds;
 use crate::json::root;
 use crate::support::{Scratch, cluster, here};
 
-const RELEASES: [&str; 2] = ["faf0e18", "121c2fb"];
+const RELEASES: [&str; 3] = ["faf0e18", "121c2fb", "e6286544"];
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     root().join("agent/tests/data/released").join(release).join(name)
