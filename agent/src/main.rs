@@ -65,7 +65,7 @@ pub enum Command {
         )
     )]
     Status(Status),
-    /// Take, list or download etcd snapshots
+    /// Take, list, verify or download etcd snapshots
     #[command(after_help = "Examples:\n  kindling snapshot now\n  kindling snapshot list --json")]
     Snapshot {
         #[command(subcommand)]
@@ -73,7 +73,7 @@ pub enum Command {
     },
     /// Restore etcd from a snapshot after quorum or data loss
     #[command(
-        after_help = "Examples:\n  kindling restore backup.db --dry-run\n  kindling restore cp1:latest\n  kindling restore s3://etcd-snapshots --yes"
+        after_help = "Examples:\n  kindling restore backup.db --dry-run\n  kindling restore cp1:latest\n  kindling restore s3://etcd-snapshots --yes\n  kindling restore --undo"
     )]
     Restore {
         #[command(flatten)]
@@ -98,6 +98,12 @@ pub enum Snapshot {
     #[cfg(feature = "workstation")]
     #[command(flatten)]
     Workstation(workstation::snapshot::Command),
+    /// Check that a snapshot is intact and that every value in it decrypts; change nothing
+    #[cfg(feature = "workstation")]
+    #[command(
+        after_help = "Examples:\n  kindling snapshot verify cp1:latest\n  kindling snapshot verify backup.db --offline"
+    )]
+    Verify(workstation::restore::Verify),
     /// Take a snapshot on each control plane node or, on a node, of its own etcd member
     Now {
         #[cfg(feature = "workstation")]
@@ -180,8 +186,8 @@ fn run(cli: Cli) -> CliResult {
         Command::Workstation(command) => command.reads_secrets(),
         Command::Apply { remote, .. } => remote.is_given(),
         Command::Plan(plan) => plan.target.reads_secrets(),
-        Command::Snapshot { what } => matches!(what, Snapshot::Workstation(_)),
-        Command::Restore { options, .. } => options.snapshot.starts_with("s3:"),
+        Command::Snapshot { what } => matches!(what, Snapshot::Workstation(_) | Snapshot::Verify(_)),
+        Command::Restore { .. } => true,
         _ => false,
     };
     if cli.age_identity.is_some() && !reads_secrets {
@@ -197,6 +203,7 @@ fn run(cli: Cli) -> CliResult {
     match cli.command {
         Command::Workstation(command) => command.run(&cx),
         Command::Snapshot { what: Snapshot::Workstation(command) } => command.run(&cx),
+        Command::Snapshot { what: Snapshot::Verify(command) } => command.run(&cx),
         Command::Plan(plan) => match plan.target.node_spec(&cx, plan.role_file.explicit_path().is_some())? {
             Some(spec) => {
                 let facts = node::bootstrap::assumed_facts::assumed(&spec);
@@ -232,12 +239,12 @@ fn run(cli: Cli) -> CliResult {
             ))
         }
         Command::Restore {
-            options: RestoreOptions { snapshot, yes, dry_run, encryption_config, role_file: None },
+            options: RestoreOptions { snapshot, yes, dry_run, encryption_config, role_file: None, undo: _ },
             remote,
         } if remote.is_given() || in_cluster_directory() => remote.run(
             &cx,
             &workstation::restore::Request {
-                snapshot: &snapshot,
+                snapshot: snapshot.as_deref(),
                 encryption_config: encryption_config.as_deref(),
                 yes,
                 dry_run,
@@ -279,7 +286,8 @@ fn run_on_node(command: Command) -> CliResult {
         Command::Node(command) => command.run(),
         Command::Completions { shell } => completion::completions(shell),
         #[cfg(feature = "workstation")]
-        Command::Workstation(_) | Command::Snapshot { what: Snapshot::Workstation(_) } => {
+        Command::Workstation(_)
+        | Command::Snapshot { what: Snapshot::Workstation(_) | Snapshot::Verify(_) } => {
             unreachable!("`run` handles the workstation's commands")
         }
     }

@@ -23,7 +23,7 @@ const UNSYNCED: u64 = 16 << 20;
 pub fn download(url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
     let failed = |error: &dyn std::fmt::Display| {
         StepError::transient(
-            format!("cannot download {url}: {}", shown(&error.to_string())),
+            format!("cannot download {}: {}", without_credentials(url), shown(&error.to_string())),
             "check that the server is reachable from this node",
         )
     };
@@ -96,12 +96,20 @@ fn body(url: &str, response: reqwest::Result<Response>) -> Result<Vec<u8>, StepE
 
 fn unreadable(url: &str, error: &dyn std::fmt::Display) -> StepError {
     StepError::transient(
-        format!("cannot download {url}: {}", shown(&error.to_string())),
+        format!("cannot download {}: {}", without_credentials(url), shown(&error.to_string())),
         "check that this host can reach the server and trusts its TLS certificate",
     )
 }
 
+/// Removes the user name and the password from a URL.
+pub fn without_credentials(url: &str) -> String {
+    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let authority = rest.split('/').next().unwrap_or_default();
+    format!("{scheme}://{}", &rest[authority.rfind('@').map_or(0, |at| at + 1)..])
+}
+
 pub(crate) fn fits(url: &str, bytes: u64, room: u64) -> Result<(), StepError> {
+    let url = without_credentials(url);
     if bytes <= room {
         return Ok(());
     }
@@ -116,6 +124,7 @@ pub(crate) fn fits(url: &str, bytes: u64, room: u64) -> Result<(), StepError> {
 
 /// Fails if a file does not have the expected digest.
 pub fn check(url: &str, expected: &str, found: &str) -> Result<(), StepError> {
+    let url = without_credentials(url);
     if found == expected {
         return Ok(());
     }

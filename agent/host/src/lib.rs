@@ -10,6 +10,7 @@ pub mod download;
 pub mod emulated;
 pub mod error;
 mod error_summary;
+pub mod etcd_database;
 #[cfg(feature = "fake")]
 pub mod fake;
 pub mod input_file;
@@ -23,6 +24,7 @@ pub mod role_file;
 pub mod s3;
 pub mod server;
 pub mod snapshot_checksum;
+pub mod snapshot_contents;
 
 use std::io;
 use std::net::SocketAddr;
@@ -56,6 +58,25 @@ pub trait Host {
     }
     /// Whether the etcd snapshot in the file `path` matches the checksum at the end of that file.
     fn has_valid_checksum(&self, path: &Path) -> io::Result<bool>;
+    /// Visits the live values in the etcd database file or snapshot `path`.
+    fn read_etcd_values(&self, path: &Path, visit: etcd_database::Visitor<'_>) -> io::Result<()> {
+        let content = self.read(path)?.ok_or(io::ErrorKind::NotFound)?;
+        etcd_database::Database::open(io::Cursor::new(content))?.live_values(visit)
+    }
+
+    /// Copies the etcd database file `from` to the new file `to`, and appends the checksum that makes it a snapshot.
+    fn copy_as_snapshot(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut snapshot = Vec::new();
+        snapshot_checksum::append(&self.read(from)?.ok_or(io::ErrorKind::NotFound)?[..], &mut snapshot)?;
+        self.write(to, &snapshot, 0o600)
+    }
+
+    /// Locks the file `path` against other processes and threads, until the result is dropped. The default
+    /// implementation is for a host that runs only one thread.
+    fn lock_file(&self, _path: &Path) -> io::Result<Box<dyn std::any::Any>> {
+        Ok(Box::new(()))
+    }
+
     /// The permission bits of a file; `None` if there is no such file.
     fn mode(&self, path: &Path) -> io::Result<Option<u32>>;
     /// The sorted entry names of a directory; empty if the directory does not exist.

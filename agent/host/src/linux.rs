@@ -23,6 +23,7 @@ use crate::api::admin_client::TIMEOUT as REQUEST_TIMEOUT;
 use crate::capture::Capture;
 use crate::client_cache::ClientCache;
 use crate::error::StepError;
+use crate::etcd_database::{Database, Visitor};
 use crate::kube::{Credentials, Kube, KubeError, Request, Server};
 use crate::link::Question;
 use crate::{Command, CommandError, Host, Output, atomic};
@@ -107,6 +108,30 @@ impl Host for Linux {
         let mut verifier = crate::snapshot_checksum::Verifier::default();
         self.read_into(path, &mut verifier)?;
         Ok(verifier.is_valid())
+    }
+
+    fn read_etcd_values(&self, path: &Path, visit: Visitor<'_>) -> io::Result<()> {
+        Database::open(File::open(path)?)?.live_values(visit)
+    }
+
+    fn copy_as_snapshot(&self, from: &Path, to: &Path) -> io::Result<()> {
+        atomic::write_new_by(to, 0o600, |file| crate::snapshot_checksum::append(File::open(from)?, file))
+    }
+
+    fn lock_file(&self, path: &Path) -> io::Result<Box<dyn std::any::Any>> {
+        // A holder only reads and writes one small file.
+        const TIMEOUT: Duration = Duration::from_secs(30);
+        fs::create_dir_all(atomic::folder_of(path))?;
+        let (file, start) = (OpenOptions::new().create(true).append(true).open(path)?, Instant::now());
+        loop {
+            match file.try_lock() {
+                Ok(()) => return Ok(Box::new(file)),
+                Err(fs::TryLockError::WouldBlock) if start.elapsed() < TIMEOUT => {
+                    std::thread::sleep(Duration::from_millis(10))
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
     }
 
     fn mode(&self, path: &Path) -> io::Result<Option<u32>> {

@@ -88,7 +88,7 @@ pub fn load_here(path: &Path, host: &dyn Host) -> Result<(NodeSpec, Report), Rep
     findings.error(
         "",
         format!("the keys were removed from the role file after this node joined, and cannot be loaded from disk: {}", missing.join("; ")),
-        "boot the node with a new disk and its seed to rejoin the cluster. If this is the only control plane node, first run `kindling snapshot fetch`, and restore that snapshot afterwards",
+        "boot the node with a new disk and a seed from `kindling render --node NODE` to rejoin the cluster. If this is the only control plane node, first run `kindling snapshot fetch`, and restore that snapshot afterwards",
     );
     Err(findings.into_report(Source::new(path, "")))
 }

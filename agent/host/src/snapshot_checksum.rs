@@ -6,6 +6,16 @@ use std::io::{self, Write};
 
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
+/// Copies an etcd database, and appends its checksum.
+pub fn append(mut database: impl io::Read, to: &mut impl Write) -> io::Result<()> {
+    let (mut hash, mut part) = (Context::new(&SHA256), vec![0; 1 << 16]);
+    while let length @ 1.. = database.read(&mut part)? {
+        hash.update(&part[..length]);
+        to.write_all(&part[..length])?;
+    }
+    to.write_all(hash.finish().as_ref())
+}
+
 /// Hashes an etcd snapshot as its bytes are written to this value.
 pub struct Verifier {
     hash: Context,

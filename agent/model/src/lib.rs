@@ -17,6 +17,7 @@ pub mod file_spec;
 pub mod formation;
 pub mod identity;
 pub mod image;
+pub mod ledger;
 pub mod node_api;
 pub mod order;
 pub mod paths;

@@ -2,23 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::random::Random;
 use crate::support::{machine, run, spec};
 use host::fake::{Cut, Fake, Peer, control_plane};
 use model::formation::{Formation, Voter, majority};
 use model::paths::{FORMATION, JOINING, KUBEADM_TRACES, VOTES};
 use model::role::NodeSpec;
-
-/// xorshift64 (Marsaglia, "Xorshift RNGs").
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 33) as usize % end
-    }
-}
 
 struct Machine {
     host: Fake,
@@ -134,7 +123,7 @@ impl World {
 fn whatever_fails_no_two_clusters_live_at_once() {
     let mut formed = 0;
     for seed in 1..=200 {
-        let (mut random, mut world) = (Random(seed << 32 | 0x9e37_79b9), World::new());
+        let (mut random, mut world) = (Random::new(seed), World::new());
         for step in 0..10 {
             let n = random.below(3);
             if random.below(6) == 0 {

@@ -94,12 +94,19 @@ fn another_minor_version_is_a_warning_where_the_machine_has_joined_and_refused_w
             let facts = other(host);
             apply(&spec, &facts, &plan(&spec, &facts), host, &mut Told::default())
         };
-        let failure = boot(&host).failure.expect("it has not joined");
-        assert_eq!(
-            failure.cause,
-            format!("the node image has kubeadm {image}, but the cluster file specifies Kubernetes v1.36.3")
-        );
-        assert!(!failure.retry && failure.remedy.contains("render again"), "{failure:?}");
+        if (node, image) == ("w1@v1.36.3", "v1.35.4") {
+            // A kubelet may be older than the API servers, so this worker may join.
+            assert_eq!(boot(&machine(node)).state, State::Done);
+        } else {
+            let failure = boot(&host).failure.expect("it has not joined");
+            assert_eq!(
+                failure.cause,
+                format!(
+                    "the node image has kubeadm {image}, but the cluster file specifies Kubernetes v1.36.3"
+                )
+            );
+            assert!(!failure.retry && failure.remedy.contains("render again"), "{failure:?}");
+        }
 
         assert_eq!(run(&spec, &host).state, State::Done);
         host.boot();

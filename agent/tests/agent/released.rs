@@ -5,7 +5,7 @@ use std::path::Path;
 
 use host::api::objects::{List, Node};
 use host::api::read::Reader;
-use host::api::upgrade;
+use host::api::{operators, setup_record, upgrade};
 use host::fake::Fake;
 use host::kube::KubeError;
 use model::paths::{FORMATION, JOINING, SNAPSHOTS, STATUS_FILE};
@@ -24,13 +24,15 @@ fn parsed(text: &str) -> Value {
     serde_json::from_str(text).unwrap()
 }
 
+const RELEASES: [&str; 3] = ["faf0e18", "121c2fb", "e6286544"];
+
 /// The recorded nodes, each with the node of the same role in the test cluster.
 const NODES: [(&str, &str); 5] =
     [("master1", "xcp1"), ("master2", "xcp2"), ("node1", "w1"), ("ha1", "ha1"), ("etcd1", "etcd1")];
 
 #[test]
 fn released_status_records_are_read_whole() {
-    for release in ["faf0e18", "121c2fb"] {
+    for release in RELEASES {
         for (node, _) in NODES {
             let text = fixture(&format!("{release}/nodes/{node}.status.json"));
             let status = Status::read(text.as_bytes()).unwrap();
@@ -47,7 +49,7 @@ fn join_steps(status: &Status) -> Vec<&str> {
 
 #[test]
 fn a_node_of_a_release_does_not_join_again_and_can_roll_back() {
-    for release in ["faf0e18", "121c2fb"] {
+    for release in RELEASES {
         for (recorded, node) in NODES {
             let (spec, host) = (spec(node), machine(node));
             let joined = run(&spec, &host).joined;
@@ -81,10 +83,15 @@ fn a_node_of_a_release_does_not_join_again_and_can_roll_back() {
 
 #[test]
 fn released_snapshot_metadata_is_read_whole() {
-    let (host, text) = (Fake::new(), fixture("121c2fb/snapshot.json"));
-    host.put(&format!("{SNAPSHOTS}/1/record.json"), &text);
-    let snapshots = node::system::snapshots::list::all(&host).unwrap();
-    assert_eq!(snapshots.iter().map(|snapshot| json!(snapshot.record)).collect::<Vec<_>>(), [parsed(&text)]);
+    for release in &RELEASES[1..] {
+        let (host, text) = (Fake::new(), fixture(&format!("{release}/snapshot.json")));
+        host.put(&format!("{SNAPSHOTS}/1/record.json"), &text);
+        let snapshots = node::system::snapshots::list::all(&host).unwrap();
+        assert_eq!(
+            snapshots.iter().map(|snapshot| json!(snapshot.record)).collect::<Vec<_>>(),
+            [parsed(&text)]
+        );
+    }
 }
 
 /// The API server's responses during an upgrade that release 121c2fb coordinates.
@@ -154,4 +161,35 @@ fn upgrade_status_keeps_its_released_json_keys() {
     }
     assert!(released.as_object().unwrap().keys().all(|key| today.get(key).is_some()));
     assert!(released["nodes"]["master1"].is_string() && today["nodes"]["master1"].is_string());
+}
+
+/// The API server's responses after release e6286544 has applied a change, rotated the key and added an operator.
+struct RecordedChanges;
+
+impl Reader for RecordedChanges {
+    fn text(&self, path: &str) -> Result<String, KubeError> {
+        let name = match path.split('?').next().and_then(|path| path.rsplit('/').next()) {
+            Some("clusterrolebindings") => "bindings",
+            name => name.expect("a path has a last segment"),
+        };
+        Ok(fixture(&format!("e6286544/applied/{name}.json")))
+    }
+}
+
+#[test]
+fn what_a_release_has_applied_is_read_whole() {
+    let stored = |name: &str| parsed(&RecordedChanges.text(name).unwrap())["data"].clone();
+    let record = setup_record::read(&RecordedChanges).unwrap();
+    assert!(record.contains_key(setup_record::ENCRYPTION_KEY));
+    assert_eq!(json!(record), stored("kindling-setup"));
+
+    let state = upgrade::read(&RecordedChanges).unwrap().unwrap();
+    assert_eq!(state.state(), model::upgrade::State::Done);
+    assert_eq!(json!(state.upgrade_spec.plan), parsed(stored("kindling-upgrade")["plan"].as_str().unwrap()));
+
+    let bindings = operators::bindings(&RecordedChanges).unwrap();
+    let [binding] = &bindings[..] else { panic!("the release added one operator") };
+    let cluster_role = binding.record.grant.as_ref().and_then(|it| it.cluster_role.as_deref());
+    assert_eq!((binding.record.name.as_str(), cluster_role), ("colleague", Some("cluster-admin")));
+    assert!(!binding.is_derived);
 }

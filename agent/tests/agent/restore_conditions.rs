@@ -2,6 +2,10 @@
 
 use std::path::Path;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use crypto_secretbox::XSalsa20Poly1305;
+use crypto_secretbox::aead::{Aead, KeyInit};
 use host::fake::{Cut, Fake};
 use model::paths::{ENCRYPTION_BEFORE, RESTORING};
 use model::role::{NodeSpec, Role};
@@ -10,25 +14,40 @@ use node::backup::pod_cidr::{reboot_if_changed, schedule_check};
 use node::backup::restore::{Restore, finish};
 use serde_json::json;
 
+use crate::ledger::key;
 use crate::snapshots::control_plane;
 use crate::support::{machine, run, spec};
 
 const CONFIG: &str = "/etc/kubernetes/pki/encryption.yaml";
 const SNAPSHOT: &str = "/root/snapshot/etcd.db";
 
-fn config(key: &str) -> String {
+const OLD: usize = 1;
+const NEW: usize = 2;
+
+fn config(number: usize) -> String {
+    let (name, secret) = (key(number).name(), key(number).encoded);
     format!(
-        "resources:\n- resources: [secrets]\n  providers:\n  - aescbc: {{keys: [{{name: {key}, secret: s3cret-{key}}}]}}\n"
+        "resources:\n- resources: [secrets]\n  providers:\n  - secretbox: {{keys: [{{name: {name}, secret: '{}'}}]}}\n",
+        secret.expose()
     )
 }
 
-/// Returns a control plane node that has only the key `new`, and a snapshot that uses the key `old`.
+/// Returns a line of a fake snapshot: a Secret that specifies the key `named`, and that `actual` has encrypted.
+fn stored_secret(named: usize, actual: usize) -> String {
+    let cipher =
+        XSalsa20Poly1305::new_from_slice(&STANDARD.decode(key(actual).encoded.expose()).unwrap()).unwrap();
+    let (prefix, nonce) = (format!("k8s:enc:secretbox:v1:{}:", key(named).name()), [7; 24]);
+    let value = [prefix.as_bytes(), &nonce, &cipher.encrypt(&nonce.into(), &b"k8s\0"[..]).unwrap()].concat();
+    format!("/registry/secrets/default/s{named} {}\n", STANDARD.encode(value))
+}
+
+/// Returns a control plane node that has only the key [`NEW`], and a snapshot that also uses the key [`OLD`].
 fn rotated() -> (Fake, NodeSpec) {
     let (host, mut spec) = (control_plane(), spec("cp1"));
     let Role::ControlPlane(role) = &mut spec.role else { unreachable!() };
     role.arguments.api_server_args.insert("encryption-provider-config".into(), CONFIG.into());
-    host.put(CONFIG, &config("new"));
-    host.put(SNAPSHOT, "k8s:enc:aescbc:v1:old:data\n");
+    host.put(CONFIG, &config(NEW));
+    host.put(SNAPSHOT, &(stored_secret(OLD, OLD) + &stored_secret(NEW, NEW)));
     (host, spec)
 }
 
@@ -41,16 +60,44 @@ fn snapshot_is_refused_until_its_encryption_key_is_supplied() {
     let (host, spec) = rotated();
     let before = host.disk.borrow().clone();
     let error = restore(&host, &spec).run(&mut |_| {}).unwrap_err();
-    assert!(error.cause.ends_with("does not have: aescbc/old") && *host.disk.borrow() == before, "{error}");
-    host.put("/root/keys", &config("old"));
+    assert!(
+        error.cause.ends_with(&format!("does not have: secretbox/{}", key(OLD).name()))
+            && *host.disk.borrow() == before,
+        "{error}"
+    );
+    host.put("/root/keys", &config(OLD));
     let plan = Restore { keys: Some(Path::new("/root/keys")), ..restore(&host, &spec) }.plan().unwrap();
-    assert!(plan.contains("encrypted again with the current key") && !plan.contains("s3cret"), "{plan}");
+    assert!(
+        plan.contains("encrypted again with the current key") && !plan.contains(key(OLD).encoded.expose()),
+        "{plan}"
+    );
+}
+
+#[test]
+fn snapshot_is_refused_if_a_value_does_not_decrypt_or_encryption_is_off() {
+    let (host, encrypting) = rotated();
+    host.put(SNAPSHOT, &stored_secret(NEW, OLD));
+    let error = restore(&host, &encrypting).plan().unwrap_err();
+    assert!(
+        error.cause.contains("1 value(s) do not decrypt") && error.cause.contains("default/s2"),
+        "{error}"
+    );
+    host.put(SNAPSHOT, &stored_secret(NEW, NEW));
+    assert!(restore(&host, &encrypting).verify().unwrap().contains("1 decrypt"));
+    assert!(restore(&host, &spec("cp1")).plan().unwrap_err().remedy.contains("encrypt_secrets = true"));
+}
+
+#[test]
+fn retired_key_in_the_ledger_restores_a_snapshot() {
+    let (host, spec) = rotated();
+    node::system::ledger::store::update(&host, |stored| stored.ledger.add_keys([key(OLD)])).unwrap();
+    assert!(restore(&host, &spec).plan().unwrap().contains("2 decrypt"));
 }
 
 #[test]
 fn old_key_stays_installed_until_the_data_is_rewritten_even_after_a_power_cut() {
     let (first, spec) = rotated();
-    first.put("/root/snapshot/encryption.yaml", &config("old"));
+    first.put("/root/snapshot/encryption.yaml", &config(OLD));
     for (n, cut) in (1..).flat_map(|n| [(n, Cut::Before), (n, Cut::After)]) {
         let host = first.clone();
         host.cut_power_at(n, cut);
@@ -59,12 +106,15 @@ fn old_key_stays_installed_until_the_data_is_rewritten_even_after_a_power_cut() 
         host.boot();
         let installed = host.text(CONFIG).unwrap();
         if host.text(RESTORING).is_some() && !is_rewritten() {
-            assert!(installed.find("s3cret-new").unwrap() < installed.find("s3cret-old").unwrap(), "{n}");
+            assert!(
+                installed.find(&key(NEW).name()).unwrap() < installed.find(&key(OLD).name()).unwrap(),
+                "{n}"
+            );
         }
         if !finish(&host, &spec, &mut |_| {}).unwrap() && !is_rewritten() {
             restore(&host, &spec).run(&mut |_| {}).unwrap();
         }
-        assert_eq!((host.text(CONFIG), host.text(ENCRYPTION_BEFORE)), (Some(config("new")), None), "{n}");
+        assert_eq!((host.text(CONFIG), host.text(ENCRYPTION_BEFORE)), (Some(config(NEW)), None), "{n}");
         if is_complete {
             break;
         }

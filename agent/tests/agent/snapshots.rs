@@ -58,7 +58,7 @@ fn as_many_are_kept_as_the_operator_wants_and_only_root_reads_them() {
     let host = control_plane();
     let taken: Vec<Snapshot> = (0..4).map(|_| take(&host, 2).expect("etcd runs")).collect();
     assert_eq!(all(&host).expect("they can be read"), taken[2..]);
-    assert_eq!(files(&host), ["etcd.db 600", "record.json 600", "etcd.db 600", "record.json 600"]);
+    assert_eq!(files(&host), ["check.json 600", "etcd.db 600", "record.json 600"].repeat(2));
     assert_eq!((taken[0].record.revision, taken[0].record.node.as_str()), (7, "cp1"));
 }
 
@@ -195,7 +195,7 @@ fn a_power_cut_leaves_whole_snapshots_alone() {
         }
         assert_eq!(run(&spec("cp1"), &host).state, State::Done, "{why}");
         take(&host, 2).unwrap_or_else(|error| panic!("{why}: {error}"));
-        assert_eq!(files(&host).len(), 4, "{why}: {:?}", files(&host));
+        assert_eq!(files(&host).len(), 6, "{why}: {:?}", files(&host));
     }
 }
 

@@ -8,10 +8,10 @@ use std::process::{Command, Output};
 use crate::support::{Scratch, here};
 
 /// A directory in which `kindling` runs without a network, because the examples' addresses may exist outside.
-struct Workstation(Scratch);
+pub struct Workstation(pub Scratch);
 
 impl Workstation {
-    fn empty() -> Option<Self> {
+    pub fn empty() -> Option<Self> {
         if !Self::isolated().arg("true").status().is_ok_and(|status| status.success()) {
             here::skip("`unshare --net --map-root-user` does not work here");
             return None;
@@ -19,7 +19,7 @@ impl Workstation {
         Some(Self(Scratch::new()))
     }
 
-    fn with_seeds() -> Option<Self> {
+    pub fn with_seeds() -> Option<Self> {
         let workstation = Self::empty()?;
         workstation.expect("new --example lecture", 0, "wrote");
         workstation.expect("render", 0, "wrote");
@@ -32,7 +32,7 @@ impl Workstation {
         command
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub fn command(&self, line: &str) -> Command {
         let mut command = Self::isolated();
         command.arg(env!("CARGO_BIN_EXE_kindling")).args(line.split(' '));
         command.current_dir(&self.0.0).env_remove("KUBECONFIG");
@@ -40,12 +40,12 @@ impl Workstation {
     }
 
     #[track_caller]
-    fn expect(&self, line: &str, code: i32, fragment: &str) -> String {
+    pub fn expect(&self, line: &str, code: i32, fragment: &str) -> String {
         check(line, &self.command(line).output().unwrap(), code, fragment)
     }
 
     /// The content of every file, and every directory.
-    fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+    pub fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         fn walk(directory: &Path, all: &mut BTreeMap<PathBuf, Vec<u8>>) {
             for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
                 if path.is_dir() {

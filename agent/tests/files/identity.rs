@@ -70,8 +70,11 @@ etcd1 = {{ role = "etcd", address = "10.0.0.41/24" }}
 
     fn run(&self, args: &[&str], code: i32) -> String {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kindling"));
+        // The nodes' addresses may exist outside.
+        let offline = args.starts_with(&["secrets", "recover"]).then_some("--offline");
         let output = command
             .args(args)
+            .args(offline)
             .current_dir(&self.0.0)
             .env_remove("KINDLING_NO_ENDPOINT_CHECK")
             .output()

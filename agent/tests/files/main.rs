@@ -6,6 +6,8 @@ mod canary;
 mod cli;
 mod cloud_init;
 mod components;
+mod directory;
+mod etcd_database;
 mod features;
 mod formation;
 mod golden;

@@ -4,14 +4,12 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use crate::cluster_file::Cluster;
-use crate::flags::{ClusterFile, DEFAULT_CLUSTER_FILE};
+use crate::directory::CLUSTER_FILE;
+use crate::flags::ClusterFile;
 use host::api::kubeconfig::Kubeconfig;
 use model::error::{CliError, Exit};
 use model::paths::ROLE_FILE;
 use model::role::RoleFile;
-
-/// Where `kindling render` writes the admin kubeconfig by default.
-const RENDERED_KUBECONFIG: &str = "seeds/admin.conf";
 
 #[derive(Debug, clap::Args)]
 pub struct ClusterAccess {
@@ -24,7 +22,7 @@ pub struct ClusterAccess {
 
 /// Whether this process runs on a workstation, in a directory with a cluster file.
 pub fn in_cluster_directory() -> bool {
-    Path::new(DEFAULT_CLUSTER_FILE).exists() && !Path::new(ROLE_FILE).exists()
+    Path::new(CLUSTER_FILE).exists() && !Path::new(ROLE_FILE).exists()
 }
 
 pub fn is_cluster_file(path: &Path) -> bool {
@@ -52,13 +50,13 @@ impl ClusterAccess {
         if let Some(path) = &self.kubeconfig {
             return Ok(path.clone());
         }
-        let rendered = [self.file.path().with_file_name(RENDERED_KUBECONFIG), RENDERED_KUBECONFIG.into()];
-        if let Some(path) = rendered.into_iter().find(|path| path.try_exists().unwrap_or(true)) {
-            return Ok(path);
+        let rendered = self.file.directory().kubeconfig();
+        if rendered.try_exists().unwrap_or(true) {
+            return Ok(rendered);
         }
         let listed = variable.iter().flat_map(std::env::split_paths);
         match listed.filter(|path| !path.as_os_str().is_empty()).collect::<Vec<_>>().as_slice() {
-            [] => Ok(RENDERED_KUBECONFIG.into()),
+            [] => Ok(rendered),
             [path] => {
                 eprintln!("kindling: using the kubeconfig in $KUBECONFIG: {}", path.display());
                 Ok(path.clone())

@@ -18,6 +18,8 @@ pub enum FileError {
     /// Others could read or replace what is written there.
     #[error("refusing to write secrets under {path}: the directory {reason}", path = .path.display())]
     Open { path: PathBuf, reason: &'static str },
+    #[error("timed out waiting for another kindling command that has locked {path}", path = .path.display())]
+    Locked { path: PathBuf },
     #[error("{path}: {source}", path = .path.display())]
     Io { path: PathBuf, source: io::Error },
 }
@@ -27,6 +29,7 @@ impl Diagnostic for FileError {
         Some(match self {
             Self::Exists { remedy, .. } => remedy.clone(),
             Self::Open { .. } => "use a directory that you own and that no other user can write to".into(),
+            Self::Locked { .. } => "wait for that command to finish, or stop it, then retry".into(),
             Self::Io { .. } => return None,
         })
     }

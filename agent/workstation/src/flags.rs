@@ -3,12 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use crate::cluster_file::{self, Cluster};
+use crate::directory::{CLUSTER_FILE, ClusterDirectory, SECRETS_FILE};
 use crate::secrets::sealed::SecretsFile;
 use crate::secrets::{Expired, Secrets};
-use model::error::CliError;
+use model::error::{CliError, Exit};
 use model::text::input::Report;
-
-pub const DEFAULT_CLUSTER_FILE: &str = "cluster.toml";
 
 /// What every command gets.
 pub struct Context {
@@ -45,7 +44,11 @@ impl ClusterFile {
     }
 
     pub fn path(&self) -> &Path {
-        self.named().unwrap_or(Path::new(DEFAULT_CLUSTER_FILE))
+        self.named().unwrap_or(Path::new(CLUSTER_FILE))
+    }
+
+    pub fn directory(&self) -> ClusterDirectory {
+        ClusterDirectory::of(self.path())
     }
 
     /// Loads the file for a command that can work without it. Only the default file may be missing.
@@ -69,7 +72,7 @@ pub struct AgeIdentity {
 
 #[derive(Debug, clap::Args)]
 pub struct SecretsFlags {
-    /// The secrets file [default: secrets.toml, or secrets.toml.age]
+    /// The secrets file [default: secrets.toml or secrets.toml.age in the cluster directory]
     #[arg(long, value_name = "FILE")]
     secrets: Option<PathBuf>,
     #[command(flatten)]
@@ -81,14 +84,45 @@ impl SecretsFlags {
         self.secrets.is_some()
     }
 
-    /// Like [`Self::file`], but prefers a default file in the directory of the cluster file.
-    pub fn file_near(&self, cx: &Context, cluster_file: &Path) -> SecretsFile {
-        let near = cx.secrets(&cluster_file.with_file_name("secrets.toml"));
-        if !self.is_given() && near.path().exists() { near } else { self.file(cx) }
+    /// Returns the file on the command line, or the one in `directory`.
+    pub fn file_in(&self, cx: &Context, directory: &ClusterDirectory) -> SecretsFile {
+        cx.secrets(&self.secrets.clone().unwrap_or_else(|| directory.secrets()))
     }
 
+    /// Like [`Self::file_in`], but fails if the current directory has the secrets of another cluster. Earlier releases
+    /// used those secrets, so the operator may mean either file.
+    pub fn unambiguous_file(
+        &self,
+        cx: &Context,
+        directory: &ClusterDirectory,
+    ) -> Result<SecretsFile, CliError> {
+        let file = self.file_in(cx, directory);
+        let Some(other) = directory.competing_secrets().filter(|_| !self.is_given()) else { return Ok(file) };
+        let other = cx.secrets(&other);
+        let identity = |file: &SecretsFile| {
+            Secrets::load_with(file, None, time::OffsetDateTime::now_utc(), Expired::All)
+                .map(|it| it.0.identity())
+        };
+        if identity(&other).ok() == Some(identity(&file)?) {
+            return Ok(file);
+        }
+        Err(CliError::new(
+            Exit::Config,
+            format!(
+                "{} and {} in the current directory are not the secrets of the same cluster; nothing was changed",
+                file.path().display(),
+                other.path().display()
+            ),
+            format!(
+                "pass --secrets {}, or run the command in the directory of the cluster file",
+                file.path().display()
+            ),
+        ))
+    }
+
+    /// Returns the file for a command that has no cluster file.
     pub fn file(&self, cx: &Context) -> SecretsFile {
-        cx.secrets(self.secrets.as_deref().unwrap_or(Path::new("secrets.toml")))
+        cx.secrets(self.secrets.as_deref().unwrap_or(Path::new(SECRETS_FILE)))
     }
 }
 
@@ -101,8 +135,12 @@ pub struct Inputs {
 }
 
 impl Inputs {
+    pub fn secrets(&self, cx: &Context) -> Result<SecretsFile, CliError> {
+        self.secrets_file.unambiguous_file(cx, &self.cluster_file.directory())
+    }
+
     pub fn load(&self, cx: &Context, expired: Expired) -> Result<(Cluster, Secrets), CliError> {
-        load_inputs(self.cluster_file.path(), &self.secrets_file.file(cx), expired)
+        load_inputs(self.cluster_file.path(), &self.secrets(cx)?, expired)
     }
 }
 

@@ -9,13 +9,14 @@ use time::OffsetDateTime;
 
 use crate::cluster_file::{Cluster, Node};
 use crate::secrets::{Secrets, new_token};
+use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::kubeconfig::{self, API_SERVER_NAME, host_and_port, server_host_and_port};
 use host::api::write::Writer;
 use host::api::{bootstrap_token, setup_record};
 use host::kube::{Credentials, Kube, KubeError, Server};
 use model::error::{Diagnostic, Exit};
 use model::pki::PkiError;
-use model::role::types::BootstrapToken;
+use model::role::types::{BootstrapToken, KubernetesVersion};
 
 const TIMEOUT: Duration = Duration::from_secs(6);
 /// The longest life of such a token in hours: a seed is booted on the day on which it is rendered.
@@ -38,6 +39,8 @@ pub enum ApiAccess {
 pub struct Created {
     pub token: BootstrapToken,
     pub expires: OffsetDateTime,
+    /// The Kubernetes version that the cluster runs, if it could be read.
+    pub kubernetes: Option<KubernetesVersion>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -106,7 +109,11 @@ fn create_once(
     };
     let now =
         now.to_offset(time::UtcOffset::UTC).replace_nanosecond(0).expect("0 is a valid nanosecond value");
-    let made = Created { token: new_token()?, expires: now + time::Duration::hours(i64::from(hours)) };
+    let made = Created {
+        token: new_token()?,
+        expires: now + time::Duration::hours(i64::from(hours)),
+        kubernetes: None,
+    };
     let at = address(cluster, access)?;
     let mut secret = bootstrap_token::secret(
         &made.token,
@@ -134,8 +141,17 @@ fn create_once(
             name: Some(API_SERVER_NAME.to_owned()),
         };
         let kube = Kube::new(server, Credentials::Certificate(identity.clone()), TIMEOUT);
-        match kube.and_then(|kube| register(&kube).and_then(|()| kube.create(&secret))) {
-            Ok(()) => return Ok(made),
+        match kube.and_then(|kube| register(&kube).and_then(|()| kube.create(&secret)).map(|()| kube)) {
+            Ok(kube) => {
+                let config = cluster_configuration::find(&kube).ok().flatten();
+                return Ok(Created {
+                    kubernetes: config
+                        .as_ref()
+                        .and_then(ClusterConfiguration::of)
+                        .and_then(|it| it.version()),
+                    ..made
+                });
+            }
             Err(source @ KubeError::Status { .. }) => return Err(TokenError::Refused { at, source }),
             Err(source @ KubeError::Untrusted { .. }) => return Err(TokenError::Untrusted { at, source }),
             Err(source) => last = Some(source),

@@ -15,6 +15,15 @@ const VERSION: (&str, &str) = ("version", "1");
 
 /// The name of the key with which all Secrets were last written. Every API server can read with that key.
 pub const ENCRYPTION_KEY: &str = "encryption-key";
+/// The names of the keys with which the API servers read, separated by commas. A key is listed before its first use.
+pub const ENCRYPTION_KEYS: &str = "encryption-keys";
+/// The ID of the applied configuration that the objects in etcd correspond to.
+pub const GENERATION: &str = "generation";
+/// Present while those objects are being updated. With the value [`REWRITE`], the Secrets must be rewritten too.
+pub const PENDING: &str = "pending";
+pub const REWRITE: &str = "rewrite";
+/// The names of the add-ons that have been installed, separated by commas.
+pub const ADDONS: &str = "addons";
 /// The paths of kube-proxy's settings that the cluster file has changed from their defaults, separated by commas.
 pub const KUBE_PROXY: &str = "kube-proxy";
 /// Precedes the name of a node that `kindling render --node` has added since the last apply. The value is its address.
@@ -32,6 +41,16 @@ pub fn read(api: &impl Reader) -> Result<Record, KubeError> {
         return Err(KubeError::Client(format!("the ConfigMap {KUBE_SYSTEM}/{NAME} needs a newer Kindling")));
     }
     Ok(record)
+}
+
+/// Whether some Secrets may still be stored with a key that the configuration lacks.
+pub fn is_rewrite_pending(record: &Record) -> bool {
+    record.get(PENDING).is_some_and(|it| it == REWRITE)
+}
+
+/// Returns the names in an entry that is a list.
+pub fn list(record: &Record, key: &str) -> Option<Vec<String>> {
+    Some(record.get(key)?.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect())
 }
 
 /// Sets one entry, or removes it if `value` is `None`.

@@ -29,6 +29,7 @@ use super::read::Reader;
 use super::write::Writer;
 use crate::kube::KubeError;
 use model::image::VERSION_LABEL;
+use model::ledger::history::Origin;
 use model::order::{Invalid, Kind, Signature, Signer, UnusableKey, Verifier};
 use model::role::types::{KubernetesVersion, RoleName};
 use model::upgrade::{
@@ -51,6 +52,8 @@ const PAUSE_AT: &str = "quiet";
 const BLOCKED_SINCE: &str = "held";
 const STOPPING: &str = "stopping";
 const PROBED: &str = "probed";
+const ORIGIN: &str = "origin";
+const PREVIOUS: &str = "previous";
 /// The prefix of the ConfigMap keys that store the status of hosts without a Node object. The host name follows the
 /// prefix.
 const MACHINE: &str = "machine.";
@@ -109,6 +112,11 @@ pub struct UpgradeState {
     pub stopping: Option<String>,
     /// Whether a network probe has succeeded on any node in the current attempt.
     pub has_network: bool,
+    pub origin: Origin,
+    /// The ID and the final state of the rollout that this one has replaced.
+    pub previous: Option<(String, State)>,
+    /// The version of the ConfigMap, for a write that must fail if the state has changed since it was read.
+    pub resource_version: Option<String>,
 }
 
 impl UpgradeState {
@@ -134,7 +142,7 @@ pub fn read_last_upgrade(api: &impl Reader) -> Result<Option<UpgradeState>, Kube
 }
 
 fn read_in(api: &impl Reader, namespace: &str, name: &str) -> Result<Option<UpgradeState>, KubeError> {
-    let Some(ConfigMap { data, .. }) = api.find_config_map(namespace, name)? else { return Ok(None) };
+    let Some(ConfigMap { data, metadata }) = api.find_config_map(namespace, name)? else { return Ok(None) };
     let plan: Plan = parse(&data, PLAN)?;
     if plan.version > WORK_PLAN_VERSION {
         let reason = format!("the plan has format version {}, which needs a newer Kindling", plan.version);
@@ -162,6 +170,9 @@ fn read_in(api: &impl Reader, namespace: &str, name: &str) -> Result<Option<Upgr
         blocked_since: parse_optional(&data, BLOCKED_SINCE)?,
         stopping: stopping.filter(|(of_attempt, _)| *of_attempt == attempt).map(|(_, why)| why),
         has_network: parse_optional(&data, PROBED)? == Some(attempt),
+        origin: parse_optional(&data, ORIGIN)?.unwrap_or(Origin { time: since, ..Origin::default() }),
+        previous: parse_optional(&data, PREVIOUS)?,
+        resource_version: metadata.resource_version,
     }))
 }
 
@@ -195,13 +206,13 @@ pub fn update(api: &impl Writer, patch: &Patch) -> Result<(), KubeError> {
 
 /// Copies the upgrade state to `kube-public`, where hosts without API credentials can read it.
 ///
-/// The copy omits the status messages, because they may contain pod names.
+/// The copy omits the status messages, because they may contain pod names, and the author.
 pub fn publish(api: &AdminClient<'_>) -> Result<(), KubeError> {
     let data = |namespace: &str| -> Result<BTreeMap<String, String>, KubeError> {
         Ok(api.find_config_map(namespace, NAME)?.map(|map| map.data).unwrap_or_default())
     };
     let (mut wanted, published) = (data(KUBE_SYSTEM)?, data(KUBE_PUBLIC)?);
-    wanted.retain(|key, _| ![MESSAGE, STOPPING].contains(&key.as_str()));
+    wanted.retain(|key, _| ![MESSAGE, STOPPING, ORIGIN].contains(&key.as_str()));
     if wanted == published {
         return Ok(());
     }
@@ -249,6 +260,20 @@ pub fn config_map(upgrade_spec: &UpgradeSpec, plan: &StoredPlan) -> ConfigMap {
     let signature = plan.signature.as_ref().map(|signature| (SIGNATURE, text(signature)));
     let data = data.into_iter().chain(signature).map(|(key, value)| (key.to_owned(), value)).collect();
     ConfigMap { metadata: Metadata::new(Some(KUBE_SYSTEM), NAME), data }
+}
+
+/// Stores a new rollout in place of `last`. Fails with a conflict if the ConfigMap has changed since `last` was read.
+pub fn start(
+    api: &impl Writer,
+    mut rollout: ConfigMap,
+    origin: &Origin,
+    last: Option<&UpgradeState>,
+) -> Result<(), KubeError> {
+    rollout.data.insert(ORIGIN.to_owned(), text(origin));
+    let Some(last) = last else { return api.create(&rollout) };
+    rollout.data.insert(PREVIOUS.to_owned(), text(&(&last.upgrade_spec.plan.id, last.state())));
+    rollout.metadata.resource_version.clone_from(&last.resource_version);
+    api.replace(&rollout)
 }
 
 /// Builds the patch that pauses the upgrade.

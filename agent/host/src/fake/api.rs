@@ -28,7 +28,7 @@ impl Fake {
         {
             return Err(Refusal::Status(422));
         }
-        if let Some(answer) = self.answer_pods(request) {
+        if let Some(answer) = self.answer_derived(request).or_else(|| self.answer_pods(request)) {
             return answer;
         }
         if let Some(answer) = self.answer_dns(request) {

@@ -84,6 +84,8 @@ pub struct ClusterState {
     pub kept: Option<BTreeMap<String, String>>,
     /// Answers to a GET by its path, before all others.
     pub answers: BTreeMap<String, Value>,
+    /// The objects that follow from the ledger, by path. With `None`, the API does not store them.
+    pub derived: Option<BTreeMap<String, Value>>,
     /// Whether an admission webhook rejects every change to a Node.
     pub rejects_node_changes: bool,
     /// The Leases by their names.

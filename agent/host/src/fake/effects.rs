@@ -17,6 +17,22 @@ impl Host for Fake {
         Ok(content.ends_with(b"\n") && !String::from_utf8_lossy(&content).contains("damaged"))
     }
 
+    /// Each line `KEY BASE64` of a fake snapshot is a live value, if its key starts with `/registry/`.
+    fn read_etcd_values(&self, path: &Path, visit: crate::etcd_database::Visitor<'_>) -> io::Result<()> {
+        use base64::Engine as _;
+        let content = self.read(path)?.ok_or(io::ErrorKind::NotFound)?;
+        let text = String::from_utf8_lossy(&content);
+        for (key, value) in
+            text.lines().filter(|line| line.starts_with("/registry/")).filter_map(|it| it.split_once(' '))
+        {
+            visit(
+                key.as_bytes(),
+                &base64::engine::general_purpose::STANDARD.decode(value).map_err(io::Error::other)?,
+            );
+        }
+        Ok(())
+    }
+
     /// What a URL leads to lies in `/fake/web`.
     fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
         let there = self.read(Path::new(&format!("/fake/web/{url}")));

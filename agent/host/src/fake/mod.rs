@@ -19,6 +19,7 @@ mod files;
 mod formation;
 mod kubeadm;
 mod kubelet;
+mod objects;
 mod outcome;
 mod pods;
 mod programs;

@@ -111,6 +111,9 @@ pub struct Comparison {
     /// The rollouts that must precede this change.
     #[serde(default)]
     pub passes: BTreeSet<Pass>,
+    /// The objects, mounts and files that the change would remove.
+    #[serde(default)]
+    pub removals: Vec<String>,
 }
 
 /// Returns the entries that differ between two maps, as (key, old value, new value).
@@ -135,7 +138,23 @@ pub struct NodeEdit {
     pub remove_taints: Vec<Taint>,
 }
 
+/// The label that gives a Node the control plane role.
+pub const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
+/// The taint that kubeadm gives a control plane node by default.
+pub const CONTROL_PLANE_TAINT: &str = "node-role.kubernetes.io/control-plane:NoSchedule";
+
 impl NodeEdit {
+    /// Returns the edit that `kubeadm init phase mark-control-plane` makes. `taints` replaces the default taint.
+    pub fn marking_control_plane(taints: Option<&[Taint]>) -> Self {
+        let labels = [CONTROL_PLANE_LABEL, "node.kubernetes.io/exclude-from-external-load-balancers"];
+        Self {
+            labels: labels.map(|key| (key.to_owned(), Some(String::new()))).into(),
+            add_taints: taints
+                .map_or_else(|| Vec::from_iter(CONTROL_PLANE_TAINT.parse().ok()), <[_]>::to_vec),
+            remove_taints: Vec::new(),
+        }
+    }
+
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

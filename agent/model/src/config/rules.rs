@@ -2,12 +2,15 @@
 
 use super::change::Class::{self, Drain, NotPossible, Reboot, Reload, Restart};
 use super::passes::Pass;
+use crate::ledger::Ledger;
 use crate::role::RoleFile;
-use crate::role::encryption;
+use crate::role::encryption::{self, Encryption};
 use crate::role::manifest::Mode;
 use crate::role::types::RuntimeName;
 
 const NEW_CLUSTER: &str = "create a new cluster with this value, and move the workloads to it";
+pub const UPGRADE: &str =
+    "run `kindling upgrade SOURCE`, or set the key to the version that the cluster runs";
 pub const REPLACE_NODE: &str = "restore the previous value, run `kindling node remove NODE`, then add the node again with the new value and a new disk";
 
 /// Returns the class of a change to `key`, with a note or an empty text. Returns `None` for an unknown key.
@@ -31,7 +34,7 @@ pub fn classify(
             NotPossible,
             "a rollout depends on the VIP. If `endpoint.host` is a DNS name, run `kindling apply --cluster --direct NODE` for each node, starting with the nodes that can own the VIP",
         ),
-        ["kubernetes"] => (NotPossible, "run `kindling upgrade SOURCE`, or set the key to the version that the cluster runs"),
+        ["kubernetes"] => (NotPossible, UPGRADE),
         ["image_repository"] => (
             NotPossible,
             "the preloaded images are named after it. To pull from another registry, set `mirrors` in [[registries]]",
@@ -50,11 +53,7 @@ pub fn classify(
             NotPossible,
             "the Secrets would become unreadable. First decrypt them and remove the current encryption settings, in a separate apply",
         ),
-        ["encryption", _] if is_outdated_key_list(current, wanted) => (
-            NotPossible,
-            "the secrets file lacks the cluster's current encryption key. Use the latest copy of the file. If that copy is lost, run `kindling secrets rotate-encryption-key`",
-        ),
-        ["encryption", "keys"] if Pass::needed(current, wanted).contains(&Pass::Rewrite) => (Reload, "to restore an earlier snapshot, you will need the removed keys"),
+        ["encryption", "keys"] if Pass::needed(current, wanted).contains(&Pass::Rewrite) => (Reload, "the control plane nodes keep a retired key, so earlier snapshots can still be restored"),
         ["sysctls" | "kernel_modules" | "disks", ..] => (Reboot, ""),
         ["containerd"] | ["security", "kubelet_certificates"] => (Restart, ""),
         ["cloud_provider"] => (Restart, "the cloud provider initializes only Nodes that have the taint node.cloudprovider.kubernetes.io/uninitialized, which existing Nodes lack"),
@@ -138,9 +137,20 @@ fn has_own_encryption(file: &RoleFile) -> bool {
     file.control_plane.as_ref().is_some_and(|it| it.arguments.api_server_args.contains_key(encryption::FLAG))
 }
 
-fn is_outdated_key_list(current: &RoleFile, wanted: &RoleFile) -> bool {
-    let (old, new) = (&current.setup.encryption, &wanted.setup.encryption);
-    old.write_key().is_some_and(|name| !new.has(&name)) && new.write_key().is_some_and(|name| old.has(&name))
+/// Returns why the keys of a secrets file, `wanted`, must not replace `current`, as a remedy.
+///
+/// A first key that the cluster has never had is a rotation, and is always safe: the other keys are retired, not lost.
+pub fn stale_keys(current: &Encryption, wanted: &Encryption, ledger: &Ledger) -> Option<&'static str> {
+    let first = wanted.write_key()?;
+    if ledger.destroyed.contains(&first) {
+        return Some(
+            "the first key in the secrets file has been destroyed. Run `kindling secrets fetch`, which updates the file from the cluster",
+        );
+    }
+    let is_known = ledger.keys.contains_key(&first) || current.has(&first);
+    (is_known && current.write_key().is_some_and(|name| !wanted.has(&name))).then_some(
+        "the secrets file lacks the cluster's current encryption key. Run `kindling secrets fetch`, which adds the key to the file",
+    )
 }
 
 fn is_applied_once(key: &str, current: &RoleFile, wanted: &RoleFile) -> bool {

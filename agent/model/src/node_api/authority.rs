@@ -13,9 +13,10 @@ use rcgen::{
 use time::OffsetDateTime;
 use time::macros::datetime;
 
-use super::operator::Operator;
+use super::Id;
+use super::operator::{Access, Operator};
 use crate::pki::{Pair, PkiError};
-use crate::role::types::{Certificate, DnsName, Secret};
+use crate::role::types::{Certificate, DnsName, PrivateKey, Secret};
 
 /// What precedes the 32 bytes of an Ed25519 private key in PKCS#8 (RFC 8410, section 7).
 const PKCS8_PREFIX: [u8; 16] = [48, 46, 2, 1, 0, 48, 5, 6, 3, 43, 101, 112, 4, 34, 4, 32];
@@ -23,6 +24,13 @@ const PKCS8_PREFIX: [u8; 16] = [48, 46, 2, 1, 0, 48, 5, 6, 3, 43, 101, 112, 4, 3
 /// The DNS name in a node's server certificate. Clients verify it, so a wrong address cannot select another node.
 pub fn server_name(node: &DnsName) -> String {
     format!("{node}.node.invalid")
+}
+
+/// Derives the node API's secret from the key of the Kubernetes CA, whose holder already controls every node.
+pub fn secret_of(ca_key: &PrivateKey) -> Secret {
+    let key =
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, ca_key.expose().as_bytes()), b"kindling node API");
+    Secret::new(key.as_ref().iter().map(|byte| format!("{byte:02x}")).collect::<String>())
 }
 
 pub struct Authority {
@@ -65,6 +73,11 @@ impl Authority {
             &format!("client {name} {} {id}", role.name()),
         )?;
         Ok(Secret::new(format!("{}{}", pair.in_one().expose(), self.certificate)))
+    }
+
+    /// Returns a credential with the role `owner`, for the calls of one command.
+    pub fn owner_credential(&self, name: DnsName) -> Result<Secret, PkiError> {
+        self.credential(&Operator { name, role: Access::Owner, id: Id::random()? })
     }
 
     fn issue(

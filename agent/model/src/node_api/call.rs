@@ -9,6 +9,8 @@ use super::operation::{Operation, OperationRequest, SERVICES};
 use super::operator::Access;
 use super::{Id, MAX_REQUEST_BYTES, Refusal};
 use crate::config::{CompareRequest, MAX_CONFIG_BYTES, Staged};
+use crate::ledger::sealed::Sealed;
+use crate::role::types::Secret;
 use crate::text::hidden::shown;
 
 /// The files of a snapshot directory, which are the only files that can be uploaded or downloaded.
@@ -39,10 +41,16 @@ pub enum View {
     Config,
     /// The current or last trial of a configuration change.
     Trial,
+    /// The summary of the node's ledger.
+    Ledger,
+    /// The running operations.
+    Operations,
+    /// The etcd data that a restore has replaced, or was about to replace.
+    PreviousData,
 }
 
 impl View {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 16] = [
         Self::Status,
         Self::Record,
         Self::Services,
@@ -56,6 +64,9 @@ impl View {
         Self::Versions,
         Self::Config,
         Self::Trial,
+        Self::Ledger,
+        Self::Operations,
+        Self::PreviousData,
     ];
 
     pub fn name(self) -> &'static str {
@@ -73,6 +84,9 @@ impl View {
             Self::Versions => "versions",
             Self::Config => "config",
             Self::Trial => "trial",
+            Self::Ledger => "ledger",
+            Self::Operations => "operations",
+            Self::PreviousData => "previous-data",
         }
     }
 }
@@ -123,6 +137,7 @@ pub enum Call {
     /// The client chooses the ID, so that it can repeat the request without repeating the operation.
     Start(Id, OperationRequest),
     Progress(Id),
+    Cancel(Id),
     Upload {
         id: Id,
         file: &'static str,
@@ -143,6 +158,10 @@ pub enum Call {
     Confirm(String),
     /// Makes the node check for a rollout now, instead of within the next minute.
     Wake,
+    /// Merges a ledger into the node's ledger. The response is the result, which is also sealed.
+    MergeLedger(Sealed),
+    /// Gives the node the URL of an update with its user name and password, which the rollout plan omits.
+    SetSource(Secret),
 }
 
 impl Call {
@@ -166,6 +185,7 @@ impl Call {
             ("POST", ["v1", "logs"]) => Self::Logs(json(&body)?),
             ("PUT", ["v1", "operations", name]) => Self::Start(id(name)?, json(&body)?),
             ("GET", ["v1", "operations", name]) => Self::Progress(id(name)?),
+            ("DELETE", ["v1", "operations", name]) => Self::Cancel(id(name)?),
             ("PUT", ["v1", "uploads", name, file, offset]) => Self::Upload {
                 id: id(name)?,
                 file: snapshot_file(file)?,
@@ -181,6 +201,8 @@ impl Call {
             ("PUT", ["v1", "config", "staged"]) => Self::Stage(json_within(&body, MAX_CONFIG_BYTES)?),
             ("POST", ["v1", "config", "confirm"]) => Self::Confirm(json(&body)?),
             ("POST", ["v1", "rollout", "wake"]) => Self::Wake,
+            ("PUT", ["v1", "rollout", "source"]) => Self::SetSource(json(&body)?),
+            ("POST", ["v1", "ledger"]) => Self::MergeLedger(json_within(&body, MAX_CONFIG_BYTES)?),
             _ => return Err(unknown()),
         };
         call.validate().map(|()| call)
@@ -236,13 +258,18 @@ impl Call {
             Self::Stage(staged) => ("PUT", "/v1/config/staged".into(), body(staged)),
             Self::Confirm(revision) => ("POST", "/v1/config/confirm".into(), body(revision)),
             Self::Wake => ("POST", "/v1/rollout/wake".into(), Vec::new()),
+            Self::Cancel(id) => ("DELETE", format!("/v1/operations/{id}"), Vec::new()),
+            Self::SetSource(url) => ("PUT", "/v1/rollout/source".into(), body(url)),
+            Self::MergeLedger(ledger) => ("POST", "/v1/ledger".into(), body(ledger)),
         }
     }
 
     pub fn required_access(&self) -> Access {
         match self {
-            Self::Revoke(_) => Access::Owner,
-            Self::Get(View::Config)
+            Self::Revoke(_) | Self::MergeLedger(_) => Access::Owner,
+            Self::Get(View::Config | View::Operations)
+            | Self::Cancel(_)
+            | Self::SetSource(_)
             | Self::Logs(_)
             | Self::Start(..)
             | Self::Progress(_)
@@ -278,6 +305,9 @@ impl Call {
             Self::Download { snapshot, file } => {
                 Some(format!("download of {file} from snapshot {snapshot:?}"))
             }
+            Self::Cancel(id) => Some(format!("cancellation of operation {id}")),
+            Self::SetSource(_) => Some("storage of the update server's password".into()),
+            Self::MergeLedger(_) => Some("an exchange of the ledger".into()),
             Self::DiscardUpload(id) => Some(format!("removal of upload {id}")),
             Self::Revoke(ids) => Some(format!("revocation of the credentials {}", serde_json::json!(ids))),
         }

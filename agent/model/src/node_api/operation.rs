@@ -27,6 +27,9 @@ pub const SERVICES: [&str; 16] = [
     "kube-scheduler",
 ];
 
+/// Starts the cause of an operation that an operator or a repair has cancelled.
+pub const CANCELLED: &str = "the operation was cancelled";
+
 /// Unknown fields are refused: a node must not ignore an option of a newer client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
@@ -86,6 +89,12 @@ pub enum Operation {
         snapshot: SnapshotSource,
         fenced: Vec<Ipv4Addr>,
     },
+    /// Checks that this node could restore the snapshot, and changes nothing in the cluster.
+    VerifySnapshot {
+        snapshot: SnapshotSource,
+    },
+    /// Stores the data of [`super::call::View::PreviousData`] as a snapshot.
+    SavePreviousData,
     /// Sets this node's etcd data aside, and joins the cluster of the member at `peer` as a new member.
     Rejoin {
         peer: Ipv4Addr,
@@ -94,6 +103,15 @@ pub enum Operation {
     FollowRestore {
         etcd_cluster: String,
     },
+}
+
+impl Operation {
+    /// Returns the name under which the operation is serialized, such as `take-snapshot`.
+    pub fn name(&self) -> String {
+        let value = serde_json::json!(self);
+        let name = value.as_str().or_else(|| Some(value.as_object()?.keys().next()?.as_str()));
+        name.unwrap_or_default().to_owned()
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,7 +16,8 @@ pub enum Access {
     Viewer,
     /// Also reads logs and changes nodes.
     Admin,
-    /// Also revokes credentials. Such a certificate is issued from the secrets file for one command, and never stored.
+    /// Also revokes credentials, and reads and extends the ledger. Such a certificate is issued for one command, from
+    /// the secrets file or by a control plane node, and is never stored.
     #[serde(skip_deserializing)]
     Owner,
 }

@@ -97,6 +97,34 @@ pub struct StoredSnapshot {
     pub pre_upgrade: bool,
     /// Whether the snapshot includes an encryption configuration.
     pub has_keys: bool,
+    /// The keys that the snapshot's live values need, each as `PROVIDER/KEY`. `None` if it has not been checked yet.
+    #[serde(default)]
+    pub needs_keys: Option<BTreeSet<String>>,
+    /// The damage that the last check found.
+    #[serde(default)]
+    pub damage: Option<String>,
+}
+
+/// The etcd data from before the last restore on one member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreviousData {
+    /// Each restore raises the revision, so the highest revision among the members marks the newest data.
+    pub revision: u64,
+    /// When etcd last wrote the data, in the format of RFC 3339.
+    pub written: String,
+    /// The name under which `save-previous-data` stores it.
+    pub snapshot: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunningOperation {
+    pub id: Id,
+    pub operation: String,
+    pub operator: String,
+    pub dry_run: bool,
+    pub seconds: u64,
+    /// The last progress message.
+    pub message: Option<String>,
 }
 
 /// What a node's own etcd member reports.

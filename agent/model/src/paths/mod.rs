@@ -66,8 +66,17 @@ pub const FENCED: &str = "/var/lib/kindling/fenced";
 pub const REJOINING: &str = "/var/lib/kindling/rejoining";
 /// The state of `kindling apply --cluster` on this node. It contains passwords.
 pub const CONFIG_STATE: &str = "/var/lib/kindling/config";
-/// The configuration that the node has received, until it is committed.
-pub const CONFIG_STAGED: &str = "/var/lib/kindling/config/staged.json";
+/// A directory with a file for each configuration that the node has received, until it commits one.
+pub const CONFIG_STAGED: &str = "/var/lib/kindling/config/staged";
+/// The single staged configuration of an agent without a ledger.
+pub const CONFIG_STAGED_RELEASED: &str = "/var/lib/kindling/config/staged.json";
+/// A control plane node's copy of the cluster's ledger, with all encryption keys.
+pub const LEDGER: &str = "/var/lib/kindling/config/ledger.json";
+pub const LEDGER_LOCK: &str = "/run/kindling/ledger.lock";
+/// The revoked credentials that this node has learned from the cluster.
+pub const REVOKED: &str = "/var/lib/kindling/config/revoked.json";
+/// The URL of the current update, with its user name and password.
+pub const UPDATE_SOURCE: &str = "/var/lib/kindling/config/source.json";
 /// The state of the current or last trial of a configuration.
 pub const CONFIG_TRIAL: &str = "/var/lib/kindling/config/trial.json";
 /// What the current trial must restore in order to revert.
@@ -128,6 +137,8 @@ pub const POD_CIDR_UNCHECKED: &str = "/var/lib/kindling/pod-cidr-unchecked";
 pub const RESTORE_SEEN: &str = "/var/lib/kindling/restore-seen";
 /// The data that etcd had before a restore.
 pub const ETCD_BEFORE: &str = "/var/lib/kindling/etcd-before";
+/// A marker file that exists if a rejoin, and not a restore, has set the data in [`ETCD_BEFORE`] aside.
+pub const ETCD_BEFORE_REJOIN: &str = "/var/lib/kindling/etcd-before-rejoin";
 /// Later patch versions of etcd's program, each named as the image whose own it replaces in etcd.service.
 pub const ETCD_PATCHES: &str = "/var/lib/kindling/etcd-patches";
 /// The other slot's etcd, as a program of `kindling-slot run` sees it.
@@ -146,6 +157,8 @@ pub const STAGED: &str = "/var/lib/kindling/slot";
 pub const UPGRADING: &str = "/var/lib/kindling/upgrading";
 /// The control plane's manifests from before that.
 pub const MANIFESTS_KEPT: &str = "/var/lib/kindling/manifests";
+/// A marker file that exists if the node's settings have changed since the backup in [`MANIFESTS_KEPT`].
+pub const MANIFESTS_OUTDATED: &str = "/var/lib/kindling/manifests/outdated";
 /// The upgrade for which this machine was started with another image, so that it knows when it was left again.
 pub const UPGRADE_BOOTED: &str = "/var/lib/kindling/upgrade-booted";
 /// The pod templates of CoreDNS and kube-proxy, saved while kubeadm replaces both.

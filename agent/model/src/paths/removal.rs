@@ -79,6 +79,7 @@ impl Removal {
                 ENCRYPTION_BEFORE,
                 POD_CIDR_UNCHECKED,
                 ETCD_BEFORE,
+                ETCD_BEFORE_REJOIN,
                 UPGRADING,
                 MANIFESTS_KEPT,
                 SLOT_KEPT,

@@ -16,6 +16,8 @@ use crate::text::yaml;
 
 /// The API server's flag for the file.
 pub const FLAG: &str = "encryption-provider-config";
+/// The provider of the keys from the secrets file. A snapshot check calls a key `PROVIDER/NAME`.
+pub const PROVIDER: &str = "secretbox";
 const KEY_BYTES: usize = 32;
 
 /// A key for the secretbox provider.
@@ -75,6 +77,18 @@ impl Encryption {
         self.keys.sort_by_cached_key(|key| Some(key.name().as_str()) != name);
         self.encrypts = name.is_some();
         (self.write_key().as_deref() == name).then_some(self)
+    }
+
+    /// Returns the configuration that reads with those of `names` that this one has, and writes with `write_key`.
+    /// Returns `None` if `write_key` is missing.
+    pub fn select(&self, names: &[String], write_key: Option<&str>) -> Option<Self> {
+        let is_selected = |key: &&Key| names.contains(&key.name()) || Some(key.name().as_str()) == write_key;
+        Self { encrypts: false, keys: self.keys.iter().filter(is_selected).cloned().collect() }
+            .writing_with(write_key)
+    }
+
+    pub fn names(&self) -> Vec<String> {
+        self.keys.iter().map(Key::name).collect()
     }
 
     /// Returns the configuration that writes like this one, and also reads with the keys of `other`.

@@ -1,11 +1,11 @@
 //! Defines which operator commands are legal in each state of an upgrade.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{DesiredState, Phase};
 
 /// The state of an upgrade, as `kindling upgrade status` reports it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum State {
     Running,

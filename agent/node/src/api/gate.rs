@@ -49,6 +49,11 @@ pub enum Reply {
 pub trait Backend: Send + Sync + 'static {
     /// For [`Call::Revoke`], `config` already lists the credentials, and the backend must save it.
     fn serve(&self, call: Call, operator: &Operator, config: &Config) -> Result<Reply, StepError>;
+
+    /// Returns the revocations that the node has learned in other ways than by [`Call::Revoke`].
+    fn revoked(&self) -> BTreeSet<Id> {
+        BTreeSet::new()
+    }
 }
 
 struct Gate {
@@ -102,6 +107,8 @@ impl Gate {
                 )
             })?;
         let call = Call::parse(request.method.as_str(), &request.path, request.body)?;
+        let learned = self.backend.revoked();
+        lock(&self.config).revoked.extend(learned);
         let admitted = self.admit(&operator, &call);
         if let Some(change) = call.change() {
             let verdict = admitted

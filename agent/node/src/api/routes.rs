@@ -1,18 +1,24 @@
 //! Serves each admitted call from this node's state.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::gate::{Backend, Reply};
-use super::inspect::{config, containers, etcd, health, services, snapshots, system};
-use super::operations::store;
+use super::inspect::{config, containers, etcd, health, ledger, services, snapshots, system};
+use super::operations::{cancel, store};
 use super::{comparison, load_spec, logs, mask_of, metrics, settings, uploads};
+use crate::backup::previous_data;
 use crate::system::certificates::list::{Entry, entries};
 use crate::system::config::trial::{self, Verdict};
+use crate::system::ledger::{peers, revoked};
 use crate::system::systemd::{self, Action};
+use crate::system::update_source;
 use crate::system::{status_record, vip_state};
 use host::Host;
 use host::error::StepError;
 use host::linux::Linux;
+use model::node_api::Id;
 use model::node_api::call::{Call, View};
 use model::node_api::config::Config;
 use model::node_api::operator::Operator;
@@ -23,6 +29,10 @@ use model::status::Status;
 pub struct ThisNode;
 
 impl Backend for ThisNode {
+    fn revoked(&self) -> BTreeSet<Id> {
+        revoked::learned(&Linux::default()).inspect_err(|error| log::warn!("{error}")).unwrap_or_default()
+    }
+
     fn serve(&self, call: Call, operator: &Operator, config: &Config) -> Result<Reply, StepError> {
         let host = &Linux::default();
         let accepted = |()| Reply::Json(json!({}));
@@ -32,6 +42,11 @@ impl Backend for ThisNode {
             Call::Logs(request) => logs::stream(host, &request, mask_of(&load_spec(host))),
             Call::Start(id, request) => store::start(host, &id, request, operator).map(accepted),
             Call::Progress(id) => Ok(Reply::Json(json!(store::progress(host, &id)?))),
+            Call::Cancel(id) => cancel::by_operator(host, &id, operator).map(accepted),
+            Call::MergeLedger(other) => {
+                Ok(Reply::Json(json!(peers::receive(host, &load_spec(host)?, &other)?)))
+            }
+            Call::SetSource(url) => update_source::save(host, url).map(accepted),
             Call::Upload { id, file, offset, bytes } => {
                 uploads::write(host, &id, file, offset, &bytes).map(accepted)
             }
@@ -73,6 +88,9 @@ fn read(host: &dyn Host, view: View, settings: &Config) -> Result<Value, StepErr
         View::Versions => system::versions(host),
         View::Config => config::masked(host)?,
         View::Trial => json!(trial::read(host)?),
+        View::Ledger => json!(ledger::summary(host, &load_spec(host)?)?),
+        View::Operations => json!(store::describe_running(host)?),
+        View::PreviousData => json!(previous_data::describe(host)?),
     })
 }
 

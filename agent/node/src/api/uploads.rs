@@ -17,7 +17,7 @@ pub fn directory(id: &Id) -> PathBuf {
     Path::new(UPLOADS).join(id.to_string())
 }
 
-/// Writes one part. A repeated part overwrites itself. A new upload replaces any abandoned one.
+/// Writes one part. A repeated part overwrites itself. A new upload replaces all others that no restore is using.
 pub fn write(host: &dyn Host, id: &Id, name: &str, offset: u64, bytes: &[u8]) -> Result<(), StepError> {
     let path = directory(id).join(name);
     let failed = |error| StepError::file("write", &path, &error);
@@ -27,9 +27,12 @@ pub fn write(host: &dyn Host, id: &Id, name: &str, offset: u64, bytes: &[u8]) ->
             "check that no other operator is restoring the cluster, then run `kindling restore` again",
         ));
     }
-    check_no_restore(host)?;
+    let in_use = check_unused(host, id)?;
     if !exists(host, directory(id))? {
-        files::remove(host, UPLOADS)?;
+        let others = host.list(UPLOADS.as_ref()).map_err(failed)?;
+        for other in others.iter().filter(|name| in_use.iter().all(|it| it.to_string() != **name)) {
+            files::remove(host, Path::new(UPLOADS).join(other))?;
+        }
         DirBuilder::new().recursive(true).mode(0o700).create(directory(id)).map_err(failed)?;
     }
     Space::of_var(host)?.require_free("the uploaded snapshot", bytes.len() as u64, MIN_FREE_PERCENT)?;
@@ -45,17 +48,27 @@ pub fn write(host: &dyn Host, id: &Id, name: &str, offset: u64, bytes: &[u8]) ->
 }
 
 pub fn discard(host: &dyn Host, id: &Id) -> Result<(), StepError> {
-    check_no_restore(host)?;
+    check_unused(host, id)?;
     files::remove(host, directory(id))
 }
 
-pub fn check_no_restore(host: &dyn Host) -> Result<(), StepError> {
-    if store::running(host)?.iter().any(|(_, job)| matches!(job.request.operation, Operation::Restore { .. }))
-    {
+/// Returns the uploads of the restores that are running on this node.
+pub fn restored(host: &dyn Host) -> Result<Vec<Id>, StepError> {
+    let upload = |(_, job): (Id, store::Job)| match job.request.operation {
+        Operation::Restore { snapshot, .. } if !job.request.dry_run => Some(snapshot.upload),
+        _ => None,
+    };
+    Ok(store::running(host)?.into_iter().filter_map(upload).collect())
+}
+
+/// Returns the uploads that are in use, unless `id` is one of them.
+fn check_unused(host: &dyn Host, id: &Id) -> Result<Vec<Id>, StepError> {
+    let in_use = restored(host)?;
+    if in_use.contains(id) {
         return Err(StepError::permanent(
-            "a restore is running on this node",
-            "wait for it to finish, then retry",
+            "a running restore is using this upload",
+            "run `kindling node operations NODE`",
         ));
     }
-    Ok(())
+    Ok(in_use)
 }

@@ -10,6 +10,7 @@ mod encryption;
 pub mod fence;
 pub mod pod_cidr;
 pub mod post_restore;
+pub mod previous_data;
 pub mod rejoin;
 pub mod restore;
 pub mod restored_upgrade;

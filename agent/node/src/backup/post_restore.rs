@@ -5,6 +5,7 @@
 //!
 //! - Sets the Kubernetes version recorded in the cluster to the version that the control plane nodes run.
 //! - Aborts any upgrade that was in progress when the snapshot was taken.
+//! - Derives the objects that follow from the ledger again.
 //! - Restarts the API servers and kubelets.
 //!
 //! The restarts are needed because these components hold state in memory that is newer than the snapshot:
@@ -14,25 +15,23 @@
 //!   (<https://github.com/kubernetes/kubernetes/issues/131115>). A kubelet also registers its Node only at startup, so
 //!   a Node that is missing from the snapshot stays missing until its kubelet restarts.
 
+use super::encryption::{self, KeyPlan};
 use super::pod_cidr;
 use super::restored_upgrade::{abort_upgrade, reconcile_version};
-use crate::system::api::{api_error, as_kubelet, retry_api};
-use crate::system::config::cluster_objects::ClusterObjects;
-use crate::system::encryption;
-use crate::system::facts::Facts;
-use crate::system::kubeadm::environment;
+use crate::system::api::{api_error, as_kubelet, log_wait, retry_api};
+use crate::system::ledger::peers;
+use crate::system::reconcile::{Cause, nodes, reconcile};
 use crate::system::systemd::{self, Action};
-use crate::system::{files, kubeadm, static_pods};
+use crate::system::{files, static_pods};
 use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
-use host::api::paths::KUBEADM_CONFIG;
 use host::api::read::Reader;
 use host::api::restored;
+use host::api::setup_record::{self, PENDING};
 use host::error::StepError;
-use host::{Command, Host, read_text};
+use host::{Host, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{ENCRYPTION_CONFIG, ETCD_CONFIG, RESTORE_SEEN, unit};
-use model::render::kubeadm_init;
+use model::paths::{RESTORE_SEEN, unit};
 use model::role::{ControlPlaneRole, NodeSpec};
 
 /// The placeholder restore ID that is written to the file [`RESTORE_SEEN`] if the cluster has never been restored from
@@ -43,27 +42,49 @@ const NEVER: &str = "never";
 ///
 /// 1. Aborts any upgrade that was in progress when the snapshot was taken.
 /// 2. Updates the cluster's Kubernetes version to match this node.
-/// 3. Records the restore in the cluster, so that the other nodes detect it.
+/// 3. Reconciles the cluster's objects with the ledger.
+/// 4. Records the restore in the cluster, so that the other nodes detect it.
 ///
 /// `id` identifies the restore: it is the etcd cluster ID after the restore. Does nothing if that ID is already
 /// recorded in the cluster.
-pub fn reconcile_cluster(client: &AdminClient<'_>, spec: &NodeSpec, id: &str) -> Result<(), StepError> {
+pub fn reconcile_cluster(
+    client: &AdminClient<'_>,
+    spec: &NodeSpec,
+    id: &str,
+    waiting: &mut dyn FnMut(&str),
+) -> Result<(), StepError> {
     let host = client.host();
     if retry_api(host, || restored::read(client).map_err(api_error))?.as_deref() == Some(id) {
-        return Ok(());
+        return encryption::reencrypt(client, spec, waiting);
     }
     retry_api(host, || abort_upgrade(client).map_err(api_error))?;
     reconcile_version(client, spec)?;
-    // With kubeadm's ConfigMap from before encryption was turned on, a joining API server could not read new Secrets.
-    if let Some(role) = spec.control_plane().filter(|role| !role.setup.encryption.keys.is_empty())
-        && !retry_api(host, || client.get(KUBEADM_CONFIG).map_err(api_error))?.contains(ENCRYPTION_CONFIG)
-        && encryption::in_use(host, &role.setup.encryption)?.is_some_and(|it| !it.keys.is_empty())
-    {
-        let facts = Facts { emulated: host::emulated::here(), ..Facts::of_system(spec, host) };
-        retry_api(host, || {
-            ClusterObjects { client, spec, role, env: &environment(spec, &role.kubernetes, &facts) }.update()
-        })?;
+    let rewrite = encryption::has_borrowed_keys(host, spec)?;
+    // With this entry, the periodic check continues what fails below.
+    retry_api(host, || {
+        let pending = setup_record::read(client).map_err(api_error)?.remove(PENDING);
+        setup_record::set(
+            client,
+            PENDING,
+            Some(if rewrite { setup_record::REWRITE.into() } else { pending.unwrap_or_default() }),
+        )
+        .map_err(api_error)
+    })?;
+    // A manifest may need the webhook of a pod that can start only after the restore. That must not keep the members fenced.
+    let reconciled = peers::sync(host, spec).and_then(|stored| {
+        nodes::delete_removed(client, &stored.ledger).map_err(api_error)?;
+        reconcile(client, spec, Cause::Restore, &mut |text| {
+            waiting(text);
+            Ok(())
+        })
+    });
+    if let Err(error) = reconciled {
+        waiting(&format!(
+            "warning: cannot update the cluster's objects yet; the control plane nodes retry every minute: {}",
+            error.cause
+        ));
     }
+    encryption::reencrypt(client, spec, waiting)?;
     retry_api(host, || restored::note(client, id).map_err(api_error))
 }
 
@@ -123,13 +144,17 @@ impl<'a> PendingRestore<'a> {
             pod_cidr::schedule_check(*host)?;
             host.run(&systemd::command(Action::Restart, unit::KUBELET))?;
             if role.is_some() {
+                if let Err(error) = peers::sync(*host, spec) {
+                    log::warn!("{error}");
+                }
+                KeyPlan::with_all_keys(*host, spec)?.install(*host)?;
                 // The kubelet restarts the stopped containers.
                 static_pods::stop_control_plane(*host)?;
                 record_restore_handled(*host, &started)?;
             }
         }
         if let Some(role) = role {
-            reconcile_cluster(&AdminClient::own_first(*host, spec, role)?, spec, id)?;
+            reconcile_cluster(&AdminClient::own_first(*host, spec, role)?, spec, id, &mut log_wait)?;
         }
         record_restore_handled(*host, id)
     }
@@ -148,24 +173,16 @@ pub fn apply_again(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
 }
 
 /// Adds the control plane's labels and taints to this node's Node. They are missing if the snapshot lacks the Node.
-pub fn mark_control_plane(
-    host: &dyn Host,
-    spec: &NodeSpec,
-    waiting: &mut dyn FnMut(&str),
-) -> Result<(), StepError> {
+pub fn mark_control_plane(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let Some(role) = spec.control_plane() else { return Ok(()) };
     let client = AdminClient::own_first(host, spec, role)?;
-    if retry_api(host, || client.node(spec.name.as_str()).map_err(api_error))?.is_control_plane() {
-        return Ok(());
-    }
-    waiting("marking the Node as a control plane node");
-    let facts = Facts::gather(spec, host)
-        .map_err(|error| StepError::transient(error.to_string(), "run `kindling restore` again"))?;
-    let environment = kubeadm::environment(spec, &role.kubernetes, &facts);
-    files::write(host, &FileSpec::secret(ETCD_CONFIG, kubeadm_init(spec, role, &environment)))?;
-    let command = Command::new("kubeadm", ["init", "phase", "mark-control-plane", "--config", ETCD_CONFIG]);
-    kubeadm::log_result(host, spec, "init phase mark-control-plane", &command, host.run(&command))
-        .and(files::remove(host, ETCD_CONFIG))
+    // The kubelet may not have registered the Node yet.
+    retry_api(host, || {
+        client
+            .node(spec.name.as_str())
+            .map_err(api_error)
+            .and_then(|_| nodes::mark_control_plane(&client, spec))
+    })
 }
 
 fn with_external_etcd(spec: &NodeSpec) -> Option<&ControlPlaneRole> {

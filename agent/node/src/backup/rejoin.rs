@@ -6,9 +6,10 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use super::fence::{self, Fence};
 use super::post_restore::record_restore_handled;
 use super::restore::{EtcdTopology, rename};
-use super::{fence, pod_cidr};
+use super::{encryption, pod_cidr};
 use crate::system::api::{api_error, retry_api};
 use crate::system::{control_planes, files, manifest, quorum};
 use host::api::admin_client::AdminClient;
@@ -19,7 +20,7 @@ use host::error::StepError;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Host, date, exists, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{ETCD_BEFORE, ETCD_MANIFEST, ETCD_MEMBER, FENCED, REJOINING};
+use model::paths::{ETCD_BEFORE, ETCD_BEFORE_REJOIN, ETCD_MANIFEST, ETCD_MEMBER, FENCED, REJOINING};
 use model::role::NodeSpec;
 
 const REMEDY: &str =
@@ -59,13 +60,21 @@ pub fn run(
     waiting: &mut dyn FnMut(&str),
 ) -> Result<(), StepError> {
     let etcd = Etcd::of_member(host, spec)?;
-    fence::set(host, spec)?;
+    fence::set_for(host, spec, Fence::Rejoin)?;
     // With this node's member stopped, a response proves that the data is safe on the other members.
     let cluster_id =
         retry(host, spec, waiting, || Ok(etcd.answers(peer).and_then(|()| etcd.cluster_id(peer))?))?;
-    // After an interrupted rejoin, the saved directory holds the node's original data.
-    if exists(host, ETCD_MEMBER)? && !exists(host, REJOINING)? {
+    // After an interrupted rejoin or restore, the saved directory holds the node's original data.
+    let reason = fence::read(host)?;
+    let is_saved =
+        exists(host, REJOINING)? || (reason == Some(Fence::Superseded) && exists(host, ETCD_BEFORE)?);
+    if exists(host, ETCD_MEMBER)? && !is_saved {
         files::remove(host, ETCD_BEFORE)?;
+        if reason == Some(Fence::Rejoin) {
+            files::write(host, &FileSpec::public(ETCD_BEFORE_REJOIN, ""))?;
+        } else {
+            files::remove(host, ETCD_BEFORE_REJOIN)?;
+        }
         rename(host, ETCD_MEMBER, ETCD_BEFORE)?;
     }
     files::remove(host, ETCD_MEMBER)?;
@@ -97,6 +106,7 @@ pub fn run(
             )
         })?;
     files::write(host, &FileSpec::secret(ETCD_MANIFEST, manifest))?;
+    encryption::adopt_cluster_keys(host, spec, role)?;
     // The kubelet is about to start, so it needs no further restart for the restore.
     pod_cidr::schedule_check(host)?;
     record_restore_handled(host, &cluster_id)?;

@@ -14,7 +14,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use super::encryption::{self, KeyPlan};
+use super::encryption::KeyPlan;
+use super::fence::{self, Fence};
 use super::post_restore::{reconcile_cluster, record_restore_handled};
 use super::{defragment, pod_cidr};
 use crate::system::api::{api_error, retry_api};
@@ -35,7 +36,8 @@ use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, exists, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{
-    ETCD_BEFORE, ETCD_BEGUN, ETCD_MANIFEST, ETCD_MEMBER, FENCED, REJOINING, RESTORED, RESTORING, unit,
+    ETCD_BEFORE, ETCD_BEFORE_REJOIN, ETCD_BEGUN, ETCD_MANIFEST, ETCD_MEMBER, FENCED, REJOINING, RESTORED,
+    RESTORING, unit,
 };
 use model::ports::{API_SERVER, ETCD_PEER};
 use model::render::peer_url;
@@ -76,6 +78,19 @@ impl Restore<'_> {
             ));
         }
         Ok(path.display().to_string())
+    }
+
+    /// Checks that the snapshot is intact, and that this node's API server could read every value. Changes nothing.
+    pub fn verify(&self) -> Result<String, StepError> {
+        let data = self.data()?;
+        record(self.host, self.snapshot)?
+            .iter()
+            .try_for_each(|record| self.check_compatible(&data, record))?;
+        let revision = check(self.host, &data)?.revision;
+        Ok(format!(
+            "revision {revision}: {}",
+            KeyPlan::new(self.host, self.spec, Path::new(&data), self.keys)?.summary
+        ))
     }
 
     /// Runs the pre-checks and describes what the restore would do. Changes nothing.
@@ -146,7 +161,7 @@ impl Restore<'_> {
         let (host, spec) = (self.host, self.spec);
         let (_, revision, keys) = self.examine(&[])?;
         let data = self.data()?;
-        let is_retry = exists(host, RESTORING)?;
+        let is_retry = exists(host, RESTORING)? || fence::read(host)? == Some(Fence::Superseded);
         // Remove the marker file first. If it stayed, a reboot would install the incomplete new data directory.
         for path in [RESTORING, RESTORED] {
             files::remove(host, path)?;
@@ -157,6 +172,7 @@ impl Restore<'_> {
         // After an unfinished restore, this directory holds the only copy of the cluster's original data.
         if !is_retry {
             files::remove(host, ETCD_BEFORE)?;
+            files::remove(host, ETCD_BEFORE_REJOIN)?;
         }
         keys.install(host)?;
         let fenced: String = self.fenced.iter().map(|address| format!("{address}\n")).collect();
@@ -337,10 +353,9 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
         let etcd = Etcd::of_control_plane(host, role)?;
         let id = retry_api(host, || etcd.cluster_id(spec.address()).map_err(api_error))?;
         waiting(
-            "updating the cluster's recorded Kubernetes version to match this node, and notifying the other nodes of the restore",
+            "updating the restored objects to match the applied configuration, and notifying the other nodes of the restore",
         );
-        reconcile_cluster(&client, spec, &id)?;
-        encryption::reencrypt(host, spec, waiting)?;
+        reconcile_cluster(&client, spec, &id, waiting)?;
         pod_cidr::schedule_check(host)?;
         record_restore_handled(host, &id)?;
     }

@@ -173,7 +173,7 @@ fn version(kubernetes: &Kubernetes, may_bootstrap: bool, facts: &Facts, found: &
             ),
             "bake the image with a newer Kubernetes version",
         );
-    } else if facts.joined && is_next_minor {
+    } else if is_next_minor && (facts.joined || (!may_bootstrap && kubeadm < wanted)) {
         warn_version_skew(kubeadm, wanted, found);
     } else if !is_same_minor {
         add(

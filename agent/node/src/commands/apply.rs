@@ -3,12 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
+use super::follow_ledger;
 use super::plan::plan_here;
 use super::support::{RoleFileFlag, lock};
 use crate::backup::{fence, rejoin, restore};
 use crate::bootstrap::plan::plan;
 use crate::bootstrap::steps::Action;
 use crate::bootstrap::{banner, guestinfo, peer_server, previous_seeds};
+use crate::reconfigure::catch_up::{self, CaughtUp};
 use crate::rollout::node::{fallback, manifests};
 use crate::system::api::{as_kubelet, log_wait};
 use crate::system::certificates::renewal;
@@ -109,6 +111,17 @@ pub fn run(role_file: &Path) -> CliResult {
     }
     wait_for_lease(&mut spec, &host);
     let facts = facts(&spec, &host).map_err(facts_error)?;
+    let is_own_seed = role_file == Path::new(ROLE_FILE) && identity::check(&host, &spec).is_ok();
+    match is_own_seed.then(|| catch_up::run(&host, &emulated::suit(spec.clone(), facts.emulated), &facts)) {
+        None | Some(Ok(CaughtUp::Unchanged)) => {}
+        Some(Ok(CaughtUp::Changed)) => spec = load_here(role_file, &host)?.0,
+        Some(Ok(CaughtUp::NeedsReboot)) => {
+            console::print("kindling: rebooting to use the applied configuration");
+            host.run(&systemd::reboot()).map_err(StepError::from)?;
+            return Ok(Exit::Running);
+        }
+        Some(Err(error)) => log::warn!("cannot adopt the applied configuration: {error}"),
+    }
     if let Some(container) = &facts.container {
         log::info!(
             "this node runs in a system container ({container}): kernel modules, swap and global sysctls are managed by the container's host"
@@ -134,6 +147,9 @@ pub fn run(role_file: &Path) -> CliResult {
         &host,
         &mut UncordonWhenReady { lines, host: &host, spec: &spec },
     );
+    if status.state == State::Done {
+        follow_ledger::after_boot(&host, &spec);
+    }
     guestinfo::finished(&host, &status);
     banner::finished(&host, &status);
     report_to_cluster(&host, &spec, &status);

@@ -38,12 +38,12 @@ pub fn run() -> ! {
         })
     });
     let mut next_resync = Instant::now();
-    repeat("apply the manifests", INTERVAL, |client, spec, role| {
+    repeat("apply the manifests", INTERVAL, |client, spec, _| {
         let resync = Instant::now() >= next_resync;
         if resync {
             next_resync = Instant::now() + RESYNC_INTERVAL;
         }
-        manifests::reconcile(client, spec, &role.setup.manifests, resync)
+        manifests::reconcile(client, spec, resync)
     })
 }
 

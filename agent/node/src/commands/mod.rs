@@ -3,6 +3,7 @@
 pub mod apply;
 pub mod certs;
 pub mod controller;
+mod follow_ledger;
 pub mod import_images;
 pub mod may_start;
 pub mod plan;

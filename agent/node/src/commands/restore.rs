@@ -11,7 +11,7 @@ use crate::system::{events, interrupt};
 use host::Host;
 use host::error::StepError;
 use host::linux::Linux;
-use model::error::{CliResult, Exit};
+use model::error::{CliError, CliResult, Exit};
 use model::paths::{ROLE_FILE, unit};
 use model::role::NodeSpec;
 
@@ -19,7 +19,11 @@ use model::role::NodeSpec;
 #[group(id = "restore-options")]
 pub struct RestoreOptions {
     /// A snapshot file or directory; on a workstation also NODE:NAME, NODE:latest, or s3://BUCKET/PREFIX for the newest snapshot there
-    pub snapshot: PathBuf,
+    #[arg(required_unless_present = "undo")]
+    pub snapshot: Option<PathBuf>,
+    /// On a workstation: return to the etcd data from before the last restore, whether or not it has finished
+    #[arg(long, conflicts_with_all = ["snapshot", "encryption_config", "role_file"])]
+    pub undo: bool,
     /// Restore without asking for confirmation
     #[arg(long)]
     pub yes: bool,
@@ -37,13 +41,16 @@ pub struct RestoreOptions {
 pub fn restore(options: &RestoreOptions) -> CliResult {
     let host = Linux::default();
     let remedy = "run the command in the directory that contains cluster.toml, or pass --cluster";
+    let Some(snapshot) = &options.snapshot else {
+        return Err(CliError::new(Exit::Usage, "--undo works only on a workstation", remedy));
+    };
     let role_file = options.role_file.as_deref().unwrap_or(ROLE_FILE.as_ref());
     require_node(&host, role_file, remedy)?;
     let spec = load_spec(role_file, &host)?;
     let restore = Restore {
         host: &host,
         spec: &spec,
-        snapshot: &options.snapshot,
+        snapshot,
         keys: options.encryption_config.as_deref(),
         fenced: &[],
     };

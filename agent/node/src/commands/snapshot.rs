@@ -64,6 +64,9 @@ impl Now {
         }
         // An upload can take hours, and must not delay an upgrade or a certificate renewal.
         drop(lock);
+        if !takes && let Err(error) = snapshotter.check_newest() {
+            eprintln!("kindling: {}", error.with_remedy());
+        }
         // Defragment even if the snapshot failed: a smaller database may fit on the disk next time.
         let is_upgrading = || upgrade_state(&host, &spec).is_some_and(|state| state.phase == Phase::Running);
         if self.if_due

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::follow_ledger;
 use super::restore::recover_after_restore;
 use super::support::{load_spec, lock};
 use crate::rollout::coordinator::Coordinator;
@@ -78,6 +79,7 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
             }
         }
         last => {
+            follow_ledger::while_idle(&host, &spec, last.as_ref());
             // After an abort, removing the staged kernel is enough: the boot loader has no entry for the staged image.
             if last.is_some_and(|last| {
                 last.phase == Phase::Done && last.upgrade_spec.desired_state == DesiredState::Abort

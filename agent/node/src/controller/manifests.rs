@@ -1,9 +1,11 @@
 //! Installs the manifests that the cluster has never had, and reverts manual edits to those in `sync` mode.
 //!
-//! Only the rollout coordinator changes or removes a manifest, so a node with outdated settings cannot undo an apply.
+//! The manifests come from the confirmed configuration, so an aborted rollout installs none. Only
+//! [`crate::system::reconcile`] changes or removes a manifest.
 
 use crate::system::api::{api_error, log_wait};
 use crate::system::config::trial;
+use crate::system::ledger::{settings, store};
 use crate::system::manifests::{Applier, applied};
 use host::api::admin_client::AdminClient;
 use host::api::{lease, setup_record, upgrade};
@@ -15,12 +17,9 @@ use model::upgrade::{Phase, Work};
 const LEASE_TIMEOUT_SECS: u64 = 600;
 
 /// With `resync`, also applies the manifests in `sync` mode again.
-pub fn reconcile(
-    client: &AdminClient<'_>,
-    spec: &NodeSpec,
-    manifests: &[Manifest],
-    resync: bool,
-) -> Result<(), StepError> {
+pub fn reconcile(client: &AdminClient<'_>, spec: &NodeSpec, resync: bool) -> Result<(), StepError> {
+    let host = client.host();
+    let manifests = &settings::confirmed_or_direct(host, &store::load(host)?)?.setup.manifests;
     let due = || -> Result<Vec<&Manifest>, StepError> {
         let applied = applied(&setup_record::read(client).map_err(api_error)?)?;
         let is_due = |it: &&Manifest| {

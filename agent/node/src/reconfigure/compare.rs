@@ -1,5 +1,7 @@
 //! Compares this node with a configuration, and plans the transition to it. Nothing outside /run is written.
 
+use serde_json::json;
+
 use super::outdated::{Content, Outdated};
 use super::transition::{Resolver, Transition, UnitAction};
 use super::{component_files, host_files, kubernetes_files};
@@ -12,16 +14,19 @@ use crate::system::config::cluster_objects::ClusterObjects;
 use crate::system::config::{current_role, network, read_role, rejected, spec_of};
 use crate::system::facts::Facts;
 use crate::system::kubeadm::environment;
+use crate::system::ledger::store;
 use crate::system::{data_disks, encryption, status_record, systemd};
 use host::api::admin_client::AdminClient;
 use host::error::StepError;
-use host::{Command, Host, exists};
-use model::config::change::{Change, Class, Comparison};
+use host::{Command, Host, exists, read_text};
+use model::config::change::{Change, Class, Comparison, Difference};
 use model::config::keys::{self, Settings};
 use model::config::passes::Pass;
-use model::config::{NodeConfig, Scope};
+use model::config::{NodeConfig, Scope, rules};
 use model::identity::fingerprint;
+use model::ledger::Ledger;
 use model::paths::{ACCEPTED_ROLE_FILE, API_SERVER_MANIFEST, LOCALTIME, ROLE_FILE, unit};
+use model::role::types::KubernetesVersion;
 use model::role::{NodeSpec, RoleFile};
 use model::status::step_id;
 use model::text::input::Source;
@@ -56,22 +61,97 @@ pub fn compare(
     config: &NodeConfig,
     scope: Scope,
 ) -> Result<Planned, StepError> {
-    let role = current_role(host)?;
-    let mut current = Settings { network: network::current(host, role.network.address)?, role };
+    let (current, has_foreign_keys) = current_settings(host, facts)?;
     let mut comparison = Comparison { joined: has_joined(host)?, ..Comparison::default() };
-    let mut has_foreign_keys = false;
-    if current.role.control_plane.is_some() && exists(host, API_SERVER_MANIFEST)? {
-        let keys = encryption::in_use(host, &current.role.setup.encryption)?;
-        (has_foreign_keys, current.role.setup.encryption) = (keys.is_none(), keys.unwrap_or_default());
+    let ledger =
+        &if current.role.control_plane.is_some() { store::load(host)?.ledger } else { Ledger::default() };
+    let mut wanted = wanted_settings(&current.role, ledger, config, scope, &mut comparison)?;
+    // A node's version follows its image. Only the cluster's version must match the file.
+    let version = wanted.role.kubernetes;
+    if comparison.joined {
+        wanted.role.kubernetes = current.role.kubernetes;
     }
-    let wanted = wanted_settings(&current.role, config, scope, &mut comparison)?;
     if has_foreign_keys && wanted.role.setup.encryption.file().is_some() {
         return Err(StepError::permanent(
             "the API server uses your own encryption configuration, so `encrypt_secrets` would make the Secrets unreadable",
             "set encrypt_secrets = false in [security], and keep `encryption-provider-config` in [api_server_args]",
         ));
     }
-    comparison.changes = keys::compare(&current, &wanted, scope.direct);
+    let [old, new] = [&current, &wanted].map(|it| &it.role.setup.encryption);
+    if let Some(remedy) = rules::stale_keys(old, new, ledger).filter(|_| old.file() != new.file()) {
+        let difference = Difference::Value { from: json!(old.write_key()), to: json!(new.write_key()) };
+        let change = Change {
+            key: "encryption.write_key".into(),
+            class: Class::NotPossible,
+            difference,
+            note: Some(remedy.into()),
+        };
+        let comparison = Comparison {
+            class: change.class,
+            changes: vec![change],
+            passes: Default::default(),
+            ..comparison
+        };
+        return Ok(Planned { comparison, transition: Transition::default() });
+    }
+    plan_change(
+        host,
+        facts,
+        current,
+        wanted,
+        comparison,
+        Target { direct: scope.direct, cluster_version: scope.cluster_objects.then_some(version) },
+    )
+}
+
+#[derive(Default, Clone, Copy)]
+pub(super) struct Target {
+    direct: bool,
+    /// The cluster file's Kubernetes version, if the cluster-wide objects must be compared too.
+    cluster_version: Option<KubernetesVersion>,
+}
+
+/// Returns the settings that are in effect, and whether the API server uses the operator's own encryption configuration.
+pub(super) fn current_settings(host: &dyn Host, facts: &Facts) -> Result<(Settings, bool), StepError> {
+    let (mut role, mut has_foreign_keys) = (current_role(host)?, false);
+    // A seed may specify another patch version than the node runs.
+    let mut running = facts.kubeadm.filter(|_| role.role.runs_kubelet());
+    if role.control_plane.is_some()
+        && let Some(manifest) = read_text(host, API_SERVER_MANIFEST)?
+    {
+        let keys = encryption::in_use(host, &role.setup.encryption)?;
+        (has_foreign_keys, role.setup.encryption) = (keys.is_none(), keys.unwrap_or_default());
+        let tag =
+            manifest.split_once("/kube-apiserver:").and_then(|(_, rest)| rest.split(['"', '\n']).next());
+        running = tag.and_then(|tag| tag.trim().parse().ok());
+    }
+    role.kubernetes =
+        running.filter(|it| facts.joined && it.minor == role.kubernetes.minor).unwrap_or(role.kubernetes);
+    Ok((Settings { network: network::current(host, role.network.address)?, role }, has_foreign_keys))
+}
+
+/// Lists what the node itself would lose.
+fn removals(current: &RoleFile, wanted: &RoleFile) -> Vec<String> {
+    let disks =
+        current.host.disks.iter().filter(|old| wanted.host.disks.iter().all(|it| it.mount != old.mount));
+    let files =
+        current.setup.files.iter().filter(|old| wanted.setup.files.iter().all(|it| it.name != old.name));
+    let mounts =
+        disks.map(|it| format!("mount {} on {}; its data stays on the disk", it.mount, current.name));
+    mounts.chain(files.map(|it| format!("file {} on the control plane nodes", it.path()))).collect()
+}
+
+/// Completes `comparison` with the changes from `current` to `wanted`.
+pub(super) fn plan_change(
+    host: &dyn Host,
+    facts: &Facts,
+    current: Settings,
+    wanted: Settings,
+    mut comparison: Comparison,
+    target: Target,
+) -> Result<Planned, StepError> {
+    comparison.changes = keys::compare(&current, &wanted, target.direct);
+    comparison.removals = removals(&current.role, &wanted.role);
     comparison.class = highest(&comparison.changes);
     if comparison.class == Class::NotPossible {
         return Ok(Planned { comparison, transition: Transition::default() });
@@ -94,11 +174,14 @@ pub fn compare(
         planner.plan_units()?;
         planner.plan_files()?;
     }
-    if let Some(role) = planner.wanted.spec.control_plane().filter(|_| scope.cluster_objects) {
+    if let Some((role, version)) = planner.wanted.spec.control_plane().zip(target.cluster_version) {
         let spec = &planner.wanted.spec;
         let (client, env) =
             (&AdminClient::own_first(host, spec, role)?, &environment(spec, &role.kubernetes, facts));
-        planner.comparison.cluster = ClusterObjects { client, spec, role, env }.compare()?;
+        let objects = ClusterObjects { client, spec, role, env };
+        planner.comparison.cluster =
+            objects.compare_version(version)?.into_iter().chain(objects.compare()?).collect();
+        planner.comparison.removals.extend(objects.removals()?);
     }
     let Planner { mut comparison, mut transition, current, .. } = planner;
     comparison.class = comparison.class.max(highest(&comparison.changes));
@@ -121,6 +204,7 @@ fn has_joined(host: &dyn Host) -> Result<bool, StepError> {
 
 fn wanted_settings(
     current: &RoleFile,
+    ledger: &Ledger,
     config: &NodeConfig,
     scope: Scope,
     comparison: &mut Comparison,
@@ -151,7 +235,16 @@ fn wanted_settings(
         (role.node.labels, role.node.taints, role.images.addons, role.flannel) = of_cluster(current);
         comparison.notes.push("--direct leaves out the changes to `labels`, `taints`, `addons` and [flannel], which need the Kubernetes API".into());
     }
+    // A worker that is missing from the file keeps its entry in /etc/hosts, and must keep getting serving certificates.
+    if !role.setup.kubelets.is_empty() {
+        for (name, addresses) in
+            current.setup.kubelets.iter().filter(|(name, _)| role.hosts.contains_key(name))
+        {
+            role.setup.kubelets.entry(name.clone()).or_insert(*addresses);
+        }
+    }
     let (old, new) = (&current.setup.encryption, &mut role.setup.encryption);
+    *new = ledger.without_retired(new.clone(), old);
     if scope.direct && old.also_reading(new).file() != new.file() {
         *new = old.also_reading(new);
         comparison.notes.push(

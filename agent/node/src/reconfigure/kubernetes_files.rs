@@ -1,27 +1,19 @@
 //! Compares the files that kubeadm wrote with those that it would write for a configuration.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use serde_json::Value;
-
 use super::outdated::{Content, Effect, Outdated};
-use crate::system::config::cluster_objects::is_managed_volume;
 use crate::system::config::preview::{Preview, differing_kubelet_fields};
+use crate::system::config::static_pod::{self, by_flag};
 use crate::system::facts::Facts;
 use crate::system::kubeadm::environment;
 use crate::system::kubeadm_files::components_of;
 use host::error::StepError;
 use host::{Host, date, read_text};
 use model::config::change::{Class, differing};
-use model::config::keys::flatten;
 use model::config::rules::of_kubelet_field;
 use model::paths::{KUBEADM_FLAGS, KUBELET_CONFIG, MANIFESTS, PKI};
-use model::role::components::Component;
 use model::role::{ControlPlaneRole, Kubernetes, NodeSpec};
-use model::text::yaml;
 use model::{pki, render};
 
-const CONTAINER: &str = "/spec/containers/0";
 /// The kubelet flags that kubeadm sets depending on its version.
 const KUBEADM_KUBELET_FLAGS: [&str; 3] =
     ["--container-runtime-endpoint", "--hostname-override", "--pod-infra-container-image"];
@@ -66,7 +58,8 @@ pub fn outdated(
     check(KUBEADM_FLAGS, &mut |current| Ok(kubelet_flags(current, spec, kubernetes)))?;
     for name in components_of(spec) {
         check(&format!("{MANIFESTS}/{name}.yaml"), &mut |current| {
-            manifest(name, current, preview.manifest(name)?, notes)
+            let (text, fields) = static_pod::updated(name, current, preview.manifest(name)?, notes)?;
+            Ok(Update { text, fields, effect: Effect::Component(name) })
         })?;
     }
     if let Some(role) = spec.control_plane() {
@@ -80,21 +73,6 @@ struct Update {
     text: String,
     fields: Vec<String>,
     effect: Effect,
-}
-
-/// Returns the values of each flag. A flag may be repeated.
-fn by_flag<'w>(words: impl IntoIterator<Item = &'w str>) -> BTreeMap<&'w str, Vec<&'w str>> {
-    let mut flags = BTreeMap::<_, Vec<_>>::new();
-    for word in words {
-        // A separate word may be a flag's secret value.
-        let (name, value) = if word.starts_with('-') {
-            word.split_once('=').unwrap_or((word, ""))
-        } else {
-            ("command", word)
-        };
-        flags.entry(name).or_default().push(value);
-    }
-    flags
 }
 
 fn kubelet_flags(current: &str, spec: &NodeSpec, kubernetes: &Kubernetes) -> Update {
@@ -127,93 +105,6 @@ fn kubelet_flags(current: &str, spec: &NodeSpec, kubernetes: &Kubernetes) -> Upd
     let needs_restart = fields.iter().any(|flag| !REGISTRATION_FLAGS.contains(&flag.as_str()));
     let effect = if needs_restart { Effect::Kubelet(Class::Restart) } else { Effect::None };
     Update { text: format!("{VARIABLE}\"{}\"\n", wanted.join(" ")), fields, effect }
-}
-
-fn manifest(
-    name: &'static str,
-    current: &str,
-    generated: &str,
-    notes: &mut Vec<String>,
-) -> Result<Update, StepError> {
-    let parse = |text: &str| {
-        yaml::read::<Value>(text).ok().filter(|pod| pod.pointer(CONTAINER).is_some_and(Value::is_object))
-    };
-    let mut wanted = parse(generated).ok_or_else(|| {
-        StepError::permanent(
-            format!("kubeadm generated an invalid manifest for {name}"),
-            "report this error to the Kindling project",
-        )
-    })?;
-    let current = parse(current);
-    if name == Component::Etcd.name() {
-        keep_membership(&mut wanted, current.as_ref());
-    }
-    let fields = match current {
-        None => vec!["the whole manifest".to_owned()],
-        Some(current) => {
-            let kept = Vec::from_iter(keep_additions(&mut wanted, &current));
-            if !kept.is_empty() {
-                notes.push(format!(
-                    "the manifest of {name} has manually added volumes or variables, which are kept: {}",
-                    kept.join(", ")
-                ));
-            }
-            let [old, new] = [current, wanted.clone()].map(manifest_fields);
-            differing(&old, &new).map(|(field, ..)| field.clone()).collect()
-        }
-    };
-    Ok(Update { text: render::document_of(wanted), fields, effect: Effect::Component(name) })
-}
-
-/// Keeps etcd's image and its initial member list. kubeadm's defaults could downgrade the member, or make a member
-/// without data start a second cluster.
-fn keep_membership(wanted: &mut Value, current: Option<&Value>) {
-    let is_initial = |flag: &&Value| flag.as_str().is_some_and(|flag| flag.starts_with("--initial-cluster"));
-    let container = &mut wanted["spec"]["containers"][0];
-    let mut command = container["command"].as_array().cloned().unwrap_or_default();
-    match current.and_then(|pod| pod.pointer(CONTAINER)) {
-        Some(current) => {
-            command.retain(|flag| !is_initial(&flag));
-            command.extend(current["command"].as_array().into_iter().flatten().filter(is_initial).cloned());
-            container["image"] = current["image"].clone();
-        }
-        None => command.push("--initial-cluster-state=existing".into()),
-    }
-    container["command"] = command.into();
-}
-
-/// Copies the volumes and environment variables that only `current` has, and returns their names. The cluster file
-/// cannot specify them, and a flag may depend on them.
-fn keep_additions(wanted: &mut Value, current: &Value) -> BTreeSet<String> {
-    let mut names = BTreeSet::new();
-    for (parent, key) in [("/spec", "volumes"), (CONTAINER, "volumeMounts"), (CONTAINER, "env")] {
-        let entries =
-            |pod: &Value| pod.pointer(parent).and_then(|it| it[key].as_array()).cloned().unwrap_or_default();
-        let (own, mut added) = (entries(wanted), entries(current));
-        added.retain(|entry| own.iter().all(|it| it["name"] != entry["name"]));
-        added.retain(|entry| !is_managed_volume(entry));
-        names.extend(added.iter().filter_map(|entry| entry["name"].as_str().map(str::to_owned)));
-        if let Some(parent) = wanted.pointer_mut(parent).filter(|_| !added.is_empty()) {
-            parent[key] = [own, added].concat().into();
-        }
-    }
-    names
-}
-
-/// Returns the flags and the other fields of a manifest, in a form that does not depend on their order.
-fn manifest_fields(mut pod: Value) -> BTreeMap<String, Value> {
-    let mut container = pod["spec"]["containers"][0].take();
-    let command = container["command"].take();
-    let mut fields = flatten(pod);
-    fields.extend(flatten(container));
-    // kubeadm derives this from `deadlines.kubeadm`, which is no reason to restart a component.
-    fields.remove("startupProbe.failureThreshold");
-    for list in fields.values_mut().filter_map(Value::as_array_mut) {
-        list.sort_by_key(|entry| entry["name"].to_string());
-    }
-    let flags = by_flag(command.as_array().into_iter().flatten().filter_map(Value::as_str));
-    fields.extend(flags.into_iter().map(|(flag, values)| (flag.to_owned(), values.into())));
-    fields
 }
 
 /// The API server reloads a changed certificate. The key stays, so that the two files match at every moment.

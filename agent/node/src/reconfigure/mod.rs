@@ -4,6 +4,7 @@
 //! result includes a [`transition`]: the files to write and the services to restart. A [`trial`] saves the inverse of
 //! that transition, performs the transition, and performs the inverse unless the change is healthy and confirmed.
 
+pub mod catch_up;
 pub mod compare;
 mod component_files;
 mod gateway;

@@ -5,6 +5,7 @@
 
 use std::any::Any;
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -14,18 +15,27 @@ use super::health::Health;
 use super::outdated::Content;
 use super::transition::Transition;
 use crate::rollout::node::{stop_for_reboot, traffic};
+use crate::system::api::{api_error, retry_api};
 use crate::system::config::applied::Applied;
 use crate::system::config::trial::{self, Verdict};
 use crate::system::config::{current_role, network, read_json, spec_of, write_json};
 use crate::system::facts::Facts;
+use crate::system::ledger::rollouts;
 use crate::system::systemd::{self, Action};
-use crate::system::{console, events, files};
+use crate::system::{console, encryption, events, files};
 use host::Host;
+use host::api::admin_client::AdminClient;
+use host::api::setup_record::{self, ENCRYPTION_KEY, is_rewrite_pending};
 use host::error::StepError;
 use model::config::change::{Class, Outage};
 use model::config::trial::{Phase, Trial};
 use model::config::{FirstVersion, Scope, Staged};
-use model::paths::{CONFIG_APPLIED, CONFIG_STAGED, CONFIG_TRIAL, CONFIG_UNDO, CONFIG_VERDICT, unit};
+use model::file_spec::FileSpec;
+use model::paths::{
+    CONFIG_APPLIED, CONFIG_TRIAL, CONFIG_UNDO, CONFIG_VERDICT, ENCRYPTION_CONFIG, MANIFESTS_KEPT,
+    MANIFESTS_OUTDATED, unit,
+};
+use model::role::encryption::Encryption;
 use model::role::{Mask, NodeSpec};
 
 /// How long restarted services must stay healthy before the node asks for the confirmation.
@@ -68,6 +78,34 @@ pub fn recover_at_boot(host: &dyn Host) -> Result<(), StepError> {
         }
     };
     write_json(host, CONFIG_TRIAL, &trial)
+}
+
+/// Reverts an open trial without waiting for the node's health, so that a repair gets the node lock. The repair must
+/// restart the kubelet and the static pods, or reboot the node.
+pub fn interrupt(host: &dyn Host) -> Result<(), StepError> {
+    let Some(mut trial) = trial::read(host)?.filter(Trial::is_open) else { return Ok(()) };
+    host.run(&systemd::command(Action::Stop, unit::TRIAL))?;
+    if let Some(Undo { transition, .. }) =
+        read_json(host, CONFIG_UNDO)?.filter(|_| trial::check_none_open(host).is_err())
+    {
+        transition.write_files(host)?;
+        log_error(Transition { restarts_kubelet: false, ..transition }.start_services(host, false));
+    }
+    if trial::check_none_open(host).is_err() {
+        (trial.phase, trial.message) =
+            (Phase::Failed, "a repair of the node has interrupted the change".into());
+        write_json(host, CONFIG_TRIAL, &trial)?;
+    }
+    files::remove(host, CONFIG_UNDO)
+}
+
+/// Records that a rollback must not restore the settings in the backup that the last upgrade has made.
+pub(super) fn mark_backup_outdated(host: &dyn Host) -> Result<(), StepError> {
+    let directory = MANIFESTS_KEPT.as_ref();
+    if host.list(directory).map_err(|error| StepError::file("read", directory, &error))?.is_empty() {
+        return Ok(());
+    }
+    files::write(host, &FileSpec::public(MANIFESTS_OUTDATED, "")).map(drop)
 }
 
 fn read_undo(host: &dyn Host) -> Result<Undo, StepError> {
@@ -138,9 +176,34 @@ impl TrialRunner<'_> {
             };
             return Err(StepError::permanent(format!("{why}: {change}"), trial::APPLY_AGAIN));
         }
+        self.check_keeps_recorded_key(spec, &transition)?;
         let marker = serde_json::json!(Applied::of(self.host, staged)?).to_string();
         transition.files.insert(CONFIG_APPLIED.into(), Some(Content::new(marker, 0o600)));
         Ok(transition)
+    }
+
+    /// Fails if the transition removes the key with which the Secrets are stored, as after a rewrite that did not finish.
+    fn check_keeps_recorded_key(&self, spec: &NodeSpec, transition: &Transition) -> Result<(), StepError> {
+        let Some((role, content)) =
+            spec.control_plane().zip(transition.files.get(Path::new(ENCRYPTION_CONFIG)))
+        else {
+            return Ok(());
+        };
+        let wanted = content.as_ref().and_then(|it| Encryption::parse(it.text.expose())).unwrap_or_default();
+        let mut removed = encryption::in_use(self.host, &role.setup.encryption)?.unwrap_or_default().names();
+        removed.retain(|name| !wanted.has(name));
+        if removed.is_empty() {
+            return Ok(());
+        }
+        let client = AdminClient::own_first(self.host, spec, role)?;
+        let record = retry_api(self.host, || setup_record::read(&client).map_err(api_error))?;
+        if is_rewrite_pending(&record)
+            || record.get(ENCRYPTION_KEY).is_some_and(|name| removed.contains(name))
+        {
+            let cause = format!("Secrets may still be stored with {}", removed.join(" or "));
+            return Err(StepError::permanent(cause, trial::APPLY_AGAIN));
+        }
+        Ok(())
     }
 
     fn activate(&self, trial: &mut Trial, lock: &mut Option<LockGuard>) -> Result<(), StepError> {
@@ -154,6 +217,7 @@ impl TrialRunner<'_> {
             transition: transition.inverse(host, &network::current(host, spec.network.address)?)?,
             tolerated: Health { host, spec, transition }.tolerated(staged.direct),
         };
+        rollouts::before_trial(host, &staged)?;
         write_json(host, CONFIG_UNDO, &undo)?;
         self.set_phase(trial, Phase::Activating)?;
         log::info!("trying configuration {}", trial.revision);
@@ -277,7 +341,8 @@ impl TrialRunner<'_> {
     /// Removes the copies of passwords. A failed configuration stays staged, because the operator may resume the rollout.
     fn clean_up(&self, trial: &Trial) -> Result<(), StepError> {
         if trial.phase == Phase::Committed && trial::staged(self.host, &trial.revision).is_ok() {
-            files::remove(self.host, CONFIG_STAGED)?;
+            mark_backup_outdated(self.host)?;
+            trial::unstage(self.host, &trial.revision)?;
         }
         files::remove(self.host, CONFIG_UNDO)
     }

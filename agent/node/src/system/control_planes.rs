@@ -115,7 +115,7 @@ fn try_known(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Ipv4Addr>, StepErro
 fn read_json<T: DeserializeOwned + Default>(host: &dyn Host, path: &str) -> Result<T, StepError> {
     let Some(text) = read_text(host, path)? else { return Ok(T::default()) };
     serde_json::from_str(&text).map_err(|error| StepError {
-        remedy: "run `kindling node dmesg NODE` to check for disk errors. The file is only a cache of control plane addresses. To restore etcd, use another control plane node. If the error persists while the other nodes have quorum, replace this node's disk with a fresh copy of the image, and boot the node with the same seed".into(),
+        remedy: "run `kindling node dmesg NODE` to check for disk errors. The file is only a cache of control plane addresses. To restore etcd, use another control plane node. If the error persists while the other nodes have quorum, replace this node's disk with a fresh copy of the image, and boot the node with a seed from `kindling render --node NODE`".into(),
         ..StepError::file("parse", Path::new(path), &io::Error::from(error))
     })
 }

@@ -28,6 +28,11 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     Err(StepError::permanent(cause, REMEDY))
 }
 
+/// Whether this node has joined a cluster and `spec` belongs to a different cluster.
+pub fn is_foreign(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
+    Ok(of_node(host)?.mismatch(&Identity::of_spec(spec)).is_some())
+}
+
 /// Whether this node has joined a cluster whose CA has another fingerprint.
 pub fn is_foreign_ca(host: &dyn Host, fingerprint: &str) -> Result<bool, StepError> {
     Ok(of_node(host)?.get(Part::Ca).is_some_and(|own| own != fingerprint))

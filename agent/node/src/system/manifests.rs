@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::api::api_error;
 use super::{addons, files};
@@ -15,6 +16,7 @@ use model::file_spec::FileSpec;
 use model::paths::RUN_FOLDER;
 use model::role::NodeSpec;
 use model::role::manifest::{Manifest, Mode};
+use model::text::yaml;
 
 const KUBECTL_TIMEOUT: Duration = Duration::from_secs(600);
 const MAX_ERROR_CHARS: usize = 600;
@@ -73,6 +75,50 @@ pub fn pending(record: &Record, wanted: &[Manifest]) -> Result<Vec<String>, Step
     let mut names = Vec::from_iter(wanted.iter().filter(|it| !is_current(it)).map(|it| it.name.to_string()));
     names.extend(applied.into_iter().filter(|(_, entry)| *entry != Applied::default()).map(|(name, _)| name));
     Ok(names)
+}
+
+/// Describes each object that [`Applier::update`] would delete.
+pub fn deletions(record: &Record, wanted: &[Manifest]) -> Result<Vec<String>, StepError> {
+    let (mut applied, mut candidates, mut declared) = (applied(record)?, Vec::new(), BTreeSet::new());
+    for manifest in wanted {
+        let entry = applied.remove(manifest.name.as_str()).unwrap_or_default();
+        let keeps_objects =
+            entry.matches(manifest) || (entry.mode, manifest.mode) == (Mode::Sync, Mode::Once);
+        declared.extend(if keeps_objects { entry.objects.clone() } else { objects_in(manifest) });
+        candidates.push((manifest.name.to_string(), entry));
+    }
+    // The record has no namespace for a cluster-scoped object, whatever its manifest specifies.
+    let is_kept = |(kind, namespace, name): &Object| {
+        NEVER_DELETED.contains(&kind.as_str())
+            || declared
+                .iter()
+                .any(|it| (&it.0, &it.2) == (kind, name) && (namespace.is_empty() || it.1 == *namespace))
+    };
+    let mut found = Vec::new();
+    for (manifest, entry) in candidates.into_iter().chain(applied) {
+        for (kind, namespace, name) in obsolete(entry, &BTreeSet::new()).into_iter().filter(|it| !is_kept(it))
+        {
+            let object = if namespace.is_empty() { name } else { format!("{namespace}/{name}") };
+            found.push(format!("{kind} {object}, from the manifest {manifest}"));
+        }
+    }
+    Ok(found)
+}
+
+/// Reads the objects of a manifest without the API server, which does not know the kinds of a new CRD yet.
+fn objects_in(manifest: &Manifest) -> BTreeSet<Object> {
+    let documents: Vec<Value> =
+        manifest.text().and_then(|text| yaml::read_all(&text).ok()).unwrap_or_default();
+    let items = documents
+        .iter()
+        .flat_map(|it| it["items"].as_array().map_or(std::slice::from_ref(it), Vec::as_slice));
+    let object = |it: &Value| {
+        let namespace = it["metadata"]["namespace"].as_str().filter(|it| !it.is_empty()).unwrap_or("default");
+        let (version, kind, name) =
+            (it["apiVersion"].as_str()?, it["kind"].as_str()?, it["metadata"]["name"].as_str()?);
+        parse_object(&format!("{version} {kind} {namespace} {name}"))
+    };
+    items.filter_map(object).collect()
 }
 
 pub struct Applier<'a> {

@@ -35,7 +35,7 @@ pub fn check(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
         Some((peer, _)) => Err(StepError::permanent(
             format!("this node has stale etcd data: etcd on {peer} does not list this node as a member"),
             format!(
-                "to rejoin the cluster, run `kindling node rejoin {}`. Alternatively, replace this node's disk with a fresh copy of the image, and boot the node with the same seed (cloud-init data)",
+                "to rejoin the cluster, run `kindling node rejoin {}`. Alternatively, replace this node's disk with a fresh copy of the image, and boot the node with a seed from `kindling render --node NODE`",
                 spec.name
             ),
         )),

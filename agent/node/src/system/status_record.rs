@@ -18,7 +18,7 @@ pub fn load(host: &dyn Host) -> Result<Option<Status>, StepError> {
         let remedy = match error {
             RecordError::Version(_) => "boot the image that this node ran previously",
             RecordError::Damaged(_) => {
-                "run `kindling node dmesg NODE` to check for disk errors. Then replace the node's disk with a fresh copy of the image, and boot the node with the same seed"
+                "run `kindling node dmesg NODE` to check for disk errors. Then replace the node's disk with a fresh copy of the image, and boot the node with a seed from `kindling render --node NODE`"
             }
         };
         StepError::permanent(format!("cannot load the status record {STATUS_FILE}: {error}"), remedy)

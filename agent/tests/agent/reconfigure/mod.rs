@@ -8,6 +8,7 @@ mod formats;
 mod keys;
 #[path = "../../files/keys/networks.rs"]
 mod networks;
+mod reconcile;
 mod seeds;
 
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ use host::fake::{Disk, Fake};
 use model::config::change::Comparison;
 use model::config::trial::{Phase, Trial};
 use model::config::{FirstVersion, NodeConfig, Scope, Staged};
-use model::paths::{CONFIG_STAGED, CONFIG_TRIAL, CONFIG_VERDICT, ROLE_FILE};
+use model::paths::{CONFIG_STAGED, CONFIG_TRIAL, CONFIG_VERDICT, LEDGER, ROLE_FILE};
 use model::role::types::{KubernetesVersion, Secret};
 use model::role::{NodeSpec, RoleFile};
 use model::status::State;
@@ -251,10 +252,12 @@ impl Running {
         assert_eq!(self.compare(edit).changes, [], "{edit}");
     }
 
-    /// The node's lasting state, apart from the record of the trial.
+    /// The node's lasting state, apart from the records of the trial.
     fn state(&self) -> Disk {
         let mut disk = self.host.outcome();
-        disk.files.retain(|path, _| ![CONFIG_TRIAL, CONFIG_STAGED].map(Path::new).contains(&path.as_path()));
+        disk.files.retain(|path, _| {
+            ![CONFIG_TRIAL, CONFIG_STAGED, LEDGER].iter().any(|record| path.starts_with(record))
+        });
         // Each signature is different.
         if let Some((certificate, _)) = disk.files.get_mut(Path::new("/etc/kubernetes/pki/apiserver.crt")) {
             *certificate =

@@ -96,20 +96,6 @@ fn no_control_plane_goes_back_once_all_of_etcd_has_the_next_version() {
     assert_eq!(state(), before);
 }
 
-#[test]
-fn rollback_does_not_restore_an_api_server_that_cannot_read_the_secrets() {
-    let (host, upgrade_spec) = (node("cp1"), upgrade_spec());
-    give(&host, Task::Kubeadm);
-    follow(&host, "cp1", &upgrade_spec);
-    let encrypting =
-        format!("# {}\n{}", model::paths::ENCRYPTION_CONFIG, host.text(API_SERVER_MANIFEST).unwrap());
-    host.put(API_SERVER_MANIFEST, &encrypting);
-    give_of(&host, "b", Task::Kubeadm);
-    follow(&host, "cp1", &way_back(&upgrade_spec));
-    assert!(report(&host).failed.unwrap().contains("`security.encrypt_secrets` has changed"));
-    assert_eq!(host.text(API_SERVER_MANIFEST), Some(encrypting));
-}
-
 /// It has nothing to put back, and says at once that it is through.
 #[test]
 fn a_control_plane_that_kubeadm_has_not_reached_stays_as_it_is() {

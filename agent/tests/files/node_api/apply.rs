@@ -18,6 +18,7 @@ fn old_agents_are_named_and_nothing_starts() {
         site.address("node2"),
         &Pair { certificate: config.certificate, key: config.key },
         Vec::new(),
+        |_| None,
     );
     site.script.lock().unwrap().changes = vec![Change::drift("/etc/hosts", Class::Reload, Vec::new())];
     for command in ["apply", "reboot"] {

@@ -60,10 +60,10 @@ fn restore_discards_no_member_before_the_snapshot_is_restored() {
     site.expect("restore missing.db", 78, "missing.db does not exist");
     site.expect("restore a.db --node node1", 1, "node1 is not a reachable etcd member");
     site.expect("restore a.db", 2, "must be powered off: master3");
-    assert!(site.take_performed().is_empty() && site.script.lock().unwrap().uploaded == snapshot);
+    assert!(site.take_performed().is_empty() && site.script.lock().unwrap().uploaded["etcd.db"] == snapshot);
     let steps = ["master2 fence", "master1 restore", "master2 rejoin", "master1 follow-restore"];
     for (failing, performed, message) in
-        [(0, 1, "node unfence master2"), (1, 2, "node unfence master2"), (2, 4, "do not repeat the restore")]
+        [(0, 1, "restore --undo"), (1, 2, "restore --undo"), (2, 4, "do not repeat the restore")]
     {
         site.script.lock().unwrap().failing = steps[failing].into();
         site.expect("restore a.db --yes", 1, message);

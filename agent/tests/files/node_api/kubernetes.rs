@@ -1,4 +1,4 @@
-//! A read-only mock of the Kubernetes API, which lists Ready Nodes. The benchmark `thousand_nodes` uses it too.
+//! A mock of the Kubernetes API, which lists Ready Nodes. The benchmark `thousand_nodes` uses it too.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
@@ -7,12 +7,22 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use host::server::{self, Options, Response, StatusCode, tls};
+use host::server::{self, Options, Request, Response, StatusCode, tls};
 use model::pki::{Leaf, Pair, issue};
 use workstation::cluster_file::{Cluster, Node};
 
 /// Serves the Nodes for which `has_joined` is true, at the cluster's VIP.
 pub fn serve(cluster: &Cluster, ca: &Pair, has_joined: impl Fn(&Node) -> bool) {
+    serve_with(cluster, ca, has_joined, |_| None);
+}
+
+/// Like [`serve`], but `other` may respond to the remaining requests.
+pub fn serve_with(
+    cluster: &Cluster,
+    ca: &Pair,
+    has_joined: impl Fn(&Node) -> bool,
+    other: impl Fn(&Request) -> Option<Response> + Send + Sync + 'static,
+) {
     let vip = cluster.endpoint.vip.expect("the cluster has a VIP");
     let nodes = cluster.nodes.iter().filter(|node| node.role.runs_kubelet() && has_joined(node)).map(|node| {
         json!({
@@ -32,11 +42,17 @@ pub fn serve(cluster: &Cluster, ca: &Pair, has_joined: impl Fn(&Node) -> bool) {
         (vip, cluster.endpoint.port),
         &pair,
         vec![("/version", "{}".into()), ("/api/v1/nodes", list)],
+        other,
     );
 }
 
-/// Responds with HTTP 404 to every path that `bodies` does not list.
-pub fn serve_paths(address: (Ipv4Addr, u16), pair: &Pair, bodies: Vec<(&'static str, String)>) {
+/// Responds with HTTP 404 to every request that neither `bodies` nor `other` covers.
+pub fn serve_paths(
+    address: (Ipv4Addr, u16),
+    pair: &Pair,
+    bodies: Vec<(&'static str, String)>,
+    other: impl Fn(&Request) -> Option<Response> + Send + Sync + 'static,
+) {
     let config = Arc::new(tls::config_for(pair, None).expect("the key matches the certificate"));
     let options = Options {
         name: "mock",
@@ -51,7 +67,8 @@ pub fn serve_paths(address: (Ipv4Addr, u16), pair: &Pair, bodies: Vec<(&'static 
         server::start(TcpListener::bind(address).expect("the address is free"), options, move |request| {
             Ok(match bodies.iter().find(|(path, _)| request.path.split('?').next() == Some(path)) {
                 Some((_, body)) => Response::ok(body.clone()),
-                None => Response { status: StatusCode::NOT_FOUND, ..Response::ok("{}") },
+                None => other(&request)
+                    .unwrap_or(Response { status: StatusCode::NOT_FOUND, ..Response::ok("{}") }),
             })
         });
     started.expect("the server starts");

@@ -8,6 +8,8 @@ mod commands;
 mod dhcp;
 mod formats;
 mod kubernetes;
+mod ledger;
+mod rollouts;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,13 +24,16 @@ use serde_json::json;
 use crate::support::{Scratch, here};
 use host::error::StepError;
 use model::config::change::{Change, Comparison};
+use model::ledger::Ledger;
+use model::ledger::sealed::Sealed;
+use model::ledger::summary::KeyUse;
 use model::node_api::Problem;
 use model::node_api::call::{Call, LogEvent, View};
 use model::node_api::config::Config;
 use model::node_api::operation::{Outcome, Progress};
 use model::node_api::operator::Operator;
 use model::node_api::views::NodeStatus;
-use model::role::types::Secret;
+use model::role::types::{PrivateKey, Secret};
 use model::status::State;
 use node::api::gate::{self, Backend, Reply};
 use workstation::cluster_file::{self, Cluster};
@@ -45,9 +50,15 @@ struct Script {
     outcomes: BTreeMap<String, Outcome>,
     /// What every node logs.
     log: Vec<String>,
-    uploaded: Vec<u8>,
+    /// The content of each uploaded file, by its name.
+    uploaded: BTreeMap<String, Vec<u8>>,
     /// How every node differs from the cluster file.
     changes: Vec<Change>,
+    /// What the control plane nodes share.
+    ledger: Ledger,
+    api_server: KeyUse,
+    snapshots: Vec<serde_json::Value>,
+    ca_key: Option<PrivateKey>,
 }
 
 struct SimulatedNode(String, Arc<Mutex<Script>>);
@@ -89,13 +100,21 @@ impl Backend for SimulatedNode {
             Call::Progress(id) => {
                 json!(Progress { outcome: script.outcomes[&id.to_string()].clone(), lines: Vec::new() })
             }
-            Call::Upload { offset, bytes, .. } => {
-                script.uploaded.truncate(offset as usize);
-                script.uploaded.extend(bytes);
+            Call::Upload { file, offset, bytes, .. } => {
+                let content = script.uploaded.entry(file.to_string()).or_default();
+                content.truncate(offset as usize);
+                content.extend(bytes);
                 json!({})
             }
             Call::Compare(_) => {
                 json!(Comparison { joined: true, changes: script.changes.clone(), ..Comparison::default() })
+            }
+            Call::Get(View::Ledger) => json!(script.ledger.summary(script.api_server.clone())),
+            Call::Get(View::Snapshots) => json!(script.snapshots),
+            Call::MergeLedger(other) => {
+                let key = &script.ca_key.clone().unwrap();
+                script.ledger.merge(other.open(key).unwrap());
+                json!(Sealed::new(&script.ledger, key).unwrap())
             }
             Call::Stage(_) => {
                 script.performed.push(format!("{} stage", self.0));
@@ -128,6 +147,7 @@ impl Site {
         let cluster = cluster_file::load(&directory.path("cluster.toml")).unwrap().0;
         let secrets = Secrets::load(&directory.path("secrets.toml"), None, now).unwrap().0;
         let site = Self { directory, cluster, secrets, script: Arc::default() };
+        site.script.lock().unwrap().ca_key = Some(site.secrets.ca.key.clone());
         site.expect("render", 0, "admin.pem");
         names.iter().for_each(|name| site.boot(name, name));
         Some(site)

@@ -5,14 +5,19 @@ use std::path::PathBuf;
 
 use clap_complete::ArgValueCompleter;
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 use time::OffsetDateTime;
 
 use super::diff::{Comparer, Diff};
 use super::direct;
+use super::generation::Generation;
+use super::plan::{adds_key, plan_of, refusals};
 use crate::cluster_file::{Cluster, Node};
+use crate::directory::Lock;
+use crate::directory::seen::Seen;
 use crate::flags::{Context, SecretsFlags, load_inputs};
 use crate::help::shell;
+use crate::ledger::{self, Owner};
 use crate::remote::{Fleet, NodeError, Runner};
 use crate::secrets::{Expired, Secrets};
 use crate::seeds::hypervisor::{self, Target as Hypervisor};
@@ -20,16 +25,18 @@ use crate::seeds::{self, existing};
 use crate::token::{self, ApiAccess};
 use crate::upgrade::agents;
 use crate::upgrade::launch::{Launch, LaunchFlags};
-use crate::upgrade::refusal::{Reason, Refusal};
-use model::config::change::{Change, Class};
+use crate::upgrade::refusal::Refusal;
+use crate::upgrade::store::Base;
+use model::config::change::Class;
 use model::config::passes::Pass;
 use model::config::{FirstVersion, Scope, Staged};
 use model::error::{CliError, CliResult, Diagnostic, Exit};
+use model::ledger::Ledger;
+use model::ledger::history::{Entry, Kind, Outcome};
 use model::node_api::Id;
 use model::node_api::call::Call;
 use model::role::RoleFile;
 use model::text::output::DRY_RUN;
-use model::upgrade::{FollowUp, Plan, Target, Work};
 
 #[derive(clap::Args)]
 #[group(id = "apply-cluster-flags")]
@@ -45,7 +52,7 @@ pub struct Flags {
     /// With --direct: continue even if that breaks etcd's quorum, or during a rollout
     #[arg(long, requires = "direct")]
     force: bool,
-    /// The directory for the seeds of new nodes [default: seeds in the cluster file's directory]
+    /// The directory for the seeds of new nodes [default: seeds in the cluster directory]
     #[arg(long, value_name = "DIRECTORY")]
     out: Option<PathBuf>,
     /// Also write a script that creates the VM of each new node on this hypervisor
@@ -64,7 +71,8 @@ impl Flags {
 
     pub fn run(&self, cx: &Context, dry_run: bool) -> CliResult {
         let file = &self.launch.access.file;
-        let (_, secrets) = load_inputs(file.path(), &self.secrets.file_near(cx, file.path()), Expired::All)?;
+        let (_, secrets) =
+            load_inputs(file.path(), &self.secrets.file_in(cx, &file.directory()), Expired::All)?;
         let fleet = &self.launch.credential.connect(file)?;
         let role_file = |node: &Node| seeds::role_file(&fleet.cluster, &secrets, node);
         if let Some(name) = &self.direct {
@@ -72,12 +80,14 @@ impl Flags {
                 fleet,
                 &Comparer::new(fleet, &role_file, &[]),
                 fleet.cluster.named(name)?,
+                &secrets,
                 dry_run,
             );
         }
         let launch = Launch::connect(&self.launch, fleet)?;
         let (comparer, nodes) = (Comparer::new(fleet, &role_file, &launch.nodes), launch.included());
         eprintln!("comparing {} nodes with {}", nodes.len(), file.path().display());
+        let generation = Generation::read(fleet, file);
         let diff = comparer.compare(&nodes, false);
         let plan = plan_of(&launch, &diff, None)?;
         let has_changes = diff.changes().next().is_some();
@@ -89,38 +99,48 @@ impl Flags {
                 pass.purpose()
             )
         }));
-        if let Some(exit) = self.review(&diff, blockers, &warnings, dry_run) {
+        if let Some(exit) = self.review(&diff, &generation, blockers, warnings, dry_run) {
             if exit == Exit::Done && !dry_run {
                 launch.close_stopped_apply()?;
+                generation.record_seen(fleet, None);
             }
             return Ok(exit);
         }
+        let mut base = launch.base.clone();
         if !diff.passes.is_empty() {
-            if let Some(exit) = self.run_passes(fleet, &role_file, &diff)? {
+            if let Some(exit) = self.run_passes(fleet, &role_file, &diff, &generation, &mut base)? {
                 return Ok(exit);
             }
         } else if has_changes {
             launch.check_idle()?;
             self.stage(fleet, &comparer, &diff, &plan.id)?;
-            if let Some(exit) = launch.run(plan)? {
+            base.id = Some(plan.id.clone());
+            if let Some(exit) = launch.run(plan, generation.origin(&diff))? {
                 return Ok(exit);
             }
         }
+        generation.record_seen(fleet, base.id.as_deref().filter(|_| has_changes));
+        let _lock = Lock::acquire(self.secrets.file_in(cx, &file.directory()).path())?;
         diff.new_nodes.iter().try_for_each(|name| self.write_seed(&fleet.cluster, &secrets, name))?;
         Ok(Exit::Done)
     }
 
     /// Runs a rollout for each pass of `reviewed`, and a last one. Returns the exit code if a rollout has not finished.
+    ///
+    /// Each rollout must directly follow `base`, and becomes the next base.
     fn run_passes(
         &self,
         fleet: &Fleet,
         role_file: &(dyn Fn(&Node) -> RoleFile + Sync),
         reviewed: &Diff,
+        generation: &Generation,
+        base: &mut Base,
     ) -> Result<Option<Exit>, CliError> {
         for (number, pass) in (1..).zip(reviewed.passes.iter().copied().map(Some).chain([None])) {
             let purpose = pass.map_or("complete the change", Pass::purpose);
             self.launch.print(&format!("rollout {number} of {}: {purpose}", reviewed.passes.len() + 1));
-            let launch = Launch::connect(&self.launch, fleet)?;
+            let mut launch = Launch::connect(&self.launch, fleet)?;
+            launch.base = base.clone();
             let mut comparer = Comparer::new(fleet, role_file, &launch.nodes);
             comparer.pass = pass;
             let mut diff = comparer.compare(&launch.included(), false);
@@ -143,14 +163,23 @@ impl Flags {
             }
             launch.check_idle()?;
             self.stage(fleet, &comparer, &diff, &plan.id)?;
-            if let Some(exit) = launch.run(plan)? {
+            base.id = Some(plan.id.clone());
+            if let Some(exit) = launch.run(plan, generation.origin(&diff))? {
                 return Ok(Some(exit));
             }
         }
         Ok(None)
     }
 
-    fn run_direct(&self, fleet: &Fleet, comparer: &Comparer<'_>, node: &Node, dry_run: bool) -> CliResult {
+    fn run_direct(
+        &self,
+        fleet: &Fleet,
+        comparer: &Comparer<'_>,
+        node: &Node,
+        secrets: &Secrets,
+        dry_run: bool,
+    ) -> CliResult {
+        let generation = Generation::read(fleet, &self.launch.access.file);
         let mut diff = Diff::default();
         match comparer.compare_node(node, Scope { direct: true, ..Scope::default() }) {
             Ok(comparison) => diff.add(node, comparison, None),
@@ -159,13 +188,24 @@ impl Flags {
         let warning = (node.role.runs_kubelet()
             && diff.nodes.iter().any(|it| matches!(it.class, Class::Drain | Class::Reboot)))
         .then(|| format!("--direct does not drain {}", node.name));
-        if let Some(exit) = self.review(&diff, Vec::new(), warning.as_slice(), dry_run) {
+        if let Some(exit) = self.review(&diff, &generation, Vec::new(), Vec::from_iter(warning), dry_run) {
             return Ok(exit);
         }
         let (revision, runner) = (Id::random()?.to_string(), Runner::new(fleet, false, self.launch.json));
         let result = self.stage(fleet, comparer, &diff, &revision).and_then(|()| {
             direct::apply(&runner, node, &revision, self.launch.pace.health_timeout, self.force)
         });
+        // A direct change must also work while no control plane node responds.
+        let (mut additions, outcome) =
+            (Ledger::default(), if result.is_ok() { Outcome::Done } else { Outcome::Stopped });
+        let mut origin = generation.origin(&diff);
+        origin.changes.insert(0, format!("only {}", node.name));
+        additions.history.add(&revision, Entry::new(Kind::Direct, origin, outcome));
+        if let Err(error) =
+            Owner::new(&fleet.cluster, secrets).and_then(|owner| Ok(owner.exchange(&additions)?))
+        {
+            log::debug!("cannot record the change in the history: {}", error.cause());
+        }
         if self.launch.json {
             let state = if result.is_ok() { "done" } else { "stopped" };
             println!("{}", json!({ "version": 1, "state": state, "error": result.as_ref().err() }));
@@ -177,13 +217,18 @@ impl Flags {
     fn review(
         &self,
         diff: &Diff,
+        generation: &Generation,
         blockers: Vec<Refusal>,
-        warnings: &[String],
+        mut warnings: Vec<String>,
         dry_run: bool,
     ) -> Option<Exit> {
         let refusals = Vec::from_iter(refusals(diff).chain(blockers));
         let failure = agents::exit_for(diff.errors.values());
         let mut text = diff.to_string();
+        if let Some(current) = generation.current().filter(|_| diff.changes().next().is_some()) {
+            text.insert_str(0, &format!("the cluster has {}\n", ledger::describe(current)));
+            warnings.extend(generation.warning());
+        }
         let state = match (failure, diff.differs()) {
             (Some(_), _) => "unknown",
             (None, true) => "differs",
@@ -196,11 +241,11 @@ impl Flags {
         if self.launch.json {
             println!(
                 "{}",
-                json!({ "version": 1, "state": state, "diff": diff, "refusals": refusals, "warnings": warnings })
+                json!({ "version": 1, "state": state, "generation": generation.current(), "diff": diff, "refusals": refusals, "warnings": warnings })
             );
         }
         diff.errors.values().for_each(|error| eprintln!("kindling: {}", error.with_remedy()));
-        LaunchFlags::print_checks(&refusals, warnings);
+        LaunchFlags::print_checks(&refusals, &warnings);
         if failure.is_some() || !diff.differs() {
             failure.or(Some(Exit::Done))
         } else if dry_run {
@@ -242,8 +287,12 @@ impl Flags {
 
     fn write_seed(&self, cluster: &Cluster, secrets: &Secrets, name: &str) -> Result<(), CliError> {
         let access = &self.launch.access;
-        let out = self.out.clone().unwrap_or_else(|| access.file.path().with_file_name("seeds"));
+        let out = self.out.clone().unwrap_or_else(|| access.file.directory().seeds());
         existing::check(&out, &secrets.identity())?;
+        let (node, seen) = (cluster.named(name)?, Seen::read(&access.file.directory(), &cluster.name));
+        existing::check_keys(&out, [&node.name].into_iter(), |key| {
+            secrets.components.encryption_keys.contains(key) || seen.retired.contains(&key.name())
+        })?;
         let mut secrets = secrets.clone();
         if cluster.named(name)?.role.runs_kubelet() {
             let api = access.kubeconfig.clone().map(ApiAccess::Kubeconfig).unwrap_or_default();
@@ -260,67 +309,5 @@ impl Flags {
             out.join(name).display()
         ));
         Ok(())
-    }
-}
-
-fn refusals(diff: &Diff) -> impl Iterator<Item = Refusal> {
-    let impossible = diff.changes().filter(|change| change.class == Class::NotPossible);
-    let by_key = BTreeMap::from_iter(
-        impossible.map(|change| (&change.key, change.note.as_deref().unwrap_or_default())),
-    );
-    let keys = by_key.into_iter().map(|(key, remedy)| {
-        let [key, remedy] = [key, remedy].map(model::text::hidden::shown);
-        Refusal::new(
-            Reason::ChangeNotPossible,
-            format!("`{key}` cannot be changed in a running cluster"),
-            remedy,
-        )
-    });
-    let missing = diff.missing_from_file.iter().filter(|it| it.blocks_apply).map(|it| {
-        Refusal::new(
-            Reason::NodeMissingFromFile,
-            format!("{} is still part of the cluster, but is missing from the cluster file", it.name),
-            "restore its line. Delete a line only after `kindling node remove NODE`",
-        )
-    });
-    keys.chain(missing)
-}
-
-fn adds_key(change: &Change) -> bool {
-    let lists = change
-        .values()
-        .filter(|_| change.key == "encryption.keys")
-        .and_then(|(old, new)| old.as_array().zip(new.as_array()));
-    lists.is_some_and(|(old, new)| new.iter().any(|key| !old.contains(key)))
-}
-
-fn plan_of(launch: &Launch<'_>, diff: &Diff, pass: Option<Pass>) -> Result<Plan, CliError> {
-    let targets = diff
-        .nodes
-        .iter()
-        .map(|it| (it.name.clone(), Target { class: it.class, outage: it.outage, edit: it.edit.clone() }));
-    Ok(Plan {
-        follow_up: Some(follow_up(diff, pass)),
-        ..launch.plan(Work::Apply, targets.collect(), &diff.new_nodes)?
-    })
-}
-
-fn follow_up(diff: &Diff, pass: Option<Pass>) -> FollowUp {
-    let list = |value: &Value| serde_json::from_value::<Vec<String>>(value.clone()).unwrap_or_default();
-    let lists = |key: &str| {
-        diff.changes()
-            .find(|it| it.key == key)
-            .and_then(Change::values)
-            .map(|(from, to)| (list(from), list(to)))
-    };
-    let (dns, (old_addons, addons)) = (lists("network.dns"), lists("addons").unwrap_or_default());
-    FollowUp {
-        install_addons: addons.into_iter().filter(|name| !old_addons.contains(name)).collect(),
-        restart_dns: dns.is_some(),
-        rewrite_secrets: pass == Some(Pass::Rewrite)
-            || diff.changes().any(|it| it.key == "encryption.write_key"),
-        dns_forwarding: dns
-            .filter(|(old, new)| old.is_empty() != new.is_empty())
-            .map(|(old, _)| old.is_empty()),
     }
 }

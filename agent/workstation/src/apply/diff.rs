@@ -36,6 +36,8 @@ pub struct Diff {
     /// The nodes that could not be compared, by name.
     pub errors: BTreeMap<String, NodeError>,
     pub notes: Vec<String>,
+    /// The objects, mounts and files that the change would remove.
+    pub removals: BTreeSet<String>,
     /// The rollouts that precede the one with the complete configuration.
     pub passes: BTreeSet<Pass>,
 }
@@ -85,9 +87,10 @@ impl Diff {
     }
 
     pub fn add(&mut self, node: &Node, comparison: Comparison, live: Option<&objects::Node>) {
-        let Comparison { mut changes, class, outage, actions, notes, cluster, passes, joined: _ } =
+        let Comparison { mut changes, class, outage, actions, notes, cluster, passes, removals, joined: _ } =
             comparison;
         self.passes.extend(passes);
+        self.removals.extend(removals);
         let (edit, drift) = live.map(|live| node_edit::plan(node, live, &changes)).unwrap_or_default();
         let class = drift.iter().fold(class, |class, drift| class.max(drift.class));
         changes.extend(drift);
@@ -167,7 +170,8 @@ impl<'a> Comparer<'a> {
                 Ok(it) if it.joined && (!has_no_node || it.class == Class::NotPossible) => {
                     diff.add(node, it, live)
                 }
-                Ok(_) => diff.new_nodes.push(name),
+                Ok(it) if it.joined => drop(diff.errors.insert(name, NodeError::failed(node, "the node has joined, but the cluster has no Node for it", "run `kindling node status NODE`, and follow its remedy. If it reports no fault, run `kindling node restart kubelet NODE`"))),
+Ok(_) => diff.new_nodes.push(name),
                 Err(_) if has_moved => diff.add(node, address_change(address, node), None),
                 Err(error)
                     if error.is_unreachable()

@@ -6,7 +6,9 @@
 mod command;
 pub mod diff;
 mod direct;
+mod generation;
 mod node_edit;
+mod plan;
 pub mod show;
 
 pub use command::Flags;

@@ -4,11 +4,9 @@ use serde_json::Value;
 
 use crate::cluster_file::Node;
 use host::api::objects;
-use model::config::change::{Change, Class, NodeEdit};
+use model::config::change::{CONTROL_PLANE_TAINT, Change, Class, NodeEdit};
 use model::config::keys::{LABELS, TAINTS};
 use model::role::types::{RoleName, Taint};
-
-const CONTROL_PLANE_TAINT: &str = "node-role.kubernetes.io/control-plane:NoSchedule";
 
 /// Returns the edit that gives `live` the labels and taints of `node`, and any drift that `changes` does not explain.
 ///
@@ -48,6 +46,13 @@ pub fn plan(node: &Node, live: &objects::Node, changes: &[Change]) -> (NodeEdit,
     drifted.extend(lost.iter().map(|taint| format!("taint {taint}")));
     let class =
         if lost.iter().any(|taint| taint.effect == "NoExecute") { Class::Drain } else { Class::Reload };
+    if node.role == RoleName::ControlPlane && !live.is_control_plane() {
+        let NodeEdit { labels, add_taints, .. } =
+            NodeEdit::marking_control_plane(node.settings.taints.as_deref());
+        edit.labels.extend(labels);
+        edit.add_taints = add_taints.into_iter().filter(|taint| !is_set(taint)).collect();
+        drifted.push("the control plane role".into());
+    }
     (edit, (!drifted.is_empty()).then(|| Change::drift("Node object", class, drifted)))
 }
 
@@ -80,6 +85,8 @@ mod tests {
                 ..NodeSettings::default()
             },
         };
+        let mut live = live;
+        live["labels"][model::config::change::CONTROL_PLANE_LABEL] = "".into();
         let live = json!({ "metadata": { "name": "cp1", "uid": "1", "labels": live["labels"] }, "spec": { "taints": live["taints"] } });
         let changes = changes.iter().cloned().map(|(key, from, to)| Change {
             key: key.into(),

@@ -30,6 +30,9 @@ impl fmt::Display for Diff {
         if !self.cluster.is_empty() {
             block(f, "cluster:", &self.cluster)?;
         }
+        for removal in &self.removals {
+            writeln!(f, "remove: {}", shown(removal))?;
+        }
         for name in &self.new_nodes {
             writeln!(f, "{name}: new: in the cluster file, but has not joined the cluster")?;
         }

@@ -1,6 +1,7 @@
 //! Defines the workstation's commands, and runs the one that the command line selects.
 
 mod check;
+mod keys;
 mod plan;
 mod render;
 mod secrets;
@@ -35,9 +36,9 @@ pub enum Command {
         after_help = "Examples:\n  kindling new\n  kindling new prod --example stacked --age-recipients-file team.txt"
     )]
     New(secrets::NewOptions),
-    /// Renew, rotate or recover a cluster's secrets
+    /// Renew, rotate, fetch or recover a cluster's secrets
     #[command(
-        after_help = "Examples:\n  kindling secrets renew\n  kindling secrets recover --from seeds/cp1"
+        after_help = "Examples:\n  kindling secrets renew\n  kindling secrets fetch\n  kindling secrets recover --from seeds/cp1"
     )]
     Secrets {
         #[command(subcommand)]
@@ -71,8 +72,10 @@ pub enum Command {
         after_help = "Examples:\n  kindling reboot --cluster --dry-run\n  kindling reboot --role worker --workers 3"
     )]
     Reboot(Box<crate::upgrade::RebootOptions>),
-    /// Show, pause, resume or abort an upgrade, a configuration change or a rolling reboot
-    #[command(after_help = "Examples:\n  kindling rollout status\n  kindling rollout resume --skip w3")]
+    /// Show, pause, resume, abort or list upgrades, configuration changes and rolling reboots
+    #[command(
+        after_help = "Examples:\n  kindling rollout status\n  kindling rollout resume --skip w3\n  kindling rollout history"
+    )]
     Rollout(crate::upgrade::ControlOptions),
     /// Inspect, restart, reboot or remove nodes through the node API
     #[command(

@@ -1,22 +1,27 @@
 //! Implements `kindling render`.
 
+use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 
 use clap_complete::ArgValueCompleter;
 use time::OffsetDateTime;
 
+use super::keys::Fetched;
 use crate::cluster_file::{self, Cluster};
+use crate::directory::Lock;
+use crate::directory::seen::{self, Seen};
 use crate::endpoint::{self, Answer};
 use crate::files;
-use crate::flags::{Context, Inputs};
+use crate::flags::{Context, Inputs, load_inputs};
 use crate::help::shell;
+use crate::ledger::{self, adopt};
 use crate::secrets::{Expired, Secrets};
 use crate::seeds::hypervisor::{self, Target};
 use crate::seeds::{self, existing};
 use crate::token::{self, ApiAccess, REACH_THE_API, TokenError};
 use host::kube::KubeError;
 use model::error::{CliError, CliResult, Exit};
-use model::role::types::Timestamp;
+use model::role::types::{RoleName, Timestamp};
 use model::text::output::DRY_RUN;
 
 /// If set to 1, `render` behaves as with `--no-endpoint-check`.
@@ -26,9 +31,9 @@ const NO_ENDPOINT_CHECK_VARIABLE: &str = "KINDLING_NO_ENDPOINT_CHECK";
 pub struct RenderOptions {
     #[command(flatten)]
     inputs: Inputs,
-    /// The directory for the seeds, which contain secrets
-    #[arg(long, value_name = "DIRECTORY", default_value = "seeds")]
-    out: PathBuf,
+    /// The directory for the seeds, which contain secrets [default: seeds in the cluster directory]
+    #[arg(long, value_name = "DIRECTORY")]
+    out: Option<PathBuf>,
     /// Render only this node's seed, with a new bootstrap token if the cluster is running
     #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(shell::nodes))]
     node: Option<String>,
@@ -70,28 +75,41 @@ impl RenderOptions {
         let (check, access) = (self.identity_check(), self.access());
         // For a single node, the running cluster can supply the token.
         let expired = if self.node.is_some() { Expired::Token } else { Expired::Refused };
-        let (mut cluster, mut secrets) = self.inputs.load(cx, expired)?;
+        let (file, directory) = (self.inputs.secrets(cx)?, self.inputs.cluster_file.directory());
+        let default = || directory.seeds_to_write(self.inputs.secrets_file.is_given());
+        let out = &self.out.clone().unwrap_or_else(default);
+        let _lock = Lock::acquire(file.path())?;
+        let (mut cluster, mut secrets) = load_inputs(self.inputs.cluster_file.path(), &file, expired)?;
         cluster.rescue = self.rescue.then(|| OffsetDateTime::now_utc().unix_timestamp().unsigned_abs());
-        let node = self.node.as_deref().map(|name| cluster.named(name)).transpose()?;
+        let node = self.node.as_deref().map(|name| cluster.named(name).cloned()).transpose()?;
         // Report an unusable --server or --kubeconfig even if no request needs it.
         token::address(&cluster, &access)?;
         // Check the seeds first, so that a refused render creates no token.
-        check_seeds(&secrets, &self.out, check, self.dry_run)?;
-        let needs_token = node.filter(|node| node.role.runs_kubelet());
+        check_seeds(&secrets, out, check, self.dry_run)?;
+        let seen = Seen::read(&directory, &cluster.name);
+        if existing::check(out, &secrets.identity()).is_ok() {
+            let rendered = cluster.with_role(RoleName::ControlPlane).map(|it| &it.name);
+            let rendered = rendered.filter(|name| node.as_ref().is_none_or(|it| it.name == **name));
+            existing::check_keys(out, rendered, |key| {
+                secrets.components.encryption_keys.contains(key) || seen.retired.contains(&key.name())
+            })?;
+        }
+        let needs_token = node.as_ref().filter(|node| node.role.runs_kubelet());
         match needs_token {
             Some(node) if !self.dry_run => {
                 if let Some(created) = token_for(&cluster, &secrets, node, &access, check)? {
                     secrets = secrets.with_token(created.token, created.expires);
+                    self.follow_cluster(&mut cluster, &mut secrets, node, &seen, created.kubernetes)?;
                 }
             }
             _ => check_endpoint(&cluster, &secrets, &access, check)?,
         }
         if self.dry_run {
-            return self.preview(&cluster, &secrets, needs_token.is_some());
+            return self.preview(&cluster, &secrets, out, needs_token.is_some());
         }
         let written = match self.target {
-            Some(target) => hypervisor::all(&cluster, &secrets, &self.out, self.node.as_deref(), target)?,
-            None => seeds::all(&cluster, &secrets, &self.out, self.node.as_deref())?,
+            Some(target) => hypervisor::all(&cluster, &secrets, out, self.node.as_deref(), target)?,
+            None => seeds::all(&cluster, &secrets, out, self.node.as_deref())?,
         };
         for file in &written {
             println!("{} {}", if file.changed { "wrote    " } else { "unchanged" }, file.path.display());
@@ -102,6 +120,51 @@ impl RenderOptions {
             );
         }
         Ok(Exit::Done)
+    }
+
+    /// Gives the seed of a node that joins a running cluster what the files may lack. Changes neither file.
+    fn follow_cluster(
+        &self,
+        cluster: &mut Cluster,
+        secrets: &mut Secrets,
+        node: &cluster_file::Node,
+        seen: &Seen,
+        running: Option<model::role::types::KubernetesVersion>,
+    ) -> Result<(), CliError> {
+        if let Some(version) =
+            running.filter(|it| *it != cluster.kubernetes && it.minor.abs_diff(cluster.kubernetes.minor) <= 1)
+        {
+            println!(
+                "note      the seed has the cluster's Kubernetes version, {version}, instead of {}",
+                cluster.kubernetes
+            );
+            cluster.kubernetes = version;
+        }
+        // Behind a forwarded port, the nodes' addresses belong to another network.
+        let is_forwarded = token::address(cluster, &self.access())?
+            .to_socket_addrs()
+            .is_ok_and(|mut all| all.any(|it| it.ip().is_loopback()));
+        let Some(Fetched { ledger, .. }) =
+            (!is_forwarded).then(|| Fetched::from(cluster, secrets).ok()).flatten()
+        else {
+            return Ok(());
+        };
+        if let Some(api) = &mut secrets.node_api {
+            adopt::operators(api, &ledger)?;
+        }
+        let summary = ledger.summary(Default::default());
+        let is_outdated =
+            seen.is_outdated(&summary, seen::digest(self.inputs.cluster_file.path()).as_deref());
+        if let Some(current) = summary.current().filter(|_| is_outdated && !self.rescue) {
+            println!(
+                "note      the cluster file may be outdated, so the node gets the cluster-wide settings of {}",
+                ledger::describe(current)
+            );
+            if node.role == RoleName::Worker {
+                adopt::worker_settings(cluster, secrets, &ledger);
+            }
+        }
+        Ok(())
     }
 
     fn identity_check(&self) -> IdentityCheck {
@@ -121,9 +184,9 @@ impl RenderOptions {
         server.or(self.kubeconfig.clone().map(ApiAccess::Kubeconfig)).unwrap_or_default()
     }
 
-    fn preview(&self, cluster: &Cluster, secrets: &Secrets, needs_token: bool) -> CliResult {
+    fn preview(&self, cluster: &Cluster, secrets: &Secrets, out: &Path, needs_token: bool) -> CliResult {
         let describe = |output: &seeds::Output| {
-            let path = self.out.join(&output.path);
+            let path = out.join(&output.path);
             let is_unchanged = files::holds(&path, &output.bytes, output.mode());
             format!("{} {}", if is_unchanged { "unchanged  " } else { "would write" }, path.display())
         };

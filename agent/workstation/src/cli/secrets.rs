@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use clap::builder::PossibleValuesParser;
 use time::OffsetDateTime;
 
-use crate::flags::{Context, SecretsFlags};
+use super::keys::{DestroyOptions, FetchOptions, Fetched};
+use crate::directory::SECRETS_FILE;
+use crate::directory::seen::Seen;
+use crate::flags::{ClusterFile, Context, SecretsFlags};
 use crate::secrets::node_api::NodeApiSecrets;
 use crate::secrets::sealed::{self, SecretsFile};
 use crate::secrets::{Expired, Secrets, new, recover};
@@ -56,9 +59,13 @@ pub enum SecretsCommand {
     Rotate(ChangeOptions),
     /// Add a new key for encrypting Secrets at rest; the previous keys stay, for earlier snapshots
     RotateEncryptionKey(ChangeOptions),
+    /// Add the encryption keys, operators, revocations and passwords that the cluster has and the secrets file lacks
+    Fetch(FetchOptions),
+    /// Permanently remove a retired encryption key from the cluster and from the secrets file
+    DestroyEncryptionKey(DestroyOptions),
     /// Add the keys of the node API to a secrets file from an earlier release
     AddNodeApi(ChangeOptions),
-    /// Recreate a lost secrets.toml from the seed of a control plane node
+    /// Recreate a lost secrets.toml from the seed of a control plane node, and from the running cluster
     Recover(RecoverOptions),
 }
 
@@ -73,12 +80,17 @@ pub struct ChangeOptions {
 
 #[derive(clap::Args)]
 pub struct RecoverOptions {
-    /// The seeds directory, one control plane seed (its directory or one of its files), or a copy of kubeadm's PKI directory
-    #[arg(long, value_name = "PATH", default_value = "seeds")]
-    from: PathBuf,
-    /// The file to create; an existing file is never overwritten
-    #[arg(long, value_name = "FILE", default_value = "secrets.toml")]
-    secrets: PathBuf,
+    /// The seeds directory, one control plane seed (its directory or one of its files), or a copy of kubeadm's PKI directory [default: seeds in the cluster directory]
+    #[arg(long, value_name = "PATH")]
+    from: Option<PathBuf>,
+    /// The file to create; an existing file is never overwritten [default: secrets.toml in the cluster directory]
+    #[arg(long, value_name = "FILE")]
+    secrets: Option<PathBuf>,
+    #[command(flatten)]
+    cluster_file: ClusterFile,
+    /// Contact no node; the file then lacks the keys and operators that were added after the seeds were rendered
+    #[arg(long)]
+    offline: bool,
     #[command(flatten)]
     recipients: Recipients,
     /// Check that the secrets can be recovered; change nothing
@@ -100,7 +112,7 @@ impl NewOptions {
 
     pub fn run(self, cx: &Context) -> CliResult {
         if self.renew {
-            return renew(&cx.secrets(&self.directory.join("secrets.toml")), self.dry_run);
+            return renew(&cx.secrets(&self.directory.join(SECRETS_FILE)), self.dry_run);
         }
         let (example, now) = (self.example.as_deref(), OffsetDateTime::now_utc());
         let paths = new::create_for(&self.directory, example, self.recipients.read()?, now, self.dry_run)?;
@@ -124,6 +136,8 @@ impl SecretsCommand {
             Self::RotateEncryptionKey(options) => {
                 rotate_encryption_key(&options.secrets_file.file(cx), options.dry_run)
             }
+            Self::Fetch(options) => options.run(cx),
+            Self::DestroyEncryptionKey(options) => options.run(cx),
             Self::Recover(options) => options.run(),
         }
     }
@@ -193,8 +207,36 @@ fn rotate_encryption_key(secrets: &SecretsFile, dry_run: bool) -> CliResult {
 
 impl RecoverOptions {
     fn run(self) -> CliResult {
-        let now = OffsetDateTime::now_utc();
-        let path = recover::recover(&self.from, &self.secrets, self.recipients.read()?, now, self.dry_run)?;
+        let (now, directory) = (OffsetDateTime::now_utc(), self.cluster_file.directory());
+        let from = &self.from.clone().unwrap_or_else(|| directory.seeds());
+        let path = self.secrets.clone().unwrap_or_else(|| directory.secrets());
+        let mut fetched = Err("no node was contacted".to_owned());
+        let path =
+            recover::recover_with(from, &path, self.recipients.read()?, now, self.dry_run, |secrets| {
+                let Some(cluster) =
+                    (!self.offline).then(|| self.cluster_file.load_optional().ok()).flatten().flatten()
+                else {
+                    return Ok(());
+                };
+                match Fetched::from(&cluster, secrets) {
+                    Ok(found) => {
+                        fetched = Ok((found.add_to(secrets, &cluster, true)?, found.ledger, cluster.name))
+                    }
+                    Err(error) => fetched = Err(error.cause()),
+                }
+                Ok(())
+            })?;
+        match fetched {
+            Ok((changes, ledger, cluster)) => {
+                changes.iter().for_each(|change| println!("from the cluster: {change}"));
+                if !self.dry_run {
+                    Seen::read(&directory, &cluster).record_retired(ledger.retired.union(&ledger.destroyed));
+                }
+            }
+            Err(why) => eprintln!(
+                "kindling: warning: the file may lack keys and operators that are newer than the seeds: {why}\n  remedy: if the cluster exists, run `kindling secrets fetch` when a control plane node is reachable"
+            ),
+        }
         if self.dry_run {
             return would("write", &[&path]);
         }
@@ -203,7 +245,7 @@ impl RecoverOptions {
              generated a new bootstrap token and a new admin certificate\n\
              next: back up the file, then run `kindling check --secrets {0}` to find missing passwords",
             path.display(),
-            self.from.display()
+            from.display()
         );
         Ok(Exit::Done)
     }

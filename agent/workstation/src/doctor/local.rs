@@ -35,7 +35,7 @@ pub fn checks() -> Vec<Check> {
                 .map(|()| "dnsmasq is installed, for workers that use DHCP"),
         ),
         check("up.driver", State::Error, chosen.map(|driver| format!("the default driver is {driver}"))),
-        Check::disk("up.disk", ".kindling".as_ref(), STATE_GIB, "--state"),
+        Check::disk("up.disk", crate::directory::LOCAL_STATE.as_ref(), STATE_GIB, "--state"),
         Check::new(
             "up.memory",
             if memory >= MEMORY_MIB { State::Ok } else { State::Warning },

@@ -75,7 +75,7 @@ fn named_file(words: Vec<std::ffi::OsString>) -> PathBuf {
             return file.into();
         }
     }
-    "cluster.toml".into()
+    crate::directory::CLUSTER_FILE.into()
 }
 
 /// The keys that `kindling explain` knows.

@@ -59,6 +59,16 @@ pub const SNAPSHOTS: Table = Table(
         ("PRE-UPGRADE", "pre_upgrade"),
     ],
 );
+pub const OPERATIONS: Table = Table(
+    View::Operations,
+    &[
+        ("ID", "id"),
+        ("OPERATION", "operation"),
+        ("OPERATOR", "operator"),
+        ("SECONDS", "seconds"),
+        ("PROGRESS", "message"),
+    ],
+);
 const CERTS: Table =
     Table(View::Certs, &[("CERTIFICATE", "path"), ("EXPIRES", "ends"), ("RENEWER", "renewer")]);
 

@@ -5,6 +5,7 @@ pub mod etcd;
 mod inspect;
 mod lifecycle;
 mod logs;
+mod operations;
 mod rolling;
 
 use std::time::Duration;
@@ -70,6 +71,10 @@ enum Command {
     Snapshots(Selector),
     /// Print the Prometheus metrics
     Metrics(Selector),
+    /// List the operations that are running, such as a restore or a drain
+    Operations(Selector),
+    /// Cancel a running operation
+    Cancel(operations::Cancel),
     /// Restart a service or a control plane component
     Restart {
         /// The service
@@ -151,6 +156,8 @@ impl Options {
             Command::Network(selector) => view.network(&selector),
             Command::Snapshots(selector) => view.table(&selector, &inspect::SNAPSHOTS),
             Command::Metrics(selector) => view.metrics(&selector),
+            Command::Operations(selector) => view.table(&selector, &inspect::OPERATIONS),
+            Command::Cancel(cancel) => cancel.run(fleet, json),
             Command::Restart { service, change, force } => {
                 simply(change, Operation::Restart { service, force })
             }

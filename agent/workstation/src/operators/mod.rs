@@ -1,26 +1,19 @@
 //! Implements `kindling operator`, which issues and revokes named credentials.
 
-mod rbac;
+mod registry;
 
-use std::fs::{File, TryLockError};
 use std::path::PathBuf;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
-use crate::cluster_file::Cluster;
+use crate::files;
 use crate::flags::{Context, Inputs};
-use crate::remote::Fleet;
 use crate::remote::results::{self, row, successes};
 use crate::secrets::kubeconfig::kubeconfig_for;
-use crate::secrets::node_api::{ADMIN, Issued, NodeApiSecrets};
-use crate::secrets::sealed::SecretsFile;
-use crate::secrets::{Expired, Secrets, new};
-use crate::{files, survey};
-use host::api::kubeconfig::Kubeconfig;
-use host::atomic::folder_of;
-use host::kube::{Kube, KubeError};
+use crate::secrets::node_api::Issued;
+use host::api::operators as rbac;
 use model::error::{CliError, CliResult, Exit};
 use model::node_api::Id;
 use model::node_api::call::Call;
@@ -29,6 +22,7 @@ use model::pki::{self, Leaf};
 use model::role::types::DnsName;
 use model::text::output::DRY_RUN;
 use model::text::table;
+use registry::Registry;
 
 const KUBECONFIG_VALIDITY: time::Duration = time::Duration::days(365);
 
@@ -36,11 +30,11 @@ const KUBECONFIG_VALIDITY: time::Duration = time::Duration::days(365);
 pub enum Command {
     /// Write a credential for the node API and a kubeconfig; for an existing name, renew the kubeconfig
     Add(Add),
-    /// List the issued credentials
+    /// List the credentials that the secrets file or the cluster has
     List(Common),
     /// Revoke a credential on all nodes, and remove its permissions in Kubernetes
     Revoke(Revoke),
-    /// Repeat all revocations, for nodes that were unreachable and after a restore
+    /// Send the file's operators and revocations to all nodes now, and restore missing bindings
     Sync {
         #[command(flatten)]
         common: Common,
@@ -69,9 +63,9 @@ pub struct Add {
     /// The ClusterRole for the kubeconfig, or none [default for a new name: view for a viewer, cluster-admin for an admin]
     #[arg(long, value_name = "NAME")]
     cluster_role: Option<String>,
-    /// The directory for NAME.pem and NAME.conf
-    #[arg(long, value_name = "DIRECTORY", default_value = "operators")]
-    out: PathBuf,
+    /// The directory for NAME.pem and NAME.conf [default: operators in the cluster directory]
+    #[arg(long, value_name = "DIRECTORY")]
+    out: Option<PathBuf>,
     #[command(flatten)]
     common: Common,
     /// Print the files that would be written; change nothing
@@ -94,16 +88,6 @@ pub struct Revoke {
     dry_run: bool,
 }
 
-/// The loaded input files.
-struct Registry {
-    cluster: Cluster,
-    secrets: Secrets,
-    api: NodeApiSecrets,
-    file: SecretsFile,
-    _lock: Option<File>,
-    json: bool,
-}
-
 impl Command {
     pub fn run(self, cx: &Context) -> CliResult {
         match self {
@@ -116,43 +100,6 @@ impl Command {
 }
 
 impl Registry {
-    fn load(cx: &Context, common: &Common) -> Result<Self, CliError> {
-        let file = common.inputs.secrets_file.file(cx);
-        // The file is replaced on each change, so its directory is locked. Some file systems cannot lock a directory.
-        let lock = File::open(folder_of(file.path())).ok();
-        if lock.as_ref().is_some_and(|it| matches!(it.try_lock(), Err(TryLockError::WouldBlock))) {
-            return Err(CliError::new(
-                Exit::Failed,
-                "another command is changing the credentials",
-                "wait for it to finish, then retry",
-            ));
-        }
-        let (cluster, secrets) = common.inputs.load(cx, Expired::All)?;
-        let api = secrets.node_api.clone().ok_or_else(|| {
-            files::problem(
-                file.path(),
-                "the file has no keys for the node API",
-                "run `kindling secrets add-node-api`",
-            )
-        })?;
-        Ok(Self { cluster, secrets, api, file, json: common.json, _lock: lock })
-    }
-
-    fn save(&self) -> Result<(), CliError> {
-        Ok(new::change(&self.file, OffsetDateTime::now_utc(), false, |old| {
-            Ok(Secrets { node_api: Some(self.api.clone()), ..old })
-        })?)
-    }
-
-    /// Connects with a new admin certificate, so that an expired one cannot prevent a revocation.
-    fn kubernetes(&self) -> Result<Kube, KubeError> {
-        let admin = pki::admin(&self.secrets.ca, OffsetDateTime::now_utc())
-            .map_err(|error| KubeError::Client(error.to_string()))?;
-        let config = Kubeconfig::parse(kubeconfig_for(&self.cluster, &self.secrets, ADMIN, &admin).expose())
-            .expect("a rendered kubeconfig is valid");
-        survey::reach(&config, Some(&self.cluster)).map(|(kube, ..)| kube)
-    }
-
     fn issue(&mut self, name: DnsName, role: Access) -> Result<Operator, CliError> {
         let operator = Operator { name, role, id: Id::random()? };
         self.api.credentials.push(Issued { operator: operator.clone(), revoked: false });
@@ -183,7 +130,11 @@ impl Registry {
     }
 
     fn add(mut self, options: &Add) -> CliResult {
-        let Add { name, role, out, .. } = options;
+        let Add { name, role, .. } = options;
+        let out = &options
+            .out
+            .clone()
+            .unwrap_or_else(|| options.common.inputs.cluster_file.directory().operators());
         let existing = self.api.active(name.as_str()).cloned();
         if let Some(existing) = existing.as_ref().filter(|it| it.role != *role) {
             let cause = format!("{name} already has a credential with the role {}", existing.role.name());
@@ -209,7 +160,9 @@ impl Registry {
         let operator = existing.map_or_else(|| self.issue(name.clone(), *role), Ok)?;
         // Record the credential before it exists, so that it can always be revoked.
         self.save()?;
-        let user = rbac::user_name(&operator);
+        let cluster_role = binding.map(|it| Some(it).filter(|it| *it != "none"));
+        let shared = self.share(cluster_role.map(|it| (&operator, it)));
+        let user = rbac::user_name(&operator.name, &operator.id);
         let leaf = Leaf {
             common_name: &user,
             organization: None,
@@ -226,7 +179,10 @@ impl Registry {
         )?;
         let mut text = format!("wrote {paths}\nthe Kubernetes user is {user}");
         if let Some(cluster_role) = binding {
-            self.kubernetes().and_then(|kube| rbac::bind(&kube, &operator, Some(cluster_role).filter(|it| *it != "none"))).map_err(|error| {
+            let wanted = Some(cluster_role).filter(|it| *it != "none");
+            // The control plane nodes would restore a binding that their ledger still lists.
+            let shared = shared.or_else(|error| if wanted.is_some() { Ok(()) } else { Err(error) });
+            shared.and_then(|()| self.kubernetes().and_then(|kube| rbac::bind(&kube, &user, wanted, false)).map_err(|it| it.to_string())).map_err(|error| {
                 let remedy = format!("the node credential already works. When the Kubernetes API responds, repeat the command with --cluster-role {cluster_role}");
                 CliError::new(Exit::Failed, format!("wrote {paths}, but cannot bind the ClusterRole: {error}"), remedy)
             })?;
@@ -237,13 +193,18 @@ impl Registry {
     }
 
     fn revoke(mut self, Revoke { name, id, dry_run, .. }: Revoke) -> CliResult {
+        // Two copies of the secrets file may each have issued a credential with this name.
         let named =
-            self.api.credentials.iter().rfind(|it| Some(it.operator.name.as_str()) == name.as_deref());
-        let id = id.or(named.map(|it| it.operator.id.clone())).ok_or_else(|| {
+            self.api.credentials.iter().filter(|it| Some(it.operator.name.as_str()) == name.as_deref());
+        let ids = Vec::from_iter(named.map(|it| it.operator.id.clone()).chain(id));
+        if ids.is_empty() {
             let cause = format!("the secrets file lists no operator {}", name.unwrap_or_default());
-            CliError::new(Exit::Config, cause, "choose a name from `kindling operator list`")
-        })?;
-        let has_new_admin = self.api.revoke(id)?;
+            return Err(CliError::new(Exit::Config, cause, "choose a name from `kindling operator list`"));
+        }
+        let mut has_new_admin = false;
+        for id in ids {
+            has_new_admin |= self.api.revoke(id)?;
+        }
         if !dry_run {
             self.save()?;
             if has_new_admin {
@@ -256,8 +217,7 @@ impl Registry {
     }
 
     fn sync(&self, dry_run: bool) -> CliResult {
-        const REMEDY: &str =
-            "the revoked credentials still work there. Run `kindling operator sync` when it responds";
+        const REMEDY: &str = "the revoked credentials work there until it is back in contact with the cluster. To confirm that, run `kindling operator sync` when it responds";
         let revoked = self.api.revoked();
         if dry_run {
             let text = format!(
@@ -267,13 +227,9 @@ impl Registry {
             );
             return Ok(self.print(json!({ "dry_run": true, "revoked": revoked }), &text));
         }
-        let owner = Operator {
-            name: Access::Owner.name().parse().expect("the name is valid"),
-            role: Access::Owner,
-            id: Id::random()?,
-        };
-        let fleet = Fleet::new(self.cluster.clone(), &self.api.authority()?.credential(&owner)?)
-            .expect("a new credential is valid");
+        // Each node that is unreachable here has an error in `results`.
+        let _ = self.share(None);
+        let fleet = &self.owner.fleet;
         let mut results =
             fleet.each(&fleet.all(), |node| fleet.call::<Value>(node, &Call::Revoke(revoked.clone())));
         results
@@ -281,13 +237,9 @@ impl Registry {
             .filter_map(|(_, it)| it.as_mut().err())
             .filter(|it| it.is_unreachable())
             .for_each(|it| it.remedy = REMEDY.into());
-        let unbound = self.kubernetes().and_then(|kube| rbac::unbind(&kube, &|id| revoked.contains(id)));
+        let unbound = self.kubernetes().and_then(|kube| self.update_bindings(&kube));
         let exit = results::print(&results, self.json, || {
-            let bindings: String = unbound
-                .iter()
-                .flatten()
-                .map(|name| format!("removed a revoked user from {name}\n"))
-                .collect();
+            let bindings: String = unbound.iter().flatten().map(|line| format!("{line}\n")).collect();
             format!(
                 "{} of {} nodes refuse the {} revoked credential(s)\n{bindings}",
                 successes(&results).count(),

@@ -45,6 +45,11 @@ impl NodeError {
         Self::new(node, Cause::Failed, cause, remedy)
     }
 
+    /// Whether an operator or a later repair has cancelled the operation.
+    pub fn is_cancelled(&self) -> bool {
+        self.cause.starts_with(model::node_api::operation::CANCELLED)
+    }
+
     pub fn is_unreachable(&self) -> bool {
         self.reason == Cause::Unreachable
     }

@@ -1,6 +1,6 @@
 //! The flags that select a credential and nodes.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap_complete::ArgValueCompleter;
 
@@ -9,7 +9,6 @@ use crate::cluster_file::{self, Cluster, Node};
 use crate::files;
 use crate::flags::ClusterFile;
 use crate::help::shell;
-use crate::seeds::node_api::CREDENTIAL;
 use model::error::{CliError, Exit};
 use model::role::types::Secret;
 
@@ -17,7 +16,7 @@ const CREDENTIAL_REMEDY: &str = "pass a credential from `kindling operator add` 
 
 #[derive(Debug, clap::Args)]
 pub struct CredentialFlag {
-    /// The credential for the node API [default: seeds/admin.pem in the cluster file's directory]
+    /// The credential for the node API [default: seeds/admin.pem in the cluster directory]
     #[arg(long, value_name = "FILE", global = true)]
     credential: Option<PathBuf>,
 }
@@ -28,9 +27,7 @@ impl CredentialFlag {
     }
 
     fn path(&self, file: &ClusterFile) -> PathBuf {
-        self.credential
-            .clone()
-            .unwrap_or_else(|| file.path().with_file_name(Path::new("seeds").join(CREDENTIAL)))
+        self.credential.clone().unwrap_or_else(|| file.directory().credential())
     }
 
     /// Whether a command that also works without the node API should use it.
@@ -53,7 +50,7 @@ impl CredentialFlag {
 #[derive(Debug, clap::Args)]
 pub struct FleetAccess {
     #[command(flatten)]
-    file: ClusterFile,
+    pub file: ClusterFile,
     #[command(flatten)]
     credential: CredentialFlag,
 }
@@ -61,6 +58,10 @@ pub struct FleetAccess {
 impl FleetAccess {
     pub fn is_given(&self) -> bool {
         self.file.is_given() || self.credential.is_given()
+    }
+
+    pub fn is_available(&self) -> bool {
+        self.credential.is_available(&self.file)
     }
 
     pub fn connect(&self) -> Result<Fleet, CliError> {

@@ -74,8 +74,7 @@ impl<'f> Runner<'f> {
     }
 
     fn follow(&self, node: &Node, request: OperationRequest, report: &dyn Fn(&str)) -> Result<(), NodeError> {
-        const MAY_CONTINUE: &str =
-            "the operation may still be running: follow it with `kindling node logs NODE --follow`";
+        const MAY_CONTINUE: &str = "the operation may still be running: `kindling node operations NODE` lists it, and `kindling node logs NODE --follow` shows its progress";
         let lost = |error: NodeError| {
             if error.is_unreachable() {
                 NodeError::new(node, error.reason, error.cause, MAY_CONTINUE)

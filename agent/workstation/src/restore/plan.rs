@@ -5,6 +5,7 @@ use crate::remote::NodeError;
 use crate::remote::health::Health;
 use crate::remote::results::successes;
 use model::error::{CliError, Exit};
+use model::node_api::operation::{Operation, SnapshotSource};
 use model::node_api::views::NodeStatus;
 use model::role::types::RoleName;
 use model::text::output::short_list;
@@ -72,6 +73,16 @@ impl<'n> Plan<'n> {
             other_unreachable,
             has_revocations: successes(health).any(|(_, status)| !status.revoked.is_empty()),
         })
+    }
+
+    pub fn operation(&self, snapshot: SnapshotSource) -> Operation {
+        let is_follower = |node: &&&Node| {
+            node.role == RoleName::Etcd || self.followers.iter().any(|it| it.name == node.name)
+        };
+        Operation::Restore {
+            snapshot,
+            fenced: self.members.iter().filter(is_follower).map(|node| node.address.ip()).collect(),
+        }
     }
 
     pub fn describe(&self) -> Vec<String> {

@@ -1,9 +1,12 @@
 //! Finds the snapshot that the operator has specified, and uploads it to the node that restores it.
 
+use model::node_api::operation::SnapshotSource;
+use model::role::encryption::Encryption;
 use std::cmp::Reverse;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use serde::de::IgnoredAny;
@@ -29,18 +32,23 @@ const MAX_REVISION_LAG: u64 = 100;
 const SOURCES: &str =
     "pass a snapshot file or directory, a node's snapshot as NODE:NAME or NODE:latest, or s3://BUCKET";
 
-enum Location {
+#[derive(Clone)]
+enum Location<'f> {
     File(PathBuf),
     Object(String),
+    /// A file of the snapshot with this name on another node.
+    Node(&'f Node, String),
+    /// An encryption configuration with keys from the secrets file.
+    Keys(Secret),
 }
 
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub struct Source<'f> {
     /// The node that has the snapshot, and the snapshot's name there.
     pub stored: Option<(&'f Node, String)>,
     /// The files to upload, each with its name in a snapshot directory.
-    files: Vec<(&'static str, Location)>,
-    bucket: Option<Reader>,
+    files: Vec<(&'static str, Location<'f>)>,
+    bucket: Option<Rc<Reader>>,
 }
 
 fn invalid(cause: String, remedy: &str) -> CliError {
@@ -55,18 +63,27 @@ impl<'f> Source<'f> {
         secrets: &SecretsFile,
     ) -> Result<Self, CliError> {
         let text = argument.to_string_lossy();
-        let mut source = match (text.strip_prefix("s3://"), text.split_once(':')) {
+        let source = match (text.strip_prefix("s3://"), text.split_once(':')) {
             (Some(path), _) => Self::in_bucket(fleet, path, secrets)?,
             (None, Some((node, name))) if !argument.exists() && !node.contains('/') => {
                 Self::on_node(fleet, fleet.cluster.named(node)?, name)?
             }
             _ => Self::local(argument),
         };
+        source.with_keys(keys)
+    }
+
+    /// Finds a snapshot on this workstation.
+    pub fn find_local(path: &Path, keys: Option<&Path>) -> Result<Self, CliError> {
+        Self::local(path).with_keys(keys)
+    }
+
+    fn with_keys(mut self, keys: Option<&Path>) -> Result<Self, CliError> {
         if let Some(keys) = keys {
-            source.files.retain(|(name, _)| *name != SNAPSHOT_KEYS);
-            source.files.push((SNAPSHOT_KEYS, Location::File(keys.into())));
+            self.files.retain(|(name, _)| *name != SNAPSHOT_KEYS);
+            self.files.push((SNAPSHOT_KEYS, Location::File(keys.into())));
         }
-        for (name, location) in &source.files {
+        for (name, location) in &self.files {
             if let Location::File(path) = location
                 && !path.metadata().is_ok_and(|it| it.is_file() && it.len() > 0)
             {
@@ -77,7 +94,45 @@ impl<'f> Source<'f> {
                 ));
             }
         }
-        Ok(source)
+        Ok(self)
+    }
+
+    pub fn stored(node: &'f Node, name: String) -> Self {
+        Self { stored: Some((node, name)), ..Self::default() }
+    }
+
+    /// Returns the path of one of the snapshot's files, if that file is on this workstation.
+    pub fn path_of(&self, file: &str) -> Option<&Path> {
+        self.files.iter().find_map(|(name, location)| match location {
+            Location::File(path) if *name == file => Some(path.as_path()),
+            _ => None,
+        })
+    }
+
+    /// Adds keys to the upload, unless the snapshot comes with an encryption configuration.
+    pub fn supply(&mut self, keys: &Encryption) {
+        if let Some(file) = keys.file().filter(|_| self.files.iter().all(|(name, _)| *name != SNAPSHOT_KEYS))
+        {
+            self.files.push((SNAPSHOT_KEYS, Location::Keys(Secret::new(file.content))));
+        }
+    }
+
+    /// Returns the source for a control plane node that checks the snapshot of an external etcd. Its API server will never
+    /// get an encryption configuration that comes with the snapshot.
+    pub fn for_external_etcd(&self) -> Self {
+        let mut files = self.files.clone();
+        files.retain(|(name, location)| *name != SNAPSHOT_KEYS || matches!(location, Location::Keys(_)));
+        if let Some((node, name)) = &self.stored {
+            files.extend(
+                [SNAPSHOT_RECORD, SNAPSHOT_DATA].map(|file| (file, Location::Node(node, name.clone()))),
+            );
+        }
+        Self { stored: None, files, bucket: self.bucket.clone() }
+    }
+
+    /// Tells the node where to find the snapshot after [`Self::upload`].
+    pub fn on_the_node(&self, upload: &Id) -> SnapshotSource {
+        SnapshotSource { stored: self.stored.as_ref().map(|(_, name)| name.clone()), upload: upload.clone() }
     }
 
     fn local(path: &Path) -> Self {
@@ -95,7 +150,7 @@ impl<'f> Source<'f> {
     }
 
     fn on_node(fleet: &Fleet, node: &'f Node, name: &str) -> Result<Self, NodeError> {
-        Ok(Self { stored: Some((node, find_snapshot(fleet, node, name)?.name)), ..Self::default() })
+        Ok(Self::stored(node, find_snapshot(fleet, node, name)?.name))
     }
 
     /// Selects the newest complete snapshot below `path`, which is `BUCKET` or `BUCKET/PREFIX`.
@@ -148,7 +203,7 @@ impl<'f> Source<'f> {
         Ok(Self {
             stored: None,
             files: files.map(|(file, object)| (file, Location::Object(object))).collect(),
-            bucket: Some(bucket),
+            bucket: Some(Rc::new(bucket)),
         })
     }
 
@@ -157,6 +212,8 @@ impl<'f> Source<'f> {
             let name = match location {
                 Location::File(path) => path.display().to_string(),
                 Location::Object(object) => format!("the S3 object {object}"),
+                Location::Node(from, name) => format!("{file} of {}:{name}", from.name),
+                Location::Keys(_) => "the encryption keys that only the secrets file has".into(),
             };
             // The error of an S3 download could quote the signed URL.
             let unreadable = |error: std::io::Error| {
@@ -168,6 +225,10 @@ impl<'f> Source<'f> {
             };
             let mut reader: Box<dyn Read> = match location {
                 Location::File(path) => Box::new(File::open(path).map_err(unreadable)?),
+                Location::Node(from, name) => {
+                    Box::new(runner.fleet.send(from, &Call::Download { snapshot: name.clone(), file })?)
+                }
+                Location::Keys(text) => Box::new(text.expose().as_bytes()),
                 Location::Object(object) => {
                     Box::new(self.bucket.as_ref().expect("an object has a bucket").open(object)?)
                 }

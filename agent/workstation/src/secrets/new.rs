@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use time::OffsetDateTime;
 
+use crate::directory::{CLUSTER_FILE, Lock, SEALED_SECRETS_FILE, SECRETS_FILE, SEEDS};
 use crate::files::{self, FileError};
 use crate::help;
 use crate::secrets::sealed::SecretsFile;
@@ -86,10 +87,10 @@ pub fn create_for(
         .iter()
         .find(|(known, _)| *known == name)
         .ok_or_else(|| NewError::NoSuchExample { name: name.to_owned() })?;
-    let cluster = folder.join("cluster.toml");
-    let [plain, sealed] = ["secrets.toml", "secrets.toml.age"].map(|name| folder.join(name));
+    let cluster = folder.join(CLUSTER_FILE);
+    let [plain, sealed] = [SECRETS_FILE, SEALED_SECRETS_FILE].map(|name| folder.join(name));
     let remedy = "choose another directory; to renew only the bootstrap token and the admin certificate, run `kindling secrets renew`";
-    let seeds = folder.join("seeds");
+    let seeds = folder.join(SEEDS);
     let has_secrets = plain.exists() || sealed.exists();
     if !has_secrets && !existing::read_all(&seeds).is_ok_and(|files| files.is_empty()) {
         return Err(NewError::ExistingSeeds { path: seeds });
@@ -135,13 +136,14 @@ pub fn rotate(secrets: &SecretsFile, now: OffsetDateTime, dry_run: bool) -> Resu
     change(secrets, now, dry_run, |old| old.rotated(now))
 }
 
-/// Rewrites a secrets file, encrypted as before.
+/// Rewrites a secrets file, encrypted as before. `change` gets the content that the file has under the lock.
 pub fn change(
     secrets: &SecretsFile,
     now: OffsetDateTime,
     dry_run: bool,
     change: impl FnOnce(Secrets) -> Result<Secrets, PkiError>,
 ) -> Result<(), NewError> {
+    let _lock = Lock::acquire(secrets.path())?;
     let (old, _) = Secrets::load_with(secrets, None, now, Expired::All).map_err(Box::new)?;
     if secrets.is_sealed() == old.recipients.is_empty() {
         return Err(NewError::Recipients { path: secrets.path().to_path_buf() });

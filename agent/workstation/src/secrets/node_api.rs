@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use aws_lc_rs::hmac;
 use serde::Serialize;
 
 use super::RESTORE_FILE;
-use host::download::hex;
+use model::ledger::UNKNOWN_OPERATOR;
 use model::node_api::Id;
-use model::node_api::authority::Authority;
+use model::node_api::authority::{Authority, secret_of};
 use model::node_api::operator::{Access, Operator};
 use model::pki::PkiError;
 use model::role::types::{PrivateKey, Secret, read_password};
@@ -35,17 +34,12 @@ impl NodeApiSecrets {
     /// Derives the initial secrets from the key of the Kubernetes CA, whose holder already controls every node. A recovered
     /// secrets file, or a backup from before the node API, therefore leads to the CA that the nodes trust.
     pub fn initial(ca_key: &PrivateKey) -> Self {
-        let key =
-            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, ca_key.expose().as_bytes()), b"kindling node API");
         let admin = Operator {
             name: ADMIN.parse().expect("the name is valid"),
             role: Access::Admin,
             id: "0000000000".parse().expect("the ID is valid"),
         };
-        Self {
-            key: Secret::new(hex(key.as_ref())),
-            credentials: vec![Issued { operator: admin, revoked: false }],
-        }
+        Self { key: secret_of(ca_key), credentials: vec![Issued { operator: admin, revoked: false }] }
     }
 
     pub fn authority(&self) -> Result<Authority, PkiError> {
@@ -73,7 +67,7 @@ impl NodeApiSecrets {
             Some(issued) => issued.revoked = true,
             None => self
                 .credentials
-                .push(Issued { operator: operator("unknown", Access::Viewer, id), revoked: true }),
+                .push(Issued { operator: operator(UNKNOWN_OPERATOR, Access::Viewer, id), revoked: true }),
         }
         let needs_admin = self.active(ADMIN).is_none();
         if needs_admin {
@@ -81,6 +75,16 @@ impl NodeApiSecrets {
                 .push(Issued { operator: operator(ADMIN, Access::Admin, Id::random()?), revoked: false });
         }
         Ok(needs_admin)
+    }
+
+    /// Adds the credentials and the revocations of another copy of the list.
+    pub fn merge(&mut self, other: &Self) {
+        for issued in &other.credentials {
+            match self.credentials.iter_mut().find(|it| it.operator.id == issued.operator.id) {
+                Some(known) => known.revoked |= issued.revoked,
+                None => self.credentials.push(issued.clone()),
+            }
+        }
     }
 
     pub(super) fn to_toml(&self) -> Secret {

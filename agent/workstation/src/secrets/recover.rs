@@ -69,6 +69,18 @@ pub fn recover(
     now: OffsetDateTime,
     dry_run: bool,
 ) -> Result<PathBuf, RecoverError> {
+    recover_with(from, path, recipients, now, dry_run, |_| Ok(()))
+}
+
+/// Like [`recover`], but `complete` may add to the secrets before they are written.
+pub fn recover_with(
+    from: &Path,
+    path: &Path,
+    recipients: Vec<String>,
+    now: OffsetDateTime,
+    dry_run: bool,
+    complete: impl FnOnce(&mut Secrets) -> Result<(), PkiError>,
+) -> Result<PathBuf, RecoverError> {
     let remedy = "move the existing file elsewhere, or pass another path with --secrets; a secrets file is never overwritten";
     let plain =
         if path.extension().is_some_and(|it| it == "age") { path.with_extension("") } else { path.into() };
@@ -77,7 +89,8 @@ pub fn recover(
         return Err(FileError::Exists { path: path.clone(), remedy: remedy.into() }.into());
     }
     let path = if recipients.is_empty() { plain } else { sealed };
-    let secrets = Secrets { recipients, ..secrets_in(from, &role_files(from)?, whole_seconds(now))? };
+    let mut secrets = Secrets { recipients, ..secrets_in(from, &role_files(from)?, whole_seconds(now))? };
+    complete(&mut secrets)?;
     Secrets::parse(Source::new(&path, secrets.to_toml().expose()), None, now)
         .map_err(|report| RecoverError::Invalid(Box::new(report)))?;
     let bytes = secrets.to_file(&path)?;

@@ -12,16 +12,17 @@ use serde::Deserialize;
 use time::OffsetDateTime;
 use time::macros::format_description;
 
+use crate::directory::{CREDENTIAL, KUBECONFIG};
 use crate::files::{self, FileError};
 use host::api::kubeconfig::Kubeconfig;
 use host::input_file;
 use model::error::{Diagnostic, Exit};
 use model::identity::{Identity, Mismatch, Part};
 use model::paths::{NODE_API_FILE, ROLE_FILE};
+use model::role::encryption::{Encryption, Key};
 use model::role::types::DnsName;
 use model::text::yaml;
 
-const KUBECONFIG: &str = "admin.conf";
 const ROLE: &str = "role.toml";
 const USER_DATA: &str = "user-data";
 const DISK: &str = "seed.img";
@@ -42,6 +43,8 @@ pub enum ExistingError {
         path = .path.display()
     )]
     Unreadable { path: PathBuf, reason: String },
+    #[error("{path} contains the encryption key {key}, which the secrets file lacks; nothing was written", path = .path.display())]
+    UnknownKey { path: PathBuf, key: String },
 }
 
 impl Diagnostic for ExistingError {
@@ -50,6 +53,9 @@ impl Diagnostic for ExistingError {
             Self::OtherCluster { .. } => {
                 "to keep that cluster, restore its secrets.toml from a backup, or move the wrong secrets file elsewhere and run \
                  `kindling secrets recover`. To create a new cluster, add --new-cluster: the existing seeds are kept in a backup"
+            }
+            Self::UnknownKey { .. } => {
+                "run `kindling secrets fetch`, which adds the key to the file. If the cluster is not running, add --offline to that command"
             }
             Self::Unreadable { .. } => {
                 "fix its permissions, or move it out of the directory; it may contain the last copy of a cluster's keys"
@@ -73,6 +79,29 @@ pub struct Rendered {
     pub identity: Identity,
     /// The role file in it, with any node API file as the table `node_api`; empty for a kubeconfig.
     pub role: toml::Table,
+}
+
+impl Rendered {
+    pub fn encryption_keys(&self) -> Vec<Key> {
+        let table = self.role.get("setup").and_then(|it| it.get("encryption")).cloned();
+        table.and_then(|it| it.try_into::<Encryption>().ok()).unwrap_or_default().keys
+    }
+}
+
+/// Fails if the seed of one of `nodes` has an encryption key that `is_known` rejects: it may be the key's last copy.
+pub fn check_keys<'n>(
+    directory: &Path,
+    nodes: impl Iterator<Item = &'n DnsName>,
+    is_known: impl Fn(&Key) -> bool,
+) -> Result<(), ExistingError> {
+    let seeds =
+        nodes.flat_map(|name| [directory.join(name.as_str()), directory.join(VSPHERE).join(name.as_str())]);
+    for file in seeds.flat_map(|seed| read_node(&seed)).flatten() {
+        if let Some(key) = file.encryption_keys().iter().find(|key| !is_known(key)) {
+            return Err(ExistingError::UnknownKey { path: file.path, key: key.name() });
+        }
+    }
+    Ok(())
 }
 
 /// Fails unless every seed and kubeconfig in `directory` has this identity.
@@ -147,10 +176,7 @@ pub fn move_to_backup(directory: &Path, now: OffsetDateTime) -> Result<PathBuf, 
         seed_files(path).next().is_some() || path.ends_with(VSPHERE) || path.ends_with(LIBVIRT)
     });
     entries.extend(
-        [KUBECONFIG, super::node_api::CREDENTIAL]
-            .into_iter()
-            .map(|name| directory.join(name))
-            .filter(|path| may_exist(path)),
+        [KUBECONFIG, CREDENTIAL].into_iter().map(|name| directory.join(name)).filter(|path| may_exist(path)),
     );
     let time = now.format(format_description!("[year][month][day]T[hour][minute][second]Z"));
     // No node name has an underscore, so the backup is never mistaken for a seed.

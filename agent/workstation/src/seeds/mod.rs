@@ -10,6 +10,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use crate::cluster_file::{Card, Cluster, NoSuchNode, Node};
+use crate::directory::{CREDENTIAL, KUBECONFIG};
 use crate::files::{self, FileError};
 use crate::secrets::Secrets;
 use crate::secrets::kubeconfig::kubeconfig;
@@ -101,12 +102,9 @@ pub fn for_each_output(
         Some(name) => _ = cluster.named(name)?,
         None => {
             let text = kubeconfig(cluster, secrets);
-            consume(Output { path: "admin.conf".into(), bytes: text.expose().as_bytes().to_vec() })?;
+            consume(Output { path: KUBECONFIG.into(), bytes: text.expose().as_bytes().to_vec() })?;
             if let Some(text) = node_api::admin_credential(secrets)? {
-                consume(Output {
-                    path: node_api::CREDENTIAL.into(),
-                    bytes: text.expose().as_bytes().to_vec(),
-                })?;
+                consume(Output { path: CREDENTIAL.into(), bytes: text.expose().as_bytes().to_vec() })?;
             }
         }
     }

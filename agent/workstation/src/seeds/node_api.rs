@@ -8,9 +8,6 @@ use model::node_api::config::{Config, VERSION};
 use model::pki::{Pair, PkiError};
 use model::role::types::Secret;
 
-/// The name of the administrator's credential in the seeds directory.
-pub const CREDENTIAL: &str = "admin.pem";
-
 /// Returns `None` if the secrets file predates the node API.
 pub fn config(cluster: &Cluster, secrets: &Secrets, node: &Node) -> Result<Option<Config>, PkiError> {
     let Some(api) = &secrets.node_api else { return Ok(None) };

@@ -101,10 +101,11 @@ fn collect_node(
     for view in
         View::ALL.into_iter().filter(|view| *view != View::Etcd || node.role == fleet.cluster.etcd_role())
     {
-        add(
-            format!("{}.json", view.name()),
-            fleet.get::<Value>(node, view).map(|value| format!("{value:#}\n")),
-        )?;
+        match fleet.get::<Value>(node, view) {
+            // An older agent lacks some views.
+            Err(error) if error.reason == crate::remote::Cause::Unsupported => {}
+            result => add(format!("{}.json", view.name()), result.map(|value| format!("{value:#}\n")))?,
+        }
     }
     add("metrics.txt".into(), fleet.text(node, &Call::Metrics))?;
     let mut logs = vec![("journal".to_owned(), LogSource::Journal), ("kernel".to_owned(), LogSource::Kernel)];

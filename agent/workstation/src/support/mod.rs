@@ -61,7 +61,7 @@ impl Options {
         let nodes = self.selector.select(&fleet.cluster)?;
         let mut recipients = sealed::recipients(&self.age_recipient, &[])?;
         // A colleague has no secrets file. A file that exists must be readable, because it may require encryption.
-        let file = self.secrets.file_near(cx, self.access.file.path());
+        let file = self.secrets.file_in(cx, &self.access.file.directory());
         let mut mask = Mask::default();
         if self.secrets.is_given() || file.path().exists() {
             let (secrets, _) = Secrets::load_with(&file, None, now, Expired::All)?;

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::{Finding, Reason, ask, drift, judge, node_reports};
+use super::{Finding, Reason, ask, consistency, drift, judge, node_reports};
 use crate::access::ClusterAccess;
 use crate::admin_key::AdminKey;
 use crate::cluster_file::Cluster;
@@ -56,6 +56,15 @@ pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> C
         CliError::new(Exit::Failed, what, remedy)
     })?;
     let mut survey = judge(&answers);
+    if let Some(cluster) = &cluster {
+        survey.findings.extend(consistency::roles(cluster, &answers.nodes));
+        if cluster.host.kubelet_certificates
+            && let Ok((kube, ..)) = ask::reach(&config, Some(cluster))
+        {
+            survey.findings.extend(consistency::serving_certificates(&kube, &answers.nodes));
+        }
+    }
+    survey.findings.extend(fleet.as_ref().and_then(|fleet| consistency::newest_snapshot(fleet, &reports)));
     node_reports::add(&mut survey, &reports);
     if let Some((fleet, ca)) = fleet.as_ref().zip(config.ca.parse().ok()) {
         drift::add(&mut survey, fleet, &ca, &answers.nodes, &reports);

@@ -45,4 +45,9 @@ pub enum Reason {
     ApiUnavailable,
     /// A node reports a failing step, service or container through the node API.
     NodeFault,
+    /// The newest snapshot is damaged, or needs a key that the cluster does not have.
+    SnapshotNotRestorable,
+    /// The Node of a control plane node lacks the role's label.
+    ControlPlaneRoleMissing,
+    ServingCertificatePending,
 }

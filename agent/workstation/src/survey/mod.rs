@@ -5,6 +5,7 @@
 
 mod ask;
 mod command;
+pub mod consistency;
 mod dns;
 mod drift;
 mod finding;

@@ -17,9 +17,9 @@ use crate::help::shell;
 pub struct UpFlags {
     #[command(flatten)]
     local: LocalCluster,
-    /// The directory that `kindling render` wrote
-    #[arg(long, value_name = "DIRECTORY", default_value = "seeds")]
-    seeds: PathBuf,
+    /// The directory that `kindling render` wrote [default: seeds in the cluster directory]
+    #[arg(long, value_name = "DIRECTORY")]
+    seeds: Option<PathBuf>,
     /// The directory that `kindling image build` wrote [default: build/image/ubuntu, or build/image/debian if only that exists]
     #[arg(long, value_name = "DIRECTORY")]
     image: Option<PathBuf>,
@@ -113,7 +113,7 @@ impl UpFlags {
             at_once: self.at_once,
             ..UpOptions::new(
                 self.local.file.path().into(),
-                self.seeds.clone(),
+                self.seeds.clone().unwrap_or_else(|| self.local.file.directory().seeds()),
                 self.image.clone().unwrap_or_else(default_image),
             )
         }

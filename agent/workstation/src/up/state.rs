@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::UpError;
 use super::plan::UpPlan;
+use crate::directory::LOCAL_STATE;
 use host::atomic;
 use host::download::hex;
 
@@ -46,7 +47,7 @@ pub type Lock = Flock<fs::File>;
 impl StateFolder {
     /// The default folder of a cluster, below the current folder.
     pub fn default_path(cluster: &str) -> PathBuf {
-        Path::new(".kindling").join(cluster)
+        Path::new(LOCAL_STATE).join(cluster)
     }
 
     /// Opens a state folder that is there.
@@ -181,7 +182,7 @@ impl StateFolder {
             removed.map_err(|error| UpError::file("remove", &entry.path(), &error))?;
         }
         fs::remove_dir_all(&self.root).map_err(failed)?;
-        if let Some(parent) = self.root.parent().filter(|p| p.ends_with(".kindling")) {
+        if let Some(parent) = self.root.parent().filter(|p| p.ends_with(LOCAL_STATE)) {
             // Fails, as it should, where the folder has other clusters.
             let _ = fs::remove_dir(parent);
         }

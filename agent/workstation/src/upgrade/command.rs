@@ -10,15 +10,18 @@ use super::describe::describe;
 use super::fits::KUBELET_CONFIG;
 use super::overrides::Overrides;
 use super::pace::Pace;
+use super::password::Sender;
 use super::plan::{ClusterState, RolloutOptions, from, upgrade_spec};
 use super::prechecks::refusals;
 use super::session::Session;
 use super::source::{Image, inspect};
+use super::store::Base;
 use super::unhealthy;
 use super::warnings::{Reason, warnings};
 use crate::access::ClusterAccess;
 use crate::cluster_file::Cluster;
 use crate::prompt::confirm;
+use crate::remote::CredentialFlag;
 use crate::survey::{connect_to_sign, refused};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::objects::Pod;
@@ -63,6 +66,8 @@ pub struct Options {
     json: bool,
     #[command(flatten)]
     access: ClusterAccess,
+    #[command(flatten)]
+    credential: CredentialFlag,
 }
 
 #[derive(Debug, clap::Args)]
@@ -118,15 +123,23 @@ impl Options {
         let (kube, _, key) = &connect_to_sign(&self.access)?;
         let session = Session { kube, key, json: self.json };
         Ok(match subcommand {
-            Subcommand::Watch => session.watch_to_the_end(),
+            Subcommand::Watch => session.watch_to_the_end(None),
             Subcommand::Status => session.status(),
             Subcommand::Pause(mode) => session.pause(mode.dry_run),
             Subcommand::Abort(mode) => session.abort(mode.dry_run),
             Subcommand::Rollback { yes, overrides, mode } => session.roll_back(overrides, *yes, mode.dry_run),
-            Subcommand::Resume { source, serve, overrides, mode } => {
-                session.resume(source.as_deref(), serve.listen, overrides, mode.dry_run)
-            }
+            Subcommand::Resume { source, serve, overrides, mode } => session.resume(
+                source.as_deref(),
+                serve.listen,
+                Some(&self.password(overrides)),
+                overrides,
+                mode.dry_run,
+            ),
         }?)
+    }
+
+    fn password<'a>(&'a self, overrides: &'a Overrides) -> Sender<'a> {
+        Sender { credential: &self.credential, file: &self.access.file, overrides }
     }
 
     fn start(&self) -> CliResult {
@@ -178,11 +191,11 @@ impl Options {
             return Ok(Exit::Usage);
         }
         cri_socket::annotate_nodes(kube).map_err(refused)?;
-        let url = session.offer(&image, &nodes, self.serve.listen)?;
+        let url = session.offer(&image, &nodes, self.serve.listen, Some(&self.password(&self.overrides)))?;
         let options = RolloutOptions { drain: self.drain_minutes(), ..self.pace.options() };
         let mut upgrade_spec = upgrade_spec(&before, &image, url, options, OffsetDateTime::now_utc());
         upgrade_spec.plan.unhealthy = unhealthy::find(&pods);
-        session.start(&upgrade_spec)
+        session.start(&upgrade_spec, &Base::of(last.as_ref()))
     }
 
     fn drain_minutes(&self) -> u64 {

@@ -4,8 +4,11 @@ use super::command::DryRun;
 use super::overrides::Overrides;
 use super::session::Session;
 use crate::access::ClusterAccess;
+use crate::ledger::history;
+use crate::remote::CredentialFlag;
 use crate::survey::connect_to_sign;
-use model::error::CliResult;
+use host::error::StepError;
+use model::error::{CliResult, Exit};
 
 #[derive(Debug, clap::Args)]
 #[group(id = "rollout-options")]
@@ -36,18 +39,27 @@ enum Command {
     },
     /// Cancel the rollout; nodes that have finished keep their change
     Abort(DryRun),
+    /// List the past rollouts with their authors; this works without the Kubernetes API
+    History(CredentialFlag),
 }
 
 impl ControlOptions {
     pub fn run(&self) -> CliResult {
-        let (kube, _, key) = &connect_to_sign(&self.access)?;
-        let session = Session { kube, key, json: self.json };
-        Ok(match &self.command {
-            Command::Status => session.status(),
-            Command::Watch => session.watch_to_the_end(),
-            Command::Pause(mode) => session.pause(mode.dry_run),
-            Command::Resume { overrides, mode } => session.resume(None, None, overrides, mode.dry_run),
-            Command::Abort(mode) => session.abort(mode.dry_run),
-        }?)
+        let in_session = |work: &dyn Fn(&Session<'_>) -> Result<Exit, StepError>| {
+            let (kube, _, key) = &connect_to_sign(&self.access)?;
+            Ok(work(&Session { kube, key, json: self.json })?)
+        };
+        match &self.command {
+            Command::Status => in_session(&|it| it.status()),
+            Command::Watch => in_session(&|it| it.watch_to_the_end(None)),
+            Command::Pause(mode) => in_session(&|it| it.pause(mode.dry_run)),
+            Command::Resume { overrides, mode } => {
+                in_session(&|it| it.resume(None, None, None, overrides, mode.dry_run))
+            }
+            Command::Abort(mode) => in_session(&|it| it.abort(mode.dry_run)),
+            Command::History(credential) => {
+                history::print(&credential.connect(&self.access.file)?, self.json)
+            }
+        }
     }
 }

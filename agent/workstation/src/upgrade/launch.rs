@@ -8,7 +8,8 @@ use super::pace::Pace;
 use super::plan::{RolloutOptions, seconds};
 use super::prechecks::{in_progress, two_control_plane_nodes};
 use super::refusal::{Reason, Refusal};
-use super::session::Session;
+use super::session::{Session, overtaken};
+use super::store::Base;
 use super::{unhealthy, watch};
 use crate::access::ClusterAccess;
 use crate::admin_key::AdminKey;
@@ -22,6 +23,7 @@ use host::error::StepError;
 use host::kube::Kube;
 use model::config::change::{Class, Outage};
 use model::error::{CliError, Diagnostic, Exit};
+use model::ledger::history::Origin;
 use model::node_api::Id;
 use model::node_api::call::Call;
 use model::role::types::RoleName;
@@ -80,6 +82,8 @@ pub struct Launch<'a> {
     kube: Kube,
     key: AdminKey,
     pub nodes: Vec<objects::Node>,
+    /// The rollout that the new one may replace.
+    pub base: Base,
 }
 
 impl<'a> Launch<'a> {
@@ -92,7 +96,8 @@ impl<'a> Launch<'a> {
         let Overrides { mut skip, force_drain } = flags.overrides.clone();
         skip.retain(|name| fleet.cluster.node(name).is_none_or(|node| node.role.runs_kubelet()));
         Overrides { skip, force_drain }.check(&nodes)?;
-        Ok(Self { flags, fleet, kube, key, nodes })
+        let base = Base { is_running: false, ..Base::of(read(&kube).map_err(refused)?.as_ref()) };
+        Ok(Self { flags, fleet, kube, key, nodes, base })
     }
 
     /// Returns the nodes of the cluster file, except those passed to `--skip`.
@@ -176,7 +181,14 @@ impl<'a> Launch<'a> {
     /// Repeats the check for another rollout, which may have started during the prompt.
     pub fn check_idle(&self) -> Result<(), CliError> {
         self.key.check()?;
-        self.unfinished()?.map_or(Ok(()), |refusal| Err(refusal.into()))
+        if let Some(refusal) = self.unfinished()? {
+            return Err(refusal.into());
+        }
+        Ok(self
+            .base
+            .holds(read(&self.kube).map_err(refused)?.as_ref())
+            .then_some(())
+            .ok_or_else(overtaken)?)
     }
 
     fn session(&self) -> Session<'_> {
@@ -186,11 +198,13 @@ impl<'a> Launch<'a> {
     /// Aborts a stopped configuration change, so that it cannot be resumed after the cluster file has been corrected.
     pub fn close_stopped_apply(&self) -> Result<(), StepError> {
         let last = read(&self.kube).map_err(refused)?;
-        if last.is_some_and(|it| it.phase == Phase::Stopped && it.upgrade_spec.plan.work == Work::Apply) {
+        if self.base.holds(last.as_ref())
+            && last.is_some_and(|it| it.phase == Phase::Stopped && it.upgrade_spec.plan.work == Work::Apply)
+        {
             self.key.check()?;
             self.session().abort(false)?;
             self.wake(|node| node.role != RoleName::Worker);
-            self.session().watch_to_the_end()?;
+            self.session().watch_to_the_end(self.base.id.as_deref())?;
         }
         Ok(())
     }
@@ -202,7 +216,7 @@ impl<'a> Launch<'a> {
     }
 
     /// Starts the rollout, and watches it. Returns the exit code if the rollout has stopped or was aborted.
-    pub fn run(&self, mut plan: Plan) -> Result<Option<Exit>, StepError> {
+    pub fn run(&self, mut plan: Plan, origin: Origin) -> Result<Option<Exit>, StepError> {
         if plan.targets.values().any(|target| target.class > Class::Reload) {
             plan.unhealthy = unhealthy::find(&self.kube.list::<Pod>(None).map_err(refused)?);
             LaunchFlags::print_checks(&[], &Vec::from_iter(unhealthy::describe(&plan.unhealthy)));
@@ -213,10 +227,10 @@ impl<'a> Launch<'a> {
             attempt: 1,
             since: seconds(OffsetDateTime::now_utc()),
         };
-        self.session().store(&spec)?;
+        self.session().store(&spec, &origin, &self.base)?;
         self.flags.print(&format!("started the {}; it continues if this command exits", spec.plan.title()));
         self.wake(|node| node.role != RoleName::Worker || spec.plan.includes(node.name.as_str()));
-        let status = watch::watch(&self.kube, self.flags.json).map_err(refused)?;
+        let status = watch::watch(&self.kube, self.flags.json, Some(&spec.plan.id))?;
         self.flags.print(&status.summary());
         Ok((status.state != State::Done).then_some(Exit::Failed))
     }

@@ -14,6 +14,7 @@ pub(crate) mod launch;
 mod node_policy;
 mod overrides;
 mod pace;
+mod password;
 mod plan;
 mod prechecks;
 mod reboot;
@@ -24,7 +25,7 @@ mod session;
 mod source;
 mod stall;
 mod status;
-mod store;
+pub(crate) mod store;
 #[cfg(test)]
 mod tests;
 mod unhealthy;

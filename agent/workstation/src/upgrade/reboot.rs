@@ -94,6 +94,6 @@ impl RebootOptions {
             return Ok(Exit::Usage);
         }
         launch.check_idle()?;
-        Ok(launch.run(plan)?.unwrap_or(Exit::Done))
+        Ok(launch.run(plan, crate::ledger::origin())?.unwrap_or(Exit::Done))
     }
 }

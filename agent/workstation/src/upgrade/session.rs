@@ -1,24 +1,25 @@
 //! Implements the `kindling upgrade` subcommands and prints their output.
 
 use super::overrides::Overrides;
+use super::password::Sender;
 use super::plan::{node_needing_download, seconds};
 use super::prechecks::{PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY, in_progress};
 use super::rollback::plan_rollback;
 use super::source::{Image, ImageLocation, inspect};
 use super::status::Status;
-use super::store::write;
+use super::store::{self, Base};
 use super::{cri_socket, serve, stall, unhealthy, watch};
 use crate::admin_key::AdminKey;
+use crate::ledger;
 use crate::prompt::confirm;
 use crate::survey::refused;
 use host::api::objects::{Node, Patch, Pod};
 use host::api::read::Reader;
-use host::api::upgrade::{
-    StoredPlan, UpgradeState, pause, read, read_last_upgrade, set_desired_state, update,
-};
+use host::api::upgrade::{StoredPlan, UpgradeState, pause, read, read_last_upgrade, set_desired_state};
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
+use model::ledger::history::Origin;
 use model::order::Invalid;
 use model::text::output::{DRY_RUN, plain};
 use model::upgrade::{Command, DesiredState, Plan, State, Transition, UpgradeSpec};
@@ -47,6 +48,7 @@ impl Session<'_> {
         image: &Image,
         nodes: &[Node],
         listen: Option<SocketAddr>,
+        password: Option<&Sender<'_>>,
     ) -> Result<String, StepError> {
         let (path, files) = match &image.location {
             ImageLocation::Url(url) => {
@@ -55,7 +57,7 @@ impl Session<'_> {
                         "kindling: warning: --listen has no effect: the nodes download the image from its URL"
                     );
                 }
-                return Ok(url.clone());
+                return Ok(password.map_or_else(|| url.clone(), |it| it.send(url, nodes)));
             }
             ImageLocation::Folder { path, files } => (path, files),
         };
@@ -73,8 +75,8 @@ impl Session<'_> {
         Ok(url)
     }
 
-    fn patch(&self, patch: &Patch) -> Result<(), StepError> {
-        update(self.kube, patch).map_err(unconfirmed)
+    fn patch(&self, upgrade_state: &UpgradeState, patch: &Patch) -> Result<(), StepError> {
+        swapped(store::patch(self.kube, patch, &Base::of(Some(upgrade_state))))
     }
 
     pub fn upgrade_state(&self) -> Result<UpgradeState, StepError> {
@@ -134,7 +136,7 @@ impl Session<'_> {
                 upgrade_state.upgrade_spec.plan.title()
             ));
         }
-        self.patch(patch)?;
+        self.patch(upgrade_state, patch)?;
         self.accepted()
     }
 
@@ -170,16 +172,12 @@ impl Session<'_> {
             let refusal = in_progress(&later.upgrade_spec.plan);
             return Err(StepError::permanent(refusal.cause, refusal.remedy));
         }
-        let upgrade = read_last_upgrade(self.kube).map_err(refused)?.ok_or_else(|| {
+        read_last_upgrade(self.kube).map_err(refused)?.ok_or_else(|| {
             StepError::permanent(
                 "cannot roll back: the cluster has had no upgrade",
                 "to undo a configuration change, restore the previous cluster file and run `kindling apply --cluster`",
             )
-        })?;
-        eprintln!(
-            "kindling: warning: the rollback may undo settings that were applied after the upgrade; run `kindling apply --cluster` afterwards"
-        );
-        Ok(upgrade)
+        })
     }
 
     /// Resumes a paused or stopped upgrade.
@@ -190,6 +188,7 @@ impl Session<'_> {
         &self,
         source: Option<&str>,
         listen: Option<SocketAddr>,
+        password: Option<&Sender<'_>>,
         overrides: &Overrides,
         dry_run: bool,
     ) -> Result<Exit, StepError> {
@@ -204,7 +203,7 @@ impl Session<'_> {
             plan.publisher_signature = image.signature.clone();
             if !dry_run {
                 let nodes = self.kube.nodes().map_err(refused)?;
-                plan.source.url = self.offer(&image, &nodes, listen)?;
+                plan.source.url = self.offer(&image, &nodes, listen, password)?;
             }
         } else if let Some(member) = node_needing_download(
             &upgrade_state,
@@ -233,8 +232,8 @@ impl Session<'_> {
         let mut patch = self.sign_again(&plan)?.patch();
         let resumed = UpgradeSpec { plan, desired_state: DesiredState::Run, attempt, since };
         patch.data.extend(set_desired_state(&resumed).data);
-        self.patch(&patch)?;
-        if source.is_some() { self.watch_to_the_end() } else { self.accepted() }
+        self.patch(&upgrade_state, &patch)?;
+        if source.is_some() { self.watch_to_the_end(Some(&resumed.plan.id)) } else { self.accepted() }
     }
 
     /// Signs a plan that was read from the cluster. A plan of release 121c2fb stays unsigned, because nothing shows that
@@ -244,16 +243,18 @@ impl Session<'_> {
     }
 
     /// Signs and stores a new upgrade or rollback, then watches it until it finishes or stops.
-    pub fn start(&self, upgrade_spec: &UpgradeSpec) -> Result<Exit, StepError> {
-        self.store(upgrade_spec)?;
-        self.watch_to_the_end()
+    pub fn start(&self, upgrade_spec: &UpgradeSpec, base: &Base) -> Result<Exit, StepError> {
+        self.store(upgrade_spec, &ledger::origin(), base)?;
+        self.watch_to_the_end(Some(&upgrade_spec.plan.id))
     }
 
-    pub fn store(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
-        write(self.kube, upgrade_spec, &self.key.sign_plan(&upgrade_spec.plan)?).map_err(unconfirmed)
+    /// Fails if another rollout has started since `base` was read.
+    pub fn store(&self, upgrade_spec: &UpgradeSpec, origin: &Origin, base: &Base) -> Result<(), StepError> {
+        swapped(store::write(self.kube, upgrade_spec, &self.key.sign_plan(&upgrade_spec.plan)?, origin, base))
     }
 
     pub fn roll_back(&self, overrides: &Overrides, yes: bool, dry_run: bool) -> Result<Exit, StepError> {
+        let base = Base::of(Some(&self.upgrade_state()?));
         let upgrade_state = self.prepare(Command::Rollback, overrides)?;
         let members = watch::members(self.kube, &upgrade_state).map_err(refused)?;
         let Some(mut upgrade_spec) = plan_rollback(&upgrade_state, &members, OffsetDateTime::now_utc())?
@@ -275,7 +276,7 @@ impl Session<'_> {
             self.print("nothing was changed");
             return Ok(Exit::Usage);
         }
-        self.start(&upgrade_spec)
+        self.start(&upgrade_spec, &base)
     }
 
     pub fn status(&self) -> Result<Exit, StepError> {
@@ -292,8 +293,9 @@ impl Session<'_> {
         Ok(status.exit())
     }
 
-    pub fn watch_to_the_end(&self) -> Result<Exit, StepError> {
-        let status = watch::watch(self.kube, self.json).map_err(refused)?;
+    /// Without `id`, watches the rollout that the cluster has now.
+    pub fn watch_to_the_end(&self, id: Option<&str>) -> Result<Exit, StepError> {
+        let status = watch::watch(self.kube, self.json, id)?;
         self.print(&status.summary());
         Ok(status.exit())
     }
@@ -333,6 +335,17 @@ fn verb(command: Command) -> &'static str {
         Command::Abort => "abort",
         Command::Rollback => "roll back",
     }
+}
+
+pub fn overtaken() -> StepError {
+    StepError::transient(
+        "another command has started a rollout since this command checked the cluster; nothing was changed",
+        "run `kindling rollout history` to see that rollout, then repeat the command",
+    )
+}
+
+fn swapped(result: Result<bool, KubeError>) -> Result<(), StepError> {
+    result.map_err(unconfirmed)?.then_some(()).ok_or_else(overtaken)
 }
 
 /// Converts the error of a failed API write request into a [`StepError`].

@@ -92,6 +92,18 @@ impl Status {
         }
     }
 
+    /// Turns the last status that a command has read into that of the finished rollout.
+    pub fn finished(self) -> Self {
+        Self {
+            state: State::Done,
+            phase: Phase::Done,
+            reason: None,
+            message: String::new(),
+            said: String::new(),
+            ..self
+        }
+    }
+
     /// Returns the status as a single line of JSON.
     pub fn json(&self) -> String {
         serde_json::to_string(self).expect("the upgrade status should serialize to JSON")

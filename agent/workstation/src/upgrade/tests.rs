@@ -42,6 +42,9 @@ fn stopped(to: &str, changed: usize) -> (UpgradeState, Vec<NodeStatus>) {
         stored_plan: Default::default(),
         stopping: None,
         has_network: false,
+        origin: Default::default(),
+        previous: None,
+        resource_version: None,
     };
     (upgrade_state, members)
 }

@@ -41,7 +41,7 @@ pub fn check(host: &dyn Host, spec: &Result<NodeSpec, StepError>) -> NodeStatus 
         owns_vip: vip_state::has_vip(),
         has_etcd_data: may_exist(host, ETCD_MEMBER),
         fenced: may_exist(host, FENCED),
-        restoring: may_exist(host, RESTORING) || uploads::check_no_restore(host).is_err(),
+        restoring: may_exist(host, RESTORING) || !uploads::restored(host).is_ok_and(|it| it.is_empty()),
         ..NodeStatus::default()
     };
     let mut check = Check { host, node: host.hostname(), status };

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::system::snapshots::contents;
 use crate::system::snapshots::list::{KEYS, Snapshot, all, all_in};
 use host::Host;
 use host::error::StepError;
@@ -10,14 +11,19 @@ use model::role::NodeSpec;
 
 /// Returns the snapshots, oldest first.
 pub fn list(host: &dyn Host, spec: Option<&NodeSpec>) -> Result<Vec<StoredSnapshot>, StepError> {
-    let stored = |(name, Snapshot { record, pre_upgrade, directory })| StoredSnapshot {
-        name,
-        taken: record.taken.to_string(),
-        revision: record.revision,
-        bytes: record.bytes,
-        kubernetes: record.kubernetes,
-        pre_upgrade,
-        has_keys: host::may_exist(host, directory.join(KEYS)),
+    let stored = |(name, Snapshot { record, pre_upgrade, directory })| {
+        let checked = contents::last_check(host, &directory);
+        StoredSnapshot {
+            name,
+            taken: record.taken.to_string(),
+            revision: record.revision,
+            bytes: record.bytes,
+            kubernetes: record.kubernetes,
+            pre_upgrade,
+            has_keys: host::may_exist(host, directory.join(KEYS)),
+            needs_keys: checked.as_ref().map(|it| it.keys.clone()),
+            damage: checked.and_then(|it| it.damage),
+        }
     };
     Ok(named(host, spec)?.into_iter().map(stored).collect())
 }

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use super::Run;
 use crate::system::drain::{Options, RebootDrain};
+use crate::system::ledger::{peers, store};
 use crate::system::maintenance;
 use host::api::admin_client::AdminClient;
 use host::api::control_planes as endpoints;
 use host::api::read::Reader;
+use host::api::setup_record::{self, NODE};
 use host::api::write::Writer;
 use host::error::StepError;
 use host::kube::KubeError;
@@ -98,7 +100,16 @@ impl Run<'_> {
             return Ok(());
         }
         self.change(&format!("delete Node {name}"), || {
+            // A restore must not bring the Node back.
+            store::update(self.host, |it| {
+                _ = it.ledger.removed_nodes.insert(name.to_string(), self.host.wall_clock())
+            })?;
+            peers::sync(self.host, self.spec()?)?;
             client.delete_node(name.as_str()).map_err(api_failed)?;
+            let entry = format!("{NODE}{name}");
+            if setup_record::read(&client).map_err(api_failed)?.contains_key(&entry) {
+                setup_record::set(&client, &entry, None).map_err(api_failed)?;
+            }
             self.announce_for(name.as_str(), "Removed", &format!("deleted Node {name}"));
             Ok(())
         })

@@ -130,7 +130,7 @@ impl Run<'_> {
             self.check_can_stop()?;
         }
         self.change(action, || {
-            self.interrupt_upkeep()?;
+            self.interrupt_others(true)?;
             let lock = interrupt::take_lock(self.host, "node reboot", &mut self.progress())?;
             // Another member may have stopped during the wait for the lock.
             if !force && let Err(error) = self.check_can_stop() {
@@ -175,7 +175,7 @@ impl Run<'_> {
             return Ok(());
         }
         self.announce("Resetting", "resetting the node");
-        self.interrupt_upkeep()?;
+        self.interrupt_others(true)?;
         // Between two retries the agent holds no lock, but its next run would undo the reset.
         host.run(&systemd::command(Action::Stop, unit::AGENT))?;
         let _lock = interrupt::take_lock(host, "reset", &mut self.progress())?;

@@ -1,5 +1,6 @@
 //! Runs the changes that operators request. Each operation runs its checks first, and stops there in a dry run.
 
+pub mod cancel;
 mod cluster;
 mod etcd;
 mod lifecycle;
@@ -11,8 +12,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use super::{load_spec, mask_of};
-use crate::system::events;
-use crate::system::systemd::{self, Action};
+use crate::reconfigure::trial;
+use crate::system::{events, systemd};
 use host::error::StepError;
 use host::{Command, Host};
 use model::node_api::operation::{Operation, OperationRequest, Outcome};
@@ -26,6 +27,7 @@ struct Run<'a> {
     host: &'a dyn Host,
     /// An error on a node without a valid role file. Such a node can still be rebooted.
     spec: &'a Result<NodeSpec, StepError>,
+    id: &'a Id,
     operator: &'a str,
     dry_run: bool,
     report: &'a dyn Fn(&str),
@@ -44,8 +46,15 @@ pub fn run(host: &dyn Host, id: &Id) -> Result<(), StepError> {
             store::append(id, line);
         }
     };
-    let run =
-        Run { host, spec: &spec, operator: &operator, dry_run, report: &report, finally: Cell::default() };
+    let run = Run {
+        host,
+        spec: &spec,
+        id,
+        operator: &operator,
+        dry_run,
+        report: &report,
+        finally: Cell::default(),
+    };
     let outcome = match run.perform(&operation) {
         Ok(()) => Outcome::Done,
         Err(error) => Outcome::Failed(Problem { cause: mask.hide(&error.cause), remedy: error.remedy }),
@@ -85,6 +94,8 @@ impl Run<'_> {
             Operation::Fence => self.fence(),
             Operation::Unfence => self.unfence(),
             Operation::Restore { snapshot, fenced } => self.restore(snapshot, fenced),
+            Operation::VerifySnapshot { snapshot } => self.verify_snapshot(snapshot),
+            Operation::SavePreviousData => self.save_previous_data(),
             Operation::Rejoin { peer } => self.rejoin(*peer),
             Operation::FollowRestore { etcd_cluster } => self.follow_restore(etcd_cluster),
         }
@@ -128,16 +139,29 @@ impl Run<'_> {
         }
     }
 
-    /// Stops the operations that may hold the node lock while they wait for a broken cluster.
-    fn interrupt_upkeep(&self) -> Result<(), StepError> {
-        for (id, job) in store::running(self.host)? {
-            if matches!(
-                job.request.operation,
-                Operation::RenewCerts { .. } | Operation::TakeSnapshot | Operation::UpdateKubelet
-            ) {
-                self.host.run(&systemd::command(Action::Stop, &store::unit_name(&id)))?;
+    /// Cancels the other operations that may hold the node lock while they wait for a broken cluster. With `is_repair`,
+    /// also cancels an earlier repair and reverts an open trial.
+    fn interrupt_others(&self, is_repair: bool) -> Result<(), StepError> {
+        for (id, store::Job { operator, request }) in store::running(self.host)? {
+            let holds_lock = match request.operation {
+                Operation::RenewCerts { .. }
+                | Operation::TakeSnapshot
+                | Operation::UpdateKubelet
+                | Operation::FollowRestore { .. } => true,
+                Operation::Fence
+                | Operation::Unfence
+                | Operation::Restore { .. }
+                | Operation::Rejoin { .. } => is_repair,
+                _ => false,
+            };
+            if holds_lock && !request.dry_run && id != *self.id {
+                (self.report)(&format!(
+                    "cancelling operation {id} of {operator}: {}",
+                    request.operation.name()
+                ));
+                cancel::stop(self.host, &id, &format!("a later command of {}", self.operator))?;
             }
         }
-        Ok(())
+        if is_repair { trial::interrupt(self.host) } else { Ok(()) }
     }
 }

@@ -15,8 +15,9 @@ use crate::system::systemd::{self, Action};
 use host::error::StepError;
 use host::{Host, exists, read_text};
 use model::file_spec::FileSpec;
-use model::node_api::operation::{OperationRequest, Outcome, Progress};
+use model::node_api::operation::{Operation, OperationRequest, Outcome, Progress};
 use model::node_api::operator::Operator;
+use model::node_api::views::RunningOperation;
 use model::node_api::{Id, Problem};
 use model::paths::OPERATIONS;
 
@@ -62,19 +63,15 @@ pub fn start(
         if let failed @ Outcome::Failed(_) = outcome(host, &old)? {
             finish(host, &old, &failed)?;
         }
-        let age = path(&old, OUTCOME)
-            .metadata()
-            .and_then(|it| it.modified())
-            .ok()
-            .and_then(|time| time.elapsed().ok());
-        if age.is_some_and(|age| age > RETENTION) {
+        if age(&old, OUTCOME).is_some_and(|age| age > RETENTION) {
             files::remove(host, path(&old, ""))?;
         }
     }
-    if running(host)?.len() >= MAX_RUNNING {
+    // A repair must be able to replace the operations that hang.
+    if running(host)?.len() >= MAX_RUNNING * if is_repair(&request.operation) { 2 } else { 1 } {
         return Err(StepError::permanent(
             format!("{MAX_RUNNING} operations are already running on this node"),
-            "wait for one of them to finish; `kindling node logs NODE` shows their progress",
+            "run `kindling node operations NODE` to list them, and `kindling node cancel NODE ID` to cancel one",
         ));
     }
     write(host, id, JOB, &Job { operator: operator.name.to_string(), request })?;
@@ -117,6 +114,24 @@ pub fn running(host: &dyn Host) -> Result<Vec<(Id, Job)>, StepError> {
         }
     }
     Ok(list)
+}
+
+pub fn describe_running(host: &dyn Host) -> Result<Vec<RunningOperation>, StepError> {
+    let describe = |(id, Job { operator, request }): (Id, Job)| {
+        Ok(RunningOperation {
+            operation: request.operation.name(),
+            operator,
+            dry_run: request.dry_run,
+            seconds: age(&id, JOB).unwrap_or_default().as_secs(),
+            message: read_text(host, path(&id, LOG))?.and_then(|log| log.lines().last().map(str::to_owned)),
+            id,
+        })
+    };
+    running(host)?.into_iter().map(describe).collect()
+}
+
+fn age(id: &Id, file: &str) -> Option<Duration> {
+    path(id, file).metadata().and_then(|it| it.modified()).ok()?.elapsed().ok()
 }
 
 fn ids(host: &dyn Host) -> Result<Vec<Id>, StepError> {
@@ -165,4 +180,13 @@ fn read<T: DeserializeOwned>(host: &dyn Host, id: &Id, file: &str) -> Result<Opt
     let path = path(id, file);
     let parsed = read_text(host, &path)?.map(|text| serde_json::from_str(&text)).transpose();
     parsed.map_err(|error| StepError::file("parse", &path, &error.into()))
+}
+
+/// Whether the operation interrupts others instead of waiting for them.
+fn is_repair(operation: &Operation) -> bool {
+    use Operation::{Fence, Reboot, Rejoin, Reset, Restore, Shutdown, Unfence};
+    matches!(
+        operation,
+        Fence | Unfence | Restore { .. } | Rejoin { .. } | Reset { .. } | Reboot { .. } | Shutdown { .. }
+    )
 }

@@ -42,11 +42,6 @@ impl Config {
         self.resources.iter().flat_map(|entry| &entry.resources).map(String::as_str).collect()
     }
 
-    /// Whether the API server encrypts what it writes.
-    pub fn encrypts(&self) -> bool {
-        self.resources.iter().any(|entry| entry.providers.first().is_some_and(|it| *it != identity()))
-    }
-
     /// Returns a configuration that writes like this one, and can also read what `earlier` wrote. Without `earlier`, the
     /// result can also read unencrypted data.
     pub fn reading(&self, earlier: Option<&Self>) -> Self {

@@ -166,7 +166,7 @@ fn refuse_foreign(host: &dyn Host, data: bool) -> Result<(), StepError> {
             format!(
                 "{ETCD_MEMBER} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
             ),
-            "if the disk holds data that you need, back it up first. Then replace the node's disk with a fresh copy of the node image, and boot the node with the same seed",
+            "if the disk holds data that you need, back it up first. Then replace the node's disk with a fresh copy of the node image, and boot the node with a seed from `kindling render --node NODE`",
         ));
     }
     Ok(())

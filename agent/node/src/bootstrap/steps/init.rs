@@ -61,7 +61,7 @@ pub fn recorded_bootstrap(host: &dyn Host) -> Result<Option<Formation>, StepErro
     text.map(|text| serde_json::from_slice(&text)).transpose().map_err(|error| {
         StepError::permanent(
             format!("cannot parse {FORMATION}: {error}"),
-            "replace the node's disk with a fresh copy of the node image, and boot the node with the same seed. The node then joins the cluster",
+            "replace the node's disk with a fresh copy of the node image, and boot the node with a seed from `kindling render --node NODE`. The node then joins the cluster",
         )
     })
 }
@@ -80,7 +80,7 @@ impl Init {
                 format!(
                     "{trace} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
                 ),
-                "if the disk holds the only copy of a cluster's data, back it up first. Then replace the node's disk with a fresh copy of the node image, and boot the node with the same seed",
+                "if the disk holds the only copy of a cluster's data, back it up first. Then replace the node's disk with a fresh copy of the node image, and boot the node with a seed from `kindling render --node NODE`",
             ));
         }
         if cx.spec.control_plane().is_some_and(|role| role.joins) {
@@ -131,7 +131,7 @@ impl Reconcile for Init {
                     format!(
                         "this control plane node is already initialized, but {path} is missing or truncated"
                     ),
-                    "replace the node's disk with a fresh copy of the node image, and boot the node with the same seed. The node then rejoins the cluster. If this is the only control plane node, first run `kindling snapshot fetch`, and restore that snapshot afterwards",
+                    "replace the node's disk with a fresh copy of the node image, and boot the node with a seed from `kindling render --node NODE`. The node then rejoins the cluster. If this is the only control plane node, first run `kindling snapshot fetch`, and restore that snapshot afterwards",
                 ));
             }
         }
@@ -296,7 +296,7 @@ fn abandoned_error(cx: &Context<'_>, formation: &Formation) -> Option<StepError>
     };
     Some(StepError::permanent(
         cause,
-        "give this node a new disk with a fresh copy of the node image, and boot the node with the same seed",
+        "give this node a new disk with a fresh copy of the node image, and boot the node with a seed from `kindling render --node NODE`",
     ))
 }
 

@@ -18,6 +18,7 @@ use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::admin_client;
 use crate::bootstrap::token_access::{diagnose_token_error, fresh_seed, wait_for_cluster};
 use crate::bootstrap::{kubeadm_phases, previous_node};
+use crate::system::ledger::peers;
 use crate::system::systemd::{self, Action};
 use crate::system::{encryption, files, kubeadm, kubeadm_files};
 use host::error::StepError;
@@ -132,7 +133,9 @@ impl Join {
         }
         wait_for_cluster(cx, self.kubeadm)?;
         if let Some(role) = cx.spec.control_plane() {
-            encryption::adopt_cluster_key(&admin_client(cx)?, &role.setup.encryption)?;
+            let available =
+                role.setup.encryption.also_reading(&peers::sync(cx.host, cx.spec)?.ledger.all_keys());
+            encryption::adopt_cluster_key(&admin_client(cx)?, &available)?;
         }
         previous_node::wait_until_gone(cx, began)?;
         set_stage(cx.host, Stage::Begun)?;
@@ -195,7 +198,7 @@ impl Reconcile for Join {
                 true => Ok(CheckResult::matches()),
                 false => Err(StepError::permanent(
                     format!("this node has already joined, but {KUBELET_CONF} is missing"),
-                    "replace the node's disk with a fresh copy of the node image, and boot the node with the same seed. The node then rejoins the cluster",
+                    "replace the node's disk with a fresh copy of the node image, and boot the node with a seed from `kindling render --node NODE`. The node then rejoins the cluster",
                 )),
             };
         }
@@ -224,7 +227,7 @@ impl Reconcile for Join {
                 format!(
                     "{trace} exists but was not created by Kindling: this disk belonged to another cluster or was set up manually"
                 ),
-                "replace the node's disk with a fresh copy of the node image, and boot the node with the same seed",
+                "replace the node's disk with a fresh copy of the node image, and boot the node with a seed from `kindling render --node NODE`",
             ));
         }
         if before.is_some() {

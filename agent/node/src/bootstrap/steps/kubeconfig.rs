@@ -24,7 +24,7 @@ impl Reconcile for Kubeconfig {
         if !exists(cx.host, ADMIN_CONF)? {
             return Err(StepError::transient(
                 format!("{ADMIN_CONF} is missing"),
-                "wait for the automatic retry. If the error persists, replace the node's disk with a fresh copy of the node image, and boot the node with the same seed. If this is the only control plane node, first run `kindling snapshot fetch`, and restore that snapshot afterwards",
+                "wait for the automatic retry. If the error persists, replace the node's disk with a fresh copy of the node image, and boot the node with a seed from `kindling render --node NODE`. If this is the only control plane node, first run `kindling snapshot fetch`, and restore that snapshot afterwards",
             ));
         }
         copy(cx.host).map(|()| None)

@@ -54,7 +54,7 @@ impl Reconcile for OneCluster {
                     "split brain: the API servers belong to different clusters that share one CA: {}",
                     list.join("; ")
                 ),
-                "choose the cluster to keep. On each control plane node of the other cluster, replace the disk with a fresh copy of the node image, and boot the node with the same seed as before. Those nodes then join the cluster that you kept",
+                "choose the cluster to keep. On each control plane node of the other cluster, replace the disk with a fresh copy of the node image, and boot the node with a seed from `kindling render --node NODE`. Those nodes then join the cluster that you kept",
             ));
         }
         let checked = clusters.values().map(Vec::len).sum::<usize>();

@@ -108,7 +108,7 @@ impl Repair {
         if damaged.iter().any(|path| path == ETCD_MANIFEST) && !exists(host, ETCD_MEMBER)? {
             return Err(StepError::permanent(
                 format!("{ETCD_MANIFEST} is truncated, and this etcd member's data is missing"),
-                "replace the node's disk with a fresh copy of the image, and boot the node with the same seed. The node then rejoins the cluster",
+                "replace the node's disk with a fresh copy of the image, and boot the node with a seed from `kindling render --node NODE`. The node then rejoins the cluster",
             ));
         }
         damaged.iter().try_for_each(|path| files::remove(host, path))

@@ -20,6 +20,7 @@ use super::state::POLL_INTERVAL;
 use crate::system::api::log_wait;
 use crate::system::cluster_dns::rebalance;
 use crate::system::image::running;
+use crate::system::ledger::rollouts;
 use cluster_view::{ClusterView, retryable};
 use health_gate::HealthGate;
 use host::api::admin_client::AdminClient;
@@ -66,6 +67,15 @@ impl Coordinator<'_> {
         let name = self.spec.name.as_str();
         let lock = lease::acquire(&client, lease::UPGRADE, name, LEASE_WAIT_SECS, &mut |_| {})?;
         log::info!("this node is now the upgrade coordinator");
+        // The periodic check does not run during a rollout, and another rollout may start before the next check.
+        let record = || {
+            if let Ok(Some(state)) = read(&client)
+                && let Err(error) = rollouts::record(self.host, &state)
+            {
+                log::warn!("cannot record the rollout in the ledger: {error}");
+            }
+        };
+        record();
         let mut progress = Progress::default();
         let end = loop {
             match self.step(&client, &lock, &mut progress) {
@@ -94,6 +104,7 @@ impl Coordinator<'_> {
             });
         };
         lock.release();
+        record();
         Ok(end)
     }
 

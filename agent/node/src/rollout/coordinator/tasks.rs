@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::cluster_view::{ClusterView, retryable};
-use super::configuration::edit_node;
 use super::context::{Coordinator, Progress};
 use super::node_checks::{NodeChecks, Verdict};
 use crate::rollout::etcd_leader::LeadershipTransfer;
 use crate::system::drain;
 use crate::system::events;
+use crate::system::reconcile::nodes::edit_node;
 use host::api::admin_client::administrator_pair;
 use host::api::control_planes::set_leaving;
 use host::date;

@@ -38,7 +38,7 @@ pub fn upgrade(
     let Some(((version, text), wanted)) = manifest::with_etcd(&before, tag).zip(wanted) else {
         return Err(StepError::permanent(
             format!("cannot determine the etcd version from {ETCD_MANIFEST}"),
-            "the etcd image needs a version tag such as 3.6.8-0. Check `imageTag` with `kubectl -n kube-system edit configmap kubeadm-config`. To regenerate the manifest, replace the node's disk with a fresh copy of the cluster's current image, and boot the node with the same seed. If this is the only control plane node, first run `kindling snapshot fetch`, and restore that snapshot afterwards",
+            "the etcd image needs a version tag such as 3.6.8-0. Check `imageTag` with `kubectl -n kube-system edit configmap kubeadm-config`. To regenerate the manifest, replace the node's disk with a fresh copy of the cluster's current image, and boot the node with a seed from `kindling render --node NODE`. If this is the only control plane node, first run `kindling snapshot fetch`, and restore that snapshot afterwards",
         ));
     };
     let etcd = Etcd::of_control_plane(host, role)?;

@@ -114,7 +114,7 @@ pub fn ensure_etcd_version(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepE
                 "the other etcd members run version 3.{}, but the etcd binaries in both image slots of this node are older",
                 cluster_version.minor
             ),
-            "replace this node's disk with a fresh copy of the cluster's current image. Then boot the node with the same seed, so that the node rejoins the cluster",
+            "replace this node's disk with a fresh copy of the cluster's current image. Then boot the node with a seed from `kindling render --node NODE`, so that the node rejoins the cluster",
         ));
     }
     let copy = Path::new(ETCD_PATCHES).join("of-other-slot");

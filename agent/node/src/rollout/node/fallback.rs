@@ -56,7 +56,7 @@ fn load(host: &dyn Host) -> Result<Option<SavedKubeletState>, StepError> {
     let saved = saved.map_err(|error| {
         StepError::permanent(
             format!("cannot parse {SLOT_KEPT}: {error}"),
-            "run `kindling node dmesg NODE` to check for disk errors. Then replace the node's disk with a fresh copy of the image, and boot the node with the same seed",
+            "run `kindling node dmesg NODE` to check for disk errors. Then replace the node's disk with a fresh copy of the image, and boot the node with a seed from `kindling render --node NODE`",
         )
     })?;
     Ok(saved.filter(|saved| saved.image == image(host)))

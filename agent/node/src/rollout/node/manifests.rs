@@ -5,12 +5,17 @@
 use std::path::{Path, PathBuf};
 
 use super::kubelet_files;
+use crate::system::config::preview::Preview;
+use crate::system::config::static_pod;
+use crate::system::facts::Facts;
+use crate::system::kubeadm::environment;
 use crate::system::kubeadm_files::COMPONENTS;
 use crate::system::{files, manifest};
 use host::error::StepError;
 use host::{Host, exists, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{MANIFESTS, MANIFESTS_KEPT, UPGRADING};
+use model::paths::{KUBELET_CONFIG, MANIFESTS, MANIFESTS_KEPT, MANIFESTS_OUTDATED, UPGRADING};
+use model::role::NodeSpec;
 use model::role::components::Component;
 use model::role::types::KubernetesVersion;
 
@@ -58,6 +63,29 @@ pub fn version(host: &dyn Host) -> Result<Option<KubernetesVersion>, StepError> 
 
 pub fn read_backup(host: &dyn Host, component: &str) -> Result<Option<String>, StepError> {
     Ok(read_text(host, path_in(MANIFESTS_KEPT, component))?.filter(|text| manifest::is_complete(text)))
+}
+
+/// Applies the node's current settings to the backup, if they have changed since the upgrade. `spec` has the Kubernetes
+/// version of the backup.
+pub fn update_backup(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+    let Some(kubernetes) = spec.kubernetes().filter(|_| host::may_exist(host, MANIFESTS_OUTDATED)) else {
+        return Ok(());
+    };
+    let facts = Facts { emulated: host::emulated::here(), ..Facts::of_system(spec, host) };
+    let preview = Preview::generate(host, spec, kubernetes, &environment(spec, kubernetes, &facts))?;
+    for component in COMPONENTS {
+        let Some(backup) = read_backup(host, component)? else { continue };
+        let (text, fields) =
+            static_pod::updated(component, &backup, preview.manifest(component)?, &mut Vec::new())?;
+        if !fields.is_empty() {
+            files::write(host, &FileSpec::secret(path_in(MANIFESTS_KEPT, component), text))?;
+        }
+    }
+    let path = kubelet_backup_path(KUBELET_CONFIG);
+    if let Some(backup) = read_text(host, &path)? {
+        files::write(host, &FileSpec::secret(path, preview.kubelet(&backup)?))?;
+    }
+    files::remove(host, MANIFESTS_OUTDATED)
 }
 
 pub fn restore_kubelet_files(host: &dyn Host) -> Result<(), StepError> {

@@ -11,7 +11,9 @@ use std::time::Duration;
 use super::kubeadm::{record_version, recorded_version};
 use super::{api_server, etcd, manifests, traffic};
 use crate::system::api::{API_RETRY_SECS, api_error, log_wait, retry_api};
+use crate::system::config::{current_role, spec_of};
 use crate::system::kubeadm_files::COMPONENTS;
+use crate::system::reconcile::{Cause, reconcile};
 use crate::system::systemd::{self, Action};
 use crate::system::{control_planes, files, manifest, static_pods};
 use host::api::admin_client::AdminClient;
@@ -24,12 +26,12 @@ use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Host, exists, read_text};
 use model::cri_socket;
 use model::file_spec::FileSpec;
-use model::paths::{ENCRYPTION_CONFIG, UPGRADING, unit};
+use model::paths::{MANIFESTS_OUTDATED, UPGRADING, unit};
 use model::ports::API_SERVER;
 use model::role::components::Component;
 use model::role::etcd_version::EtcdVersion;
 use model::role::types::KubernetesVersion;
-use model::role::{ControlPlaneRole, NodeSpec};
+use model::role::{ControlPlaneRole, NodeSpec, RoleFile};
 use model::upgrade::Plan;
 
 /// Restores the cluster configuration and this node's control plane to their state before `kubeadm upgrade`.
@@ -43,13 +45,20 @@ pub fn rollback_control_plane(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> 
     let has_backup = manifests::version(host)? == Some(version);
     if has_backup {
         check_etcd(host, spec, role)?;
-        check_encryption(host)?;
     }
     let client = AdminClient::new(host, spec, role)?;
     if !retry_api(host, || kept::restore(&client, version).map_err(api_error))? {
         return Err(cannot_roll_back(format!(
             "cannot roll back: the cluster has no backup of its configuration for Kubernetes {version}"
         )));
+    }
+    // The backups have the settings from before the upgrade. Only the version must return.
+    if has_backup && exists(host, MANIFESTS_OUTDATED)? {
+        if let Err(error) = reconcile(&client, spec, Cause::Rollback, &mut |_| Ok(())) {
+            log::warn!("cannot update the cluster's objects yet: {error}");
+        }
+        let previous = RoleFile { kubernetes: version, ..current_role(host)? };
+        manifests::update_backup(host, &spec_of(host, &previous, host::emulated::here())?)?;
     }
     if recorded_version(host)? == version && !exists(host, UPGRADING)? {
         return Ok(());
@@ -73,22 +82,6 @@ pub fn rollback_control_plane(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> 
     host.sync();
     record_version(host, version)?;
     files::remove(host, UPGRADING)
-}
-
-/// Fails if the backed-up API server could not read the Secrets, or would refer to a file that has been removed.
-fn check_encryption(host: &dyn Host) -> Result<(), StepError> {
-    let name = Component::ApiServer.name();
-    let texts = manifests::read_backup(host, name)?.zip(read_text(host, manifests::live_path(name))?);
-    if texts.is_some_and(|(backup, live)| {
-        crate::system::manifest::is_complete(&live)
-            && backup.contains(ENCRYPTION_CONFIG) != live.contains(ENCRYPTION_CONFIG)
-    }) {
-        return Err(StepError::permanent(
-            "cannot roll back: `security.encrypt_secrets` has changed since the upgrade",
-            "restore the key's previous value with `kindling apply --cluster`, after `kindling upgrade abort`",
-        ));
-    }
-    Ok(())
 }
 
 /// Restores the Node annotation that specifies the container runtime's socket. kubeadm 1.34 moves

@@ -15,7 +15,7 @@ use crate::system::api::log_wait;
 use crate::system::disk_space::{EVICTION_FREE_PERCENT, Space};
 use crate::system::runtime::uses_containerd_store;
 use crate::system::slots::publisher;
-use crate::system::{files, images};
+use crate::system::{files, images, update_source};
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, read_text};
@@ -112,7 +112,10 @@ fn fetch_all(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
 }
 
 fn fetch_file(host: &dyn Host, source: &Source, name: &str, digest: &str) -> Result<(), StepError> {
-    let url = format!("{}/{name}", source.url.trim_end_matches('/'));
+    let url = format!(
+        "{}/{name}",
+        update_source::with_credentials(host, &source.url)?.expose().trim_end_matches('/')
+    );
     let max_bytes = Space::of_var(host)?.spare(EVICTION_FREE_PERCENT);
     wait(
         host,

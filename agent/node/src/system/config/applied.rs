@@ -8,6 +8,7 @@ use host::error::StepError;
 use host::{Host, read_text};
 use model::config::{FirstVersion, RESCUE_MARKER, Staged};
 use model::file_spec::FileSpec;
+use model::identity::fingerprint;
 use model::paths::{ACCEPTED_ROLE_FILE, CONFIG_APPLIED, ROLE_FILE, SEED_ID};
 use model::role::RoleFile;
 
@@ -15,12 +16,16 @@ use model::role::RoleFile;
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Applied {
     version: FirstVersion,
-    revision: String,
+    pub revision: String,
     /// A rescue seed takes effect only if it was rendered after this time.
-    issued: u64,
+    pub issued: u64,
 }
 
 impl Applied {
+    pub fn read(host: &dyn Host) -> Result<Option<Self>, StepError> {
+        read_json(host, CONFIG_APPLIED)
+    }
+
     pub fn of(host: &dyn Host, staged: &Staged) -> Result<Self, StepError> {
         // The attached rescue seed may come from a workstation whose clock is ahead.
         let issued = staged.issued.max(rescue_time(host)?.unwrap_or(0));
@@ -28,7 +33,8 @@ impl Applied {
     }
 }
 
-fn rescue_time(host: &dyn Host) -> Result<Option<u64>, StepError> {
+/// Returns when the attached seed was rendered, if it is a rescue seed.
+pub fn rescue_time(host: &dyn Host) -> Result<Option<u64>, StepError> {
     Ok(read_text(host, SEED_ID)?.and_then(|id| id.trim().rsplit_once(RESCUE_MARKER)?.1.parse().ok()))
 }
 
@@ -36,11 +42,14 @@ fn rescue_time(host: &dyn Host) -> Result<Option<u64>, StepError> {
 ///
 /// Returns whether the node must reboot to use the rescue seed's network settings.
 pub fn override_seed(host: &dyn Host) -> Result<bool, StepError> {
-    let Some(applied) = read_json::<Applied>(host, CONFIG_APPLIED)? else { return Ok(false) };
+    let Some(applied) = Applied::read(host)? else { return Ok(false) };
     // The agent reports an invalid or foreign seed itself.
     let Some(seed) = read_role(host, ROLE_FILE)? else { return Ok(false) };
     let accepted = read_role(host, ACCEPTED_ROLE_FILE)?;
-    if accepted.as_ref().is_some_and(|own| own.pki.ca != seed.pki.ca || own.name != seed.name) {
+    if accepted
+        .as_ref()
+        .is_some_and(|own| fingerprint(&own.pki.ca) != fingerprint(&seed.pki.ca) || own.name != seed.name)
+    {
         return Ok(false);
     }
     if rescue_time(host)? > Some(applied.issued) {

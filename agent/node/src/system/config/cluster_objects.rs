@@ -4,23 +4,26 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::kube_proxy::KubeProxy;
 use super::preview::{Preview, differing_kubelet_fields};
 use crate::system::api::api_error;
+use crate::system::kubeadm_upgrade::cluster_version;
 use crate::system::manifests;
 use host::api::admin_client::AdminClient;
 use host::api::flannel;
 use host::api::objects::Patch;
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
-use host::api::setup_record::{self, ENCRYPTION_KEY};
+use host::api::setup_record::{self, ADDONS, ENCRYPTION_KEY};
 use host::api::write::Writer;
 use host::error::StepError;
 use model::config::change::{Change, Class, Difference};
+use model::config::rules;
 use model::render::{self, Environment};
 use model::role::shared::FlannelBackend;
+use model::role::types::KubernetesVersion;
 use model::role::{ControlPlaneRole, Kubernetes, NodeSettings, NodeSpec};
 use model::text::yaml;
 
@@ -61,11 +64,38 @@ impl ClusterObjects<'_> {
         Ok(self.updates()?.into_iter().map(change).chain(self.flannel()?).chain(self.setup()?).collect())
     }
 
+    /// Compares `wanted`, the version in the cluster file, with the version that the cluster runs.
+    pub fn compare_version(&self, wanted: KubernetesVersion) -> Result<Option<Change>, StepError> {
+        let running = cluster_version(self.client)?;
+        let difference = Difference::Value { from: json!(running), to: json!(wanted) };
+        let note = Some(rules::UPGRADE.into());
+        Ok((running != wanted).then(|| Change {
+            key: "kubernetes".into(),
+            class: Class::NotPossible,
+            difference,
+            note,
+        }))
+    }
+
+    /// Lists the objects that applying the manifests would delete.
+    pub fn removals(&self) -> Result<Vec<String>, StepError> {
+        manifests::deletions(&setup_record::read(self.client).map_err(api_error)?, &self.role.setup.manifests)
+    }
+
+    /// Whether kubeadm's ConfigMap mounts other directories into the control plane components than the settings do.
+    pub fn has_other_volumes(&self) -> Result<bool, StepError> {
+        Ok(self.kubeadm()?.fields.iter().any(|field| field.ends_with("Volumes")))
+    }
+
     /// Compares what the coordinator updates besides kubeadm's ConfigMaps.
     fn setup(&self) -> Result<Vec<Change>, StepError> {
         let (setup, record) = (&self.role.setup, setup_record::read(self.client).map_err(api_error)?);
-        let has_other_key = record.get(ENCRYPTION_KEY) != setup.encryption.write_key().as_ref();
+        let has_other_key = record.get(ENCRYPTION_KEY) != setup.encryption.write_key().as_ref()
+            || setup_record::is_rewrite_pending(&record);
+        let (installed, addons) = (setup_record::list(&record, ADDONS), &self.role.kubernetes.images.addons);
+        let is_missing = |name: &&String| installed.as_ref().is_some_and(|it| !it.contains(name));
         let found = [
+            ("add-ons", addons.iter().filter(is_missing).cloned().collect()),
             ("stored Secrets", Vec::from_iter(has_other_key.then(|| "the encryption key".to_owned()))),
             ("kube-proxy", KubeProxy::read(self.client, setup)?.differing_fields()?),
             ("applied manifests", manifests::pending(&record, &setup.manifests)?),

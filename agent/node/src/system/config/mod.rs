@@ -5,6 +5,7 @@ pub mod cluster_objects;
 pub mod kube_proxy;
 pub mod network;
 pub mod preview;
+pub mod static_pod;
 pub mod trial;
 
 use serde::Serialize;
@@ -43,7 +44,8 @@ pub fn read_role(host: &dyn Host, path: &str) -> Result<Option<RoleFile>, StepEr
 pub fn current_role(host: &dyn Host) -> Result<RoleFile, StepError> {
     for path in [ROLE_FILE, ACCEPTED_ROLE_FILE] {
         if let Some(file) = read_role(host, path)?
-            && spec_of(host, &file, false).is_ok_and(|spec| identity::check(host, &spec).is_ok())
+            && let Ok(spec) = spec_of(host, &file, false)
+            && !identity::is_foreign(host, &spec)?
         {
             return Ok(file);
         }

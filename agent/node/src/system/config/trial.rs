@@ -7,7 +7,10 @@ use host::Host;
 use host::error::StepError;
 use model::config::Staged;
 use model::config::trial::{Phase, Trial};
-use model::paths::{CONFIG_STAGED, CONFIG_TRIAL, CONFIG_VERDICT, unit};
+use model::paths::{CONFIG_STAGED, CONFIG_STAGED_RELEASED, CONFIG_TRIAL, CONFIG_VERDICT, unit};
+use model::role::types::sha256;
+
+const MAX_STAGED: usize = 4;
 
 pub const APPLY_AGAIN: &str = "run `kindling apply --cluster` again";
 
@@ -32,13 +35,45 @@ pub fn check_none_open(host: &dyn Host) -> Result<(), StepError> {
     }
 }
 
+fn staged_path(revision: &str) -> String {
+    format!("{CONFIG_STAGED}/{}.json", sha256(revision))
+}
+
+/// Keeps the most recent other configurations. Two operators may stage at the same time, and either rollout may start.
 pub fn stage(host: &dyn Host, staged: &Staged) -> Result<(), StepError> {
     check_none_open(host)?;
-    write_json(host, CONFIG_STAGED, staged)
+    let directory = CONFIG_STAGED.as_ref();
+    let mut others = Vec::new();
+    for name in host.list(directory).map_err(|error| StepError::file("read", directory, &error))? {
+        let path = format!("{CONFIG_STAGED}/{name}");
+        others.push((read_json::<Staged>(host, &path).ok().flatten().map(|it| it.issued), path));
+    }
+    others.sort();
+    others.iter().rev().skip(MAX_STAGED - 1).try_for_each(|(_, path)| files::remove(host, path))?;
+    write_json(host, &staged_path(&staged.revision), staged)
+}
+
+/// Removes the configuration `revision`, and all that were staged before it.
+pub fn unstage(host: &dyn Host, revision: &str) -> Result<(), StepError> {
+    let (Ok(committed), directory) = (staged(host, revision), CONFIG_STAGED.as_ref()) else { return Ok(()) };
+    let names = host.list(directory).map_err(|error| StepError::file("read", directory, &error))?;
+    for path in
+        names.iter().map(|name| format!("{CONFIG_STAGED}/{name}")).chain([CONFIG_STAGED_RELEASED.into()])
+    {
+        if read_json::<Staged>(host, &path).is_ok_and(|it| it.is_some_and(|it| it.issued <= committed.issued))
+        {
+            files::remove(host, path)?;
+        }
+    }
+    Ok(())
 }
 
 pub fn staged(host: &dyn Host, revision: &str) -> Result<Staged, StepError> {
-    read_json::<Staged>(host, CONFIG_STAGED)?.filter(|it| it.revision == revision).ok_or_else(|| {
+    let found = match read_json::<Staged>(host, &staged_path(revision))? {
+        None => read_json(host, CONFIG_STAGED_RELEASED)?,
+        found => found,
+    };
+    found.filter(|it| it.revision == revision).ok_or_else(|| {
         StepError::permanent(
             format!("configuration {revision} is no longer staged on this node"),
             APPLY_AGAIN,

@@ -138,7 +138,7 @@ impl Error {
             Self::NotStaged | Self::EmptySlot => "stage a version first, with `kindling upgrade`",
             Self::EntryNotCreated(_) | Self::NoVerityPartition(_) => "stage the version again",
             Self::NoEntry(_) | Self::NotInSlot(_) => {
-                "replace the node's disk with a fresh copy of the image version that you need, and boot the node with the same seed"
+                "replace the node's disk with a fresh copy of the image version that you need, and boot the node with a seed from `kindling render --node NODE`"
             }
             Self::NoRunningVersion
             | Self::NoRootPartitions

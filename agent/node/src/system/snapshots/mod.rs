@@ -1,5 +1,6 @@
 //! Takes and lists the etcd snapshots on a node. The backup, upgrade and reset code all use this module.
 
+pub mod contents;
 pub mod list;
 pub mod member;
 pub mod retention;

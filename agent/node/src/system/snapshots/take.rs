@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use time::OffsetDateTime;
+
+use super::contents;
 use super::list::{COPIED, DATA, KEYS, Metadata, RECORD, Snapshot, VERSION, all};
 use super::member::Member;
 use super::retention;
@@ -27,6 +30,9 @@ use model::role::types::{KubernetesVersion, Timestamp};
 /// The percentage of /var that should stay free. Old snapshots are removed to reach this target, because the kubelet
 /// removes container images and evicts pods if less than 15% is free.
 const TARGET_FREE_PERCENT: u64 = 15;
+
+/// Writes the database to the given path, and returns the time of its content.
+type Save<'a> = &'a dyn Fn(&str) -> Result<OffsetDateTime, StepError>;
 
 pub struct Snapshotter<'a> {
     pub host: &'a dyn Host,
@@ -62,12 +68,43 @@ impl Snapshotter<'_> {
         let host = self.host;
         let member = Member::local(host, self.spec)?;
         let status = member.status(host)?;
-        self.remove_incomplete()?;
         self.free_disk_space(status.bytes)?;
+        let snapshot =
+            self.store(status.version, &|data| Ok(host.run(&member.save(data)).map(|_| date(host))?))?;
+        for expired in retention::expired(&all(host)?, &self.spec.snapshots) {
+            files::remove(host, &expired.directory)?;
+        }
+        Ok(snapshot)
+    }
+
+    /// Stores the database file of a stopped etcd member as a snapshot of the time `written`.
+    pub fn import(&self, database: &Path, bytes: u64, written: OffsetDateTime) -> Result<(), StepError> {
+        if all(self.host)?.iter().any(|it| it.record.taken.0 == written) {
+            return Ok(());
+        }
+        self.free_disk_space(bytes)?;
+        let copy = |data: &str| {
+            self.host
+                .copy_as_snapshot(database, data.as_ref())
+                .map(|()| written)
+                .map_err(|error| StepError::file("copy", database, &error))
+        };
+        self.store(String::new(), &copy).map(drop)
+    }
+
+    /// Checks the newest snapshot again, because a disk can damage it.
+    pub fn check_newest(&self) -> Result<(), StepError> {
+        all(self.host)?
+            .pop()
+            .map_or(Ok(()), |newest| contents::record_check(self.host, self.spec, &newest.directory))
+    }
+
+    fn store(&self, etcd_version: String, save: Save<'_>) -> Result<Snapshot, StepError> {
+        let host = self.host;
         for folder in [SNAPSHOTS, SNAPSHOT_BEGUN] {
             host.run(&Command::new("install", ["-d", "-m", "700", folder]))?;
         }
-        let record = self.write_contents(&member, status.version).inspect_err(|_| {
+        let record = self.write_contents(save, etcd_version).inspect_err(|_| {
             // An incomplete snapshot would only waste disk space.
             let _ = files::remove(host, SNAPSHOT_BEGUN);
         })?;
@@ -75,19 +112,16 @@ impl Snapshotter<'_> {
         let to = folder.display().to_string();
         host.run(&Command::new("mv", ["--no-target-directory", SNAPSHOT_BEGUN, &to]))?;
         host.sync();
-        for expired in retention::expired(&all(host)?, &self.spec.snapshots) {
-            files::remove(host, &expired.directory)?;
-        }
         Ok(Snapshot { directory: folder, pre_upgrade: false, record })
     }
 
     /// Writes the etcd database, the encryption keys and the metadata file into the temporary directory
     /// [`SNAPSHOT_BEGUN`]. Returns the metadata, which includes `etcd_version`.
-    fn write_contents(&self, member: &Member, etcd_version: String) -> Result<Metadata, StepError> {
+    fn write_contents(&self, save: Save<'_>, etcd_version: String) -> Result<Metadata, StepError> {
         let (host, spec) = (self.host, self.spec);
         let temp_dir = Path::new(SNAPSHOT_BEGUN);
         let data = temp_dir.join(DATA).display().to_string();
-        host.run(&member.save(&data))?;
+        let taken = Time(save(&data)?);
         let content = check(host, &data)?;
         // During an upgrade, the data may already be in the format of a version that this node does not run yet.
         let version = spec.kubernetes().map(|kubernetes| kubernetes.version).max(self.cluster_version());
@@ -97,7 +131,7 @@ impl Snapshotter<'_> {
             version: VERSION,
             cluster: spec.cluster.to_string(),
             node: spec.name.to_string(),
-            taken: Time(date(host)),
+            taken,
             kubernetes: version
                 .or_else(of_image)
                 .or(spec.etcd().map(|etcd| etcd.kubernetes))
@@ -108,6 +142,7 @@ impl Snapshotter<'_> {
             bytes: content.total_size,
         };
         self.copy_encryption_keys(&temp_dir.join(KEYS))?;
+        contents::record_check(host, spec, temp_dir)?;
         let text =
             serde_json::to_vec_pretty(&record).expect("the snapshot metadata should serialize to JSON");
         self.write(&temp_dir.join(RECORD), &text)?;
@@ -185,6 +220,7 @@ impl Snapshotter<'_> {
     /// Fails only if less than [`MIN_FREE_PERCENT`] percent would stay free. Above that minimum, taking the new
     /// snapshot matters more than reaching [`TARGET_FREE_PERCENT`].
     fn free_disk_space(&self, bytes: u64) -> Result<(), StepError> {
+        self.remove_incomplete()?;
         loop {
             let space = Space::of_var(self.host)?;
             let has_room = |percent| space.require_free("a snapshot", bytes, percent);

@@ -1,0 +1,234 @@
+//! How a control plane node derives the cluster's objects and its own settings from the ledger.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::ledger::{id, key};
+use crate::random::Random;
+use host::api::admin_client::AdminClient;
+use host::api::{operators, revocations, setup_record};
+use model::config::change::{CONTROL_PLANE_LABEL, Class, NodeEdit};
+use model::ledger::generation::Generation;
+use model::ledger::history::{Entry, Kind, Origin, Outcome};
+use model::ledger::{Grant, Ledger, OperatorRecord};
+use model::paths::API_SERVER_MANIFEST;
+use model::role::encryption::Encryption;
+use node::reconfigure::catch_up::{self, CaughtUp};
+use node::system::ledger::{settings, store};
+use node::system::reconcile::{Cause, reconcile};
+
+const ENCRYPTED: &str = "security.encrypt_secrets = true";
+
+impl Running {
+    /// Confirms a generation as another control plane node would.
+    fn confirm_elsewhere(&self, edit: &str, node_edit: NodeEdit) {
+        let (role, config) = self.render(edit);
+        store::update(&self.host, |stored| {
+            let ledger = &mut stored.ledger;
+            let (time, name) = (ISSUED + ledger.number(), format!("rollout-{}", ledger.number()));
+            let mut entry = Entry::new(Kind::Apply, Origin { time, ..Origin::default() }, Outcome::Done);
+            entry.details.edits.insert(self.name.into(), node_edit);
+            ledger.history.add(&name, entry);
+            ledger.confirm(Generation::new(&name, time, role, config.network));
+        })
+        .unwrap();
+    }
+
+    fn label(&self, key: &str) -> Option<String> {
+        self.host
+            .cluster
+            .borrow()
+            .node_says
+            .get(&format!("labels {key}"))
+            .map(|it| it.as_str().unwrap().into())
+    }
+}
+
+fn change_ledger(node: &Running, change: impl FnOnce(&mut Ledger)) {
+    store::update(&node.host, |stored| change(&mut stored.ledger)).unwrap();
+}
+
+#[test]
+fn objects_follow_the_ledger_after_any_sequence_of_changes_and_restores() {
+    let Some(first) = Running::new("cp1", "addons = []\nkube_proxy.enabled = false") else { return };
+    first.host.cluster.borrow_mut().derived = Some(BTreeMap::new());
+    for seed in 1..=12 {
+        let (node, random) = (&first.clone(), &mut Random::new(seed));
+        let (host, spec) = (&node.host, &node.spec());
+        let client = &AdminClient::own_first(host, spec, spec.control_plane().unwrap()).unwrap();
+        let run = |cause| reconcile(client, spec, cause, &mut |_| Ok(())).unwrap();
+        let (mut snapshots, mut label) = (vec![host.cluster.borrow().clone()], None);
+        for step in 1..=12 {
+            let (context, operator) = (format!("seed {seed}, step {step}"), id(random.below(3)));
+            match random.below(6) {
+                0 => {
+                    label = (random.below(3) > 0).then(|| step.to_string());
+                    node.confirm_elsewhere(
+                        "",
+                        NodeEdit { labels: [("step".into(), label.clone())].into(), ..NodeEdit::default() },
+                    );
+                }
+                1 | 2 => change_ledger(node, |ledger| {
+                    let cluster_role = [None, Some("view"), Some("edit")][random.below(3)].map(str::to_owned);
+                    let grant = Some(Grant { time: step, cluster_role });
+                    ledger.add_operator(
+                        operator,
+                        OperatorRecord { name: "ada".parse().unwrap(), role: None, grant },
+                    );
+                }),
+                3 => change_ledger(node, |ledger| _ = ledger.revoked.insert(operator)),
+                4 => _ = host.cluster.borrow_mut().node_says.remove(&format!("labels {CONTROL_PLANE_LABEL}")),
+                _ => {
+                    *host.cluster.borrow_mut() = snapshots[random.below(snapshots.len())].clone();
+                    run(Cause::Restore);
+                }
+            }
+            let ledger = store::load(host).unwrap().ledger;
+            run(Cause::Check);
+
+            assert_eq!(
+                store::load(host).unwrap().ledger,
+                ledger,
+                "{context}: a restored object has changed the ledger"
+            );
+            let role = |record: &OperatorRecord| record.grant.clone()?.cluster_role;
+            let active = ledger.operators.iter().filter(|(id, _)| !ledger.revoked.contains(id));
+            let bound =
+                operators::bindings(client).unwrap().into_iter().map(|it| (it.id, role(&it.record).unwrap()));
+            assert_eq!(
+                BTreeSet::from_iter(bound),
+                active.filter_map(|(id, it)| Some((id.clone(), role(it)?))).collect(),
+                "{context}"
+            );
+            assert_eq!(revocations::read(client).unwrap(), ledger.revoked, "{context}");
+            assert_eq!(
+                (node.label("step"), node.label(CONTROL_PLANE_LABEL)),
+                (label.clone(), Some(String::new())),
+                "{context}"
+            );
+            let record = setup_record::read(client).unwrap();
+            assert_eq!(
+                record.get(setup_record::GENERATION),
+                ledger.applied.as_ref().map(|it| &it.id),
+                "{context}"
+            );
+
+            let effects = host.effects();
+            run(Cause::Check);
+            assert_eq!(host.effects(), effects, "{context}: a second run has changed something");
+            snapshots.push(host.cluster.borrow().clone());
+        }
+    }
+}
+
+#[test]
+fn node_that_missed_a_rollout_adopts_its_settings_once() {
+    const CHANGE: &str = "api_server_args.event-ttl = '2h'";
+    let Some(node) = Running::new("cp1", "") else { return };
+    node.confirm_elsewhere(CHANGE, NodeEdit::default());
+    let run = || catch_up::run(&node.host, &node.spec(), &node.facts()).unwrap();
+    assert_eq!([run(), run()], [CaughtUp::Changed, CaughtUp::Unchanged]);
+    assert!(node.host.text(API_SERVER_MANIFEST).unwrap().contains("--event-ttl=2h"));
+    assert_eq!(node.compare(CHANGE).changes, []);
+}
+
+#[test]
+fn manifest_of_an_unconfirmed_rollout_is_not_installed() {
+    const MANIFEST: &str =
+        "manifests = [{ name = 'a', content = '{apiVersion: v1, kind: Namespace, metadata: {name: a}}' }]";
+    let Some(node) = Running::new("cp1", "") else { return };
+    let due = || {
+        settings::confirmed_or_direct(&node.host, &store::load(&node.host).unwrap())
+            .unwrap()
+            .setup
+            .manifests
+            .len()
+    };
+    node.apply(MANIFEST);
+    assert_eq!(due(), 0);
+    node.confirm_elsewhere(MANIFEST, NodeEdit::default());
+    assert_eq!(due(), 1);
+}
+
+#[test]
+fn stale_secrets_file_is_refused_even_after_its_key_was_retired() {
+    let Some(node) = Running::new("cp1", ENCRYPTED) else { return };
+    change_ledger(&node, |ledger| ledger.add_keys([key(1)]));
+    node.confirm_elsewhere("", NodeEdit::default());
+    let compare_with = |keys| {
+        let (mut role, config) = node.render("");
+        role.setup.encryption = Encryption { encrypts: true, keys };
+        compare(&node.host, &node.facts(), &NodeConfig::new(role, config.network), Scope::default())
+            .unwrap()
+            .comparison
+    };
+    let refused = compare_with(vec![key(1)]);
+    assert!(
+        refused.class == Class::NotPossible
+            && refused.changes[0].note.as_ref().unwrap().contains("kindling secrets fetch")
+    );
+    // After that remedy the file has both keys, and the retired one stays out of the API server.
+    assert_eq!(compare_with(vec![secrets().components.encryption_keys[0].clone(), key(1)]).changes, []);
+}
+
+#[test]
+fn preview_names_a_mount_and_a_file_that_the_change_removes() {
+    let Some(node) = Running::new("cp1", "files = [{ name = 'policy.yaml', content = 'a' }]") else { return };
+    let mut role = current_role(&node.host).unwrap();
+    role.host.disks =
+        node.render("nodes.cp1.disks = [{ mount = '/var/mnt/data', serial = 'data' }]").0.host.disks;
+    node.host.put(ROLE_FILE, &role.with_lowest_version().to_toml());
+    let removals = node.compare("files = []").removals;
+    assert!(
+        removals[0].starts_with("mount /var/mnt/data on cp1") && removals[1].contains("policy.yaml"),
+        "{removals:?}"
+    );
+}
+
+#[test]
+fn worker_that_the_file_lacks_keeps_its_serving_certificates() {
+    let settings =
+        "security.kubelet_certificates = true\nnodes.w2 = { role = 'worker', address = '10.0.0.22/24' }";
+    let Some(node) = Running::new("cp1", settings) else { return };
+    let (mut role, config) = node.render("");
+    role.setup.kubelets.retain(|name, _| name.as_str() != "w2");
+    let planned =
+        compare(&node.host, &node.facts(), &NodeConfig::new(role, config.network), Scope::default()).unwrap();
+    planned.transition.write_files(&node.host).unwrap();
+    assert!(current_role(&node.host).unwrap().setup.kubelets.keys().any(|name| name.as_str() == "w2"));
+}
+
+#[test]
+fn node_refuses_to_drop_the_key_that_the_secrets_are_stored_with() {
+    let Some(node) = Running::new("cp1", ENCRYPTED) else { return };
+    let (mut role, config) = node.render("");
+    let data = json!({ "version": "1", "encryption-key": role.setup.encryption.write_key() });
+    let record = json!({ "metadata": { "name": "kindling-setup", "uid": "1" }, "data": data });
+    node.host
+        .cluster
+        .borrow_mut()
+        .answers
+        .insert("/api/v1/namespaces/kube-system/configmaps/kindling-setup".into(), record);
+    role.setup.encryption.keys = vec![key(1)];
+    let config = NodeConfig::new(role, config.network);
+    let approved = compare(&node.host, &node.facts(), &config, Scope::default()).unwrap().comparison.changes;
+    node.request(&Staged { config, approved, ..node.staged("") }).unwrap();
+    assert!(node.finish(true).unwrap().message.contains("Secrets may still be stored with"));
+}
+
+#[test]
+fn rollback_restores_the_previous_version_with_the_current_settings() {
+    use node::rollout::node::manifests::{back_up, read_backup, update_backup};
+    let Some(node) = Running::new("cp1", "security.audit_log = true") else { return };
+    let version = node.spec().kubernetes().unwrap().version;
+    back_up(&node.host, version).unwrap();
+    node.apply("security.audit_log = false\napi_server_args.event-ttl = '2h'");
+    update_backup(&node.host, &node.spec()).unwrap();
+    let backup = read_backup(&node.host, "kube-apiserver").unwrap().unwrap();
+    assert!(
+        !backup.contains("audit")
+            && backup.contains("--event-ttl=2h")
+            && backup.contains(&format!(":{version}")),
+        "{backup}"
+    );
+}

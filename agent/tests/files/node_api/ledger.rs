@@ -1,0 +1,166 @@
+//! How the workstation's commands read and extend the cluster's ledger.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{Site, kubernetes};
+use model::config::change::{Change, Class};
+use model::ledger::Ledger;
+use model::ledger::generation::Generation;
+use model::ledger::history::{Entry, Kind, Origin, Outcome};
+use model::ledger::sealed::Sealed;
+use model::node_api::call::Call;
+use model::role::encryption::Key;
+use model::role::types::sha256;
+use workstation::remote::Cause;
+use workstation::seeds::{node_config, role_file};
+
+const ALL: [&str; 8] = ["master1", "master2", "master3", "node1", "node2", "node3", "ha1", "ha2"];
+
+impl Site {
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.directory.path(name)).unwrap()
+    }
+
+    /// Confirms a generation that has only `key`, as a colleague's rollout of the cluster file `file` would.
+    fn colleague_applies(&self, key: &Key, file: &str) {
+        let (script, node) = (&mut *self.script.lock().unwrap(), self.cluster.node("master1").unwrap());
+        let (mut role, time) =
+            (role_file(&self.cluster, &self.secrets, node), 1_800_000_000 + script.ledger.number());
+        script.ledger.add_keys(std::mem::replace(&mut role.setup.encryption.keys, vec![key.clone()]));
+        script.ledger.add_keys([key.clone()]);
+        let origin = Origin {
+            author: Some("ada@desk".into()),
+            time,
+            changes: vec!["addons".into()],
+            file: Some(sha256(file)),
+        };
+        script.ledger.history.add(&time.to_string(), Entry::new(Kind::Apply, origin, Outcome::Done));
+        script.ledger.confirm(Generation::new(
+            &time.to_string(),
+            time,
+            role.clone(),
+            node_config(&self.cluster, node, role).network,
+        ));
+        script.api_server.keys = [key.name()].into();
+    }
+}
+
+#[test]
+fn recovered_and_outdated_files_get_the_clusters_keys_and_operators() {
+    let Some(site) = Site::with_nodes(&["master2"]) else { return };
+    let (outdated, key) = (site.read("secrets.toml"), Key::generate().unwrap());
+    site.expect("operator add colleague --role admin --cluster-role none", 0, "colleague.pem");
+    site.colleague_applies(&key, "");
+    let is_current = || {
+        let text = site.read("secrets.toml");
+        text.split(", # ").nth(1).unwrap().starts_with(&key.name())
+            && text.matches(", # key-").count() == 2
+            && text.contains("\"colleague\"")
+    };
+    fs::remove_file(site.directory.path("secrets.toml")).unwrap();
+    assert!(!site.expect("secrets recover", 0, "add the operator colleague").contains(key.encoded.expose()));
+    assert!(is_current());
+
+    site.directory.write("secrets.toml", &outdated);
+    site.expect("operator list", 0, "colleague");
+    site.expect("secrets fetch", 0, &key.name());
+    assert!(is_current());
+    site.expect("secrets fetch", 0, "lacks nothing");
+}
+
+#[test]
+fn colleagues_credential_cannot_fetch_keys() {
+    let Some(site) = Site::with_nodes(&["master1"]) else { return };
+    let call = Call::MergeLedger(Sealed::new(&Ledger::default(), &site.secrets.ca.key).unwrap());
+    let refused = site.fleet("seeds/admin.pem").call::<Value>(site.cluster.node("master1").unwrap(), &call);
+    assert_eq!(refused.unwrap_err().reason, Cause::Denied);
+}
+
+#[test]
+fn key_is_destroyed_only_by_name_after_its_snapshots_are_listed() {
+    let Some(site) = Site::with_nodes(&ALL[..2]) else { return };
+    let (old, new, outdated) = (
+        site.secrets.components.encryption_keys[0].name(),
+        Key::generate().unwrap(),
+        site.read("secrets.toml"),
+    );
+    site.colleague_applies(&new, "");
+    site.script.lock().unwrap().snapshots =
+        vec![json!({ "name": "monday", "taken": "", "revision": 1, "bytes": 1, "kubernetes": "",
+        "pre_upgrade": false, "has_keys": false, "needs_keys": [format!("secretbox/{old}")] })];
+    let destroy = format!("secrets destroy-encryption-key {old}");
+    site.expect(&format!("{destroy} --yes"), 1, "master3: 10.0.0.103:6440 is not responding");
+    site.boot("master3", "master3");
+    site.expect(&format!("secrets destroy-encryption-key {} --yes", new.name()), 78, "still use");
+    site.expect(&destroy, 2, &format!("master1:monday needs {old}"));
+    assert!(site.script.lock().unwrap().ledger.keys.contains_key(&old));
+
+    site.expect(&format!("{destroy} --yes"), 0, "destroyed");
+    assert!(
+        !site.script.lock().unwrap().ledger.keys.contains_key(&old)
+            && !site.read("secrets.toml").contains(&old)
+    );
+    site.directory.write("secrets.toml", &outdated);
+    site.expect("secrets fetch", 0, &format!("remove the destroyed key {old}"));
+    site.expect("render", 0, "wrote");
+}
+
+#[test]
+fn preview_warns_of_a_generation_that_the_cluster_file_may_lack() {
+    let Some(site) = Site::with_nodes(&ALL) else { return };
+    kubernetes::serve(&site.cluster, &site.secrets.ca, |_| true);
+    let (key, file) = (&site.secrets.components.encryption_keys[0], site.read("cluster.toml"));
+    let differs = |is_on: bool| {
+        site.script.lock().unwrap().changes =
+            Vec::from_iter(is_on.then(|| Change::drift("/etc/hosts", Class::Reload, Vec::new())));
+    };
+    let warnings = || {
+        serde_json::from_str::<Value>(&site.expect(
+            "apply --cluster --dry-run --json",
+            5,
+            "ada@desk at 2027-",
+        ))
+        .unwrap()["warnings"]
+            .to_string()
+    };
+    site.colleague_applies(key, "another file");
+    differs(true);
+    assert!(warnings().contains("this directory has not seen generation 1, applied by ada@desk"));
+    differs(false);
+    site.expect("apply --cluster --yes", 0, "no difference");
+    differs(true);
+    assert_eq!(warnings(), "[]");
+
+    site.colleague_applies(key, &file);
+    assert_eq!(warnings(), "[]");
+    site.colleague_applies(key, "a later file");
+    assert!(
+        warnings().contains("this is the cluster file of generation 2, so applying it undoes generation 3")
+    );
+    assert_eq!(site.expect("rollout history", 0, "AUTHOR").matches("ada@desk").count(), 3);
+}
+
+#[test]
+fn status_reports_a_newest_snapshot_that_would_not_restore() {
+    let Some(site) = Site::with_nodes(&ALL[..1]) else { return };
+    let (fleet, script) = (site.fleet("seeds/admin.pem"), &site.script);
+    let finding = |needs: &str, damage: Option<&str>| {
+        script.lock().unwrap().snapshots =
+            vec![json!({ "name": "monday", "taken": "", "revision": 1, "bytes": 1, "kubernetes": "",
+            "pre_upgrade": false, "has_keys": false, "needs_keys": [needs], "damage": damage })];
+        let reports = workstation::remote::health::collect(&fleet, &fleet.all());
+        workstation::survey::consistency::newest_snapshot(&fleet, &reports).map(|it| it.what)
+    };
+    script.lock().unwrap().api_server.restorable = ["secretbox/kept".into()].into();
+    assert_eq!(finding("secretbox/kept", None), None);
+    assert!(
+        finding("secretbox/lost", None)
+            .unwrap()
+            .ends_with("master1:monday, cannot be restored: the API servers do not have secretbox/lost")
+    );
+    assert!(
+        finding("secretbox/kept", Some("its checksum is wrong")).unwrap().ends_with("its checksum is wrong")
+    );
+}

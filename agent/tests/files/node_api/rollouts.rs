@@ -1,0 +1,70 @@
+//! A rollout starts by compare-and-swap, and a command reports only its own rollout's result.
+
+use std::sync::{Arc, Mutex};
+
+use serde_json::{Value, json};
+
+use super::{Site, kubernetes};
+use host::api::upgrade::{StoredPlan, config_map};
+use host::server::{Response, StatusCode};
+use model::upgrade::{DesiredState, Plan, UpgradeSpec, Work};
+
+/// What a colleague does when the command writes its plan.
+#[derive(Clone, Copy, PartialEq)]
+enum Rival {
+    /// Starts and finishes another rollout just before the write.
+    ComesFirst,
+    /// Aborts the command's rollout, and finishes another one, before the command has read any status.
+    Replaces,
+}
+
+fn finished(id: &str, version: &str) -> Value {
+    let plan = Plan::for_work(id, Work::Reboot, "v1.37.2".parse().unwrap(), Default::default());
+    let spec = UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 };
+    let mut data = config_map(&spec, &StoredPlan::unsigned(&spec.plan)).data;
+    data.insert("phase".into(), "\"done\"".into());
+    json!({ "metadata": { "name": "kindling-upgrade", "uid": "1", "resourceVersion": version }, "data": data })
+}
+
+fn reboot_with(rival: Rival, message: &str) {
+    let Some(site) = Site::with_nodes(&["master1", "master2", "master3", "node1", "ha1", "ha2"]) else {
+        return;
+    };
+    let stored = Arc::new(Mutex::new(finished("earlier", "1")));
+    let shared = Arc::clone(&stored);
+    kubernetes::serve_with(
+        &site.cluster,
+        &site.secrets.ca,
+        |_| true,
+        move |request| {
+            let mut stored = shared.lock().unwrap();
+            let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
+            Some(match (request.method.as_str(), request.path.ends_with("/configmaps/kindling-upgrade")) {
+                ("GET", true) => Response::ok(stored.to_string()),
+                ("PUT", true) => {
+                    assert_eq!(body["metadata"]["resourceVersion"], "1");
+                    *stored = finished("rival", "2");
+                    if rival == Rival::ComesFirst {
+                        return Some(Response { status: StatusCode::CONFLICT, ..Response::ok("{}") });
+                    }
+                    let own: Value = serde_json::from_str(body["data"]["plan"].as_str().unwrap()).unwrap();
+                    stored["data"]["previous"] = json!([own["id"], "aborted"]).to_string().into();
+                    Response::ok("{}")
+                }
+                _ => Response::ok(r#"{"items": []}"#),
+            })
+        },
+    );
+    site.expect("reboot node1 --yes", 1, message);
+    assert_eq!(stored.lock().unwrap()["metadata"]["resourceVersion"], "2");
+}
+
+#[test]
+fn rollout_does_not_overwrite_one_that_started_after_its_checks() {
+    reboot_with(Rival::ComesFirst, "another command has started a rollout");
+}
+
+#[test]
+fn command_does_not_report_the_success_of_another_rollout() {
+    reboot_with(Rival::Replaces, "another rollout has replaced this one before it finished");
+}
