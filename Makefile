@@ -56,7 +56,7 @@ test-build: node-build
 	image/cargo build --locked
 node-build:
 	image/build node
-e2e e2e-ha e2e-faults e2e-lifecycle e2e-apply e2e-addons e2e-security e2e-networks e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos: export KINDLING = $(CURDIR)/target/debug/kindling
+e2e e2e-ha e2e-faults e2e-lifecycle e2e-apply e2e-addons e2e-security e2e-networks e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos life: export KINDLING = $(CURDIR)/target/debug/kindling
 
 .PHONY: image
 image: build ## Bake the node image: build/image/DISTRO/kindling.{qcow2,raw}
@@ -111,6 +111,7 @@ e2e-upgrade: test-build ## Upgrade a cluster in QEMU to the next minor version, 
 e2e-released: test-build ## Upgrade a cluster of each released commit to the current image, and roll it back (root)
 	tests/released/upgrade faf0e18
 	tests/released/upgrade 121c2fb
+	tests/released/upgrade e6286544
 
 .PHONY: conformance
 conformance: test-build $(if $(filter qemu,$(DRIVER)),test-image,test-tree) ## Run the Kubernetes conformance suite on two workers; FOCUS=REGEX runs a subset, DRIVER=qemu uses VMs (root)
@@ -165,6 +166,7 @@ e2e-addons: test-build ## Compile the optional add-ons, and test each by its eff
 e2e-operator: test-build test-tree ## Test the slow day-2 operations: libvirt, adding nodes, certificate renewal, etcd restore and upgrades (root)
 	tests/hypervisor/libvirt
 	tests/cluster/ha stacked manual
+	HARDENED=1 tests/cluster/ha stacked life_keys
 	tests/cluster/ha later
 	tests/cluster/ha direct
 	tests/cluster/ha grown
@@ -207,6 +209,10 @@ matrix: test-build ## Test each supported Kubernetes minor version in nspawn con
 .PHONY: chaos
 chaos: test-build test-tree ## Bootstrap N=3 clusters in nspawn containers under random faults, with random seeds starting at SEED=1 (root)
 	tests/cluster/chaos $(or $(N),3) $(or $(SEED),1)
+
+.PHONY: life
+life: test-build test-tree ## Run STEPS=15 random operations on a hardened cluster for each of SEEDS="1 2 3", checked against a model (root)
+	tests/cluster/life $(SEEDS)
 
 .PHONY: e2e-formation
 e2e-formation: test-build test-tree ## Test cluster bootstrap in nspawn containers with a network partition at each step, late nodes and replaced disks (root)

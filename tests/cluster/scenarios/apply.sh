@@ -133,7 +133,7 @@ apply_crash() {
     eventually "all API servers are ready" 1 all_serve kubernetes
     set_key api_server_args.event-ttl
     expect "the corrected file closes the rollout" 0 apply --cluster --yes
-    # After `manual_core`, the file has another difference, so a new rollout replaces the stopped one.
+    # If an earlier scenario has left another difference in the file, a new rollout replaces the stopped one.
     output_has '^(aborted|done)'
     expect_no_difference
 }

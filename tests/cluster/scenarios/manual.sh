@@ -6,6 +6,7 @@
 
 # Scenario: A `stacked` cluster is inspected, rebooted and restored after quorum loss, by the manual's commands and without a shell.
 manual_core() {
+    without_a_shell
     manual_bootstrap
     manual_inspection
     manual_credentials
@@ -15,6 +16,7 @@ manual_core() {
 
 # Scenario: The same, with every other command of the node, backup and certificate pages.
 manual() {
+    without_a_shell
     manual_bootstrap
     manual_inspection
     manual_credentials
@@ -30,9 +32,12 @@ manual() {
 
 NEW_NODE=$(grep '^node4 = ' docs/nodes.md)
 
-manual_bootstrap() {
+without_a_shell() {
     # shellcheck disable=SC2317  # replaces the function of checks.sh
     inside() { fail "this scenario must not enter a node"; }
+}
+
+manual_bootstrap() {
     need_packages promtool:prometheus age:age
     eventually "the image has no SSH server" 1 test -e "$image/tree/usr/bin/kindling" -a ! -e "$image/tree/usr/sbin/sshd"
     # Without a host name, the kubeconfigs use the VIP. The hypervisor also gets a VM for the node that is added later.
@@ -40,10 +45,11 @@ manual_bootstrap() {
     render
     up --prepare
     sed -i '/^node4 = /d' "$work/cluster.toml"
-    serve_bucket
-    power on node1
+    render
+    [[ ! -d $work/bucket ]] || serve_bucket
+    power new-disk node1
     within "a node reports why its bootstrap hangs" 120 fails_with '^node1 .* running .*join: .*API server' kindling node status node1
-    power on "${control_planes[@]}"
+    power new-disk "${control_planes[@]}"
     follow_manual nodes "Watch a bootstrap"
     eventually "the steps are shown as they happen" 1 section_has 'master1: \[[0-9/]+\] init' 'all 4 nodes are ready'
     workload

@@ -86,8 +86,63 @@ reboot_node() { # MACHINE
 agent_runs() { jq .runs "$work/state/nodes/$1/var/lib/kindling/status.json"; }
 agent_ran_since() { (($(agent_runs "$1") > $2)); }
 
+released() { on_workstation "$(realpath "$RELEASED_KINDLING")" "$@"; }
+secrets_are_intact() {
+    local node
+    for node in "${control_planes[@]}"; do
+        [[ $(api_at "${address[$node]}:6443" get secret of-the-release -o 'jsonpath={.data.password}') == "$(printf intact | base64)" ]] || return 1
+    done
+    secrets_are_stored_with "$(newest_key)"
+}
+
+# Scenario: The e6286544 commands apply a change, rotate the encryption key and add an operator. Needs HARDENED=1.
+released_changes() {
+    kubectl create secret generic of-the-release --from-literal password=intact
+    eventually "a snapshot is downloaded" 1 released snapshot fetch of-the-release.db
+    set_node node1 'labels = { applied = "by-the-release" }'
+    eventually "the key is rotated" 1 released secrets rotate-encryption-key
+    eventually "both changes are applied" 1 released apply --cluster --yes
+    eventually "an operator is added" 1 released operator add colleague --role admin
+    eventually "every API server reads the Secret, which has the new key" 1 secrets_are_intact
+    [[ -z ${RECORD-} ]] || record_changes
+}
+
+# Scenario: After `released_upgrade`, today's agents continue from what e6286544 has applied.
+released_state() {
+    local key
+    eventually "every API server reads the Secret" 1 secrets_are_intact
+    expect_no_difference
+    within "the history has the release's change, and the upgrade" 120 prints 'upgrade .* done' kindling rollout history
+    eventually "that change is generation 1" 1 grep -E 'imported +1 +done' "$work/printed"
+    key=$(newest_key)
+    rm "$work/secrets.toml"
+    expect "the secrets file is recovered" 0 secrets recover
+    output_has "add the encryption key $key" 'add the operator colleague'
+    expect "the release's snapshot verifies" 0 snapshot verify of-the-release.db
+    # The rollback must keep this change, although its backups refer to the audit policy.
+    set_in_table security audit_log false
+    show_and_apply 'remove: file .*audit'
+}
+
+# Scenario: After the rollback, the e6286544 commands find the cluster as today's commands have left it.
+released_after_rollback() {
+    eventually "every API server reads the Secret" 1 secrets_are_intact
+    eventually "the release's dry run finds no difference" 1 released apply --cluster --dry-run
+    eventually "the operator still works" 1 on_workstation kubectl --kubeconfig operators/colleague.conf \
+        --server "https://${address[master1]}:6443" get secret of-the-release
+}
+
+record_changes() {
+    local out=$fixtures/$RELEASE/applied
+    mkdir -p "$out"
+    inside master1 cat /var/lib/kindling/config/applied.json >"$out/applied.json"
+    kubectl -n kube-system get configmap kindling-setup -o json >"$out/kindling-setup.json"
+    kubectl -n kube-system get configmap kindling-upgrade -o json >"$out/kindling-upgrade.json"
+    kubectl get clusterrolebindings -o json | jq '.items |= map(select(.metadata.name | startswith("kindling:operator:")))' >"$out/bindings.json"
+}
+
 # The released workstation command and the released coordinator start the upgrade; today's agents finish it.
-# Scenario: A 121c2fb cluster is upgraded to today's image.
+# Scenario: A 121c2fb or e6286544 cluster is upgraded to today's image.
 released_upgrade() {
     local watcher
     kindling=$RELEASED_KINDLING upgrade_command "$UPDATE_FROM" --yes >"$work/upgrade" &
@@ -100,7 +155,7 @@ released_upgrade() {
     eventually "today's agent lists the released agent's snapshots" 1 snapshots_of "${members[0]}" "$version"
 }
 
-# Scenario: The cluster rolls back to the 121c2fb image.
+# Scenario: The cluster rolls back to the release's image.
 released_rollback() {
     rollback
     cluster_works "after the rollback"

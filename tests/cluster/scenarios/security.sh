@@ -33,7 +33,7 @@ hardened() {
 }
 
 has_no_token() { kubectl_says '^No resources found' -n kube-system get secrets --field-selector type=bootstrap.kubernetes.io/token; }
-newest_key() { grep -m1 -oE 'key-[0-9a-f]{8}$' "$work/${1:-secrets.toml}"; }
+newest_key() { grep -m1 -oE 'key-[0-9a-f]{8}$' "$work/secrets.toml"; }
 
 pod_has_pid_limit() { # POD LIMIT
     local uid
@@ -118,10 +118,9 @@ restore_old_key() {
 
     eventually "the snapshot is restored" 1 exits_with 0 restore before.db --yes
     within "its Secret is readable" 60 kubectl_says "$(printf canary-in-a-snapshot | base64)" get secret before -o yaml
-    eventually "and is stored under the first key" 1 secrets_are_stored_with "$(newest_key outdated.toml)"
+    eventually "the restore has rewritten it with the current key" 1 secrets_are_stored_with "$(newest_key)"
     within "the cluster is healthy" 300 on_workstation kindling status
-    show_and_apply 'stored Secrets: differs in the encryption key'
-    eventually "an apply has rewritten it" 1 secrets_are_stored_with "$(newest_key)"
+    expect_no_difference
     delete_secrets
 }
 

@@ -1,0 +1,87 @@
+"""What the cluster must contain after the steps so far, and the checks that compare it with the cluster."""
+
+import base64
+import json
+from dataclasses import dataclass, field
+
+from workstation import WORK, Directory, eventually, require
+
+
+@dataclass
+class Snapshot:
+    path: str
+    secrets: set
+    key: str
+    is_kept: bool = True
+
+
+@dataclass
+class Model:
+    main: Directory = field(default_factory=lambda: Directory(WORK))
+    step: int = 0
+    # The names of the acknowledged Secrets. Each has its name as its value.
+    secrets: set = field(default_factory=set)
+    secrets_before_restore: set = field(default_factory=set)
+    snapshots: list = field(default_factory=list)
+    # The path of each operator's files, without the extension, by name.
+    active: dict = field(default_factory=dict)
+    revoked: dict = field(default_factory=dict)
+
+    def through(self, address, *arguments):
+        return self.main.kubectl("--server", f"https://{address}:6443", *arguments)
+
+    def write_secret(self):
+        name, servers = f"step-{self.step}", list(self.main.addresses("control-plane").values())
+        self.through(servers[self.step % len(servers)], "create", "secret", "generic", name, f"--from-literal=name={name}").succeeds()
+        self.secrets.add(name)
+
+    def history(self):
+        return json.loads(self.main.quietly("rollout", "history", "--json").succeeds().stdout)
+
+    def generation(self):
+        return self.history()["generation"]
+
+    def made_objects(self):
+        listed = self.main.kubectl("get", "configmaps", "-o", "name").succeeds().stdout.split()
+        return {name.removeprefix("configmap/") for name in listed if "/made-" in name}
+
+    def check(self):
+        eventually(lambda: self.main.quietly("status").succeeds())
+        # A Secret or a difference gets no time to repair itself once the cluster is healthy.
+        self.check_secrets()
+        self.main.quietly("apply", "--cluster", "--dry-run").succeeds("^no difference")
+        require(self.made_objects() == self.main.manifests(), f"the manifests' objects are {self.made_objects()}")
+        self.check_nodes()
+        for snapshot in self.snapshots:
+            verify = self.main.quietly("snapshot", "verify", snapshot.path)
+            verify.succeeds("can be restored") if snapshot.is_kept else verify.fails(snapshot.key)
+        # A node that was off learns of a revocation at its next check.
+        eventually(self.check_operators, 100)
+
+    def check_secrets(self):
+        for name, address in self.main.addresses("control-plane").items():
+            items = json.loads(self.through(address, "get", "secrets", "-o", "json").succeeds().stdout)["items"]
+            found = {it["metadata"]["name"]: it["data"] for it in items if it["metadata"]["name"].startswith("step-")}
+            wanted = {secret: {"name": base64.b64encode(secret.encode()).decode()} for secret in self.secrets}
+            require(found == wanted, f"{name} has the Secrets {sorted(found)}, not {sorted(wanted)}")
+
+    def check_nodes(self):
+        nodes = json.loads(self.main.kubectl("get", "nodes", "-o", "json").succeeds().stdout)["items"]
+        require({it["metadata"]["name"] for it in nodes} == set(self.main.addresses()), "the Nodes are not those of the cluster file")
+        role = "node-role.kubernetes.io/control-plane"
+        for node in nodes:
+            name, taints = node["metadata"]["name"], [it["key"] for it in node["spec"].get("taints", [])]
+            is_control_plane = name in self.main.addresses("control-plane")
+            require((role in node["metadata"]["labels"], role in taints) == (is_control_plane,) * 2, f"{name} has the wrong role or taint")
+            require(not node["spec"].get("unschedulable"), f"{name} is cordoned")
+
+    def check_operators(self):
+        listed = json.loads(self.main.quietly("operator", "list", "--json").succeeds().stdout)["credentials"]
+        states = {it["name"]: it["revoked"] for it in listed if it["name"] != "admin"}
+        require(states == dict.fromkeys(self.active, False) | dict.fromkeys(self.revoked, True), f"the operators are {states}")
+        for name, files in (self.active | self.revoked).items():
+            kubectl = self.main.kubectl("get", "secrets", kubeconfig=f"{files}.conf")
+            nodes = json.loads(self.main.quietly("node", "disk", "--json", "--credential", f"{files}.pem").wait_for_stdout())["nodes"]
+            reasons = {it.get("error", {}).get("reason") for it in nodes}
+            require(reasons == ({None} if name in self.active else {"denied"}), f"the nodes respond to {name} with {reasons}")
+            kubectl.succeeds() if name in self.active else kubectl.fails("Forbidden")

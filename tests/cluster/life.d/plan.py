@@ -1,0 +1,90 @@
+"""Prints a random sequence of steps for each seed.
+
+    python3 plan.py STEPS SEED...
+
+A step is OPERATION[=ARGUMENT][+CIRCUMSTANCE[=ARGUMENT]]. The circumstances are:
+
+    stale=N     with a colleague's copy of the files, which was made before step N
+    off=NODE    while that node is powered off
+    race        while another command runs
+"""
+
+import random
+import sys
+
+CONTROL_PLANES = ["master1", "master2", "master3"]
+# The slow operations are less likely.
+WEIGHTS = {
+    "apply": 6,
+    "rotate": 3,
+    "add-operator": 5,
+    "revoke-operator": 6,
+    "snapshot": 5,
+    "restore": 4,
+    "undo": 2,
+    "recover-secrets": 2,
+    "upgrade": 1,
+    "rollback": 4,
+    "add-node": 2,
+    "remove-node": 3,
+    "replace": 2,
+    "delete-node": 2,
+    "power-cut": 2,
+}
+
+
+def is_possible(operation, done):
+    count = done.count
+    return {
+        "revoke-operator": count("add-operator") > count("revoke-operator"),
+        "restore": "snapshot" in done,
+        "undo": "restore" in done,
+        "upgrade": count("upgrade") == count("rollback"),
+        "rollback": count("upgrade") > count("rollback"),
+        "add-node": count("add-node") == count("remove-node"),
+        "remove-node": count("add-node") > count("remove-node"),
+    }.get(operation, True)
+
+
+def step(rng, operation, done):
+    nodes = [*CONTROL_PLANES, "node1"]
+    arguments = {
+        "apply": ["manifest", "manifest", "label", "audit"],
+        "rotate": ["keep", "retire"],
+        "restore": range(done.count("snapshot")),
+        "replace": nodes,
+        "delete-node": nodes,
+        "power-cut": [*nodes, "all"],
+    }.get(operation)
+    stale, off = f"stale={rng.randint(1, len(done) + 1)}", f"off={rng.choice(nodes)}"
+    circumstances = {
+        "apply": [stale, off, "race"],
+        "rotate": [stale, "race"],
+        "add-operator": [stale, off],
+        "revoke-operator": [stale, off],
+        "restore": [off],
+        "replace": [stale],
+        "power-cut": ["race"],
+    }.get(operation, [])
+    text = f"{operation}={rng.choice(arguments)}" if arguments else operation
+    return f"{text}+{rng.choice(circumstances)}" if circumstances and rng.random() < 0.6 else text
+
+
+def sequence(seed, length):
+    rng, done, steps = random.Random(seed), [], []
+    while len(steps) < length:
+        possible = [operation for operation in WEIGHTS if is_possible(operation, done)]
+        # An operation that the sequence already has becomes less likely.
+        (operation,) = rng.choices(possible, [WEIGHTS[it] / (1 + done.count(it)) ** 2 for it in possible])
+        steps.append(step(rng, operation, done))
+        done.append(operation)
+    return steps, set(done)
+
+
+if __name__ == "__main__":
+    unused = set(WEIGHTS)
+    for number in sys.argv[2:]:
+        planned, used = sequence(int(number), int(sys.argv[1]))
+        unused -= used
+        print(*planned)
+    print(f"operations that these seeds do not use: {', '.join(sorted(unused)) or 'none'}", file=sys.stderr)

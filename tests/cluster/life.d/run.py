@@ -1,0 +1,43 @@
+"""Runs steps on the cluster that tests/cluster/ha has started. plan.py describes the form of a step."""
+
+import sys
+
+from model import Model
+from operations import Step
+from workstation import Failure, power, say
+
+
+def run(model, text, copies):
+    operation, _, circumstance = text.partition("+")
+    (name, _, argument), (kind, _, value) = operation.partition("="), circumstance.partition("=")
+    step = Step(
+        model,
+        argument,
+        stale=copies[int(value) - 1].copy(f"colleague-{model.step}") if kind == "stale" else None,
+        off=value if kind == "off" else None,
+        race=kind == "race",
+    )
+    if step.off:
+        power("off", step.off)
+    getattr(step, name.replace("-", "_"))()
+    if step.off:
+        step.power_on()
+        step.wait_until_ready()
+
+
+def main(steps):
+    model, copies = Model(), []
+    for model.step, text in enumerate(steps, 1):
+        say(f"step {model.step} of {len(steps)}: {text}")
+        try:
+            copies.append(model.main.copy(f"before-{model.step}"))
+            model.write_secret()
+            run(model, text, copies)
+            model.check()
+        except Failure as failure:
+            sys.exit(f"FAILED: step {model.step}, {text}: {failure}\nreplay: tests/cluster/life --replay {' '.join(steps[: model.step])}")
+    say(f"all {len(steps)} steps have passed")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
