@@ -139,3 +139,22 @@ fn node_reboots_once_if_a_restore_changed_its_pod_cidr() {
     schedule_check(&host).unwrap();
     assert_eq!([None, Some("10.244.2.0/24"), Some("10.244.2.0/24")].map(reboots), [false, true, false]);
 }
+
+#[test]
+fn flanneld_is_restarted_once_after_a_restore() {
+    let (host, spec) = (machine("w1"), spec("w1"));
+    assert_eq!(run(&spec, &host).state, State::Done);
+    host.put("/run/flannel/subnet.env", "FLANNEL_SUBNET=10.244.1.1/24\n");
+    let node = json!({ "metadata": { "name": "w1", "uid": "1" }, "spec": { "podCIDR": "10.244.1.0/24" } });
+    host.cluster.borrow_mut().answers.insert("/api/v1/nodes/w1".into(), node);
+    schedule_check(&host).unwrap();
+    let restarts = || {
+        host.log.take();
+        assert!(!reboot_if_changed(&host, &spec).unwrap());
+        host.log
+            .take()
+            .iter()
+            .any(|line| line.starts_with("run crictl stop") && line.contains("kube-flannel"))
+    };
+    assert_eq!([restarts(), restarts()], [true, false]);
+}

@@ -25,7 +25,9 @@ life_core() {
     manual_bootstrap
     manual_inspection
     manual_quorum_loss
-    run_steps snapshot apply=manifest add-operator recover-secrets apply+stale=1 revoke-operator+stale=1 stuck-restore=0 delete-node=master3
+    run_steps snapshot apply=manifest add-operator recover-secrets apply+stale=1 revoke-operator+stale=1 stuck-restore=0 \
+        delete-node=master3 restore=0
+    all_asserted "after the restore of a Node that has registered again"
 }
 
 # Scenario: The same faults after key rotations, which take too long for `make test`; and a snapshot whose key is destroyed.

@@ -1,15 +1,19 @@
-//! Reboots a node whose pod CIDR has changed because of an etcd restore.
+//! Adapts a node's pod network to the Node that an etcd restore has brought back.
 //!
 //! Kubernetes assigns pod CIDRs in the order in which nodes register, so the restored data may assign another CIDR than
 //! the node has been using. The bridge CNI plugin then refuses to start any pod until the bridge is recreated
 //! (<https://github.com/flannel-io/flannel/issues/1850>). A reboot also resets the routes and the allocated addresses.
+//!
+//! flanneld publishes the node's VXLAN MAC address in the Node's annotations only when it starts. If the node has been
+//! replaced or has registered again since the snapshot, the restored address is wrong, and its pods are unreachable.
 
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use ipnet::Ipv4Net;
 
 use crate::system::api::as_kubelet;
-use crate::system::{files, systemd};
+use crate::system::{files, static_pods, systemd};
 use host::api::read::Reader;
 use host::error::StepError;
 use host::{Host, exists, read_text};
@@ -21,13 +25,17 @@ const BRIDGE: &str = "cni0";
 /// flannel writes the node's pod CIDR to this file at its start. The CNI plugin creates the bridge from that file.
 const FLANNEL_SUBNET: &str = "/run/flannel/subnet.env";
 
+/// The name of flanneld's container, and of its namespace.
+const FLANNEL: &str = "kube-flannel";
+const FLANNEL_GRACE_PERIOD: Duration = Duration::from_secs(10);
+
 /// Records that the pod CIDR must be checked. The check must wait until the Node is registered and has a CIDR again.
 pub fn schedule_check(host: &dyn Host) -> Result<(), StepError> {
     files::write(host, &FileSpec::public(POD_CIDR_UNCHECKED, "")).map(drop)
 }
 
 /// If a check is scheduled and the node uses another pod CIDR than its Node specifies, reboots the node. Returns whether
-/// the node is rebooting. Each restore causes at most one reboot.
+/// the node is rebooting. Each restore causes at most one reboot. Without a reboot, a scheduled check restarts flanneld.
 pub fn reboot_if_changed(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
     let must_reboot = has_changed(host, spec)?;
     if must_reboot {
@@ -54,6 +62,9 @@ pub fn has_changed(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> 
         .filter_map(bridge_network)
         .chain(of_flannel.map(|it| it.addr()))
         .find(|it| !assigned.contains(it));
+    if stale.is_none() && !flannel.is_empty() {
+        static_pods::stop_in_namespace(host, FLANNEL, FLANNEL, FLANNEL_GRACE_PERIOD)?;
+    }
     files::remove(host, POD_CIDR_UNCHECKED)?;
     let Some(stale) = stale else { return Ok(false) };
     log::warn!(

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::kubeadm_files::COMPONENTS;
+use host::api::paths::KUBE_SYSTEM;
 use host::error::StepError;
 use host::{Command, Host};
 use model::ports::API_SERVER;
@@ -18,23 +19,30 @@ const API_GRACE: Duration = Duration::from_secs(5);
 
 /// Returns the IDs of a static pod's running containers. The list is empty until the kubelet starts a container.
 pub fn containers(host: &dyn Host, component: &str) -> Result<Vec<String>, StepError> {
-    list_containers(host, component, &["ps", "--quiet"])
+    list_containers(host, KUBE_SYSTEM, component, &["ps", "--quiet"])
 }
 
 /// Returns the IDs of a static pod's containers, including exited ones.
 pub fn all_containers(host: &dyn Host, component: &str) -> Result<Vec<String>, StepError> {
-    list_containers(host, component, &["ps", "--quiet", "--all"])
+    list_containers(host, KUBE_SYSTEM, component, &["ps", "--quiet", "--all"])
 }
 
 /// Returns the ID of a static pod's newest exited container. A newer one may exist that has not started yet.
 pub fn last_exited(host: &dyn Host, component: &str) -> Result<Option<String>, StepError> {
     // crictl lists the newest container first.
-    Ok(list_containers(host, component, &["ps", "--quiet", "--state=exited"])?.into_iter().next())
+    Ok(list_containers(host, KUBE_SYSTEM, component, &["ps", "--quiet", "--state=exited"])?
+        .into_iter()
+        .next())
 }
 
-fn list_containers(host: &dyn Host, component: &str, list: &[&str]) -> Result<Vec<String>, StepError> {
+fn list_containers(
+    host: &dyn Host,
+    namespace: &str,
+    component: &str,
+    list: &[&str],
+) -> Result<Vec<String>, StepError> {
     let label = |key: &str, value: &str| format!("--label=io.kubernetes.{key}={value}");
-    let labels = [label("container.name", component), label("pod.namespace", "kube-system")];
+    let labels = [label("container.name", component), label("pod.namespace", namespace)];
     let args = list.iter().copied().chain(labels.iter().map(String::as_str));
     let output = host.run(&Command::query("crictl", args))?;
     Ok(output.stdout.split_whitespace().map(str::to_owned).collect())
@@ -48,7 +56,17 @@ pub fn stop_control_plane(host: &dyn Host) -> Result<(), StepError> {
 
 /// Stops a control plane component if it is running.
 pub fn stop_component(host: &dyn Host, component: &str, grace_period: Duration) -> Result<(), StepError> {
-    let running = containers(host, component)?;
+    stop_in_namespace(host, KUBE_SYSTEM, component, grace_period)
+}
+
+/// Stops the running containers with this name in the pods of a namespace. The kubelet then restarts them.
+pub fn stop_in_namespace(
+    host: &dyn Host,
+    namespace: &str,
+    name: &str,
+    grace_period: Duration,
+) -> Result<(), StepError> {
+    let running = list_containers(host, namespace, name, &["ps", "--quiet"])?;
     if !running.is_empty() {
         host.run(&stop_containers(&running, grace_period))?;
     }
