@@ -28,6 +28,12 @@ ok() { say "ok: $*"; passed=$((passed + 1)); }
 # Seconds. Guests may be emulated, on a machine that does something else too.
 PATIENCE=${PATIENCE:-1800}
 
+# The kernel parameter that an emulated guest gets from the firmware. Linux calibrates its APIC timer with two readings. If QEMU
+# pauses for 0.1 s during the first one, as on a busy host, all timers run hundreds of times too slowly and the boot hangs.
+# The HPET needs no calibration.
+emulated_parameter=nolapic_timer
+if kvm_works; then emulated_parameter=; fi
+
 power_on() { # DISK SEED CONSOLE [QEMU ARGUMENTS...]
     local disk=$1 seed=$2 console=$3 code=/usr/share/OVMF/OVMF_CODE_4M.fd machine=q35 accel='tcg,thread=multi' cpu=max
     shift 3
@@ -43,7 +49,11 @@ power_on() { # DISK SEED CONSOLE [QEMU ARGUMENTS...]
         output=(-device 'isa-serial,index=1,chardev=console' -device 'VGA,addr=0x10' -qmp "unix:$SCREEN.qmp,server=on,wait=off")
         : >"$SCREEN"
     fi
-    if kvm_works; then accel=kvm cpu=host; fi
+    if kvm_works; then
+        accel=kvm cpu=host
+    else
+        more+=(-smbios "type=11,value=io.systemd.stub.kernel-cmdline-extra=$emulated_parameter")
+    fi
     : >"$console"
     qemu-system-x86_64 -no-user-config -nodefaults -machine "$machine" -accel "$accel" -cpu "$cpu" -smp 2 -m "${MEMORY:-1536}" \
         -display none "${more[@]}" -drive "if=pflash,unit=0,format=raw,readonly=on,file=$code" \
