@@ -10,7 +10,7 @@ use super::paths::{self, Resource};
 use super::read::Reader;
 use super::write::{Writer, send};
 use crate::kube::{KubeError, Method};
-use model::ledger::{Grant, OPERATOR_PREFIX as PREFIX, OperatorRecord};
+use model::ledger::{Grant, Ledger, OPERATOR_PREFIX as PREFIX, OperatorRecord};
 use model::node_api::Id;
 use model::role::types::DnsName;
 
@@ -74,6 +74,37 @@ pub fn bind(
         Err(error) if error.is_conflict() => Ok(()),
         sent => sent,
     }
+}
+
+/// Adds the operators and grants that only the bindings record. A derived binding never replaces a grant.
+pub fn import(ledger: &mut Ledger, bindings: &[Binding]) {
+    for Binding { id, record, is_derived } in bindings {
+        if !is_derived || ledger.operators.get(id).is_none_or(|it| it.grant.is_none()) {
+            ledger.add_operator(id.clone(), record.clone());
+        }
+    }
+}
+
+/// Makes the `existing` bindings of the active operators match their grants in the ledger. Describes each change.
+pub fn restore_bindings(
+    api: &impl Writer,
+    ledger: &Ledger,
+    existing: &[Binding],
+) -> Result<Vec<String>, KubeError> {
+    let mut changes = Vec::new();
+    for (id, record) in ledger.operators.iter().filter(|(id, _)| !ledger.revoked.contains(id)) {
+        let Some(grant) = &record.grant else { continue };
+        let granted = grant.cluster_role.as_deref();
+        let binding = existing.iter().find(|it| it.id == *id);
+        if binding.and_then(|it| it.record.grant.as_ref()?.cluster_role.as_deref()) != granted {
+            bind(api, &user_name(&record.name, id), granted, true)?;
+            changes.push(match granted {
+                Some(cluster_role) => format!("restored the binding of {} to {cluster_role}", record.name),
+                None => format!("removed the binding of {}", record.name),
+            });
+        }
+    }
+    Ok(changes)
 }
 
 /// Removes the users of the revoked credentials from every binding. Returns the names of the changed bindings.

@@ -45,21 +45,24 @@ impl Registry {
         let owner = Owner::new(&cluster, &secrets)?;
         let mut registry =
             Self { cluster, secrets, api, owner, json: common.json, file, ledger: Ledger::default() };
-        match registry.owner.read() {
+        match registry.owner.read().or_else(|error| match error.has_old_agent {
+            true => registry.bound_operators().map_err(|error| error.to_string()),
+            false => Err(error.to_string()),
+        }) {
             Ok(ledger) => registry.ledger = ledger,
-            Err(error) if error.has_old_agent => {
-                for binding in
-                    registry.kubernetes().and_then(|kube| rbac::bindings(&kube)).unwrap_or_default()
-                {
-                    registry.ledger.add_operator(binding.id, binding.record);
-                }
-            }
             Err(error) => {
                 eprintln!("kindling: warning: only the secrets file's operators are known: {error}")
             }
         }
         adopt::operators(&mut registry.api, &registry.ledger)?;
         Ok(registry)
+    }
+
+    /// Agents without a ledger record an operator only in a ClusterRoleBinding.
+    fn bound_operators(&self) -> Result<Ledger, KubeError> {
+        let mut ledger = Ledger::default();
+        rbac::import(&mut ledger, &rbac::bindings(&self.kubernetes()?)?);
+        Ok(ledger)
     }
 
     /// Adds the credentials to the file, which another command may have changed since it was read.
@@ -103,18 +106,10 @@ impl Registry {
         let unbound = rbac::unbind(kube, &|id| revoked.contains(id))?;
         let mut changes =
             Vec::from_iter(unbound.iter().map(|name| format!("removed a revoked user from {name}")));
-        let bound = rbac::bindings(kube)?;
-        for (id, record) in self
-            .ledger
-            .operators
-            .iter()
-            .filter(|(id, _)| !revoked.contains(id) && bound.iter().all(|it| it.id != **id))
-        {
-            if let Some(cluster_role) = record.grant.as_ref().and_then(|it| it.cluster_role.as_deref()) {
-                rbac::bind(kube, &rbac::user_name(&record.name, id), Some(cluster_role), true)?;
-                changes.push(format!("restored the binding of {} to {cluster_role}", record.name));
-            }
-        }
+        let bindings = rbac::bindings(kube)?;
+        let mut ledger = Ledger { revoked, ..self.ledger.clone() };
+        rbac::import(&mut ledger, &bindings);
+        changes.extend(rbac::restore_bindings(kube, &ledger, &bindings)?);
         Ok(changes)
     }
 }

@@ -3,7 +3,7 @@
 use crate::system::api::api_error;
 use crate::system::ledger::store;
 use host::api::admin_client::AdminClient;
-use host::api::operators::{self, Binding};
+use host::api::operators;
 use host::api::revocations;
 use host::error::StepError;
 use model::ledger::Ledger;
@@ -14,11 +14,7 @@ pub fn reconcile(client: &AdminClient<'_>, ledger: &Ledger) -> Result<(), StepEr
     // etcd may have what the ledger lacks: after an upgrade from a release without a ledger, or a restore on new disks.
     let import = |ledger: &mut Ledger| {
         ledger.revoked.extend(published.iter().cloned());
-        for Binding { id, record, is_derived } in &bindings {
-            if !is_derived || ledger.operators.get(id).is_none_or(|it| it.grant.is_none()) {
-                ledger.add_operator(id.clone(), record.clone());
-            }
-        }
+        operators::import(ledger, &bindings);
     };
     let mut merged = ledger.clone();
     import(&mut merged);
@@ -26,7 +22,7 @@ pub fn reconcile(client: &AdminClient<'_>, ledger: &Ledger) -> Result<(), StepEr
         merged = store::update(client.host(), |stored| import(&mut stored.ledger))?.ledger;
     }
 
-    let Ledger { revoked, operators: known, .. } = &merged;
+    let revoked = &merged.revoked;
     // The list is published last, so it also records that the revoked users have been removed from all bindings.
     if !revoked.is_subset(&published) || bindings.iter().any(|it| revoked.contains(&it.id)) {
         for name in operators::unbind(client, &|id| revoked.contains(id)).map_err(api_error)? {
@@ -34,17 +30,8 @@ pub fn reconcile(client: &AdminClient<'_>, ledger: &Ledger) -> Result<(), StepEr
         }
         revocations::add(client, revoked).map_err(api_error)?;
     }
-    for (id, record) in known.iter().filter(|(id, _)| !revoked.contains(id)) {
-        let Some(grant) = &record.grant else { continue };
-        let bound = bindings
-            .iter()
-            .find(|it| it.id == *id)
-            .and_then(|it| it.record.grant.as_ref()?.cluster_role.as_ref());
-        if bound != grant.cluster_role.as_ref() {
-            let user = operators::user_name(&record.name, id);
-            log::info!("restoring the ClusterRoleBinding of {user}");
-            operators::bind(client, &user, grant.cluster_role.as_deref(), true).map_err(api_error)?;
-        }
+    for change in operators::restore_bindings(client, &merged, &bindings).map_err(api_error)? {
+        log::info!("{change}");
     }
     Ok(())
 }
