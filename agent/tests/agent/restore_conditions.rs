@@ -10,7 +10,7 @@ use host::fake::{Cut, Fake};
 use model::paths::{ENCRYPTION_BEFORE, RESTORING};
 use model::role::{NodeSpec, Role};
 use model::status::State;
-use node::backup::pod_cidr::{reboot_if_changed, schedule_check};
+use node::backup::pod_network::{adapt_or_reboot, schedule_check};
 use node::backup::restore::{Restore, finish};
 use serde_json::json;
 
@@ -131,8 +131,7 @@ fn node_reboots_once_if_a_restore_changed_its_pod_cidr() {
         let node = json!({ "metadata": { "name": "w1", "uid": "1" }, "spec": { "podCIDR": cidr } });
         host.cluster.borrow_mut().answers.insert("/api/v1/nodes/w1".into(), node);
         host.log.take();
-        reboot_if_changed(&host, &spec).unwrap()
-            && host.log.take().contains(&"run systemctl reboot".to_owned())
+        adapt_or_reboot(&host, &spec).unwrap() && host.log.take().contains(&"run systemctl reboot".to_owned())
     };
     schedule_check(&host).unwrap();
     assert!(!reboots(Some("10.244.1.0/24")));
@@ -150,7 +149,7 @@ fn flanneld_is_restarted_once_after_a_restore() {
     schedule_check(&host).unwrap();
     let restarts = || {
         host.log.take();
-        assert!(!reboot_if_changed(&host, &spec).unwrap());
+        assert!(!adapt_or_reboot(&host, &spec).unwrap());
         host.log
             .take()
             .iter()

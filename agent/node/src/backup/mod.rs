@@ -8,7 +8,7 @@ pub mod copy;
 pub mod defragment;
 mod encryption;
 pub mod fence;
-pub mod pod_cidr;
+pub mod pod_network;
 pub mod post_restore;
 pub mod previous_data;
 pub mod rejoin;

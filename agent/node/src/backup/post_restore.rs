@@ -16,7 +16,7 @@
 //!   a Node that is missing from the snapshot stays missing until its kubelet restarts.
 
 use super::encryption::{self, KeyPlan};
-use super::pod_cidr;
+use super::pod_network;
 use super::restored_upgrade::{abort_upgrade, reconcile_version};
 use crate::system::api::{api_error, as_kubelet, log_wait, retry_api};
 use crate::system::ledger::peers;
@@ -71,12 +71,9 @@ pub fn reconcile_cluster(
         .map_err(api_error)
     })?;
     // A manifest may need the webhook of a pod that can start only after the restore. That must not keep the members fenced.
-    let reconciled = peers::sync(host, spec).and_then(|stored| {
-        nodes::delete_removed(client, &stored.ledger).map_err(api_error)?;
-        reconcile(client, spec, Cause::Restore, &mut |text| {
-            waiting(text);
-            Ok(())
-        })
+    let reconciled = reconcile(client, spec, Cause::Restore, &mut |text| {
+        waiting(text);
+        Ok(())
     });
     if let Err(error) = reconciled {
         waiting(&format!(
@@ -141,7 +138,7 @@ impl<'a> PendingRestore<'a> {
         let started = format!("{id}, not settled");
         if read_text(*host, RESTORE_SEEN)?.as_ref() != Some(&started) {
             log::info!("the cluster was restored from a snapshot: restarting the kubelet");
-            pod_cidr::schedule_check(*host)?;
+            pod_network::schedule_check(*host)?;
             host.run(&systemd::command(Action::Restart, unit::KUBELET))?;
             if role.is_some() {
                 if let Err(error) = peers::sync(*host, spec) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::fence::{self, Fence};
 use super::post_restore::record_restore_handled;
 use super::restore::{EtcdTopology, rename};
-use super::{encryption, pod_cidr};
+use super::{encryption, pod_network};
 use crate::system::api::{api_error, retry_api};
 use crate::system::{control_planes, files, manifest, quorum};
 use host::api::admin_client::AdminClient;
@@ -108,7 +108,7 @@ pub fn run(
     files::write(host, &FileSpec::secret(ETCD_MANIFEST, manifest))?;
     encryption::adopt_cluster_keys(host, spec, role)?;
     // The kubelet is about to start, so it needs no further restart for the restore.
-    pod_cidr::schedule_check(host)?;
+    pod_network::schedule_check(host)?;
     record_restore_handled(host, &cluster_id)?;
     fence::lift(host, spec)?;
     finish(host, spec, waiting)

@@ -17,7 +17,7 @@ use std::time::Duration;
 use super::encryption::KeyPlan;
 use super::fence::{self, Fence};
 use super::post_restore::{reconcile_cluster, record_restore_handled};
-use super::{defragment, pod_cidr};
+use super::{defragment, pod_network};
 use crate::system::api::{api_error, retry_api};
 use crate::system::disk_space::{MIN_FREE_PERCENT, Space};
 use crate::system::snapshots::list::{DATA, Metadata, record};
@@ -356,7 +356,7 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
             "updating the restored objects to match the applied configuration, and notifying the other nodes of the restore",
         );
         reconcile_cluster(&client, spec, &id, waiting)?;
-        pod_cidr::schedule_check(host)?;
+        pod_network::schedule_check(host)?;
         record_restore_handled(host, &id)?;
     }
     // The changes made by systemctl and mv must be on disk before the marker is removed.

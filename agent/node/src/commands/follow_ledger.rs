@@ -3,7 +3,7 @@
 //! A failure is only logged. It must not fail a boot, and the next check repeats the work.
 
 use super::support::lock;
-use crate::backup::pod_cidr;
+use crate::backup::pod_network;
 use crate::reconfigure::catch_up::{self, CaughtUp, is_behind};
 use crate::rollout::state::client;
 use crate::system::api::{api_error, as_kubelet};
@@ -92,7 +92,7 @@ fn label_again(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
         .map_err(api_error)?
         .is_some_and(|it| !it.metadata.labels.contains_key(VERSION_LABEL))
     {
-        pod_cidr::schedule_check(host)?;
+        pod_network::schedule_check(host)?;
         host.run(&systemd::command(Action::QueueRestart, unit::AGENT))?;
     }
     Ok(())

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::support::{load_spec, lock, preview, require_node};
-use crate::backup::pod_cidr;
+use crate::backup::pod_network;
 use crate::backup::post_restore::{PendingRestore, apply_again};
 use crate::backup::restore::Restore;
 use crate::system::systemd::{self, Action};
@@ -81,7 +81,7 @@ pub fn restore(options: &RestoreOptions) -> CliResult {
 /// if such a restore was detected, or if the node is rebooting because a restore changed its pod CIDR.
 pub fn recover_after_restore(host: &Linux, spec: &NodeSpec) -> Result<bool, StepError> {
     let Some(restore) = PendingRestore::detect(host, spec)? else {
-        return pod_cidr::reboot_if_changed(host, spec);
+        return pod_network::adapt_or_reboot(host, spec);
     };
     let lock = lock("restore")?;
     restore.restart_components()?;

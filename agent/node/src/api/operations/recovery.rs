@@ -8,7 +8,7 @@ use crate::api::inspect::snapshots;
 use crate::api::uploads;
 use crate::backup::post_restore::{self, PendingRestore};
 use crate::backup::restore::Restore;
-use crate::backup::{fence, pod_cidr, previous_data, rejoin};
+use crate::backup::{fence, pod_network, previous_data, rejoin};
 use crate::system::ledger::peers;
 use crate::system::snapshots::contents;
 use crate::system::systemd::{self, Action};
@@ -117,7 +117,7 @@ impl Run<'_> {
                 self.announce("RestoreFollowed", "restarted the kubelet after the restore");
             }
             post_restore::mark_control_plane(host, spec)?;
-            let attempt = || match pod_cidr::has_changed(host, spec) {
+            let attempt = || match pod_network::adapt(host, spec) {
                 Ok(false) if host::may_exist(host, POD_CIDR_UNCHECKED) => {
                     Attempt::not_yet("the Node is not registered with a pod CIDR yet")
                 }

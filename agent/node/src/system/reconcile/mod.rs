@@ -69,8 +69,13 @@ pub fn reconcile(
         }
     }
     let ledger = &peers::sync(host, own)?.ledger;
-    // Neither part depends on the other, so a failure of one does not skip the other.
-    let identities = nodes::mark_control_plane(client, own).and(access::reconcile(client, ledger));
+    // The parts are independent, so a failure of one does not skip the others.
+    let deleted = match cause {
+        Cause::Restore => nodes::delete_removed(client, ledger).map_err(api_error),
+        _ => Ok(()),
+    };
+    let identities =
+        deleted.and(nodes::mark_control_plane(client, own)).and(access::reconcile(client, ledger));
     update_settings(client, ledger, cause, progress).and(identities)
 }
 

@@ -85,7 +85,7 @@ pub(super) fn forget_registered(
 }
 
 /// Deletes the workers that a restored snapshot has brought back. A worker that has been added again registers again.
-pub fn delete_removed(client: &AdminClient<'_>, ledger: &Ledger) -> Result<(), KubeError> {
+pub(super) fn delete_removed(client: &AdminClient<'_>, ledger: &Ledger) -> Result<(), KubeError> {
     for (name, removed) in &ledger.removed_nodes {
         let is_removed = |node: &Node| {
             let created = node.metadata.creation_timestamp.map(|it| it.0.unix_timestamp().unsigned_abs());

@@ -34,18 +34,18 @@ pub fn schedule_check(host: &dyn Host) -> Result<(), StepError> {
     files::write(host, &FileSpec::public(POD_CIDR_UNCHECKED, "")).map(drop)
 }
 
-/// If a check is scheduled and the node uses another pod CIDR than its Node specifies, reboots the node. Returns whether
-/// the node is rebooting. Each restore causes at most one reboot. Without a reboot, a scheduled check restarts flanneld.
-pub fn reboot_if_changed(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
-    let must_reboot = has_changed(host, spec)?;
+/// Calls [`adapt`], and reboots the node if that is required. Returns whether the node is rebooting.
+pub fn adapt_or_reboot(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
+    let must_reboot = adapt(host, spec)?;
     if must_reboot {
         host.run(&systemd::reboot())?;
     }
     Ok(must_reboot)
 }
 
-/// Like [`reboot_if_changed`], but leaves the reboot to the caller.
-pub fn has_changed(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
+/// Runs a scheduled check. Returns `true` if the node must reboot, because it uses another pod CIDR than its Node
+/// specifies. Otherwise restarts flanneld. Each restore causes at most one reboot.
+pub fn adapt(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
     if !exists(host, POD_CIDR_UNCHECKED)? {
         return Ok(false);
     }
