@@ -65,14 +65,11 @@ pub fn run(host: &dyn Host, spec: &NodeSpec, facts: &Facts) -> Result<CaughtUp, 
     Ok(result)
 }
 
-/// The seed may list nodes that no rollout has added yet, such as this one. It keeps those entries.
+/// No rollout may have added this node yet, so it keeps its own entry. The seed's other members may have been removed.
 fn replace_seed(host: &dyn Host, mut wanted: RoleFile) -> Result<CaughtUp, StepError> {
-    let seed = current_role(host)?;
-    wanted.hosts.extend(seed.hosts);
     if !wanted.setup.kubelets.is_empty() {
-        wanted.setup.kubelets.extend(seed.setup.kubelets);
+        wanted.setup.kubelets.extend(current_role(host)?.setup.kubelets.remove_entry(&wanted.name));
     }
-    let wanted = wanted.with_lowest_version();
     spec_of(host, &wanted, false)?;
     let has_changed = files::write(host, &FileSpec::secret(ROLE_FILE, wanted.to_toml()))?;
     Ok(if has_changed { CaughtUp::Changed } else { CaughtUp::Unchanged })

@@ -133,6 +133,27 @@ fn node_that_missed_a_rollout_adopts_its_settings_once() {
 }
 
 #[test]
+fn stale_seed_adds_no_member_but_its_own_node() {
+    let Some(node) = Running::new("cp1", "security.kubelet_certificates = true") else { return };
+    let (mut applied, config) = node.render("");
+    let (own, removed) = (applied.name.clone(), "w1".parse().unwrap());
+    for name in [&own, &removed] {
+        assert!(applied.hosts.remove(name).is_some() && applied.setup.kubelets.remove(name).is_some());
+    }
+    let mut expected = Vec::from_iter(applied.hosts.keys().cloned().chain([own]));
+    expected.sort();
+    change_ledger(&node, |ledger| {
+        ledger.applied = Some(Generation::new("other", ISSUED, applied, config.network))
+    });
+    node::system::files::remove(&node.host, API_SERVER_MANIFEST).unwrap();
+
+    catch_up::run(&node.host, &node.spec(), &Facts { joined: false, ..node.facts() }).unwrap();
+    let role = current_role(&node.host).unwrap();
+    assert_eq!(Vec::from_iter(role.hosts.into_keys()), expected);
+    assert!(role.setup.kubelets.contains_key(&role.name) && !role.setup.kubelets.contains_key(&removed));
+}
+
+#[test]
 fn manifest_of_an_unconfirmed_rollout_is_not_installed() {
     const MANIFEST: &str =
         "manifests = [{ name = 'a', content = '{apiVersion: v1, kind: Namespace, metadata: {name: a}}' }]";

@@ -1,5 +1,8 @@
 //! The validated cluster file.
 
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
 use crate::cluster_file::derive::{default_mac, vmware_mac};
 use crate::cluster_file::draft::Draft;
 use crate::cluster_file::network::Network;
@@ -47,6 +50,8 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// Not a key of the file: the time of `kindling render --rescue`, in seconds since the epoch.
     pub rescue: Option<u64>,
+    /// Not a key of the file: the members of the applied configuration, if the file may be outdated.
+    pub applied_hosts: Option<BTreeMap<DnsName, Ipv4Addr>>,
     _validated: Validated,
 }
 
@@ -104,6 +109,7 @@ impl Cluster {
             libvirt: draft.libvirt,
             proxmox: draft.proxmox,
             rescue: None,
+            applied_hosts: None,
             name,
             _validated: Validated,
         })

@@ -132,6 +132,7 @@ pub fn worker_settings(cluster: &mut Cluster, secrets: &mut Secrets, ledger: &Le
     (host.file_modes, host.containerd) = (role.host.file_modes, role.host.containerd);
     secrets.registries =
         role.registries.iter().filter_map(|it| Some((it.host.clone(), it.password.clone()?))).collect();
+    cluster.applied_hosts = Some(role.hosts);
     (cluster.images, cluster.deadlines, cluster.kubelet, cluster.registries) =
         (role.images, role.deadlines, role.kubelet, role.registries);
 }

@@ -244,7 +244,7 @@ pub fn role_file_without_secrets(cluster: &Cluster, ca: &Certificate, node: &Nod
             },
         },
         endpoint: cluster.endpoint.clone(),
-        hosts: cluster.nodes.iter().filter_map(|n| Some((n.name.clone(), n.address.static_ip()?))).collect(),
+        hosts: hosts(cluster, node),
         deadlines: cluster.deadlines,
         snapshots: if node.role == cluster.etcd_role() { snapshots(cluster) } else { Snapshots::default() },
         kubelet: if runs_kubelet { cluster.kubelet.clone() } else { KubeletSettings::default() },
@@ -283,6 +283,15 @@ pub fn role_file_without_secrets(cluster: &Cluster, ca: &Certificate, node: &Nod
         },
     }
     .with_lowest_version()
+}
+
+/// The entries of `node`'s /etc/hosts.
+fn hosts(cluster: &Cluster, node: &Node) -> BTreeMap<DnsName, Ipv4Addr> {
+    let entry = |node: &Node| Some((node.name.clone(), node.address.static_ip()?));
+    match cluster.applied_hosts.clone() {
+        Some(applied) => applied.into_iter().chain(entry(node)).collect(),
+        None => cluster.nodes.iter().filter_map(entry).collect(),
+    }
 }
 
 /// The addresses of all `nodes` but `node` itself.
