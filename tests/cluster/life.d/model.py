@@ -52,6 +52,8 @@ class Model:
         self.main.quietly("apply", "--cluster", "--dry-run").succeeds("^no difference")
         require(self.made_objects() == self.main.manifests(), f"the manifests' objects are {self.made_objects()}")
         self.check_nodes()
+        # `kindling status` probes the pod network only on the nodes that run CoreDNS.
+        eventually(self.check_pod_network, 120)
         for snapshot in self.snapshots:
             verify = self.main.quietly("snapshot", "verify", snapshot.path)
             verify.succeeds("can be restored") if snapshot.is_kept else verify.fails(snapshot.key)
@@ -74,6 +76,15 @@ class Model:
             is_control_plane = name in self.main.addresses("control-plane")
             require((role in node["metadata"]["labels"], role in taints) == (is_control_plane,) * 2, f"{name} has the wrong role or taint")
             require(not node["spec"].get("unschedulable"), f"{name} is cordoned")
+
+    def check_pod_network(self):
+        """Each node's test pod reaches the test pods of all nodes, which respond with their node's name."""
+        pods = json.loads(self.main.kubectl("get", "pods", "-l", "app=web", "-o", "json").succeeds().stdout)["items"]
+        requests = "; ".join(f"timeout 5 wget -qO- http://{it['status'].get('podIP')}/" for it in pods)
+        for pod in pods:
+            command = self.main.kubectl("exec", pod["metadata"]["name"], "--", "sh", "-c", requests)
+            reached = set(command.wait_for_stdout().split())
+            require(reached == set(self.main.addresses()), f"the pod on {pod['spec'].get('nodeName')} reaches only {sorted(reached)}")
 
     def check_operators(self):
         listed = json.loads(self.main.quietly("operator", "list", "--json").succeeds().stdout)["credentials"]

@@ -224,7 +224,7 @@ class Step:
             shutil.copytree(self.stale.path / "seeds" / node, WORK / "seeds" / node, dirs_exist_ok=True)
         power("new-disk", node)
         self.wait_until_ready()
-        if self.stale and node == "node1":
+        if self.directory.definition(node) != self.main.definition(node):
             # The cluster cannot know a worker's own settings, such as its labels.
             self.apply_in(self.main)
 

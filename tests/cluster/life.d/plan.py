@@ -24,7 +24,7 @@ WEIGHTS = {
     "undo": 2,
     "recover-secrets": 2,
     "upgrade": 1,
-    "rollback": 4,
+    "rollback": 6,
     "add-node": 2,
     "remove-node": 3,
     "replace": 2,

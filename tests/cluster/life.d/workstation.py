@@ -131,6 +131,9 @@ class Directory:
         found = re.findall(rf'^(\w+) *= {{ role = "{role}[^"]*", address = "([\d.]+)', self.cluster.read_text(), re.MULTILINE)
         return dict(found)
 
+    def definition(self, node):
+        return re.findall(rf"^{node} *= .*", self.cluster.read_text(), re.MULTILINE)
+
     def manifests(self):
         return set(re.findall(r'^name = "(made-\d+)"', self.cluster.read_text(), re.MULTILINE))
 
