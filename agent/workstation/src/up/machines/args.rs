@@ -180,10 +180,14 @@ pub fn launch(names: &Names, machine: &Machine, boot: &Boot<'_>) -> Line {
 
 /// A unit that makes writable what nspawn mounts read-only and a node must write, before anything else runs. /sys
 /// itself stays read-only, or systemd would start udev in the machine.
+///
+/// At shutdown, the unit thaws the machine's control groups. With cgroup v1, runc freezes a container while it configures it.
+/// If runc is killed at that moment, the frozen process cannot be killed, and the machine would never stop or reboot.
 pub const UNIT: &str = r#"[Unit]
 Description=Kernel settings of a machine in namespaces, writable
 DefaultDependencies=no
-Before=sysinit.target systemd-sysctl.service systemd-modules-load.service
+Before=sysinit.target systemd-sysctl.service systemd-modules-load.service shutdown.target
+Conflicts=shutdown.target
 
 [Service]
 Type=oneshot
@@ -191,6 +195,7 @@ RemainAfterExit=yes
 ExecStart=/bin/mount --make-rshared /
 ExecStart=/bin/mount -o remount,bind,rw /proc/sys
 ExecStart=/bin/sh -c 'while read -r _ path _; do case $path in /sys/fs/cgroup*) mount -o remount,bind,rw "$path" || exit 1;; esac; done </proc/self/mounts'
+ExecStop=-/bin/sh -c 'find /sys/fs/cgroup -name freezer.state | while read -r state; do echo THAWED >"$state"; done'
 "#;
 pub const UNIT_NAME: &str = "kindling-machine.service";
 
