@@ -16,6 +16,7 @@ use model::role::encryption::Encryption;
 use node::reconfigure::catch_up::{self, CaughtUp};
 use node::system::ledger::{settings, store};
 use node::system::reconcile::{Cause, reconcile};
+use workstation::ledger::adopt;
 
 const ENCRYPTED: &str = "security.encrypt_secrets = true";
 
@@ -151,6 +152,24 @@ fn stale_seed_adds_no_member_but_its_own_node() {
     let role = current_role(&node.host).unwrap();
     assert_eq!(Vec::from_iter(role.hosts.into_keys()), expected);
     assert!(role.setup.kubelets.contains_key(&role.name) && !role.setup.kubelets.contains_key(&removed));
+}
+
+#[test]
+fn worker_rendered_from_a_stale_file_gets_the_applied_members() {
+    let Some(node) = Running::new("cp1", "") else { return };
+    node.confirm_elsewhere(
+        "nodes.added = { role = 'worker', address = '10.0.0.22/24' }",
+        NodeEdit::default(),
+    );
+    let mut stale = node.cluster("nodes.removed = { role = 'worker', address = '10.0.0.23/24' }");
+    let mut secrets = secrets().clone();
+    adopt::worker_settings(&mut stale, &mut secrets, &store::load(&node.host).unwrap().ledger);
+    let hosts = |name| {
+        let role = role_file(&stale, &secrets, stale.node(name).unwrap());
+        Vec::from_iter(role.hosts.keys().map(ToString::to_string))
+    };
+    assert_eq!(hosts("w1"), ["added", "cp1", "cp2", "cp3", "w1"]);
+    assert_eq!(hosts("removed"), ["added", "cp1", "cp2", "cp3", "removed", "w1"]);
 }
 
 #[test]
