@@ -143,7 +143,9 @@ class Step:
     def revoke_operator(self):
         name = next(iter(self.model.active))
         command = self.directory.kindling("operator", "revoke", name)
-        command.fails(f"{self.off}: .* not responding") if self.off else command.succeeds()
+        # An outdated cluster file may list a removed node, which could still be running.
+        silent = (self.directory.addresses().keys() - self.main.addresses().keys()) | ({self.off} - {None})
+        command.fails(*(f"{node}: .* not responding" for node in silent)) if silent else command.succeeds()
         self.model.revoked[name] = self.model.active.pop(name)
 
     def snapshot(self):
