@@ -65,7 +65,7 @@ pub fn run(host: &dyn Host, spec: &NodeSpec, facts: &Facts) -> Result<CaughtUp, 
     Ok(result)
 }
 
-/// No rollout may have added this node yet, so it keeps its own entry. The seed's other members may have been removed.
+/// Keeps only this node's entry from the seed: `wanted` lacks a new node, and the other members may have been removed.
 fn replace_seed(host: &dyn Host, mut wanted: RoleFile) -> Result<CaughtUp, StepError> {
     if !wanted.setup.kubelets.is_empty() {
         wanted.setup.kubelets.extend(current_role(host)?.setup.kubelets.remove_entry(&wanted.name));

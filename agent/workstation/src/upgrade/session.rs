@@ -174,7 +174,7 @@ impl Session<'_> {
         }
         read_last_upgrade(self.kube).map_err(refused)?.ok_or_else(|| {
             StepError::permanent(
-                                "cannot roll back: the cluster has had no upgrade, or has since been restored from an earlier snapshot",
+                "cannot roll back: the cluster has had no upgrade, or has since been restored from an earlier snapshot",
                 "to undo a configuration change, restore the previous cluster file and run `kindling apply --cluster`",
             )
         })
