@@ -3,11 +3,11 @@
 # the base tree. Sourced by `image/bake`.
 
 # A long-term support release. Upstream supports a direct upgrade to it from 1.7 (Debian 13) and from 2.2 (Ubuntu 24.04).
-CONTAINERD_VERSION=2.3.4
+CONTAINERD_VERSION=2.3.6
 CONTAINERD_RELEASES=https://github.com/containerd/containerd/releases/download
 declare -A CONTAINERD_SHA256_OF=(
-    [amd64]=9d68969855fbf676cdb8ed758e420fb048d61f984f61de3e53eddfebe484d168
-    [arm64]=a985fbb7e18fc0362d31a055338f5d7b0e087a3e27f14c70d1c5965399a29f95
+    [amd64]=df806bb9b86653ebc94822a7076642ff3c3614324dbc1b511bdf75ac1669b762
+    [arm64]=6b3d383cc051f0bd7b2303f9034fdc9029f04c237cadb23b5e890a5b68534e05
 )
 CONTAINERD_PROGRAMS=(containerd containerd-shim-runc-v2 ctr)
 UBUNTU_CONTAINERD_VERSION=2.2.1

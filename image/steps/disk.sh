@@ -1,16 +1,6 @@
 # shellcheck shell=bash
 # Builds the bootable disk, and replaces the previous outputs with the new ones. Sourced by `image/bake`.
 
-# What the initrd needs, and what a node does (bridged pods, VXLAN, kube-proxy and the CNI plugins by nf_tables, whose rules are those
-# of iptables), as modules or built into the kernel; mkosi passes over names that it does not find.
-KERNEL_NEEDS=(dm-verity erofs overlay ext4 virtio_blk virtio_net
-    bridge br_netfilter veth vxlan nf_conntrack nf_nat nf_tables nft_compat
-    nft_chain_nat xt_comment xt_conntrack xt_statistic xt_MASQUERADE ip_set)
-# For the add-on network-policies.
-KERNEL_NEEDS+=(nfnetlink_queue nft_queue nft_ct)
-# A disk and a network card of vSphere, which the OVA asks for.
-KERNEL_NEEDS_amd64=(vmw_pvscsi vmxnet3)
-
 # An image that is grown to this size can be booted as it is; blocks that nobody wrote take no space.
 DISK_SIZE=20G
 
@@ -26,14 +16,17 @@ node_disk() {
     # As an archive, because mkosi copies folders in a way that cannot copy the device nodes by which a layer of an
     # image says that a file of the layer below is gone.
     tar -C "$TREE" --xattrs --acls --numeric-owner -cf "$work/tree.tar" .
+    install -D -m 0755 "$IMAGE/disk/path/tar" "$work/path/tar"
     repart_definitions "$work/repart"
     # ext4: the last is ours, as it otherwise makes up what its folders are hashed with; the first two are repart's own.
     # erofs: packed in units of 16 KiB instead of 4, which makes the qcow2 smaller.
     run_mkosi_for_node "$IMAGE/disk" --output-directory "$work" --base-tree "$work/tree.tar" --initrd "$INITRD" \
+        --extra-search-path "$work/path" \
         --repart-directory "$work/repart" --seed "$(uuid "$VERSION")" --source-date-epoch "$EPOCH" \
         --environment "SYSTEMD_REPART_MKFS_OPTIONS_EXT4=-Enodiscard,lazy_itable_init=1,hash_seed=$(uuid "folders of $VERSION")" \
         --environment SYSTEMD_REPART_MKFS_OPTIONS_EROFS=-C16384 \
         --unified-kernel-image-format "kindling_$VERSION" "${SECURE_BOOT[@]}" --incremental no --cache-only always
+    check_extended_attributes "$work/kindling.raw"
     say "converting the disk image to qcow2"
     run_tool qemu-img convert -O qcow2 -o compression_type=zstd -c -W -m 4 "$work/kindling.raw" "$work/kindling.qcow2"
     run_tool qemu-img resize -q "$work/kindling.qcow2" "$DISK_SIZE"
@@ -51,24 +44,6 @@ repart_definitions() { # FOLDER
     cp -r "$IMAGE/disk/repart" "$1"
     mkdir "$1/60-var.conf.d"
     printf '[Partition]\nSizeMinBytes=%dM\nSizeMaxBytes=%dM\n' "$megabytes"{,} >"$1/60-var.conf.d/size.conf"
-}
-
-# The folder of the kernel that the disk boots. mkosi writes a unified kernel image for each, the newest first, and all under the one
-# name that the disk has for it: the oldest is what stays.
-booted_kernel() {
-    find "$TREE/usr/lib/modules" -mindepth 2 -maxdepth 2 -name 'vmlinu[xz]*' -printf '%h\n' | sort -uV | sed -n 1p
-}
-
-check_kernel() {
-    local name missing=() kernel needs=("${KERNEL_NEEDS[@]}")
-    [[ $ARCHITECTURE != amd64 ]] || needs+=("${KERNEL_NEEDS_amd64[@]}")
-    kernel=$(booted_kernel)
-    [[ -n $kernel ]] || die "the root file system has no kernel: no package from the distribution or PACKAGES= installed usr/lib/modules/*/vmlinuz"
-    for name in "${needs[@]}"; do
-        grep -qsE "/${name//[-_]/[-_]}\.ko(\.[a-z]+)?(:|$)" "$kernel"/modules.{dep,builtin} || missing+=("$name")
-    done
-    ((${#missing[@]} == 0)) || die "kernel ${kernel##*/} lacks required modules: ${missing[*]}. The image would not boot, or its nodes
-would not work. Add a package that provides the modules to PACKAGES= (Ubuntu: linux-image-generic)"
 }
 
 # A UUID that follows from a text.

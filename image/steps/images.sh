@@ -140,7 +140,7 @@ fetch_image() { # NAME
 - set IMAGE_MIRRORS= for other images, such as ghcr.io=harbor.example.org/ghcr
 - add an archive that contains $1 to IMAGES=
 - set PROXY= if a proxy is needed, and EXTRA_CA= if the registry or proxy uses a private CA
-- IMAGES=none skips the downloads, so nodes pull the images at boot"
+- IMAGES=none skips all downloads but etcd's, so nodes pull the images at boot"
         mv "$archive.new" "$archive"
     fi
     # Its last use, by which those go that no bake wants any more; its own time is left, by which a digest is known.

@@ -146,7 +146,7 @@ keys() {
     KEY_TREE=$(combine "$EPOCH" "$KEY_BASE" "$KEY_IMAGES" "$kubernetes" "$(digest "$AGENT")" "$(cri_dockerd_key)" \
         "$(digest -L ${EXTRA_CA:+"$EXTRA_CA"} ${SSH_KEY:+"$SSH_KEY"} ${PUBLISHER_KEY:+"$PUBLISHER_KEY"})" \
         "$(digest -L "${USER_ADDONS[@]}")" "${EXTRA_UNITS[*]}" \
-        "$(digest "$IMAGE"/steps/{tree.sh,extras.sh,addons.sh,units.sh,cri-dockerd.sh,settle-times} "$ROOT/docs/image.md")")
+        "$(digest "$IMAGE"/steps/{tree.sh,etcd.sh,verify.sh,node-needs,extras.sh,addons.sh,units.sh,cri-dockerd.sh,settle-times} "$ROOT/docs/image.md")")
     KEY_DISK=$(combine "$KEY_TREE" "$KEY_INITRD" "$(digest ${SECURE_BOOT_CERTIFICATE:+"$(realpath "$SECURE_BOOT_CERTIFICATE")"})" "$(digest "$IMAGE/disk" "$IMAGE/steps/disk.sh")")
     # Versions are compared by the boot loader and by systemd-sysupdate: Kubernetes first, then time. With `kindling_` it is a
     # partition's label, which has at most 36 characters.

@@ -7,7 +7,7 @@ containerd_store() {
     STORE=
     fetch_images
     if ((${#IMAGE_ARCHIVES[@]} == 0)); then
-        say "no container images are preloaded: nodes will pull them at boot, and external etcd nodes will reject this image (set IMAGES=kubeadm to preload them)"
+        say "no container images are preloaded: nodes will pull them at boot (set IMAGES=kubeadm to preload them)"
         return 0
     fi
     etcd=$(wanted_images)

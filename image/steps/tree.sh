@@ -24,6 +24,7 @@ node_tree() {
     enable_units
     lay_comforts
     lay_factory
+    check_programs
     printf 'IMAGE_VERSION="%s"\n' "$VERSION" >>"$TREE/usr/lib/os-release"
     # Nothing is newer than this: systemd need not rebuild caches of /etc and /var at first boot.
     touch "$TREE/etc/.updated" "$TREE/var/.updated"
@@ -55,17 +56,6 @@ lay_cni_plugins() {
         ! is_program "$plugin" || (cd "${plugin%/*}" && sha256sum -- "${plugin##*/}")
     done | LC_ALL=C sort >"$TREE/usr/share/kindling/cni-plugins.sha256"
     "$IMAGE/mkosi.extra/usr/lib/kindling/install-cni-plugins" "$TREE"
-}
-
-# External etcd nodes run the etcd version that kubeadm requires, from the Kubernetes directory or the preloaded image. The
-# distributions' packages may be too old for kubeadm.
-lay_etcd() {
-    local program
-    for program in etcd etcdctl etcdutl; do
-        [[ -e $TREE/usr/bin/$program || -z $STORE || ! -e $STORE/etcd/$program ]] ||
-            install -m 0755 "$STORE/etcd/$program" "$TREE/usr/bin/$program"
-    done
-    [[ -e $TREE/usr/bin/etcd ]] || say 'etcd is not among the preloaded images, so external etcd nodes will reject this image'
 }
 
 lay_store() {

@@ -2,11 +2,14 @@
 """Writes the container images of a test cluster, one archive an image, from compiled programs and unpacked packages.
 
     images.py PROGRAMS DEBS OUT ADDON
+    images.py PROGRAMS DEBS OUT --only IMAGE...
 
+upstream-images.toml specifies each image's content.
 PROGRAMS may be empty: then the image of the tests' own tools is all that is made. Its folders update/NAME-TAG hold an etcd that only an
 update brings: its image comes into update-images beside OUT. ADDON is flannel's manifest. The archives are in `docker save`'s format with gzipped layers, which `ctr images import` and `docker load` both
 take. Names and tags are what the compiled kubeadm asks for. Owner, times and order are fixed.
 """
+import fnmatch
 import gzip
 import hashlib
 import io
@@ -14,10 +17,12 @@ import json
 import os
 import re
 import stat
+import struct
 import subprocess
 import sys
 import tarfile
 import time
+import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -27,6 +32,9 @@ PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 # Debian 12's layout: /bin, /sbin and /lib* are links into /usr, whatever its packages say.
 MERGED = ("bin", "sbin", "lib", "lib64")
 ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine]
+UPSTREAM = tomllib.loads((HERE / "upstream-images.toml").read_text())["image"]
+# struct vfs_cap_data, revision 2, with the effective flag and CAP_NET_BIND_SERVICE (bit 10) permitted.
+BIND_SERVICE = struct.pack("<5I", 0x02000001, 1 << 10, 0, 0, 0).decode()
 
 
 class Layer:
@@ -39,8 +47,8 @@ class Layer:
             self.link(name, f"usr/{name}")
         self.folder("tmp", 0o1777)
         self.folder("run", 0o755)
-        self.file("etc/passwd", b"root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/sh\n")
-        self.file("etc/group", b"root:x:0:\nnogroup:x:65534:\n")
+        self.file("etc/passwd", b"root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/sh\nnonroot:x:65532:65532:nonroot:/:/bin/sh\n")
+        self.file("etc/group", b"root:x:0:\nnogroup:x:65534:\nnonroot:x:65532:\n")
         # Go's resolver asks DNS before /etc/hosts if this is missing.
         self.file("etc/nsswitch.conf", b"hosts: files dns\n")
 
@@ -124,7 +132,7 @@ class Layer:
 
     def tar(self):
         out = io.BytesIO()
-        with tarfile.open(fileobj=out, mode="w", format=tarfile.USTAR_FORMAT) as tar:
+        with tarfile.open(fileobj=out, mode="w", format=tarfile.PAX_FORMAT) as tar:
             for path in sorted(self.entries):
                 info, content = self.entries[path]
                 tar.addfile(info, io.BytesIO(content))
@@ -161,48 +169,20 @@ def archive(out, name, layer, config):
     return f"{name}  {path.stat().st_size / 1e6:.1f} MB, unpacked {len(plain) / 1e6:.1f} MB"
 
 
-def images(programs, debs, names):
-    """Yields name, layer and configuration of every image of these programs."""
-    for component in ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy"):
-        layer = Layer(debs)
-        layer.program(programs / component, f"usr/local/bin/{component}")
-        if component == "kube-proxy":
-            layer.iptables()
-            layer.package_file("usr/sbin/conntrack")
-            layer.package_file("usr/sbin/nft")
-        yield names[component], layer, {}
-
-    yield names["etcd"], etcd(programs, debs), {}
-
+def like_upstream(name, programs, debs):
+    """Returns the name, the layer and the configuration of an image, as upstream-images.toml specifies it."""
+    short, tag = name.rsplit("/", 1)[1].split(":")
+    entry = next(it for it in UPSTREAM if it["name"] == short and any(fnmatch.fnmatch(tag, pattern) for pattern in it.get("tags", ["*"])))
     layer = Layer(debs)
-    layer.program(programs / "pause", "pause")
-    yield names["pause"], layer, {"Entrypoint": ["/pause"], "User": "65535:65535"}
-
-    layer = Layer(debs)
-    layer.program(programs / "coredns", "coredns")
-    yield names["coredns"], layer, {"Entrypoint": ["/coredns"]}
-
-    layer = Layer(debs)
-    for program in ("flanneld", "install-conf"):
-        layer.program(programs / program, f"opt/bin/{program}")
-    layer.package_file("bin/ip")
-    layer.link("usr/sbin/ip", "../bin/ip")
-    layer.iptables()
-    yield names["flannel"], layer, {"Entrypoint": ["/opt/bin/flanneld"]}
-
-    # The add-on's container copies the plugin to the node with `cp`.
-    layer = Layer(debs)
-    layer.program(programs / "flannel-cni-plugin", "flannel")
-    layer.busybox()
-    yield names["flannel-cni-plugin"], layer, {"Labels": {"kindling.test/version": "v0.9.1 of containernetworking/plugins"}}
-
-
-def etcd(programs, debs):
-    layer = Layer(debs)
-    for program in ("etcd", "etcdctl", "etcdutl"):
-        if (programs / program).exists():
-            layer.program(programs / program, f"usr/local/bin/{program}")
-    return layer
+    for path, program in entry.get("programs", {}).items():
+        layer.program(programs / program, path)
+    for path in entry.get("bind_service", []):
+        layer.entries[path][0].pax_headers = {"SCHILY.xattr.security.capability": BIND_SERVICE}
+    for item in entry.get("packaged", []):
+        {"iptables": layer.iptables, "busybox": layer.busybox}.get(item, lambda: layer.package_file(item))()
+    if "shell" in entry:
+        layer.program(layer.found(entry["shell"]), "usr/bin/sh")
+    return name, layer, entry["config"]
 
 
 def tools(debs):
@@ -224,14 +204,16 @@ def names_of(programs, addon):
 
 
 def main():
-    programs, debs, out, addon = map(Path, sys.argv[1:])
-    wanted = [(out, *tools(debs))]
-    if (programs / "kube-apiserver").exists():
-        wanted += [(out, *image) for image in images(programs, debs, names_of(programs, addon))]
+    programs, debs, out, addon = map(Path, sys.argv[1:5])
+    wanted, names = [], sys.argv[5:]
+    if not names:
+        wanted.append((out, *tools(debs)))
+        names = names_of(programs, addon).values() if (programs / "kube-apiserver").exists() else []
+    wanted += [(out, *like_upstream(name, programs, debs)) for name in names]
     for folder in sorted(programs.glob("update/*")):
         (out.parent / "update-images").mkdir(exist_ok=True)
         name = f"registry.k8s.io/{folder.name.replace('-', ':', 1)}"
-        wanted.append((out.parent / "update-images", name, etcd(folder, debs), {}))
+        wanted.append((out.parent / "update-images", *like_upstream(name, folder, debs)))
     # Compression lets go of the interpreter's lock, so threads use both cores.
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         for line in pool.map(lambda image: archive(*image), wanted):

@@ -5,12 +5,17 @@
 
 # shellcheck source-path=SCRIPTDIR source=mains.sh
 . "$here/mains.sh"
+# shellcheck source-path=SCRIPTDIR source=versions.sh
+. "$here/versions.sh"
+
+# Lets Go download the toolchain that a go.mod specifies. The other modules still use the host's Go.
+[ -z "$(toolchain_of "kubernetes-${version-}")" ] || export GOTOOLCHAIN=auto
 
 # Where go.dev's own instructions put it; sudo's PATH is another one.
 command -v go >/dev/null || [ ! -x /usr/local/go/bin/go ] || export PATH=$PATH:/usr/local/go/bin
 
 # Those that are the same for every Kubernetes.
-shared_programs=(cri-tools-v1.37.0 flannel-v0.28.10 flannel-cni-v0.9.1)
+shared_programs=(cri-tools-v1.37.0 flannel-v0.28.10 flannel-cni-v0.9.1 kube-log-runner-v0.37.2)
 [ -z "${CRIO-}" ] || shared_programs+=("crio-$CRIO")
 
 # An upgrade to these minor versions changes etcd's minor version, so it first needs an intermediate etcd patch release (see
@@ -47,7 +52,7 @@ companions_key() {
 
 check_go() {
 	local wanted have
-	wanted=$(sed -n 's/^go //p' "$here"/modules/*/go.mod | sort -V | tail -n 1)
+	wanted=$(grep -L '^toolchain ' "$here"/modules/*/go.mod | xargs -d '\n' sed -n 's/^go //p' | sort -V | tail -n 1)
 	have=$(cd "$here" && GOTOOLCHAIN=local go env GOVERSION 2>/dev/null) ||
 		die "Go $wanted or newer is missing: see https://go.dev/doc/install; or KUBERNETES_SOURCE=release, which compiles nothing"
 	[ "$(printf '%s\n' "$wanted" "${have#go}" | sort -V | head -n 1)" = "$wanted" ] || [ "$(go env GOTOOLCHAIN)" != local ] ||
@@ -72,7 +77,12 @@ program_key() {
 }
 
 # module_folder PATH VERSION: where its source lies.
-module_folder() { (cd "$here" && go_here mod download -json "$1@$2" | sed -n 's/^\t"Dir": "\(.*\)",\?$/\1/p'); }
+module_folder() {
+	local toolchain
+	toolchain=$(toolchain_of "${1##*/}-$2")
+	(cd "$here" && GOTOOLCHAIN=${toolchain:-${GOTOOLCHAIN-}} go_here mod download -modcacherw -json "$1@$(module_version "${1##*/}-$2")" |
+		sed -n 's/^\t"Dir": "\(.*\)",\?$/\1/p')
+}
 
 # compile NAME-VERSION FOLDER: its programs. Those of an earlier run are taken, if their inputs were the same.
 compile() {
@@ -144,11 +154,13 @@ constant() {
 
 # fetch_source WORK OUT: all programs in WORK/programs, those of nodes in OUT/bin; sets `epoch`.
 fetch_source() {
-	local etcd coredns
+	local etcd coredns release
+	release=$(module_version "kubernetes-$version")
+	[ "$release" = "$version" ] || say "$release stands in for Kubernetes $version"
 	mkdir -p "$1/programs" "$cache/programs"
 	say "kubernetes $version from Go modules, with Go $(go env GOVERSION)"
-	(cd "$here" && go_here mod download -modcacherw "k8s.io/kubernetes@$version") || die "the module proxy has no k8s.io/kubernetes $version"
-	epoch=$(date -d "$(sed -E 's/.*"Time":"([^"]+)".*/\1/' "$cache/go/mod/cache/download/k8s.io/kubernetes/@v/$version.info")" +%s)
+	[ -d "$(module_folder k8s.io/kubernetes "$version")" ] || die "the module proxy has no k8s.io/kubernetes $release"
+	epoch=$(date -d "$(sed -E 's/.*"Time":"([^"]+)".*/\1/' "$cache/go/mod/cache/download/k8s.io/kubernetes/@v/$release.info")" +%s)
 	etcd=$(constant DefaultEtcdVersion) coredns=$(constant CoreDNSVersion)
 	# What all need first, or both below would compile it at the same moment.
 	(cd "$here/modules/kubernetes-$version" && go_build std) || die "Go's own packages do not compile"
@@ -171,6 +183,11 @@ fetch_source() {
 compile_companions() {
 	local name tag intermediate
 	for name in "$2" "$3" "${shared_programs[@]}"; do compile "$name" "$1"; done
+	# The bake takes etcdutl from this image.
+	if [ "$2" = etcd-v3.6.4 ]; then
+		mkdir -p "$1/update/etcd-3.6.5-0"
+		compile etcd-v3.6.5 "$1/update/etcd-3.6.5-0"
+	fi
 	read -r tag intermediate <<<"${intermediate_etcd[${version%.*}]-}"
 	[ -n "$tag" ] || return 0
 	mkdir -p "$1/update/etcd-$tag"
@@ -180,9 +197,7 @@ compile_companions() {
 # copy_node_programs WORK OUT: copies what a node installs from WORK/programs to OUT.
 copy_node_programs() {
 	local name
-	for name in kubeadm kubelet kubectl crictl etcd etcdctl etcdutl; do
-		[ ! -e "$1/programs/$name" ] || cp "$1/programs/$name" "$2/bin/"
-	done
+	for name in kubeadm kubelet kubectl crictl; do cp "$1/programs/$name" "$2/bin/"; done
 	[ -z "${CRIO-}" ] || "$here/crio-package" "$1/programs" "$CRIO" "$epoch" "$2/debs"
 	[ "$("$2/bin/kubeadm" version -o short)" = "$version" ] || die "this kubeadm says that it is $("$2/bin/kubeadm" version -o short)"
 }

@@ -33,12 +33,14 @@ spec:
       tolerations: [{operator: Exists}]
       containers:
         - name: kube-network-policies
-          image: registry.k8s.io/networking/kube-network-policies:v0.8.0
-          # Without the runtime's NRI socket, which would give it control of every container, it reads pod addresses from the
-          # API server.
+          image: registry.k8s.io/networking/kube-network-policies:v1.1.1
           command:
             - /bin/netpol
             - --hostname-override=$(NODE_NAME)
+            # The runtime's NRI socket would give it control of every container. It reads pod addresses from the API server instead.
+            - --disable-nri
+            # After a crash, new connections of selected pods are dropped. A regular stop removes the rules.
+            - --fail-open=false
             - --metrics-bind-address=127.0.0.1:9080
           env:
             - name: NODE_NAME

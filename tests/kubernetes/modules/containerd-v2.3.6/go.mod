@@ -1,7 +1,7 @@
-// Written by pin: pin containerd v2.3.4
+// Written by pin: pin containerd v2.3.6
 module kindling.invalid/tests/containerd
 
-go 1.26.3
+go 1.26.8
 
 tool (
 	github.com/containerd/containerd/v2/cmd/containerd
@@ -9,7 +9,7 @@ tool (
 	github.com/containerd/containerd/v2/cmd/ctr
 )
 
-require github.com/containerd/containerd/v2 v2.3.4 // indirect
+require github.com/containerd/containerd/v2 v2.3.6 // indirect
 
 exclude github.com/golang/protobuf v1.4.0-rc.4.0.20200313231945-b860323f09d0
 
@@ -44,7 +44,7 @@ require (
 	github.com/containerd/log v0.1.0 // indirect
 	github.com/containerd/nri v0.12.0 // indirect
 	github.com/containerd/otelttrpc v0.1.0 // indirect
-	github.com/containerd/platforms v1.0.0-rc.4 // indirect
+	github.com/containerd/platforms v1.0.0-rc.5 // indirect
 	github.com/containerd/plugin v1.1.0 // indirect
 	github.com/containerd/ttrpc v1.2.8 // indirect
 	github.com/containerd/typeurl/v2 v2.2.3 // indirect
