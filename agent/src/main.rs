@@ -25,6 +25,10 @@ pub struct Cli {
     #[cfg(feature = "workstation")]
     #[arg(long, global = true, hide = true, value_name = "FILE")]
     age_identity: Option<std::path::PathBuf>,
+    /// Connect to the cluster through this proxy: socks5://HOST:PORT or http://HOST:PORT [default: $KINDLING_PROXY]
+    #[cfg(feature = "workstation")]
+    #[arg(long, global = true, value_name = "URL", display_order = 899)]
+    proxy: Option<String>,
     /// Log each command and API request to standard error
     #[arg(long, short, global = true, display_order = 900)]
     verbose: bool,
@@ -195,6 +199,9 @@ fn run(cli: Cli) -> CliResult {
             "kindling: warning: --age-identity has no effect: this command reads no secrets file"
         );
     }
+    if !matches!(&cli.command, Command::Workstation(command) if command.has_download_proxy()) {
+        workstation::connector::install(cli.proxy.as_deref())?;
+    }
     let cx = workstation::flags::Context {
         age_identity: cli.age_identity,
         command_line: command,
@@ -301,7 +308,7 @@ fn parse_and_run() -> CliResult {
     run(cli)
 }
 
-fn main() {
+pub fn main() {
     host::memory::without_dumps();
     completion::complete(command);
     let (program, result) = if node::commands::slot::is_invoked() {

@@ -1,6 +1,6 @@
 //! Files from any server, each known by its digest before.
 
-use std::fs::DirBuilder;
+use std::fs::{DirBuilder, File};
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::time::Duration;
@@ -8,10 +8,12 @@ use std::time::Duration;
 use aws_lc_rs::digest::{Context, SHA256};
 use reqwest::blocking::{Client, Response};
 
-use crate::atomic;
 use crate::error::StepError;
+use crate::{atomic, route};
 use model::text::hidden::shown;
 
+/// The start of a URL for [`download`] whose remainder is the path of a local file.
+pub const FILE_SCHEME: &str = "file://";
 /// The most that one file takes.
 const TIMEOUT: Duration = Duration::from_secs(3600);
 const CHUNK: usize = 1 << 20;
@@ -27,14 +29,22 @@ pub fn download(url: &str, digest: &str, to: &Path, room: u64) -> Result<(), Ste
             "check that the server is reachable from this node",
         )
     };
-    let client = Client::builder()
-        .no_proxy()
-        .tls_danger_accept_invalid_certs(true)
-        .connect_timeout(Duration::from_secs(10))
-        .timeout(TIMEOUT)
-        .build();
-    let answer = client.and_then(|client| client.get(url).send()).and_then(Response::error_for_status);
-    let mut answer = answer.map_err(|error| failed(&error.without_url()))?;
+    let mut answer: Box<dyn Read> = match url.strip_prefix(FILE_SCHEME) {
+        Some(path) => {
+            Box::new(File::open(path).map_err(|error| StepError::file("read", path.as_ref(), &error))?)
+        }
+        None => {
+            let client = Client::builder()
+                .no_proxy()
+                .tls_danger_accept_invalid_certs(true)
+                .connect_timeout(Duration::from_secs(10))
+                .timeout(TIMEOUT)
+                .build();
+            let answer =
+                client.and_then(|client| client.get(url).send()).and_then(Response::error_for_status);
+            Box::new(answer.map_err(|error| failed(&error.without_url()))?)
+        }
+    };
     let unwritten = |error: &io::Error| StepError::file("write", to, error);
     DirBuilder::new().recursive(true).create(atomic::folder_of(to)).map_err(|error| unwritten(&error))?;
     let mut context = Context::new(&SHA256);
@@ -84,11 +94,14 @@ pub fn read_optional(url: &str, anybody: bool, timeout: Duration) -> Result<Opti
 }
 
 fn get(url: &str, anybody: bool, timeout: Duration) -> reqwest::Result<Response> {
-    Client::builder().tls_danger_accept_invalid_certs(anybody).timeout(timeout).build()?.get(url).send()
+    let builder = route::to_server(Client::builder(), url);
+    builder.tls_danger_accept_invalid_certs(anybody).timeout(timeout).build()?.get(url).send()
 }
 
 fn body(url: &str, response: reqwest::Result<Response>) -> Result<Vec<u8>, StepError> {
-    let response = response.map_err(|error| unreadable(url, &error.without_url()))?;
+    let response = response.map_err(|error| {
+        route::failure_of_route(url, &error).unwrap_or_else(|| unreadable(url, &error.without_url()))
+    })?;
     let mut bytes = Vec::new();
     response.take(CHUNK as u64).read_to_end(&mut bytes).map_err(|error| unreadable(url, &error))?;
     Ok(bytes)

@@ -14,6 +14,7 @@ use time::format_description::well_known::Rfc2822;
 use time::{Date, OffsetDateTime};
 
 use crate::api::paths::VERSION;
+use crate::route::{self, Failure, NoRoute, Target};
 use model::pki::end_of;
 use model::text::hidden::shown;
 
@@ -76,22 +77,25 @@ impl Server {
 pub enum KubeError {
     /// No server responds at the address (yet).
     #[error("{address} is not responding: {reason}")]
-    Unreachable { address: SocketAddr, reason: String, timed_out: bool },
+    Unreachable { address: Target, reason: String, timed_out: bool },
     /// A server responds, but not with a certificate of this cluster's CA.
     #[error("{address} does not belong to this cluster: {reason}")]
-    Untrusted { address: SocketAddr, reason: String },
+    Untrusted { address: Target, reason: String },
     /// The server's certificate has expired.
     #[error("the certificate of {address} expired on {on}")]
-    Ended { address: SocketAddr, on: Date },
+    Ended { address: Target, on: Date },
     /// The server cannot be verified: its certificate is not valid yet at this machine's time, or the whole cluster's
     /// life is over by it.
     #[error("the certificate of {address} is not valid according to this host's clock: {reason}")]
-    Clock { address: SocketAddr, reason: String },
+    Clock { address: Target, reason: String },
     #[error("{address} returned HTTP {status} for {path}: {message}")]
-    Status { address: SocketAddr, status: u16, path: String, message: String },
+    Status { address: Target, status: u16, path: String, message: String },
     /// The response is not JSON, or lacks a required field.
     #[error("unexpected response from {path}: {reason}")]
     Answer { path: String, reason: String },
+    /// The workstation's proxy or local cluster has failed.
+    #[error(transparent)]
+    NoRoute(NoRoute),
     #[error("{0}")]
     Client(String),
 }
@@ -130,6 +134,7 @@ impl KubeError {
             Self::Clock { .. } => Some(
                 "set NTP servers in [network] ntp, or give the VMs the hypervisor's clock in UTC; to check for clock skew, run `kindling node status`",
             ),
+            Self::NoRoute(error) => Some(error.remedy),
             _ => None,
         }
     }
@@ -146,26 +151,40 @@ pub struct Kube {
     client: Client,
     /// The deadline of a request that has none of its own.
     timeout: Duration,
-    server: Server,
+    target: Target,
+    /// The host and the port in each request's URL.
+    authority: String,
+    ca: String,
     bearer: Option<model::role::types::Secret>,
 }
 
 impl Kube {
     /// `timeout` bounds each request as a whole; the connection alone has half of it.
     pub fn new(server: Server, credentials: Credentials, timeout: Duration) -> Result<Self, KubeError> {
+        Self::at(server.address.into(), server.name.as_deref(), &server.ca, credentials, timeout)
+    }
+
+    /// Like [`Self::new`], for a target that may be a host name which only a proxy can resolve.
+    pub fn at(
+        target: Target,
+        name: Option<&str>,
+        ca: &str,
+        credentials: Credentials,
+        timeout: Duration,
+    ) -> Result<Self, KubeError> {
         let broken = |error: reqwest::Error| KubeError::Client(chain(&error));
-        let ca = reqwest::Certificate::from_pem(server.ca.as_bytes()).map_err(broken)?;
-        let mut builder = Client::builder()
-            .tls_certs_only([ca])
-            .no_proxy()
+        let routed = target.clone();
+        let mut builder = route::to_cluster(Client::builder(), move |_| Some(routed.clone()))
+            .tls_certs_only([reqwest::Certificate::from_pem(ca.as_bytes()).map_err(broken)?])
             // A kubelet's proxied response could otherwise send this client, with its credentials, to any address.
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(timeout / 2)
             .timeout(timeout)
             .user_agent(concat!("kindling/", env!("CARGO_PKG_VERSION")));
-        if let Some(name) = &server.name {
-            builder = builder.resolve(name, server.address);
+        if let (Some(name), Target::Address(address)) = (name, &target) {
+            builder = builder.resolve(name, *address);
         }
+        let authority = name.map_or_else(|| target.to_string(), |name| format!("{name}:{}", target.port()));
         let mut bearer = None;
         match credentials {
             Credentials::Anonymous => {}
@@ -178,7 +197,14 @@ impl Kube {
                 builder = builder.identity(identity);
             }
         }
-        Ok(Self { client: builder.build().map_err(broken)?, timeout, server, bearer })
+        Ok(Self {
+            client: builder.build().map_err(broken)?,
+            timeout,
+            target,
+            authority,
+            ca: ca.to_owned(),
+            bearer,
+        })
     }
 
     /// The same client with another deadline for its requests; that of a connection stays.
@@ -187,10 +213,7 @@ impl Kube {
     }
 
     fn url(&self, path: &str) -> String {
-        match &self.server.name {
-            Some(name) => format!("https://{name}:{}{path}", self.server.address.port()),
-            None => format!("https://{}{path}", self.server.address),
-        }
+        format!("https://{}{path}", self.authority)
     }
 
     pub fn get(&self, path: &str) -> Result<String, KubeError> {
@@ -250,11 +273,16 @@ impl Kube {
     fn interrupted(&self, error: &io::Error) -> KubeError {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(inner) => self.classify(inner),
-            None => KubeError::Unreachable {
-                address: self.server.address,
-                reason: shown(&error.to_string()),
-                timed_out: error.kind() == io::ErrorKind::TimedOut,
-            },
+            None => self.unreachable(shown(&error.to_string()), error.kind() == io::ErrorKind::TimedOut),
+        }
+    }
+
+    fn unreachable(&self, reason: String, timed_out: bool) -> KubeError {
+        match route::diagnose(&self.target, reason) {
+            Failure::Target(reason) => {
+                KubeError::Unreachable { address: self.target.clone(), reason, timed_out }
+            }
+            Failure::Route(error) => KubeError::NoRoute(error),
         }
     }
 
@@ -294,7 +322,7 @@ impl Kube {
         let message = serde_json::from_str(&body)
             .map_or_else(|_| status.canonical_reason().unwrap_or("").to_owned(), Refusal::words);
         Err(KubeError::Status {
-            address: self.server.address,
+            address: self.target.clone(),
             status: status.as_u16(),
             path: path.to_owned(),
             message: shown(&message),
@@ -303,11 +331,11 @@ impl Kube {
 
     fn classify(&self, error: &reqwest::Error) -> KubeError {
         let reason = shown(&chain(error));
-        let address = self.server.address;
+        let address = self.target.clone();
         let Some(why) = refused_certificate(error) else {
-            return KubeError::Unreachable { address, reason, timed_out: error.is_timeout() };
+            return self.unreachable(reason, error.is_timeout());
         };
-        match ended(why, &self.server.ca) {
+        match ended(why, &self.ca) {
             Some(end) => KubeError::Ended { address, on: end.date() },
             None if is_of_another_time(why) => KubeError::Clock { address, reason },
             None => KubeError::Untrusted { address, reason },

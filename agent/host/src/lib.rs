@@ -21,6 +21,7 @@ pub mod memory;
 mod pause;
 pub mod retry;
 pub mod role_file;
+pub mod route;
 pub mod s3;
 pub mod server;
 pub mod snapshot_checksum;

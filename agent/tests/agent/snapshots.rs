@@ -387,3 +387,14 @@ fn a_machine_that_its_cluster_left_behind_says_so() {
     let error = check(&host).expect_err("cp2 does not know it");
     assert!(!error.retry && error.cause.starts_with("this node has stale etcd data"), "{error}");
 }
+
+#[test]
+fn image_without_etcdutl_takes_and_restores_snapshots_with_etcdctl() {
+    let (host, _) = after_a_snapshot();
+    host.lacks_etcdutl.set(true);
+    host.put(ETCD_MEMBER, "the cluster's data");
+    let snapshot = take(&host, 2).unwrap();
+    host.put(ETCD_MEMBER, "what came later");
+    restore(&host, &snapshot.directory).unwrap();
+    assert_restored(&host, "without etcdutl");
+}

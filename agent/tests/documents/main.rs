@@ -9,6 +9,7 @@ mod help;
 mod json;
 mod markdown;
 mod messages;
+mod node_needs;
 mod reference;
 mod remedies;
 mod run;
@@ -54,7 +55,7 @@ const NO_COMMAND_LINES: [(&str, &str, &str); 1] =
     [("CONTRIBUTING.md", "kindling render --target", "only named: one of two words is missing")];
 
 /// Programs that documents may name besides ours.
-const OTHERS: [&str; 33] = [
+const OTHERS: [&str; 34] = [
     "age",
     "age-keygen",
     "apt-get",
@@ -85,6 +86,7 @@ const OTHERS: [&str; 33] = [
     "sed",
     "sha256sum",
     "source",
+    "ssh",
     "systemctl",
     "virsh",
     "virt-install",

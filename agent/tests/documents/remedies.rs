@@ -55,6 +55,7 @@ const EXEMPTIONS: &[(&str, &str)] = &[
     ("node/src/bootstrap/preflight.rs", "swapoff"),
     ("node/src/system/slots/error.rs", "gpg"),
     ("workstation/src/cluster_file/placement.rs", "virsh"),
+    ("workstation/src/connector/proxy.rs", "ssh -N -D"),
     ("workstation/src/files.rs", "chmod"),
     ("workstation/src/help/shell.rs", "man"),
     ("workstation/src/up/", "modprobe"),
@@ -69,6 +70,9 @@ const EXEMPTIONS: &[(&str, &str)] = &[
     ("node/src/system/kubeadm_upgrade.rs", "kubeadm upgrade"),
     ("workstation/src/up/", "qemu-system-x86_64 --version"),
     ("workstation/src/up/", "setsid"),
+    // Parts of the errors of released agents.
+    ("workstation/src/upgrade/missing_tools.rs", "etcd"),
+    ("workstation/src/upgrade/missing_tools.rs", " cannot be started"),
     // The language of a Markdown code block.
     ("workstation/src/help/markdown.rs", "toml"),
     // A usage error that appears only in a node's shell.

@@ -15,6 +15,8 @@ const BASE: &str =
     "version = 1\nname = 'c'\nkubernetes = 'v1.37.2'\nendpoint = { by = 'stacked', vip = '10.0.0.10' }
 network.gateway = '10.0.0.2'\nnodes.cp1 = { role = 'control-plane', address = '10.0.0.11/24' }";
 
+const AWS: &str = "snapshots.s3 = { endpoint = 'https://s3.eu-central-1.amazonaws.com', bucket = 'etcd', access_key = 'A' }";
+
 pub fn fixture(name: &str) -> PathBuf {
     data("../features").join(name)
 }
@@ -184,6 +186,8 @@ fn settings_that_cannot_work_are_refused() {
         ("manifests = [{ name = 'a', content = \"---\\n# nothing\\n---\" }]", "contains no object"),
         ("containerd = [{ source = 'team.yaml' }]", "not valid TOML at line 1"),
         ("containerd = [{ name = 'a', content = 'root = \"/a\"' }]", "preloaded images"),
+        ("kubernetes = 'v1.38.0'\nruntime = 'docker'", "Docker works only up to Kubernetes v1.37"),
+        (&AWS.replace(" }", ", region = 'us-east-1' }"), "the endpoint is in the region eu-central-1"),
         ("kube_proxy.enabled = false", "flannel needs kube-proxy"),
         ("addons = ['metallb']\nkube_proxy.mode = 'ipvs'", "strict_arp"),
         ("metallb.addresses = ['10.0.0.77']", "not listed in `addons`"),
@@ -230,4 +234,51 @@ fn manifests_that_exceed_guestinfo_are_left_to_the_node_api() {
         )
     };
     assert!(userdata(&manifest(100)) != userdata("") && userdata(&manifest(100_000)) == userdata(""));
+}
+
+#[test]
+fn s3_region_follows_an_aws_endpoint_also_in_a_stored_role_file() {
+    let cluster = parse(AWS).unwrap();
+    assert_eq!(cluster.snapshots.s3.as_ref().unwrap().region, "eu-central-1");
+    let secrets = Secrets { s3_key: Some(model::role::types::Secret::new("secret")), ..REAL.clone() };
+    let text = role_file(&cluster, &secrets, &cluster.nodes[0]).to_toml();
+    let stored = text.replace("region = \"eu-central-1\"", "region = \"us-east-1\"");
+    assert_ne!(stored, text);
+    let (file, _) = RoleFile::parse(Source::new("role.toml", stored)).unwrap();
+    assert_eq!(file.to_toml(), text);
+}
+
+#[test]
+fn long_serial_number_is_a_warning_except_on_vsphere() {
+    let disk = "nodes.cp1.disks = [{ serial = '123456789012345678901', mount = '/var/mnt/a' }]";
+    let warnings = |edit: &str| {
+        Cluster::parse(Source::new("c", cluster_file(&[BASE, disk, edit]))).unwrap().1.to_string()
+    };
+    assert!(warnings("").contains("longer than 20 bytes"));
+    assert!(!warnings("vsphere.network = 'a'").contains("longer"));
+}
+
+#[test]
+fn metallb_announces_each_subnet_only_from_its_nodes() {
+    let cluster = parse(
+        "addons = ['flannel', 'metallb']\nmetallb.addresses = ['10.0.0.77', '10.0.1.77', '10.0.0.88']
+network.subnets = [{ cidr = '10.0.1.0/24', gateway = '10.0.1.1' }]
+nodes.w1 = { role = 'worker', address = '10.0.1.21/24' }
+nodes.w2 = { role = 'worker', address = '10.0.0.22/24', cards = [{ mac = '52:54:00:00:00:99', address = '10.0.1.22/24' }] }",
+    );
+    let text = cluster.unwrap().setup.manifests[0].text().unwrap();
+    let objects = text.split("---\n").map(|it| model::text::yaml::read::<serde_json::Value>(it).unwrap());
+    let summary = objects.map(|it| {
+        let values = it["spec"]
+            .get("addresses")
+            .unwrap_or(&it["spec"]["nodeSelectors"][0]["matchExpressions"][0]["values"]);
+        format!("{} {values}", it["metadata"]["name"].as_str().unwrap())
+    });
+    let expected = [
+        r#"kindling ["10.0.0.77-10.0.0.77","10.0.0.88-10.0.0.88"]"#,
+        r#"kindling ["cp1","w2"]"#,
+        r#"kindling-10-0-1-0 ["10.0.1.77-10.0.1.77"]"#,
+        r#"kindling-10-0-1-0 ["w1","w2"]"#,
+    ];
+    assert_eq!(Vec::from_iter(summary), expected);
 }

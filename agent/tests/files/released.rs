@@ -86,9 +86,20 @@ fn released_role_files_mean_the_same_as_those_rendered_today() {
                 {
                     today.endpoint.proxy = ProxyKind::Haproxy;
                 }
+                remove_metallb_selectors(&mut today);
                 assert_eq!(released, today, "{}", path.display());
             }
         }
+    }
+}
+
+/// e6286544 let nodes of any subnet announce a LoadBalancer address, which was a fault.
+fn remove_metallb_selectors(spec: &mut NodeSpec) {
+    let model::role::Role::ControlPlane(role) = &mut spec.role else { return };
+    for manifest in role.setup.manifests.iter_mut().filter(|it| it.name.to_string() == "kindling-metallb") {
+        let text = manifest.text().unwrap();
+        let (before, _) = text.split_once("  nodeSelectors:").unwrap_or((&text, ""));
+        *manifest = model::role::manifest::Manifest::new(manifest.name.clone(), manifest.mode, before);
     }
 }
 

@@ -19,7 +19,7 @@ pub fn alone(possible: fn() -> bool, test: impl Fn()) {
 }
 
 /// Runs a test where it is `possible`, and once more where it failed. A second failure is the test's own; a test that needed
-/// its second try is printed, and counted by `tests/run`.
+/// its second try is printed, and counted by `tests/lib/namespace-tests`.
 pub fn twice_at_most(possible: fn() -> bool, test: impl Fn()) {
     if possible() {
         try_twice(test);

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use crate::cluster_file::Cluster;
+use crate::connector;
 use crate::directory::CLUSTER_FILE;
 use crate::flags::ClusterFile;
 use host::api::kubeconfig::Kubeconfig;
@@ -41,7 +42,9 @@ impl ClusterAccess {
         let cluster = self.file.load_optional()?;
         let path = self.kubeconfig_path(std::env::var_os("KUBECONFIG"))?;
         log::debug!("using the kubeconfig {}", path.display());
-        Ok((Kubeconfig::read(&path)?, cluster))
+        let config = Kubeconfig::read(&path)?;
+        connector::use_kubeconfig(&path, config.proxy.as_ref())?;
+        Ok((config, cluster))
     }
 
     /// The rendered kubeconfig takes precedence over `$KUBECONFIG`: that variable often selects another cluster, and the

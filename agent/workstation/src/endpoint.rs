@@ -1,6 +1,5 @@
 //! Checks whether a cluster with another CA already runs at the endpoint.
 
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -11,12 +10,15 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// The time for name resolution and the TCP connection: all that a workstation without a route to the cluster waits.
+use crate::connector;
+use host::route::{Failure, NoRoute, Target};
+
+/// The time for name resolution, and for the TCP connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for a server that accepted the connection to present its certificate.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(8);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
     /// No TLS server: nothing listens, there is no route, or a load balancer has no backend.
     Unreachable,
@@ -24,32 +26,43 @@ pub enum Answer {
     Stalled,
     SameCa,
     OtherCa,
+    /// The proxy has failed.
+    NoRoute(NoRoute),
 }
 
 enum Event {
+    Resolved,
     Connected,
+    NoRoute(NoRoute),
     Certificate(CertificateDer<'static>),
 }
 
-/// Compares the certificate of each server at `HOST:PORT` with `ca`. Sends no credentials and no request.
-pub fn probe(at: &str, ca: &str) -> Answer {
+/// Compares the certificate of each server at `at` with `ca`. Sends no credentials and no request.
+pub fn probe(at: &Target, ca: &str) -> Answer {
     let (send, receive) = channel();
     let at = at.to_owned();
     // In a thread, because the resolver has no timeout.
     std::thread::spawn(move || {
-        for address in at.to_socket_addrs().into_iter().flatten() {
+        for target in connector::resolve(&at).into_iter().flatten() {
             let send = send.clone();
-            std::thread::spawn(move || fetch_certificate(address, &send));
+            std::thread::spawn(move || fetch_certificate(&target, &send));
         }
     });
     let started = Instant::now();
-    let (mut answer, mut timeout) = (Answer::Unreachable, CONNECT_TIMEOUT);
+    let (mut answer, mut timeout, mut is_connected) = (Answer::Unreachable, CONNECT_TIMEOUT, false);
     loop {
         match receive.recv_timeout(timeout.saturating_sub(started.elapsed())) {
-            Ok(Event::Connected) => timeout = HANDSHAKE_TIMEOUT,
+            // The connector has its own timeouts, and may need to check its proxy.
+            Ok(Event::Resolved) => timeout = HANDSHAKE_TIMEOUT,
+            Ok(Event::Connected) => is_connected = true,
+            Ok(Event::NoRoute(error)) => return Answer::NoRoute(error),
             Ok(Event::Certificate(leaf)) if is_signed_by(&leaf, ca) => answer = Answer::SameCa,
             Ok(Event::Certificate(_)) => return Answer::OtherCa,
-            Err(_) if answer == Answer::Unreachable && started.elapsed() >= HANDSHAKE_TIMEOUT => {
+            Err(_)
+                if answer == Answer::Unreachable
+                    && is_connected
+                    && started.elapsed() >= HANDSHAKE_TIMEOUT =>
+            {
                 return Answer::Stalled;
             }
             Err(_) => return answer,
@@ -66,9 +79,15 @@ fn is_signed_by(leaf: &[u8], ca: &str) -> bool {
     }
 }
 
-fn fetch_certificate(address: SocketAddr, send: &Sender<Event>) -> Option<()> {
-    let mut stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).ok()?;
-    send.send(Event::Connected).ok()?;
+fn fetch_certificate(target: &Target, send: &Sender<Event>) -> Option<()> {
+    send.send(Event::Resolved).ok()?;
+    let mut stream = match connector::connect(target, CONNECT_TIMEOUT) {
+        Err(Failure::Route(error)) if !error.may_be_off => return send.send(Event::NoRoute(error)).ok(),
+        result => result.ok()?,
+    };
+    if !connector::accepts_early() {
+        send.send(Event::Connected).ok()?;
+    }
     stream.set_read_timeout(Some(2 * HANDSHAKE_TIMEOUT)).ok()?;
     let recorder = Arc::new(Recorder::default());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -78,7 +97,11 @@ fn fetch_certificate(address: SocketAddr, send: &Sender<Event>) -> Option<()> {
         .dangerous()
         .with_custom_certificate_verifier(recorder.clone())
         .with_no_client_auth();
-    let mut connection = ClientConnection::new(Arc::new(config), ServerName::from(address.ip())).ok()?;
+    let name = match target {
+        Target::Address(address) => ServerName::from(address.ip()),
+        Target::Name(name, _) => name.clone().try_into().ok()?,
+    };
+    let mut connection = ClientConnection::new(Arc::new(config), name).ok()?;
     while connection.is_handshaking() && connection.complete_io(&mut stream).is_ok() {}
     send.send(Event::Certificate(recorder.0.get()?.clone())).ok()
 }

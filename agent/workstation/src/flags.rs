@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::cluster_file::{self, Cluster};
+use crate::connector;
 use crate::directory::{CLUSTER_FILE, ClusterDirectory, SECRETS_FILE};
 use crate::secrets::sealed::SecretsFile;
 use crate::secrets::{Expired, Secrets};
@@ -58,7 +59,14 @@ impl ClusterFile {
         if is_missing && self.named().is_none() {
             return Ok(None);
         }
-        Ok(Some(cluster_file::load_for_access(self.path())?.0))
+        self.load_for_access().map(Some)
+    }
+
+    /// Loads the file for a command that only connects to the cluster.
+    pub fn load_for_access(&self) -> Result<Cluster, Report> {
+        let (cluster, _) = cluster_file::load_for_access(self.path())?;
+        connector::use_cluster(&cluster, self.path());
+        Ok(cluster)
     }
 }
 
@@ -158,6 +166,7 @@ pub fn load_inputs(
             for report in [warnings, more].iter().filter(|report| !report.problems.is_empty()) {
                 eprintln!("{report}");
             }
+            connector::use_cluster(&cluster, cluster_file);
             Ok((cluster, secrets))
         }
         (cluster, secrets) => {

@@ -9,6 +9,7 @@ mod admin_key;
 pub mod apply;
 pub mod cli;
 pub mod cluster_file;
+pub mod connector;
 pub mod directory;
 pub mod doctor;
 pub mod endpoint;

@@ -1,19 +1,20 @@
 //! A fresh bootstrap token for a node that is added to a cluster that is up, made through its API as
 //! `kubeadm token create` does, with the administrator's certificate of the secrets.
 
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use time::OffsetDateTime;
 
 use crate::cluster_file::{Cluster, Node};
+use crate::connector;
 use crate::secrets::{Secrets, new_token};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::kubeconfig::{self, API_SERVER_NAME, host_and_port, server_host_and_port};
 use host::api::write::Writer;
 use host::api::{bootstrap_token, setup_record};
-use host::kube::{Credentials, Kube, KubeError, Server};
+use host::kube::{Credentials, Kube, KubeError};
+use host::route::{NoRoute, Target};
 use model::error::{Diagnostic, Exit};
 use model::pki::PkiError;
 use model::role::types::{BootstrapToken, KubernetesVersion};
@@ -56,6 +57,8 @@ pub enum TokenError {
     #[error("cannot create a bootstrap token in the cluster at {at}: {source}")]
     Refused { at: String, source: KubeError },
     #[error(transparent)]
+    NoRoute(NoRoute),
+    #[error(transparent)]
     Pki(#[from] PkiError),
 }
 
@@ -68,6 +71,7 @@ impl Diagnostic for TokenError {
             Self::NoAddress(_) => "specify the server as https://HOST:PORT",
             Self::NoServer(_) => "specify the kubeconfig that `kindling up` or `kindling render` wrote",
             Self::Silent { .. } | Self::Untrusted { .. } | Self::Refused { .. } => REACH_THE_API,
+            Self::NoRoute(error) => error.remedy,
             Self::Pki(_) => return None,
         };
         Some(remedy.into())
@@ -114,7 +118,8 @@ fn create_once(
         expires: now + time::Duration::hours(i64::from(hours)),
         kubernetes: None,
     };
-    let at = address(cluster, access)?;
+    let target = address(cluster, access)?;
+    let at = target.to_string();
     let mut secret = bootstrap_token::secret(
         &made.token,
         made.expires,
@@ -134,13 +139,13 @@ fn create_once(
     };
     let identity = secrets.admin.in_one();
     let mut last = None;
-    for address in resolve(&at)? {
-        let server = Server {
-            ca: secrets.ca.certificate.to_string(),
-            address,
-            name: Some(API_SERVER_NAME.to_owned()),
-        };
-        let kube = Kube::new(server, Credentials::Certificate(identity.clone()), TIMEOUT);
+    let targets = connector::resolve(&target).map_err(|error| TokenError::Silent {
+        at: at.clone(),
+        source: KubeError::Client(format!("cannot resolve the host name: {error}")),
+    })?;
+    for target in targets {
+        let credentials = Credentials::Certificate(identity.clone());
+        let kube = Kube::at(target, Some(API_SERVER_NAME), &secrets.ca.certificate, credentials, TIMEOUT);
         match kube.and_then(|kube| register(&kube).and_then(|()| kube.create(&secret)).map(|()| kube)) {
             Ok(kube) => {
                 let config = cluster_configuration::find(&kube).ok().flatten();
@@ -154,6 +159,7 @@ fn create_once(
             }
             Err(source @ KubeError::Status { .. }) => return Err(TokenError::Refused { at, source }),
             Err(source @ KubeError::Untrusted { .. }) => return Err(TokenError::Untrusted { at, source }),
+            Err(KubeError::NoRoute(error)) if !error.may_be_off => return Err(TokenError::NoRoute(error)),
             Err(source) => last = Some(source),
         }
     }
@@ -161,37 +167,22 @@ fn create_once(
     Err(TokenError::Silent { at, source })
 }
 
-/// `HOST:PORT` of where the API is asked.
-pub fn address(cluster: &Cluster, access: &ApiAccess) -> Result<String, TokenError> {
-    match access {
+/// Returns the server that `access` selects.
+pub fn address(cluster: &Cluster, access: &ApiAccess) -> Result<Target, TokenError> {
+    let (host, port) = match access {
         ApiAccess::Endpoint => {
             let endpoint = &cluster.endpoint;
-            let host = endpoint.vip.map_or_else(|| endpoint.host.to_string(), |vip| vip.to_string());
-            Ok(format!("{host}:{}", endpoint.port))
+            (endpoint.vip.map_or_else(|| endpoint.host.to_string(), |vip| vip.to_string()), endpoint.port)
         }
-        ApiAccess::Server(server) => server_host_and_port(server).map(joined).map_err(TokenError::NoAddress),
+        ApiAccess::Server(server) => server_host_and_port(server).map_err(TokenError::NoAddress)?,
         ApiAccess::Kubeconfig(path) => server_of(path)
             .and_then(|url| host_and_port(&url).ok())
-            .map(joined)
-            .ok_or_else(|| TokenError::NoServer(path.display().to_string())),
-    }
-}
-
-fn joined((host, port): (String, u16)) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+            .ok_or_else(|| TokenError::NoServer(path.display().to_string()))?,
+    };
+    Ok(Target::new(&host, port))
 }
 
 fn server_of(kubeconfig: &Path) -> Option<String> {
     let text = std::fs::read_to_string(kubeconfig).ok()?;
     kubeconfig::server(&text)
-}
-
-fn resolve(at: &str) -> Result<Vec<SocketAddr>, TokenError> {
-    match at.to_socket_addrs() {
-        Ok(addresses) => Ok(addresses.collect()),
-        Err(error) => Err(TokenError::Silent {
-            at: at.to_owned(),
-            source: KubeError::Client(format!("cannot resolve the host name: {error}")),
-        }),
-    }
 }

@@ -86,6 +86,7 @@ pub fn ask(
             error @ (KubeError::Untrusted { .. }
             | KubeError::Ended { .. }
             | KubeError::Clock { .. }
+            | KubeError::NoRoute(_)
             | KubeError::Client(_)),
         ) => Err(error),
     }

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+use crate::route::Target;
 use model::error::{Diagnostic, Exit};
 use model::render::document_of;
 use model::role::types::Secret;
@@ -20,6 +21,8 @@ pub struct Kubeconfig {
     pub port: u16,
     /// The value of `tls-server-name`.
     pub name: Option<String>,
+    /// The value of `proxy-url`, which may contain a password.
+    pub proxy: Option<Secret>,
     pub ca: String,
     pub certificate: String,
     pub key: Secret,
@@ -66,6 +69,10 @@ pub enum InvalidKubeconfig {
 }
 
 impl Kubeconfig {
+    pub fn server(&self) -> Target {
+        Target::new(&self.host, self.port)
+    }
+
     pub fn read(path: &Path) -> Result<Self, KubeconfigError> {
         let text = std::fs::read_to_string(path)
             .map_err(|source| KubeconfigError::Unreadable { path: path.into(), source })?;
@@ -88,6 +95,7 @@ impl Kubeconfig {
             host,
             port,
             name: cluster.tls_server_name,
+            proxy: proxy(text),
             ca: pem("certificate-authority-data", cluster.certificate_authority_data)?,
             certificate: pem("client-certificate-data", user.client_certificate_data)?,
             key: Secret::new(pem("client-key-data", user.client_key_data)?),
@@ -143,7 +151,7 @@ pub(super) struct Cluster {
     pub certificate_authority: Option<String>,
     pub certificate_authority_data: Option<String>,
     pub insecure_skip_tls_verify: bool,
-    pub proxy_url: Option<IgnoredAny>,
+    pub proxy_url: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -211,6 +219,11 @@ impl File {
 /// The server of a kubeconfig, as it stands there.
 pub fn server(text: &str) -> Option<String> {
     yaml::read::<File>(text).ok()?.cluster()?.server.clone()
+}
+
+/// The `proxy-url` of a kubeconfig.
+pub fn proxy(text: &str) -> Option<Secret> {
+    yaml::read::<File>(text).ok()?.cluster()?.proxy_url.clone().filter(|url| !url.is_empty()).map(Secret::new)
 }
 
 /// The user of a kubeconfig.

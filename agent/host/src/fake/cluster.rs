@@ -232,6 +232,7 @@ impl Fake {
             ETCD_CLIENT | ETCD_PEER => self.answer_as_etcd(address, request),
             _ => self.answer_as_api(address.ip(), request),
         };
+        let address = address.into();
         answer.map_err(|refusal| match refusal {
             Refusal::Silent => {
                 KubeError::Unreachable { address, reason: "connection refused".into(), timed_out: false }

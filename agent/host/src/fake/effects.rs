@@ -35,7 +35,10 @@ impl Host for Fake {
 
     /// What a URL leads to lies in `/fake/web`.
     fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError> {
-        let there = self.read(Path::new(&format!("/fake/web/{url}")));
+        let path = url
+            .strip_prefix(crate::download::FILE_SCHEME)
+            .map_or_else(|| format!("/fake/web/{url}"), str::to_owned);
+        let there = self.read(Path::new(&path));
         let content = there
             .ok()
             .flatten()
@@ -121,6 +124,12 @@ impl Host for Fake {
                 Output { stdout: String::new(), stderr: reason }
             },
         };
+        if command.program == "etcdutl" && self.lacks_etcdutl.get() {
+            return Err(CommandError::Start {
+                command: command.to_string(),
+                source: io::ErrorKind::NotFound.into(),
+            });
+        }
         let cut = if command.query {
             self.log.borrow_mut().push(format!("query {command}"));
             if self.dead.get() {
@@ -174,7 +183,7 @@ impl Host for Fake {
             self.sleep(timeout);
         }
         let gone = || KubeError::Unreachable {
-            address: server.address,
+            address: server.address.into(),
             reason: "connection refused".into(),
             timed_out: false,
         };
@@ -185,7 +194,12 @@ impl Host for Fake {
             && model::pki::end_of(pair.expose()).is_some_and(|end| end < crate::date(self))
         {
             let (address, path) = (server.address, request.path.into());
-            return Err(KubeError::Status { address, status: 401, path, message: "Unauthorized".into() });
+            return Err(KubeError::Status {
+                address: address.into(),
+                status: 401,
+                path,
+                message: "Unauthorized".into(),
+            });
         }
         let cut = match request.method {
             Method::Get => Cut::Before,

@@ -1,4 +1,4 @@
-//! kubeadm as 1.32 to 1.37 are, with the traces that it leaves (cmd/kubeadm/app/cmd/phases).
+//! kubeadm as 1.32 to 1.38 are, with the traces that it leaves (cmd/kubeadm/app/cmd/phases).
 
 use std::path::Path;
 

@@ -98,6 +98,8 @@ pub struct Fake {
     pub etcd_never_starts: Cell<bool>,
     /// Whether the server of the bucket for snapshots does not answer.
     pub s3_is_away: Cell<bool>,
+    /// As in Kubernetes' own etcd 3.5 images, whose etcdctl has etcdutl's `snapshot` commands.
+    pub lacks_etcdutl: Cell<bool>,
     /// kubeadm ends after it has added the etcd member, and before it has given it its vote.
     pub dies_before_promotion: Cell<bool>,
     /// Whether a majority of an external etcd's members answers without this machine.

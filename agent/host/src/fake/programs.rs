@@ -355,6 +355,9 @@ impl Fake {
                 Ok("0A000001,10.0.0.1,3,1900000000.1,0.0,0.0,0.0,0.0,0.0,0.0,0.0,0.0,64.2,Normal\n".into())
             }
             "kindling-slot" => self.slot(&command.args, half),
+            "etcdctl" if self.lacks_etcdutl.get() && command.args[0] == "snapshot" => {
+                self.etcdutl(&command.args)
+            }
             "etcdctl" => self.etcdctl(&command.args),
             "etcdutl" => self.etcdutl(&command.args),
             "df" => Ok(format!("1B-blocks Avail\n100000000000 {}\n", self.free.get())),

@@ -55,6 +55,12 @@ impl Reader {
         match self.0.client.get(action.sign(REQUEST_TIMEOUT)).send() {
             Ok(response) if response.status().is_success() => Ok(response),
             failed => {
+                let url = self.0.bucket.base_url().as_str();
+                if let Some(error) =
+                    failed.as_ref().err().and_then(|it| crate::route::failure_of_route(url, it))
+                {
+                    return Err(error);
+                }
                 let cause = read_response(failed, "").err().map(|failure| failure.error.cause);
                 Err(StepError::transient(cause.unwrap_or_default(), REMEDY))
             }

@@ -91,8 +91,9 @@ impl Store {
         let bucket = Bucket::new(url, UrlStyle::Path, to.bucket.clone(), to.region.clone());
         let own = to.ca.as_ref().map(|ca| Certificate::from_pem_bundle(ca.as_bytes())).transpose();
         let own = own.map_err(|error| wrong(format!("invalid CA certificate for the S3 server: {error}")))?;
-        let mut client =
-            Client::builder().no_proxy().connect_timeout(Duration::from_secs(10)).timeout(REQUEST_TIMEOUT);
+        let mut client = crate::route::to_server(Client::builder().no_proxy(), &to.endpoint)
+            .connect_timeout(Duration::from_secs(10))
+            .timeout(REQUEST_TIMEOUT);
         if let Some(own) = own {
             client = client.tls_certs_only(own);
         }

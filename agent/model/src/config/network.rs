@@ -98,6 +98,7 @@ impl NodeNetwork {
             ("Network", "Gateway", self.gateway6.clone()),
             ("Network", "DNS", list(&self.dns)),
             ("Network", "Domains", list(&self.search)),
+            ("DHCPv4", "ClientIdentifier", address.is_dhcp().then(|| "mac".into())),
         ]);
         let cards = self.cards.iter().map(|(mac, address)| {
             let with_dhcp = |value: &str| (address == DHCP).then(|| value.to_owned());
@@ -107,6 +108,7 @@ impl NodeNetwork {
                 ("Link", "RequiredForOnline", Some("no".into())),
                 ("Network", "Address", (address != DHCP).then(|| address.clone())),
                 ("Network", "DHCP", with_dhcp("ipv4")),
+                ("DHCPv4", "ClientIdentifier", with_dhcp("mac")),
                 ("DHCPv4", "UseRoutes", with_dhcp("no")),
                 ("DHCPv4", "UseDNS", with_dhcp("no")),
             ]);

@@ -47,10 +47,12 @@ pub enum View {
     Operations,
     /// The etcd data that a restore has replaced, or was about to replace.
     PreviousData,
+    /// The size of each file of the uploaded update.
+    Update,
 }
 
 impl View {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Status,
         Self::Record,
         Self::Services,
@@ -67,6 +69,7 @@ impl View {
         Self::Ledger,
         Self::Operations,
         Self::PreviousData,
+        Self::Update,
     ];
 
     pub fn name(self) -> &'static str {
@@ -87,6 +90,7 @@ impl View {
             Self::Ledger => "ledger",
             Self::Operations => "operations",
             Self::PreviousData => "previous-data",
+            Self::Update => "update",
         }
     }
 }
@@ -145,6 +149,13 @@ pub enum Call {
         bytes: Vec<u8>,
     },
     DiscardUpload(Id),
+    /// Stores a part of one file of an `update` directory, for an upgrade that the node cannot download.
+    UploadUpdate {
+        file: String,
+        offset: u64,
+        bytes: Vec<u8>,
+    },
+    DiscardUpdate,
     /// Reads one file of a snapshot that [`View::Snapshots`] lists.
     Download {
         snapshot: String,
@@ -176,6 +187,7 @@ impl Call {
         let id = |text: &str| text.parse::<Id>().map_err(invalid);
         let snapshot_file =
             |name: &str| SNAPSHOT_FILES.into_iter().find(|known| *known == name).ok_or_else(unknown);
+        let offset = |text: &str| text.parse().map_err(|_| invalid("the offset is not a number"));
         let segments: Vec<&str> = path.strip_prefix('/').ok_or_else(unknown)?.split('/').collect();
         let call = match (method, segments.as_slice()) {
             ("GET", ["metrics"]) => Self::Metrics,
@@ -186,13 +198,14 @@ impl Call {
             ("PUT", ["v1", "operations", name]) => Self::Start(id(name)?, json(&body)?),
             ("GET", ["v1", "operations", name]) => Self::Progress(id(name)?),
             ("DELETE", ["v1", "operations", name]) => Self::Cancel(id(name)?),
-            ("PUT", ["v1", "uploads", name, file, offset]) => Self::Upload {
-                id: id(name)?,
-                file: snapshot_file(file)?,
-                offset: offset.parse().map_err(|_| invalid("the offset is not a number"))?,
-                bytes: body,
-            },
+            ("PUT", ["v1", "uploads", name, file, at]) => {
+                Self::Upload { id: id(name)?, file: snapshot_file(file)?, offset: offset(at)?, bytes: body }
+            }
             ("DELETE", ["v1", "uploads", name]) => Self::DiscardUpload(id(name)?),
+            ("PUT", ["v1", "update", file, at]) => {
+                Self::UploadUpdate { file: (*file).to_owned(), offset: offset(at)?, bytes: body }
+            }
+            ("DELETE", ["v1", "update"]) => Self::DiscardUpdate,
             ("POST", ["v1", "downloads", file]) => {
                 Self::Download { snapshot: json(&body)?, file: snapshot_file(file)? }
             }
@@ -233,6 +246,9 @@ impl Call {
                     format!("choose one of {}", SERVICES.join(", ")),
                 ))
             }
+            Self::UploadUpdate { file, .. } if !is_plain_name(&file.replace(['+', '~'], "-")) => {
+                Err(invalid("the name of the update's file is invalid"))
+            }
             _ => Ok(()),
         }
     }
@@ -252,6 +268,10 @@ impl Call {
                 ("PUT", format!("/v1/uploads/{id}/{file}/{offset}"), bytes.clone())
             }
             Self::DiscardUpload(id) => ("DELETE", format!("/v1/uploads/{id}"), Vec::new()),
+            Self::UploadUpdate { file, offset, bytes } => {
+                ("PUT", format!("/v1/update/{file}/{offset}"), bytes.clone())
+            }
+            Self::DiscardUpdate => ("DELETE", "/v1/update".into(), Vec::new()),
             Self::Download { snapshot, file } => ("POST", format!("/v1/downloads/{file}"), body(snapshot)),
             Self::Revoke(ids) => ("POST", "/v1/revocations".into(), body(ids)),
             Self::Compare(request) => ("POST", "/v1/config/compare".into(), body(request)),
@@ -267,7 +287,7 @@ impl Call {
     pub fn required_access(&self) -> Access {
         match self {
             Self::Revoke(_) | Self::MergeLedger(_) => Access::Owner,
-            Self::Get(View::Config | View::Operations)
+            Self::Get(View::Config | View::Operations | View::Update)
             | Self::Cancel(_)
             | Self::SetSource(_)
             | Self::Logs(_)
@@ -279,6 +299,8 @@ impl Call {
             | Self::Stage(_)
             | Self::Confirm(_)
             | Self::Wake
+            | Self::UploadUpdate { .. }
+            | Self::DiscardUpdate
             | Self::DiscardUpload(_) => Access::Admin,
             Self::Get(_) | Self::Metrics => Access::Viewer,
         }
@@ -305,6 +327,11 @@ impl Call {
             Self::Download { snapshot, file } => {
                 Some(format!("download of {file} from snapshot {snapshot:?}"))
             }
+            // An update has hundreds of parts.
+            Self::UploadUpdate { file, offset, .. } => {
+                (*offset == 0).then(|| format!("upload of the update's file {file}"))
+            }
+            Self::DiscardUpdate => Some("removal of the uploaded update".into()),
             Self::Cancel(id) => Some(format!("cancellation of operation {id}")),
             Self::SetSource(_) => Some("storage of the update server's password".into()),
             Self::MergeLedger(_) => Some("an exchange of the ledger".into()),

@@ -149,6 +149,8 @@ pub const MOUNTS: &str = "/var/mnt";
 pub const FORMATTING: &str = "/var/lib/kindling/formatting";
 /// The files of an image that the machine changes to, until they are in the other slot.
 pub const FETCHED: &str = "/var/lib/kindling/fetched";
+/// The `update` directory that an operator has uploaded, until the node has staged it.
+pub const UPLOADED_UPDATE: &str = "/var/lib/kindling/uploaded-update";
 /// Its container images as one archive, until they are in [`ARCHIVES`].
 pub const UNPACKED: &str = "/var/lib/kindling/update";
 /// The kernel of an image that is in the other slot and is not booted yet (`kindling-slot stage`).

@@ -87,6 +87,7 @@ impl Removal {
                 UPGRADE_BOOTED,
                 UPGRADE_REPORT,
                 FETCHED,
+                UPLOADED_UPDATE,
                 UNPACKED,
                 ETCD_PATCHES,
                 STAGED,

@@ -299,7 +299,9 @@ fn kube_proxy_configuration(cp: &ControlPlaneRole, env: &Environment) -> Map {
         .with("clusterCIDR", cp.kubernetes.networking.pod_cidrs())
         .with_some("conntrack", conntrack);
     let defaults = kube_proxy_fields(&Setup::default());
-    let fields = kube_proxy_fields(&cp.setup).into_iter().filter(|field| !defaults.contains(field));
+    let fields = kube_proxy_fields(&cp.setup)
+        .into_iter()
+        .filter(|field| field.0 == "mode" || !defaults.contains(field));
     fields.fold(base, |map, (path, value)| match path.split_once('.') {
         Some((table, field)) => map.with(table, Map::new().with(field, value)),
         None => map.with(path, value),

@@ -13,7 +13,7 @@ use crate::system::certificates::list::{Entry, entries};
 use crate::system::config::trial::{self, Verdict};
 use crate::system::ledger::{peers, revoked};
 use crate::system::systemd::{self, Action};
-use crate::system::update_source;
+use crate::system::{files, update_source};
 use crate::system::{status_record, vip_state};
 use host::Host;
 use host::error::StepError;
@@ -23,7 +23,7 @@ use model::node_api::call::{Call, View};
 use model::node_api::config::Config;
 use model::node_api::operator::Operator;
 use model::node_api::views::NodeStatus;
-use model::paths::unit;
+use model::paths::{UPLOADED_UPDATE, unit};
 use model::status::Status;
 
 pub struct ThisNode;
@@ -51,6 +51,10 @@ impl Backend for ThisNode {
                 uploads::write(host, &id, file, offset, &bytes).map(accepted)
             }
             Call::DiscardUpload(id) => uploads::discard(host, &id).map(accepted),
+            Call::UploadUpdate { file, offset, bytes } => {
+                uploads::write_update(host, &file, offset, &bytes).map(accepted)
+            }
+            Call::DiscardUpdate => files::remove(host, UPLOADED_UPDATE).map(accepted),
             Call::Download { snapshot, file } => {
                 let path = snapshots::find(host, load_spec(host).ok().as_ref(), &snapshot)?.join(file);
                 std::fs::File::open(&path)
@@ -91,6 +95,7 @@ fn read(host: &dyn Host, view: View, settings: &Config) -> Result<Value, StepErr
         View::Ledger => json!(ledger::summary(host, &load_spec(host)?)?),
         View::Operations => json!(store::describe_running(host)?),
         View::PreviousData => json!(previous_data::describe(host)?),
+        View::Update => json!(uploads::list_update(host)?),
     })
 }
 

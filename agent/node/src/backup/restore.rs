@@ -21,7 +21,7 @@ use super::{defragment, pod_network};
 use crate::system::api::{api_error, retry_api};
 use crate::system::disk_space::{MIN_FREE_PERCENT, Space};
 use crate::system::snapshots::list::{DATA, Metadata, record};
-use crate::system::snapshots::tools::{DATABASE_TIMEOUT, check};
+use crate::system::snapshots::tools::{DATABASE_TIMEOUT, check, run_etcdutl};
 use crate::system::systemd::{self, Action};
 use crate::system::{control_planes, files, static_pods};
 use host::api::admin_client::{AdminClient, administrator};
@@ -166,8 +166,8 @@ impl Restore<'_> {
         for path in [RESTORING, RESTORED] {
             files::remove(host, path)?;
         }
-        waiting("etcdutl is restoring the snapshot into a new data directory");
-        host.run(&self.restored(&data, revision))?;
+        waiting("restoring the snapshot into a new data directory");
+        run_etcdutl(host, &self.restored(&data, revision))?;
         host.sync();
         // After an unfinished restore, this directory holds the only copy of the cluster's original data.
         if !is_retry {

@@ -67,7 +67,7 @@ pub fn run_part(
     run_watched(cx, part.name, args, meanwhile)
 }
 
-/// The phases of `kubeadm init`, in execution order. The list is identical in kubeadm 1.32 to 1.37.
+/// The phases of `kubeadm init`, in execution order. The list is identical in kubeadm 1.32 to 1.38.
 const INIT: [&str; 14] = [
     "preflight",
     "certs",
@@ -101,7 +101,7 @@ pub fn cluster_wide_init_phases() -> Part {
     Part { name: "init: tokens, DNS, kube-proxy", skipped: others.join(",") }
 }
 
-/// The top-level phases of `kubeadm join`, in execution order. The list is identical in kubeadm 1.32 to 1.37.
+/// The top-level phases of `kubeadm join`, in execution order. The list is identical in kubeadm 1.32 to 1.38.
 const JOIN: [&str; 8] = [
     "preflight",
     "control-plane-prepare",

@@ -254,7 +254,9 @@ fn explain(error: KubeError, endpoint: &str) -> Reason {
             )
         }
         KubeError::Status { status, .. } => format!("the API server at {endpoint} returned HTTP {status}"),
-        error @ (KubeError::Answer { .. } | KubeError::Client(_)) => error.to_string(),
+        error @ (KubeError::Answer { .. } | KubeError::NoRoute(_) | KubeError::Client(_)) => {
+            error.to_string()
+        }
     };
     Reason::from(error).reworded(|_| text)
 }

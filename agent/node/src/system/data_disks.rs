@@ -78,7 +78,7 @@ pub fn mount(host: &dyn Host, disk: &Disk, may_format: bool) -> Result<(), StepE
     let refuse = |what: String| {
         StepError::permanent(
             format!("{disk} ({}) {what}; it was neither formatted nor mounted", device.path),
-            "attach a blank disk and run `kindling node restart kindling NODE`, or correct `disks` and run `kindling apply --cluster --direct NODE`",
+            "attach a blank disk, or overwrite the first and last MiB of this one with zeros in the hypervisor, and run `kindling node restart kindling NODE`. If this is the wrong disk, correct `disks` and run `kindling apply --cluster --direct NODE`",
         )
     };
     if let Some(other) = device.mountpoints.iter().flatten().next() {

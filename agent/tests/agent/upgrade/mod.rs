@@ -353,3 +353,26 @@ fn a_slot_that_runs_again_has_what_it_worked_with_also_when_the_power_is_cut() {
         }
     }
 }
+
+#[test]
+fn uploaded_update_is_verified_staged_and_removed() {
+    let directory = model::paths::UPLOADED_UPDATE;
+    for (kernel, failure) in [
+        (Some("a kernel"), None),
+        (Some("another"), Some("checksum mismatch")),
+        (None, Some("has not been uploaded")),
+    ] {
+        let (host, mut upgrade_spec) = (node("cp1"), upgrade_spec());
+        upgrade_spec.plan.source.url = format!("file://{directory}");
+        host.put(&format!("{directory}/SHA256SUMS"), &list());
+        kernel.inspect(|text| host.put(&format!("{directory}/kindling_{NEW}.efi"), text));
+        give(&host, Task::Stage);
+        follow(&host, "cp1", &upgrade_spec);
+        match (report(&host).failed, failure) {
+            (Some(error), Some(expected)) => assert!(error.contains(expected), "{error}"),
+            (error, expected) => assert_eq!(error.as_deref(), expected),
+        }
+        assert_eq!(host.list(STAGED.as_ref()).unwrap().is_empty(), failure.is_some());
+        assert!(host.list(directory.as_ref()).unwrap().is_empty());
+    }
+}

@@ -14,6 +14,7 @@ use self::made::{Made, cluster_file, facts};
 use self::samples::{BASE, EXTERNAL_ETCD, OF_SNAPSHOTS, WAITS, WITHOUT_TRACE, head, rows};
 use crate::support::{dummies, forms};
 use host::fake::Fake;
+use model::role::types::NEWEST_MINOR_WITH_DOCKER;
 use model::role::types::{RuntimeName, Secret};
 use model::role::{NEWEST_MINOR, NodeSpec, OLDEST_KUBERNETES};
 use model::status::ConsoleLine;
@@ -40,6 +41,10 @@ const RUNTIMES: [Runtime; 7] = [
     (RuntimeName::Crio, (1, 7)),
 ];
 
+fn runtimes_of(minor: u32) -> impl Iterator<Item = Runtime> {
+    RUNTIMES.into_iter().filter(move |it| it.0 != RuntimeName::Docker || minor <= NEWEST_MINOR_WITH_DOCKER)
+}
+
 #[test]
 fn every_key_has_a_sample() {
     let known: BTreeSet<String> =
@@ -53,7 +58,9 @@ fn every_key_has_a_sample() {
 
 #[test]
 fn every_feature_reaches_a_new_node_of_every_version_and_runtime_or_is_refused() {
-    for (minor, (runtime, containerd)) in MINORS.flat_map(|minor| RUNTIMES.map(|it| (minor, it))) {
+    for (minor, (runtime, containerd)) in
+        MINORS.flat_map(|minor| runtimes_of(minor).map(move |it| (minor, it)))
+    {
         let made = |edit: &str| {
             Made::new(&cluster_file(&[BASE, &head(minor, 1, runtime), edit]), "cp1", containerd)
                 .map(Option::unwrap)
@@ -80,7 +87,7 @@ fn every_key_reaches_the_machines_of_every_version_and_runtime_or_is_refused() {
     let mut wrong = Vec::new();
     let mut seen = 0;
     for minor in MINORS {
-        for runtime in RUNTIMES {
+        for runtime in runtimes_of(minor) {
             let head = head(minor, 1, runtime.0);
             for row in rows(minor, runtime) {
                 let what = format!("1.{minor}, {runtime:?}: {} on {}", row.key, row.node);

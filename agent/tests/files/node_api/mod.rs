@@ -5,6 +5,7 @@
 mod access;
 mod apply;
 mod commands;
+mod connector;
 mod dhcp;
 mod formats;
 mod kubernetes;

@@ -1,7 +1,7 @@
 //! Has all nodes compare themselves with the cluster file, and combines the results.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -9,10 +9,12 @@ use serde_json::json;
 
 use super::node_edit;
 use crate::cluster_file::{Cluster, Node};
-use crate::remote::{Fleet, NodeError};
+use crate::connector;
+use crate::remote::{Cause, Fleet, NodeError};
 use crate::seeds::node_config;
 use crate::upgrade::agents;
 use host::api::objects;
+use host::route::Failure;
 use model::config::change::{Change, Class, Comparison, Difference, NodeEdit, Outage};
 use model::config::keys::NODES;
 use model::config::passes::Pass;
@@ -171,8 +173,8 @@ impl<'a> Comparer<'a> {
                     diff.add(node, it, live)
                 }
                 Ok(it) if it.joined => drop(diff.errors.insert(name, NodeError::failed(node, "the node has joined, but the cluster has no Node for it", "run `kindling node status NODE`, and follow its remedy. If it reports no fault, run `kindling node restart kubelet NODE`"))),
-Ok(_) => diff.new_nodes.push(name),
-                Err(_) if has_moved => diff.add(node, address_change(address, node), None),
+                Ok(_) => diff.new_nodes.push(name),
+                Err(error) if has_moved && error.reason != Cause::NoRoute => diff.add(node, address_change(address, node), None),
                 Err(error)
                     if error.is_unreachable()
                         && live.is_none()
@@ -191,8 +193,10 @@ Ok(_) => diff.new_nodes.push(name),
         let cluster = &self.fleet.cluster;
         let is_running = |address: Ipv4Addr| {
             cluster.nodes.iter().all(|node| node.address.ip() != address)
-                && TcpStream::connect_timeout(&(address, cluster.node_api_port()).into(), PROBE_TIMEOUT)
-                    .is_ok()
+                && !matches!(
+                    connector::check_listening((address, cluster.node_api_port()).into(), PROBE_TIMEOUT),
+                    Err(Failure::Target(_))
+                )
         };
         let dropped = known
             .iter()

@@ -32,6 +32,7 @@ pub fn apply(
             .map(|it| it.filter(|trial| trial.revision == revision))
         {
             Err(error) if matches!(error.reason, Cause::Unreachable | Cause::Busy) => "not responding".into(),
+            Err(error) if error.reason == Cause::NoRoute => error.cause,
             Err(error) => return Err(error),
             Ok(None) => {
                 return Err(NodeError::failed(

@@ -3,7 +3,7 @@
 use serde_json::json;
 use time::OffsetDateTime;
 
-use crate::cluster_file::{self, Cluster};
+use crate::cluster_file::Cluster;
 use crate::directory::seen::Seen;
 use crate::flags::{Context, Inputs};
 use crate::ledger::{self, Owner, adopt};
@@ -55,7 +55,7 @@ pub struct DestroyOptions {
 
 /// Does not check the two files against each other, because the secrets file may lack what the cluster file declares.
 fn load(cx: &Context, inputs: &Inputs) -> Result<(Cluster, SecretsFile, Secrets), CliError> {
-    let (cluster, file) = (cluster_file::load_for_access(inputs.cluster_file.path())?.0, inputs.secrets(cx)?);
+    let (cluster, file) = (inputs.cluster_file.load_for_access()?, inputs.secrets(cx)?);
     let (secrets, _) = Secrets::load_with(&file, None, OffsetDateTime::now_utc(), Expired::All)?;
     Ok((cluster, file, secrets))
 }

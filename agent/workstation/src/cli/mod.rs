@@ -159,6 +159,11 @@ impl Command {
         }
     }
 
+    /// Whether the command has its own `--proxy`, which is for the downloads of a bake.
+    pub fn has_download_proxy(&self) -> bool {
+        matches!(self, Self::Doctor(_) | Self::Image { .. })
+    }
+
     pub fn run(self, cx: &Context) -> CliResult {
         match self {
             Self::Doctor(options) => options.run(cx),

@@ -1,6 +1,5 @@
 //! Implements `kindling render`.
 
-use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 
 use clap_complete::ArgValueCompleter;
@@ -8,6 +7,7 @@ use time::OffsetDateTime;
 
 use super::keys::Fetched;
 use crate::cluster_file::{self, Cluster};
+use crate::connector;
 use crate::directory::Lock;
 use crate::directory::seen::{self, Seen};
 use crate::endpoint::{self, Answer};
@@ -80,6 +80,10 @@ impl RenderOptions {
         let out = &self.out.clone().unwrap_or_else(default);
         let _lock = Lock::acquire(file.path())?;
         let (mut cluster, mut secrets) = load_inputs(self.inputs.cluster_file.path(), &file, expired)?;
+        if let ApiAccess::Kubeconfig(path) = self.access() {
+            let text = std::fs::read_to_string(&path).unwrap_or_default();
+            connector::use_kubeconfig(&path, host::api::kubeconfig::proxy(&text).as_ref())?;
+        }
         cluster.rescue = self.rescue.then(|| OffsetDateTime::now_utc().unix_timestamp().unsigned_abs());
         let node = self.node.as_deref().map(|name| cluster.named(name).cloned()).transpose()?;
         // Report an unusable --server or --kubeconfig even if no request needs it.
@@ -140,10 +144,8 @@ impl RenderOptions {
             );
             cluster.kubernetes = version;
         }
-        // Behind a forwarded port, the nodes' addresses belong to another network.
-        let is_forwarded = token::address(cluster, &self.access())?
-            .to_socket_addrs()
-            .is_ok_and(|mut all| all.any(|it| it.ip().is_loopback()));
+        let is_forwarded = connector::resolve(&token::address(cluster, &self.access())?)
+            .is_ok_and(|all| all.iter().any(connector::is_forwarded_port));
         let Some(Fetched { ledger, .. }) =
             (!is_forwarded).then(|| Fetched::from(cluster, secrets).ok()).flatten()
         else {
@@ -238,7 +240,12 @@ fn check_endpoint(
     let at = token::address(cluster, access)?;
     match endpoint::probe(&at, &secrets.ca.certificate) {
         Answer::Unreachable | Answer::SameCa => Ok(()),
-        Answer::OtherCa => Err(other_cluster_at(&at)),
+        Answer::OtherCa => Err(other_cluster_at(&at.to_string())),
+        Answer::NoRoute(error) => Err(CliError::new(
+            Exit::Config,
+            format!("cannot determine which cluster runs at {at}: {error}; nothing was written"),
+            error.remedy,
+        )),
         Answer::Stalled => Err(CliError::new(
             Exit::Config,
             format!(
@@ -299,7 +306,7 @@ fn token_for(
         }
         _ => {}
     }
-    if *access != ApiAccess::Endpoint {
+    if *access != ApiAccess::Endpoint || matches!(error, TokenError::NoRoute(_)) {
         return Err(error.into());
     }
     match secrets.token_expires(cluster) {

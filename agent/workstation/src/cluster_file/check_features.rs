@@ -1,9 +1,11 @@
-//! Checks the add-ons, the host settings and the kubelet certificates against the rest of the cluster file.
+//! Checks the add-ons, the runtime, the disks and other optional settings against the rest of the cluster file.
 
 use super::draft::Draft;
 use super::metallb::{Metallb, show};
-use model::role::types::RuntimeName;
+use model::role::types::{NEWEST_MINOR_WITH_DOCKER, RuntimeName};
 use model::text::input::Findings;
+
+const MAX_SERIAL_BYTES: usize = 20;
 
 pub fn features(draft: &Draft, findings: &Findings) {
     let features = &draft.features;
@@ -28,6 +30,15 @@ pub fn features(draft: &Draft, findings: &Findings) {
             "add \"metallb\" to `addons`, or remove the [metallb] table",
         ),
         (Some(metallb), true) => check_pool(draft, metallb, findings),
+    }
+    check_docker_version(draft, findings);
+    check_serial_numbers(draft, findings);
+    if let Some(region) = draft.snapshots.s3.as_ref().and_then(|s3| s3.other_region()) {
+        findings.error(
+            "snapshots.s3.region",
+            format!("the endpoint is in the region {region}, so Amazon S3 would reject every request"),
+            "remove `region`, or use the endpoint of the bucket's region",
+        );
     }
     let nodes = draft.nodes.as_deref().unwrap_or_default();
     if draft.runtime.is_some_and(|it| it != RuntimeName::Containerd) {
@@ -56,6 +67,32 @@ pub fn features(draft: &Draft, findings: &Findings) {
                 &node.path(),
                 "a kubelet with a certificate for this name could impersonate the API server",
                 "rename the node",
+            );
+        }
+    }
+}
+
+fn check_docker_version(draft: &Draft, findings: &Findings) {
+    let version = draft.kubernetes.filter(|it| it.minor > NEWEST_MINOR_WITH_DOCKER);
+    if let (Some(version), Some(RuntimeName::Docker)) = (version, draft.runtime) {
+        findings.error(
+            "runtime",
+            format!("Docker works only up to Kubernetes v1.{NEWEST_MINOR_WITH_DOCKER}: cri-dockerd does not support the kubelet of {version}"),
+            "set runtime = \"containerd\". In a running cluster, do that before the upgrade, and replace one node at a time with `kindling node remove NODE` and `kindling render --node NODE`",
+        );
+    }
+}
+
+/// vSphere derives a longer serial number from the disk's UUID.
+fn check_serial_numbers(draft: &Draft, findings: &Findings) {
+    for node in draft.nodes.iter().flatten().filter(|_| draft.vsphere.is_none()) {
+        for serial in
+            node.disks.iter().filter_map(|it| it.serial.as_ref()).filter(|it| it.len() > MAX_SERIAL_BYTES)
+        {
+            findings.warning(
+                &node.key("disks"),
+                format!("the serial number {serial} is longer than {MAX_SERIAL_BYTES} bytes, the limit of Proxmox and of virtio disks"),
+                "use a shorter serial number, or set `device` instead",
             );
         }
     }

@@ -43,7 +43,7 @@ pub struct Draft {
     #[schemars(required, example = &"mycluster", extend("x-source" = "RFC 1123, section 2.1"))]
     pub name: Option<ClusterName>,
 
-    /// The Kubernetes version baked into the image: v1.32 to v1.37. The agent rejects an image whose kubeadm has a
+    /// The Kubernetes version baked into the image: v1.32 to v1.38. The agent rejects an image whose kubeadm has a
     /// different minor version. A different patch version causes a warning, because a new cluster would have to pull
     /// the container images of that version.
     #[schemars(required, example = &"v1.37.2", extend(

@@ -115,10 +115,9 @@ impl Features {
         }
     }
 
-    /// Adds the flags, kubelet settings, files and manifests that the keys stand for.
+    /// Adds the flags, kubelet settings and files that the keys stand for.
     pub fn expand(&mut self, arguments: &mut Arguments, kubelet: &mut KubeletSettings) {
         self.security.expand(arguments, kubelet, &mut self.files);
-        self.manifests.extend(self.metallb.as_ref().map(Metallb::manifest));
         if self.metrics.etcd == MetricsAddress::All {
             set_default(
                 &mut arguments.etcd_args,
@@ -158,7 +157,7 @@ impl Features {
                 keys: Vec::from_iter(encrypt_secrets.then(Key::placeholder)),
             },
             files: self.files,
-            manifests: self.manifests,
+            manifests: self.manifests.into_iter().chain(self.metallb.map(|it| it.manifest(nodes))).collect(),
         }
     }
 }

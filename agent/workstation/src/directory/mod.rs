@@ -82,6 +82,16 @@ impl ClusterDirectory {
         self.own.join(LOCAL_STATE).join(format!("{cluster}.seen.json"))
     }
 
+    /// Returns the symbolic link to a local cluster's state directory, which `kindling up` creates for `--state`.
+    pub fn local_link(&self, cluster: &ClusterName) -> PathBuf {
+        self.own.join(LOCAL_STATE).join(format!("{cluster}.local"))
+    }
+
+    /// Returns the paths at which a local cluster's state directory needs no such link.
+    pub fn local_states(&self, cluster: &ClusterName) -> [PathBuf; 2] {
+        [&self.own, &self.home].map(|directory| directory.join(LOCAL_STATE).join(cluster.as_str()))
+    }
+
     pub fn operators(&self) -> PathBuf {
         self.home.join(OPERATORS)
     }

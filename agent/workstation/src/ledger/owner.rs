@@ -73,7 +73,7 @@ impl Owner {
         merged.ok_or_else(|| {
             let has_old_agent = has_old_agent(&results);
             let error =
-                results.iter().filter_map(|(_, it)| it.as_ref().err()).min_by_key(|it| it.is_unreachable());
+                results.iter().filter_map(|(_, it)| it.as_ref().err()).min_by_key(|it| it.is_unanswered());
             let (cause, remedy) = match error.filter(|_| !has_old_agent) {
                 Some(error) => (error.to_string(), error.remedy.clone()),
                 None => (

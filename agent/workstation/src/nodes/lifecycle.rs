@@ -6,7 +6,7 @@ use super::etcd;
 use super::rolling::Confirmed;
 use crate::cluster_file::Node;
 use crate::remote::results::successes;
-use crate::remote::{Fleet, NodeError, Runner, health};
+use crate::remote::{Cause, Fleet, NodeError, Runner, health};
 use model::node_api::call::View;
 use model::node_api::operation::Operation;
 use model::node_api::views::NodeStatus;
@@ -76,7 +76,7 @@ impl DrainFlags {
             Operation::Drain { node: node.name.clone(), boot_id: status.boot_id.clone(), timeout_secs },
         )?;
         runner.run(node, operation).map(|()| status).inspect_err(|error| {
-            if !error.is_unreachable()
+            if !error.is_unanswered()
                 && runner.run(via, Operation::Uncordon { node: node.name.clone() }).is_err()
             {
                 runner.report(
@@ -222,6 +222,7 @@ pub fn unfence(runner: &Runner<'_>, node: &Node, force: bool) -> Result<(), Node
             Ok(status) if status.restoring => {
                 ("is restoring a snapshot", "run `kindling restore` again to finish the restore")
             }
+            Err(error) if error.reason == Cause::NoRoute => return Err(error),
             Err(_) if !force => (
                 "cannot be queried, and may be restoring a snapshot",
                 "if that node never started the restore, or has lost its disk, add --force",

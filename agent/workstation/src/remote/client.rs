@@ -14,6 +14,7 @@ use super::locator::Locator;
 use super::{Cause, NodeError};
 use crate::cluster_file::{Cluster, Node};
 use host::kube::{chain, refused_certificate};
+use host::route;
 use model::node_api::Problem;
 use model::node_api::authority::server_name;
 use model::node_api::call::{Call, LogEvent, LogRequest, View};
@@ -50,15 +51,16 @@ impl Fleet {
             Client::builder()
                 .tls_certs_only([ca.clone()])
                 .identity(identity.clone())
-                .no_proxy()
                 .redirect(reqwest::redirect::Policy::none())
                 .connect_timeout(CONNECT_TIMEOUT)
                 .timeout(READ_TIMEOUT)
         };
-        let locator = Arc::new(Locator::new(builder(), cluster.node_api_port()).ok()?);
         let with_static_address = cluster.nodes.iter().filter(|node| !node.address.is_dhcp());
-        let builder = with_static_address.fold(builder().dns_resolver(locator.leases()), |builder, node| {
-            builder.resolve(&server_name(&node.name), SocketAddr::from((node.address.ip(), 0)))
+        let known = with_static_address.map(|node| (server_name(&node.name), node.address.ip())).collect();
+        let locator = Arc::new(Locator::new(builder(), cluster.node_api_port(), known).ok()?);
+        let addresses = locator.addresses();
+        let builder = route::to_cluster(builder().dns_resolver(addresses.clone()), move |url| {
+            Some(SocketAddr::from((addresses.get(url.host_str()?)?, url.port_or_known_default()?)).into())
         });
         Some(Self { client: builder.build().ok()?, cluster, locator })
     }
@@ -108,7 +110,7 @@ impl Fleet {
         loop {
             match self.call(node, call) {
                 Err(error)
-                    if matches!(error.reason, Cause::Unreachable | Cause::Busy)
+                    if (error.is_unanswered() || error.reason == Cause::Busy)
                         && Instant::now() < deadline =>
                 {
                     if !std::mem::replace(&mut is_reported, true) {
@@ -122,7 +124,7 @@ impl Fleet {
     }
 
     pub fn text(&self, node: &Node, call: &Call) -> Result<String, NodeError> {
-        read_body(node, self.send(node, call)?)
+        self.read_body(node, self.send(node, call)?)
     }
 
     /// Passes each log line to `on_line`, until the log ends or `on_line` breaks.
@@ -135,7 +137,11 @@ impl Fleet {
         let mut reader = BufReader::new(self.send(node, &Call::Logs(request.clone()))?);
         loop {
             let mut line = String::new();
-            if reader.by_ref().take(MAX_RESPONSE_BYTES).read_line(&mut line).map_err(|_| interrupted(node))?
+            if reader
+                .by_ref()
+                .take(MAX_RESPONSE_BYTES)
+                .read_line(&mut line)
+                .map_err(|_| self.interrupted(node))?
                 == 0
             {
                 return Ok(());
@@ -152,8 +158,14 @@ impl Fleet {
 
     fn address_of(&self, node: &Node) -> Result<Ipv4Addr, NodeError> {
         let Some(range) = self.cluster.network.dhcp_range_of(node) else { return Ok(node.address.ip()) };
-        self.locator.find(&server_name(&node.name), range).ok_or_else(|| NodeError::new(
-            node, Cause::Unreachable, format!("the node is not responding at any address in {range}"),
+        let failure = || {
+            route::diagnose(
+                &SocketAddr::from((range.first, self.cluster.node_api_port())).into(),
+                String::new(),
+            )
+        };
+        self.locator.find(&server_name(&node.name), range).ok_or_else(|| NodeError::unreachable(
+            node, failure(), |_| format!("the node is not responding at any address in {range}"),
             "check that the node is powered on and reachable from this host, and that `dhcp_range` includes its lease",
         ))
     }
@@ -178,7 +190,12 @@ impl Fleet {
                 format!("the server at {address} is not this node of this cluster: {why}"),
                 "check the node's address in the cluster file, and that the credential and the node's seed come from the same secrets file",
             ),
-            None => NodeError::new(node, Cause::Unreachable, format!("{address} is not responding: {}", chain(&error)), UNREACHABLE_REMEDY),
+            None => NodeError::unreachable(
+                node,
+                route::diagnose(&address.into(), chain(&error)),
+                |reason| format!("{address} is not responding: {reason}"),
+                UNREACHABLE_REMEDY,
+            ),
         })?;
         let status = response.status();
         let reason = match status.as_u16() {
@@ -195,7 +212,7 @@ impl Fleet {
             429 => Cause::Busy,
             _ => Cause::Failed,
         };
-        Err(match serde_json::from_str(&read_body(node, response)?) {
+        Err(match serde_json::from_str(&self.read_body(node, response)?) {
             Ok(Problem { cause, remedy }) => NodeError::new(node, reason, cause, remedy),
             Err(_) => NodeError::new(
                 node,
@@ -205,28 +222,29 @@ impl Fleet {
             ),
         })
     }
-}
 
-fn read_body(node: &Node, response: Response) -> Result<String, NodeError> {
-    let text =
-        std::io::read_to_string(response.take(MAX_RESPONSE_BYTES + 1)).map_err(|_| interrupted(node))?;
-    if text.len() as u64 > MAX_RESPONSE_BYTES {
-        return Err(NodeError::failed(
-            node,
-            format!("the response is larger than {} MiB", MAX_RESPONSE_BYTES >> 20),
-            "check the node's console",
-        ));
+    fn read_body(&self, node: &Node, response: Response) -> Result<String, NodeError> {
+        let text = std::io::read_to_string(response.take(MAX_RESPONSE_BYTES + 1))
+            .map_err(|_| self.interrupted(node))?;
+        if text.len() as u64 > MAX_RESPONSE_BYTES {
+            return Err(NodeError::failed(
+                node,
+                format!("the response is larger than {} MiB", MAX_RESPONSE_BYTES >> 20),
+                "check the node's console",
+            ));
+        }
+        Ok(text)
     }
-    Ok(text)
-}
 
-fn interrupted(node: &Node) -> NodeError {
-    NodeError::new(
-        node,
-        Cause::Unreachable,
-        "the connection was lost during the response",
-        "repeat the command",
-    )
+    fn interrupted(&self, node: &Node) -> NodeError {
+        let ip = self.locator.addresses().get(&server_name(&node.name)).unwrap_or(node.address.ip());
+        NodeError::unreachable(
+            node,
+            route::diagnose(&SocketAddr::from((ip, self.cluster.node_api_port())).into(), String::new()),
+            |_| "the connection was lost during the response".into(),
+            "repeat the command",
+        )
+    }
 }
 
 fn parse<T: DeserializeOwned>(node: &Node, text: &str) -> Result<T, NodeError> {

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::cluster_file::Node;
+use host::route::Failure;
 use model::error::{Diagnostic, Exit};
 use model::text::hidden::shown;
 
@@ -11,6 +12,8 @@ use model::text::hidden::shown;
 #[serde(rename_all = "kebab-case")]
 pub enum Cause {
     Unreachable,
+    /// The proxy or the local cluster has failed, so the node's state is unknown.
+    NoRoute,
     /// The node's certificate was rejected.
     Untrusted,
     /// The credential was revoked, or has the wrong role.
@@ -50,6 +53,25 @@ impl NodeError {
         self.cause.starts_with(model::node_api::operation::CANCELLED)
     }
 
+    /// `cause` words the reason for a node that does not respond.
+    pub fn unreachable(
+        node: &Node,
+        failure: Failure,
+        cause: impl FnOnce(&str) -> String,
+        remedy: &str,
+    ) -> Self {
+        match failure {
+            Failure::Target(reason) => Self::new(node, Cause::Unreachable, cause(&reason), remedy),
+            Failure::Route(error) => Self::new(node, Cause::NoRoute, error.cause, error.remedy),
+        }
+    }
+
+    /// Whether the call may have reached the node, and no response has arrived.
+    pub fn is_unanswered(&self) -> bool {
+        matches!(self.reason, Cause::Unreachable | Cause::NoRoute)
+    }
+
+    /// Whether the node itself is down or cut off.
     pub fn is_unreachable(&self) -> bool {
         self.reason == Cause::Unreachable
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap_complete::ArgValueCompleter;
 
 use super::Fleet;
-use crate::cluster_file::{self, Cluster, Node};
+use crate::cluster_file::{Cluster, Node};
 use crate::files;
 use crate::flags::ClusterFile;
 use crate::help::shell;
@@ -37,8 +37,8 @@ impl CredentialFlag {
 
     pub fn connect(&self, file: &ClusterFile) -> Result<Fleet, CliError> {
         let path = self.path(file);
-        match (cluster_file::load_for_access(file.path()), files::read_private(&path, CREDENTIAL_REMEDY)) {
-            (Ok((cluster, _)), Ok(source)) => Fleet::new(cluster, &Secret::new(source.text)).ok_or_else(|| {
+        match (file.load_for_access(), files::read_private(&path, CREDENTIAL_REMEDY)) {
+            (Ok(cluster), Ok(source)) => Fleet::new(cluster, &Secret::new(source.text)).ok_or_else(|| {
                 let cause = "this is not a credential: expected a certificate, its key and the CA certificate in PEM format";
                 files::problem(&path, cause, CREDENTIAL_REMEDY).into()
             }),

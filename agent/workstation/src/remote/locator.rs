@@ -12,6 +12,7 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::tls::TlsInfo;
 use x509_parser::prelude::{GeneralName, parse_x509_certificate};
 
+use host::route::{self, Target};
 use model::node_api::call::{Call, View};
 use model::role::types::AddressRange;
 
@@ -24,19 +25,19 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Locator {
     client: Client,
     port: u16,
-    shared: Arc<Leases>,
+    shared: Arc<Addresses>,
 }
 
-/// The addresses that have been found. The node API's client uses them instead of DNS.
+/// The nodes' addresses, by the DNS name in their certificates. The node API's client uses them instead of DNS.
 #[derive(Default)]
-pub struct Leases {
+pub struct Addresses {
+    fixed: BTreeMap<String, Ipv4Addr>,
     state: Mutex<State>,
     changed: Condvar,
 }
 
 #[derive(Default)]
 struct State {
-    /// By the DNS name in the node's certificate.
     found: BTreeMap<String, Ipv4Addr>,
     /// One search at a time bounds the number of open sockets.
     is_searching: bool,
@@ -44,7 +45,11 @@ struct State {
     finished: BTreeMap<Ipv4Addr, Instant>,
 }
 
-impl Leases {
+impl Addresses {
+    pub fn get(&self, server_name: &str) -> Option<Ipv4Addr> {
+        self.fixed.get(server_name).copied().or_else(|| self.lock().found.get(server_name).copied())
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -55,26 +60,32 @@ impl Leases {
     }
 }
 
-impl Resolve for Leases {
+impl Resolve for Addresses {
     fn resolve(&self, name: Name) -> Resolving {
-        let found = self.lock().found.get(name.as_str()).map(|address| SocketAddr::from((*address, 0)));
+        let found = self.get(name.as_str()).map(|address| SocketAddr::from((address, 0)));
         Box::pin(std::future::ready(Ok(Box::new(found.into_iter()) as Addrs)))
     }
 }
 
 impl Locator {
     /// `builder` must trust only the node API's CA. A probe verifies that CA's signature, and accepts any node's name.
-    pub fn new(builder: ClientBuilder, port: u16) -> reqwest::Result<Self> {
-        let builder =
-            builder.tls_danger_accept_invalid_hostnames(true).tls_info(true).pool_max_idle_per_host(0);
+    pub fn new(
+        builder: ClientBuilder,
+        port: u16,
+        fixed: BTreeMap<String, Ipv4Addr>,
+    ) -> reqwest::Result<Self> {
+        let builder = route::to_cluster(builder, Target::of_url)
+            .tls_danger_accept_invalid_hostnames(true)
+            .tls_info(true)
+            .pool_max_idle_per_host(0);
         Ok(Self {
             client: builder.connect_timeout(CONNECT_TIMEOUT).timeout(PROBE_TIMEOUT).build()?,
             port,
-            shared: Arc::default(),
+            shared: Arc::new(Addresses { fixed, ..Addresses::default() }),
         })
     }
 
-    pub fn leases(&self) -> Arc<Leases> {
+    pub fn addresses(&self) -> Arc<Addresses> {
         self.shared.clone()
     }
 

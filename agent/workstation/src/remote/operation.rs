@@ -76,7 +76,7 @@ impl<'f> Runner<'f> {
     fn follow(&self, node: &Node, request: OperationRequest, report: &dyn Fn(&str)) -> Result<(), NodeError> {
         const MAY_CONTINUE: &str = "the operation may still be running: `kindling node operations NODE` lists it, and `kindling node logs NODE --follow` shows its progress";
         let lost = |error: NodeError| {
-            if error.is_unreachable() {
+            if error.is_unanswered() {
                 NodeError::new(node, error.reason, error.cause, MAY_CONTINUE)
             } else {
                 error

@@ -1,9 +1,9 @@
 //! Decides what a restore does to each node.
 
 use crate::cluster_file::Node;
-use crate::remote::NodeError;
 use crate::remote::health::Health;
 use crate::remote::results::successes;
+use crate::remote::{Cause, NodeError};
 use model::error::{CliError, Exit};
 use model::node_api::operation::{Operation, SnapshotSource};
 use model::node_api::views::NodeStatus;
@@ -34,6 +34,11 @@ impl<'n> Plan<'n> {
         etcd_role: RoleName,
         required: Option<&Node>,
     ) -> Result<Self, CliError> {
+        if let Some(error) =
+            health.iter().filter_map(|(_, it)| it.as_ref().err()).find(|it| it.reason == Cause::NoRoute)
+        {
+            return Err(error.clone().into());
+        }
         for (node, result) in health.iter().filter(|(node, _)| node.role == etcd_role) {
             match result {
                 // A member that responds with an error is running, and cannot be fenced.

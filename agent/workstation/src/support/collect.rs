@@ -85,7 +85,7 @@ fn of_node(fleet: &Fleet, node: &Node, lines: u32) -> Vec<File> {
     let mut files = Vec::new();
     // The first unreachable call ends the collection, and is already listed.
     let _ = collect_node(fleet, node, lines, &mut |name, result| {
-        let is_unreachable = result.as_ref().is_err_and(NodeError::is_unreachable);
+        let is_unreachable = result.as_ref().is_err_and(NodeError::is_unanswered);
         files.push((name, result.map_err(|error| error.cause)));
         if is_unreachable { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });

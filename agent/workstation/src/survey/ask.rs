@@ -1,6 +1,6 @@
 //! Asks the API, the control planes and the link, each within a deadline.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use time::OffsetDateTime;
@@ -10,13 +10,15 @@ use super::{
     Answers, Expected, PlaneAnswer, Reached, Token, VipAnswer, kubelets, pod_network, tls, vip, writes,
 };
 use crate::cluster_file::Cluster;
+use crate::connector;
 use host::api::kubeconfig::Kubeconfig;
 use host::api::objects::{Node, Pod, TokenSecret};
 use host::api::paths::{self, KUBE_NODE_LEASE, KUBE_SYSTEM};
 use host::api::read::Reader;
 use host::api::{cluster_configuration, dns};
 use host::error::StepError;
-use host::kube::{Credentials, Kube, KubeError, Server};
+use host::kube::{Credentials, Kube, KubeError};
+use host::route::Target;
 use model::pki::end_of;
 use model::ports;
 use model::role::types::{EndpointBy, ProxyKind, RoleName, Secret};
@@ -30,9 +32,7 @@ pub fn ask(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Answers, Ku
     let (kube, server, endpoint_error) = reach(config, cluster)?;
     let nodes = kube.nodes()?;
     let pods = kube.list::<Pod>(Some(KUBE_SYSTEM))?;
-    // Through a port of loopback, as `kindling up` gives one, the machines' own addresses are of a network that this
-    // machine is not on: whatever answers there belongs to another network.
-    let forwarded = config.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let forwarded = connector::is_forwarded_port(&config.server());
     let here = cluster.filter(|_| !forwarded);
     let planes = if forwarded { Vec::new() } else { planes(config, cluster, &nodes) };
     let readyz = kube.get(paths::READYZ_VERBOSE).map_err(|error| error.to_string());
@@ -85,18 +85,19 @@ pub fn reach(
 ) -> Result<(Kube, String, Option<String>), KubeError> {
     let credentials =
         || Credentials::Certificate(Secret::new(config.certificate.clone() + config.key.expose()));
-    let mut servers: Vec<Server> = Vec::new();
-    let mut failure = None;
-    match endpoint(config, cluster) {
-        Ok(list) => servers.extend(list),
-        Err(error) => failure = Some(error),
-    }
-    let of_endpoint = servers.len();
+    let (targets, mut failure) = match endpoint(config, cluster) {
+        Ok(targets) => (targets, None),
+        Err(error) => (Vec::new(), Some(error)),
+    };
+    let of_endpoint = targets.len();
+    let host_name = matches!(config.server(), Target::Name(..)).then_some(config.host.as_str());
+    let endpoint = targets.into_iter().map(|target| (target, config.name.as_deref().or(host_name)));
+    let cluster = cluster.filter(|_| !connector::is_forwarded_port(&config.server()));
     let planes = cluster.into_iter().flat_map(|c| c.with_role(RoleName::ControlPlane));
-    servers.extend(planes.map(|n| Server::at(&config.ca, n.address.ip(), ports::API_SERVER)));
-    for (n, server) in servers.into_iter().enumerate() {
-        let address = server.address.to_string();
-        let kube = Kube::new(server, credentials(), TIMEOUT)?;
+    let planes = planes.map(|node| (SocketAddr::from((node.address.ip(), ports::API_SERVER)).into(), None));
+    for (n, (target, name)) in endpoint.chain(planes).enumerate() {
+        let address = target.to_string();
+        let kube = Kube::at(target, name, &config.ca, credentials(), TIMEOUT)?;
         match kube.get(paths::VERSION) {
             Ok(_) => {
                 let error = failure.filter(|_| n >= of_endpoint).map(|error| error.to_string());
@@ -104,6 +105,7 @@ pub fn reach(
             }
             // A refusal is an answer: every other server would refuse, too.
             Err(error) if error.is_denied() => return Err(error),
+            Err(error @ KubeError::NoRoute(_)) => return Err(error),
             Err(error) => {
                 failure.get_or_insert(error);
             }
@@ -113,25 +115,13 @@ pub fn reach(
         .unwrap_or_else(|| KubeError::Client(format!("{} does not resolve to any address", config.host))))
 }
 
-fn endpoint(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Vec<Server>, KubeError> {
-    let ca = config.ca.clone();
-    if let Ok(ip) = config.host.parse::<IpAddr>() {
-        let address = SocketAddr::new(ip, config.port);
-        return Ok(vec![Server { ca, address, name: config.name.clone() }]);
-    }
-    let name = config.name.clone().unwrap_or_else(|| config.host.clone());
+fn endpoint(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Vec<Target>, KubeError> {
     // The workstation's resolver need not know the cluster's name.
-    if let Some(vip) =
-        cluster.filter(|c| c.endpoint.host.to_string() == config.host).and_then(|c| c.endpoint.vip)
-    {
-        let address = SocketAddr::from((vip, config.port));
-        return Ok(vec![Server { ca, address, name: Some(name) }]);
-    }
-    let found = (config.host.as_str(), config.port).to_socket_addrs();
-    let found = found.map_err(|error| {
+    let vip = cluster.filter(|c| c.endpoint.host.to_string() == config.host).and_then(|c| c.endpoint.vip);
+    let server = vip.map_or_else(|| config.server(), |vip| SocketAddr::from((vip, config.port)).into());
+    connector::resolve(&server).map_err(|error| {
         KubeError::Client(format!("cannot resolve the endpoint host name {}: {error}", config.host))
-    })?;
-    Ok(found.map(|address| Server { ca: ca.clone(), address, name: Some(name.clone()) }).collect())
+    })
 }
 
 /// The certificate of each API server, by TLS handshakes that run all at once.
@@ -176,7 +166,7 @@ fn who_holds(config: &Kubeconfig, cluster: &Cluster, planes: &[PlaneAnswer]) -> 
     let holders: Vec<_> = cluster.vip_holders().map(|n| (n.name.to_string(), n.address.ip())).collect();
     let mut all = vec![address];
     all.extend(holders.iter().map(|(_, ip)| *ip));
-    let neighbours = vip::neighbours(&all);
+    let neighbours = connector::on_cluster_network(|| vip::neighbours(&all)).unwrap_or_default();
     // Through a proxy any API server's certificate is seen.
     let direct = (cluster.endpoint.by == EndpointBy::Stacked && cluster.endpoint.proxy == ProxyKind::None)
         .then(|| {
@@ -198,7 +188,7 @@ fn expected(cluster: &Cluster) -> Vec<Expected> {
 /// Checks which members of an external etcd listen: without a certificate of etcd's CA nothing else can be known.
 fn external_etcd(cluster: &Cluster) -> Vec<Reached> {
     let members = cluster.with_role(RoleName::Etcd);
-    let reach = |ip: Ipv4Addr| TcpStream::connect_timeout(&SocketAddr::from((ip, ports::ETCD_CLIENT)), SHORT);
+    let reach = |ip: Ipv4Addr| connector::check_listening((ip, ports::ETCD_CLIENT).into(), SHORT);
     members
         .map(|n| Reached {
             name: n.name.to_string(),

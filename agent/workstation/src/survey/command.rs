@@ -1,12 +1,12 @@
 //! Implements `kindling status --cluster`, and connects the other commands to the same API server.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use super::{Finding, Reason, ask, consistency, drift, judge, node_reports};
 use crate::access::ClusterAccess;
 use crate::admin_key::AdminKey;
 use crate::cluster_file::Cluster;
+use crate::connector;
 use crate::remote::{CredentialFlag, health};
 use host::kube::{Kube, KubeError};
 use model::error::{CliError, CliResult, Exit};
@@ -30,9 +30,7 @@ pub fn connect_to_sign(access: &ClusterAccess) -> Result<(Kube, Option<Cluster>,
 /// Checks a cluster and prints the result. Without a cluster file, only what the API reports is checked.
 pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> CliResult {
     let (config, cluster) = access.load()?;
-    // Behind a forwarded port, the nodes' addresses belong to another network.
-    let is_forwarded =
-        config.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) && !credential.is_given();
+    let is_forwarded = connector::is_forwarded_port(&config.server()) && !credential.is_given();
     let fleet = (!is_forwarded && credential.is_available(&access.file))
         .then(|| credential.connect(&access.file))
         .transpose()?;
@@ -69,6 +67,7 @@ pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> C
     if let Some((fleet, ca)) = fleet.as_ref().zip(config.ca.parse().ok()) {
         drift::add(&mut survey, fleet, &ca, &answers.nodes, &reports);
     }
+    survey.notes.extend(connector::describe());
     if cluster.is_none() {
         survey.notes.push(format!(
             "{} does not exist: skipped the checks for missing nodes, the VIP and external etcd",
@@ -90,6 +89,6 @@ fn remedy(error: &KubeError, has_node_reports: bool) -> &'static str {
         }
         KubeError::Untrusted { .. } => "pass this cluster's kubeconfig with --kubeconfig",
         _ if has_node_reports => error.remedy().unwrap_or("the Kubernetes API is unavailable: fix the faults that the nodes report"),
-_ => error.remedy().unwrap_or("check the node consoles: neither the endpoint nor any control plane node responds to this workstation"),
+        _ => error.remedy().unwrap_or("check the node consoles: neither the endpoint nor any control plane node responds to this workstation"),
     }
 }

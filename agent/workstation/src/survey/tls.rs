@@ -1,7 +1,7 @@
 //! The certificate that a server presents.
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,9 +50,8 @@ pub fn certificate(
         Err(_) => ServerName::try_from(name.to_owned()).map_err(|e| bad(&e))?,
     };
     let unreachable = |error: std::io::Error| Refusal::Unreachable(error.to_string());
-    let mut stream = TcpStream::connect_timeout(&address, timeout).map_err(unreachable)?;
-    stream.set_read_timeout(Some(timeout)).map_err(unreachable)?;
-    stream.set_write_timeout(Some(timeout)).map_err(unreachable)?;
+    let mut stream = crate::connector::connect(&address.into(), timeout)
+        .map_err(|it| Refusal::Unreachable(it.to_string()))?;
     let mut connection = ClientConnection::new(Arc::new(config), name).map_err(|e| bad(&e))?;
     while connection.is_handshaking() {
         if let Err(error) = connection.complete_io(&mut stream) {

@@ -2,13 +2,13 @@
 //! where the VIP leads straight to an API server, that server's certificate.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use super::{Certificate, PlaneAnswer};
 use model::ports::API_SERVER;
 
-/// The hardware address of each neighbour, after a packet was sent to each.
+/// The hardware address of each neighbour, after a packet was sent to each. Call it on the cluster's network.
 pub fn neighbours(addresses: &[Ipv4Addr]) -> BTreeMap<Ipv4Addr, String> {
     let address = |ip: &Ipv4Addr| SocketAddr::from((*ip, API_SERVER));
     // The kernel asks the link for the address before anything is sent; whether the address answers does not matter.
@@ -18,10 +18,10 @@ pub fn neighbours(addresses: &[Ipv4Addr]) -> BTreeMap<Ipv4Addr, String> {
         }
     }
     if let Some(first) = addresses.first() {
-        let _ = TcpStream::connect_timeout(&address(first), Duration::from_secs(1));
+        let _ = crate::connector::connect(&address(first).into(), Duration::from_secs(1));
     }
     std::thread::sleep(Duration::from_millis(300));
-    parse(&std::fs::read_to_string("/proc/net/arp").unwrap_or_default())
+    parse(&std::fs::read_to_string("/proc/thread-self/net/arp").unwrap_or_default())
 }
 
 /// Reads /proc/net/arp (proc_net(5)). Flag 0x2 means that an entry is complete.

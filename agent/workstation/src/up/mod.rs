@@ -36,7 +36,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::cluster_file;
+use crate::cluster_file::{self, Cluster};
 pub use choice::{Choice, DriverChoice};
 pub use command::{DownFlags, PowerOptions, UpFlags};
 pub use driver::DriverName;
@@ -76,10 +76,10 @@ pub fn which_driver(options: &UpOptions) -> Result<Choice, UpError> {
     Ok(choice)
 }
 
-/// Loads the cluster file and chooses the driver. Returns the state directory and the plan, and changes nothing.
-fn prepare(options: &UpOptions, screen: &mut Screen) -> Result<(PathBuf, UpPlan), UpError> {
+/// Loads the cluster file and chooses the driver. Returns the cluster, its state directory and the plan, and changes nothing.
+fn prepare(options: &UpOptions, screen: &mut Screen) -> Result<(Cluster, PathBuf, UpPlan), UpError> {
     let (cluster, _) = cluster_file::load_for_access(&options.cluster).map_err(Box::new)?;
-    let path = options.state.clone().unwrap_or_else(|| StateFolder::default_path(cluster.name.as_str()));
+    let path = options.state.clone().unwrap_or_else(|| StateFolder::default_path(&cluster, &options.cluster));
     let there = made_before(&path, options)?.map(|state| state.plan);
     let choice = choice::choose(options.driver, there.as_ref().map(|plan| plan.driver), &Means::here())?;
     choice.why.iter().for_each(|why| screen.say(why));
@@ -98,12 +98,12 @@ fn prepare(options: &UpOptions, screen: &mut Screen) -> Result<(PathBuf, UpPlan)
             ));
         }
     }
-    Ok((path, plan))
+    Ok((cluster, path, plan))
 }
 
 /// Checks the inputs like [`up`], and returns what it would do.
 pub fn preview(options: &UpOptions) -> Result<Preview, UpError> {
-    let (path, plan) = prepare(options, &mut Screen::new())?;
+    let (_, path, plan) = prepare(options, &mut Screen::new())?;
     let action = match StateFolder::open(&path)?.and_then(|state_folder| state_folder.read()) {
         None => Action::Create,
         Some(_) if options.restart => Action::Recreate,
@@ -126,7 +126,7 @@ pub fn preview(options: &UpOptions) -> Result<Preview, UpError> {
 pub fn up(options: &UpOptions) -> Result<UpResult, UpError> {
     let interrupts = Interrupts::catch();
     let mut screen = Screen::new();
-    let (path, plan) = prepare(options, &mut screen)?;
+    let (cluster, path, plan) = prepare(options, &mut screen)?;
     let driver = plan.driver;
     let state_folder = StateFolder::make(&path)?;
     let lock = state_folder.lock()?;
@@ -141,6 +141,13 @@ pub fn up(options: &UpOptions) -> Result<UpResult, UpError> {
         }
         _ => State { port: free_port(options.port)?, plan },
     };
+    if let Err(error) = state_folder.link_from(&cluster, &options.cluster) {
+        screen.say(&format!(
+            "warning: cannot record the state directory beside {}: {error}; pass --kubeconfig {} to other commands",
+            options.cluster.display(),
+            state_folder.kubeconfig().display()
+        ));
+    }
     let running = Running::new(state_folder.clone(), state, options.program.clone())?;
     let turns = running.start(options, &interrupts, &mut screen)?;
     // Another process may run `down` or a power cycle while this one waits.
@@ -257,12 +264,12 @@ impl std::fmt::Display for Stopped {
 }
 
 /// The state folder: the one that was named, or the default one of the cluster in this file.
-pub fn state_folder(named: Option<PathBuf>, cluster: &Path) -> Result<PathBuf, UpError> {
+pub fn state_folder(named: Option<PathBuf>, file: &Path) -> Result<PathBuf, UpError> {
     if let Some(path) = named {
         return Ok(path);
     }
-    let (cluster, _) = cluster_file::load_for_access(cluster).map_err(Box::new)?;
-    Ok(StateFolder::default_path(cluster.name.as_str()))
+    let (cluster, _) = cluster_file::load_for_access(file).map_err(Box::new)?;
+    Ok(StateFolder::default_path(&cluster, file))
 }
 
 /// Stops everything that `up` started, in whatever state it is, and removes the state folder. Does nothing
@@ -271,6 +278,9 @@ pub fn down(options: &DownOptions) -> Result<Stopped, UpError> {
     let path = state_folder(options.state.clone(), &options.cluster)?;
     let dry_run = options.dry_run;
     let Some(state_folder) = StateFolder::open(&path)? else {
+        if let (false, Ok((cluster, _))) = (dry_run, cluster_file::load_for_access(&options.cluster)) {
+            StateFolder::remove_dangling_link(&cluster, &options.cluster);
+        }
         return Ok(Stopped { state: path, stopped: false, removed: false, dry_run });
     };
     let (state, removed) = (state_folder.root().to_path_buf(), !options.keep);

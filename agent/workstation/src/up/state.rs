@@ -3,23 +3,22 @@
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use aws_lc_rs::digest::{SHA256, digest};
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
 use super::UpError;
 use super::plan::UpPlan;
-use crate::directory::LOCAL_STATE;
+use crate::cluster_file::Cluster;
+use crate::connector::local::{self, MARK, STATE};
+use crate::directory::{ClusterDirectory, LOCAL_STATE};
 use host::atomic;
-use host::download::hex;
 
-/// A file that marks the folder as one that `down` may remove.
-const MARK: &str = ".kindling-state";
-const STATE: &str = "state.json";
+/// The symbolic link in a state directory to the link that leads to this directory.
+const BACK_LINK: &str = "linked-from";
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct State {
@@ -45,9 +44,33 @@ pub struct StateFolder {
 pub type Lock = Flock<fs::File>;
 
 impl StateFolder {
-    /// The default folder of a cluster, below the current folder.
-    pub fn default_path(cluster: &str) -> PathBuf {
-        Path::new(LOCAL_STATE).join(cluster)
+    /// Returns the state directory of the cluster in `file`: the one that exists, or a new one in the current directory.
+    pub fn default_path(cluster: &Cluster, file: &Path) -> PathBuf {
+        let here = Path::new(LOCAL_STATE).join(cluster.name.as_str());
+        let linked = ClusterDirectory::of(file).local_link(&cluster.name).canonicalize();
+        linked.ok().filter(|_| !here.exists()).unwrap_or(here)
+    }
+
+    /// Lets the commands that read `file` find this directory.
+    pub fn link_from(&self, cluster: &Cluster, file: &Path) -> std::io::Result<()> {
+        let directory = ClusterDirectory::of(file);
+        let (link, [own, _]) = (directory.local_link(&cluster.name), directory.local_states(&cluster.name));
+        let _ = fs::remove_file(&link);
+        if own.canonicalize().is_ok_and(|it| it == self.root) {
+            return Ok(());
+        }
+        fs::create_dir_all(atomic::folder_of(&link))?;
+        symlink(&self.root, &link)?;
+        let _ = fs::remove_file(self.root.join(BACK_LINK));
+        symlink(std::path::absolute(&link)?, self.root.join(BACK_LINK))
+    }
+
+    /// Removes the link of the cluster in `file` if its state directory no longer exists.
+    pub fn remove_dangling_link(cluster: &Cluster, file: &Path) {
+        let link = ClusterDirectory::of(file).local_link(&cluster.name);
+        if link.try_exists().is_ok_and(|exists| !exists) {
+            remove_link(&link);
+        }
     }
 
     /// Opens a state folder that is there.
@@ -108,7 +131,7 @@ impl StateFolder {
     /// A short name, different for each state folder of this host. The names of network namespaces and control groups
     /// contain it.
     pub fn id(&self) -> String {
-        hex(&digest(&SHA256, self.root.to_string_lossy().as_bytes()).as_ref()[..3])
+        local::id_of(&self.root)
     }
 
     /// Takes the lock; `None` where another process holds it.
@@ -171,6 +194,10 @@ impl StateFolder {
     pub fn remove(&self) -> Result<(), UpError> {
         // The mark goes last, so that a removal that was cut short can be repeated.
         let failed = |error: std::io::Error| UpError::file("remove", &self.root, &error);
+        let link = fs::read_link(self.root.join(BACK_LINK));
+        if let Some(link) = link.ok().filter(|link| fs::read_link(link).is_ok_and(|it| it == self.root)) {
+            remove_link(&link);
+        }
         for entry in fs::read_dir(&self.root).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             if entry.file_name() == MARK {
@@ -188,6 +215,11 @@ impl StateFolder {
         }
         Ok(())
     }
+}
+
+/// Also removes the link's directory if it is then empty.
+fn remove_link(link: &Path) {
+    let _ = fs::remove_file(link).and_then(|()| fs::remove_dir(atomic::folder_of(link)));
 }
 
 /// The time since the epoch.

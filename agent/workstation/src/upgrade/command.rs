@@ -1,23 +1,24 @@
 //! Defines the `kindling upgrade` command line, and starts a new upgrade.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use serde_json::json;
 use time::OffsetDateTime;
 
-use super::cri_socket;
+use super::delivery::Delivery;
 use super::describe::describe;
 use super::fits::KUBELET_CONFIG;
 use super::overrides::Overrides;
 use super::pace::Pace;
-use super::password::Sender;
-use super::plan::{ClusterState, RolloutOptions, from, upgrade_spec};
+use super::plan::{ClusterState, RolloutOptions, from, recipients, upgrade_spec};
 use super::prechecks::refusals;
 use super::session::Session;
 use super::source::{Image, inspect};
 use super::store::Base;
 use super::unhealthy;
 use super::warnings::{Reason, warnings};
+use super::{cri_socket, kube_proxy, missing_tools};
 use crate::access::ClusterAccess;
 use crate::cluster_file::Cluster;
 use crate::prompt::confirm;
@@ -60,7 +61,7 @@ pub struct Options {
     #[command(flatten)]
     overrides: Overrides,
     #[command(flatten)]
-    serve: Serve,
+    source_flags: SourceFlags,
     /// Print the plan and each status update as JSON, one object per line; all other text goes to standard error
     #[arg(long, global = true)]
     json: bool,
@@ -71,10 +72,19 @@ pub struct Options {
 }
 
 #[derive(Debug, clap::Args)]
-struct Serve {
+struct SourceFlags {
     /// The address and port on which to serve a local `update` directory to the nodes [default: a random port]
     #[arg(long, value_name = "ADDRESS:PORT", requires = "source")]
     listen: Option<SocketAddr>,
+    /// A recent file from `kindling snapshot fetch`, to rely on if a control plane node's image cannot take snapshots
+    #[arg(long, value_name = "FILE", requires = "source")]
+    snapshot: Option<PathBuf>,
+}
+
+impl SourceFlags {
+    fn has_snapshot(&self) -> Result<bool, StepError> {
+        self.snapshot.as_deref().map(missing_tools::check_snapshot).transpose().map(|it| it.is_some())
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -97,7 +107,7 @@ enum Subcommand {
         /// The directory or URL of the upgrade's image; needed if the image is no longer at its original location
         source: Option<String>,
         #[command(flatten)]
-        serve: Serve,
+        source_flags: SourceFlags,
         #[command(flatten)]
         overrides: Overrides,
         #[command(flatten)]
@@ -121,25 +131,31 @@ impl Options {
     pub fn run(&self) -> CliResult {
         let Some(subcommand) = &self.subcommand else { return self.start() };
         let (kube, _, key) = &connect_to_sign(&self.access)?;
-        let session = Session { kube, key, json: self.json };
+        let session = Session { kube, key, json: self.json, has_snapshot: false };
         Ok(match subcommand {
             Subcommand::Watch => session.watch_to_the_end(None),
             Subcommand::Status => session.status(),
             Subcommand::Pause(mode) => session.pause(mode.dry_run),
             Subcommand::Abort(mode) => session.abort(mode.dry_run),
             Subcommand::Rollback { yes, overrides, mode } => session.roll_back(overrides, *yes, mode.dry_run),
-            Subcommand::Resume { source, serve, overrides, mode } => session.resume(
-                source.as_deref(),
-                serve.listen,
-                Some(&self.password(overrides)),
-                overrides,
-                mode.dry_run,
-            ),
+            Subcommand::Resume { source, source_flags, overrides, mode } => {
+                let delivery = self.delivery(source_flags, overrides);
+                Session { has_snapshot: source_flags.has_snapshot()?, ..session }.resume(
+                    source.as_deref().zip(Some(&delivery)),
+                    overrides,
+                    mode.dry_run,
+                )
+            }
         }?)
     }
 
-    fn password<'a>(&'a self, overrides: &'a Overrides) -> Sender<'a> {
-        Sender { credential: &self.credential, file: &self.access.file, overrides }
+    fn delivery<'a>(&'a self, source_flags: &SourceFlags, overrides: &'a Overrides) -> Delivery<'a> {
+        Delivery {
+            credential: &self.credential,
+            file: &self.access.file,
+            overrides,
+            listen: source_flags.listen,
+        }
     }
 
     fn start(&self) -> CliResult {
@@ -152,7 +168,8 @@ impl Options {
         };
         let (kube, cluster, key) = &connect_to_sign(&self.access)?;
         key.check()?;
-        Ok(self.begin(&Session { kube, key, json: self.json }, source, cluster.as_ref())?)
+        let session = Session { kube, key, json: self.json, has_snapshot: self.source_flags.has_snapshot()? };
+        Ok(self.begin(&session, source, cluster.as_ref())?)
     }
 
     fn begin(
@@ -182,6 +199,9 @@ impl Options {
         if !self.show(session, &before, &pods, &image)? {
             return Ok(Exit::Config);
         }
+        let (delivery, recipients) =
+            (self.delivery(&self.source_flags, &self.overrides), recipients(&before, &image));
+        delivery.check(&image, &recipients)?;
         if self.dry_run {
             session.print(DRY_RUN);
             return Ok(Exit::Done);
@@ -190,8 +210,8 @@ impl Options {
             session.print("nothing was changed");
             return Ok(Exit::Usage);
         }
-        cri_socket::annotate_nodes(kube).map_err(refused)?;
-        let url = session.offer(&image, &nodes, self.serve.listen, Some(&self.password(&self.overrides)))?;
+        cri_socket::annotate_nodes(kube).and_then(|()| kube_proxy::pin_mode(kube)).map_err(refused)?;
+        let url = delivery.offer(&image, &nodes, &recipients, &|text| session.print(text))?;
         let options = RolloutOptions { drain: self.drain_minutes(), ..self.pace.options() };
         let mut upgrade_spec = upgrade_spec(&before, &image, url, options, OffsetDateTime::now_utc());
         upgrade_spec.plan.unhealthy = unhealthy::find(&pods);

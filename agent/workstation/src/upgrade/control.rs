@@ -47,15 +47,13 @@ impl ControlOptions {
     pub fn run(&self) -> CliResult {
         let in_session = |work: &dyn Fn(&Session<'_>) -> Result<Exit, StepError>| {
             let (kube, _, key) = &connect_to_sign(&self.access)?;
-            Ok(work(&Session { kube, key, json: self.json })?)
+            Ok(work(&Session { kube, key, json: self.json, has_snapshot: false })?)
         };
         match &self.command {
             Command::Status => in_session(&|it| it.status()),
             Command::Watch => in_session(&|it| it.watch_to_the_end(None)),
             Command::Pause(mode) => in_session(&|it| it.pause(mode.dry_run)),
-            Command::Resume { overrides, mode } => {
-                in_session(&|it| it.resume(None, None, None, overrides, mode.dry_run))
-            }
+            Command::Resume { overrides, mode } => in_session(&|it| it.resume(None, overrides, mode.dry_run)),
             Command::Abort(mode) => in_session(&|it| it.abort(mode.dry_run)),
             Command::History(credential) => {
                 history::print(&credential.connect(&self.access.file)?, self.json)

@@ -192,7 +192,7 @@ impl<'a> Launch<'a> {
     }
 
     fn session(&self) -> Session<'_> {
-        Session { kube: &self.kube, key: &self.key, json: self.flags.json }
+        Session { kube: &self.kube, key: &self.key, json: self.flags.json, has_snapshot: false }
     }
 
     /// Aborts a stopped configuration change, so that it cannot be resumed after the cluster file has been corrected.

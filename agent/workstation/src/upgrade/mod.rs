@@ -7,14 +7,16 @@ pub(crate) mod agents;
 mod command;
 mod control;
 mod cri_socket;
+mod delivery;
 mod describe;
 mod edits;
 mod fits;
+mod kube_proxy;
 pub(crate) mod launch;
+mod missing_tools;
 mod node_policy;
 mod overrides;
 mod pace;
-mod password;
 mod plan;
 mod prechecks;
 mod reboot;
@@ -29,6 +31,7 @@ pub(crate) mod store;
 #[cfg(test)]
 mod tests;
 mod unhealthy;
+mod upload;
 mod warnings;
 mod watch;
 

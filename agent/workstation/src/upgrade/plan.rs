@@ -87,6 +87,13 @@ pub fn machines(before: &ClusterState<'_>) -> BTreeMap<String, Machine> {
     hosts.map(|it| (it.name.to_string(), Machine { role: it.role, address: it.address.ip() })).collect()
 }
 
+/// Returns the names of the nodes that a new upgrade gives the image to.
+pub fn recipients(before: &ClusterState<'_>, image: &Image) -> Vec<String> {
+    let outdated =
+        before.included_nodes().filter(|node| node_status(node).image.as_ref() != Some(&image.version));
+    outdated.map(|node| node.name().to_owned()).chain(machines(before).into_keys()).collect()
+}
+
 /// Whether the node's agent signs and verifies orders. The agent of release 121c2fb does not.
 pub fn signs_orders(node: &Node) -> bool {
     let version = node.metadata.labels.get(VERSION_LABEL);
@@ -138,26 +145,25 @@ fn previous_image(nodes: &[Node], target: &str) -> Option<String> {
     images.all(|image| image.as_ref() == Some(&first)).then_some(first)
 }
 
-/// Finds a node that must download the image when the upgrade is resumed.
+/// Returns the names of the nodes that must download the image when the upgrade is resumed.
 ///
 /// A node that does not run the new image yet must download it in any of these cases:
 /// - The node has not staged the image (written it to the inactive partition).
 /// - The node failed to boot the image and was rolled back automatically.
 /// - The node failed its health checks and returned to its previous image.
-pub fn node_needing_download<'a>(
-    upgrade_state: &UpgradeState,
-    members: &'a [NodeStatus],
-) -> Option<&'a NodeStatus> {
+pub fn nodes_needing_download(upgrade_state: &UpgradeState, members: &[NodeStatus]) -> Vec<String> {
     let (upgrade_spec, plan) = (&upgrade_state.upgrade_spec, &upgrade_state.upgrade_spec.plan);
     members
         .iter()
         .filter(|_| plan.work.is_upgrade())
         .filter(|member| !plan.is_rollback && !member.runs_target_image(plan) && !member.is_skipped(plan))
-        .find(|member| {
+        .filter(|member| {
             let boots = member.assignment(plan).is_some_and(|assignment| assignment.task == Task::Boot);
             let fell_back = boots && member.failed(upgrade_spec).is_some();
             member.done(plan) < Done::Staged || fell_back || member.is_reverted(plan)
         })
+        .map(|member| member.name.clone())
+        .collect()
 }
 
 /// Converts `time` to seconds since the Unix epoch.

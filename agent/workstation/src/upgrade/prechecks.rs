@@ -5,6 +5,8 @@ use super::fits;
 use super::plan::{ClusterState, from, machines, newest};
 use super::refusal::{Reason, Refusal};
 use super::source::Image;
+use model::role::types::NEWEST_MINOR_WITH_DOCKER;
+use model::text::output::short_list;
 use model::upgrade::{Command, Plan, Transition};
 
 /// Runs all pre-checks and returns the failures.
@@ -20,6 +22,7 @@ pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
         found.push(two_control_plane_nodes());
     }
     found.extend(published_credentials(before, image));
+    found.extend(unsupported_runtime(before, image));
     for node in before.included_nodes().filter(|node| !node.is_ready()) {
         found.push(Refusal::new(
             Reason::NodeNotReady,
@@ -70,6 +73,18 @@ pub fn two_control_plane_nodes() -> Refusal {
         "the cluster has two control plane nodes: etcd loses quorum while either node restarts",
         "add a third control plane node first",
     )
+}
+
+fn unsupported_runtime(before: &ClusterState<'_>, image: &Image) -> Option<Refusal> {
+    let with_docker = before
+        .included_nodes()
+        .filter(|node| node.status.node_info.container_runtime_version.starts_with("docker://"));
+    let names = Vec::from_iter(with_docker.map(|node| node.name().to_owned()));
+    (image.kubernetes.minor > NEWEST_MINOR_WITH_DOCKER && !names.is_empty()).then(|| Refusal::new(
+        Reason::UnsupportedRuntime,
+        format!("cri-dockerd does not support the kubelet of {}, and these nodes use Docker: {}", image.kubernetes, short_list(&names)),
+        "set runtime = \"containerd\" in the cluster file. Then replace one node at a time: run `kindling node remove NODE` and `kindling render --node NODE`, and boot the node with a new disk of the current version",
+    ))
 }
 
 /// Refuses an image URL with a user name or password if the plan is copied to `kube-public`, where anyone can read it.

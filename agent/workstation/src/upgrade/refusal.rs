@@ -15,6 +15,7 @@ pub enum Reason {
     SkipsMinorVersion,
     UnsupportedFlag,
     UnsupportedFeatureGate,
+    UnsupportedRuntime,
     InvalidKubeletConfig,
     CredentialsInUrl,
     ChangeNotPossible,

@@ -1,29 +1,30 @@
 //! Implements the `kindling upgrade` subcommands and prints their output.
 
+use super::delivery::Delivery;
 use super::overrides::Overrides;
-use super::password::Sender;
-use super::plan::{node_needing_download, seconds};
+use super::plan::{nodes_needing_download, seconds};
 use super::prechecks::{PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY, in_progress};
 use super::rollback::plan_rollback;
-use super::source::{Image, ImageLocation, inspect};
+use super::source::inspect;
 use super::status::Status;
 use super::store::{self, Base};
-use super::{cri_socket, serve, stall, unhealthy, watch};
+use super::{cri_socket, missing_tools, stall, unhealthy, watch};
 use crate::admin_key::AdminKey;
 use crate::ledger;
 use crate::prompt::confirm;
 use crate::survey::refused;
-use host::api::objects::{Node, Patch, Pod};
+use host::api::objects::{Patch, Pod};
 use host::api::read::Reader;
 use host::api::upgrade::{StoredPlan, UpgradeState, pause, read, read_last_upgrade, set_desired_state};
+use host::download::FILE_SCHEME;
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
 use model::ledger::history::Origin;
 use model::order::Invalid;
+use model::role::types::RoleName;
 use model::text::output::{DRY_RUN, plain};
 use model::upgrade::{Command, DesiredState, Plan, State, Transition, UpgradeSpec};
-use std::net::SocketAddr;
 use time::OffsetDateTime;
 
 /// The context of one `kindling upgrade` command: an API client with admin credentials, and the output format.
@@ -32,47 +33,14 @@ pub struct Session<'a> {
     pub key: &'a AdminKey,
     /// Whether standard output is reserved for JSON.
     pub json: bool,
+    /// Whether the operator has a snapshot that may replace those of the nodes; see [`missing_tools`].
+    pub has_snapshot: bool,
 }
 
 impl Session<'_> {
     /// Prints human-readable text to standard output, or to standard error in JSON mode.
     pub fn print(&self, text: &str) {
         if self.json { eprintln!("{text}") } else { println!("{text}") }
-    }
-
-    /// Makes the image available to the nodes, and returns its download URL.
-    ///
-    /// If the image is in a local directory, this starts an HTTP server that runs until the process exits.
-    pub fn offer(
-        &self,
-        image: &Image,
-        nodes: &[Node],
-        listen: Option<SocketAddr>,
-        password: Option<&Sender<'_>>,
-    ) -> Result<String, StepError> {
-        let (path, files) = match &image.location {
-            ImageLocation::Url(url) => {
-                if listen.is_some() {
-                    eprintln!(
-                        "kindling: warning: --listen has no effect: the nodes download the image from its URL"
-                    );
-                }
-                return Ok(password.map_or_else(|| url.clone(), |it| it.send(url, nodes)));
-            }
-            ImageLocation::Folder { path, files } => (path, files),
-        };
-        let node = nodes.iter().find_map(Node::address);
-        let node = node.ok_or_else(|| {
-            StepError::permanent(
-                "cannot serve the image: no Node has an internal IPv4 address",
-                "check the INTERNAL-IP column of `kubectl get nodes -o wide`",
-            )
-        })?;
-        let url = serve::serve(path, files.clone(), node.into(), listen)?;
-        self.print(&format!(
-            "serving the image at {url}: keep this command running until all nodes have downloaded it"
-        ));
-        Ok(url)
     }
 
     fn patch(&self, upgrade_state: &UpgradeState, patch: &Patch) -> Result<(), StepError> {
@@ -186,36 +154,38 @@ impl Session<'_> {
     /// because it may be serving the image to the nodes.
     pub fn resume(
         &self,
-        source: Option<&str>,
-        listen: Option<SocketAddr>,
-        password: Option<&Sender<'_>>,
+        source: Option<(&str, &Delivery<'_>)>,
         overrides: &Overrides,
         dry_run: bool,
     ) -> Result<Exit, StepError> {
         let upgrade_state = self.prepare(Command::Resume, overrides)?;
         let mut plan = upgrade_state.upgrade_spec.plan.clone();
         let sums = Some(upgrade_state.upgrade_spec.plan.source.sums.as_str());
-        if let Some(source) = source {
+        let members = watch::members(self.kube, &upgrade_state).map_err(refused)?;
+        let recipients = nodes_needing_download(&upgrade_state, &members);
+        if let Some((source, delivery)) = source {
             let image = inspect(source, sums)?;
             if image.location.has_credentials() && !plan.machines.is_empty() {
                 return Err(StepError::permanent(PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY));
             }
             plan.publisher_signature = image.signature.clone();
+            delivery.check(&image, &recipients)?;
             if !dry_run {
                 let nodes = self.kube.nodes().map_err(refused)?;
-                plan.source.url = self.offer(&image, &nodes, listen, password)?;
+                plan.source.url = delivery.offer(&image, &nodes, &recipients, &|text| self.print(text))?;
             }
-        } else if let Some(member) = node_needing_download(
-            &upgrade_state,
-            &watch::members(self.kube, &upgrade_state).map_err(refused)?,
-        ) {
+        } else if let Some(name) = recipients.first() {
+            let remedy = "pass the image directory or URL again: `kindling upgrade resume SOURCE`";
+            if plan.source.url.starts_with(FILE_SCHEME) {
+                return Err(StepError::permanent(
+                    format!("{name} needs another upload of the image"),
+                    remedy,
+                ));
+            }
             inspect(&plan.source.url, sums).map_err(|error| {
                 StepError::permanent(
-                    format!(
-                        "{} must download the image, which is no longer available at its original location: {error}",
-                        member.name
-                    ),
-                    "pass the image directory or URL again: `kindling upgrade resume SOURCE`",
+                    format!("{name} must download the image, which is no longer available at its original location: {error}"),
+                    remedy,
                 )
             })?;
         }
@@ -228,12 +198,18 @@ impl Session<'_> {
             return self.report_dry_run(&format!("resume the {}", plan.title()));
         }
         cri_socket::annotate_nodes(self.kube).map_err(refused)?;
+        let id = plan.id.clone();
+        self.run_again(&upgrade_state, plan)?;
+        if source.is_some() { self.watch_to_the_end(Some(&id)) } else { self.accepted() }
+    }
+
+    /// Starts the next attempt of a paused or stopped upgrade.
+    fn run_again(&self, upgrade_state: &UpgradeState, plan: Plan) -> Result<(), StepError> {
         let (attempt, since) = (upgrade_state.upgrade_spec.attempt + 1, seconds(OffsetDateTime::now_utc()));
         let mut patch = self.sign_again(&plan)?.patch();
         let resumed = UpgradeSpec { plan, desired_state: DesiredState::Run, attempt, since };
         patch.data.extend(set_desired_state(&resumed).data);
-        self.patch(&upgrade_state, &patch)?;
-        if source.is_some() { self.watch_to_the_end(Some(&resumed.plan.id)) } else { self.accepted() }
+        self.patch(upgrade_state, &patch)
     }
 
     /// Signs a plan that was read from the cluster. A plan of release 121c2fb stays unsigned, because nothing shows that
@@ -295,7 +271,21 @@ impl Session<'_> {
 
     /// Without `id`, watches the rollout that the cluster has now.
     pub fn watch_to_the_end(&self, id: Option<&str>) -> Result<Exit, StepError> {
-        let status = watch::watch(self.kube, self.json, id)?;
+        let mut status = watch::watch(self.kube, self.json, id)?;
+        while self.has_snapshot && status.state == State::Stopped {
+            let stopped = self.prepare(Command::Resume, &Overrides::default())?;
+            let (spec, members) =
+                (&stopped.upgrade_spec, watch::members(self.kube, &stopped).map_err(refused)?);
+            let blocked = missing_tools::find(spec, &members).filter(|it| it.role == RoleName::ControlPlane);
+            let Some(member) = blocked.filter(|_| id == Some(&spec.plan.id)) else { break };
+            self.print(&format!(
+                "{}: cannot take its own snapshot; relying on the one in --snapshot",
+                member.name
+            ));
+            missing_tools::skip_snapshot(self.kube, spec, member).map_err(refused)?;
+            self.run_again(&stopped, spec.plan.clone())?;
+            status = watch::watch(self.kube, self.json, id)?;
+        }
         self.print(&status.summary());
         Ok(status.exit())
     }
@@ -353,7 +343,7 @@ fn swapped(result: Result<bool, KubeError>) -> Result<(), StepError> {
 /// If the API server did not respond, the remedy warns that the write may have been applied anyway.
 fn unconfirmed(error: KubeError) -> StepError {
     match error {
-        KubeError::Unreachable { .. } => StepError::transient(
+        KubeError::Unreachable { .. } | KubeError::NoRoute(_) => StepError::transient(
             error.to_string(),
             "wait until the API server responds again, then check `kindling upgrade status`: this command may have taken effect despite the error",
         ),

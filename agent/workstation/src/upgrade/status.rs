@@ -38,6 +38,9 @@ pub struct Status {
     work: Work,
     #[serde(skip)]
     title: String,
+    /// Replaces the usual advice for a stopped upgrade.
+    #[serde(skip)]
+    way_forward: Option<String>,
     /// Empty unless `work` is an upgrade.
     image: String,
     pub state: State,
@@ -79,6 +82,7 @@ impl Status {
             version: 1,
             work: upgrade_spec.plan.work,
             title: upgrade_spec.plan.title(),
+            way_forward: super::missing_tools::find(upgrade_spec, members).map(super::missing_tools::explain),
             image: upgrade_spec.plan.image.clone(),
             state,
             reason: (state == State::Stopped)
@@ -118,9 +122,14 @@ impl Status {
             State::Paused => "paused".into(),
             State::Aborting => "aborting".into(),
             State::Aborted => format!("aborted{remark}"),
-            State::Stopped => {
-                format!("stopped: {}; run `{} resume` to retry", plain(&self.message), self.work.command())
-            }
+            State::Stopped => match &self.way_forward {
+                Some(text) => format!("stopped: {}", plain(text)),
+                None => format!(
+                    "stopped: {}; run `{} resume` to retry",
+                    plain(&self.message),
+                    self.work.command()
+                ),
+            },
             State::Done => format!("done{remark}"),
         }
     }

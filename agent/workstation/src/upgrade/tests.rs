@@ -1,6 +1,6 @@
 //! Tests of planning, pre-checks and rollback, which share their fixtures.
 
-use super::plan::{ClusterState, RolloutOptions, node_needing_download, upgrade_spec};
+use super::plan::{ClusterState, RolloutOptions, nodes_needing_download, upgrade_spec};
 use super::prechecks::refusals;
 use super::refusal::Reason;
 use super::rollback::plan_rollback;
@@ -132,12 +132,12 @@ fn upgrade_of_the_remaining_nodes_records_their_image_for_a_rollback() {
 #[test]
 fn resume_needs_the_source_if_a_node_rolled_back_or_never_staged() {
     let (upgrade_state, mut members) = stopped("v1.37.2", 3);
-    assert_eq!(node_needing_download(&upgrade_state, &members), None);
+    assert!(nodes_needing_download(&upgrade_state, &members).is_empty());
     members[3].report = None;
-    assert_eq!(node_needing_download(&upgrade_state, &members), Some(&members[3]));
+    assert_eq!(nodes_needing_download(&upgrade_state, &members), [members[3].name.as_str()]);
     members[0].assignment = Some(Assignment::new("a", 1, Task::Boot, 0));
     members[0].report.as_mut().expect("it has one").failed = Some("it was left again".into());
-    assert_eq!(node_needing_download(&upgrade_state, &members), Some(&members[0]));
+    assert_eq!(nodes_needing_download(&upgrade_state, &members), [0, 3].map(|it| members[it].name.as_str()));
 }
 
 #[test]
@@ -203,4 +203,27 @@ fn json_status_has_the_state_and_reason_of_the_upgrade_and_each_node() {
         let status = json(&upgrade_state, &members);
         assert!(status["state"] == state && status["reason"].is_null(), "{status}");
     }
+}
+
+#[test]
+fn docker_node_blocks_an_upgrade_to_1_38_unless_it_is_skipped() {
+    let node = r#"{"metadata": {"name": "w1", "uid": "1"}, "status": {"conditions": [{"type": "Ready", "status": "True"}],
+        "nodeInfo": {"kubeletVersion": "v1.37.2", "containerRuntimeVersion": "docker://26.1.5"}}}"#;
+    let kept = r#"{"metadata": {"name": "kubeadm-config", "uid": "2"}, "data": {"ClusterConfiguration": "kubernetesVersion: v1.37.2"}}"#;
+    let before = ClusterState {
+        nodes: &[serde_json::from_str(node).expect("a Node")],
+        kubeadm: ClusterConfiguration::of(&serde_json::from_str(kept).expect("a ConfigMap")),
+        kubelet: None,
+        last: None,
+        cluster: None,
+        overrides: &Default::default(),
+    };
+    assert_eq!(refusals(&before, &image("v1.37.3")), []);
+    let [refusal] = &refusals(&before, &image("v1.38.0"))[..] else { panic!("one refusal is expected") };
+    assert!(
+        refusal.reason == Reason::UnsupportedRuntime && refusal.remedy.contains("containerd"),
+        "{refusal:?}"
+    );
+    let overrides = &super::overrides::Overrides { skip: vec!["w1".into()], ..Default::default() };
+    assert_eq!(refusals(&ClusterState { overrides, ..before }, &image("v1.38.0")), []);
 }

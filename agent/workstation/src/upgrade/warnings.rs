@@ -61,7 +61,7 @@ pub fn warnings(
         if budget.status.expected_pods > 0 && budget.status.disruptions_allowed == 0 {
             let name = budget.metadata.full_name();
             found.push(Reason::BlockingDisruptionBudget.because(format!(
-                "PodDisruptionBudget {name} currently allows no disruptions: the upgrade would stop at the first node drain that must evict one of the budget's pods"
+                "PodDisruptionBudget {name} currently allows no disruptions: the upgrade may stop at a node drain that must evict one of the budget's pods, unless their operator removes the budget first, as Longhorn does"
             )));
         }
     }

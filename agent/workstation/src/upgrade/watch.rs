@@ -37,6 +37,7 @@ pub fn watch(kube: &Kube, json: bool, id: Option<&str>) -> Result<Status, StepEr
     let kube = &kube.within(REQUEST_TIMEOUT);
     let begun = Instant::now();
     let mut last_response = Instant::now();
+    let mut has_warned = false;
     let mut printed: Option<Status> = None;
     loop {
         let state = read(kube);
@@ -66,7 +67,7 @@ pub fn watch(kube: &Kube, json: bool, id: Option<&str>) -> Result<Status, StepEr
         });
         match status {
             Ok(status) => {
-                last_response = Instant::now();
+                (last_response, has_warned) = (Instant::now(), false);
                 if !json {
                     let before = |name: &String| printed.as_ref()?.nodes.get(name);
                     for (name, state) in
@@ -88,6 +89,11 @@ pub fn watch(kube: &Kube, json: bool, id: Option<&str>) -> Result<Status, StepEr
                 printed = Some(status);
             }
             Err(error) if last_response.elapsed() >= MAX_API_OUTAGE => return Err(refused(error)),
+            Err(KubeError::NoRoute(error))
+                if !error.may_be_off && !std::mem::replace(&mut has_warned, true) =>
+            {
+                eprintln!("kindling: warning: {error}; the rollout continues, and this command keeps trying");
+            }
             Err(error) => log::debug!("cannot read the upgrade status: {error}"),
         }
         std::thread::sleep(list_interval(printed.as_ref().map_or(0, |status| status.nodes.len())));

@@ -41,7 +41,7 @@ pub const KNOWN_HERE: &str = "known to this version of Kindling";
 pub type Told = (String, String, bool);
 
 /// The newest patch of each minor version whose sources the tables were read from.
-const READ: &[(u32, u32)] = &[(32, 9), (33, 9), (34, 4), (35, 4), (36, 3), (37, 2)];
+const READ: &[(u32, u32)] = &[(32, 9), (33, 9), (34, 4), (35, 4), (36, 3), (37, 2), (38, 0)];
 
 /// Whether the tables include this patch version. A later patch may have taken over a gate from the next minor
 /// version.

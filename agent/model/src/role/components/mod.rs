@@ -289,7 +289,8 @@ mod tests {
                 ("v1.34.0", true),
                 ("v1.35.4", true),
                 ("v1.37.2", true),
-                ("v1.38.0", false),
+                ("v1.38.0", true),
+                ("v1.39.0", false),
             ] {
                 let told = said(component, flag, value, version);
                 assert!(
@@ -365,7 +366,7 @@ mod tests {
                 // Hidden by --help, and known all the same.
                 (ApiServer, "apiserver-count", "3"),
                 (ControllerManager, "feature-gates", "AllAlpha=false"),
-                (ControllerManager, "feature-gates", "SystemdWatchdog=1"),
+                (ControllerManager, "feature-gates", "AllBeta=1"),
             ] {
                 assert_eq!(said(component, flag, value, version), [], "{component} {flag} {version}");
             }

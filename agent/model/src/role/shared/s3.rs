@@ -24,7 +24,7 @@ pub struct S3 {
     #[cfg_attr(feature = "schema", schemars(regex(pattern = r"^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$"), example = &"etcd-snapshots"))]
     pub bucket: String,
     /// The region used to sign requests. Most servers other than Amazon S3 accept any region.
-    #[cfg_attr(feature = "schema", schemars(default, example = &"eu-central-1", extend("default" = REGION)))]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<String>", example = &"eu-central-1", extend("x-default" = "the region in an Amazon S3 endpoint; otherwise us-east-1")))]
     pub region: String,
     /// One or more PEM-encoded CA certificates, used to verify the server's certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,6 +40,11 @@ pub struct S3 {
 }
 
 impl S3 {
+    /// Returns the endpoint's region, if `region` is another one.
+    pub fn other_region(&self) -> Option<&str> {
+        aws_region(&self.endpoint).filter(|region| *region != self.region)
+    }
+
     pub fn read(mut s: Section<'_, '_>, secrets: Passwords) -> Option<Self> {
         let endpoint: Option<String> =
             s.required("endpoint", "specify the server URL, such as https://s3.eu-central-1.amazonaws.com");
@@ -78,9 +83,27 @@ impl S3 {
             }
         }
         s.finish();
+        let of_endpoint = endpoint.as_deref().and_then(aws_region).map(str::to_owned);
+        // The role files of earlier releases have us-east-1 if the cluster file has no region.
+        let region = match secrets {
+            Passwords::Here => of_endpoint.or(region),
+            Passwords::Elsewhere => region.or(of_endpoint),
+        };
         let region = region.unwrap_or_else(|| REGION.to_owned());
         Some(Self { endpoint: endpoint?, bucket: bucket?, region, ca, access_key: access_key?, secret_key })
     }
+}
+
+/// Returns the region in an endpoint of Amazon S3, which rejects a request that is signed for another region.
+fn aws_region(endpoint: &str) -> Option<&str> {
+    let host = host_of(endpoint).split(':').next()?;
+    let labels = host.strip_suffix(".amazonaws.com").or_else(|| host.strip_suffix(".amazonaws.com.cn"))?;
+    // Other services, such as a load balancer in front of another S3 server, also have a region in their names.
+    let labels = labels.split('.').skip_while(|label| *label != "s3" && !label.starts_with("s3-"));
+    labels.map(|label| label.strip_prefix("s3-").unwrap_or(label)).find(|label| {
+        let parts = Vec::from_iter(label.split('-'));
+        matches!(parts[..], [area, _, .., number] if area.len() == 2 && number.parse::<u8>().is_ok())
+    })
 }
 
 fn check_endpoint(s: &Section<'_, '_>, url: &str) {
@@ -107,4 +130,25 @@ fn is_bucket(name: &str) -> bool {
     (3..=63).contains(&name.len())
         && has_ends
         && name.bytes().all(|byte| is_inner(byte) || matches!(byte, b'.' | b'-'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn region_is_read_from_an_aws_endpoint() {
+        for (host, region) in [
+            ("s3.eu-central-1.amazonaws.com", Some("eu-central-1")),
+            ("s3-us-west-2.amazonaws.com:443/", Some("us-west-2")),
+            ("s3-fips.dualstack.us-gov-west-1.amazonaws.com", Some("us-gov-west-1")),
+            ("s3.cn-north-1.amazonaws.com.cn", Some("cn-north-1")),
+            ("bucket.vpce-1a2b-3c.s3.ap-south-1.vpce.amazonaws.com", Some("ap-south-1")),
+            ("s3.amazonaws.com", None),
+            ("minio-1.eu-west-1.elb.amazonaws.com", None),
+            ("s3.eu-central-1.example.org", None),
+        ] {
+            assert_eq!(aws_region(&format!("https://{host}")), region, "{host}");
+        }
+    }
 }

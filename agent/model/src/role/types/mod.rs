@@ -22,7 +22,7 @@ pub use names::{ClusterName, DnsName, LABEL_KEY, LABEL_VALUE, Taint, is_label_ke
 pub use pem::{Certificate, Certificates, PrivateKey, PublicKey};
 pub use secrets::{BootstrapToken, STATS_PASSWORD, Secret, VRRP_PASSWORD, read_password};
 pub use timestamp::Timestamp;
-pub use versions::{KubernetesVersion, NEWEST_MINOR, OLDEST_KUBERNETES};
+pub use versions::{KubernetesVersion, NEWEST_MINOR, NEWEST_MINOR_WITH_DOCKER, OLDEST_KUBERNETES};
 pub use web_proxy::{NoProxy, ProxyUrl};
 
 /// Why a text is not a valid value of one of these types. The message never quotes a secret.

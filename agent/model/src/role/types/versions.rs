@@ -8,7 +8,10 @@ use super::{InvalidValue, string_type};
 /// The oldest kubeadm whose behaviour is known.
 pub const OLDEST_KUBERNETES: KubernetesVersion = KubernetesVersion { major: 1, minor: 32, patch: 0 };
 /// The newest minor version whose kubeadm is known.
-pub const NEWEST_MINOR: u32 = 37;
+pub const NEWEST_MINOR: u32 = 38;
+/// The newest minor version that works with Docker. Later kubelets cannot turn off `ExtendWebSocketsToKubelet`, without
+/// which exec and attach fail with every cri-dockerd up to 0.4.4 (Mirantis/cri-dockerd#569).
+pub const NEWEST_MINOR_WITH_DOCKER: u32 = 37;
 
 /// A version of Kubernetes, `v1.37.2`; the `v` may be left out when it is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -16,10 +16,11 @@ use crate::system::disk_space::{EVICTION_FREE_PERCENT, Space};
 use crate::system::runtime::uses_containerd_store;
 use crate::system::slots::publisher;
 use crate::system::{files, images, update_source};
+use host::download::FILE_SCHEME;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
-use host::{Command, Host, read_text};
-use model::paths::{ARCHIVES, FETCHED, UNPACKED};
+use host::{Command, Host, exists, read_text};
+use model::paths::{ARCHIVES, FETCHED, UNPACKED, UPLOADED_UPDATE};
 use model::role::NodeSpec;
 use model::upgrade::{Plan, Source};
 
@@ -51,6 +52,10 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     let staged = fetch_all(host, plan)
         .and_then(|()| etcd_service::stage(host, spec, plan))
         .and_then(|()| unpack(host));
+    // A retry needs the upload again.
+    if !staged.as_ref().is_err_and(|error| error.retry) {
+        files::remove(host, UPLOADED_UPDATE)?;
+    }
     staged.and(clear(host, plan))
 }
 
@@ -116,6 +121,14 @@ fn fetch_file(host: &dyn Host, source: &Source, name: &str, digest: &str) -> Res
         "{}/{name}",
         update_source::with_credentials(host, &source.url)?.expose().trim_end_matches('/')
     );
+    if let Some(path) = url.strip_prefix(FILE_SCHEME)
+        && !exists(host, path)?
+    {
+        return Err(StepError::permanent(
+            "the image has not been uploaded to this node",
+            "run `kindling upgrade resume SOURCE`, which uploads it",
+        ));
+    }
     let max_bytes = Space::of_var(host)?.spare(EVICTION_FREE_PERCENT);
     wait(
         host,

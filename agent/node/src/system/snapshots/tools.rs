@@ -1,5 +1,6 @@
 //! Runs etcdctl and etcdutl, and parses their output.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use host::error::StepError;
-use host::{Command, Host};
+use host::{Command, CommandError, Host, Output};
 
 /// The timeout for a command that reads or writes the entire etcd database, which is at most 8 GiB.
 pub const DATABASE_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -33,13 +34,31 @@ pub fn check(host: &dyn Host, path: &str) -> Result<SnapshotStatus, StepError> {
     if !host.has_valid_checksum(file).map_err(|error| StepError::file("read", file, &error))? {
         return Err(invalid("its checksum is missing or wrong"));
     }
-    let command = Command::query("etcdutl", ["snapshot", "status", path, "--write-out=json"]);
-    run_json(host, command.timeout(DATABASE_TIMEOUT)).map_err(|error| invalid(&error.cause))
+    let command =
+        Command::query("etcdutl", ["snapshot", "status", path, "--write-out=json"]).timeout(DATABASE_TIMEOUT);
+    match run_etcdutl(host, &command) {
+        Ok(output) => parse(&command, &output),
+        Err(error @ CommandError::Failed { .. }) => Err(invalid(&error.to_string())),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Runs a `snapshot` command of etcdutl. Kubernetes' etcd 3.5 images lack that tool, but their etcdctl has the same commands.
+pub fn run_etcdutl(host: &dyn Host, command: &Command) -> Result<Output, CommandError> {
+    match host.run(command) {
+        Err(CommandError::Start { source, .. }) if source.kind() == ErrorKind::NotFound => {
+            host.run(&Command { program: "etcdctl".into(), ..command.clone() })
+        }
+        result => result,
+    }
 }
 
 /// Runs `command` and parses its output as JSON.
 pub fn run_json<T: DeserializeOwned>(host: &dyn Host, command: Command) -> Result<T, StepError> {
-    let output = host.run(&command)?;
+    parse(&command, &host.run(&command)?)
+}
+
+fn parse<T: DeserializeOwned>(command: &Command, output: &Output) -> Result<T, StepError> {
     serde_json::from_str(&output.stdout).map_err(|error| {
         StepError::permanent(
             format!("cannot parse the output of `{command}`: {error}"),

@@ -27,6 +27,7 @@ const WHOLE: &str = r#"
 allowedUnsafeSysctls = ["net.core.somaxconn"]
 cgroupRoot = "/"
 cgroupsPerQOS = true
+clientCertificateKeyAlgorithm = "ECDSA-P384"
 configMapAndSecretChangeDetectionStrategy = "Cache"
 containerLogMaxFiles = 7
 containerLogMaxSize = "77Mi"
@@ -99,6 +100,7 @@ registryPullQPS = 7
 reservedMemory = [{ numaNode = 0, limits = { memory = "77Mi" } }]
 runtimeRequestTimeout = "7m"
 seccompDefault = true
+serverCertificateKeyAlgorithm = "RSA-2048"
 serializeImagePulls = false
 showHiddenMetricsForVersion = ""
 shutdownGracePeriod = "77s"
@@ -272,9 +274,9 @@ fn role_file(minor: u32, settings: &str) -> String {
 #[test]
 fn a_field_that_came_later_is_refused_for_the_versions_before() {
     for (minor, settings, told) in [
-        (35, "tlsCurvePreferences = [29]", Some("from v1.36 to v1.37; kubelet v1.35.1 would ignore it")),
+        (35, "tlsCurvePreferences = [29]", Some("from v1.36 to v1.38; kubelet v1.35.1 would ignore it")),
         (36, "tlsCurvePreferences = [29]", None),
-        (32, "mergeDefaultEvictionSettings = true", Some("from v1.33 to v1.37")),
+        (32, "mergeDefaultEvictionSettings = true", Some("from v1.33 to v1.38")),
         (
             34,
             "crashLoopBackOff = { maxContainerRestartPeriod = \"7s\" }",

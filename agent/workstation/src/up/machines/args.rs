@@ -14,7 +14,7 @@ pub struct Names {
 
 impl Names {
     pub fn new(id: &str) -> Self {
-        Self { prefix: format!("kindling-{id}") }
+        Self { prefix: crate::connector::local::namespace_of(id) }
     }
 
     /// The namespace of the bridge.

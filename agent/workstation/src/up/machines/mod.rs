@@ -23,6 +23,7 @@ use super::process::{self, Daemon, Owner};
 use super::state::{State, StateFolder};
 use super::tools::{self, Tool, text};
 use super::{UpError, forward};
+use crate::connector::local::NETNS;
 use model::paths::STATUS_FILE;
 use model::status::Status;
 
@@ -35,9 +36,6 @@ pub const TOOLS: [Tool; 6] = [
     Tool { program: "unshare", deb: "util-linux", rpm: "util-linux" },
     Tool { program: "mount", deb: "mount", rpm: "util-linux" },
 ];
-
-/// Named network namespaces, ip-netns(8).
-const NETNS: &str = "/run/netns";
 
 pub struct Machines {
     state_folder: StateFolder,

@@ -4,6 +4,7 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
+use crate::connector::local::{GATEWAY_NETWORK, GATEWAY_SOCKET};
 use crate::up::UpError;
 use crate::up::machine::Machine;
 use crate::up::memory::{HOST_MB, TRANSLATED_MB};
@@ -120,7 +121,7 @@ pub fn machine(machine: &Machine, uuid: &str, accelerator: Accelerator, firmware
 }
 
 /// A QEMU without a machine is the host's way to the API: a forwarded port, through slirp, to the switch.
-/// `restrict=on` keeps every packet on this host.
+/// `restrict=on` keeps every packet on this host. The connector forwards more ports through the monitor.
 pub fn gateway(plan: &UpPlan, port: u16) -> Result<Vec<String>, UpError> {
     let mut args = Args::new("qemu-system-x86_64");
     args.add("-name", format!("{}-gateway", plan.cluster));
@@ -131,13 +132,14 @@ pub fn gateway(plan: &UpPlan, port: u16) -> Result<Vec<String>, UpError> {
     args.add(
         "-netdev",
         format!(
-            "user,id=host,restrict=on,ipv6=off,net={},host={},dns={dns},dhcpstart={dhcp},hostfwd=tcp:127.0.0.1:{port}-{}:{}",
+            "user,id={GATEWAY_NETWORK},restrict=on,ipv6=off,net={},host={},dns={dns},dhcpstart={dhcp},hostfwd=tcp:127.0.0.1:{port}-{}:{}",
             network.subnet, network.gateway, api.address, api.port
         ),
     );
     args.add("-netdev", "stream,id=switch,server=off,addr.type=unix,addr.path=switch/host.sock");
-    args.add("-netdev", "hubport,id=hub0,hubid=0,netdev=host");
+    args.add("-netdev", format!("hubport,id=hub0,hubid=0,netdev={GATEWAY_NETWORK}"));
     args.add("-netdev", "hubport,id=hub1,hubid=0,netdev=switch");
+    args.add("-qmp", format!("unix:{GATEWAY_SOCKET},server=on,wait=off"));
     Ok(args.0)
 }
 
@@ -283,7 +285,8 @@ mod tests {
              -netdev user,id=host,restrict=on,ipv6=off,net=10.0.0.0/24,host=10.0.0.2,dns=10.0.0.253,dhcpstart=10.0.0.252,\
              hostfwd=tcp:127.0.0.1:40001-10.0.0.1:6443 \
              -netdev stream,id=switch,server=off,addr.type=unix,addr.path=switch/host.sock \
-             -netdev hubport,id=hub0,hubid=0,netdev=host -netdev hubport,id=hub1,hubid=0,netdev=switch"
+             -netdev hubport,id=hub0,hubid=0,netdev=host -netdev hubport,id=hub1,hubid=0,netdev=switch \
+             -qmp unix:gateway.sock,server=on,wait=off"
         );
     }
 

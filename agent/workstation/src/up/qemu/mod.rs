@@ -19,6 +19,7 @@ use super::process::{self, Daemon, Owner};
 use super::state::{State, StateFolder};
 use super::switch::Switch;
 use super::{UpError, forward, tools};
+use crate::connector::local::GATEWAY_SOCKET;
 use ::host::download::hex;
 use model::status::Status;
 
@@ -123,6 +124,10 @@ impl Driver for Qemu {
         if process::find(&self.state_folder, Owner::Switch).is_empty() {
             process::kill_all(&self.state_folder, Owner::Forwarder)?;
             self.start_switch()?;
+        }
+        // The gateway of an earlier release has no monitor.
+        if !self.state_folder.root().join(GATEWAY_SOCKET).exists() {
+            process::kill_all(&self.state_folder, Owner::Forwarder)?;
         }
         let log = self.log_of("gateway.log");
         if process::find(&self.state_folder, Owner::Forwarder).is_empty() {

@@ -9,7 +9,7 @@ use model::role::components::Component;
 /// Returns the flags that kubeadm sets by default. `NAME=VALUE` has a constant value. The value of a bare `NAME` depends
 /// on the node or the version, and is not compared.
 ///
-/// The source is `cmd/kubeadm/app/phases/{controlplane/manifests.go,etcd/local.go}` in Kubernetes 1.32 to 1.37.
+/// The source is `cmd/kubeadm/app/phases/{controlplane/manifests.go,etcd/local.go}` in Kubernetes 1.32 to 1.38.
 fn defaults(component: Component) -> &'static str {
     match component {
         Component::ApiServer => {

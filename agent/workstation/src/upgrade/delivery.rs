@@ -1,0 +1,130 @@
+//! Makes the image of an upgrade available to the nodes.
+//!
+//! | the source is | the nodes get the image |
+//! |---|---|
+//! | a URL | from that URL |
+//! | a directory, and the nodes can connect to this host | from a server in this process |
+//! | a directory, behind a proxy or QEMU's gateway | as an upload through the node API |
+
+use std::net::SocketAddr;
+
+use serde::de::IgnoredAny;
+
+use super::overrides::Overrides;
+use super::source::{Image, ImageLocation};
+use super::{serve, upload};
+use crate::connector;
+use crate::flags::ClusterFile;
+use crate::remote::CredentialFlag;
+use host::api::objects::Node;
+use host::download::without_credentials;
+use host::error::StepError;
+use model::node_api::call::Call;
+use model::role::types::Secret;
+
+pub struct Delivery<'a> {
+    pub credential: &'a CredentialFlag,
+    pub file: &'a ClusterFile,
+    pub overrides: &'a Overrides,
+    /// The value of `--listen`.
+    pub listen: Option<SocketAddr>,
+}
+
+impl Delivery<'_> {
+    /// Fails if [`Self::offer`] would be refused. `recipients` are the names of the nodes that need the image.
+    pub fn check(&self, image: &Image, recipients: &[String]) -> Result<(), StepError> {
+        match image.location {
+            ImageLocation::Folder { .. } if self.uploads() => upload::check(&self.fleet()?, recipients),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the URL for the plan. A server for a directory runs until the process exits.
+    pub fn offer(
+        &self,
+        image: &Image,
+        nodes: &[Node],
+        recipients: &[String],
+        print: &(dyn Fn(&str) + Sync),
+    ) -> Result<String, StepError> {
+        let (path, files) = match &image.location {
+            ImageLocation::Url(url) => {
+                if self.listen.is_some() {
+                    eprintln!(
+                        "kindling: warning: --listen has no effect: the nodes download the image from its URL"
+                    );
+                }
+                return Ok(self.send_password(url, nodes));
+            }
+            ImageLocation::Folder { path, files } => (path, files),
+        };
+        if self.uploads() {
+            return upload::send(&self.fleet()?, recipients, path, files, print);
+        }
+        let node = nodes.iter().find_map(Node::address).ok_or_else(|| {
+            StepError::permanent(
+                "cannot serve the image: no Node has an internal IPv4 address",
+                "check the INTERNAL-IP column of `kubectl get nodes -o wide`",
+            )
+        })?;
+        let listen = self.listen;
+        let start = || serve::serve(path, files.clone(), node.into(), listen);
+        let url = connector::on_cluster_network(start).unwrap_or_else(start)?;
+        print(&format!(
+            "serving the image at {url}: keep this command running until all nodes have downloaded it"
+        ));
+        Ok(url)
+    }
+
+    fn uploads(&self) -> bool {
+        self.listen.is_none() && connector::on_cluster_network(|| ()).is_none()
+    }
+
+    fn fleet(&self) -> Result<crate::remote::Fleet, StepError> {
+        self.credential.connect(self.file).map_err(|error| {
+            StepError::permanent(
+                format!("cannot upload the image through the node API: {}", error.cause()),
+                "pass the cluster file with --cluster and an admin credential with --credential, or pass the URL of a web server that has the `update` directory",
+            )
+        })
+    }
+
+    /// Sends the password of an update server to the nodes directly, because every viewer can read the rollout plan.
+    ///
+    /// The returned URL keeps its credentials only if a node cannot receive them in another way.
+    fn send_password(&self, url: &str, live: &[Node]) -> String {
+        let public = without_credentials(url);
+        if public == url {
+            return public;
+        }
+        let send = || {
+            let fleet = self
+                .credential
+                .connect(self.file)
+                .map_err(|_| "there is no cluster file, or no credential for the node API".to_owned())?;
+            let mut nodes = Vec::new();
+            for name in
+                live.iter().map(Node::name).filter(|name| !self.overrides.skip.iter().any(|it| it == name))
+            {
+                nodes.push(
+                    fleet
+                        .cluster
+                        .node(name)
+                        .ok_or_else(|| format!("{name} is missing from the cluster file"))?,
+                );
+            }
+            let results =
+                fleet.each(&nodes, |node| fleet.call::<IgnoredAny>(node, &Call::SetSource(Secret::new(url))));
+            results.into_iter().try_for_each(|(_, it)| it.map(drop).map_err(|error| error.to_string()))
+        };
+        match send() {
+            Ok(()) => public,
+            Err(why) => {
+                eprintln!(
+                    "kindling: warning: the plan contains the URL's password, which every viewer can read: {why}\n  remedy: change the password after the upgrade"
+                );
+                url.to_owned()
+            }
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Uploads an `update` directory to the nodes through the node API, for a workstation that they cannot connect to.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use serde::de::IgnoredAny;
+
+use crate::cluster_file::Node;
+use crate::remote::{Cause, Fleet, NodeError};
+use host::download::FILE_SCHEME;
+use host::error::StepError;
+use model::node_api::MAX_UPLOAD_PART_BYTES;
+use model::node_api::call::{Call, View};
+use model::paths::UPLOADED_UPDATE;
+
+/// All uploads share one tunnel, and each part must arrive within the node's time limit.
+const MAX_PARALLEL_UPLOADS: usize = 4;
+const PART_BYTES: u64 = MAX_UPLOAD_PART_BYTES as u64 / 2;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Checks that each recipient accepts an upload.
+pub fn check(fleet: &Fleet, recipients: &[String]) -> Result<(), StepError> {
+    let results = fleet.each(&nodes(fleet, recipients)?, |node| fleet.get::<IgnoredAny>(node, View::Update));
+    results.into_iter().try_for_each(|(_, result)| result.map(drop).map_err(explain))
+}
+
+/// Returns the URL at which each recipient finds its copy.
+pub fn send(
+    fleet: &Fleet,
+    recipients: &[String],
+    directory: &Path,
+    files: &[String],
+    print: &(dyn Fn(&str) + Sync),
+) -> Result<String, StepError> {
+    let names = Vec::from_iter(files.iter().map(String::as_str).chain(["SHA256SUMS"]));
+    let size = |name: &&str| {
+        let path = directory.join(name);
+        path.metadata().map(|it| it.len()).map_err(|error| StepError::file("read", &path, &error))
+    };
+    let total_bytes = names.iter().map(size).sum::<Result<u64, _>>()?;
+    let nodes = nodes(fleet, recipients)?;
+    print(&format!("uploading the image ({} MiB) to {} node(s)", total_bytes >> 20, nodes.len()));
+    let upload = Upload { fleet, directory, names, total_bytes, print };
+    for batch in nodes.chunks(MAX_PARALLEL_UPLOADS) {
+        fleet.each(batch, |node| upload.to(node)).into_iter().try_for_each(|(_, result)| result)?;
+    }
+    Ok(format!("{FILE_SCHEME}{UPLOADED_UPDATE}"))
+}
+
+struct Upload<'a> {
+    fleet: &'a Fleet,
+    directory: &'a Path,
+    names: Vec<&'a str>,
+    total_bytes: u64,
+    print: &'a (dyn Fn(&str) + Sync),
+}
+
+impl Upload<'_> {
+    fn to(&self, node: &Node) -> Result<(), StepError> {
+        let call = |call: Call| self.fleet.call_with_retries::<IgnoredAny>(node, &call).map_err(explain);
+        call(Call::DiscardUpdate)?;
+        let (mut sent_bytes, mut reported) = (0, Instant::now());
+        for name in &self.names {
+            let path = self.directory.join(name);
+            let unreadable = |error| StepError::file("read", &path, &error);
+            let file = File::open(&path).map_err(unreadable)?;
+            for offset in (0..file.metadata().map_err(unreadable)?.len().max(1)).step_by(PART_BYTES as usize)
+            {
+                let mut bytes = Vec::new();
+                sent_bytes += (&file).take(PART_BYTES).read_to_end(&mut bytes).map_err(unreadable)? as u64;
+                call(Call::UploadUpdate { file: (*name).to_owned(), offset, bytes })?;
+                if reported.elapsed() >= PROGRESS_INTERVAL {
+                    (self.print)(&format!(
+                        "{}: received {}%",
+                        node.name,
+                        sent_bytes * 100 / self.total_bytes.max(1)
+                    ));
+                    reported = Instant::now();
+                }
+            }
+        }
+        (self.print)(&format!("{}: received the image", node.name));
+        Ok(())
+    }
+}
+
+fn nodes<'f>(fleet: &'f Fleet, names: &[String]) -> Result<Vec<&'f Node>, StepError> {
+    let find = |name: &String| {
+        fleet.cluster.node(name).ok_or_else(|| {
+            StepError::permanent(
+                format!("cannot upload the image to {name}: the cluster file has no such node"),
+                format!("add the node to the cluster file, or pass --skip {name}"),
+            )
+        })
+    };
+    names.iter().map(find).collect()
+}
+
+fn explain(error: NodeError) -> StepError {
+    match error.reason {
+        Cause::Unsupported => StepError::permanent(
+            format!("cannot upload the image to {}: the node's agent is too old to receive it", error.node),
+            "publish the `update` directory on a web server that the nodes can reach, and pass its URL. If the nodes can connect to this workstation, pass its address with --listen",
+        ),
+        _ => StepError::transient(format!("cannot upload the image to {error}"), error.remedy),
+    }
+}
