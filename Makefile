@@ -56,7 +56,7 @@ test-build: node-build
 	image/cargo build --locked
 node-build:
 	image/build node
-e2e e2e-ha e2e-faults e2e-lifecycle e2e-apply e2e-addons e2e-security e2e-networks e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos life: export KINDLING = $(CURDIR)/target/debug/kindling
+suite e2e e2e-ha e2e-faults e2e-lifecycle e2e-apply e2e-addons e2e-security e2e-networks e2e-operator e2e-image e2e-upgrade e2e-released conformance matrix chaos life: export KINDLING = $(CURDIR)/target/debug/kindling
 
 .PHONY: image
 image: build ## Bake the node image: build/image/DISTRO/kindling.{qcow2,raw}
@@ -83,35 +83,42 @@ release-sign:
 release-publish:
 	tools/release publish
 
-.PHONY: test
-test: ## Run the unit tests, and test the dm-verity disk in QEMU, keepalived, HAProxy and etcd in namespaces, and clusters in nspawn containers
-	tests/run
-
+# tests/suites.toml lists what the tiers and the e2e targets run.
 .PHONY: test-quick
-test-quick: ## Run lint and the tests that need no container, VM or image (takes minutes)
+test-quick: ## Run lint and the Rust tests, which need no container, VM or image (root)
 	tests/run quick
+
+.PHONY: test
+test: ## Also test the image, its disk in QEMU, and clusters in nspawn containers (root)
+	tests/run test
+
+.PHONY: test-release
+test-release: ## Run every suite; continues after a failure, and resumes after an interruption (root; takes days without KVM)
+	tests/run release
+
+.PHONY: suite
+suite: test-build test-image ## Run the suites in SUITES="NAME ..."; tests/suite --list prints the names (root)
+	tests/suite $(SUITES)
 
 .PHONY: e2e
 e2e: test-build test-image ## Test a cluster in QEMU, booted from the baked disk: two VMs, or one without KVM
-	tests/cluster/e2e qemu
+	tests/suite --group $@
 
 .PHONY: e2e-ha
 e2e-ha: test-build test-image ## Test three control plane nodes in QEMU, booted from the baked disk one at a time
-	tests/cluster/e2e qemu ha
+	tests/suite --group $@
 
 .PHONY: e2e-faults
 e2e-faults: test-build test-image ## Test in QEMU that nodes report a full disk and a wrong clock, and become Ready after the fix
-	tests/cluster/e2e qemu faults
+	tests/suite --group $@
 
 .PHONY: e2e-upgrade
 e2e-upgrade: test-build ## Upgrade a cluster in QEMU to the next minor version, through two automatic rollbacks (root)
-	tests/cluster/upgrade qemu
+	tests/suite --group $@
 
 .PHONY: e2e-released
 e2e-released: test-build ## Upgrade a cluster of each released commit to the current image, and roll it back (root)
-	tests/released/upgrade faf0e18
-	tests/released/upgrade 121c2fb
-	tests/released/upgrade e6286544
+	tests/suite --group $@
 
 .PHONY: conformance
 conformance: test-build $(if $(filter qemu,$(DRIVER)),test-image,test-tree) ## Run the Kubernetes conformance suite on two workers; FOCUS=REGEX runs a subset, DRIVER=qemu uses VMs (root)
@@ -123,84 +130,35 @@ check-kvm: ## Fail unless QEMU can use KVM
 
 .PHONY: e2e-lifecycle
 e2e-lifecycle: test-build test-tree ## Test power cuts during bootstrap, lost disks, rebuilt etcd nodes and the seeds of another cluster (root)
-	tests/cluster/e2e machines load-balancer
-	tests/cluster/ha lecture form cold rebuild
-	tests/cluster/ha stacked form_blank lost_disk
-	tests/cluster/ha external-etcd form rebuild_etcd foreign_seed
-	tests/cluster/chaos 1 4
+	tests/suite --group $@
 
 .PHONY: e2e-apply
 e2e-apply: test-build test-tree ## Test configuration changes, their automatic revert, added nodes and rolling reboots (root)
-	tests/cluster/ha stacked form apply_core apply_crash apply_faults apply_drift apply_direct
-	tests/cluster/ha lecture form apply_classes apply_services
-	PLANES=1 tests/cluster/ha external-etcd form rolling_reboot apply_services apply_vip
-	tests/cluster/ha grown form apply_new_nodes
+	tests/suite --group $@
 
 .PHONY: e2e-security
 e2e-security: test-build test-tree ## Test the hardened profile, key rotation, component files, manifests and kube-proxy's settings (root)
-	tests/cluster/ha stacked form harden cis rotate_key restore_old_key hardened_replace
-	HARDENED=1 tests/cluster/ha grown form hardened_join
-	HARDENED=1 tests/cluster/ha single form oidc unharden
-	HARDENED=1 tests/cluster/ha single form_with_manifests sync_manifests invalid_manifest change_kube_proxy host_settings
-	HARDENED=1 tests/cluster/ha single form_bare
-	HARDENED=1 FROM=$$(cat "$$(tests/kubernetes/build)/VERSION") tests/cluster/upgrade single form upgrade hardened cis
+	tests/suite --group $@
 
 .PHONY: e2e-networks
 e2e-networks: test-build test-tree ## Test a dual-stack cluster with a second subnet and a DHCP worker (root)
-	HARDENED=1 tests/cluster/ha routed
+	tests/suite --group $@
 
 .PHONY: e2e-install
 e2e-install: package ## Install from git and from the package, then bake and boot without the checkout; test a Debian release (root)
-	tests/install/run git
-	tests/install/run package
-	tests/install/release debian
+	tests/suite --group $@
 
 .PHONY: e2e-addons
-e2e-addons: export TEST_IMAGE = build/image/addons
 e2e-addons: test-build ## Compile the optional add-ons, and test each by its effect; network policies with a worker in QEMU (root)
-	ADDONS="metrics-server local-path metallb network-policies" tools/test-image
-	HARDENED=1 tests/cluster/ha single form addon_metrics addon_metallb addon_local_path
-	HARDENED=1 tests/cluster/ha single form_with_vm addon_policies
+	tests/suite --group $@
 
 .PHONY: e2e-operator
 e2e-operator: test-build test-tree ## Test the slow day-2 operations: libvirt, adding nodes, certificate renewal, etcd restore and upgrades (root)
-	tests/hypervisor/libvirt
-	tests/cluster/ha stacked manual
-	HARDENED=1 tests/cluster/ha stacked life_keys
-	tests/cluster/ha later
-	tests/cluster/ha direct
-	tests/cluster/ha grown
-	tests/cluster/ha direct form certs restore
-	tests/cluster/ha external-etcd form restore
-	PLANES=1 tests/cluster/ha external-etcd form live_restore
-	tests/cluster/ha single form copies
-	tests/cluster/upgrade
-	tests/cluster/upgrade external-etcd form upgrade
-	tests/cluster/upgrade single form begun_anew
-	FROM=v1.34.0 KUBERNETES_VERSION=v1.34.3 tests/cluster/upgrade single form outdated_flannel manual_edits updated_flannel webhook_rollback
-	tests/cluster/upgrade direct form crashed_rollback
-	FROM=$$(cat "$$(tests/kubernetes/build)/VERSION") WORKERS=2 tests/cluster/upgrade single form unsigned_update forged_orders \
-		rejected_writes harmed_node failed_worker partial_rollback
-	tests/cluster/upgrade stacked form troubles
-	tests/cluster/upgrade stacked form cut_upgrade
-	PLANES=1 tests/cluster/upgrade external-etcd form cut_upgrade etcd_falls_back
-	WORKERS=2 tests/cluster/upgrade single form long_pause
+	tests/suite --group $@
 
 .PHONY: e2e-image
-e2e-image: test-build test-image ## Test the disk in QEMU (dm-verity, update, rollback, Secure Boot, Docker) and the bake (reproducibility, options, packages)
-	tests/disk/verity another-card
-	tests/disk/initrd-failure
-	tests/disk/storage
-	tests/disk/update
-	tests/disk/update control-plane
-	tests/cluster/upgrade qemu
-	tests/disk/secure-boot
-	tests/image/twice
-	tests/kubernetes/check-same
-	tests/image/options
-	tests/image/apt
-	TEST_IMAGE=build/image/apt tests/cluster/e2e machines load-balancer
-	tests/cluster/e2e qemu docker
+e2e-image: test-build test-image ## Test the disk in QEMU (dm-verity, day-2 operations, update, rollback, Secure Boot, Docker) and the bake (reproducibility, options, packages)
+	tests/suite --group $@
 
 .PHONY: matrix
 matrix: test-build ## Test each supported Kubernetes minor version in nspawn containers (power cut, control plane node loss, certificate renewal) and print a table (root)

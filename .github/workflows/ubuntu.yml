@@ -1,5 +1,5 @@
 # Tests the image that users bake: Ubuntu 24.04 from the real package repositories and registries, booted under KVM.
-# Every step is a make target, so a failure can be reproduced on any host with KVM and internet access.
+# Every test is a make target, so a failure can be reproduced on any host with KVM and internet access.
 name: Ubuntu image
 
 on:
@@ -59,28 +59,42 @@ jobs:
           if-no-files-found: error
           compression-level: 0
 
+  suites:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: list
+        shell: bash
+        run: tests/suite --group ubuntu --list --json | jq -r '"names=\(map(.name))"' >>"$GITHUB_OUTPUT"
+
   test:
-    name: make ${{ matrix.target }}
+    name: ${{ matrix.suite }}
+    needs: suites
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     strategy:
       fail-fast: false
       matrix:
-        target: [e2e, e2e-upgrade, conformance]
+        suite: ${{ fromJSON(needs.suites.outputs.names) }}
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
           persist-credentials: false
+      - run: sudo .github/prepare-runner 15 40
       - run: sudo make check-kvm
       # sudo drops the environment. CI=1 turns a skipped test into a failure.
-      - run: sudo make ${{ matrix.target }} TEST_DISTRO=ubuntu KUBERNETES_SOURCE=release DRIVER=qemu CI=1
+      - run: sudo make suite SUITES=${{ matrix.suite }} TEST_DISTRO=ubuntu KUBERNETES_SOURCE=release DRIVER=qemu CI=1
+      - if: always()
+        run: sudo .github/collect-logs "$RUNNER_TEMP/logs"
       - uses: actions/upload-artifact@v4
         if: always()
         with:
-          name: ${{ matrix.target }}
+          name: ${{ matrix.suite }}
           if-no-files-found: ignore
-          path: |
-            build/conformance/*.xml
-            build/conformance/*.json
-            build/*/failed/*.log
+          path: ${{ runner.temp }}/logs

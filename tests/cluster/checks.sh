@@ -6,6 +6,7 @@
 id() { printf '%s' "$(realpath "$work/state")" | sha256sum | cut -c1-6; }
 # With `beside` set it is the process in the background itself, as `up` is.
 on_the_bridge() { ${beside:+exec} ip netns exec "kindling-$(id)" "$@"; }
+isolated() { ${beside:+exec} tests/lib/isolated "$@"; }
 # A command in a machine, through its first process: number 1 in a namespace just below this one.
 inside() {
     local machine=$1 pid
@@ -28,7 +29,6 @@ api_at() {
 }
 
 # A node without an entry in `address` uses DHCP.
-declare -A address6=()
 addresses_of() { echo "${address[$1]:-$(lease_of "$1")}${address6[$1]:+ ${address6[$1]}}"; } # NODE
 lease_of() { awk -v node="$1" '$4 == node { print $3 }' "$work/state/dhcp.leases"; } # NODE
 
@@ -162,6 +162,6 @@ cluster_status() {
     for machine in $spare; do
         [[ " ${nodes[*]} " == *" $machine "* ]] || sed -i "/^$machine = /d" "$work/present.toml"
     done
-    on_the_bridge "$kindling" status --cluster "$work/present.toml" --kubeconfig "$work/seeds/admin.conf" --json
+    isolated "$kindling" status --cluster "$work/present.toml" --kubeconfig "$work/seeds/admin.conf" --json
 }
 status_is_well() { [[ $(cluster_status | tee /dev/stderr | jq -r .state) == healthy ]]; }

@@ -17,7 +17,7 @@ set_node() { # NODE [KEYS]
 # Succeeds if `kindling` exits with CODE. Its output is kept for `section_has`.
 exits_with() { # CODE ARGUMENT...
     local code=0
-    on_workstation timeout 2400 kindling "${@:2}" >"$work/section" 2>&1 || code=$?
+    on_workstation timeout $((2400 * slow)) kindling "${@:2}" >"$work/section" 2>&1 || code=$?
     cat "$work/section"
     ((code == $1))
 }

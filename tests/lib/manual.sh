@@ -1,11 +1,13 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154  # shared with tests/cluster/ha
-# Runs commands as an operator does: in the cluster's directory, on a workstation in the nodes' network.
+# Runs commands as an operator does, in the cluster's directory. `kindling` has no route to the nodes, and must find the local cluster
+# itself. The other programs run in the nodes' network.
 
 on_workstation() { # COMMAND...
     if [[ ! -d $work/path ]]; then
         mkdir "$work/path"
-        ln -s "$(realpath "$kindling")" "$work/path/kindling"
+        printf '#!/bin/bash\nexec %q %q "$@"\n' "$PWD/tests/lib/isolated" "$(realpath "$kindling")" >"$work/path/kindling"
+        chmod +x "$work/path/kindling"
         ln -s "$(realpath "$bin/kubectl")" "$work/path/kubectl"
     fi
     on_the_bridge env --chdir "$work" PATH="$(realpath "$work")/path:$PATH" "$@" </dev/null

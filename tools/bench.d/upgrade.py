@@ -12,7 +12,7 @@ from statistics import median
 
 from report import table
 
-WORK = pathlib.Path("build/ha-lecture")
+WORK = pathlib.Path("build/ha-lecture-two-workers")
 # What is aimed at, in the whole upgrade.
 SILENCE_S = 1.0
 LOST = 3
@@ -23,8 +23,8 @@ API = ("reads", "writes")
 def run_scenario(scenario, n):
     log = pathlib.Path(f"build/bench/{scenario}-{n + 1}.log")
     with log.open("w") as file:
-        done = subprocess.run(["tests/cluster/upgrade", "lecture", "form", scenario], stdout=file, stderr=file,
-                              env=os.environ | {"WORKERS": "2"})
+        done = subprocess.run(["tests/cluster/upgrade", "lecture-two-workers", "form", scenario], stdout=file, stderr=file,
+                              env=os.environ | {"WITHOUT": "profile"})
     if done.returncode:
         raise SystemExit(f"bench: the upgrade did not end well; see {log}")
     figures = json.loads((WORK / "requests.json").read_text())

@@ -122,6 +122,9 @@ class Directory:
         (copy.path / "seeds").mkdir(parents=True, mode=0o700)
         for file in ["cluster.toml", "secrets.toml", "seeds/admin.conf", "seeds/admin.pem"]:
             shutil.copy2(self.path / file, copy.path / file)
+        (copy.path / ".kindling").mkdir()
+        for link in (self.path / ".kindling").glob("*.local"):
+            (copy.path / ".kindling" / link.name).symlink_to(link.readlink())
         return copy
 
     def edit(self, change):

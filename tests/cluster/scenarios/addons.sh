@@ -83,7 +83,7 @@ service_responds_outside() { # SERVICE
     local ip
     ip=$(kubectl get service "$1" -o 'jsonpath={.status.loadBalancer.ingress[0].ip}') || return 1
     echo "address: $ip"
-    [[ $ip == 10.0.0.20[0-9] ]] && on_the_bridge curl -fsS --noproxy '*' --max-time 5 "http://$ip/" | grep -x "$1"
+    [[ $ip == 10.0.[01].20[0-9] ]] && on_the_bridge curl -fsS --noproxy '*' --max-time 5 "http://$ip/" | grep -x "$1"
 }
 service_is_announced_by() { # SERVICE NODE
     kubectl -n metallb-system get servicel2statuses -o json |
@@ -102,6 +102,22 @@ addon_metallb() {
             --overrides '{"spec": {"externalTrafficPolicy": "Local"}}' >/dev/null
         within "the Service lb-$node responds at an address from the pool" 300 service_responds_outside "lb-$node"
         within "$node announces that address" 60 service_is_announced_by "lb-$node" "$node"
+    done
+    delete_addon_objects pods,services
+}
+
+# Scenario: In each of two subnets, only a node of that subnet announces a LoadBalancer address. Needs `routed` and ADDONS=metallb.
+addon_metallb_subnets() {
+    local ip name
+    set_key metallb.addresses '["10.0.0.200-10.0.0.209", "10.0.1.200-10.0.1.209"]'
+    enable_addon metallb
+    # MetalLB elects a node by a hash of the address, so several addresses are needed to elect a wrong one.
+    for ip in 10.0.{0,1}.20{1,2,3}; do
+        name=lb-${ip//./-}
+        start_addon_pod "$name" node1
+        kubectl expose pod "$name" --type LoadBalancer --port 80 --target-port 8080 --load-balancer-ip "$ip" >/dev/null
+        within "the Service at $ip responds" 300 service_responds_outside "$name"
+        [[ $ip != 10.0.0.* ]] || within "the only node of that subnet announces it" 60 service_is_announced_by "$name" master1
     done
     delete_addon_objects pods,services
 }
@@ -130,7 +146,7 @@ spec: {podSelector: {matchLabels: {app: $1}}, $2}
 END
 }
 
-# Scenario: Ingress and egress policies block exactly the connections that they should. Needs ADDONS=network-policies.
+# Scenario: Policies block exactly the connections that they should, also while the add-on hangs, restarts or is removed. Needs ADDONS=network-policies.
 addon_policies() {
     local node=${nodes[-1]} pod server
     if ! is_vm "$node" && zgrep -qs 'CONFIG_NFT_QUEUE is not set' /proc/config.gz; then
@@ -151,5 +167,32 @@ addon_policies() {
 
     delete_addon_objects networkpolicies
     for pod in allowed-local denied-{local,remote}; do within "$pod connects again" 60 connection_is open "$pod" "$server"; done
+    policy_failures "$node" "$server"
     delete_addon_objects pods
+}
+
+# The add-on must never cut off a node, and must leave nothing behind.
+policy_failures() { # NODE SERVER-ADDRESS
+    local on_node=(-n kube-system -l app=kube-network-policies --field-selector "spec.nodeName=$1")
+    kubectl -n kube-system run host --image kindling.test/tools:1 --labels app=host,test=addons \
+        --overrides "{\"spec\": {\"nodeName\": \"$1\", \"hostNetwork\": true, \"hostPID\": true, \"terminationGracePeriodSeconds\": 1}}" \
+        --privileged --command -- sleep 3600
+    within "a pod runs in the node's network" 300 kubectl -n kube-system wait pod/host --for=condition=Ready --timeout=10s
+    kubectl -n kube-system apply -f - <<<'{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: host},
+        spec: {podSelector: {matchLabels: {app: host}}, policyTypes: [Ingress, Egress]}}'
+    apply_network_policy denied-local 'policyTypes: [Egress]'
+    within "a later policy is in effect" 90 connection_is blocked denied-local "$2"
+
+    kubectl -n kube-system exec host -- killall -STOP netpol
+    eventually "while the add-on hangs, traffic between nodes flows despite a policy for that pod" 3 connection_is open allowed-remote "$2"
+    eventually "and a selected pod stays isolated" 1 connection_is blocked denied-local "$2"
+    kubectl -n kube-system exec host -- killall -CONT netpol
+    within "the add-on's pod is deleted" 120 kubectl delete pods "${on_node[@]}" --timeout=15s
+    eventually "traffic between nodes flows during the restart" 3 connection_is open allowed-remote "$2"
+    within "the policy is enforced again" 180 connection_is blocked denied-local "$2"
+
+    kubectl -n kube-system delete daemonset kube-network-policies --wait=false
+    within "after the add-on's removal, a selected pod connects" 120 connection_is open denied-local "$2"
+    kubectl -n kube-system delete pod/host networkpolicy/host --wait=false
+    delete_addon_objects networkpolicies
 }

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034  # shared with tests/cluster/ha
-# A restore under difficult conditions, on the topology `grown`.
+# A restore under difficult conditions, on the topology `grown-own-encryption`.
 
 ENCRYPTION_CONFIG=/etc/kubernetes/pki/encryption.yaml
 

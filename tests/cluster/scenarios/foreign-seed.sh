@@ -33,8 +33,8 @@ pki_digests() { # MACHINE...
 # Scenario: `secrets.toml` is lost, nodes boot with another cluster's seeds, and the operator recovers. It must be last, because `kindling up` refuses nodes whose seeds were re-rendered.
 foreign_seed() {
     local machine before other=$work/other targets=(master1 node1)
-    [[ $topology != external-etcd ]] || targets+=(etcd1)
-    [[ $topology != lecture ]] || targets+=(ha1)
+    [[ ${members[0]} != etcd* ]] || targets+=(etcd1)
+    [[ ${vip_holders[0]} != ha1 ]] || targets+=(ha1)
     say "secrets.toml is lost, and the operator creates a new one"
     rm "$work/secrets.toml"
     eventually "the remedy for the missing file is the backup" 1 is_refused 'from a backup' operator "$work" render

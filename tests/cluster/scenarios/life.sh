@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154  # shared with tests/cluster/ha
-# Runs sequences of operations on one cluster, with the model in tests/cluster/life.d. Needs `stacked` and HARDENED=1.
+# Runs sequences of operations on one cluster, with the model in tests/cluster/life.d. Needs `stacked`.
 
 run_steps() { # STEP...
     on_workstation true
@@ -20,7 +20,7 @@ life() {
     run_steps "${steps[@]}"
 }
 
-# Scenario: The manual's inspection and restore; then lost and stale files, a stuck restore and a deleted Node. Needs HARDENED=1.
+# Scenario: The manual's inspection and restore; then lost and stale files, a stuck restore and a deleted Node.
 life_core() {
     manual_bootstrap
     manual_inspection

@@ -4,17 +4,7 @@
 
 . tests/lib/manual.sh
 
-# Scenario: A `stacked` cluster is inspected, rebooted and restored after quorum loss, by the manual's commands and without a shell.
-manual_core() {
-    without_a_shell
-    manual_bootstrap
-    manual_inspection
-    manual_credentials
-    manual_reboot
-    manual_quorum_loss
-}
-
-# Scenario: The same, with every other command of the node, backup and certificate pages.
+# Scenario: Every command of the node, backup and certificate pages runs without a shell on the nodes. Needs `stacked` and WITH=bucket.
 manual() {
     without_a_shell
     manual_bootstrap

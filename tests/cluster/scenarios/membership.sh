@@ -78,15 +78,18 @@ later() {
     untouched >"$work/untouched"
     token=$(python3 -c 'import sys, tomllib; print(tomllib.load(open(sys.argv[1], "rb"))["token"]["value"][:6])' "$work/secrets.toml")
     say "the first bootstrap token, $token, is gone"
-    kubectl -n kube-system delete secret "bootstrap-token-$token"
+    kubectl -n kube-system delete secret "bootstrap-token-$token" --ignore-not-found
     sed -i 's/^made = .*/made = 2020-01-01T00:00:00Z/' "$work/secrets.toml"
     say "power on: node2, with a seed that has it"
     power on node2
     eventually "node2 reports what is wrong with its seed" 60 console_has node2 'rejected bootstrap token'
     power off node2
-    if render_for node2 unshare --net 2>"$work/refused"; then
+    # Without this link, the workstation has no way to the local cluster.
+    mv "$work"/.kindling/kang.local{,.hidden}
+    if render_for node2 isolated 2>"$work/refused"; then
         fail "a seed with an expired token was rendered"
     fi
+    mv "$work"/.kindling/kang.local{.hidden,}
     eventually "without a way to the cluster no seed has an expired token" 1 grep -q 'expired at 2020' "$work/refused"
     way=(--kubeconfig "$work/state/admin.conf")
     render_for node2 env

@@ -2,38 +2,6 @@
 # shellcheck disable=SC2154,SC2034  # shared with tests/cluster/ha
 # Tests a second subnet, a DHCP worker and dual stack. The scenarios need the topology `routed`.
 
-write_routed_cluster() {
-    need_packages dnsmasq:dnsmasq-base
-    nodes=(master1 node1 node2) machines=("${nodes[@]}") control_planes=(master1) members=(master1) vip_holders=(master1)
-    address[node1]=10.0.1.104 address[node2]=
-    address6=([master1]=fd00::101 [node1]=fd00:1::104 [node2]=fd00:1::105)
-    cat >"$work/cluster.toml" <<END
-version = 1
-name = "routed"
-kubernetes = "$version"
-addons = ["flannel"]
-pods6 = "fd00:10:244::/56"
-services6 = "fd00:10:96::/112"
-endpoint = { by = "stacked", vip = "$vip" }
-${HARDENED:+security.profile = \"hardened\"}
-
-[network]
-gateway = "10.0.0.2"
-gateway6 = "fd00::2"
-
-[[network.subnets]]
-cidr = "10.0.1.0/24"
-gateway = "10.0.1.1"
-gateway6 = "fe80::1"
-dhcp_range = "10.0.1.150-10.0.1.199"
-
-[nodes]
-master1 = { role = "control-plane", address = "${address[master1]}/24", address6 = "${address6[master1]}/64" }
-node1 = { role = "worker", address = "${address[node1]}/24", address6 = "${address6[node1]}/64" }
-node2 = { role = "worker", address = "dhcp", subnet = "10.0.1.0/24", address6 = "${address6[node2]}/64" }
-END
-}
-
 # A Service picks its backends at random, so 30 requests all but certainly reach each of three nodes.
 reaches_all_nodes() { # NODE SERVICE
     local answers
@@ -57,6 +25,9 @@ END
         done
     done
     eventually "the IPv6 Service has only an address from services6" 1 kubectl_says '^fd00:10:96::[0-9a-f]+$' get service web6 -o 'jsonpath={.spec.clusterIPs[*]}'
+    # shellcheck disable=SC2016
+    eventually "the DHCP worker's client ID is its MAC address" 1 awk '$4 == "node2" { print; found = $5 == "01:" $2 } END { exit !found }' \
+        "$work/state/dhcp.leases"
     eventually "the cluster status is healthy" 20 status_is_well
     expect_no_difference
 }

@@ -22,7 +22,7 @@ live_restore() {
     kubectl create configmap after-the-snapshot
     beside=yes on_workstation kindling restore live.db --yes >"$work/interrupted" 2>&1 &
     client=$!
-    within "the restore starts" 180 grep 'etcdutl is restoring' "$work/interrupted"
+    within "the restore starts" 180 grep 'into a new data directory' "$work/interrupted"
     kill -KILL "$client"
     inside "$first" systemctl restart kindling-api
     within "the node finishes its step without the workstation" 300 prints 'restored etcd from the snapshot' kindling node logs "$first" --since 10m

@@ -21,7 +21,7 @@ install_next_version() { # NODE
 }
 kubelet_is() { [[ $(kubectl get node "$1" -o 'jsonpath={.status.nodeInfo.kubeletVersion}') == "$2" ]] && node_ready_is "$1" True; }
 
-# Scenario: The cluster is upgraded by kubeadm and `kubectl drain` alone, under the clients of `serving_upgrade`. Needs `WORKERS=2`.
+# Scenario: The cluster is upgraded by kubeadm and `kubectl drain` alone, under the clients of `serving_upgrade`. Needs two workers.
 plain_upgrade() {
     local node started target subcommand
     target=$(<"$NEXT_BIN/../VERSION")

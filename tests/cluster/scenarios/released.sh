@@ -95,7 +95,7 @@ secrets_are_intact() {
     secrets_are_stored_with "$(newest_key)"
 }
 
-# Scenario: The e6286544 commands apply a change, rotate the encryption key and add an operator. Needs HARDENED=1.
+# Scenario: The e6286544 commands apply a change, rotate the encryption key and add an operator.
 released_changes() {
     kubectl create secret generic of-the-release --from-literal password=intact
     eventually "a snapshot is downloaded" 1 released snapshot fetch of-the-release.db
@@ -153,6 +153,18 @@ released_upgrade() {
     eventually "each node runs the new image" 1 images_are "$(<"$UPDATE_FROM/../version")"
     cluster_works "after the upgrade"
     eventually "today's agent lists the released agent's snapshots" 1 snapshots_of "${members[0]}" "$version"
+}
+
+# Scenario: A release's image without etcdutl cannot take its snapshot. The printed remedy gets the upgrade past that.
+released_without_etcdutl() {
+    eventually "the release's image has no etcdutl" 1 test ! -e "$image/tree/usr/bin/etcdutl"
+    ends_with 1 'lacks the tools to take an etcd snapshot; run .kindling snapshot fetch FILE' "$UPDATE_FROM" --yes
+    echo damaged >"$work/damaged.db"
+    ends_with 78 'not an intact etcd snapshot' resume "$UPDATE_FROM" --snapshot "$work/damaged.db"
+    expect "a snapshot is downloaded" 0 snapshot fetch before-the-upgrade.db
+    ends_with 0 '^done' resume "$UPDATE_FROM" --snapshot "$work/before-the-upgrade.db"
+    eventually "each node runs the new image" 1 images_are "$(<"$UPDATE_FROM/../version")"
+    cluster_works "after the upgrade"
 }
 
 # Scenario: The cluster rolls back to the release's image.

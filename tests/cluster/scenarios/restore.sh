@@ -11,7 +11,7 @@ restore() {
     eventually "a snapshot is taken, and copied into the bucket" 30 snapshot_is_copied "$first"
     inside "$first" kindling snapshot list | tee /dev/stderr | grep -q "^/var/lib/kindling/snapshots/" || fail "the snapshot is not listed"
     # With no more than a kubeconfig; each machine looks once a minute whether one is wanted.
-    [[ $topology == external-etcd ]] || within "an administrator has every control plane take one" 200 snapshots_are_taken
+    [[ $first == etcd* ]] || within "an administrator has every control plane take one" 200 snapshots_are_taken
     # From the workstation; it is brought to the machine as an operator would.
     on_the_bridge "$kindling" snapshot fetch --cluster "$work/cluster.toml" --secrets "$work/secrets.toml" "$work/fetched.db"
     cp "$work/fetched.db" "$work/state/nodes/$first$snapshot"
@@ -149,3 +149,14 @@ snapshots_are_taken() {
     [[ $(grep -cE '^master[1-3] +20[0-9]{2}-' <<<"$listed") == 3 ]]
 }
 etcd_is_off() { ! inside "$1" pgrep -x etcd; }
+
+# Scenario: A node takes a snapshot with the etcd tools of its image, and the workstation restores it.
+node_snapshot() {
+    kubectl create configmap known-to-the-node
+    expect "the node takes a snapshot" 0 node take-snapshot "${members[0]}"
+    kubectl create configmap later-than-the-node
+    expect "it verifies" 0 snapshot verify "${members[0]}:latest"
+    expect "it is restored" 0 restore "${members[0]}:latest" --yes
+    eventually "the cluster has the snapshot's data" 15 has_only known-to-the-node later-than-the-node
+    within "the cluster is healthy" 300 on_workstation kindling status
+}

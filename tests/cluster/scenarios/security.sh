@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034  # shared with tests/cluster/ha
-# Tests the hardened profile by its effects. Except for `harden`, the scenarios need HARDENED=1.
+# Tests the hardened profile by its effects. The scenario `harden` needs WITHOUT=profile.
 
 . tests/lib/apply.sh
 

@@ -31,7 +31,7 @@ harmed_node() {
     within "flannel runs again" 120 kubectl -n kube-flannel rollout status daemonset/kube-flannel-ds --timeout=10s
 }
 
-# Scenario: After `harmed_node`, the upgrade is resumed, and an upgraded worker that fails holds it. Needs `WORKERS=2`.
+# Scenario: After `harmed_node`, the upgrade is resumed, and an upgraded worker that fails holds it. Needs two workers.
 failed_worker() {
     local watcher
     beside=yes upgrade_command resume "$UPDATE_FROM" >"$work/upgrade" &
@@ -53,7 +53,7 @@ failed_worker() {
     eventually "the coordinator has recorded flannel's manifest" 1 kubectl -n kube-system get configmap kindling-addons
 }
 
-# Scenario: After an upgrade, a rollback continues without a dead worker and a worker that lacks the previous image. Needs `WORKERS=2`.
+# Scenario: After an upgrade, a rollback continues without a dead worker and a worker that lacks the previous image. Needs two workers.
 partial_rollback() {
     local previous
     previous=$(<"$image/version")

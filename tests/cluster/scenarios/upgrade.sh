@@ -79,7 +79,7 @@ etcd_was_patched_first() { # MINIMUM
     return 1
 }
 
-# Scenario: An upgrade without faults, while a client also queries a Service. Needs `WORKERS=2`.
+# Scenario: An upgrade without faults, while a client also queries a Service. Needs two workers.
 serving_upgrade() {
     kubectl apply -f tests/lib/service.yaml
     eventually "the Service has its two pods" 10 kubectl rollout status deployment/shop --timeout=15s
@@ -147,9 +147,10 @@ is_upgraded() {
     bin=${NEXT_BIN:-$bin}
     eventually "each machine runs $image" 1 images_are "$image"
     within "the loader counts no machine's tries any more" 120 all_are_blessed
-    [[ $topology != external-etcd ]] || eventually "etcd went by its last patch, where it had to" 1 went_by_patch
+    [[ ${members[0]} != etcd* ]] || eventually "etcd went by its last patch, where it had to" 1 went_by_patch
     eventually "a snapshot names the new version" 10 takes_snapshot_of "$version"
     eventually "every node takes pods" 1 all_take_pods
+    eventually "kube-proxy's mode is pinned" 1 kubectl_says '^ *mode: "?iptables' -n kube-system get configmap kube-proxy -o 'jsonpath={.data.config\.conf}'
     eventually "what was written before is there" 1 kubectl get configmap written-before -o name
     all_asserted "after the upgrade"
     eventually "a second run changes nothing" 1 clean_second_run
@@ -229,7 +230,7 @@ upgrade_status() { # FILTER
 }
 
 # Only the agent's clock can be set. It is set back by almost two days, and corrected once the agent has issued the certificate.
-# Scenario: The upgrade is paused for two days of the agent's clock, which outlasts the coordinator's certificate. Needs `WORKERS=2`.
+# Scenario: The upgrade is paused for two days of the agent's clock, which outlasts the coordinator's certificate. Needs two workers.
 long_pause() {
     local clock=$work/state/nodes/master1/var/lib/clock watching looking
     need_packages faketime:faketime
@@ -326,7 +327,12 @@ turn_back() {
     etcd_stays=''
     kubectl delete configmap written-before
 }
-upgrade_command() { on_the_bridge "$kindling" upgrade "$@" --cluster "$work/cluster.toml" --kubeconfig "$work/seeds/admin.conf"; }
+# A released binary needs a route to the nodes.
+upgrade_command() {
+    local network=isolated
+    [[ $kindling != "${RELEASED_KINDLING-}" ]] || network=on_the_bridge
+    "$network" "$kindling" upgrade "$@" --cluster "$work/cluster.toml" --kubeconfig "$work/seeds/admin.conf"
+}
 api_servers_are() { # VERSION
     local got
     got=$(for node in "${control_planes[@]}"; do api_at "${address[$node]}:6443" get --raw /version | grep gitVersion; done)

@@ -1,0 +1,40 @@
+# Runs lint and the Rust tests for every pull request.
+name: Quick tests
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+
+permissions:
+  contents: read
+
+concurrency:
+  group: quick-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    name: make test-quick
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The compatibility tests read released commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - run: sudo .github/prepare-runner 7 20
+      - run: cargo install --locked cargo-audit
+      # The lint suite installs actionlint with micromamba.
+      - uses: mamba-org/setup-micromamba@v2
+      # sudo drops the environment. CI=1 turns a skipped test into a failure.
+      - run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" make test-quick KUBERNETES_SOURCE=release CI=1
+      - if: always()
+        run: sudo .github/collect-logs "$RUNNER_TEMP/logs"
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: results
+          if-no-files-found: ignore
+          path: ${{ runner.temp }}/logs

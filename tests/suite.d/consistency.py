@@ -1,0 +1,91 @@
+"""Checks that the table lists every test, and that the Makefile and the docs match it. BLESS=1 rewrites tests/SUITES.md."""
+
+import os
+import re
+from pathlib import Path
+
+from table import BENCH, TIERS, Invalid
+
+PAGE = Path("tests/SUITES.md")
+STATUS_PAGE = Path("docs/test-status.md")
+TOPOLOGIES = Path("tests/cluster/topologies")
+# Executables in tests/ that other tests call.
+HELPERS = re.compile(
+    r"tests/(run|suite|lib/.*|.*\.d/.*|kubernetes/(?!check-).*|.*/(build|build-vcsim|pin|proxmox-mock|boot-release)|disk/upgrade)"
+)
+
+
+def scenario_files(suite):
+    if "tests/cluster/upgrade qemu" in suite.command:
+        return [Path("tests/disk/upgrade")]
+    if "tests/disk/day-two" in suite.command:
+        return [Path("tests/disk/day-two")]
+    return sorted(Path("tests/cluster/scenarios").glob("*.sh"))
+
+
+def defined_in(files):
+    return {(str(file), name) for file in files for name in re.findall(r"^# Scenario: .*\n(\w+)\(", file.read_text(), re.MULTILINE)}
+
+
+def scenario_problems(suites):
+    # tests/cluster/life passes the steps to this one.
+    listed = {("tests/cluster/scenarios/life.sh", "life")}
+    for suite in suites:
+        available = defined_in(scenario_files(suite))
+        listed |= {(file, name) for file, name in available if name in suite.scenarios}
+        for name in suite.scenarios.keys() - {name for _, name in available}:
+            yield f"[{suite.name}] has the unknown scenario {name}"
+    everywhere = [*Path("tests/cluster/scenarios").glob("*.sh"), *filter(Path.is_file, Path("tests/disk").iterdir())]
+    for file, name in sorted(defined_in(everywhere) - listed):
+        yield f"{file}: no suite runs the scenario {name}; add it to one"
+
+
+def file_problems(suites):
+    words = {word for suite in suites for word in re.split(r"[\s;()]+", suite.command_line())}
+    for path in sorted(Path("tests").rglob("*")):
+        is_test = path.is_file() and os.access(path, os.X_OK) and "target" not in path.parts and not HELPERS.fullmatch(str(path))
+        if is_test and str(path) not in words:
+            yield f"{path}: no suite runs this test; add one"
+    for word in sorted(words):
+        if re.fullmatch(r"(tests|tools)/[\w./-]+", word) and not Path(word).exists():
+            yield f"{word} does not exist"
+    for suite in suites:
+        if suite.topology and not (TOPOLOGIES / f"{suite.topology}.toml").exists():
+            yield f"[{suite.name}] has the unknown topology {suite.topology}"
+
+
+def reference_problems(suites):
+    users = Path("Makefile").read_text() + "".join(path.read_text() for path in Path(".github/workflows").glob("*.yml"))
+    for group in sorted({group for suite in suites for group in suite.groups}):
+        if f"\n{group}:" not in users and f"--group {group}" not in users:
+            yield f"the group {group} is not a make target, and no workflow selects it"
+    rows = STATUS_PAGE.read_text().partition("| suite |\n")[2].partition("\n\n")[0].splitlines()
+    named = {name for row in rows for name in re.findall(r"`([^`]+)`", row.split("|")[-2])}
+    for name in sorted(named - {suite.name for suite in suites}):
+        yield f"{STATUS_PAGE} names the unknown suite {name}"
+
+
+def page(suites):
+    lines = [
+        "# Suites",
+        "",
+        "`BLESS=1 tests/suite --check` generates this page from [suites.toml](suites.toml). `make suite SUITES=NAME` runs one suite,",
+        "and `tests/suite --list` prints each suite's command. [Tests](README.md) explains the tiers.",
+    ]
+    for tier in (*TIERS, BENCH):
+        lines += ["", f"## Tier `{tier}`", "", "| suite | proves | topology and scenarios | groups |", "|---|---|---|---|"]
+        for suite in (suite for suite in suites if suite.tier == tier):
+            scenarios = ": ".join(f"`{part}`" for part in (suite.topology, " ".join(suite.scenarios)) if part)
+            lines.append(f"| `{suite.name}` | {suite.proves} | {scenarios} | {', '.join(suite.groups)} |")
+    return "\n".join(lines) + "\n"
+
+
+def check(suites):
+    if os.environ.get("BLESS"):
+        PAGE.write_text(page(suites))
+    errors = [*scenario_problems(suites), *file_problems(suites), *reference_problems(suites)]
+    if not PAGE.exists() or PAGE.read_text() != page(suites):
+        errors.append(f"{PAGE} is outdated; run BLESS=1 tests/suite --check")
+    if errors:
+        raise Invalid("\n".join(errors))
+    print(f"{len(suites)} suites list every scenario and every test")

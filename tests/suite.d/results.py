@@ -1,0 +1,71 @@
+"""Stores the result of a suite as JSON and as JUnit XML."""
+
+import hashlib
+import json
+import os
+import re
+import subprocess
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from xml.etree import ElementTree
+
+# The lines of the log that a JUnit failure includes.
+LOG_LINES = 100
+NOT_XML = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
+
+
+@dataclass
+class Case:
+    name: str
+    status: str
+    seconds: float
+    message: str = ""
+
+
+def status_of(cases):
+    return next((case.status for case in cases if case.status != "passed"), "passed")
+
+
+def source_digest():
+    """Identifies the content of the checkout. A commit does not change it."""
+    listed = subprocess.check_output(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"])
+    digest = hashlib.sha256()
+    for name in sorted(set(listed.split(b"\0"))):
+        path = Path(os.fsdecode(name))
+        if path.is_file():
+            digest.update(name + hashlib.sha256(path.read_bytes()).digest())
+    return digest.hexdigest()
+
+
+def has_passed(directory, suite, source):
+    try:
+        stored = json.loads((directory / f"{suite.name}.json").read_text())
+    except (OSError, ValueError):
+        return False
+    return (stored["status"], stored["source"], stored["command"]) == ("passed", source, suite.command_line())
+
+
+def remove(directory, suite):
+    for extension in ("json", "xml"):
+        (directory / f"{suite.name}.{extension}").unlink(missing_ok=True)
+
+
+def store(directory, suite, source, cases):
+    result = {"status": status_of(cases), "source": source, "command": suite.command_line(), "cases": [asdict(case) for case in cases]}
+    (directory / f"{suite.name}.json").write_text(json.dumps(result, indent=2) + "\n")
+    log = (directory / f"{suite.name}.log").read_text(errors="replace")
+    junit(suite, cases, log).write(directory / f"{suite.name}.xml", encoding="utf-8", xml_declaration=True)
+
+
+def junit(suite, cases, log):
+    root = ElementTree.Element("testsuite", name=suite.name, tests=str(len(cases)), time=f"{sum(case.seconds for case in cases):.1f}")
+    for case in cases:
+        element = ElementTree.SubElement(root, "testcase", classname=suite.name, name=case.name, time=str(case.seconds))
+        message = NOT_XML.sub("", case.message)
+        if case.status in ("failed", "interrupted"):
+            ElementTree.SubElement(element, "failure", message=message).text = NOT_XML.sub("", "\n".join(log.splitlines()[-LOG_LINES:]))
+        elif case.status != "passed":
+            ElementTree.SubElement(element, "skipped", message=message)
+    root.set("failures", str(len(root.findall("*/failure"))))
+    root.set("skipped", str(len(root.findall("*/skipped"))))
+    return ElementTree.ElementTree(root)

@@ -1,0 +1,118 @@
+"""Runs tests/suite on tables of small shell commands."""
+
+import json
+import signal
+import subprocess
+import tempfile
+import time
+import unittest
+from pathlib import Path
+from xml.etree import ElementTree
+
+ROOT = Path(__file__).resolve().parents[2]
+# Runs its arguments as scenarios, through the library that the cluster tests use.
+SCENARIOS = """
+set -e
+. tests/lib/scenarios.sh
+say() { echo "$*"; }
+good() { :; }
+later() { :; }
+bad() { printf 'the \\033[1mcause\\n'; exit 3; }
+hangs() { sleep 600; }
+quits() { exit 0; }
+trap 'touch "$0.cleaned"' EXIT
+passed=0
+run_scenarios "$@"
+"""
+
+
+class Runner(unittest.TestCase):
+    def setUp(self):
+        self.work = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (self.work / "scenarios").write_text(SCENARIOS)
+        self.command = [ROOT / "tests/suite", "--table", self.work / "table", "--results", self.work]
+
+    def add(self, name, command, tier="quick", more=""):
+        with (self.work / "table").open("a") as table:
+            table.write(f"[{name}]\ntier = '{tier}'\nproves = ''\ncommand = 'cd {self.work}; {command}'\n{more}\n")
+
+    def add_scenarios(self, scenarios):
+        self.add("cluster", f"cd {ROOT}; bash {self.work}/scenarios", more=f"scenarios = {{ {scenarios} }}")
+
+    def run_suites(self, *arguments):
+        return subprocess.run([*self.command, *arguments], capture_output=True, text=True, timeout=300, check=False)
+
+    def statuses(self, suite):
+        return {case["name"]: case["status"] for case in json.loads((self.work / f"{suite}.json").read_text())["cases"]}
+
+    def lines(self):
+        return (self.work / "ran").read_text().split()
+
+    def test_each_scenario_has_a_result_and_a_junit_case(self):
+        self.add_scenarios("good = 5, bad = 5, later = 5")
+        self.assertEqual(self.run_suites("cluster").returncode, 1)
+        self.assertEqual(self.statuses("cluster"), {"setup": "passed", "good": "passed", "bad": "failed", "later": "not run"})
+        junit = ElementTree.parse(self.work / "cluster.xml").getroot()
+        self.assertEqual([junit.get(key) for key in ("tests", "failures", "skipped")], ["4", "1", "1"])
+        self.assertIn("cause", junit.find("testcase[@name='bad']/failure").text)
+
+    def test_scenario_is_stopped_at_its_limit_and_cleans_up(self):
+        self.add_scenarios("good = 5, hangs = 0.02")
+        self.assertIn("cluster/hangs: exceeded its limit of 0.02 minutes", self.run_suites("cluster").stdout)
+        self.assertTrue((self.work / "scenarios.cleaned").exists())
+
+    def test_scenario_that_never_finished_fails_despite_exit_code_0(self):
+        self.add_scenarios("quits = 5")
+        self.assertEqual(self.run_suites("cluster").returncode, 1)
+
+    def test_skipped_suite_is_reported_and_is_run_again(self):
+        self.add("optional", "echo optional >>ran; echo skipped: no hardware")
+        for _ in range(2):
+            self.assertEqual(self.run_suites("--resume", "optional").returncode, 0)
+        self.assertEqual((self.statuses("optional"), self.lines()), ({"optional": "skipped"}, ["optional"] * 2))
+
+    def test_failure_stops_the_run_unless_it_keeps_going(self):
+        self.add("first", "false")
+        self.add("second", "echo second >>ran")
+        self.assertEqual(self.run_suites("--tier", "quick").returncode, 1)
+        self.assertFalse((self.work / "ran").exists())
+        self.assertEqual(self.run_suites("--tier", "quick", "--keep-going").returncode, 1)
+        self.assertEqual(self.lines(), ["second"])
+
+    def test_interrupted_run_resumes_unless_the_source_has_changed(self):
+        self.add("first", "echo first >>ran")
+        self.add("second", "[[ -e started ]] || { touch started; sleep 600; }; echo second >>ran")
+        with subprocess.Popen([*self.command, "--tier", "quick", "--resume"], stdout=subprocess.DEVNULL) as process:
+            while not (self.work / "started").exists() and process.poll() is None:
+                time.sleep(0.1)
+            process.send_signal(signal.SIGINT)
+            self.assertEqual(process.wait(60), 1)
+        self.assertEqual(self.run_suites("--tier", "quick", "--resume").returncode, 0)
+        self.assertEqual(self.lines(), ["first", "second"])
+        stored = self.work / "first.json"
+        stored.write_text(json.dumps(json.loads(stored.read_text()) | {"source": "another checkout"}))
+        self.run_suites("--tier", "quick", "--resume")
+        self.assertEqual(self.lines(), ["first", "second", "first"])
+
+    def test_tier_includes_the_faster_ones_and_lanes_keep_their_order(self):
+        self.add("bake", "sleep 1; echo bake >>ran", more="lane = 'background'")
+        self.add("boot", "echo boot >>ran", "test", "after = ['bake']")
+        self.add("slow", "echo slow >>ran", "release")
+        self.assertEqual(self.run_suites("--tier", "test").returncode, 0)
+        self.assertEqual(self.lines(), ["bake", "boot"])
+
+    def test_all_errors_of_a_table_are_reported(self):
+        self.add("first", "true", "nightly")
+        self.add("second", "true", more="timeout = 5")
+        self.add("third", "true", more="after = ['fourth']")
+        result = self.run_suites("--list")
+        self.assertEqual((result.returncode, len(result.stderr.splitlines())), (2, 3), result.stderr)
+
+    def test_check_names_scenarios_and_tests_that_no_suite_runs(self):
+        self.add("only", "true")
+        errors = self.run_suites("--check").stderr
+        self.assertIn("no suite runs the scenario holder", errors)
+        self.assertIn("tests/disk/update: no suite runs this test", errors)
+
+
+unittest.main()
