@@ -54,7 +54,9 @@ manual_inspection() {
     follow_manual nodes "Read logs"
     eventually "each log has content" 1 section_has 'kindling\[1/' '^node1: .* kubelet\[' '^20.*Z [IWE][0-9]{4} ' 'kubeadm init'
     follow_manual nodes "Chart a bootstrap"
-    eventually "the report has all nodes" 1 section_has '4 nodes, all done'
+    eventually "the report has all VMs of the local cluster" 1 section_has '5 nodes: node4 not done'
+    eventually "through the node API, it has the nodes of the cluster file" 1 prints '4 nodes, all done' \
+        kindling report --credential seeds/admin.pem --out bootstrap.html
 
     kubectl create secret generic canary --from-literal password=canary-in-the-cluster
     kubectl create configmap canary --from-literal password=canary-in-the-cluster

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::*;
 
 #[derive(Clone, Copy, PartialEq)]
-enum Tunnel {
+pub enum Tunnel {
     Working,
     /// The client still greets, but its connection to the bastion is lost.
     Stalled,
@@ -19,7 +19,7 @@ enum Tunnel {
 }
 
 /// Returns the proxy's URL, and the targets that it has been asked for.
-fn ssh_d(tunnel: Tunnel) -> (String, Arc<Mutex<Vec<Ipv4Addr>>>) {
+pub fn ssh_d(tunnel: Tunnel) -> (String, Arc<Mutex<Vec<Ipv4Addr>>>) {
     let (listener, targets) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(Mutex::new(Vec::new())));
     let result = (format!("socks5://{}", listener.local_addr().unwrap()), targets.clone());
     let serve = move |mut client: &TcpStream| -> io::Result<()> {

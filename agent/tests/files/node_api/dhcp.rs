@@ -26,4 +26,6 @@ fn dhcp_worker_is_found_by_its_certificate() {
     site.expect("node status node1", 1, "not responding at any address in 10.0.0.150-10.0.0.199");
     boot("node1", "10.0.0.199", site.config("node1"));
     site.expect("node status node1 node2 --json", 0, "\"address\": null");
+    let (proxy, _) = connector::ssh_d(connector::Tunnel::Working);
+    site.expect(&format!("node status node1 node2 --json --proxy {proxy}"), 0, "\"address\": null");
 }

@@ -11,6 +11,7 @@ use reqwest::blocking::{Client, Response};
 use serde::de::DeserializeOwned;
 
 use super::locator::Locator;
+use super::probe::Probe;
 use super::{Cause, NodeError};
 use crate::cluster_file::{Cluster, Node};
 use host::kube::{chain, refused_certificate};
@@ -47,19 +48,17 @@ impl Fleet {
         let pem = credential.expose().as_bytes();
         let [_, ca] = <[_; 2]>::try_from(reqwest::Certificate::from_pem_bundle(pem).ok()?).ok()?;
         let identity = reqwest::Identity::from_pem(pem).ok()?;
-        let builder = || {
-            Client::builder()
-                .tls_certs_only([ca.clone()])
-                .identity(identity.clone())
-                .redirect(reqwest::redirect::Policy::none())
-                .connect_timeout(CONNECT_TIMEOUT)
-                .timeout(READ_TIMEOUT)
-        };
+        let builder = Client::builder()
+            .tls_certs_only([ca])
+            .identity(identity)
+            .redirect(reqwest::redirect::Policy::none())
+            .connect_timeout(CONNECT_TIMEOUT)
+            .timeout(READ_TIMEOUT);
         let with_static_address = cluster.nodes.iter().filter(|node| !node.address.is_dhcp());
         let known = with_static_address.map(|node| (server_name(&node.name), node.address.ip())).collect();
-        let locator = Arc::new(Locator::new(builder(), cluster.node_api_port(), known).ok()?);
+        let locator = Arc::new(Locator::new(Probe::new(pem)?, cluster.node_api_port(), known));
         let addresses = locator.addresses();
-        let builder = route::to_cluster(builder().dns_resolver(addresses.clone()), move |url| {
+        let builder = route::to_cluster(builder.dns_resolver(addresses.clone()), move |url| {
             Some(SocketAddr::from((addresses.get(url.host_str()?)?, url.port_or_known_default()?)).into())
         });
         Some(Self { client: builder.build().ok()?, cluster, locator })

@@ -7,23 +7,17 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use reqwest::blocking::{Client, ClientBuilder};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::tls::TlsInfo;
-use x509_parser::prelude::{GeneralName, parse_x509_certificate};
 
-use host::route::{self, Target};
-use model::node_api::call::{Call, View};
+use super::probe::Probe;
 use model::role::types::AddressRange;
 
 const MAX_PARALLEL_PROBES: usize = 256;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between two searches of a range, while a command waits for a node that is down.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 
 pub struct Locator {
-    client: Client,
+    probe: Probe,
     port: u16,
     shared: Arc<Addresses>,
 }
@@ -68,21 +62,8 @@ impl Resolve for Addresses {
 }
 
 impl Locator {
-    /// `builder` must trust only the node API's CA. A probe verifies that CA's signature, and accepts any node's name.
-    pub fn new(
-        builder: ClientBuilder,
-        port: u16,
-        fixed: BTreeMap<String, Ipv4Addr>,
-    ) -> reqwest::Result<Self> {
-        let builder = route::to_cluster(builder, Target::of_url)
-            .tls_danger_accept_invalid_hostnames(true)
-            .tls_info(true)
-            .pool_max_idle_per_host(0);
-        Ok(Self {
-            client: builder.connect_timeout(CONNECT_TIMEOUT).timeout(PROBE_TIMEOUT).build()?,
-            port,
-            shared: Arc::new(Addresses { fixed, ..Addresses::default() }),
-        })
+    pub fn new(probe: Probe, port: u16, fixed: BTreeMap<String, Ipv4Addr>) -> Self {
+        Self { probe, port, shared: Arc::new(Addresses { fixed, ..Addresses::default() }) }
     }
 
     pub fn addresses(&self) -> Arc<Addresses> {
@@ -120,7 +101,7 @@ impl Locator {
             for start in 0..range.addresses().count().min(MAX_PARALLEL_PROBES) {
                 scope.spawn(move || {
                     for address in range.addresses().skip(start).step_by(MAX_PARALLEL_PROBES) {
-                        if let Some(name) = self.identify(address) {
+                        if let Some(name) = self.probe.server_name((address, self.port).into()) {
                             self.shared.update(|state| _ = state.found.insert(name, address));
                         }
                     }
@@ -131,16 +112,5 @@ impl Locator {
             state.is_searching = false;
             state.finished.insert(range.first, Instant::now());
         });
-    }
-
-    fn identify(&self, address: Ipv4Addr) -> Option<String> {
-        let (_, path, _) = Call::Get(View::Status).encode();
-        let response = self.client.get(format!("https://{address}:{}{path}", self.port)).send().ok()?;
-        let (_, certificate) =
-            parse_x509_certificate(response.extensions().get::<TlsInfo>()?.peer_certificate()?).ok()?;
-        match certificate.subject_alternative_name().ok()??.value.general_names.first()? {
-            GeneralName::DNSName(name) => Some((*name).to_owned()),
-            _ => None,
-        }
     }
 }

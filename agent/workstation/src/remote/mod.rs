@@ -6,6 +6,7 @@ mod flags;
 pub mod health;
 mod locator;
 mod operation;
+mod probe;
 pub mod results;
 
 pub use client::Fleet;
