@@ -273,3 +273,13 @@ rolling_reboot() {
     eventually "every node has rebooted" 1 jq -en "$(boot_ids) - $boots - [null] | length == ${#machines[@]}"
     eventually "every node is schedulable" 1 all_take_pods
 }
+
+# Scenario: One node bootstraps. It is drained and reboots, although cluster DNS cannot start until it is uncordoned. Needs `demo-single`.
+form_only_node() {
+    up
+    set_in_table network mtu 1400
+    expect "the change is applied" 0 apply --cluster --yes --health-timeout 3m
+    output_has '^cp1: reboot'
+    within "the cluster is healthy" 120 on_workstation kindling status
+    expect_no_difference
+}

@@ -174,6 +174,12 @@ fn available(
         },
         Err(error) => return api_unreachable(error),
     };
+    // A rollout uncordons this node only after the agent has finished, and no other node may be able to run CoreDNS.
+    if cx.completed && client.find_node(name).is_ok_and(|node| node.is_some_and(|it| it.spec.unschedulable)) {
+        return Attempt::Ready(Some(format!(
+            "this node is cordoned, and cluster DNS is not available: {why}"
+        )));
+    }
     let has_provider = cx.spec.kubernetes().is_some_and(|it| it.host.external_cloud_provider);
     if !network_addon || has_provider {
         match client.find_node(name) {
