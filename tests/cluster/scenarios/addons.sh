@@ -109,10 +109,10 @@ addon_metallb() {
 # Scenario: In each of two subnets, only a node of that subnet announces a LoadBalancer address. Needs `routed` and ADDONS=metallb.
 addon_metallb_subnets() {
     local ip name
-    set_key metallb.addresses '["10.0.0.210-10.0.0.219", "10.0.1.210-10.0.1.219"]'
+    set_key metallb.addresses "[$(printf '"10.0.%d.200-10.0.%d.209", ' 0 0 1 1)]"
     enable_addon metallb
     # MetalLB elects a node by a hash of the address, so several addresses are needed to elect a wrong one.
-    for ip in 10.0.{0,1}.21{1,2,3}; do
+    for ip in 10.0.{0,1}.20{1,2,3}; do
         name=lb-${ip//./-}
         start_addon_pod "$name" node1
         kubectl expose pod "$name" --type LoadBalancer --port 80 --target-port 8080 --load-balancer-ip "$ip" >/dev/null
