@@ -28,10 +28,10 @@ use model::node_api::operator::Operator;
 use model::node_api::views::NodeStatus;
 use model::status::State;
 use node::api::gate::{self, Backend, Reply};
-use workstation::secrets::Secrets;
-use workstation::secrets::kubeconfig::kubeconfig;
-use workstation::seeds::node_api::{admin_credential, config};
-use workstation::{cluster_file, files};
+use workstation::project::secrets::Secrets;
+use workstation::project::secrets::kubeconfig::kubeconfig;
+use workstation::project::seeds::node_api::{admin_credential, config};
+use workstation::project::{cluster_file, files};
 
 const NODES: u32 = 1000;
 /// Stands for the network latency and for the checks of a real node.

@@ -12,7 +12,7 @@ use model::text::duration;
 use node::commands::restore::RestoreOptions;
 use node::commands::support::RoleFileFlag;
 #[cfg(feature = "workstation")]
-use workstation::access::{ClusterAccess, in_cluster_directory, is_cluster_file};
+use workstation::commands::flags::{ClusterAccess, in_cluster_directory, is_cluster_file};
 
 #[derive(Parser)]
 #[command(
@@ -40,7 +40,7 @@ pub struct Cli {
 pub enum Command {
     #[cfg(feature = "workstation")]
     #[command(flatten)]
-    Workstation(workstation::cli::Command),
+    Workstation(workstation::commands::Command),
     /// Change a running cluster to match its cluster file or, on a node, apply the role file
     #[cfg_attr(
         feature = "workstation",
@@ -53,7 +53,7 @@ pub enum Command {
         options: node::commands::apply::Options,
         #[cfg(feature = "workstation")]
         #[command(flatten)]
-        remote: Box<workstation::apply::Flags>,
+        remote: Box<workstation::commands::apply::Flags>,
     },
     /// Print the bootstrap steps and files of a node; change nothing
     #[cfg_attr(
@@ -84,7 +84,7 @@ pub enum Command {
         options: RestoreOptions,
         #[cfg(feature = "workstation")]
         #[command(flatten)]
-        remote: workstation::restore::Flags,
+        remote: workstation::commands::restore::Flags,
     },
     #[command(flatten)]
     Node(node::commands::Command),
@@ -101,13 +101,13 @@ pub enum Command {
 pub enum Snapshot {
     #[cfg(feature = "workstation")]
     #[command(flatten)]
-    Workstation(workstation::snapshot::Command),
+    Workstation(workstation::commands::snapshot::Command),
     /// Check that a snapshot is intact and that every value in it decrypts; change nothing
     #[cfg(feature = "workstation")]
     #[command(
         after_help = "Examples:\n  kindling snapshot verify cp1:latest\n  kindling snapshot verify backup.db --offline"
     )]
-    Verify(workstation::restore::Verify),
+    Verify(workstation::commands::snapshot::Verify),
     /// Take a snapshot on each control plane node or, on a node, of its own etcd member
     Now {
         #[cfg(feature = "workstation")]
@@ -134,7 +134,7 @@ pub enum Snapshot {
 pub struct Plan {
     #[cfg(feature = "workstation")]
     #[command(flatten)]
-    target: workstation::cli::PlanTarget,
+    target: workstation::commands::plan::PlanTarget,
     #[command(flatten)]
     role_file: RoleFileFlag,
     /// Omit the content of the files
@@ -155,7 +155,7 @@ pub struct Status {
     wait: Option<Duration>,
     #[cfg(feature = "workstation")]
     #[command(flatten)]
-    credential: workstation::remote::CredentialFlag,
+    credential: workstation::commands::flags::CredentialFlag,
     /// Print each node's progress until all nodes are ready, for at most this time [default: 30m]
     #[cfg(feature = "workstation")]
     #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "30m", value_parser = duration::parse, conflicts_with = "wait")]
@@ -200,9 +200,9 @@ fn run(cli: Cli) -> CliResult {
         );
     }
     if !matches!(&cli.command, Command::Workstation(command) if command.has_download_proxy()) {
-        workstation::connector::install(cli.proxy.as_deref())?;
+        workstation::client::connector::install(cli.proxy.as_deref())?;
     }
-    let cx = workstation::flags::Context {
+    let cx = workstation::commands::flags::Context {
         age_identity: cli.age_identity,
         command_line: command,
         image_sources: include_bytes!(concat!(env!("OUT_DIR"), "/sources.tar")),
@@ -250,7 +250,7 @@ fn run(cli: Cli) -> CliResult {
             remote,
         } if remote.is_given() || in_cluster_directory() => remote.run(
             &cx,
-            &workstation::restore::Request {
+            &workstation::commands::restore::Request {
                 snapshot: snapshot.as_deref(),
                 encryption_config: encryption_config.as_deref(),
                 yes,
@@ -258,20 +258,20 @@ fn run(cli: Cli) -> CliResult {
             },
         ),
         Command::Status(Status { access, json, credential, watch: Some(timeout), .. }) => {
-            workstation::survey::watch(&credential.connect(&access.file)?, timeout, json)
+            workstation::commands::status::watch(&credential.connect(&access.file)?, timeout, json)
         }
         Command::Status(Status { access, json, wait, credential, .. })
             if is_about_cluster(&access, wait.map(|_| "--wait"))? || credential.is_given() =>
         {
-            workstation::survey::run(&access, &credential, json)
+            workstation::commands::status::run(&access, &credential, json)
         }
         Command::Snapshot { what: Snapshot::Now { access, here, dry_run } }
             if is_about_cluster(&access, here.node_flag())? =>
         {
-            workstation::snapshot::now(&access, dry_run)
+            workstation::commands::snapshot::now(&access, dry_run)
         }
         Command::Snapshot { what: Snapshot::List { access, json } } if is_about_cluster(&access, None)? => {
-            workstation::snapshot::list(&access, json)
+            workstation::commands::snapshot::list(&access, json)
         }
         command => run_on_node(command),
     }

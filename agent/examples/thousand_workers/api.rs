@@ -11,7 +11,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use socket2::{Domain, Socket, Type};
-use workstation::secrets::Secrets;
+use workstation::project::secrets::Secrets;
 
 /// When the server starts, after power-on.
 #[derive(Clone, Copy)]

@@ -19,9 +19,9 @@ use node::bootstrap::plan::plan;
 use node::bootstrap::reconcile::{Context, Reconcile};
 use node::bootstrap::steps::{Action, Join};
 use node::system::facts::Facts;
-use workstation::cluster_file::Cluster;
-use workstation::secrets::Secrets;
-use workstation::seeds;
+use workstation::project::cluster_file::Cluster;
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds;
 
 use api::{Api, Timeline};
 use worker::Worker;

@@ -12,7 +12,7 @@ use model::upgrade::{DesiredState, Plan, Source, UpgradeSpec};
 use node::rollout::node::NodeUpgrader;
 use node::system::facts::Facts;
 use serde_json::{Value, json};
-use workstation::secrets::Secrets;
+use workstation::project::secrets::Secrets;
 
 use crate::api::{Api, Identity, Respond, Timeline, Times, not_found};
 use crate::worker::Worker;

@@ -38,13 +38,13 @@ pub fn write_new_by(
     sync_folder(path)
 }
 
-pub fn folder_of(path: &Path) -> &Path {
+pub fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Syncs the path's folder, so that a name that is new or removed there survives a power cut.
 pub fn sync_folder(path: &Path) -> io::Result<()> {
-    File::open(folder_of(path))?.sync_all()
+    File::open(directory_of(path))?.sync_all()
 }
 
 /// A temporary file beside the one to be written, removed unless it was renamed. Its name cannot be guessed, so nobody else can
@@ -56,7 +56,7 @@ const ENDING: &str = ".kindling";
 impl Temporary {
     fn write(path: &Path, mode: u32, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<Self> {
         let name = path.file_name().ok_or(ErrorKind::InvalidInput)?.to_string_lossy();
-        remove_leftovers(folder_of(path), &format!(".{name}."));
+        remove_leftovers(directory_of(path), &format!(".{name}."));
         let random = model::pki::password(12).map_err(io::Error::other)?;
         let temporary = path.with_file_name(format!(".{name}.{}-{random}{ENDING}", std::process::id()));
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
@@ -94,8 +94,8 @@ mod tests {
 
     #[test]
     fn what_was_written_is_there_alone_and_a_new_file_replaces_none() {
-        let folder = std::env::temp_dir().join(format!("kindling-atomic-{}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a folder");
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let folder = temporary.path().to_owned();
         let path = folder.join("file");
         // The largest process id is 4194304 (proc_sys_kernel(5)).
         fs::write(folder.join(".file.4194305-abc.kindling"), "half of a sec").expect("a power cut left it");
@@ -107,6 +107,5 @@ mod tests {
         assert_eq!(fs::read(&path).expect("the file"), b"two");
         assert_eq!(fs::metadata(&path).expect("the file").permissions().mode() & 0o7777, 0o640);
         assert_eq!(fs::read_dir(&folder).expect("the folder").count(), 2, "no temporary file stays");
-        fs::remove_dir_all(&folder).expect("it was made here");
     }
 }

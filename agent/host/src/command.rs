@@ -77,6 +77,13 @@ impl CommandError {
 
 /// The error that a failed command printed, behind a colon; empty where there is none.
 fn tail(output: &Output) -> String {
-    let said = error_summary(output);
+    let said = output.error_summary();
     if said.is_empty() { said } else { format!(": {said}") }
+}
+
+impl Output {
+    /// Returns the error in what the command printed, without warnings and progress.
+    pub fn error_summary(&self) -> String {
+        error_summary(&self.stdout, &self.stderr)
+    }
 }

@@ -10,6 +10,7 @@ use reqwest::blocking::{Client, Response};
 
 use crate::error::StepError;
 use crate::{atomic, route};
+use model::digest::hex;
 use model::text::hidden::shown;
 
 /// The start of a URL for [`download`] whose remainder is the path of a local file.
@@ -46,7 +47,7 @@ pub fn download(url: &str, digest: &str, to: &Path, room: u64) -> Result<(), Ste
         }
     };
     let unwritten = |error: &io::Error| StepError::file("write", to, error);
-    DirBuilder::new().recursive(true).create(atomic::folder_of(to)).map_err(|error| unwritten(&error))?;
+    DirBuilder::new().recursive(true).create(atomic::directory_of(to)).map_err(|error| unwritten(&error))?;
     let mut context = Context::new(&SHA256);
     let mut broken = None;
     let written = atomic::write_new_by(to, 0o644, |file| {
@@ -150,16 +151,6 @@ pub fn check(url: &str, expected: &str, found: &str) -> Result<(), StepError> {
     ))
 }
 
-/// The SHA-256 of a text in memory, in hexadecimal.
-pub fn sha256(bytes: &[u8]) -> String {
-    hex(aws_lc_rs::digest::digest(&SHA256, bytes).as_ref())
-}
-
-/// Bytes in hexadecimal.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::TcpListener;
@@ -176,7 +167,8 @@ mod tests {
             stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n")?;
             io::copy(&mut io::repeat(0).take(64 << 20), &mut stream)
         });
-        let folder = std::env::temp_dir().join(format!("kindling-download-{}", std::process::id()));
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let folder = temporary.path().to_owned();
         let error = download(&url, "", &folder.join("image"), 2 << 20).expect_err("too much");
         assert!(error.cause.contains("larger than the 2 MiB") && !error.retry, "{error}");
         std::fs::remove_dir(folder).expect("nothing of it stays");

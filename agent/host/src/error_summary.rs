@@ -5,8 +5,6 @@
 //! (kubernetes/cmd/kubeadm/app/util/error.go, later util/errors/errors.go and preflight/checks.go). The text is for
 //! people: nothing is decided by it.
 
-use crate::command::Output;
-
 /// The most lines that are kept of an output in which no error is recognised.
 const MOST_LINES: usize = 8;
 /// The beginning of the line after each error of kubeadm.
@@ -14,19 +12,19 @@ const END_OF_ERROR: &str = "To see the stack trace of this error execute with --
 const ADVICE: &str = "[preflight] If you know what you are doing";
 
 /// The error in what a command printed; empty if it printed nothing.
-pub fn error_summary(output: &Output) -> String {
+pub fn error_summary(stdout: &str, stderr: &str) -> String {
     let said = |text: &str| {
         let lines: Vec<&str> = text.lines().map(str::trim_end).filter(|line| !line.is_empty()).collect();
         error(&lines)
     };
-    let found = said(&output.stderr).or_else(|| said(&output.stdout));
+    let found = said(stderr).or_else(|| said(stdout));
     found.unwrap_or_else(|| {
         let all = |text: &'_ str| -> Vec<String> {
             text.lines().map(str::trim_end).filter(|line| !line.is_empty()).map(str::to_owned).collect()
         };
         let telling =
             |text: &str| -> Vec<String> { all(text).into_iter().filter(|line| !is_noise(line)).collect() };
-        let (out, err) = (&output.stdout, &output.stderr);
+        let (out, err) = (stdout, stderr);
         let errors = |text: &str| -> Vec<String> {
             all(text).into_iter().filter(|line| is_klog(line, &['E', 'F'])).collect()
         };
@@ -117,7 +115,7 @@ fn is_klog(line: &str, severities: &[char]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::command::Output;
 
     /// As kubeadm of these versions prints them.
     #[test]
@@ -218,33 +216,33 @@ mod tests {
         ] {
             let output =
                 Output { stdout: "[init] Using Kubernetes version: v1.37.2\n".into(), stderr: stderr.into() };
-            assert_eq!(error_summary(&output), told, "{what}");
+            assert_eq!(output.error_summary(), told, "{what}");
         }
     }
 
     #[test]
     fn what_is_no_error_of_kubeadms_is_told_by_its_end() {
         let output = |stdout: &str, stderr: &str| Output { stdout: stdout.into(), stderr: stderr.into() };
-        assert_eq!(error_summary(&output("", "")), "");
-        assert_eq!(error_summary(&output("failed\n", "")), "failed");
+        assert_eq!(output("", "").error_summary(), "");
+        assert_eq!(output("failed\n", "").error_summary(), "failed");
         assert_eq!(
-            error_summary(&output("", "Job for x.service failed.\n\nSee journalctl.\n")),
+            output("", "Job for x.service failed.\n\nSee journalctl.\n").error_summary(),
             "Job for x.service failed.\nSee journalctl."
         );
         assert_eq!(
-            error_summary(&output("", "W1129 16:01:02.003456 1 a.go:1] only this\n")),
+            output("", "W1129 16:01:02.003456 1 a.go:1] only this\n").error_summary(),
             "W1129 16:01:02.003456 1 a.go:1] only this"
         );
         // klog's error is returned where there is nothing else, before warnings and without them.
         let failed = "I1129 16:01:02.003456 1 a.go:1] begins\nE1129 16:01:02.003456 1 a.go:2] \"command failed\" err=\"no\"\n";
         assert_eq!(
-            error_summary(&output("", failed)),
+            output("", failed).error_summary(),
             "E1129 16:01:02.003456 1 a.go:2] \"command failed\" err=\"no\""
         );
         let many: String = (0..20).map(|n| format!("line {n}\n")).collect();
-        assert!(error_summary(&output("", &many)).starts_with("line 12\n"), "the last eight");
+        assert!(output("", &many).error_summary().starts_with("line 12\n"), "the last eight");
         // Killed while it waited: what it did last, not what it had warned of.
         let waits = output("[kubelet-start] Starting the kubelet\n", "\t[WARNING Swap]: swap is on\n");
-        assert_eq!(error_summary(&waits), "[kubelet-start] Starting the kubelet");
+        assert_eq!(waits.error_summary(), "[kubelet-start] Starting the kubelet");
     }
 }

@@ -38,7 +38,6 @@ use model::status::Clock;
 use time::OffsetDateTime;
 
 pub use command::{Command, CommandError, Output};
-pub use error_summary::error_summary;
 
 use crate::error::StepError;
 use crate::kube::{Credentials, KubeError, Request, Server};

@@ -121,7 +121,7 @@ impl Host for Linux {
     fn lock_file(&self, path: &Path) -> io::Result<Box<dyn std::any::Any>> {
         // A holder only reads and writes one small file.
         const TIMEOUT: Duration = Duration::from_secs(30);
-        fs::create_dir_all(atomic::folder_of(path))?;
+        fs::create_dir_all(atomic::directory_of(path))?;
         let (file, start) = (OpenOptions::new().create(true).append(true).open(path)?, Instant::now());
         loop {
             match file.try_lock() {
@@ -153,7 +153,7 @@ impl Host for Linux {
     }
 
     fn write(&self, path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-        fs::create_dir_all(atomic::folder_of(path))?;
+        fs::create_dir_all(atomic::directory_of(path))?;
         atomic::write(path, content, mode)
     }
 
@@ -399,12 +399,12 @@ mod tests {
     #[test]
     fn a_program_that_is_ended_takes_its_children_with_it() {
         let start = Instant::now();
-        let begun = std::env::temp_dir().join(format!("kindling-begun-{}", process::id()));
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let begun = temporary.path().join("file");
         // A busy machine takes its time to start the shell.
         let end = &mut || if begun.exists() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
         let script = format!("sleep 100 & echo $!; echo > {}; wait", begun.display());
         let ended = Linux::default().run_watched(&sh(&script), Duration::from_millis(100), end);
-        fs::remove_file(&begun).expect("the shell made it");
         let Err(CommandError::Ended { output, .. }) = ended else { panic!("{ended:?}") };
         assert!(!output.stdout.trim().is_empty() && !runs(&output.stdout), "{output:?}");
         assert!(start.elapsed() < Duration::from_secs(20), "{:?}", start.elapsed());

@@ -36,8 +36,8 @@ mod tests {
 
     #[test]
     fn process_is_paused_and_resumed() {
-        let folder = std::env::temp_dir().join(format!("kindling-hold-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let folder = temporary.path().to_owned();
         // Use a unique name so that no other process is paused.
         let program = folder.join("stands-still");
         fs::copy("/bin/sleep", &program).unwrap();
@@ -61,6 +61,5 @@ mod tests {
         }
         child.kill().unwrap();
         child.wait().unwrap();
-        fs::remove_dir_all(folder).unwrap();
     }
 }

@@ -75,6 +75,7 @@ impl Diagnostic for PkiError {
 pub type CliResult = Result<Exit, CliError>;
 
 /// The error that ends a command.
+#[derive(Debug)]
 pub enum CliError {
     Failed(Box<dyn Diagnostic>),
     /// Every error in the input files, each with its position and remedy.

@@ -4,7 +4,6 @@
 
 use std::fmt;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use rcgen::{KeyPair, PublicKeyData};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -63,9 +62,7 @@ pub fn fingerprint(text: &str) -> Option<String> {
         "PUBLIC KEY" => block.into_contents(),
         _ => KeyPair::from_pem(text).ok()?.subject_public_key_info(),
     };
-    let hex: String =
-        digest(&SHA256, &public_key).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-    Some(format!("sha256:{hex}"))
+    Some(format!("sha256:{}", crate::digest::sha256(public_key)))
 }
 
 /// The fingerprints that one source has. A part may be missing, as on a worker, or appear once for each half.

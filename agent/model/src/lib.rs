@@ -12,6 +12,7 @@ pub mod text;
 
 pub mod config;
 pub mod cri_socket;
+pub mod digest;
 pub mod error;
 pub mod file_spec;
 pub mod formation;

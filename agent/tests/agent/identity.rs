@@ -15,8 +15,8 @@ use model::text::input::Source;
 use node::reset::Reset;
 use node::system::identity::accepted;
 use time::OffsetDateTime;
-use workstation::secrets::Secrets;
-use workstation::seeds;
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds;
 
 const CA_KEY: &str = "/etc/kubernetes/pki/ca.key";
 /// Each kind of node, and the parts of the identity in its seed.

@@ -15,8 +15,8 @@ use model::node_api::Id;
 use model::node_api::operator::Access;
 use model::role::encryption::{Encryption, Key};
 use model::role::types::Secret;
-use workstation::ledger::adopt;
-use workstation::seeds::{node_config, role_file};
+use workstation::client::ledger::adopt;
+use workstation::project::seeds::{node_config, role_file};
 
 const SEEDS: u64 = 200;
 

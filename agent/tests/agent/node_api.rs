@@ -10,7 +10,7 @@ use model::paths::{ETCD_MANIFEST, FENCED, NODE_API_FILE, NODE_API_STATE, REJOINI
 use model::status::State;
 use node::api::settings;
 use node::backup::{fence, rejoin, restore};
-use workstation::seeds::node_api::config;
+use workstation::project::seeds::node_api::config;
 
 const PEER: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 11);
 

@@ -154,7 +154,7 @@ fn released_upgrade_state_is_read_whole_and_written_unchanged() {
 fn upgrade_status_keeps_its_released_json_keys() {
     let state = upgrade::read(&RecordedUpgrade).unwrap().unwrap();
     let members: Vec<_> = RecordedUpgrade.nodes().unwrap().iter().map(upgrade::node_status).collect();
-    let today = json!(workstation::upgrade::Status::new(&state, &members));
+    let today = json!(workstation::client::rollout::status::Status::new(&state, &members));
     let released = parsed(&fixture("121c2fb/upgrade/status.json"));
     for key in ["version", "image", "wish", "phase"] {
         assert_eq!(today[key], released[key], "{key}");

@@ -20,9 +20,9 @@ use node::system::facts::{Facts, Interface};
 use node::system::status_record::load;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
 use time::{Duration, OffsetDateTime};
-use workstation::cluster_file::Cluster;
-use workstation::secrets::Secrets;
-use workstation::seeds;
+use workstation::project::cluster_file::Cluster;
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds;
 
 pub fn secrets() -> &'static Secrets {
     static SECRETS: OnceLock<Secrets> = OnceLock::new();

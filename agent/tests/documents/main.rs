@@ -26,11 +26,11 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
 use markdown::{Block, Document};
 use model::text::input::Source;
-use workstation::cluster_file::Cluster;
-use workstation::help::schema;
+use workstation::project::cluster_file::Cluster;
+use workstation::project::cluster_file::schema;
 
 /// Blocks that cannot be checked: document, first line, why.
-const UNCHECKED: [(&str, &str, &str); 5] = [
+const UNCHECKED: [(&str, &str, &str); 4] = [
     (
         "docs/upgrades.md",
         "upgrade to image 1.37.2-261130.0601-5fc368e",
@@ -46,8 +46,7 @@ const UNCHECKED: [(&str, &str, &str); 5] = [
         "kang-master1: poweredOn: done in 64 s",
         "what `tests/hypervisor/vsphere` has govc say",
     ),
-    ("CONTRIBUTING.md", "The crates, from the top down:", "`tools/house` compares it"),
-    ("docs/nodes.md", "Kubernetes v1.37.2 at 10.0.0.10:6443", "tests/files/survey.rs compares it"),
+    ("docs/nodes.md", "Kubernetes v1.37.2 at 10.0.0.10:6443", "tests/files/cluster_status.rs compares it"),
 ];
 
 /// Code in the text that looks like a command line and is none: document, code, why.
@@ -219,7 +218,7 @@ fn every_command_parses_and_every_target_is_there() {
 /// An agent refuses an image of another version than its cluster file's: who bakes and writes what the documents show has one.
 #[test]
 fn what_is_baked_is_what_the_cluster_files_name() {
-    let examples: BTreeSet<&str> = workstation::secrets::new::EXAMPLES
+    let examples: BTreeSet<&str> = workstation::project::new::EXAMPLES
         .iter()
         .flat_map(|(_, text)| {
             text.lines().filter_map(|line| line.strip_prefix("kubernetes = \"v")?.strip_suffix('"'))

@@ -54,12 +54,12 @@ const EXEMPTIONS: &[(&str, &str)] = &[
     ("node/src/bootstrap/preflight.rs", "modprobe"),
     ("node/src/bootstrap/preflight.rs", "swapoff"),
     ("node/src/system/slots/error.rs", "gpg"),
-    ("workstation/src/cluster_file/placement.rs", "virsh"),
-    ("workstation/src/connector/proxy.rs", "ssh -N -D"),
-    ("workstation/src/files.rs", "chmod"),
-    ("workstation/src/help/shell.rs", "man"),
-    ("workstation/src/up/", "modprobe"),
-    ("workstation/src/up/", "sysctl"),
+    ("workstation/src/project/cluster_file/placement.rs", "virsh"),
+    ("workstation/src/client/connector/proxy.rs", "ssh -N -D"),
+    ("workstation/src/project/files.rs", "chmod"),
+    ("workstation/src/commands/man.rs", "man"),
+    ("workstation/src/local/", "modprobe"),
+    ("workstation/src/local/", "sysctl"),
     ("workstation/src/upgrade/source.rs", "sha256sum"),
     // Causes and progress messages that quote a command that Kindling itself runs.
     ("node/src/bootstrap/steps/join.rs", "kubeadm join"),
@@ -68,13 +68,13 @@ const EXEMPTIONS: &[(&str, &str)] = &[
     ("node/src/reset/", "kubeadm reset"),
     ("node/src/system/certificates/renewal.rs", "kubeadm certs renew"),
     ("node/src/system/kubeadm_upgrade.rs", "kubeadm upgrade"),
-    ("workstation/src/up/", "qemu-system-x86_64 --version"),
-    ("workstation/src/up/", "setsid"),
+    ("workstation/src/local/", "qemu-system-x86_64 --version"),
+    ("workstation/src/local/", "setsid"),
     // Parts of the errors of released agents.
-    ("workstation/src/upgrade/missing_tools.rs", "etcd"),
-    ("workstation/src/upgrade/missing_tools.rs", " cannot be started"),
+    ("workstation/src/client/rollout/missing_tools.rs", "etcd"),
+    ("workstation/src/client/rollout/missing_tools.rs", " cannot be started"),
     // The language of a Markdown code block.
-    ("workstation/src/help/markdown.rs", "toml"),
+    ("workstation/src/reference/markdown.rs", "toml"),
     // A usage error that appears only in a node's shell.
     ("node/src/system/slots/error.rs", "kindling-slot run"),
 ];

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
-use workstation::secrets::new;
+use workstation::project::new;
 
 use super::{documents, lines, shell};
 use crate::json::root;

@@ -6,8 +6,9 @@ use std::process::Command;
 
 use crate::support::*;
 use model::role::types::Secret;
-use workstation::secrets::{Secrets, new};
-use workstation::seeds;
+use workstation::project::new;
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds;
 
 const REGISTRY: &str = "pa\"ss\\w'rd+1";
 

@@ -6,9 +6,9 @@ use crate::support::cluster_file;
 use crate::support::*;
 use model::config::network::NodeNetwork;
 use model::role::types::RoleName;
-use workstation::cluster_file::Cluster;
-use workstation::secrets::new;
-use workstation::seeds;
+use workstation::project::cluster_file::Cluster;
+use workstation::project::new;
+use workstation::project::seeds;
 
 const CLOUD_INIT: &str = "cloud-init";
 
@@ -163,6 +163,6 @@ fn whatever_the_cluster_file_takes_cloud_init_reads_as_text() {
     assert!(good, "{text}");
 }
 
-fn real_with_harbor() -> workstation::secrets::Secrets {
-    workstation::secrets::Secrets { registries: dummies().registries, ..REAL.clone() }
+fn real_with_harbor() -> workstation::project::secrets::Secrets {
+    workstation::project::secrets::Secrets { registries: dummies().registries, ..REAL.clone() }
 }

@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use crate::support::{NOW, REAL, Scratch, assert_golden, bless, cluster_file, data, dummies, forms};
 use model::role::{NodeSpec, RoleFile};
 use model::text::input::Source;
-use workstation::cluster_file::{self, Cluster};
-use workstation::secrets::{Secrets, new, recover};
-use workstation::seeds::hypervisor::{self, Target};
-use workstation::seeds::{self, role_file};
+use workstation::project::cluster_file::{self, Cluster};
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds::hypervisor::{self, Target};
+use workstation::project::seeds::{self, role_file};
+use workstation::project::{new, recover};
 
 const BASE: &str =
     "version = 1\nname = 'c'\nkubernetes = 'v1.37.2'\nendpoint = { by = 'stacked', vip = '10.0.0.10' }
@@ -117,7 +118,7 @@ fn every_new_cluster_is_hardened_and_each_part_can_be_turned_off() {
         let cluster = cluster_file::load(&new::create(&scratch.0, Some(example), NOW).unwrap()[0]).unwrap().0;
         assert!(cluster.setup.encryption.encrypts && cluster.host.kubelet_certificates, "{example}");
     }
-    let keys = workstation::help::keys()
+    let keys = workstation::reference::keys()
         .into_iter()
         .filter(|key| key.parent() == "security" && key.kind.to_string() == "true or false");
     let off: String = keys

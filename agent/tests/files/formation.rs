@@ -6,7 +6,7 @@ use crate::support::assert_golden;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use workstation::formation::{Align, Document, HoldEnd, Outcome, Shape, page, read, svg};
+use workstation::report::{Align, Document, HoldEnd, Outcome, Shape, page, read, svg};
 
 fn folder(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/formation").join(name)
@@ -55,10 +55,10 @@ fn the_steps_of_a_formation_follow_each_other_and_their_waits_lie_in_them() {
 #[test]
 fn what_was_printed_as_json_draws_the_same_picture() {
     let document = recorded("vip", Align::Clock);
-    let path = std::env::temp_dir().join(format!("kindling-report-{}.json", std::process::id()));
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let path = temporary.path().join("file");
     fs::write(&path, serde_json::to_string_pretty(&document).expect("JSON")).expect("a file");
     let again = read(std::slice::from_ref(&path), None, Align::Clock);
-    fs::remove_file(&path).expect("it was there");
     assert_eq!(svg(&again.expect("it is a document"), Shape::Wide), svg(&document, Shape::Wide));
 }
 

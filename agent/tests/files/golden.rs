@@ -11,7 +11,7 @@ use model::role::NodeSpec;
 use model::text::input::Source;
 use node::bootstrap::assumed_facts::assumed;
 use node::bootstrap::plan::plan;
-use workstation::seeds;
+use workstation::project::seeds;
 
 /// Steps, commands, and files with their content.
 fn plan_of(role_file: &str) -> String {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use crate::support::Scratch;
-use workstation::secrets::new;
+use workstation::project::new;
 
 fn kindling(folder: &Path, args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_kindling")).args(args).current_dir(folder).output().unwrap()

@@ -8,10 +8,10 @@ use crate::support::*;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use model::error::Diagnostic;
-use workstation::cluster_file::Cluster;
-use workstation::secrets::Secrets;
-use workstation::seeds;
-use workstation::seeds::hypervisor::{self, Target};
+use workstation::project::cluster_file::Cluster;
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds;
+use workstation::project::seeds::hypervisor::{self, Target};
 
 const VSPHERE: &str = r#"
 [vsphere]
@@ -31,7 +31,7 @@ const LIBVIRT: &str =
 
 /// The lecture with a table more.
 fn lecture(table: &str) -> Cluster {
-    let text = workstation::secrets::new::EXAMPLES[1].1;
+    let text = workstation::project::new::EXAMPLES[1].1;
     cluster(&text.replace("[nodes]", &format!("{}[nodes]", table.trim_start())))
 }
 

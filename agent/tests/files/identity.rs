@@ -17,7 +17,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection};
 use time::{Duration, OffsetDateTime};
-use workstation::secrets::Secrets;
+use workstation::project::secrets::Secrets;
 
 static OLD: LazyLock<Secrets> = LazyLock::new(generate);
 static NEW: LazyLock<Secrets> = LazyLock::new(generate);

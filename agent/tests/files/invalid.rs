@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use model::text::input::{Severity, Source};
-use workstation::cluster_file::Cluster;
+use workstation::project::cluster_file::Cluster;
 
 fn fixtures() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/cluster/invalid");

@@ -198,8 +198,8 @@ fn knows_every_key(program: &Path) {
         let all = [false, true].into_iter().flat_map(|c| kubeadm(&spec, c).into_iter().map(move |f| (c, f)));
         for (container, (name, text)) in all.chain(kubeadm_emulated(&spec).into_iter().map(|f| (false, f))) {
             let kubernetes = spec.kubernetes().unwrap();
-            let scratch = std::env::temp_dir();
-            let path = scratch.join(format!("kindling-{}-{case}-{name}", std::process::id()));
+            let scratch = tempfile::tempdir().unwrap();
+            let path = scratch.path().join(name);
             let discovery = path.with_extension("conf");
             fs::write(&discovery, render::discovery_kubeconfig(&spec, &kubernetes.token)).unwrap();
             // kubeadm refuses another minor version than its own, and looks for the file.
@@ -213,8 +213,6 @@ fn knows_every_key(program: &Path) {
                 .arg(&path)
                 .output()
                 .unwrap();
-            fs::remove_file(&discovery).unwrap();
-            fs::remove_file(&path).unwrap();
             let errors = String::from_utf8_lossy(&output.stderr);
             let what = format!("{case}/{name} (container: {container}): {errors}");
             assert!(output.status.success(), "{what}");

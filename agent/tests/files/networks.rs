@@ -7,9 +7,9 @@ use crate::support::{bless, cluster, cluster_file, data, dummies};
 use model::config::network::NodeNetwork;
 use model::role::{NodeSpec, RoleFile};
 use model::text::input::Source;
-use workstation::cluster_file::Cluster;
-use workstation::seeds::hypervisor::{self, Target};
-use workstation::seeds::{node_config, role_file, seed_of};
+use workstation::project::cluster_file::Cluster;
+use workstation::project::seeds::hypervisor::{self, Target};
+use workstation::project::seeds::{node_config, role_file, seed_of};
 
 fn errors(text: &str) -> String {
     Cluster::parse(Source::new("cluster.toml", text)).err().map(|it| it.to_string()).unwrap_or_default()

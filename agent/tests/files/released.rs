@@ -14,10 +14,10 @@ use model::role::{NodeSpec, RoleFile};
 use model::text::input::{Problem, Severity, Source};
 use serde_json::Value;
 use time::OffsetDateTime;
-use workstation::cluster_file::Cluster;
-use workstation::secrets::sealed::SecretsFile;
-use workstation::secrets::{Expired, Secrets};
-use workstation::seeds;
+use workstation::project::cluster_file::Cluster;
+use workstation::project::secrets::sealed::SecretsFile;
+use workstation::project::secrets::{Expired, Secrets};
+use workstation::project::seeds;
 
 use crate::json::root;
 use crate::support::{Scratch, cluster, here};

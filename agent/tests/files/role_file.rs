@@ -5,9 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use model::text::input::Source;
-use workstation::cluster_file::Cluster;
-use workstation::secrets::Secrets;
-use workstation::seeds;
+use workstation::project::cluster_file::Cluster;
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds;
 
 const CLUSTER: &str = include_str!("../../../examples/demo.toml");
 

@@ -11,10 +11,10 @@ use model::role::types::*;
 use model::role::{RoleFile, S3};
 use model::text::input::{Report, Source};
 use serde_json::Value;
-use workstation::cluster_file::Cluster;
-use workstation::help::{self, schema};
-use workstation::secrets::new;
-use workstation::seeds;
+use workstation::project::cluster_file::Cluster;
+use workstation::project::cluster_file::schema;
+use workstation::project::new;
+use workstation::project::seeds;
 
 fn pretty(value: &Value) -> String {
     format!("{}\n", serde_json::to_string_pretty(value).unwrap())
@@ -24,8 +24,11 @@ fn pretty(value: &Value) -> String {
 fn the_committed_copies_are_those_of_the_types() {
     assert_golden(&root().join("docs/schema/cluster.json"), &pretty(&schema::cluster()));
     assert_golden(&root().join("docs/schema/role.json"), &pretty(&schema::role()));
-    assert_golden(&root().join("docs/cluster-file.md"), &help::reference());
-    assert_golden(&root().join("agent/workstation/src/secrets/template.toml"), &template());
+    assert_golden(
+        &root().join("docs/cluster-file.md"),
+        &workstation::reference::markdown::reference(&workstation::reference::keys()),
+    );
+    assert_golden(&root().join("agent/workstation/src/project/cluster_file/template.toml"), &template());
 }
 
 fn files(folder: PathBuf, ending: &str) -> Vec<(String, String)> {
@@ -313,7 +316,7 @@ fn the_defaults_that_are_told_are_those_that_are_taken() {
 /// The documentation of a key says what the key is, whether it must be there, and how it is written.
 #[test]
 fn every_key_is_told_whole() {
-    let keys = help::keys();
+    let keys = workstation::reference::keys();
     assert!(keys.len() >= 40);
     for key in &keys {
         assert!(key.description.ends_with('.'), "{} has no description", key.key);
@@ -354,7 +357,7 @@ fn every_key_of_both_schemas_has_a_description() {
 
 #[test]
 fn the_examples_of_the_keys_are_right() {
-    for key in help::keys() {
+    for key in workstation::reference::keys() {
         let Some(example) = key.example else { continue };
         let mut whole = to_json(WHOLE);
         // Lists are merged entry by entry, and the entries of these lists have keys that exclude each other.

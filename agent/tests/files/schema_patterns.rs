@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::json::validate;
 use model::role::types::*;
-use workstation::help::schema;
+use workstation::project::cluster_file::schema;
 
 /// Texts of a type: those that it takes, those that neither it nor its pattern takes, and those that only arithmetic refuses.
 struct Samples {

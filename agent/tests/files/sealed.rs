@@ -140,13 +140,19 @@ fn a_binary_file_is_read_as_well() {
     let bytes = age::encrypt(&recipient, REAL.to_toml().expose().as_bytes()).unwrap();
     let path = scratch.path("secrets.toml.age");
     fs::write(&path, &bytes).unwrap();
-    let from =
-        workstation::secrets::sealed::SecretsFile::new(&scratch.path("secrets.toml"), Some(key.file.clone()));
-    let read =
-        workstation::secrets::Secrets::load_with(&from, None, NOW, workstation::secrets::Expired::Refused);
+    let from = workstation::project::secrets::sealed::SecretsFile::new(
+        &scratch.path("secrets.toml"),
+        Some(key.file.clone()),
+    );
+    let read = workstation::project::secrets::Secrets::load_with(
+        &from,
+        None,
+        NOW,
+        workstation::project::secrets::Expired::Refused,
+    );
     assert_eq!(read.unwrap_or_else(|r| panic!("{r}")).0.token, REAL.token);
     // The file's recipients are unknown, so it is not written anew.
-    let error = workstation::secrets::new::rotate(&from, NOW, false).unwrap_err().to_string();
+    let error = workstation::project::secrets::change::rotate(&from, NOW, false).unwrap_err().cause();
     assert!(error.contains("nothing was changed"), "{error}");
     assert_eq!(fs::read(&path).unwrap(), bytes);
 }

@@ -7,9 +7,11 @@ use crate::support::*;
 use model::error::Diagnostic;
 use model::text::input::{Report, Source};
 use time::Duration;
-use workstation::cluster_file::Cluster;
-use workstation::secrets::sealed::SecretsFile;
-use workstation::secrets::{Secrets, new};
+use workstation::project::cluster_file::Cluster;
+use workstation::project::new;
+use workstation::project::secrets::Secrets;
+use workstation::project::secrets::change;
+use workstation::project::secrets::sealed::SecretsFile;
 
 fn parse(text: &str, cluster: Option<&Cluster>) -> Result<(Secrets, Report), Report> {
     Secrets::parse(Source::new("secrets.toml", text), cluster, NOW)
@@ -215,7 +217,7 @@ fn new_writes_its_files_and_overwrites_none() {
         let mode = fs::metadata(folder.join("secrets.toml")).unwrap().permissions().mode();
         assert_eq!(mode & 0o7777, 0o600);
         let (cluster, report) =
-            workstation::cluster_file::load(&written[0]).unwrap_or_else(|r| panic!("{r}"));
+            workstation::project::cluster_file::load(&written[0]).unwrap_or_else(|r| panic!("{r}"));
         assert!(report.problems.is_empty(), "{report}");
         Secrets::load(&written[1], Some(&cluster), NOW).unwrap_or_else(|r| panic!("{r}"));
     }
@@ -248,7 +250,7 @@ fn renewing_replaces_what_ends_and_nothing_else() {
     let later = NOW + Duration::days(400);
     let report = Secrets::load(&path, Some(&cluster), later).unwrap_err().to_string();
     assert!(report.contains("the bootstrap token expired"), "{report}");
-    new::renew(&SecretsFile::new(&path, None), later, false).unwrap();
+    change::renew(&SecretsFile::new(&path, None), later, false).unwrap();
     let (renewed, report) = Secrets::load(&path, Some(&cluster), later).unwrap_or_else(|r| panic!("{r}"));
     assert!(report.problems.is_empty(), "{report}");
     assert_ne!(renewed.token, old.token);
@@ -264,7 +266,7 @@ fn rotating_replaces_the_passwords_too_and_keeps_the_cluster() {
     new::create(&scratch.path("c"), None, NOW).unwrap();
     let path = scratch.path("c/secrets.toml");
     let (old, _) = Secrets::load(&path, None, NOW).unwrap();
-    new::rotate(&SecretsFile::new(&path, None), NOW, false).unwrap();
+    change::rotate(&SecretsFile::new(&path, None), NOW, false).unwrap();
     let (new, _) = Secrets::load(&path, None, NOW).unwrap();
     assert_ne!(new.token, old.token);
     assert_ne!(new.vrrp_password, old.vrrp_password);
@@ -308,7 +310,7 @@ fn a_file_that_is_not_there_or_empty_or_not_text_is_told() {
         }
         for report in [
             Secrets::load(&path, None, NOW).unwrap_err(),
-            workstation::cluster_file::load(&path).unwrap_err(),
+            workstation::project::cluster_file::load(&path).unwrap_err(),
         ] {
             let problems: Vec<_> = report.problems.iter().map(|p| p.message.as_str()).collect();
             assert_eq!(problems, [message], "{name}");

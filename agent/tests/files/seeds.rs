@@ -13,12 +13,12 @@ use model::error::Diagnostic;
 use model::role::NodeSpec;
 use model::role::types::*;
 use model::text::input::Source;
-use workstation::cluster_file::Cluster;
-use workstation::secrets::Secrets;
-use workstation::secrets::kubeconfig::kubeconfig;
-use workstation::secrets::new;
-use workstation::seeds;
-use workstation::seeds::seed::Seed;
+use workstation::project::cluster_file::Cluster;
+use workstation::project::new;
+use workstation::project::secrets::Secrets;
+use workstation::project::secrets::kubeconfig::kubeconfig;
+use workstation::project::seeds;
+use workstation::project::seeds::seed::Seed;
 
 fn seed(cluster: &Cluster, node: &str) -> Seed {
     let node = cluster.node(node).unwrap();

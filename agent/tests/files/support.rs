@@ -8,7 +8,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -18,8 +17,9 @@ use model::text::input::Source;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ED25519};
 use time::OffsetDateTime;
 use time::macros::datetime;
-use workstation::cluster_file::Cluster;
-use workstation::secrets::{Secrets, new};
+use workstation::project::cluster_file::Cluster;
+use workstation::project::new;
+use workstation::project::secrets::Secrets;
 
 /// The clock of the tests.
 pub const NOW: OffsetDateTime = datetime!(2026-01-31 12:00 UTC);
@@ -100,15 +100,15 @@ pub fn cluster(text: &str) -> Cluster {
 }
 
 /// A folder of its own, removed at the end.
-pub struct Scratch(pub PathBuf);
+pub struct Scratch(
+    pub PathBuf,
+    #[expect(dead_code, reason = "removes the directory when dropped")] tempfile::TempDir,
+);
 
 impl Scratch {
     pub fn new() -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let name = format!("kindling-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
-        let path = std::env::temp_dir().join(name);
-        fs::create_dir_all(&path).unwrap();
-        Self(path)
+        let directory = tempfile::tempdir().unwrap();
+        Self(directory.path().to_owned(), directory)
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -118,12 +118,6 @@ impl Scratch {
     pub fn write(&self, name: &str, text: &str) -> PathBuf {
         fs::write(self.path(name), text).unwrap();
         self.path(name)
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 

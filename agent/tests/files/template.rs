@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use workstation::help::{self, Key, Kind};
+use workstation::reference::{Key, Kind};
 
 const HEAD: &str = "\
 # This file describes one cluster and contains no secrets. A commented-out key (`#key = value`) shows its default value, or
@@ -25,11 +25,11 @@ w1  = { role = \"worker\", address = \"10.0.0.21/24\" }
 /// Keys that a cluster can do without, and this one has.
 const CHOSEN: [&str; 4] = ["security.profile", "endpoint.host", "endpoint.vip", "network.dns"];
 
-/// The text of agent/workstation/src/secrets/template.toml.
+/// The text of agent/workstation/src/project/cluster_file/template.toml.
 pub fn template() -> String {
     let mut text = HEAD.to_owned();
     let mut is_in_use = true;
-    for key in help::keys() {
+    for key in workstation::reference::keys() {
         let is_entry = key.key.starts_with("nodes.*");
         if key.key == "nodes.*" {
             text.push_str(NODES);

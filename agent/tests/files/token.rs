@@ -16,7 +16,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
 use time::{Duration, OffsetDateTime};
-use workstation::secrets::Secrets;
+use workstation::project::secrets::Secrets;
 
 /// The TLS of an API server that wants a client's certificate.
 pub fn tls(ca: &Pair) -> Arc<ServerConfig> {

@@ -8,7 +8,7 @@ use crate::tries::alone;
 use crate::world::{BALANCED, Certificate, World};
 use host::kube::Kube;
 use model::text::input::Source;
-use workstation::cluster_file::Cluster;
+use workstation::project::cluster_file::Cluster;
 
 const LATER: &str = "api3 = { role = \"control-plane\", address = \"10.77.0.13/24\" }\n";
 

@@ -20,8 +20,8 @@ use model::role::types::ProxyKind;
 use model::text::input::Source;
 use nix::sys::signal::Signal;
 use rcgen::{CertificateParams, Issuer, KeyPair};
-use workstation::cluster_file::Cluster;
-use workstation::secrets::Secrets;
+use workstation::project::cluster_file::Cluster;
+use workstation::project::secrets::Secrets;
 
 /// Real keys take their time: once is enough for all tests.
 static SECRETS: LazyLock<Secrets> =
@@ -141,7 +141,7 @@ impl World {
 
     pub fn spec(&self, name: &str) -> NodeSpec {
         let node = self.cluster.node(name).unwrap();
-        let role = workstation::seeds::role_file(&self.cluster, &self.secrets, node).to_toml();
+        let role = workstation::project::seeds::role_file(&self.cluster, &self.secrets, node).to_toml();
         NodeSpec::parse(Source::new("role.toml", role)).unwrap_or_else(|report| panic!("{report}")).0
     }
 

@@ -1,34 +1,31 @@
-//! What an operator runs: a *cluster file* and *secrets* become a *seed* for every node; `up` runs them on this
-//! machine, `survey` checks a cluster that is up, `formation` draws how it came up.
+//! The commands that an operator runs on a workstation.
+//!
+//! | layer | modules | job |
+//! |---|---|---|
+//! | commands | [`commands`] | flags, prompts and results, with one module for each command |
+//! | features | [`apply`], [`upgrade`], [`status`] and their siblings | the work of the commands; none imports another |
+//! | client | [`client`] | the connections to a cluster: Kubernetes, the node API and rollouts |
+//! | project | [`project`] | the files in the cluster directory |
+//! | console | [`console`] | progress and warnings |
+//!
+//! A module imports only from lower layers, which `tools/house --check` enforces.
 
 #[macro_use]
 extern crate model;
 
-pub mod access;
-mod admin_key;
 pub mod apply;
-pub mod cli;
-pub mod cluster_file;
-pub mod connector;
-pub mod directory;
-pub mod doctor;
-pub mod endpoint;
-pub mod files;
-pub mod flags;
-pub mod formation;
-pub mod help;
+pub mod client;
+pub mod commands;
+pub mod console;
 pub mod image;
-pub mod ledger;
-pub mod nodes;
+pub mod lifecycle;
+pub mod local;
 pub mod operators;
-mod prompt;
-pub mod remote;
+pub mod project;
+pub mod reference;
+pub mod report;
 pub mod restore;
-pub mod secrets;
-pub mod seeds;
 pub mod snapshot;
+pub mod status;
 pub mod support;
-pub mod survey;
-pub mod token;
-pub mod up;
 pub mod upgrade;

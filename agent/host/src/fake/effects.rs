@@ -44,7 +44,7 @@ impl Host for Fake {
             .flatten()
             .ok_or_else(|| StepError::transient(format!("cannot download {url}: 404"), ""))?;
         crate::download::fits(url, content.len() as u64, room)?;
-        crate::download::check(url, digest, &crate::download::sha256(&content))?;
+        crate::download::check(url, digest, &model::digest::sha256(&content))?;
         self.write(to, &content, 0o644).map_err(|error| StepError::file("write", to, &error))
     }
 

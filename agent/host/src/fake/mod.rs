@@ -23,6 +23,7 @@ mod objects;
 mod outcome;
 mod pods;
 mod programs;
+mod requests;
 mod snapshots;
 mod upgrade;
 

@@ -31,7 +31,8 @@ fn upload(size: u64, responses: &[(u16, &'static str)]) -> (Result<(), StepError
                 .unwrap();
         }
     });
-    let path = std::env::temp_dir().join(format!("kindling-s3-{}-{}", std::process::id(), address.port()));
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let path = temporary.path().join("file");
     File::create(&path).unwrap().set_len(size).unwrap();
     let to = S3 {
         endpoint: format!("http://{address}"),
@@ -42,7 +43,6 @@ fn upload(size: u64, responses: &[(u16, &'static str)]) -> (Result<(), StepError
         secret_key: Some(Secret::new("d")),
     };
     let result = put(&to, "etcd.db", &path);
-    std::fs::remove_file(path).unwrap();
     (result, seen.try_iter().collect::<Vec<_>>().join(" "))
 }
 

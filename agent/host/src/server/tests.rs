@@ -5,7 +5,6 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, SocketAddrV4, TcpListener, TcpStream};
 use std::os::fd::AsRawFd;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, RwLock};
 use std::thread::sleep;
@@ -79,24 +78,18 @@ fn assert_response(stream: &TcpStream, status: u16, body: &str) {
 }
 
 /// A sparse file of [`FILE_BYTES`].
-struct LargeFile(PathBuf);
+struct LargeFile(tempfile::NamedTempFile);
 
 impl LargeFile {
-    fn new(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("kindling-server-{name}-{}", std::process::id()));
-        File::create(&path).and_then(|file| file.set_len(FILE_BYTES)).expect("a file");
-        Self(path)
+    fn new() -> Self {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        file.as_file().set_len(FILE_BYTES).expect("a sparse file");
+        Self(file)
     }
 
     fn serve(&self, options: Options) -> SocketAddr {
-        let path = self.0.clone();
+        let path = self.0.path().to_owned();
         serve(options, move |_| File::open(&path).map(Response::file))
-    }
-}
-
-impl Drop for LargeFile {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0);
     }
 }
 
@@ -215,7 +208,7 @@ fn connections_over_the_limit_do_not_close_a_peer() {
 
 #[test]
 fn download_times_out_only_if_it_stalls() {
-    let file = LargeFile::new("idle");
+    let file = LargeFile::new();
     let address = file.serve(Options { timeout: SHORT_TIMEOUT, ..options() });
     let (stalled, slow) = (start_download(address), start_download(address));
     for _ in 0..16 {
@@ -227,7 +220,7 @@ fn download_times_out_only_if_it_stalls() {
 
 #[test]
 fn connection_over_the_limit_does_not_abort_a_download() {
-    let file = LargeFile::new("limit");
+    let file = LargeFile::new();
     let address = file.serve(Options { max_connections: 1, ..options() });
     let download = start_download(address);
     assert_eq!(receive(&send(address, GET)), "");
@@ -236,7 +229,7 @@ fn connection_over_the_limit_does_not_abort_a_download() {
 
 #[test]
 fn truncated_file_closes_the_connection_early() {
-    let file = LargeFile::new("truncated");
+    let file = LargeFile::new();
     let download = start_download(file.serve(options()));
     File::create(&file.0).expect("the file is truncated");
     assert!(count_bytes(&download) < FILE_BYTES);

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::history::{Kind, Origin, Outcome};
 use super::{Ledger, OperatorRecord};
+use crate::digest::sha256;
 use crate::node_api::Id;
-use crate::role::types::sha256;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Summary {

@@ -8,7 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::types::{Secret, sha256};
+use super::types::Secret;
+use crate::digest::sha256;
 use crate::file_spec::FileSpec;
 use crate::paths::ENCRYPTION_CONFIG;
 use crate::pki::PkiError;

@@ -11,7 +11,8 @@ use flate2::write::GzEncoder;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::types::{FileName, Secret, sha256};
+use super::types::{FileName, Secret};
+use crate::digest::sha256;
 
 /// The size limit of one manifest.
 pub const MAX_MANIFEST_BYTES: u64 = 16 << 20;

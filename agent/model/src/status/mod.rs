@@ -325,3 +325,14 @@ impl fmt::Display for Status {
         Ok(())
     }
 }
+
+/// What `kindling up` has recorded of one local node.
+pub struct LocalRecord {
+    pub name: String,
+    pub role: String,
+    /// When the node was last powered on, in seconds since the epoch.
+    pub powered_on: Option<f64>,
+    pub console: std::path::PathBuf,
+    /// The agent's own record, if this host can read the node's disk.
+    pub status: Option<Status>,
+}

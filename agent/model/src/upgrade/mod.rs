@@ -12,6 +12,7 @@
 mod assignment;
 mod next;
 mod node_state;
+mod node_status;
 mod transition;
 mod work;
 mod work_steps;
@@ -21,13 +22,13 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::change::Outage;
 use crate::role::types::{KubernetesVersion, RoleName};
 use crate::window::Window;
 
 pub use assignment::{Assignment, Baseline, Task};
 pub use next::{Action, Next, before_stop, left_behind, next};
 pub use node_state::NodeState;
+pub use node_status::NodeStatus;
 pub use transition::{Command, State, Transition};
 pub use work::{CLUSTER_STEP, FollowUp, Target, Targets, Work};
 
@@ -205,123 +206,6 @@ pub struct Report {
     /// The error that stopped this node's upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
-}
-
-/// The upgrade status of one node, read from its Node object. A load balancer or external etcd node has no Node object,
-/// and reports its status directly to the upgrade coordinator.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeStatus {
-    pub name: String,
-    pub role: RoleName,
-    /// Whether the Node is Ready. A host without a Node object is ready if its Kindling agent reports that the host's
-    /// services are running.
-    pub ready: bool,
-    /// Whether this host is known to own the VIP.
-    #[serde(default)]
-    pub has_vip: bool,
-    /// The Node's `topology.kubernetes.io/zone` label.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub zone: Option<String>,
-    /// The version of the image that the node runs; `None` if unknown.
-    pub image: Option<String>,
-    /// When the node joined the cluster, in seconds since the epoch; 0 if unknown.
-    #[serde(default)]
-    pub since: u64,
-    #[serde(rename = "turn")]
-    pub assignment: Option<Assignment>,
-    pub report: Option<Report>,
-    /// Whether the coordinator has found the node's API server or etcd member failing. Set only during a rollback.
-    #[serde(skip)]
-    pub has_failing_server: bool,
-}
-
-impl NodeStatus {
-    /// Creates the initial status for a host that has no Node object and has not reported its progress yet.
-    pub fn unreported(name: &str, machine: &Machine) -> Self {
-        Self {
-            name: name.to_owned(),
-            role: machine.role,
-            ready: false,
-            has_vip: false,
-            zone: None,
-            image: None,
-            since: 0,
-            assignment: None,
-            report: None,
-            has_failing_server: false,
-        }
-    }
-
-    /// Whether the node has finished the plan's main task. For an upgrade, the node then runs the target image.
-    pub fn has_changed(&self, plan: &Plan) -> bool {
-        match plan.work {
-            Work::Upgrade => self.runs_target_image(plan),
-            work => !plan.includes(&self.name) || self.done(plan) >= work.last_step(),
-        }
-    }
-
-    /// Whether the node runs the upgrade plan's target image.
-    pub fn runs_target_image(&self, plan: &Plan) -> bool {
-        self.image.as_ref() == Some(&plan.image)
-    }
-
-    /// Returns the last step of the upgrade plan that the node has completed.
-    pub fn done(&self, plan: &Plan) -> Done {
-        self.report(plan).map_or(Done::Nothing, |report| report.done)
-    }
-
-    /// Returns the error that the node reported in the current upgrade attempt. Errors from before the operator last
-    /// resumed the upgrade are ignored.
-    pub fn failed(&self, upgrade_spec: &UpgradeSpec) -> Option<&str> {
-        self.report(&upgrade_spec.plan)
-            .filter(|report| report.attempt == upgrade_spec.attempt)?
-            .failed
-            .as_deref()
-    }
-
-    /// Whether the operator has excluded this node from the upgrade. Only a worker can be excluded.
-    pub fn is_skipped(&self, plan: &Plan) -> bool {
-        self.role == RoleName::Worker && plan.skip.contains(&self.name)
-    }
-
-    pub fn assignment(&self, plan: &Plan) -> Option<&Assignment> {
-        self.assignment.as_ref().filter(|assignment| assignment.plan == plan.id)
-    }
-
-    /// Whether the node failed its health checks after the upgrade, and runs its previous image again.
-    pub fn is_reverted(&self, plan: &Plan) -> bool {
-        plan.work.is_upgrade()
-            && self.assignment(plan).is_some_and(|it| it.task == Task::Revert)
-            && !self.runs_target_image(plan)
-    }
-
-    /// Whether this is a control plane node whose assigned task stops its API server.
-    pub fn stops_api_server(&self, plan: &Plan) -> bool {
-        let stops = |assignment: &Assignment| plan.outage(&self.name, assignment.task) != Outage::None;
-        self.role == RoleName::ControlPlane && self.assignment(plan).is_some_and(stops)
-    }
-
-    /// Whether the node's API server runs the target Kubernetes version. Always true for a node without an API server.
-    ///
-    /// In a downgrade, the running image proves nothing: kubeadm may have upgraded the API server of a node that never
-    /// left the old image.
-    pub fn has_new_api(&self, plan: &Plan) -> bool {
-        self.role != RoleName::ControlPlane
-            || !plan.work.is_upgrade()
-            || self.done(plan) >= Done::Kubeadm
-            || (self.runs_target_image(plan) && !plan.downgrades_kubernetes())
-    }
-
-    /// Whether the plan has nothing left to change on the node.
-    pub fn is_upgraded(&self, plan: &Plan) -> bool {
-        self.has_changed(plan) && self.has_new_api(plan)
-    }
-
-    /// Returns the node's last progress report if the report belongs to `plan`. The report may be from an earlier
-    /// attempt, before the operator last resumed the upgrade.
-    fn report(&self, plan: &Plan) -> Option<&Report> {
-        self.report.as_ref().filter(|report| report.plan == plan.id)
-    }
 }
 
 impl Plan {

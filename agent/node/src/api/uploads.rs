@@ -69,7 +69,7 @@ fn check_offset(path: &Path, offset: u64, remedy: &str) -> Result<(), StepError>
 
 fn write_part(path: &Path, offset: u64, bytes: &[u8]) -> Result<(), StepError> {
     let write = || {
-        DirBuilder::new().recursive(true).mode(0o700).create(host::atomic::folder_of(path))?;
+        DirBuilder::new().recursive(true).mode(0o700).create(host::atomic::directory_of(path))?;
         let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
         file.write_all_at(bytes, offset)?;
         // Sync each part, because etcd's own syncs would wait for a large backlog.

@@ -1,6 +1,6 @@
 //! Keeps this node's etcd member stopped, across reboots, while the cluster is restored on another node.
 
-use super::restore::EtcdTopology;
+use super::topology::EtcdTopology;
 use crate::system::systemd::{self, Action};
 use crate::system::{files, split_brain, status_record};
 use host::error::StepError;

@@ -14,3 +14,4 @@ pub mod previous_data;
 pub mod rejoin;
 pub mod restore;
 pub mod restored_upgrade;
+mod topology;

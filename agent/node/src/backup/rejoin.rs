@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use super::fence::{self, Fence};
 use super::post_restore::record_restore_handled;
-use super::restore::{EtcdTopology, rename};
+use super::restore::rename;
+use super::topology::EtcdTopology;
 use super::{encryption, pod_network};
 use crate::system::api::{api_error, retry_api};
 use crate::system::{control_planes, files, manifest, quorum};

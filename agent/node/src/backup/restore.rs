@@ -16,35 +16,32 @@ use std::time::Duration;
 
 use super::encryption::KeyPlan;
 use super::fence::{self, Fence};
+use super::pod_network;
 use super::post_restore::{reconcile_cluster, record_restore_handled};
-use super::{defragment, pod_network};
+use super::topology::EtcdTopology;
 use crate::system::api::{api_error, retry_api};
 use crate::system::disk_space::{MIN_FREE_PERCENT, Space};
 use crate::system::snapshots::list::{DATA, Metadata, record};
 use crate::system::snapshots::tools::{DATABASE_TIMEOUT, check, run_etcdutl};
-use crate::system::systemd::{self, Action};
-use crate::system::{control_planes, files, static_pods};
-use host::api::admin_client::{AdminClient, administrator};
+use crate::system::{control_planes, files};
+use host::api::admin_client::AdminClient;
 use host::api::control_planes as endpoints;
 use host::api::etcd::Etcd;
-use host::api::paths::{KUBE_SYSTEM, READYZ};
+use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
 use host::api::write::Writer;
 use host::error::StepError;
-use host::kube::{KubeError, Server};
+use host::kube::KubeError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, exists, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{
     ETCD_BEFORE, ETCD_BEFORE_REJOIN, ETCD_BEGUN, ETCD_MANIFEST, ETCD_MEMBER, FENCED, REJOINING, RESTORED,
-    RESTORING, unit,
+    RESTORING,
 };
-use model::ports::{API_SERVER, ETCD_PEER};
 use model::render::peer_url;
-use model::role::{ControlPlaneRole, EtcdRole, NodeSpec, Role};
+use model::role::NodeSpec;
 
-/// The timeout for starting or stopping the etcd systemd unit, and for stopping the kubelet unit.
-const UNIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// An assumed upper bound on the number of etcd revisions that a cluster creates per second.
 ///
 /// A restore bumps the revision to the Unix time multiplied by this rate. A later restore therefore always gets higher
@@ -204,91 +201,6 @@ impl Restore<'_> {
     }
 }
 
-/// How this node runs its etcd member.
-pub(super) enum EtcdTopology<'a> {
-    /// etcd runs as kubeadm's static pod on a control plane node.
-    Stacked(&'a ControlPlaneRole),
-    /// etcd runs as a systemd service on an external etcd node.
-    External(&'a EtcdRole),
-}
-
-impl<'a> EtcdTopology<'a> {
-    pub(super) fn of(spec: &'a NodeSpec) -> Result<Self, StepError> {
-        match &spec.role {
-            Role::ControlPlane(role) if role.etcd.is_none() => Ok(Self::Stacked(role)),
-            Role::Etcd(role) => Ok(Self::External(role)),
-            _ => Err(StepError::permanent(
-                format!("cannot restore: {} does not run an etcd member", spec.name),
-                "run the restore on a control plane node. If the cluster uses external etcd, run it on an etcd node instead",
-            )),
-        }
-    }
-
-    /// Returns the systemd unit that starts the member.
-    pub(super) fn unit(&self) -> &'static str {
-        match self {
-            Self::Stacked(_) => unit::KUBELET,
-            Self::External(_) => unit::ETCD,
-        }
-    }
-
-    /// Returns the ports to probe to see whether another etcd node is up.
-    fn ports(&self) -> &'static [u16] {
-        match self {
-            Self::Stacked(_) => &[ETCD_PEER, API_SERVER],
-            Self::External(_) => &[ETCD_PEER],
-        }
-    }
-
-    /// Stops this node's etcd member and disables the systemd unit that starts it (the kubelet, if etcd is stacked).
-    ///
-    /// Disabling the unit keeps etcd from starting if the node reboots during the restore.
-    pub(super) fn stop(&self, host: &dyn Host) -> Result<(), StepError> {
-        host.run(&systemd::command(Action::DisableAndStop, self.unit()).timeout(UNIT_TIMEOUT))?;
-        match self {
-            Self::Stacked(_) => static_pods::stop_control_plane(host),
-            Self::External(_) => Ok(()),
-        }
-    }
-
-    /// Starts this node's etcd member and waits until it responds. With stacked etcd, waits until the API server is
-    /// ready.
-    fn start(
-        &self,
-        host: &dyn Host,
-        spec: &NodeSpec,
-        waiting: &mut dyn FnMut(&str),
-    ) -> Result<(), StepError> {
-        match self {
-            Self::Stacked(role) => {
-                host.run(&systemd::command(Action::EnableAndStart, unit::KUBELET))?;
-                let remedy = "run `kindling node status NODE` to see why etcd does not start. After fixing the cause, run `kindling node restart kindling NODE` to resume the restore";
-                wait_for_etcd(host, spec, &Etcd::of_control_plane(host, role)?, waiting, remedy)?;
-                wait_for_api_server(host, spec, role, waiting)
-            }
-            Self::External(role) => {
-                host.run(&Command::new("chown", ["-R", "etcd:etcd", ETCD_MEMBER]))?;
-                host.run(&systemd::command(Action::EnableAndStart, unit::ETCD).timeout(UNIT_TIMEOUT))?;
-                let remedy = "run `kindling node logs NODE --unit etcd` to see why etcd does not start. After fixing the cause, run `kindling node restart kindling NODE` to resume the restore";
-                wait_for_etcd(host, spec, &Etcd::new(host, &role.authority())?, waiting, remedy)
-            }
-        }
-    }
-}
-
-/// Waits until the restored etcd member responds. Then clears the NOSPACE alarm, which a snapshot includes.
-fn wait_for_etcd(
-    host: &dyn Host,
-    spec: &NodeSpec,
-    etcd: &Etcd<'_>,
-    waiting: &mut dyn FnMut(&str),
-    remedy: &str,
-) -> Result<(), StepError> {
-    let responds = || Attempt::from(etcd.answers(spec.address()));
-    wait(host, RetryPolicy::seconds(spec.deadlines.ready), waiting, responds, remedy)?;
-    defragment::clear_nospace(host, etcd, spec.address(), waiting).map(drop)
-}
-
 /// Fails if any other node that runs etcd is still up. That node's etcd member would keep the old cluster running
 /// alongside the restored cluster.
 fn check_others_are_off(
@@ -364,23 +276,6 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
     files::remove(host, RESTORED)?;
     files::remove(host, RESTORING)?;
     Ok(true)
-}
-
-fn wait_for_api_server(
-    host: &dyn Host,
-    spec: &NodeSpec,
-    role: &ControlPlaneRole,
-    waiting: &mut dyn FnMut(&str),
-) -> Result<(), StepError> {
-    let credentials = administrator(host, spec, role)?;
-    let server = Server::at(&spec.ca, spec.address(), API_SERVER);
-    wait(
-        host,
-        RetryPolicy::seconds(spec.deadlines.ready),
-        waiting,
-        || Attempt::from(host.get(&server, &credentials, READYZ, Duration::from_secs(5)).map(|_| ())),
-        "run `kindling node status NODE` to see why the API server or etcd does not start. After fixing the cause, run `kindling node restart kindling NODE` to resume the restore",
-    )
 }
 
 /// Removes the other control plane nodes from the restored cluster, because they rejoin as new nodes. A fenced node

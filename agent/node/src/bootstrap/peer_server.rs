@@ -171,7 +171,7 @@ mod tests {
     use std::io::{Read, Write};
     use std::net::{SocketAddr, TcpStream};
     use std::sync::LazyLock;
-    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
     use std::time::Instant;
 
     use super::*;
@@ -191,9 +191,7 @@ mod tests {
     });
 
     fn start_server(traces: Vec<PathBuf>) -> (Arc<PeerServer>, SocketAddr) {
-        static SERVERS: AtomicUsize = AtomicUsize::new(0);
-        let directory =
-            format!("kindling-peer-server-{}-{}", std::process::id(), SERVERS.fetch_add(1, Relaxed));
+        let directory = tempfile::tempdir().expect("a temporary directory");
         let server = Arc::new(PeerServer {
             authority: AUTHORITY.clone(),
             clients: AUTHORITY.certificate.clone(),
@@ -201,7 +199,7 @@ mod tests {
             address: Ipv4Addr::LOCALHOST,
             traces,
             joins: false,
-            votes: Mutex::new(std::env::temp_dir().join(directory).join("votes.json")),
+            votes: Mutex::new(directory.path().join("votes.json")),
             may_form: BTreeSet::new(),
             tls: Mutex::default(),
         });

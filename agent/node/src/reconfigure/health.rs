@@ -24,11 +24,12 @@ use host::kube::Server;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Command, Host};
 use model::config::change::Outage;
+use model::digest::sha256;
 use model::paths::{ENCRYPTION_CONFIG, NETWORK_FILES, unit};
 use model::ports::{API_SERVER, KUBELET};
 use model::role::NodeSpec;
 use model::role::components::Component;
-use model::role::types::{RuntimeName, sha256};
+use model::role::types::RuntimeName;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const METRICS_TIMEOUT: Duration = Duration::from_secs(20);

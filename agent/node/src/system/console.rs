@@ -164,8 +164,9 @@ mod tests {
 
     /// Prints one line in a temporary root directory that contains `files`. Returns what the console and the
     /// screen received.
-    fn printed(case: &str, files: &[(&str, &str)]) -> [Option<String>; 2] {
-        let root = std::env::temp_dir().join(format!("kindling-console-{}-{case}", std::process::id()));
+    fn printed(files: &[(&str, &str)]) -> [Option<String>; 2] {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let root = temporary.path().to_owned();
         for (path, text) in files {
             let path = root.join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -173,7 +174,6 @@ mod tests {
         }
         print_below(&root, LINE);
         let received = ["dev/console", "dev/tty0"].map(|device| fs::read_to_string(root.join(device)).ok());
-        fs::remove_dir_all(root).unwrap();
         received
     }
 
@@ -186,7 +186,7 @@ mod tests {
             ("screen", "tty0\n", ""),
             ("screen-last", "ttyS0 tty1\n", ""),
         ] {
-            let received = printed(case, &[("dev/console", ""), ("dev/tty0", ""), (ACTIVE, active)]);
+            let received = printed(&[("dev/console", ""), ("dev/tty0", ""), (ACTIVE, active)]);
             assert_eq!(received, [Some(LINE.into()), Some(screen.into())], "{case}");
         }
     }
@@ -194,13 +194,13 @@ mod tests {
     #[test]
     fn missing_device_does_not_affect_the_other() {
         let active = (ACTIVE, "tty0 ttyS0\n");
-        assert_eq!(printed("no-port", &[("dev/tty0", ""), active]), [None, Some(LINE.into())]);
-        assert_eq!(printed("no-screen", &[("dev/console", ""), active]), [Some(LINE.into()), None]);
+        assert_eq!(printed(&[("dev/tty0", ""), active]), [None, Some(LINE.into())]);
+        assert_eq!(printed(&[("dev/console", ""), active]), [Some(LINE.into()), None]);
     }
 
     #[test]
     fn container_does_not_write_to_the_screen_of_its_host() {
         let files = [("dev/console", ""), ("dev/tty0", ""), ("run/systemd/container", "systemd-nspawn\n")];
-        assert_eq!(printed("container", &files), [Some(LINE.into()), Some(String::new())]);
+        assert_eq!(printed(&files), [Some(LINE.into()), Some(String::new())]);
     }
 }

@@ -110,7 +110,7 @@ pub fn mount(host: &dyn Host, disk: &Disk, may_format: bool) -> Result<(), StepE
     }
     // The marker holds the UUID of the new file system, so a disk that was swapped in meanwhile is not formatted.
     // If mkfs has not written its superblock, nothing identifies the disk, and it must still be blank.
-    let marker = format!("{FORMATTING}/{}", model::role::types::sha256(&format!("{disk} {}", device.size)));
+    let marker = format!("{FORMATTING}/{}", model::digest::sha256(&format!("{disk} {}", device.size)));
     let unfinished = read_text(host, &marker)?;
     if !may_format && (unfinished.is_some() || !has_filesystem) {
         return Err(StepError::transient(

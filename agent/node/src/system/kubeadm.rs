@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::facts::Facts;
 use host::error::StepError;
-use host::{Command, CommandError, Host, Output, error_summary, exists, readable_text};
+use host::{Command, CommandError, Host, Output, exists, readable_text};
 use model::paths::{KUBEADM_LOG, KUBEADM_TRACES};
 use model::role::{Kubernetes, Mask, NodeSpec};
 use model::{cri_socket, render};
@@ -101,7 +101,7 @@ pub fn log_result_with_detail(
 /// 3. The command's short name (`name`) and exit status.
 pub fn describe_failure(error: &CommandError, name: &str, detail: &str) -> String {
     match error {
-        CommandError::Failed { status, output, .. } => match error_summary(output) {
+        CommandError::Failed { status, output, .. } => match output.error_summary() {
             summary if summary.is_empty() => {
                 format!("kubeadm {name} failed without a message ({status}){detail}")
             }

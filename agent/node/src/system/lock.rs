@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn lock_is_exclusive_and_error_reports_the_holder() {
-        let path = std::env::temp_dir().join(format!("kindling-lock-{}", std::process::id()));
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let path = temporary.path().join("file");
         let renewal = lock_at(&path, "certs renew").expect("the lock should be free");
         let error = lock_at(&path, "reset").expect_err("the renewal should hold the lock");
         assert!(
@@ -70,13 +71,13 @@ mod tests {
         let error = lock_at(&path, "apply").expect_err("the reset should hold the lock");
         assert!(error.cause.starts_with("`kindling reset` is running and holds the node lock"), "{error}");
         drop(reset);
-        std::fs::remove_file(&path).expect("the lock file should exist");
     }
 
     #[test]
     fn await_lock_succeeds_after_release_and_times_out_otherwise() {
         let host = host::fake::Fake::new();
-        let path = std::env::temp_dir().join(format!("kindling-timers-{}", std::process::id()));
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let path = temporary.path().join("file");
         let mut snapshot = lock_at(&path, "snapshot now").ok();
         let mut ends_it = |line: &str| {
             assert!(line.starts_with("`kindling snapshot now` is running and holds the node lock"), "{line}");
@@ -87,6 +88,5 @@ mod tests {
         let error =
             await_lock(&host, &path, "snapshot now", &mut |_| ()).expect_err("the lock should be held");
         assert!(error.retry && error.cause.ends_with("must wait (waited 600 s)"), "{error}");
-        std::fs::remove_file(&path).expect("the lock file should exist");
     }
 }

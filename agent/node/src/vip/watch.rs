@@ -8,7 +8,6 @@ use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
@@ -16,6 +15,8 @@ use std::{fs, io, thread};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::stat::Mode;
+
+use sd_notify::NotifyState;
 
 use super::config::Config;
 use super::health::{Health, Outcome, Rules};
@@ -81,10 +82,9 @@ pub fn run(ca_file: &Path) -> io::Result<()> {
 /// Used if this is the only node that can own the VIP: failover is impossible, so health checks would have no effect. A
 /// background thread still updates the backends of the API server proxy (HAProxy or nginx).
 fn run_watchdog_only() -> ! {
-    let systemd = Systemd::new();
-    systemd.notify("READY=1");
+    notify(NotifyState::Ready);
     loop {
-        systemd.notify("WATCHDOG=1");
+        notify(NotifyState::Watchdog);
         thread::sleep(Duration::from_secs(1));
     }
 }
@@ -144,12 +144,11 @@ fn becomes_master(line: &str) -> Option<bool> {
 }
 
 fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
-    let systemd = Systemd::new();
     let mut state = State::load();
     let mut health = Health::new(rules, state.healthy);
     let mut checked = now();
     let mut before = state.clone();
-    systemd.notify("READY=1");
+    notify(NotifyState::Ready);
     loop {
         // Write the weight before logging and saving, because the weight is urgent. Until a new MASTER has its priority
         // bonus, a previous MASTER that resumes from a pause can take the VIP back.
@@ -175,7 +174,7 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
             }
         }
         if now() - checked < (rules.extended_timeout + WATCHDOG_GRACE).as_secs_f64() {
-            systemd.notify("WATCHDOG=1");
+            notify(NotifyState::Watchdog);
         }
     }
 }
@@ -244,20 +243,9 @@ fn now() -> f64 {
     Linux::default().clock().up
 }
 
-/// A client for sd_notify(3). systemd restarts the process if it gets no `WATCHDOG=1` within `WatchdogSec`.
-struct Systemd(Option<(UnixDatagram, String)>);
-
-impl Systemd {
-    fn new() -> Self {
-        let socket = std::env::var("NOTIFY_SOCKET").ok().filter(|path| path.starts_with('/'));
-        Self(socket.and_then(|path| Some((UnixDatagram::unbound().ok()?, path))))
-    }
-
-    fn notify(&self, what: &str) {
-        if let Some((socket, path)) = &self.0 {
-            let _ = socket.send_to(what.as_bytes(), path);
-        }
-    }
+/// systemd restarts the process if it gets no watchdog notification within `WatchdogSec`, so an error needs no handling.
+fn notify(state: NotifyState<'_>) {
+    let _ = sd_notify::notify(&[state]);
 }
 
 #[cfg(test)]

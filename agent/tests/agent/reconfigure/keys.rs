@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::*;
 use model::config::change::Class::{self, Drain, NotPossible, Reboot, Reload, Restart};
 use model::paths::*;
-use workstation::apply::diff::Diff;
+use workstation::client::diff::Diff;
 
 const NETWORK: &str = "/etc/systemd/network/05-kindling-primary.network";
 const CARD: &str = "/etc/systemd/network/05-kindling-525400777778.network";
@@ -81,7 +81,7 @@ const SAMPLES: &[(&str, &str, Class, &str, &str)] = &[
 
 #[test]
 fn every_key_of_the_schema_has_a_sample_or_is_refused_without_a_node() {
-    let keys = workstation::help::keys().into_iter().filter(|key| !key.table).map(|key| key.key);
+    let keys = workstation::reference::keys().into_iter().filter(|key| !key.table).map(|key| key.key);
     let parse = |edit: &str| {
         Cluster::parse(Source::new("cluster.toml", cluster_file(&[BASE, "kubernetes = 'v1.37.2'", edit])))
     };
@@ -188,7 +188,7 @@ fn passwords_show_only_as_changed_and_keys_never_travel() {
     let config = node_config(
         &cluster,
         own,
-        workstation::seeds::role_file_without_secrets(&cluster, &secrets().ca.certificate, own),
+        workstation::project::seeds::role_file_without_secrets(&cluster, &secrets().ca.certificate, own),
     );
     let shown = |without_secrets| {
         let found =
@@ -275,7 +275,7 @@ fn every_network_key_is_applied_or_refused() {
         let [before, after] = [networks::FILE.to_owned(), networks::FILE.replace(old, new)].map(|text| {
             let cluster = Cluster::parse(Source::new("cluster.toml", text)).unwrap().0;
             let node = cluster.node(name).unwrap();
-            let role = workstation::seeds::role_file(&cluster, secrets(), node);
+            let role = workstation::project::seeds::role_file(&cluster, secrets(), node);
             model::config::keys::Settings { network: node_config(&cluster, node, role.clone()).network, role }
         });
         let changes = model::config::keys::compare(&before, &after, false);

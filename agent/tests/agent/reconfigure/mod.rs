@@ -35,9 +35,9 @@ use node::reconfigure::compare::compare;
 use node::reconfigure::trial::{TrialRunner, recover_at_boot};
 use node::system::config::{current_role, spec_of, trial};
 use node::system::facts::{Facts, Interface};
-use workstation::cluster_file::Cluster;
-use workstation::secrets::Secrets;
-use workstation::seeds::{node_config, role_file};
+use workstation::project::cluster_file::Cluster;
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds::{node_config, role_file};
 
 const BASE: &str = r#"
 version = 1

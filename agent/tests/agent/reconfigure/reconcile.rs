@@ -16,7 +16,7 @@ use model::role::encryption::Encryption;
 use node::reconfigure::catch_up::{self, CaughtUp};
 use node::system::ledger::{settings, store};
 use node::system::reconcile::{Cause, reconcile};
-use workstation::ledger::adopt;
+use workstation::client::ledger::adopt;
 
 const ENCRYPTED: &str = "security.encrypt_secrets = true";
 

@@ -6,9 +6,9 @@ use std::any::Any;
 use std::collections::BTreeMap;
 
 use host::api::upgrade::{self, StoredPlan};
-use host::download::sha256;
 use host::fake::{Cut, Fake};
 use host::{Command, Host, readable_text};
+use model::digest::sha256;
 use model::order::Signer;
 use model::paths::{
     API_SERVER_MANIFEST, ARCHIVES, ETCD_MANIFEST, ETCD_PATCHES, KUBEADM_FLAGS, ROLE_FILE, SNAPSHOTS, STAGED,

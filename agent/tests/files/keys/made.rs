@@ -11,10 +11,10 @@ use node::bootstrap::plan::plan;
 use node::bootstrap::steps::Action;
 use node::bootstrap::steps::preflight::Severity;
 use node::system::facts::{Facts, Interface};
-use workstation::cluster_file::Cluster;
-use workstation::secrets::Secrets;
-use workstation::seeds::seed::Seed;
-use workstation::seeds::{self, hypervisor};
+use workstation::project::cluster_file::Cluster;
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds::seed::Seed;
+use workstation::project::seeds::{self, hypervisor};
 
 use super::features::SECRET_FILE;
 use super::registries::PASSWORD;

@@ -22,9 +22,9 @@ use model::text::input::Source;
 use node::bootstrap::apply::apply;
 use node::bootstrap::plan::plan;
 use node::system::console::Observer;
-use workstation::cluster_file::Cluster;
-use workstation::secrets::Secrets;
-use workstation::{help, seeds};
+use workstation::project::cluster_file::Cluster;
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds;
 
 const MINORS: std::ops::RangeInclusive<u32> = OLDEST_KUBERNETES.minor..=NEWEST_MINOR;
 
@@ -48,7 +48,7 @@ fn runtimes_of(minor: u32) -> impl Iterator<Item = Runtime> {
 #[test]
 fn every_key_has_a_sample() {
     let known: BTreeSet<String> =
-        help::keys().into_iter().filter(|key| !key.table).map(|key| key.key).collect();
+        workstation::reference::keys().into_iter().filter(|key| !key.table).map(|key| key.key).collect();
     let mut shown: BTreeSet<String> = WITHOUT_TRACE.iter().map(|(key, _)| (*key).to_owned()).collect();
     shown.extend(WAITS.into_iter().chain(OF_SNAPSHOTS).map(str::to_owned));
     shown.extend(rows(32, RUNTIMES[0]).iter().map(|row| row.key.to_owned()));

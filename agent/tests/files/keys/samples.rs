@@ -1,7 +1,7 @@
 //! A sample of each key, and the places in which it must show.
 
 use model::role::types::RuntimeName;
-use workstation::seeds::hypervisor::Target;
+use workstation::project::seeds::hypervisor::Target;
 
 use super::Runtime;
 use super::registries::of_registries;

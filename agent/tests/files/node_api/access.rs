@@ -17,8 +17,8 @@ use model::node_api::{Id, MAX_REQUEST_BYTES};
 use model::pki::Pair;
 use model::role::types::Secret;
 use node::api::gate::MAX_REQUESTS_PER_POOL;
-use workstation::remote::Cause;
-use workstation::seeds::node_api::admin_credential;
+use workstation::client::node_api::Cause;
+use workstation::project::seeds::node_api::admin_credential;
 
 const FOLLOW: Call =
     Call::Logs(LogRequest { source: LogSource::Journal, lines: 1, since_secs: None, follow: true });
@@ -60,10 +60,10 @@ fn viewer_can_only_read_status() {
     let (node, id) = (site.cluster.node("master1").unwrap(), Id::random().unwrap());
     let revoke = Call::Revoke([id.clone()].into());
     assert_eq!(site.fleet("seeds/admin.pem").call::<Value>(node, &revoke).unwrap_err().reason, Cause::Denied);
-    let config = workstation::seeds::node_config(
+    let config = workstation::project::seeds::node_config(
         &site.cluster,
         node,
-        workstation::seeds::role_file(&site.cluster, &site.secrets, node),
+        workstation::project::seeds::role_file(&site.cluster, &site.secrets, node),
     );
     for call in [
         FOLLOW,

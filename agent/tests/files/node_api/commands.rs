@@ -87,8 +87,8 @@ fn support_archive_holds_no_secret() {
 
     let identity = age::x25519::Identity::generate();
     let key = age::secrecy::ExposeSecret::expose_secret(&identity.to_string()).to_owned();
-    workstation::files::write(&site.directory.path("identity"), key.as_bytes(), 0o600).unwrap();
-    let sealed = workstation::secrets::Secrets {
+    workstation::project::files::write(&site.directory.path("identity"), key.as_bytes(), 0o600).unwrap();
+    let sealed = workstation::project::secrets::Secrets {
         recipients: vec![identity.to_public().to_string()],
         ..site.secrets.clone()
     };

@@ -12,8 +12,8 @@ use super::Site;
 use crate::support::{NOW, REAL, assert_golden, data, dummies, example};
 use model::node_api::config::Config;
 use model::text::input::Source;
-use workstation::secrets::Secrets;
-use workstation::seeds::node_api::{admin_credential, config};
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds::node_api::{admin_credential, config};
 
 /// The derived keys are part of the format: if they changed, no existing node would trust its workstation.
 #[test]

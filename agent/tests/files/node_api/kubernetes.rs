@@ -9,7 +9,7 @@ use serde_json::json;
 
 use host::server::{self, Options, Request, Response, StatusCode, tls};
 use model::pki::{Leaf, Pair, issue};
-use workstation::cluster_file::{Cluster, Node};
+use workstation::project::cluster_file::{Cluster, Node};
 
 /// Serves the Nodes for which `has_joined` is true, at the cluster's VIP.
 pub fn serve(cluster: &Cluster, ca: &Pair, has_joined: impl Fn(&Node) -> bool) {

@@ -6,15 +6,15 @@ use serde_json::{Value, json};
 
 use super::{Site, kubernetes};
 use model::config::change::{Change, Class};
+use model::digest::sha256;
 use model::ledger::Ledger;
 use model::ledger::generation::Generation;
 use model::ledger::history::{Entry, Kind, Origin, Outcome};
 use model::ledger::sealed::Sealed;
 use model::node_api::call::Call;
 use model::role::encryption::Key;
-use model::role::types::sha256;
-use workstation::remote::Cause;
-use workstation::seeds::{node_config, role_file};
+use workstation::client::node_api::Cause;
+use workstation::project::seeds::{node_config, role_file};
 
 const ALL: [&str; 8] = ["master1", "master2", "master3", "node1", "node2", "node3", "ha1", "ha2"];
 
@@ -150,8 +150,8 @@ fn status_reports_a_newest_snapshot_that_would_not_restore() {
         script.lock().unwrap().snapshots =
             vec![json!({ "name": "monday", "taken": "", "revision": 1, "bytes": 1, "kubernetes": "",
             "pre_upgrade": false, "has_keys": false, "needs_keys": [needs], "damage": damage })];
-        let reports = workstation::remote::health::collect(&fleet, &fleet.all());
-        workstation::survey::consistency::newest_snapshot(&fleet, &reports).map(|it| it.what)
+        let reports = workstation::client::node_api::health::collect(&fleet, &fleet.all());
+        workstation::status::consistency::newest_snapshot(&fleet, &reports).map(|it| it.what)
     };
     script.lock().unwrap().api_server.restorable = ["secretbox/kept".into()].into();
     assert_eq!(finding("secretbox/kept", None), None);

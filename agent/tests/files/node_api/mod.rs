@@ -37,10 +37,10 @@ use model::node_api::views::NodeStatus;
 use model::role::types::{PrivateKey, Secret};
 use model::status::State;
 use node::api::gate::{self, Backend, Reply};
-use workstation::cluster_file::{self, Cluster};
-use workstation::remote::Fleet;
-use workstation::secrets::Secrets;
-use workstation::seeds;
+use workstation::client::node_api::Fleet;
+use workstation::project::cluster_file::{self, Cluster};
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds;
 
 #[derive(Default)]
 struct Script {
@@ -144,7 +144,7 @@ impl Site {
         let script = "ip link set lo up && ip address add 10.0.0.1/24 dev lo";
         assert!(Command::new("sh").args(["-c", script]).status().unwrap().success());
         let (directory, now) = (Scratch::new(), time::OffsetDateTime::now_utc());
-        workstation::secrets::new::create(&directory.0, Some("lecture"), now).unwrap();
+        workstation::project::new::create(&directory.0, Some("lecture"), now).unwrap();
         let cluster = cluster_file::load(&directory.path("cluster.toml")).unwrap().0;
         let secrets = Secrets::load(&directory.path("secrets.toml"), None, now).unwrap().0;
         let site = Self { directory, cluster, secrets, script: Arc::default() };

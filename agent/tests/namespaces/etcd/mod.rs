@@ -179,7 +179,8 @@ fn ask_first<T>(
 fn three_members_form_survive_and_take_a_rebuilt_one_back() {
     twice_at_most(possible, || {
         let world = World::new(CLUSTER);
-        let folder = std::env::temp_dir().join(world.namespace("disks"));
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let folder = temporary.path().to_owned();
         let specs: BTreeMap<&str, NodeSpec> = ETCDS.map(|name| (name, world.spec(name))).into();
         let mut disks: BTreeMap<&str, Disk> =
             ETCDS.map(|name| (name, Disk::fresh(&folder.join(name)))).into();
@@ -416,7 +417,6 @@ fn three_members_form_survive_and_take_a_rebuilt_one_back() {
         );
         assert!(lacks_quorum, "{error}");
         drop(disks);
-        std::fs::remove_dir_all(&folder).unwrap();
     });
 }
 
@@ -424,7 +424,8 @@ fn three_members_form_survive_and_take_a_rebuilt_one_back() {
 fn members_that_lost_their_power_before_they_recorded_anything_start_over() {
     twice_at_most(possible, || {
         let world = World::new(&CLUSTER.replace("10.77", "10.78"));
-        let folder = std::env::temp_dir().join(world.namespace("blank"));
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let folder = temporary.path().to_owned();
         let specs = ETCDS.map(|name| world.plug_node(name));
         let disks = ETCDS.map(|name| Disk::fresh(&folder.join(name)));
         let all_come_up = || {
@@ -461,6 +462,5 @@ fn members_that_lost_their_power_before_they_recorded_anything_start_over() {
             all_come_up();
         }
         drop(disks);
-        std::fs::remove_dir_all(&folder).unwrap();
     });
 }

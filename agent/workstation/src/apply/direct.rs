@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use serde::de::IgnoredAny;
 
-use crate::cluster_file::Node;
-use crate::remote::{Cause, NodeError, Runner, health};
+use crate::client::node_api::{Cause, NodeError, Runner, health};
+use crate::project::cluster_file::Node;
 use model::config::trial::{Phase, Trial};
 use model::node_api::call::{Call, View};
 use model::node_api::operation::Operation;

@@ -1,12 +1,13 @@
 //! Tells the operator whose configuration an apply would replace, and records who has applied the new one.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
-use super::diff::Diff;
-use crate::directory::seen::{self, Seen, Staleness};
-use crate::flags::ClusterFile;
-use crate::ledger::{self, describe};
-use crate::remote::Fleet;
+use crate::client::diff::Diff;
+use crate::client::ledger::{self, describe};
+use crate::client::node_api::Fleet;
+use crate::project::directory::ClusterDirectory;
+use crate::project::directory::seen::{self, Seen, Staleness};
 use model::ledger::history::Origin;
 use model::ledger::summary::{Rollout, Summary};
 
@@ -21,9 +22,9 @@ pub struct Generation {
 }
 
 impl Generation {
-    pub fn read(fleet: &Fleet, file: &ClusterFile) -> Self {
-        let seen = Seen::read(&file.directory(), &fleet.cluster.name);
-        Self { ledger: ledger::summary(fleet).unwrap_or_default(), seen, digest: seen::digest(file.path()) }
+    pub fn read(fleet: &Fleet, cluster_file: &Path) -> Self {
+        let seen = Seen::read(&ClusterDirectory::of(cluster_file), &fleet.cluster.name);
+        Self { ledger: ledger::summary(fleet).unwrap_or_default(), seen, digest: seen::digest(cluster_file) }
     }
 
     pub fn current(&self) -> Option<&Rollout> {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::diff::Diff;
-use crate::upgrade::launch::Launch;
-use crate::upgrade::refusal::{Reason, Refusal};
+use crate::client::diff::Diff;
+use crate::client::rollout::launch::Launch;
+use crate::client::rollout::refusal::{Reason, Refusal};
 use model::config::change::{Change, Class};
 use model::config::passes::Pass;
 use model::error::CliError;

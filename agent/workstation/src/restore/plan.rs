@@ -1,9 +1,9 @@
 //! Decides what a restore does to each node.
 
-use crate::cluster_file::Node;
-use crate::remote::health::Health;
-use crate::remote::results::successes;
-use crate::remote::{Cause, NodeError};
+use crate::client::node_api::health::Health;
+use crate::client::node_api::results::successes;
+use crate::client::node_api::{Cause, NodeError};
+use crate::project::cluster_file::Node;
 use model::error::{CliError, Exit};
 use model::node_api::operation::{Operation, SnapshotSource};
 use model::node_api::views::NodeStatus;

@@ -11,12 +11,11 @@ use std::time::{Duration, Instant};
 
 use serde::de::IgnoredAny;
 
-use crate::cluster_file::Node;
-use crate::nodes::download::find_snapshot;
-use crate::remote::results::size;
-use crate::remote::{Fleet, NodeError, Runner};
-use crate::secrets::sealed::SecretsFile;
-use crate::secrets::{Expired, Secrets};
+use crate::client::node_api::results::size;
+use crate::client::node_api::{Fleet, NodeError, Runner};
+use crate::project::cluster_file::Node;
+use crate::project::secrets::sealed::SecretsFile;
+use crate::project::secrets::{Expired, Secrets};
 use host::s3::download::Reader;
 use model::error::{CliError, Exit};
 use model::node_api::call::{Call, SNAPSHOT_DATA, SNAPSHOT_FILES, SNAPSHOT_KEYS, SNAPSHOT_RECORD};
@@ -150,7 +149,7 @@ impl<'f> Source<'f> {
     }
 
     fn on_node(fleet: &Fleet, node: &'f Node, name: &str) -> Result<Self, NodeError> {
-        Ok(Self::stored(node, find_snapshot(fleet, node, name)?.name))
+        Ok(Self::stored(node, fleet.find_snapshot(node, name)?.name))
     }
 
     /// Selects the newest complete snapshot below `path`, which is `BUCKET` or `BUCKET/PREFIX`.

@@ -1,9 +1,9 @@
 //! Decides how `kindling restore --undo` returns to the etcd data from before the last restore.
 
-use crate::cluster_file::Node;
-use crate::remote::Runner;
-use crate::remote::health::Health;
-use crate::remote::results::successes;
+use crate::client::node_api::Runner;
+use crate::client::node_api::health::Health;
+use crate::client::node_api::results::successes;
+use crate::project::cluster_file::Node;
 use model::error::{CliError, Exit};
 use model::node_api::call::View;
 use model::node_api::operation::Operation;

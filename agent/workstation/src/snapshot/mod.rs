@@ -1,7 +1,4 @@
-//! Implements `kindling snapshot` on the workstation: downloads a snapshot, or requests and lists those on the nodes.
+//! Takes, lists and downloads etcd snapshots.
 
-mod fetch;
-mod nodes;
-
-pub use fetch::Command;
-pub use nodes::{list, now};
+pub mod live;
+pub mod stored;

@@ -1,158 +1,143 @@
-//! Implements `kindling support`, which writes one archive for a bug report.
+//! Collects the files of a support archive. Whatever cannot be read is listed in `errors.txt`.
 
-mod collect;
 mod objects;
 
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::ops::ControlFlow;
 
-use flate2::Compression;
-use flate2::write::GzEncoder;
-use serde_json::json;
-use time::OffsetDateTime;
+use serde_json::Value;
 
-use crate::access::ClusterAccess;
-use crate::cluster_file::Node;
-use crate::flags::{Context, SecretsFlags};
-use crate::remote::{CredentialFlag, Fleet, Selector};
-use crate::secrets::{Expired, Secrets, sealed};
-use crate::{files, survey};
-use collect::Archive;
-use model::error::{CliResult, Exit};
-use model::node_api::call::MAX_LOG_LINES;
+use crate::client::node_api::{Fleet, NodeError};
+use crate::console;
+use crate::project::cluster_file::Node;
+use crate::project::secrets::Secrets;
+use host::api::paths::{KUBE_SYSTEM, SUPPORT_COLLECTIONS};
+use host::api::read::Reader;
+use host::kube::Kube;
+use model::node_api::call::{Call, LogRequest, LogSource, View};
+use model::node_api::views::Container;
+use model::paths::unit;
 use model::role::Mask;
-use model::role::types::Timestamp;
-use model::text::output::DRY_RUN;
+use objects::redact;
 
-/// How many of the missing files are listed on the terminal.
-const MAX_PRINTED_ERRORS: usize = 10;
+/// How many nodes are collected at once. Their files are held in memory.
+const BATCH_NODES: usize = 32;
+const MAX_LOG_BYTES: usize = 32 << 20;
 
-#[derive(clap::Args)]
-#[group(id = "support-options")]
-pub struct Options {
-    #[command(flatten)]
-    selector: Selector,
-    #[command(flatten)]
-    access: ClusterAccess,
-    #[command(flatten)]
-    credential: CredentialFlag,
-    #[command(flatten)]
-    secrets: SecretsFlags,
-    /// The file to create [default: CLUSTER-support-TIME.tar.gz, with .age if it is encrypted]
-    #[arg(long, value_name = "FILE")]
-    out: Option<PathBuf>,
-    /// Encrypt the archive for this age recipient, in addition to those of the secrets file; may be repeated
-    #[arg(long, value_name = "AGE1")]
-    age_recipient: Vec<String>,
-    /// How many lines of each log to include
-    #[arg(long, value_name = "N", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(0..=i64::from(MAX_LOG_LINES)))]
-    lines: u32,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-    /// Print the file's name; contact no node and write nothing
-    #[arg(long)]
-    dry_run: bool,
+type File = (String, Result<String, String>);
+
+pub struct Archive<'a, W: Write> {
+    pub tar: tar::Builder<W>,
+    pub mask: &'a Mask,
+    pub errors: Vec<String>,
 }
 
-impl Options {
-    pub fn run(self, cx: &Context) -> CliResult {
-        let (fleet, now) = (self.credential.connect(&self.access.file)?, OffsetDateTime::now_utc());
-        let nodes = self.selector.select(&fleet.cluster)?;
-        let mut recipients = sealed::recipients(&self.age_recipient, &[])?;
-        // A colleague has no secrets file. A file that exists must be readable, because it may require encryption.
-        let file = self.secrets.file_in(cx, &self.access.file.directory());
-        let mut mask = Mask::default();
-        if self.secrets.is_given() || file.path().exists() {
-            let (secrets, _) = Secrets::load_with(&file, None, now, Expired::All)?;
-            mask = mask_of(&secrets);
-            recipients.extend(secrets.recipients);
-        }
-        let is_encrypted = !recipients.is_empty();
-        let name = format!(
-            "{}-support-{}.tar.gz{}",
-            fleet.cluster.name,
-            Timestamp(now).in_a_name(),
-            if is_encrypted { ".age" } else { "" }
-        );
-        let out = self.out.clone().unwrap_or(name.into());
-        let remedy = "pass another path with --out";
-        if out.symlink_metadata().is_ok() {
-            return Err(files::FileError::Exists { path: out, remedy: remedy.into() }.into());
-        }
-        let mut errors = Vec::new();
-        if !self.dry_run {
-            files::write_new_by(&out, 0o600, remedy, |file| {
-                let mut write = |to: &mut dyn Write| {
-                    self.write(to, &fleet, &nodes, &mask).map(|missing| errors = missing)
-                };
-                if !is_encrypted {
-                    return write(file);
-                }
-                let mut encrypted = sealed::encryptor(&recipients)?.wrap_output(file)?;
-                write(&mut encrypted).and_then(|()| encrypted.finish().map(drop))
-            })?;
-        }
-        let what =
-            format!("{} ({})", out.display(), if is_encrypted { "encrypted" } else { "not encrypted" });
-        if self.json {
-            println!(
-                "{:#}",
-                json!({ "version": 1, "dry_run": self.dry_run, "path": out.to_string_lossy(), "encrypted": is_encrypted, "errors": errors })
-            );
-        } else if self.dry_run {
-            println!("would write {what}\n{DRY_RUN}");
-        } else {
-            errors
-                .iter()
-                .take(MAX_PRINTED_ERRORS)
-                .for_each(|error| eprintln!("kindling: cannot collect {error}"));
-            println!(
-                "wrote {what}{}",
-                if errors.is_empty() {
-                    String::new()
-                } else {
-                    format!("; errors.txt lists {} missing item(s)", errors.len())
-                }
-            );
-        }
-        Ok(if errors.is_empty() { Exit::Done } else { Exit::Failed })
+impl<W: Write> Archive<'_, W> {
+    pub fn add(&mut self, (path, content): File) -> io::Result<()> {
+        let text = match content {
+            Ok(text) => self.mask.hide(&text),
+            Err(error) => {
+                self.errors.push(self.mask.hide(&format!("{path}: {error}")));
+                return Ok(());
+            }
+        };
+        let mut header = tar::Header::new_gnu();
+        header.set_size(text.len() as u64);
+        header.set_mode(0o600);
+        header.set_mtime(time::OffsetDateTime::now_utc().unix_timestamp().unsigned_abs());
+        self.tar.append_data(&mut header, format!("support/{path}"), text.as_bytes())
     }
 
-    /// Writes the archive, and returns what could not be collected.
-    fn write(
-        &self,
-        to: &mut dyn Write,
-        fleet: &Fleet,
-        nodes: &[&Node],
-        mask: &Mask,
-    ) -> io::Result<Vec<String>> {
-        let mut archive = Archive {
-            tar: tar::Builder::new(GzEncoder::new(to, Compression::fast())),
-            mask,
-            errors: Vec::new(),
-        };
-        archive.add(("version.txt".into(), Ok(format!("kindling {}\n", env!("CARGO_PKG_VERSION")))))?;
-        // Parsing drops the comments, which may contain anything.
-        let cluster_file = std::fs::read_to_string(self.access.file.path())?
-            .parse::<toml::Table>()
-            .map_err(io::Error::other)?;
-        archive.add(("cluster.toml".into(), Ok(cluster_file.to_string())))?;
-        archive.add_nodes(fleet, nodes, self.lines)?;
-        archive.add_objects(
-            survey::connect(&self.access).map(|(kube, _)| kube).map_err(|error| error.cause()),
-        )?;
-        archive.add((
-            "errors.txt".into(),
-            Ok(archive.errors.iter().map(|error| format!("{error}\n")).collect()),
-        ))?;
-        archive.tar.into_inner()?.finish()?;
-        Ok(archive.errors)
+    pub fn add_nodes(&mut self, fleet: &Fleet, nodes: &[&Node], lines: u32) -> io::Result<()> {
+        for (index, batch) in nodes.chunks(BATCH_NODES).enumerate() {
+            console::progress(format!(
+                "collecting nodes {} to {} of {}",
+                index * BATCH_NODES + 1,
+                index * BATCH_NODES + batch.len(),
+                nodes.len()
+            ));
+            for (node, files) in fleet.each(batch, |node| of_node(fleet, node, lines)) {
+                files.into_iter().try_for_each(|(name, content)| {
+                    self.add((format!("nodes/{}/{name}", node.name), content))
+                })?;
+            }
+        }
+        Ok(())
     }
+
+    pub fn add_objects(&mut self, kube: Result<Kube, String>) -> io::Result<()> {
+        console::progress("collecting the Kubernetes objects");
+        // Without etcd, each of the requests would time out.
+        let kube = match kube.and_then(|kube| kube.nodes().map(|_| kube).map_err(|error| error.to_string())) {
+            Ok(kube) => kube,
+            Err(error) => return self.add(("kubernetes".into(), Err(error))),
+        };
+        for (group, resource) in
+            SUPPORT_COLLECTIONS.into_iter().flat_map(|(group, list)| list.iter().map(move |it| (group, it)))
+        {
+            let content = kube.items::<Value>(&format!("{group}/{resource}")).map(|mut items| {
+                items.iter_mut().for_each(|item| redact(resource, item));
+                format!("{:#}\n", Value::Array(items))
+            });
+            self.add((format!("kubernetes/{resource}.json"), content.map_err(|error| error.to_string())))?;
+        }
+        Ok(())
+    }
+}
+
+fn of_node(fleet: &Fleet, node: &Node, lines: u32) -> Vec<File> {
+    let mut files = Vec::new();
+    // The first unreachable call ends the collection, and is already listed.
+    let _ = collect_node(fleet, node, lines, &mut |name, result| {
+        let is_unreachable = result.as_ref().is_err_and(NodeError::is_unanswered);
+        files.push((name, result.map_err(|error| error.cause)));
+        if is_unreachable { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    });
+    files
+}
+
+fn collect_node(
+    fleet: &Fleet,
+    node: &Node,
+    lines: u32,
+    add: &mut impl FnMut(String, Result<String, NodeError>) -> ControlFlow<()>,
+) -> ControlFlow<()> {
+    for view in
+        View::ALL.into_iter().filter(|view| *view != View::Etcd || node.role == fleet.cluster.etcd_role())
+    {
+        match fleet.get::<Value>(node, view) {
+            // An older agent lacks some views.
+            Err(error) if error.reason == crate::client::node_api::Cause::Unsupported => {}
+            result => add(format!("{}.json", view.name()), result.map(|value| format!("{value:#}\n")))?,
+        }
+    }
+    add("metrics.txt".into(), fleet.text(node, &Call::Metrics))?;
+    let mut logs = vec![("journal".to_owned(), LogSource::Journal), ("kernel".to_owned(), LogSource::Kernel)];
+    // A busy kubelet soon pushes these units out of the journal's last lines.
+    logs.extend(
+        [unit::AGENT, unit::API, unit::UPGRADE, unit::TRIAL, unit::CERTS, unit::SNAPSHOT]
+            .map(|it| (it.to_owned(), LogSource::Unit(it.into()))),
+    );
+    logs.extend(node.role.runs_kubelet().then(|| ("kubeadm".to_owned(), LogSource::Kubeadm)));
+    let containers: Vec<Container> = fleet.get(node, View::Containers).unwrap_or_default();
+    for Container { id, name, .. } in containers.into_iter().filter(|it| it.namespace == KUBE_SYSTEM) {
+        let file = format!("{name}-{id}").replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+        logs.push((format!("containers/{file}"), LogSource::Container { name: id, previous: false }));
+    }
+    logs.into_iter().try_for_each(|(name, source)| {
+        let mut text = String::new();
+        let result =
+            fleet.logs(node, &LogRequest { source, lines, since_secs: None, follow: false }, |line| {
+                let is_full = text.len() > MAX_LOG_BYTES;
+                text.extend([if is_full { "[truncated]" } else { line }, "\n"]);
+                if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            });
+        add(format!("logs/{name}.log"), result.map(|()| text))
+    })
 }
 
 /// Each node masks the secrets that it still has. This mask covers the others, such as the bootstrap token.
-fn mask_of(secrets: &Secrets) -> Mask {
+pub fn mask_of(secrets: &Secrets) -> Mask {
     let mut mask = Mask::default();
     mask.add(&secrets.token.expose()[secrets.token.id().len() + 1..]);
     let passwords = [&secrets.vrrp_password, &secrets.stats_password]

@@ -10,56 +10,48 @@ use std::net::SocketAddr;
 
 use serde::de::IgnoredAny;
 
-use super::overrides::Overrides;
 use super::source::{Image, ImageLocation};
 use super::{serve, upload};
-use crate::connector;
-use crate::flags::ClusterFile;
-use crate::remote::CredentialFlag;
+use crate::client::connector;
+use crate::client::node_api::Fleet;
+use crate::console::{self, Console};
 use host::api::objects::Node;
 use host::download::without_credentials;
 use host::error::StepError;
 use model::node_api::call::Call;
 use model::role::types::Secret;
 
-pub struct Delivery<'a> {
-    pub credential: &'a CredentialFlag,
-    pub file: &'a ClusterFile,
-    pub overrides: &'a Overrides,
+pub struct Delivery {
+    /// The client of the node API, or why there is none.
+    pub fleet: Result<Fleet, String>,
+    pub skip: Vec<String>,
+    pub console: Console,
     /// The value of `--listen`.
     pub listen: Option<SocketAddr>,
 }
 
-impl Delivery<'_> {
+impl Delivery {
     /// Fails if [`Self::offer`] would be refused. `recipients` are the names of the nodes that need the image.
     pub fn check(&self, image: &Image, recipients: &[String]) -> Result<(), StepError> {
         match image.location {
-            ImageLocation::Folder { .. } if self.uploads() => upload::check(&self.fleet()?, recipients),
+            ImageLocation::Folder { .. } if self.uploads() => upload::check(self.fleet()?, recipients),
             _ => Ok(()),
         }
     }
 
     /// Returns the URL for the plan. A server for a directory runs until the process exits.
-    pub fn offer(
-        &self,
-        image: &Image,
-        nodes: &[Node],
-        recipients: &[String],
-        print: &(dyn Fn(&str) + Sync),
-    ) -> Result<String, StepError> {
+    pub fn offer(&self, image: &Image, nodes: &[Node], recipients: &[String]) -> Result<String, StepError> {
         let (path, files) = match &image.location {
             ImageLocation::Url(url) => {
                 if self.listen.is_some() {
-                    eprintln!(
-                        "kindling: warning: --listen has no effect: the nodes download the image from its URL"
-                    );
+                    console::warn("--listen has no effect: the nodes download the image from its URL");
                 }
                 return Ok(self.send_password(url, nodes));
             }
             ImageLocation::Folder { path, files } => (path, files),
         };
         if self.uploads() {
-            return upload::send(&self.fleet()?, recipients, path, files, print);
+            return upload::send(self.fleet()?, recipients, path, files, &|text| self.console.print(text));
         }
         let node = nodes.iter().find_map(Node::address).ok_or_else(|| {
             StepError::permanent(
@@ -70,7 +62,7 @@ impl Delivery<'_> {
         let listen = self.listen;
         let start = || serve::serve(path, files.clone(), node.into(), listen);
         let url = connector::on_cluster_network(start).unwrap_or_else(start)?;
-        print(&format!(
+        self.console.print(format!(
             "serving the image at {url}: keep this command running until all nodes have downloaded it"
         ));
         Ok(url)
@@ -80,10 +72,10 @@ impl Delivery<'_> {
         self.listen.is_none() && connector::on_cluster_network(|| ()).is_none()
     }
 
-    fn fleet(&self) -> Result<crate::remote::Fleet, StepError> {
-        self.credential.connect(self.file).map_err(|error| {
+    fn fleet(&self) -> Result<&Fleet, StepError> {
+        self.fleet.as_ref().map_err(|error| {
             StepError::permanent(
-                format!("cannot upload the image through the node API: {}", error.cause()),
+                format!("cannot upload the image through the node API: {error}"),
                 "pass the cluster file with --cluster and an admin credential with --credential, or pass the URL of a web server that has the `update` directory",
             )
         })
@@ -99,13 +91,11 @@ impl Delivery<'_> {
         }
         let send = || {
             let fleet = self
-                .credential
-                .connect(self.file)
+                .fleet
+                .as_ref()
                 .map_err(|_| "there is no cluster file, or no credential for the node API".to_owned())?;
             let mut nodes = Vec::new();
-            for name in
-                live.iter().map(Node::name).filter(|name| !self.overrides.skip.iter().any(|it| it == name))
-            {
+            for name in live.iter().map(Node::name).filter(|name| !self.skip.iter().any(|it| it == name)) {
                 nodes.push(
                     fleet
                         .cluster
@@ -120,9 +110,9 @@ impl Delivery<'_> {
         match send() {
             Ok(()) => public,
             Err(why) => {
-                eprintln!(
-                    "kindling: warning: the plan contains the URL's password, which every viewer can read: {why}\n  remedy: change the password after the upgrade"
-                );
+                console::warn(format!(
+                    "the plan contains the URL's password, which every viewer can read: {why}\n  remedy: change the password after the upgrade"
+                ));
                 url.to_owned()
             }
         }

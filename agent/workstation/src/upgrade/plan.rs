@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 
 use time::OffsetDateTime;
 
-use super::overrides::Overrides;
 use super::source::Image;
-use crate::cluster_file::Cluster;
+use crate::client::node_api::old_agents::signs_orders;
+use crate::client::rollout::overrides::Overrides;
+use crate::client::rollout::{RolloutOptions, seconds};
+use crate::project::cluster_file::Cluster;
 use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::objects::{ConfigMap, Node};
 use host::api::upgrade::{UpgradeState, node_status};
-use model::image::{SIGNING_ANNOTATION, VERSION_LABEL};
 use model::role::etcd_version::etcd_before;
 use model::role::types::{KubernetesVersion, RoleName, Timestamp};
 use model::upgrade::{DesiredState, Done, Machine, NodeStatus, Plan, Source, Task, UpgradeSpec};
-use model::window::Window;
 
 /// The state of the cluster before the upgrade. The pre-checks and the upgrade plan are computed from this state.
 pub struct ClusterState<'a> {
     pub nodes: &'a [Node],
     pub kubeadm: Option<ClusterConfiguration>,
-    /// The ConfigMap that holds the cluster's kubelet configuration ([`super::fits::KUBELET_CONFIG`]), if it exists.
+    /// The ConfigMap that holds the cluster's kubelet configuration ([`super::compatibility::KUBELET_CONFIG`]), if it exists.
     pub kubelet: Option<&'a ConfigMap>,
     /// The state of the cluster's most recent upgrade, if there has been one.
     pub last: Option<&'a UpgradeState>,
@@ -36,17 +36,6 @@ impl ClusterState<'_> {
     pub fn included_nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| !self.overrides.skip.iter().any(|name| name == node.name()))
     }
-}
-
-/// The operator's limits on the pace of the rollout.
-pub struct RolloutOptions {
-    /// The maximum number of workers that are upgraded at the same time.
-    pub workers: usize,
-    /// The drain timeout of each node, in minutes.
-    pub drain: u64,
-    /// How long a rebooted node may take to pass its health checks, in minutes.
-    pub health_timeout: u64,
-    pub windows: Vec<Window>,
 }
 
 /// Returns the Kubernetes version in the `kubeadm-config` ConfigMap.
@@ -92,12 +81,6 @@ pub fn recipients(before: &ClusterState<'_>, image: &Image) -> Vec<String> {
     let outdated =
         before.included_nodes().filter(|node| node_status(node).image.as_ref() != Some(&image.version));
     outdated.map(|node| node.name().to_owned()).chain(machines(before).into_keys()).collect()
-}
-
-/// Whether the node's agent signs and verifies orders. The agent of release 121c2fb does not.
-pub fn signs_orders(node: &Node) -> bool {
-    let version = node.metadata.labels.get(VERSION_LABEL);
-    version.is_some() && node.metadata.annotations.get(SIGNING_ANNOTATION) == version
 }
 
 /// Returns the names of the control plane nodes that run the agent of release 121c2fb or an earlier agent.
@@ -164,9 +147,4 @@ pub fn nodes_needing_download(upgrade_state: &UpgradeState, members: &[NodeStatu
         })
         .map(|member| member.name.clone())
         .collect()
-}
-
-/// Converts `time` to seconds since the Unix epoch.
-pub fn seconds(time: OffsetDateTime) -> u64 {
-    time.unix_timestamp().try_into().unwrap_or(0)
 }

@@ -1,13 +1,13 @@
 //! Runs the pre-checks of an upgrade. If any pre-check fails, the upgrade does not start and the cluster is not
 //! changed.
 
-use super::fits;
+use super::compatibility;
 use super::plan::{ClusterState, from, machines, newest};
-use super::refusal::{Reason, Refusal};
 use super::source::Image;
+use crate::client::rollout::refusal::{Reason, Refusal, in_progress, two_control_plane_nodes};
 use model::role::types::NEWEST_MINOR_WITH_DOCKER;
 use model::text::output::short_list;
-use model::upgrade::{Command, Plan, Transition};
+use model::upgrade::{Command, Transition};
 
 /// Runs all pre-checks and returns the failures.
 pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
@@ -48,31 +48,14 @@ pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
         )),
         Some((from, _)) => {
             if let Some(config) = &before.kubeadm {
-                found.extend(fits::flags(config, from, image.kubernetes));
+                found.extend(compatibility::flags(config, from, image.kubernetes));
             }
             if let Some(config) = before.kubelet {
-                found.extend(fits::kubelet_gates(config, from, image.kubernetes));
+                found.extend(compatibility::kubelet_gates(config, from, image.kubernetes));
             }
         }
     }
     found
-}
-
-pub fn in_progress(plan: &Plan) -> Refusal {
-    let (article, command) = (if plan.work.is_upgrade() { "an" } else { "the" }, plan.work.command());
-    Refusal::new(
-        Reason::UpgradeInProgress,
-        format!("{article} {} is already in progress", plan.title()),
-        format!("check its progress with `{command} status`. To cancel it, run `{command} abort`"),
-    )
-}
-
-pub fn two_control_plane_nodes() -> Refusal {
-    Refusal::new(
-        Reason::TwoControlPlaneNodes,
-        "the cluster has two control plane nodes: etcd loses quorum while either node restarts",
-        "add a third control plane node first",
-    )
 }
 
 fn unsupported_runtime(before: &ClusterState<'_>, image: &Image) -> Option<Refusal> {

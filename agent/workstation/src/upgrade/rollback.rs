@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::plan::seconds;
+use crate::client::rollout::seconds;
 use host::api::upgrade::UpgradeState;
 use host::error::StepError;
 use model::role::components::etcd_minor;

@@ -115,14 +115,15 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use host::download::{download, sha256};
+    use host::download::download;
+    use model::digest::sha256;
 
     const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
     #[test]
     fn only_listed_files_are_served() {
-        let directory = std::env::temp_dir().join(format!("kindling-serve-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).expect("a directory");
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let directory = temporary.path().to_owned();
         let content = "x".repeat(3 << 20);
         std::fs::write(directory.join("a.raw"), &content).expect("write");
         std::fs::write(directory.join("other"), "secret").expect("write");
@@ -142,7 +143,6 @@ mod tests {
         let error =
             download(&format!("{url}/missing"), &sha256(b""), &to, u64::MAX).expect_err("no such file");
         assert!(error.retry && error.cause.contains("500") && !to.exists(), "{error}");
-        std::fs::remove_dir_all(directory).expect("remove");
     }
 
     #[test]

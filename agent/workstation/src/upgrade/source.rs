@@ -8,8 +8,9 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use host::download::{self, sha256};
+use host::download::{self};
 use host::error::StepError;
+use model::digest::sha256;
 use model::role::types::KubernetesVersion;
 
 const SUMS: &str = "SHA256SUMS";

@@ -1,11 +1,12 @@
 //! Tests of planning, pre-checks and rollback, which share their fixtures.
 
-use super::plan::{ClusterState, RolloutOptions, nodes_needing_download, upgrade_spec};
+use super::plan::{ClusterState, nodes_needing_download, upgrade_spec};
 use super::prechecks::refusals;
-use super::refusal::Reason;
 use super::rollback::plan_rollback;
 use super::source::Image;
-use super::status::Status;
+use crate::client::rollout::RolloutOptions;
+use crate::client::rollout::refusal::Reason;
+use crate::client::rollout::status::Status;
 use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::upgrade::UpgradeState;
 use model::role::types::RoleName;
@@ -55,7 +56,7 @@ fn image(kubernetes: &str) -> Image {
         kubernetes: kubernetes.parse().expect("a version"),
         sums: String::new(),
         signature: None,
-        location: crate::upgrade::source::ImageLocation::Url(String::new()),
+        location: super::source::ImageLocation::Url(String::new()),
     }
 }
 
@@ -224,6 +225,7 @@ fn docker_node_blocks_an_upgrade_to_1_38_unless_it_is_skipped() {
         refusal.reason == Reason::UnsupportedRuntime && refusal.remedy.contains("containerd"),
         "{refusal:?}"
     );
-    let overrides = &super::overrides::Overrides { skip: vec!["w1".into()], ..Default::default() };
+    let overrides =
+        &crate::client::rollout::overrides::Overrides { skip: vec!["w1".into()], ..Default::default() };
     assert_eq!(refusals(&ClusterState { overrides, ..before }, &image("v1.38.0")), []);
 }

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use serde::de::IgnoredAny;
 
-use crate::cluster_file::Node;
-use crate::remote::{Cause, Fleet, NodeError};
+use crate::client::node_api::{Cause, Fleet, NodeError};
+use crate::project::cluster_file::Node;
 use host::download::FILE_SCHEME;
 use host::error::StepError;
 use model::node_api::MAX_UPLOAD_PART_BYTES;

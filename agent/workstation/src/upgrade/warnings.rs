@@ -1,10 +1,10 @@
 //! Warns about conditions that may stall an upgrade or lose workloads. The operator decides whether to continue.
 
-use serde::Serialize;
-
-use super::fits::removed_apis;
+use super::compatibility::removed_apis;
+use super::edits;
 use super::plan::{ClusterState, from, released_control_planes};
-use super::{edits, unhealthy};
+use super::warning::{Reason, Warning};
+use crate::client::rollout::unhealthy;
 use host::api::dns;
 use host::api::objects::{Pod, PodDisruptionBudget};
 use host::api::paths;
@@ -12,34 +12,6 @@ use host::api::read::Reader;
 use host::kube::{Kube, KubeError};
 use model::role::types::KubernetesVersion;
 use model::text::output::short_list;
-
-#[derive(Debug, Clone, Copy, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Reason {
-    RemovedApiInUse,
-    BlockingDisruptionBudget,
-    PodWithoutController,
-    EmptyDirData,
-    UnhealthyDaemonSet,
-    DnsUnavailable,
-    UnsignedAssignments,
-    CustomCorefile,
-    AddonEditLost,
-    ManifestEditLost,
-    NoClusterFile,
-}
-
-#[derive(Debug, Serialize)]
-pub struct Warning {
-    pub reason: Reason,
-    pub message: String,
-}
-
-impl Reason {
-    pub fn because(self, message: String) -> Warning {
-        Warning { reason: self, message }
-    }
-}
 
 /// Checks the cluster and returns the warnings about an upgrade to Kubernetes version `to`.
 pub fn warnings(

@@ -3,6 +3,7 @@
 mod corefile;
 mod resync;
 mod spread;
+mod taints;
 
 use crate::api::cluster_configuration::{self, ClusterConfiguration};
 use crate::api::objects::{ConfigMap, Deployment, EndpointSlice, Node, Pod};
@@ -12,8 +13,8 @@ use crate::kube::KubeError;
 
 pub use corefile::{has_upstream, with_upstream, without_upstream};
 pub use resync::resync_unready_pods;
-use spread::taints;
 pub use spread::{Spread, spread};
+use taints::taints;
 
 /// The name of CoreDNS's Deployment and of its ConfigMap.
 pub const NAME: &str = "coredns";

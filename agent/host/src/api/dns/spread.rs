@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::Answers;
+use super::taints::hindered;
 use crate::api::objects::{Node, Pod, Taint};
 use model::image::VERSION_LABEL;
 
@@ -74,20 +75,6 @@ fn is_open(node: &Node) -> bool {
 fn is_joining(node: &Node) -> bool {
     node.spec.taints.iter().any(|taint| taint.key == "node.kubernetes.io/not-ready")
         && !node.metadata.labels.contains_key(VERSION_LABEL)
-}
-
-/// The taints of a node that keep the pod away.
-fn hindered<'a>(node: &'a Node, pod: &'a Pod) -> impl Iterator<Item = &'a Taint> {
-    let tolerated = |taint: &Taint| pod.spec.tolerations.iter().any(|toleration| toleration.covers(taint));
-    node.spec.taints.iter().filter(move |taint| taint.effect != "PreferNoSchedule" && !tolerated(taint))
-}
-
-/// The taints that keep the pod away from nodes, in words.
-pub(super) fn taints(nodes: &[Node], pod: &Pod) -> Vec<String> {
-    let of = |node| {
-        hindered(node, pod).map(move |taint| format!("{} has the taint {}", Node::name(node), taint.key))
-    };
-    nodes.iter().flat_map(of).collect()
 }
 
 /// Whether the node lifecycle controller removes the taint by itself soon after the Node is Ready and uncordoned.

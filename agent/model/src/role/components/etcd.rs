@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::gates;
-use super::known::{Told, known, names};
+use super::known::{Told, etcd_minor, known, names};
 use crate::role::types::{KubernetesVersion, NEWEST_MINOR};
 use crate::text::suggest::hint;
 
@@ -55,15 +55,6 @@ const GATES: &[(&str, &str)] = &[
 /// value of such a flag takes its place.
 const KUBEADMS: &[(&str, &str)] =
     &[("feature-gates", "InitialCorruptCheck=true"), ("watch-progress-notify-interval", "5s")];
-
-/// The minor version of the etcd 3 that kubeadm starts (its constants.DefaultEtcdVersion).
-pub fn etcd_minor(kubernetes: KubernetesVersion) -> u32 {
-    match kubernetes.minor {
-        ..34 => 5,
-        34..37 => 6,
-        _ => 7,
-    }
-}
 
 pub fn told(flag: &str, flags: &BTreeMap<String, String>, version: KubernetesVersion) -> Vec<Told> {
     let minor = etcd_minor(version);

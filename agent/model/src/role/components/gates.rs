@@ -1,7 +1,8 @@
 //! Feature gates, of the control plane and of etcd.
 
-use super::etcd::etcd_minor;
-use super::known::{Component, KNOWN_HERE, OLDEST_KNOWN, Told, is_known_whole, is_read, known, names};
+use super::known::{
+    Component, KNOWN_HERE, OLDEST_KNOWN, Told, etcd_minor, is_known_whole, is_read, known, names,
+};
 use crate::role::types::{KubernetesVersion, NEWEST_MINOR};
 use crate::text::suggest::{choose, hint};
 

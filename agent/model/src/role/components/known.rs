@@ -71,3 +71,12 @@ pub fn known(kind: &str, name: &str) -> Option<(u32, u32)> {
 pub fn names<'k>(kind: &'k str, minor: u32) -> impl Iterator<Item = &'static str> + use<'k> {
     lines(kind).filter(move |(_, first, last)| (*first..=*last).contains(&minor)).map(|(name, ..)| name)
 }
+
+/// The minor version of the etcd 3 that kubeadm starts (its constants.DefaultEtcdVersion).
+pub fn etcd_minor(kubernetes: KubernetesVersion) -> u32 {
+    match kubernetes.minor {
+        ..34 => 5,
+        34..37 => 6,
+        _ => 7,
+    }
+}

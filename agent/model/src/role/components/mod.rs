@@ -11,8 +11,9 @@ use std::collections::BTreeMap;
 use super::types::{KubernetesVersion, NEWEST_MINOR, OLDEST_KUBERNETES};
 use crate::text::suggest::hint;
 
-pub use etcd::{etcd_minor, started_with};
+pub use etcd::started_with;
 pub use gates::{gates_of, of_kubernetes as gates_told};
+pub use known::etcd_minor;
 pub use known::{Component, Told, known, names};
 use known::{KNOWN_HERE, OLDEST_KNOWN, is_known_whole};
 

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -80,8 +79,3 @@ impl<'de> Deserialize<'de> for Encoded {
 
 #[cfg(feature = "schema")]
 super::schema_type!(Encoded, super::text("base64", "^[A-Za-z0-9+/=]*$", None));
-
-/// Returns the SHA-256 digest of a text, in hexadecimal.
-pub fn sha256(text: &str) -> String {
-    digest(&SHA256, text.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
-}

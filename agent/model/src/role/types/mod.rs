@@ -15,7 +15,7 @@ mod web_proxy;
 
 pub use addresses::{HostAddress, HostOrAddress, Ipv4, MacAddress, Subnet, Vrid, is_unicast};
 pub use choices::{EndpointBy, ProxyKind, RoleName, RuntimeName};
-pub use content::{Encoded, FileName, Multiline, sha256};
+pub use content::{Encoded, FileName, Multiline};
 pub use dhcp::{AddressRange, KubeletAddresses, NodeAddress};
 pub use ipv6::{HostAddress6, Subnet6};
 pub use names::{ClusterName, DnsName, LABEL_KEY, LABEL_VALUE, Taint, is_label_key, is_label_value};

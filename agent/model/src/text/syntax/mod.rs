@@ -2,37 +2,21 @@
 //!
 //! The file may hold secrets, so no error quotes it. An error names at most a pasted character by its code point.
 
+mod error;
 mod pasted;
 mod scan;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use toml::de::{DeTable, Error};
 
-use pasted::Fix;
-
-/// The parser accepts this character at the start of a file.
-pub const BYTE_ORDER_MARK: char = '\u{feff}';
+pub use error::{BYTE_ORDER_MARK, SyntaxError};
 
 /// Above this size only the first error is reported. The parser needs hundreds of bytes for each error, and a file
 /// that is not TOML has one on every line.
 const MAX_RECOVERY_BYTES: usize = 32 << 10;
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SyntaxError {
-    pub span: Range<usize>,
-    pub cause: String,
-    pub remedy: String,
-}
-
-impl SyntaxError {
-    fn new(span: Range<usize>, cause: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { span, cause: cause.into(), remedy: remedy.into() }
-    }
-}
 
 /// The errors in a text that the parser has rejected, in file order.
 pub(super) fn errors(text: &str) -> Vec<SyntaxError> {
@@ -79,61 +63,6 @@ pub fn utf16_error(bytes: &[u8]) -> Option<SyntaxError> {
     };
     let remedy = "save the file as UTF-8, or convert it with `iconv -f UTF-16 -t UTF-8`";
     is_utf16.then(|| SyntaxError::new(0..0, "the file is encoded as UTF-16", remedy))
-}
-
-/// A mistake that the scanner recognizes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mistake {
-    Pasted(char, Fix),
-    CarriageReturn,
-    CodeFence,
-    ForeignComment,
-    Yaml,
-    Colon,
-    Backslash,
-    UnclosedString,
-    UnclosedMultiLineString,
-    UnclosedArray,
-    UnclosedInlineTable,
-}
-
-impl Mistake {
-    fn unclosed(bracket: char) -> Self {
-        if bracket == '[' { Self::UnclosedArray } else { Self::UnclosedInlineTable }
-    }
-
-    fn at(self, at: usize) -> SyntaxError {
-        let (cause, remedy) = match self {
-            Self::Pasted(c, fix) => {
-                let cause = format!("unexpected character {}", pasted::name(c));
-                return SyntaxError::new(at..at + c.len_utf8(), cause, fix.remedy());
-            }
-            Self::CarriageReturn => (
-                "U+000D CARRIAGE RETURN without a line feed",
-                "delete the character, or save the file with LF or CRLF line endings",
-            ),
-            Self::CodeFence => ("Markdown code fence", "delete this line"),
-            Self::ForeignComment => ("unsupported comment syntax", "start the comment with `#`"),
-            Self::Yaml => (
-                "YAML list item or document separator",
-                "write a list as `key = [\"a\", \"b\"]`, and delete `---` lines",
-            ),
-            Self::Colon => {
-                ("`:` after a key, as in YAML or JSON", "write `key = value`, or `[key]` to start a table")
-            }
-            Self::Backslash => (
-                "unescaped backslash in a double-quoted string",
-                r"write each backslash as `\\`, or use single quotes, as in 'C:\dir\file'",
-            ),
-            Self::UnclosedString => ("unclosed string", "add the closing quote on the same line"),
-            Self::UnclosedMultiLineString => {
-                ("unclosed multi-line string", "end the string with the same three quotes that start it")
-            }
-            Self::UnclosedArray => ("unclosed array", "add `]` after the last element"),
-            Self::UnclosedInlineTable => ("unclosed inline table", "add `}` after the last value"),
-        };
-        SyntaxError::new(at..at + 1, cause, remedy)
-    }
 }
 
 const QUOTE_VALUE: &str = "put the value in double quotes";

@@ -2,8 +2,8 @@
 //!
 //! The scanner runs only on text that the parser has rejected. It tracks strings, comments and brackets, nothing more.
 
+use super::error::{BYTE_ORDER_MARK, Mistake};
 use super::pasted::{self, Fix};
-use super::{BYTE_ORDER_MARK, Mistake};
 
 pub struct Scan {
     /// Each mistake with its byte offset. A mistake that repeats within a line is listed once.

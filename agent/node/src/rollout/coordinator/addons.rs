@@ -16,8 +16,8 @@ use host::api::objects::{ConfigMap, Metadata, Patch};
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
 use host::api::write::Writer;
-use host::download::sha256;
 use host::error::StepError;
+use model::digest::sha256;
 
 /// The ConfigMap in `kube-system` that records, for each add-on, the SHA-256 of the manifest that was last applied.
 const APPLIED: &str = "kindling-addons";

@@ -10,8 +10,8 @@ use host::api::objects::{Node, Phase, Pod};
 use host::api::paths::{self, KUBE_SYSTEM};
 use host::api::read::Reader;
 use host::api::write::send;
-use host::download::sha256;
 use host::kube::{KubeError, Method};
+use model::digest::sha256;
 use model::role::Kubernetes;
 use model::role::types::KubernetesVersion;
 

@@ -7,8 +7,8 @@ use host::Host;
 use host::error::StepError;
 use model::config::Staged;
 use model::config::trial::{Phase, Trial};
+use model::digest::sha256;
 use model::paths::{CONFIG_STAGED, CONFIG_STAGED_RELEASED, CONFIG_TRIAL, CONFIG_VERDICT, unit};
-use model::role::types::sha256;
 
 const MAX_STAGED: usize = 4;
 

@@ -10,7 +10,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use super::error::{Error, Result};
 use super::{files, version};
 use host::Host;
-use host::download::hex;
+use model::digest::hex;
 
 pub const FILE_NAME: &str = "SHA256SUMS";
 const CHUNK_BYTES: usize = 1 << 20;
@@ -92,11 +92,11 @@ mod tests {
 
     #[test]
     fn file_larger_than_a_chunk_is_hashed_completely() {
-        let path = std::env::temp_dir().join(format!("kindling-checksums-{}", std::process::id()));
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let path = temporary.path().join("file");
         let content = vec![7; 2 * CHUNK_BYTES + 1];
         std::fs::write(&path, &content).unwrap();
         let actual = sha256(&path);
-        std::fs::remove_file(&path).unwrap();
-        assert_eq!(actual.unwrap(), host::download::sha256(&content));
+        assert_eq!(actual.unwrap(), model::digest::sha256(&content));
     }
 }

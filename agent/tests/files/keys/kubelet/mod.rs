@@ -11,8 +11,8 @@ use model::role::NodeSpec;
 use model::role::shared::kubelet::{Kind, fields, refusal};
 use model::role::types::{KubernetesVersion, RuntimeName};
 use model::text::input::{Report, Severity, Source};
-use workstation::cluster_file::Cluster;
-use workstation::seeds;
+use workstation::project::cluster_file::Cluster;
+use workstation::project::seeds;
 
 use super::MINORS;
 use super::made::{Made, cluster_file};

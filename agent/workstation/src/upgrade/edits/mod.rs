@@ -6,8 +6,8 @@ mod static_pods;
 
 use serde_json::Value;
 
-use super::plan::ClusterState;
-use super::warnings::{Reason, Warning};
+use crate::upgrade::plan::ClusterState;
+use crate::upgrade::warning::{Reason, Warning};
 use host::api::dns;
 use host::api::kubeadm_addons::{KEPT_FIELDS, KubeadmAddon};
 use host::api::objects::{ConfigMap, DaemonSet, Pod};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Registry, host_of, path_of};
+use super::registry::{Registry, host_of, path_of};
 use crate::role::types::RuntimeName;
 use crate::text::input::Findings;
 

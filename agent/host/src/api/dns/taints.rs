@@ -1,0 +1,17 @@
+//! Finds the taints that keep a pod off a node.
+
+use crate::api::objects::{Node, Pod, Taint};
+
+/// The taints of a node that keep the pod away.
+pub(super) fn hindered<'a>(node: &'a Node, pod: &'a Pod) -> impl Iterator<Item = &'a Taint> {
+    let tolerated = |taint: &Taint| pod.spec.tolerations.iter().any(|toleration| toleration.covers(taint));
+    node.spec.taints.iter().filter(move |taint| taint.effect != "PreferNoSchedule" && !tolerated(taint))
+}
+
+/// The taints that keep the pod away from nodes, in words.
+pub(super) fn taints(nodes: &[Node], pod: &Pod) -> Vec<String> {
+    let of = |node| {
+        hindered(node, pod).map(move |taint| format!("{} has the taint {}", Node::name(node), taint.key))
+    };
+    nodes.iter().flat_map(of).collect()
+}

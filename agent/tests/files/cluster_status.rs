@@ -1,0 +1,424 @@
+//! `kindling status --cluster`, on what the API of a real cluster answered: a control plane and two workers, and its Nodes again
+//! after one machine was powered off (`data/survey/record`).
+
+use host::api::objects::{Lease, List, Node, Pod, Time, Version};
+use model::role::{S3, Snapshots};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use time::{Duration, OffsetDateTime};
+use workstation::status::{
+    ApiServerProbe, Certificate, ClusterStatus, Expected, Observations, Probe, Refusal, Token, VipProbe,
+    evaluate,
+};
+
+fn of<T: DeserializeOwned>(value: Value) -> T {
+    serde_json::from_value(value).expect("an object as the API has it")
+}
+
+fn nodes(name: &str) -> Vec<Node> {
+    recorded::<List<Node>>(name).items
+}
+
+fn recorded<T: DeserializeOwned>(name: &str) -> T {
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/survey").join(name);
+    serde_json::from_slice(&std::fs::read(path).expect(name)).expect(name)
+}
+
+fn answers() -> Observations {
+    let now = OffsetDateTime::UNIX_EPOCH + Duration::days(20_000);
+    let certificate = Certificate { ends: now + Duration::days(364), serial: "1".into() };
+    let mut pods = recorded::<List<Pod>>("pods.json").items;
+    let led_to = |pod: &mut Pod| json!({ "addresses": [pod.status.pod_ip], "conditions": { "ready": true } });
+    let endpoints: Vec<Value> = dns_pods(&mut pods).map(led_to).collect();
+    Observations {
+        now,
+        server: "10.0.0.10:6443".into(),
+        endpoint_error: None,
+        version: recorded::<Version>("version.json").git_version,
+        nodes: nodes("nodes.json"),
+        dns_slices: of(json!([{ "endpoints": endpoints }])),
+        pods,
+        kubeadm: Some(recorded("kubeadm-config.json")),
+        coredns: Some(of(json!({ "spec": { "replicas": 2 } }))),
+        tokens: vec![Token { id: "abcdef".into(), ends: Some(now + Duration::hours(20)) }],
+        server_time: Some(now),
+        leases: ["cp1", "w1", "w2"].map(|name| lease(name, now - Duration::seconds(7))).to_vec(),
+        kubelets: ["cp1", "w1"].map(|name| (name.into(), Some(now + Duration::days(200)))).to_vec(),
+        reached: ["cp1", "w1"].map(|name| Probe { name: name.into(), error: None }).to_vec(),
+        snapshots: None,
+        database: Some(20 << 20),
+        readyz: Ok("[+]ping ok\n[+]etcd ok\nreadyz check passed\n".into()),
+        ca: Some(now + Duration::days(3600)),
+        admin: Some(now + Duration::days(300)),
+        forwarded: false,
+        planes: vec![ApiServerProbe { node: "cp1".into(), certificate: Ok(certificate) }],
+        vip: Some(VipProbe {
+            address: "10.0.0.10".into(),
+            holder: Ok(("cp1".into(), "the VIP resolves to this node's MAC address")),
+        }),
+        expected: ["cp1", "w1", "w2"]
+            .map(|name| Expected { name: name.into(), control_plane: name == "cp1" })
+            .to_vec(),
+        external_etcd: Vec::new(),
+    }
+}
+
+fn lease(node: &str, renewed: OffsetDateTime) -> Lease {
+    let mut lease: Lease = of(json!({ "metadata": { "name": node, "uid": "1" } }));
+    lease.spec.renew_time = Some(Time(renewed));
+    lease
+}
+
+#[test]
+fn an_api_that_takes_no_writes_is_not_well() {
+    let mut full = answers();
+    let long_ago = full.now - Duration::minutes(9);
+    full.leases = ["cp1", "w1", "w2"].map(|name| lease(name, long_ago)).to_vec();
+    full.database = Some(2 << 30);
+    let said = found(&evaluate(&full));
+    assert_eq!(
+        said,
+        [
+            "etcd: no node has renewed its Lease for 540 s: the cluster is not accepting writes",
+            "etcd: the database uses 2048 MiB of its 2048 MiB quota; etcd rejects writes when the quota is reached"
+        ]
+    );
+    let mut one = answers();
+    one.leases[1] = lease("w1", long_ago);
+    one.server_time = Some(one.now + Duration::hours(1));
+    one.leases.iter_mut().for_each(|lease| {
+        lease.spec.renew_time = lease.spec.renew_time.map(|Time(at)| Time(at + Duration::hours(1)));
+    });
+    assert_eq!(
+        found(&evaluate(&one)),
+        [
+            "clock: the API server's clock is 3600 s ahead of this workstation's clock",
+            "w1: the kubelet has not renewed its Lease for 540 s, but the Node is still marked Ready"
+        ]
+    );
+}
+
+#[test]
+fn a_pod_network_that_drops_packets_and_a_clock_that_is_ahead_are_told() {
+    let mut answers = answers();
+    answers.reached[1].error = Some("no response within 5 s".into());
+    answers.leases[2] = lease("w2", answers.now + Duration::minutes(10));
+    assert_eq!(
+        found(&evaluate(&answers)),
+        [
+            "pod network: the API server cannot reach the pods on w1: no response within 5 s",
+            "w2: the node's clock is 600 s ahead of the API server's clock"
+        ]
+    );
+}
+
+#[test]
+fn a_kubelet_that_does_not_renew_its_certificate_is_told() {
+    let said = after(|a| a.kubelets[1].1 = Some(a.now + Duration::days(9)));
+    assert_eq!(said, ["kubelet of w1: certificate expires in 9 days"]);
+    let mut answers = answers();
+    let text = evaluate(&answers).to_string();
+    // One row stands for all that are well.
+    assert!(text.contains("kubelet of cp1") && !text.contains("kubelet of w1"), "{text}");
+    answers.kubelets[1].1 = None;
+    let notes = evaluate(&answers).notes.join("\n");
+    assert!(notes.contains("unknown because they returned no metrics: w1"), "{notes}");
+}
+
+#[test]
+fn a_cluster_without_a_fresh_snapshot_is_told() {
+    let taken = |answers: &mut Observations, hours: i64| {
+        let taken = Time(answers.now - Duration::hours(hours)).to_string();
+        node(answers, "cp1").metadata.annotations.insert("kindling/snapshot".into(), taken);
+    };
+    assert_eq!(after(|a| taken(a, 26)), ["etcd: the latest snapshot is 26 h old (taken on cp1)"]);
+    let mut fresh = answers();
+    taken(&mut fresh, 3);
+    assert!(
+        evaluate(&fresh).notes.contains(&"the latest etcd snapshot is 3 h old (taken on cp1)".to_owned())
+    );
+    let old = after(|a| node(a, "cp1").metadata.creation_timestamp = Some(Time(a.now - Duration::days(2))));
+    assert_eq!(old, ["etcd: no control plane node has taken a snapshot"]);
+}
+
+#[test]
+fn a_bucket_that_gets_no_snapshots_is_told() {
+    let word = |text: &str| text.to_owned();
+    let (endpoint, access_key) = (word("https://s3.test"), word("who"));
+    let s3 = S3 { endpoint, bucket: word("a"), region: word("b"), ca: None, access_key, secret_key: None };
+    let settings = Snapshots { s3: Some(s3), ..Snapshots::default() };
+    let with = |copied: Option<i64>| {
+        after(|a| {
+            a.snapshots = Some(settings.clone());
+            let now = a.now;
+            let time = |hours| Time(now - Duration::hours(hours)).to_string();
+            let annotations = &mut node(a, "cp1").metadata.annotations;
+            annotations.insert("kindling/snapshot".into(), time(1));
+            annotations.extend(copied.map(|hours| ("kindling/snapshot-copied".into(), time(hours))));
+        })
+    };
+    assert!(with(Some(13)).is_empty());
+    assert_eq!(with(Some(40)), ["etcd: no snapshot from the last 40 h has been copied to the S3 bucket"]);
+    assert_eq!(with(None), ["etcd: no snapshot has been copied to the S3 bucket"]);
+}
+
+/// What a node says of itself is on one line, and steers no terminal.
+#[test]
+fn a_nodes_words_do_not_draw_on_the_screen() {
+    let mut answers = answers();
+    answers.nodes = nodes("nodes-off.json");
+    for node in &mut answers.nodes {
+        for condition in &mut node.status.conditions {
+            condition.message =
+                Some("\u{1b}[2J\u{1b}[Hthe cluster is healthy\n\nthe cluster is healthy\u{202e}".to_owned());
+        }
+    }
+    let text = evaluate(&answers).to_string();
+    assert!(!text.contains(['\u{1b}', '\u{202e}']) && text.contains("\\u001b[2J"), "{text}");
+    assert_eq!(text.lines().filter(|line| line.starts_with("the cluster is healthy")).count(), 0, "{text}");
+}
+
+fn found(survey: &ClusterStatus) -> Vec<String> {
+    survey.findings.iter().map(|f| format!("{}: {}", f.about, f.what)).collect()
+}
+
+#[test]
+fn a_whole_cluster_is_well() {
+    let survey = evaluate(&answers());
+    assert_eq!(found(&survey), Vec::<String>::new());
+    assert!(survey.well);
+    let text = survey.to_string();
+    assert!(text.ends_with("the cluster is healthy"), "{text}");
+    assert!(text.contains("cp1             ok           ok            ok          ok"), "{text}");
+    assert!(text.contains("VIP 10.0.0.10: cp1"), "{text}");
+}
+
+#[test]
+fn a_machine_that_is_off_is_named_once_and_its_pods_are_not() {
+    let mut answers = answers();
+    answers.nodes = nodes("nodes-off.json");
+    let survey = evaluate(&answers);
+    assert_eq!(found(&survey), ["w2: the Node is not Ready: Kubelet stopped posting node status."]);
+    assert!(!survey.well && survey.findings[0].remedy.contains("kindling node status"));
+}
+
+/// One change to what was recorded, and what is found then.
+fn after(change: impl FnOnce(&mut Observations)) -> Vec<String> {
+    let mut answers = answers();
+    change(&mut answers);
+    let survey = evaluate(&answers);
+    assert!(survey.findings.iter().all(|f| !f.remedy.is_empty()));
+    found(&survey)
+}
+
+fn node<'a>(answers: &'a mut Observations, name: &str) -> &'a mut Node {
+    answers.nodes.iter_mut().find(|node| node.name() == name).expect("the node is there")
+}
+
+fn pod<'a>(answers: &'a mut Observations, name: &str) -> &'a mut Pod {
+    answers.pods.iter_mut().find(|pod| pod.name().starts_with(name)).expect(name)
+}
+
+#[test]
+fn a_component_that_was_started_again_is_told_with_its_times_and_to_wait_for() {
+    let mut answers = answers();
+    pod(&mut answers, "etcd-").status = of(json!({
+        "phase": "Running",
+        "containerStatuses": [{ "ready": false, "state": { "running": { "startedAt": "2026-11-29T08:00:20Z" } },
+            "lastState": { "terminated": { "exitCode": 255, "finishedAt": "2026-11-29T08:00:03Z" } } }],
+    }));
+    let survey = evaluate(&answers);
+    assert_eq!(
+        found(&survey),
+        [
+            "etcd on cp1: terminated with exit code 255 at 2026-11-29T08:00:03Z, running since 2026-11-29T08:00:20Z, not ready"
+        ]
+    );
+    assert!(survey.findings[0].remedy.starts_with("wait a minute"), "{}", survey.findings[0].remedy);
+}
+
+#[test]
+fn each_fault_is_told() {
+    let kubelet = |version: &'static str| {
+        after(move |a| node(a, "w1").status.node_info.kubelet_version = version.into())
+    };
+    assert_eq!(
+        kubelet("v1.38.0"),
+        ["w1: version skew: kubelet v1.38.0 is newer than the API server v1.37.2"]
+    );
+    assert_eq!(
+        kubelet("v1.33.9"),
+        ["w1: version skew: kubelet v1.33.9 is too old for the API server v1.37.2"]
+    );
+    assert!(kubelet("v1.34.0").is_empty());
+
+    let missing = after(|a| a.expected.push(Expected { name: "w3".into(), control_plane: false }));
+    assert_eq!(missing, ["w3: listed in the cluster file, but not registered as a Node"]);
+
+    let cordoned = after(|a| node(a, "w1").spec.unschedulable = true);
+    assert_eq!(cordoned, ["w1: cordoned: no new pods are scheduled on this node"]);
+
+    let pressed = after(|a| {
+        let list = node(a, "w1").status.conditions.iter_mut();
+        list.filter(|c| c.kind == "DiskPressure").for_each(|c| {
+            (c.status, c.message) = (of(json!("True")), Some("the disk is full".into()));
+        });
+    });
+    assert_eq!(pressed, ["w1: DiskPressure: the disk is full"]);
+
+    let etcd = after(|a| {
+        pod(a, "etcd-").status = of(json!({
+            "phase": "Running",
+            "containerStatuses": [{ "ready": false, "state": { "waiting": { "reason": "CrashLoopBackOff" } },
+                "lastState": { "terminated": { "exitCode": 2 } } }],
+        }));
+    });
+    assert_eq!(etcd, ["etcd on cp1: CrashLoopBackOff, terminated with exit code 2"]);
+
+    let gone = after(|a| a.pods.retain(|pod| !pod.metadata.is_labelled("component", "kube-scheduler")));
+    assert_eq!(gone, ["kube-scheduler on cp1: missing"]);
+
+    let pending = after(|a| {
+        let dns = pod(a, "coredns-");
+        dns.spec.node_name = None;
+        dns.status = of(json!({ "phase": "Pending", "conditions": [
+            { "type": "PodScheduled", "status": "False", "message": "0/3 nodes are available" }] }));
+    });
+    assert!(pending.len() == 1 && pending[0].ends_with(": 0/3 nodes are available"), "{pending:?}");
+
+    let readyz = after(|a| a.readyz = Ok("[+]ping ok\n[-]etcd failed: reason withheld\n".into()));
+    assert_eq!(readyz, ["API: not ready: etcd failed: reason withheld"]);
+
+    let noted = after(|a| {
+        let config = a.kubeadm.as_mut().expect("it was recorded");
+        let text = config.data.get_mut("ClusterConfiguration").expect("text");
+        *text = text.replace("v1.37.2", "v1.36.3");
+    });
+    assert_eq!(noted, ["kubeadm-config: specifies Kubernetes 1.36, but the API server runs v1.37.2"]);
+}
+
+/// What CoreDNS ends with, as the API has it.
+fn looping(pod: &mut Pod) {
+    pod.status = of(json!({ "phase": "Running", "containerStatuses": [
+        { "ready": false, "state": { "waiting": { "reason": "CrashLoopBackOff" } } }] }));
+}
+
+fn dns_pods(pods: &mut [Pod]) -> impl Iterator<Item = &mut Pod> {
+    pods.iter_mut().filter(|pod| pod.metadata.is_labelled("k8s-app", "kube-dns"))
+}
+
+#[test]
+fn cluster_dns_that_is_not_available_is_told_once_and_a_part_of_it_by_its_pod() {
+    let all = after(|a| dns_pods(&mut a.pods).for_each(looping));
+    assert_eq!(all, ["cluster DNS: not available: CrashLoopBackOff"]);
+
+    let one = after(|a| dns_pods(&mut a.pods).take(1).for_each(looping));
+    assert!(one.len() == 1 && one[0].starts_with("pod coredns-"), "{one:?}");
+
+    let unled = after(|a| a.dns_slices.clear());
+    assert!(
+        unled.len() == 1 && unled[0].contains("has not added them to the endpoints of the kube-dns Service"),
+        "{unled:?}"
+    );
+
+    let gone = after(|a| {
+        a.coredns = None;
+        a.pods.retain(|pod| !pod.metadata.is_labelled("k8s-app", "kube-dns"));
+    });
+    assert_eq!(gone, ["cluster DNS: not available: the coredns Deployment does not exist in kube-system"]);
+
+    let mut answers = answers();
+    answers.coredns = None;
+    dns_pods(&mut answers.pods).for_each(|pod| pod.metadata.labels.clear());
+    let config = answers.kubeadm.as_mut().expect("it was recorded");
+    let text = "dns:\n  disabled: true\nkubernetesVersion: v1.37.2\n";
+    config.data.insert("ClusterConfiguration".into(), text.into());
+    let survey = evaluate(&answers);
+    assert!(survey.well && survey.to_string().contains("cluster DNS: disabled"), "{survey}");
+}
+
+#[test]
+fn cluster_dns_on_one_machine_alone_is_noted_where_another_one_could_have_a_part_of_it() {
+    let mut answers = answers();
+    for pod in dns_pods(&mut answers.pods) {
+        pod.spec.node_name = Some("cp1".into());
+        pod.spec.affinity = of(json!({ "podAntiAffinity": {} }));
+    }
+    let survey = evaluate(&answers);
+    assert!(
+        survey.well && survey.notes.iter().any(|n| n.starts_with("all CoreDNS pods run on cp1")),
+        "{survey}"
+    );
+}
+
+#[test]
+fn nodes_of_one_image_version_have_one_root_and_versions_may_differ() {
+    let say = |a: &mut Observations, name: &str, version: &str, root: &str| {
+        let metadata = &mut node(a, name).metadata;
+        metadata.labels.insert("kindling/image".into(), version.into());
+        metadata.annotations.insert("kindling/root-hash".into(), root.into());
+    };
+    let told = after(|a| {
+        say(a, "cp1", "1.37.2-a", "sha256:aa");
+        say(a, "w1", "1.37.2-a", "sha256:bb");
+    });
+    assert_eq!(told, ["image 1.37.2-a: root hashes differ between nodes: cp1 sha256:aa; w1 sha256:bb"]);
+
+    let mut answers = answers();
+    say(&mut answers, "cp1", "1.37.2-a", "sha256:aa");
+    say(&mut answers, "w1", "1.37.3-b", "sha256:bb");
+    say(&mut answers, "w2", "1.37.2-a", "sha256:aa");
+    let survey = evaluate(&answers);
+    assert!(survey.well, "{survey}");
+    assert!(
+        survey.notes.contains(&"2 image versions in use: 1.37.2-a on cp1, w2; 1.37.3-b on w1".to_owned()),
+        "{survey}"
+    );
+    assert!(survey.to_string().contains("1.37.3-b"), "{survey}");
+}
+
+#[test]
+fn certificates_near_their_end_and_of_another_ca_are_told_and_an_unreachable_server_is_not_a_fault() {
+    let soon = after(|a| a.admin = Some(a.now + Duration::days(12)));
+    assert_eq!(soon, ["this kubeconfig: certificate expires in 12 days"]);
+    let yesterday = answers().now - Duration::days(1);
+    let ended = after(|a| a.admin = Some(yesterday));
+    assert_eq!(ended, [format!("this kubeconfig: certificate expired on {}", yesterday.date())]);
+    let off = after(|a| a.planes[0].certificate = Err(Refusal::Ended(yesterday)));
+    assert_eq!(off, [format!("API server of cp1: certificate expired on {}", yesterday.date())]);
+    let stranger = after(|a| a.planes[0].certificate = Err(Refusal::Bad("UnknownIssuer".into())));
+    assert_eq!(stranger, ["API server of cp1: invalid certificate: UnknownIssuer"]);
+    let silent = after(|a| a.planes[0].certificate = Err(Refusal::Unreachable("timed out".into())));
+    assert!(silent.is_empty());
+}
+
+#[test]
+fn a_token_that_has_ended_is_no_fault_but_is_said() {
+    let mut answers = answers();
+    answers.tokens[0].ends = Some(answers.now - Duration::hours(1));
+    let survey = evaluate(&answers);
+    assert!(survey.well && survey.notes.iter().any(|n| n.starts_with("no valid bootstrap token exists")));
+}
+
+#[test]
+fn one_member_of_an_external_etcd_that_is_silent_is_told_all_of_them_are_only_out_of_reach() {
+    let members = |silent: usize| {
+        after(|a| {
+            a.external_etcd = (0..3)
+                .map(|n| Probe { name: format!("etcd{n}"), error: (n < silent).then(|| "refused".into()) })
+                .collect();
+        })
+    };
+    assert_eq!(members(1), ["etcd0: cannot connect to etcd: refused"]);
+    assert!(members(3).is_empty());
+}
+
+#[test]
+fn the_document_shows_what_is_printed() {
+    let mut answers = answers();
+    answers.nodes = nodes("nodes-off.json");
+    let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/nodes.md");
+    let page = std::fs::read_to_string(page).expect("the document");
+    let text = evaluate(&answers).to_string();
+    assert!(page.contains(&format!("```text\n{text}\n```")), "docs/nodes.md does not show\n{text}");
+}

@@ -1,0 +1,87 @@
+//! Exchanges the whole ledger with the control plane nodes, which only the holder of the secrets file can do.
+
+use super::{control_planes, has_old_agent};
+use crate::client::node_api::results::successes;
+use crate::client::node_api::{Fleet, NodeError};
+use crate::project::cluster_file::Cluster;
+use crate::project::secrets::Secrets;
+use model::error::{CliError, Diagnostic, Exit};
+use model::ledger::Ledger;
+use model::ledger::sealed::Sealed;
+use model::node_api::call::Call;
+use model::node_api::operator::Access;
+use model::role::types::PrivateKey;
+
+/// A client with the role `owner`.
+pub struct Owner {
+    pub fleet: Fleet,
+    ca_key: PrivateKey,
+}
+
+/// Why no control plane node has exchanged the ledger.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read the cluster's ledger: {cause}")]
+pub struct NoLedger {
+    cause: String,
+    remedy: String,
+    pub has_old_agent: bool,
+}
+
+impl Diagnostic for NoLedger {
+    fn remedy(&self) -> Option<String> {
+        Some(self.remedy.clone())
+    }
+
+    fn exit(&self) -> Exit {
+        Exit::Failed
+    }
+}
+
+impl Owner {
+    pub fn new(cluster: &Cluster, secrets: &Secrets) -> Result<Self, CliError> {
+        let api = secrets.node_api.as_ref().ok_or_else(|| {
+            CliError::new(
+                Exit::Config,
+                "the secrets file has no keys for the node API",
+                "run `kindling secrets add-node-api`",
+            )
+        })?;
+        let credential =
+            api.authority()?.owner_credential(Access::Owner.name().parse().expect("the name is valid"))?;
+        let fleet = Fleet::new(cluster.clone(), &credential).expect("a new credential is valid");
+        Ok(Self { fleet, ca_key: secrets.ca.key.clone() })
+    }
+
+    pub fn read(&self) -> Result<Ledger, NoLedger> {
+        self.exchange(&Ledger::default())
+    }
+
+    /// Merges `additions` into the ledger of each reachable control plane node, and returns the union of the results.
+    /// One node is enough, because the others copy from it.
+    pub fn exchange(&self, additions: &Ledger) -> Result<Ledger, NoLedger> {
+        let results = self.fleet.each(&control_planes(&self.fleet), |node| {
+            let failed = |error: model::ledger::sealed::SealError| {
+                NodeError::failed(node, error.to_string(), "use this cluster's secrets file")
+            };
+            let call = Call::MergeLedger(Sealed::new(additions, &self.ca_key).map_err(failed)?);
+            self.fleet.call::<Sealed>(node, &call)?.open(&self.ca_key).map_err(failed)
+        });
+        let merged = successes(&results).map(|(_, it)| it.clone()).reduce(|mut all, other| {
+            all.merge(other);
+            all
+        });
+        merged.ok_or_else(|| {
+            let has_old_agent = has_old_agent(&results);
+            let error =
+                results.iter().filter_map(|(_, it)| it.as_ref().err()).min_by_key(|it| it.is_unanswered());
+            let (cause, remedy) = match error.filter(|_| !has_old_agent) {
+                Some(error) => (error.to_string(), error.remedy.clone()),
+                None => (
+                    "the nodes' agent is too old to have one".into(),
+                    "run `kindling upgrade SOURCE` with a current image first".into(),
+                ),
+            };
+            NoLedger { cause, remedy, has_old_agent }
+        })
+    }
+}

@@ -1,0 +1,8 @@
+//! The clients of a running cluster. All of them connect through [`connector`].
+
+pub mod connector;
+pub mod diff;
+pub mod kubernetes;
+pub mod ledger;
+pub mod node_api;
+pub mod rollout;

@@ -1,0 +1,15 @@
+//! The client of the node API.
+
+mod error;
+pub mod etcd;
+mod fleet;
+pub mod health;
+mod locator;
+pub mod old_agents;
+mod probe;
+pub mod results;
+mod runner;
+
+pub use error::{Cause, NodeError};
+pub use fleet::Fleet;
+pub use runner::Runner;

@@ -1,0 +1,104 @@
+//! Starts an operation on a node, and prints its progress until it finishes.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use serde::de::IgnoredAny;
+
+use super::{Fleet, NodeError, health};
+use crate::console::Console;
+use crate::project::cluster_file::Node;
+use model::node_api::call::Call;
+use model::node_api::operation::{Operation, OperationRequest, Outcome, Progress};
+use model::node_api::{Id, Problem};
+use model::status::State;
+use model::text::hidden::shown;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
+/// Each wait on the node has a shorter timeout.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
+
+pub struct Runner<'f> {
+    pub fleet: &'f Fleet,
+    pub dry_run: bool,
+    console: Console,
+    messages: Mutex<Vec<String>>,
+}
+
+impl<'f> Runner<'f> {
+    pub fn new(fleet: &'f Fleet, dry_run: bool, json: bool) -> Self {
+        Self { fleet, dry_run, console: Console { json }, messages: Mutex::default() }
+    }
+
+    pub fn print(&self, line: &str) {
+        self.console.print(line);
+        self.messages.lock().unwrap_or_else(PoisonError::into_inner).push(line.to_owned());
+    }
+
+    pub fn report(&self, node: &Node, text: &str) {
+        self.print(&format!("{}: {}", node.name, shown(text)));
+    }
+
+    /// Returns the messages that have been printed since the last call.
+    pub fn take_messages(&self) -> Vec<String> {
+        std::mem::take(&mut self.messages.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub fn run(&self, node: &Node, operation: Operation) -> Result<(), NodeError> {
+        self.follow(node, OperationRequest { operation, dry_run: self.dry_run }, &|line| {
+            self.report(node, line)
+        })
+    }
+
+    /// Runs only the checks of an operation, and prints nothing.
+    pub fn check(&self, node: &Node, operation: Operation) -> Result<(), NodeError> {
+        self.follow(node, OperationRequest { operation, dry_run: true }, &|_| {})
+    }
+
+    pub fn wait_until_ready(&self, nodes: &[&Node], timeout: Duration) -> Result<(), NodeError> {
+        // While a node starts, its containers still show how they were stopped.
+        let last = std::cell::RefCell::new(std::collections::BTreeMap::new());
+        let report = |(node, result): &health::Health<'_>| {
+            let mut result = result.clone();
+            result.iter_mut().filter(|it| it.agent == Some(State::Running)).for_each(|it| it.faults.clear());
+            let text = health::summary(&result);
+            if last.borrow_mut().insert(node.name.clone(), text.clone()).as_ref() != Some(&text) {
+                self.report(node, &text);
+            }
+        };
+        health::wait(self.fleet, nodes, timeout, |it| it.as_ref().is_ok_and(health::is_ready), report)
+    }
+
+    fn follow(&self, node: &Node, request: OperationRequest, report: &dyn Fn(&str)) -> Result<(), NodeError> {
+        const MAY_CONTINUE: &str = "the operation may still be running: `kindling node operations NODE` lists it, and `kindling node logs NODE --follow` shows its progress";
+        let lost = |error: NodeError| {
+            if error.is_unanswered() {
+                NodeError::new(node, error.reason, error.cause, MAY_CONTINUE)
+            } else {
+                error
+            }
+        };
+        let id =
+            Id::random().map_err(|error| NodeError::failed(node, error.to_string(), "repeat the command"))?;
+        self.fleet.call_with_retries::<IgnoredAny>(node, &Call::Start(id.clone(), request)).map_err(lost)?;
+        let (deadline, mut printed) = (Instant::now() + OPERATION_TIMEOUT, 0);
+        while Instant::now() < deadline {
+            std::thread::sleep(POLL_INTERVAL);
+            let Progress { outcome, lines } =
+                self.fleet.call_with_retries(node, &Call::Progress(id.clone())).map_err(lost)?;
+            lines.iter().skip(std::mem::replace(&mut printed, lines.len())).for_each(|line| report(line));
+            match outcome {
+                Outcome::Running => {}
+                Outcome::Done => return Ok(()),
+                Outcome::Failed(Problem { cause, remedy }) => {
+                    return Err(NodeError::failed(node, cause, remedy));
+                }
+            }
+        }
+        Err(NodeError::failed(
+            node,
+            format!("operation {id} has not finished after {} hours", OPERATION_TIMEOUT.as_secs() / 3600),
+            MAY_CONTINUE,
+        ))
+    }
+}

@@ -1,0 +1,186 @@
+//! Plans, checks and starts a configuration change or a rolling reboot. The upgrade coordinator carries out both.
+
+use serde::de::IgnoredAny;
+use time::OffsetDateTime;
+
+use super::overrides::Overrides;
+use super::refusal::{Reason, Refusal, in_progress, two_control_plane_nodes};
+use super::session::{Session, overtaken};
+use super::store::Base;
+use super::{RolloutOptions, seconds, unhealthy, watch};
+use crate::client::kubernetes::refused;
+use crate::client::node_api::Fleet;
+use crate::console;
+use crate::project::cluster_file::Node;
+use host::api::objects::{self, Pod};
+use host::api::read::Reader;
+use host::api::upgrade::read;
+use host::error::StepError;
+use model::config::change::{Class, Outage};
+use model::error::{CliError, Exit};
+use model::ledger::history::Origin;
+use model::node_api::Id;
+use model::node_api::call::Call;
+use model::role::types::RoleName;
+use model::upgrade::{DesiredState, Machine, Phase, Plan, State, Targets, UpgradeSpec, Work};
+
+pub struct Launch<'a> {
+    session: Session,
+    fleet: &'a Fleet,
+    options: RolloutOptions,
+    overrides: Overrides,
+    pub nodes: Vec<objects::Node>,
+    /// The rollout that the new one may replace.
+    pub base: Base,
+}
+
+impl<'a> Launch<'a> {
+    pub fn new(
+        session: Session,
+        fleet: &'a Fleet,
+        options: RolloutOptions,
+        overrides: Overrides,
+    ) -> Result<Self, CliError> {
+        let kube = &session.kube;
+        let nodes = kube.nodes().map_err(refused)?;
+        // A load balancer or an etcd node can be skipped too, although it has no Node object.
+        let Overrides { mut skip, force_drain } = overrides.clone();
+        skip.retain(|name| fleet.cluster.node(name).is_none_or(|node| node.role.runs_kubelet()));
+        Overrides { skip, force_drain }.check(&nodes)?;
+        let base = Base { is_running: false, ..Base::of(read(kube).map_err(refused)?.as_ref()) };
+        Ok(Self { session, fleet, options, overrides, nodes, base })
+    }
+
+    /// Returns the nodes of the cluster file, except those passed to `--skip`.
+    pub fn included(&self) -> Vec<&'a Node> {
+        self.fleet
+            .cluster
+            .nodes
+            .iter()
+            .filter(|node| !self.overrides.skip.contains(&node.name.to_string()))
+            .collect()
+    }
+
+    /// `absent` lists the nodes of the cluster file that have not joined.
+    pub fn plan(&self, work: Work, targets: Targets, absent: &[String]) -> Result<Plan, CliError> {
+        let RolloutOptions { workers, drain, health_timeout, windows } = self.options.clone();
+        let hosts = self
+            .included()
+            .into_iter()
+            .filter(|it| !it.role.runs_kubelet() && !absent.contains(&it.name.to_string()));
+        let machines = hosts
+            .map(|it| (it.name.to_string(), Machine { role: it.role, address: it.address.ip() }))
+            .collect();
+        let defaults =
+            Plan::for_work(&Id::random()?.to_string(), work, self.fleet.cluster.kubernetes, targets);
+        let mut plan =
+            Plan { workers, drain, health_timeout: Some(health_timeout), windows, machines, ..defaults };
+        self.overrides.apply(&mut plan);
+        Ok(plan)
+    }
+
+    fn control_plane_nodes(&self) -> usize {
+        self.nodes.iter().filter(|node| node.is_control_plane()).count()
+    }
+
+    /// A stopped upgrade counts too: replacing its plan would make it impossible to resume.
+    fn unfinished(&self) -> Result<Option<Refusal>, StepError> {
+        let last = read(&self.session.kube).map_err(refused)?;
+        let last = last.filter(|it| {
+            it.phase == Phase::Running
+                || (it.phase == Phase::Stopped && it.upgrade_spec.plan.work.is_upgrade())
+        });
+        Ok(last.map(|it| in_progress(&it.upgrade_spec.plan)))
+    }
+
+    pub fn refusals(&self, plan: &Plan) -> Result<Vec<Refusal>, StepError> {
+        let mut found = Vec::from_iter(self.unfinished()?);
+        let stops_etcd = plan.targets.values().any(|target| target.outage == Outage::Etcd);
+        if stops_etcd
+            && self.control_plane_nodes() == 2
+            && self.fleet.cluster.etcd_role() == RoleName::ControlPlane
+        {
+            found.push(two_control_plane_nodes());
+        }
+        let needed = self.nodes.iter().filter(|node| node.is_control_plane() || plan.includes(node.name()));
+        found.extend(needed.filter(|node| !node.is_ready()).map(|node| {
+            Refusal::new(
+                Reason::NodeNotReady,
+                format!("{} is not Ready", node.name()),
+                "run `kindling status --cluster` for the cause. To repair the node's settings, run `kindling apply --cluster --direct NODE`. To leave out a worker, pass --skip NODE",
+            )
+        }));
+        Ok(found)
+    }
+
+    pub fn warnings(&self, plan: &Plan) -> Vec<String> {
+        let hosts = |role| plan.machines.values().filter(|it| it.role == role).count();
+        let is_single_point = |node: &&Node| {
+            plan.targets.get(node.name.as_str()).is_some_and(|target| match node.role {
+                RoleName::ControlPlane => target.outage != Outage::None && self.control_plane_nodes() == 1,
+                RoleName::Etcd => target.outage != Outage::None && hosts(node.role) < 3,
+                RoleName::LoadBalancer => target.class == Class::Reboot && hosts(node.role) == 1,
+                RoleName::Worker => false,
+            })
+        };
+        let single = self.fleet.cluster.nodes.iter().filter(is_single_point);
+        single
+            .map(|node| format!("the Kubernetes API will be unavailable while {} restarts", node.name))
+            .collect()
+    }
+
+    /// Repeats the check for another rollout, which may have started during the prompt.
+    pub fn check_idle(&self) -> Result<(), CliError> {
+        self.session.key.check()?;
+        if let Some(refusal) = self.unfinished()? {
+            return Err(refusal.into());
+        }
+        Ok(self
+            .base
+            .holds(read(&self.session.kube).map_err(refused)?.as_ref())
+            .then_some(())
+            .ok_or_else(overtaken)?)
+    }
+
+    /// Aborts a stopped configuration change, so that it cannot be resumed after the cluster file has been corrected.
+    pub fn close_stopped_apply(&self) -> Result<(), StepError> {
+        let last = read(&self.session.kube).map_err(refused)?;
+        if self.base.holds(last.as_ref())
+            && last.is_some_and(|it| it.phase == Phase::Stopped && it.upgrade_spec.plan.work == Work::Apply)
+        {
+            self.session.key.check()?;
+            self.session.abort(false)?;
+            self.wake(|node| node.role != RoleName::Worker);
+            self.session.watch_to_the_end(self.base.id.as_deref())?;
+        }
+        Ok(())
+    }
+
+    /// A node that misses this call finds the rollout within 80 seconds.
+    fn wake(&self, is_needed: impl Fn(&&Node) -> bool) {
+        let nodes = Vec::from_iter(self.included().into_iter().filter(is_needed));
+        self.fleet.each(&nodes, |node| self.fleet.call::<IgnoredAny>(node, &Call::Wake));
+    }
+
+    /// Starts the rollout, and watches it. Returns the exit code if the rollout has stopped or was aborted.
+    pub fn run(&self, mut plan: Plan, origin: Origin) -> Result<Option<Exit>, StepError> {
+        if plan.targets.values().any(|target| target.class > Class::Reload) {
+            plan.unhealthy = unhealthy::find(&self.session.kube.list::<Pod>(None).map_err(refused)?);
+            unhealthy::describe(&plan.unhealthy).for_each(console::warn);
+        }
+        let spec = UpgradeSpec {
+            plan,
+            desired_state: DesiredState::Run,
+            attempt: 1,
+            since: seconds(OffsetDateTime::now_utc()),
+        };
+        self.session.store(&spec, &origin, &self.base)?;
+        self.session
+            .console
+            .print(format!("started the {}; it continues if this command exits", spec.plan.title()));
+        self.wake(|node| node.role != RoleName::Worker || spec.plan.includes(node.name.as_str()));
+        let status = watch::watch(&self.session.kube, self.session.console, Some(&spec.plan.id))?;
+        self.session.console.print(status.summary());
+        Ok((status.state != State::Done).then_some(Exit::Failed))
+    }
+}

@@ -1,0 +1,36 @@
+//! Starts, watches and controls rollouts: upgrades, configuration changes and rolling reboots.
+//!
+//! A rollout is a signed plan in a ConfigMap. The nodes carry out the plan, so it continues if the command exits.
+
+pub mod launch;
+pub mod missing_tools;
+mod node_policy;
+pub mod overrides;
+pub mod refusal;
+pub mod session;
+mod stall;
+pub mod status;
+pub mod store;
+pub mod unhealthy;
+pub mod watch;
+
+use time::OffsetDateTime;
+
+use model::window::Window;
+
+/// The operator's limits on the pace of the rollout.
+#[derive(Clone)]
+pub struct RolloutOptions {
+    /// The maximum number of workers that are upgraded at the same time.
+    pub workers: usize,
+    /// The drain timeout of each node, in minutes.
+    pub drain: u64,
+    /// How long a rebooted node may take to pass its health checks, in minutes.
+    pub health_timeout: u64,
+    pub windows: Vec<Window>,
+}
+
+/// Converts `time` to seconds since the Unix epoch.
+pub fn seconds(time: OffsetDateTime) -> u64 {
+    time.unix_timestamp().try_into().unwrap_or(0)
+}

@@ -1,0 +1,148 @@
+//! Formats the status of an upgrade as text and as JSON.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use host::api::upgrade::UpgradeState;
+use model::error::Exit;
+use model::text::output::plain;
+use model::upgrade::{DesiredState, NodeState, NodeStatus, Phase, State, Task, Work};
+
+/// Why a node failed, or why the upgrade stopped.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum Reason {
+    StageFailed,
+    EtcdFailed,
+    KubeadmFailed,
+    DrainFailed,
+    BootFailed,
+    /// The node did not keep the new configuration.
+    ApplyFailed,
+    /// The node was unhealthy with the new image, and was returned to its previous image.
+    HealthCheckFailed,
+    /// No node reported an error, but a task, a drain, the health checks or the coordinator's retries timed out.
+    TimedOut,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+struct NodeDetail {
+    state: NodeState,
+    reason: Option<Reason>,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+pub struct Status {
+    version: u32,
+    work: Work,
+    #[serde(skip)]
+    title: String,
+    /// Replaces the usual advice for a stopped upgrade.
+    #[serde(skip)]
+    way_forward: Option<String>,
+    /// Empty unless `work` is an upgrade.
+    image: String,
+    pub state: State,
+    /// Why the upgrade stopped. `None` unless `state` is `Stopped`.
+    reason: Option<Reason>,
+    pub(super) message: String,
+    /// A human-readable description of each node's upgrade progress, keyed by node name.
+    pub nodes: BTreeMap<String, String>,
+    node_states: BTreeMap<String, NodeDetail>,
+    // Earlier releases printed these keys instead of `state` and `message`. They are kept for compatibility.
+    phase: Phase,
+    wish: DesiredState,
+    said: String,
+}
+
+impl Status {
+    pub fn new(upgrade_state: &UpgradeState, members: &[NodeStatus]) -> Self {
+        let UpgradeState { upgrade_spec, phase, message, .. } = upgrade_state;
+        let state = upgrade_state.state();
+        let failure = |member: &NodeStatus| {
+            let task = member.assignment(&upgrade_spec.plan).map(|assignment| assignment.task);
+            let has_failed = member.failed(upgrade_spec).is_some() || task == Some(Task::Revert);
+            (has_failed && !member.is_skipped(&upgrade_spec.plan)).then_some(match task {
+                _ if upgrade_spec.plan.work == Work::Apply => Reason::ApplyFailed,
+                // Workers stage the image without an assignment.
+                None | Some(Task::Stage) => Reason::StageFailed,
+                Some(Task::Etcd) => Reason::EtcdFailed,
+                Some(Task::Kubeadm) => Reason::KubeadmFailed,
+                Some(Task::Drain) => Reason::DrainFailed,
+                Some(Task::Boot | Task::Apply | Task::Confirm) => Reason::BootFailed,
+                Some(Task::Revert) => Reason::HealthCheckFailed,
+            })
+        };
+        let detail = |member: &NodeStatus| NodeDetail {
+            state: member.node_state(upgrade_spec),
+            reason: failure(member),
+        };
+        Self {
+            version: 1,
+            work: upgrade_spec.plan.work,
+            title: upgrade_spec.plan.title(),
+            way_forward: super::missing_tools::find(upgrade_spec, members).map(super::missing_tools::explain),
+            image: upgrade_spec.plan.image.clone(),
+            state,
+            reason: (state == State::Stopped)
+                .then(|| members.iter().find_map(failure).unwrap_or(Reason::TimedOut)),
+            message: message.clone(),
+            nodes: members.iter().map(|member| (member.name.clone(), member.state(upgrade_spec))).collect(),
+            node_states: members.iter().map(|member| (member.name.clone(), detail(member))).collect(),
+            phase: *phase,
+            wish: upgrade_spec.desired_state,
+            said: message.clone(),
+        }
+    }
+
+    /// Turns the last status that a command has read into that of the finished rollout.
+    pub fn finished(self) -> Self {
+        Self {
+            state: State::Done,
+            phase: Phase::Done,
+            reason: None,
+            message: String::new(),
+            said: String::new(),
+            ..self
+        }
+    }
+
+    pub fn summary(&self) -> String {
+        // The message of a finished upgrade lists what the coordinator had to leave undone.
+        let remark =
+            if self.message.is_empty() { String::new() } else { format!("; {}", plain(&self.message)) };
+        match self.state {
+            State::Running => "in progress".into(),
+            State::Paused => "paused".into(),
+            State::Aborting => "aborting".into(),
+            State::Aborted => format!("aborted{remark}"),
+            State::Stopped => match &self.way_forward {
+                Some(text) => format!("stopped: {}", plain(text)),
+                None => format!(
+                    "stopped: {}; run `{} resume` to retry",
+                    plain(&self.message),
+                    self.work.command()
+                ),
+            },
+            State::Done => format!("done{remark}"),
+        }
+    }
+
+    pub fn text(&self) -> String {
+        let nodes = self.nodes.iter().map(|(name, state)| format!("\n  {name}: {}", plain(state)));
+        // The summary of a stopped upgrade already contains the message.
+        let is_waiting = self.phase == Phase::Running && !self.message.is_empty();
+        let detail =
+            if is_waiting { format!("\ncoordinator: {}", plain(&self.message)) } else { String::new() };
+        format!("{}: {}{}{detail}", self.title, self.summary(), nodes.collect::<String>())
+    }
+
+    pub fn exit(&self) -> Exit {
+        match self.phase {
+            Phase::Running => Exit::Running,
+            Phase::Stopped => Exit::Failed,
+            Phase::Done => Exit::Done,
+        }
+    }
+}

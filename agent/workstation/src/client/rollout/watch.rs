@@ -1,0 +1,122 @@
+//! Watches an upgrade and prints a line whenever a node's state changes.
+
+use std::time::{Duration, Instant};
+
+use super::status::Status;
+use crate::client::kubernetes::refused;
+use crate::console::{self, Console};
+use host::api::read::Reader;
+use host::api::upgrade::{UpgradeState, list_interval, node_status, read};
+use host::error::StepError;
+use host::kube::{Kube, KubeError};
+use model::error::Exit;
+use model::text::output::plain;
+use model::upgrade::CLUSTER_STEP;
+use model::upgrade::{NodeStatus, State};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long API requests may keep failing before the watch exits with an error.
+///
+/// The limit is long because an upgrade restarts every API server. A cluster with a single API server is unreachable
+/// during that restart.
+const MAX_API_OUTAGE: Duration = Duration::from_secs(900);
+
+/// Returns the upgrade status of every Kubernetes Node. The result also includes the load balancers and external etcd
+/// nodes that are part of the upgrade.
+pub fn members(kube: &Kube, upgrade_state: &UpgradeState) -> Result<Vec<NodeStatus>, KubeError> {
+    let nodes = kube.nodes()?;
+    Ok(nodes.iter().map(node_status).chain(upgrade_state.machines.iter().cloned()).collect())
+}
+
+/// Prints each node's status changes until the rollout `id` finishes or stops, and returns the final status. Without
+/// `id`, watches the rollout that the cluster has now. Never reports the result of another rollout.
+///
+/// In JSON mode, the complete status is printed after every change.
+pub fn watch(kube: &Kube, console: Console, id: Option<&str>) -> Result<Status, StepError> {
+    let mut id = id.map(str::to_owned);
+    // Use a short timeout: a request may be routed to a node that has just gone down, and the next poll retries it.
+    let kube = &kube.within(REQUEST_TIMEOUT);
+    let begun = Instant::now();
+    let mut last_response = Instant::now();
+    let mut has_warned = false;
+    let mut printed: Option<Status> = None;
+    loop {
+        let state = read(kube);
+        if let (Ok(state), Some(id)) = (&state, &id)
+            && state.as_ref().is_none_or(|it| it.upgrade_spec.plan.id != *id)
+        {
+            let outcome = state
+                .as_ref()
+                .and_then(|it| it.previous.as_ref())
+                .filter(|(last, _)| last == id)
+                .map(|(_, it)| *it);
+            let status =
+                printed.filter(|_| outcome == Some(State::Done)).ok_or_else(|| replaced(outcome))?.finished();
+            console.event(&status);
+            return Ok(status);
+        }
+        let status = state.and_then(|upgrade_state| match upgrade_state {
+            Some(upgrade_state) => {
+                id = Some(upgrade_state.upgrade_spec.plan.id.clone());
+                Ok(Status::new(&upgrade_state, &members(kube, &upgrade_state)?))
+            }
+            None => Err(KubeError::Client(
+                "no upgrade to watch: the ConfigMap kube-system/kindling-upgrade does not exist".into(),
+            )),
+        });
+        match status {
+            Ok(status) => {
+                (last_response, has_warned) = (Instant::now(), false);
+                if !console.json {
+                    let before = |name: &String| printed.as_ref()?.nodes.get(name);
+                    for (name, state) in
+                        status.nodes.iter().filter(|(name, state)| before(name) != Some(*state))
+                    {
+                        console.print(format!(
+                            "[{:5} s] {name}: {}",
+                            begun.elapsed().as_secs(),
+                            plain(state)
+                        ));
+                    }
+                    if status.message.starts_with(CLUSTER_STEP)
+                        && printed.as_ref().is_none_or(|it| it.message != status.message)
+                    {
+                        console.print(format!(
+                            "[{:5} s] {}",
+                            begun.elapsed().as_secs(),
+                            plain(&status.message)
+                        ));
+                    }
+                } else if printed.as_ref() != Some(&status) {
+                    console.event(&status);
+                }
+                if status.exit() != Exit::Running {
+                    return Ok(status);
+                }
+                printed = Some(status);
+            }
+            Err(error) if last_response.elapsed() >= MAX_API_OUTAGE => return Err(refused(error)),
+            Err(KubeError::NoRoute(error))
+                if !error.may_be_off && !std::mem::replace(&mut has_warned, true) =>
+            {
+                console::warn(format!("{error}; the rollout continues, and this command keeps trying"));
+            }
+            Err(error) => log::debug!("cannot read the upgrade status: {error}"),
+        }
+        std::thread::sleep(list_interval(printed.as_ref().map_or(0, |status| status.nodes.len())));
+    }
+}
+
+fn replaced(outcome: Option<State>) -> StepError {
+    let cause = match outcome {
+        Some(State::Done) => {
+            "the rollout has finished, and another one has started before this command could read its status"
+        }
+        Some(_) => "another rollout has replaced this one before it finished",
+        None => "the cluster no longer has this rollout: a restore or another rollout has replaced it",
+    };
+    StepError::transient(
+        cause,
+        "run `kindling rollout history`, and repeat the command if its change is still needed",
+    )
+}

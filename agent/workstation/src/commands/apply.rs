@@ -1,0 +1,288 @@
+//! Implements `kindling apply` on a workstation.
+
+use std::path::PathBuf;
+
+use clap_complete::ArgValueCompleter;
+use serde_json::json;
+use time::OffsetDateTime;
+
+use super::completion;
+use super::flags::rollout::{LaunchFlags, print_checks};
+use super::flags::{Context, SecretsFlags, load_inputs};
+use crate::apply::direct;
+use crate::apply::generation::Generation;
+use crate::apply::plan::{adds_key, plan_of, refusals};
+use crate::apply::stage::stage;
+use crate::client::diff::{Comparer, Diff};
+use crate::client::kubernetes::token::{self, ApiAccess};
+use crate::client::ledger::{self, Owner};
+use crate::client::node_api::{Fleet, Runner, old_agents};
+use crate::client::rollout::refusal::Refusal;
+use crate::client::rollout::store::Base;
+use crate::console;
+use crate::project::cluster_file::{Cluster, Node};
+use crate::project::directory::Lock;
+use crate::project::directory::seen::Seen;
+use crate::project::secrets::{Expired, Secrets};
+use crate::project::seeds::hypervisor::{self, Target as Hypervisor};
+use crate::project::seeds::{self, existing};
+use model::config::Scope;
+use model::config::change::Class;
+use model::config::passes::Pass;
+use model::error::{CliError, CliResult, Exit};
+use model::ledger::Ledger;
+use model::ledger::history::{Entry, Kind, Outcome};
+use model::node_api::Id;
+use model::role::RoleFile;
+use model::text::output::DRY_RUN;
+
+#[derive(clap::Args)]
+#[group(id = "apply-cluster-flags")]
+pub struct Flags {
+    #[command(flatten)]
+    launch: LaunchFlags,
+    #[command(flatten)]
+    secrets: SecretsFlags,
+    /// Change only this node, without the Kubernetes API and without a drain
+    #[arg(long, value_name = "NODE", add = ArgValueCompleter::new(completion::nodes),
+        conflicts_with_all = ["workers", "windows", "skip", "force_drain", "drain_timeout", "out", "target"])]
+    direct: Option<String>,
+    /// With --direct: continue even if that breaks etcd's quorum, or during a rollout
+    #[arg(long, requires = "direct")]
+    force: bool,
+    /// The directory for the seeds of new nodes [default: seeds in the cluster directory]
+    #[arg(long, value_name = "DIRECTORY")]
+    out: Option<PathBuf>,
+    /// Also write a script that creates the VM of each new node on this hypervisor
+    #[arg(long, value_enum)]
+    target: Option<Hypervisor>,
+}
+
+impl Flags {
+    pub fn is_given(&self) -> bool {
+        self.launch.is_given()
+            || self.secrets.is_given()
+            || self.direct.is_some()
+            || self.out.is_some()
+            || self.target.is_some()
+    }
+
+    pub fn run(&self, cx: &Context, dry_run: bool) -> CliResult {
+        let file = &self.launch.access.file;
+        let (_, secrets) =
+            load_inputs(file.path(), &self.secrets.file_in(cx, &file.directory()), Expired::All)?;
+        let fleet = &self.launch.credential.connect(file)?;
+        let role_file = |node: &Node| seeds::role_file(&fleet.cluster, &secrets, node);
+        if let Some(name) = &self.direct {
+            return self.run_direct(
+                fleet,
+                &Comparer::new(fleet, &role_file, &[]),
+                fleet.cluster.named(name)?,
+                &secrets,
+                dry_run,
+            );
+        }
+        let launch = self.launch.connect(fleet)?;
+        let (comparer, nodes) = (Comparer::new(fleet, &role_file, &launch.nodes), launch.included());
+        eprintln!("comparing {} nodes with {}", nodes.len(), file.path().display());
+        let generation = Generation::read(fleet, file.path());
+        let diff = comparer.compare(&nodes, false);
+        let plan = plan_of(&launch, &diff, None)?;
+        let has_changes = diff.changes().next().is_some();
+        let blockers = if has_changes { launch.refusals(&plan)? } else { Vec::new() };
+        let mut warnings = launch.warnings(&plan);
+        warnings.extend(diff.passes.iter().map(|pass| {
+            format!(
+                "an additional rollout will first {}; keep this command running, or repeat it",
+                pass.purpose()
+            )
+        }));
+        if let Some(exit) = self.review(&diff, &generation, blockers, warnings, dry_run) {
+            if exit == Exit::Done && !dry_run {
+                launch.close_stopped_apply()?;
+                generation.record_seen(fleet, None);
+            }
+            return Ok(exit);
+        }
+        let mut base = launch.base.clone();
+        if !diff.passes.is_empty() {
+            if let Some(exit) = self.run_passes(fleet, &role_file, &diff, &generation, &mut base)? {
+                return Ok(exit);
+            }
+        } else if has_changes {
+            launch.check_idle()?;
+            stage(fleet, &comparer, &diff, &plan.id, false)?;
+            base.id = Some(plan.id.clone());
+            if let Some(exit) = launch.run(plan, generation.origin(&diff))? {
+                return Ok(exit);
+            }
+        }
+        generation.record_seen(fleet, base.id.as_deref().filter(|_| has_changes));
+        let _lock = Lock::acquire(self.secrets.file_in(cx, &file.directory()).path())?;
+        diff.new_nodes.iter().try_for_each(|name| self.write_seed(&fleet.cluster, &secrets, name))?;
+        Ok(Exit::Done)
+    }
+
+    /// Runs a rollout for each pass of `reviewed`, and a last one. Returns the exit code if a rollout has not finished.
+    ///
+    /// Each rollout must directly follow `base`, and becomes the next base.
+    fn run_passes(
+        &self,
+        fleet: &Fleet,
+        role_file: &(dyn Fn(&Node) -> RoleFile + Sync),
+        reviewed: &Diff,
+        generation: &Generation,
+        base: &mut Base,
+    ) -> Result<Option<Exit>, CliError> {
+        for (number, pass) in (1..).zip(reviewed.passes.iter().copied().map(Some).chain([None])) {
+            let purpose = pass.map_or("complete the change", Pass::purpose);
+            self.launch
+                .console()
+                .print(format!("rollout {number} of {}: {purpose}", reviewed.passes.len() + 1));
+            let mut launch = self.launch.connect(fleet)?;
+            launch.base = base.clone();
+            let mut comparer = Comparer::new(fleet, role_file, &launch.nodes);
+            comparer.pass = pass;
+            let mut diff = comparer.compare(&launch.included(), false);
+            if let Some((_, error)) = diff.errors.pop_first() {
+                return Err(error.into());
+            }
+            if pass != Some(Pass::Prepare)
+                && diff.passes.contains(&Pass::Prepare)
+                && diff.changes().any(adds_key)
+            {
+                return Err(CliError::new(
+                    Exit::Failed,
+                    "a control plane node has not received the new encryption key",
+                    "run `kindling apply --cluster` again",
+                ));
+            }
+            let plan = plan_of(&launch, &diff, pass)?;
+            if let Some(refusal) = refusals(&diff).chain(launch.refusals(&plan)?).next() {
+                return Err(refusal.into());
+            }
+            launch.check_idle()?;
+            stage(fleet, &comparer, &diff, &plan.id, false)?;
+            base.id = Some(plan.id.clone());
+            if let Some(exit) = launch.run(plan, generation.origin(&diff))? {
+                return Ok(Some(exit));
+            }
+        }
+        Ok(None)
+    }
+
+    fn run_direct(
+        &self,
+        fleet: &Fleet,
+        comparer: &Comparer<'_>,
+        node: &Node,
+        secrets: &Secrets,
+        dry_run: bool,
+    ) -> CliResult {
+        let generation = Generation::read(fleet, self.launch.access.file.path());
+        let mut diff = Diff::default();
+        match comparer.compare_node(node, Scope { direct: true, ..Scope::default() }) {
+            Ok(comparison) => diff.add(node, comparison, None),
+            Err(error) => drop(diff.errors.insert(node.name.to_string(), error)),
+        }
+        let warning = (node.role.runs_kubelet()
+            && diff.nodes.iter().any(|it| matches!(it.class, Class::Drain | Class::Reboot)))
+        .then(|| format!("--direct does not drain {}", node.name));
+        if let Some(exit) = self.review(&diff, &generation, Vec::new(), Vec::from_iter(warning), dry_run) {
+            return Ok(exit);
+        }
+        let (revision, runner) = (Id::random()?.to_string(), Runner::new(fleet, false, self.launch.json));
+        let result = stage(fleet, comparer, &diff, &revision, true).and_then(|()| {
+            direct::apply(&runner, node, &revision, self.launch.pace.health_timeout, self.force)
+        });
+        // A direct change must also work while no control plane node responds.
+        let (mut additions, outcome) =
+            (Ledger::default(), if result.is_ok() { Outcome::Done } else { Outcome::Stopped });
+        let mut origin = generation.origin(&diff);
+        origin.changes.insert(0, format!("only {}", node.name));
+        additions.history.add(&revision, Entry::new(Kind::Direct, origin, outcome));
+        if let Err(error) =
+            Owner::new(&fleet.cluster, secrets).and_then(|owner| Ok(owner.exchange(&additions)?))
+        {
+            log::debug!("cannot record the change in the history: {}", error.cause());
+        }
+        if self.launch.json {
+            let state = if result.is_ok() { "done" } else { "stopped" };
+            println!("{}", json!({ "version": 1, "state": state, "error": result.as_ref().err() }));
+        }
+        Ok(result.map(|()| Exit::Done)?)
+    }
+
+    /// Prints the differences, and asks for confirmation. Returns the exit code if the command ends here.
+    fn review(
+        &self,
+        diff: &Diff,
+        generation: &Generation,
+        blockers: Vec<Refusal>,
+        mut warnings: Vec<String>,
+        dry_run: bool,
+    ) -> Option<Exit> {
+        let refusals = Vec::from_iter(refusals(diff).chain(blockers));
+        let failure = old_agents::exit_for(diff.errors.values());
+        let mut text = diff.to_string();
+        if let Some(current) = generation.current().filter(|_| diff.changes().next().is_some()) {
+            text.insert_str(0, &format!("the cluster has {}\n", ledger::describe(current)));
+            warnings.extend(generation.warning());
+        }
+        let state = match (failure, diff.differs()) {
+            (Some(_), _) => "unknown",
+            (None, true) => "differs",
+            (None, false) => {
+                text += "no difference";
+                "unchanged"
+            }
+        };
+        self.launch.console().print(text.trim_end());
+        if self.launch.json {
+            println!(
+                "{}",
+                json!({ "version": 1, "state": state, "generation": generation.current(), "diff": diff, "refusals": refusals, "warnings": warnings })
+            );
+        }
+        diff.errors.values().for_each(console::error);
+        print_checks(&refusals, &warnings);
+        if failure.is_some() || !diff.differs() {
+            failure.or(Some(Exit::Done))
+        } else if dry_run {
+            self.launch.console().print(DRY_RUN);
+            Some(Exit::Differs)
+        } else if !refusals.is_empty() {
+            Some(Exit::Config)
+        } else if diff.changes().next().is_none() && diff.new_nodes.is_empty() {
+            Some(Exit::Done)
+        } else {
+            (!self.launch.confirm()).then_some(Exit::Usage)
+        }
+    }
+
+    fn write_seed(&self, cluster: &Cluster, secrets: &Secrets, name: &str) -> Result<(), CliError> {
+        let access = &self.launch.access;
+        let out = self.out.clone().unwrap_or_else(|| access.file.directory().seeds());
+        existing::check(&out, &secrets.identity())?;
+        let (node, seen) = (cluster.named(name)?, Seen::read(&access.file.directory(), &cluster.name));
+        existing::check_keys(&out, [&node.name].into_iter(), |key| {
+            secrets.components.encryption_keys.contains(key) || seen.retired.contains(&key.name())
+        })?;
+        let mut secrets = secrets.clone();
+        if cluster.named(name)?.role.runs_kubelet() {
+            let api = access.kubeconfig.clone().map(ApiAccess::Kubeconfig).unwrap_or_default();
+            let created =
+                token::create(cluster, &secrets, cluster.named(name)?, &api, OffsetDateTime::now_utc())?;
+            secrets = secrets.with_token(created.token, created.expires);
+        }
+        match self.target {
+            Some(target) => hypervisor::all(cluster, &secrets, &out, Some(name), target)?,
+            None => seeds::all(cluster, &secrets, &out, Some(name))?,
+        };
+        self.launch.console().print(format!(
+            "{name}: wrote its seed to {}; boot the node with that seed",
+            out.join(name).display()
+        ));
+        Ok(())
+    }
+}

@@ -1,0 +1,93 @@
+//! Implements `kindling check`.
+
+use std::path::{Path, PathBuf};
+
+use time::OffsetDateTime;
+
+use super::flags::{AgeIdentity, ClusterFile, Context};
+use crate::console;
+use crate::project::cluster_file;
+use crate::project::secrets::sealed::SecretsFile;
+use crate::project::secrets::{Expired, Secrets};
+use model::error::Exit;
+use model::role::RoleFile;
+use model::text::input::Report;
+
+#[derive(clap::Args)]
+pub struct CheckOptions {
+    /// Cluster files or role files to check, instead of the default cluster file
+    files: Vec<PathBuf>,
+    #[command(flatten)]
+    cluster_file: ClusterFile,
+    /// Also check this secrets file against the cluster file
+    #[arg(long, value_name = "FILE")]
+    secrets: Option<PathBuf>,
+    #[command(flatten)]
+    identity: AgeIdentity,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl CheckOptions {
+    pub fn reads_secrets(&self) -> bool {
+        self.secrets.is_some()
+    }
+
+    pub fn run(mut self, cx: &Context) -> Exit {
+        if self.files.is_empty() || self.cluster_file.is_given() {
+            self.files.push(self.cluster_file.path().into());
+        }
+        let secrets = self.secrets.as_deref().map(|path| cx.secrets(path));
+        check(&self.files, secrets.as_ref(), self.json)
+    }
+}
+
+fn check(files: &[PathBuf], secrets: Option<&SecretsFile>, json: bool) -> Exit {
+    let mut reports = Vec::new();
+    let mut last = None;
+    for file in files {
+        if is_role_file(file) {
+            reports.push(host::role_file::load(file).map_or_else(|e| e, |(_, report)| report));
+            continue;
+        }
+        match cluster_file::load(file) {
+            Ok((cluster, report)) => {
+                if !json && !model::text::input::top_keys(&report.source.text).contains("security") {
+                    console::note(format!(
+                        "{} uses kubeadm's security defaults; `kindling explain security` describes the hardened profile",
+                        file.display()
+                    ));
+                }
+                last = Some(cluster);
+                reports.push(report);
+            }
+            Err(report) => reports.push(report),
+        }
+    }
+    if let Some(path) = secrets {
+        reports.push(
+            Secrets::load_with(path, last.as_ref(), OffsetDateTime::now_utc(), Expired::Refused)
+                .map_or_else(|e| e, |(_, report)| report),
+        );
+    }
+    if json {
+        let records: Vec<_> = reports.iter().flat_map(Report::records).collect();
+        println!("{}", serde_json::to_string_pretty(&records).expect("records serialize to JSON"));
+    } else {
+        for report in &reports {
+            if report.problems.is_empty() {
+                println!("{}: ok", report.source.path.display());
+            } else {
+                println!("{report}");
+            }
+        }
+    }
+    if reports.iter().any(Report::has_errors) { Exit::Config } else { Exit::Done }
+}
+
+/// Whether a file is read as a role file: by its keys or, if they are ambiguous, by its name.
+fn is_role_file(path: &Path) -> bool {
+    let known = std::fs::read_to_string(path).ok().and_then(|text| RoleFile::is_in(&text));
+    known.unwrap_or_else(|| path.file_name().is_some_and(|name| name == "role.toml"))
+}

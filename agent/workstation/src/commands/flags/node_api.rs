@@ -1,0 +1,109 @@
+//! The flags that select a credential and nodes.
+
+use std::path::PathBuf;
+
+use clap_complete::ArgValueCompleter;
+
+use super::ClusterFile;
+use crate::client::node_api::Fleet;
+use crate::commands::completion;
+use crate::project::cluster_file::{Cluster, Node};
+use crate::project::files;
+use model::error::{CliError, Exit};
+use model::role::types::Secret;
+
+const CREDENTIAL_REMEDY: &str = "pass a credential from `kindling operator add` with --credential, or run `kindling render`, which writes seeds/admin.pem. If the secrets file predates the node API, first run `kindling secrets add-node-api`";
+
+#[derive(Debug, clap::Args)]
+pub struct CredentialFlag {
+    /// The credential for the node API [default: seeds/admin.pem in the cluster directory]
+    #[arg(long, value_name = "FILE", global = true)]
+    credential: Option<PathBuf>,
+}
+
+impl CredentialFlag {
+    pub fn is_given(&self) -> bool {
+        self.credential.is_some()
+    }
+
+    fn path(&self, file: &ClusterFile) -> PathBuf {
+        self.credential.clone().unwrap_or_else(|| file.directory().credential())
+    }
+
+    /// Whether a command that also works without the node API should use it.
+    pub fn is_available(&self, file: &ClusterFile) -> bool {
+        self.is_given() || (self.path(file).exists() && file.path().exists())
+    }
+
+    pub fn connect(&self, file: &ClusterFile) -> Result<Fleet, CliError> {
+        let path = self.path(file);
+        match (file.load_for_access(), files::read_private(&path, CREDENTIAL_REMEDY)) {
+            (Ok(cluster), Ok(source)) => Fleet::new(cluster, &Secret::new(source.text)).ok_or_else(|| {
+                let cause = "this is not a credential: expected a certificate, its key and the CA certificate in PEM format";
+                files::problem(&path, cause, CREDENTIAL_REMEDY).into()
+            }),
+            (cluster, source) => Err(CliError::InvalidFiles(cluster.err().into_iter().chain(source.err()).collect())),
+        }
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub struct FleetAccess {
+    #[command(flatten)]
+    pub file: ClusterFile,
+    #[command(flatten)]
+    credential: CredentialFlag,
+}
+
+impl FleetAccess {
+    pub fn is_given(&self) -> bool {
+        self.file.is_given() || self.credential.is_given()
+    }
+
+    pub fn is_available(&self) -> bool {
+        self.credential.is_available(&self.file)
+    }
+
+    pub fn connect(&self) -> Result<Fleet, CliError> {
+        self.credential.connect(&self.file)
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Selector {
+    /// The nodes, by name
+    #[arg(value_name = "NODE", value_delimiter = ',', add = ArgValueCompleter::new(completion::nodes))]
+    nodes: Vec<String>,
+    /// Select all nodes with this role; may be repeated
+    #[arg(long, value_parser = ["control-plane", "worker", "load-balancer", "etcd"])]
+    role: Vec<String>,
+    /// Select all nodes, which is the default for a command that changes nothing
+    #[arg(long, conflicts_with_all = ["nodes", "role"])]
+    all: bool,
+}
+
+impl Selector {
+    pub fn is_given(&self) -> bool {
+        self.all || !self.nodes.is_empty() || !self.role.is_empty()
+    }
+
+    /// Returns the selected nodes in the order of the cluster file.
+    pub fn select<'c>(&self, cluster: &'c Cluster) -> Result<Vec<&'c Node>, CliError> {
+        self.nodes.iter().try_for_each(|name| cluster.named(name).map(drop))?;
+        let is_selected = |node: &&Node| {
+            self.all
+                || !self.is_given()
+                || self.nodes.contains(&node.name.to_string())
+                || self.role.contains(&node.role.to_string())
+        };
+        let nodes: Vec<&Node> = cluster.nodes.iter().filter(is_selected).collect();
+        if nodes.is_empty() {
+            return Err(CliError::new(
+                Exit::Usage,
+                format!("no node has the role {}", self.role.join(" or ")),
+                "select another role",
+            ));
+        }
+        Ok(nodes)
+    }
+}

@@ -1,0 +1,203 @@
+//! Defines the workstation's commands, and runs the one that the command line selects.
+
+pub mod apply;
+mod check;
+mod completion;
+mod doctor;
+mod etcd;
+mod explain;
+pub mod flags;
+mod image;
+mod man;
+mod new;
+mod node;
+mod operator;
+mod output;
+pub mod plan;
+mod prompt;
+mod reboot;
+mod render;
+mod report;
+pub mod restore;
+mod rolling;
+mod rollout;
+mod secrets;
+pub mod snapshot;
+pub mod status;
+mod support;
+mod up;
+mod upgrade;
+
+use std::path::PathBuf;
+
+use crate::project::cluster_file::schema;
+use flags::Context;
+use model::error::{CliResult, Exit};
+
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Check that this host can bake the image and run a local cluster
+    #[command(
+        after_help = "Examples:\n  kindling doctor\n  kindling doctor bake --distro debian\n  kindling doctor up --json"
+    )]
+    Doctor(Box<doctor::Options>),
+    /// Bake the node image
+    #[command(
+        after_help = "Examples:\n  kindling image build\n  kindling image build --kubernetes-version 1.37.2 --ova --update"
+    )]
+    Image {
+        #[command(subcommand)]
+        what: image::Command,
+    },
+    /// Create a commented cluster.toml and its secrets.toml
+    #[command(
+        after_help = "Examples:\n  kindling new\n  kindling new prod --example stacked --age-recipients-file team.txt"
+    )]
+    New(new::Options),
+    /// Renew, rotate, fetch or recover a cluster's secrets
+    #[command(
+        after_help = "Examples:\n  kindling secrets renew\n  kindling secrets fetch\n  kindling secrets recover --from seeds/cp1"
+    )]
+    Secrets {
+        #[command(subcommand)]
+        what: secrets::SecretsCommand,
+    },
+    /// Write a seed for each node, the admin kubeconfig and the admin credential
+    #[command(
+        after_help = "Examples:\n  kindling render --target vsphere\n  kindling render --node w4\n  kindling render --dry-run"
+    )]
+    Render(render::RenderOptions),
+    /// Report every error in a cluster file or role file
+    #[command(after_help = "Examples:\n  kindling check\n  kindling check --secrets secrets.toml --json")]
+    Check(check::CheckOptions),
+    /// Start the rendered cluster on this host, in VMs or containers
+    #[command(
+        after_help = "Examples:\n  kindling up --image build/image/debian --timeout 20m\n  kindling up --recreate"
+    )]
+    Up(up::UpFlags),
+    /// Power local nodes on or off, or replace their disks
+    #[command(after_help = "Examples:\n  kindling power off cp1 cp2\n  kindling power new-disk cp1")]
+    Power(up::PowerOptions),
+    /// Stop the local cluster, and delete its disks
+    #[command(after_help = "Examples:\n  kindling down\n  kindling down --keep")]
+    Down(up::DownFlags),
+    /// Upgrade a running cluster to another image, node by node
+    #[command(after_help = "Examples:\n  kindling upgrade build/image/ubuntu/update --dry-run\n  \
+                      kindling upgrade build/image/ubuntu/update --drain-timeout 30m\n  kindling upgrade status --json")]
+    Upgrade(Box<upgrade::Options>),
+    /// Drain and reboot the nodes of a running cluster, with the health checks of an upgrade
+    #[command(
+        after_help = "Examples:\n  kindling reboot --cluster --dry-run\n  kindling reboot --role worker --workers 3"
+    )]
+    Reboot(Box<reboot::Options>),
+    /// Show, pause, resume, abort or list upgrades, configuration changes and rolling reboots
+    #[command(
+        after_help = "Examples:\n  kindling rollout status\n  kindling rollout resume --skip w3\n  kindling rollout history"
+    )]
+    Rollout(rollout::Options),
+    /// Inspect, restart, reboot or remove nodes through the node API
+    #[command(
+        after_help = "Examples:\n  kindling node status\n  kindling node logs cp1 --container etcd --follow\n  \
+        kindling node reboot --role worker\n  kindling node remove w3 --gone"
+    )]
+    Node(node::Options),
+    /// Inspect and maintain the etcd cluster
+    #[command(after_help = "Examples:\n  kindling etcd status\n  kindling etcd remove-member cp3")]
+    Etcd(etcd::Options),
+    /// Issue or revoke the credentials of colleagues and monitoring systems
+    #[command(
+        after_help = "Examples:\n  kindling operator add on-call --role admin\n  kindling operator revoke on-call"
+    )]
+    Operator {
+        #[command(subcommand)]
+        what: operator::Command,
+    },
+    /// Write an archive of the nodes' status and logs, without secrets
+    #[command(
+        after_help = "Examples:\n  kindling support\n  kindling support --role control-plane --out support.tar.gz"
+    )]
+    Support(support::Options),
+    /// Draw a timeline of a cluster's bootstrap from its nodes' records
+    #[command(
+        after_help = "Examples:\n  kindling report\n  kindling report cp1.log w1.log --out bootstrap.svg"
+    )]
+    Report(report::Options),
+    /// Explain a key of cluster.toml, or list all keys
+    #[command(after_help = "Examples:\n  kindling explain\n  kindling explain endpoint.vip")]
+    Explain(explain::Options),
+    /// Print the JSON Schema of cluster files or role files, for editors
+    #[command(after_help = "Examples:\n  kindling schema cluster")]
+    Schema {
+        /// The kind of file
+        #[arg(value_enum)]
+        file: SchemaOf,
+    },
+    /// Write the man pages
+    #[command(after_help = "Examples:\n  kindling man /usr/local/share/man/man1")]
+    Man {
+        /// The directory for the pages
+        directory: PathBuf,
+        /// Write nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Run the Ethernet switch between QEMU VMs (run by `up`)
+    #[command(hide = true)]
+    Switch(up::SwitchFlags),
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub enum SchemaOf {
+    Cluster,
+    Role,
+}
+
+impl Command {
+    /// Whether the command reads a secrets file, which may be encrypted.
+    pub fn reads_secrets(&self) -> bool {
+        match self {
+            Self::New(options) => options.reads_secrets(),
+            Self::Check(options) => options.reads_secrets(),
+            Self::Secrets { what } => !matches!(what, secrets::SecretsCommand::Recover(_)),
+            Self::Render(_) | Self::Operator { .. } | Self::Support(_) => true,
+            _ => false,
+        }
+    }
+
+    /// Whether the command has its own `--proxy`, which is for the downloads of a bake.
+    pub fn has_download_proxy(&self) -> bool {
+        matches!(self, Self::Doctor(_) | Self::Image { .. })
+    }
+
+    pub fn run(self, cx: &Context) -> CliResult {
+        match self {
+            Self::Doctor(options) => options.run(cx),
+            Self::Image { what } => what.run(cx),
+            Self::New(options) => options.run(cx),
+            Self::Secrets { what } => what.run(cx),
+            Self::Render(options) => options.run(cx),
+            Self::Check(options) => Ok(options.run(cx)),
+            Self::Up(options) => options.run(),
+            Self::Power(options) => options.run(),
+            Self::Down(options) => options.run(),
+            Self::Upgrade(options) => options.run(),
+            Self::Reboot(options) => options.run(),
+            Self::Rollout(options) => options.run(),
+            Self::Node(options) => options.run(),
+            Self::Etcd(options) => options.run(),
+            Self::Operator { what } => what.run(cx),
+            Self::Support(options) => options.run(cx),
+            Self::Report(options) => report::report(&options),
+            Self::Explain(options) => options.run(),
+            Self::Schema { file } => {
+                println!(
+                    "{:#}",
+                    if matches!(file, SchemaOf::Cluster) { schema::cluster() } else { schema::role() }
+                );
+                Ok(Exit::Done)
+            }
+            Self::Man { directory, dry_run } => man::man((cx.command_line)(), &directory, dry_run),
+            Self::Switch(flags) => flags.run(),
+        }
+    }
+}

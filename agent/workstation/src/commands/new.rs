@@ -1,0 +1,52 @@
+//! Implements `kindling new`.
+
+use std::path::PathBuf;
+
+use clap::builder::PossibleValuesParser;
+use time::OffsetDateTime;
+
+use super::flags::Context;
+use super::secrets::{Recipients, renew, would};
+use crate::project::directory::SECRETS_FILE;
+use crate::project::new;
+use model::error::{CliResult, Exit};
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// The directory for the new files
+    #[arg(default_value = ".")]
+    directory: PathBuf,
+    /// Start from an example
+    #[arg(long, value_parser = PossibleValuesParser::new(new::names()))]
+    example: Option<String>,
+    /// The released spelling of `kindling secrets renew`.
+    #[arg(long, hide = true, conflicts_with_all = ["example", "age_recipient", "age_recipients_file"])]
+    renew: bool,
+    #[command(flatten)]
+    recipients: Recipients,
+    /// Print the files that would be written; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Options {
+    pub fn reads_secrets(&self) -> bool {
+        self.renew
+    }
+
+    pub fn run(self, cx: &Context) -> CliResult {
+        if self.renew {
+            return renew(&cx.secrets(&self.directory.join(SECRETS_FILE)), self.dry_run);
+        }
+        let (example, now) = (self.example.as_deref(), OffsetDateTime::now_utc());
+        let paths = new::create_for(&self.directory, example, self.recipients.read()?, now, self.dry_run)?;
+        if self.dry_run {
+            return would("write", &paths.iter().map(PathBuf::as_path).collect::<Vec<_>>());
+        }
+        paths.iter().for_each(|path| println!("wrote {}", path.display()));
+        println!(
+            "next: edit cluster.toml, then run `kindling render` in the same directory; keep the secrets safe and private"
+        );
+        Ok(Exit::Done)
+    }
+}

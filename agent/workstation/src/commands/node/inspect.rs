@@ -1,0 +1,189 @@
+//! Implements the `kindling node` commands that read one view from each node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::client::node_api::results::{PerNode, size, successes};
+use crate::client::node_api::{Fleet, health};
+use crate::commands::flags::Selector;
+use crate::commands::output::print_results;
+use crate::project::cluster_file::Node;
+use model::error::{CliError, CliResult, Exit};
+use model::node_api::call::{Call, View};
+use model::status::Status;
+use model::text::output::short_list;
+use model::text::table;
+
+/// A view that is a list of objects, and the heading and the JSON key of each column.
+pub struct Table(View, &'static [(&'static str, &'static str)]);
+
+pub const SERVICES: Table = Table(
+    View::Services,
+    &[("UNIT", "unit"), ("STATE", "state"), ("DETAIL", "detail"), ("RESTARTS", "restarts")],
+);
+pub const CONTAINERS: Table = Table(
+    View::Containers,
+    &[
+        ("ID", "id"),
+        ("NAMESPACE", "namespace"),
+        ("POD", "pod"),
+        ("NAME", "name"),
+        ("STATE", "state"),
+        ("RESTARTS", "restarts"),
+    ],
+);
+pub const SLOTS: Table =
+    Table(View::Slots, &[("IMAGE", "image"), ("STATE", "state"), ("TRIES LEFT", "tries_left")]);
+pub const DISK: Table = Table(
+    View::Disk,
+    &[
+        ("MOUNT", "mount"),
+        ("TYPE", "kind"),
+        ("SIZE", "bytes"),
+        ("USED", "used_bytes"),
+        ("FREE", "free_bytes"),
+        ("FREE INODES", "free_inodes"),
+    ],
+);
+pub const SNAPSHOTS: Table = Table(
+    View::Snapshots,
+    &[
+        ("SNAPSHOT", "name"),
+        ("TAKEN", "taken"),
+        ("REVISION", "revision"),
+        ("SIZE", "bytes"),
+        ("KUBERNETES", "kubernetes"),
+        ("PRE-UPGRADE", "pre_upgrade"),
+    ],
+);
+pub const OPERATIONS: Table = Table(
+    View::Operations,
+    &[
+        ("ID", "id"),
+        ("OPERATION", "operation"),
+        ("OPERATOR", "operator"),
+        ("SECONDS", "seconds"),
+        ("PROGRESS", "message"),
+    ],
+);
+const CERTS: Table =
+    Table(View::Certs, &[("CERTIFICATE", "path"), ("EXPIRES", "ends"), ("RENEWER", "renewer")]);
+
+impl Table {
+    fn render(&self, results: &[PerNode<'_, Vec<Value>>]) -> String {
+        let cell = |item: &Value, key: &str| match &item[key] {
+            Value::Null => "-".to_owned(),
+            Value::String(text) => text.clone(),
+            value => {
+                value.as_u64().filter(|_| key.ends_with("bytes")).map_or_else(|| value.to_string(), size)
+            }
+        };
+        let mut rows = vec![
+            ["NODE"]
+                .into_iter()
+                .chain(self.1.iter().map(|(heading, _)| *heading))
+                .map(str::to_owned)
+                .collect(),
+        ];
+        for (node, items) in successes(results) {
+            rows.extend(items.iter().map(|item| {
+                [node.name.to_string()]
+                    .into_iter()
+                    .chain(self.1.iter().map(|(_, key)| cell(item, key)))
+                    .collect()
+            }));
+        }
+        table(rows, usize::MAX)
+    }
+}
+
+pub struct Inspector<'f> {
+    pub fleet: &'f Fleet,
+    pub json: bool,
+}
+
+impl Inspector<'_> {
+    fn nodes(&self, selector: &Selector) -> Result<Vec<&Node>, CliError> {
+        selector.select(&self.fleet.cluster)
+    }
+
+    fn get<T: DeserializeOwned + Send + Sync>(
+        &self,
+        selector: &Selector,
+        view: View,
+    ) -> Result<Vec<PerNode<'_, T>>, CliError> {
+        Ok(self.fleet.each(&self.nodes(selector)?, |node| self.fleet.get(node, view)))
+    }
+
+    pub fn status(&self, selector: &Selector) -> CliResult {
+        let results = health::collect(self.fleet, &self.nodes(selector)?);
+        Ok(match print_results(&results, self.json, || health::describe(&results)) {
+            _ if successes(&results).any(|(_, status)| !status.faults.is_empty()) => Exit::Failed,
+            Exit::Done if !successes(&results).all(|(_, status)| health::is_ready(status)) => Exit::Running,
+            exit => exit,
+        })
+    }
+
+    pub fn steps(&self, selector: &Selector) -> CliResult {
+        let results = self.get::<Option<Status>>(selector, View::Record)?;
+        let describe = |record: &Option<Status>| {
+            record.as_ref().map_or("the agent has not run yet".into(), Status::to_string)
+        };
+        Ok(print_results(&results, self.json, || prefixed(&results, describe)))
+    }
+
+    pub fn table(&self, selector: &Selector, table: &Table) -> CliResult {
+        let results = self.get(selector, table.0)?;
+        Ok(print_results(&results, self.json, || table.render(&results)))
+    }
+
+    pub fn certs(&self, selector: &Selector, expires_within: Duration) -> CliResult {
+        let results = self.get::<Vec<Value>>(selector, CERTS.0)?;
+        let exit = print_results(&results, self.json, || CERTS.render(&results));
+        let limit = OffsetDateTime::now_utc() + expires_within;
+        let is_due = |it: &Value| {
+            it["renewer"] != "none"
+                && it["ends"]
+                    .as_str()
+                    .and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok())
+                    .is_none_or(|ends| ends < limit)
+        };
+        let due: Vec<String> = successes(&results)
+            .filter(|(_, list)| list.iter().any(is_due))
+            .map(|(node, _)| node.name.to_string())
+            .collect();
+        if due.is_empty() {
+            return Ok(exit);
+        }
+        let cause = format!("certificates expire soon, or are invalid, on {}", short_list(&due));
+        Err(CliError::new(Exit::Failed, cause, "run `kindling node renew-certs NODE`"))
+    }
+
+    pub fn network(&self, selector: &Selector) -> CliResult {
+        let results = self.get(selector, View::Network)?;
+        let describe = |sections: &BTreeMap<String, Vec<String>>| {
+            sections.iter().map(|(name, lines)| format!("{name}:\n  {}\n", lines.join("\n  "))).collect()
+        };
+        Ok(print_results(&results, self.json, || prefixed(&results, describe)))
+    }
+
+    pub fn metrics(&self, selector: &Selector) -> CliResult {
+        let results = self.fleet.each(&self.nodes(selector)?, |node| self.fleet.text(node, &Call::Metrics));
+        Ok(print_results(&results, self.json, || prefixed(&results, String::clone)))
+    }
+}
+
+/// Joins the text of each node. With several nodes, each line starts with the node's name.
+fn prefixed<T>(results: &[PerNode<'_, T>], describe: impl Fn(&T) -> String) -> String {
+    let mut text = String::new();
+    for (node, value) in successes(results) {
+        let prefix = if results.len() > 1 { format!("{}: ", node.name) } else { String::new() };
+        text.extend(describe(value).lines().map(|line| format!("{prefix}{line}\n")));
+    }
+    text
+}

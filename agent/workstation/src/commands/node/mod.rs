@@ -1,0 +1,221 @@
+//! Implements `kindling node`, which inspects and changes nodes through the node API.
+
+mod cancel;
+mod download;
+mod inspect;
+mod logs;
+
+use std::time::Duration;
+
+use crate::commands::flags::{FleetAccess, Selector};
+use crate::commands::rolling::{Change, Confirmed};
+use crate::lifecycle::{self, Drain, Power};
+use model::error::CliResult;
+use model::node_api::call::LogSource;
+use model::node_api::operation::{Operation, SERVICES};
+use model::text::duration;
+
+#[derive(clap::Args)]
+#[group(id = "node-options")]
+pub struct Options {
+    #[command(flatten)]
+    access: FleetAccess,
+    /// Print JSON
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(clap::Subcommand)]
+enum Command {
+    /// Show the agent's state, and each failing step, service or container
+    Status {
+        #[command(flatten)]
+        selector: Selector,
+        /// Show every step of the agent's last run instead
+        #[arg(long)]
+        steps: bool,
+    },
+    /// Print the journal, or the log of one unit or container
+    Logs {
+        #[command(flatten)]
+        flags: logs::LogFlags,
+        #[command(flatten)]
+        source: logs::SourceFlags,
+    },
+    /// Print the kernel log of the current boot
+    Dmesg(logs::LogFlags),
+    /// List the services that Kindling manages, and all failed units
+    Services(Selector),
+    /// List the containers, including those that have exited
+    Containers(Selector),
+    /// List the certificates and their expiry dates
+    Certs {
+        #[command(flatten)]
+        selector: Selector,
+        /// Exit with code 1 if a certificate expires within this time
+        #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = duration::parse)]
+        expires_within: Duration,
+    },
+    /// List the images in the A/B slots
+    Slots(Selector),
+    /// Show the usage of the local file systems
+    Disk(Selector),
+    /// Show the links, addresses, routes and listening ports
+    Network(Selector),
+    /// List the etcd snapshots that each node can restore
+    Snapshots(Selector),
+    /// Print the Prometheus metrics
+    Metrics(Selector),
+    /// List the operations that are running, such as a restore or a drain
+    Operations(Selector),
+    /// Cancel a running operation
+    Cancel(cancel::Cancel),
+    /// Restart a service or a control plane component
+    Restart {
+        /// The service
+        #[arg(value_parser = SERVICES)]
+        service: String,
+        #[command(flatten)]
+        change: Change,
+        /// Restart etcd even if that breaks quorum, or during an upgrade
+        #[arg(long)]
+        force: bool,
+    },
+    /// Drain and reboot nodes, one at a time
+    Reboot(PowerFlags),
+    /// Drain nodes and power them off, one at a time
+    Shutdown(PowerFlags),
+    /// Take nodes out of the cluster, and erase their keys and configuration
+    Reset {
+        #[command(flatten)]
+        confirmed: Confirmed,
+        #[command(flatten)]
+        drain: DrainFlags,
+        /// Only erase the node: do not drain it, and keep its Node and its etcd membership
+        #[arg(long)]
+        force: bool,
+    },
+    /// Reset nodes and power them off, or remove dead nodes from the cluster
+    Remove {
+        #[command(flatten)]
+        confirmed: Confirmed,
+        #[command(flatten)]
+        drain: DrainFlags,
+        /// The node is dead: remove its etcd member and its Node without it
+        #[arg(long)]
+        gone: bool,
+    },
+    /// Set a node's stale or corrupt etcd data aside, and add it to etcd as a new member
+    Rejoin(Confirmed),
+    /// Start a node's etcd member again after a restore was cancelled
+    Unfence {
+        #[command(flatten)]
+        change: Change,
+        /// Continue although an unreachable member may be restoring a snapshot
+        #[arg(long)]
+        force: bool,
+    },
+    /// Renew the certificates that expire soon, and restart the components that use them
+    RenewCerts {
+        #[command(flatten)]
+        change: Change,
+        /// Renew the control plane's certificates even if none expires soon
+        #[arg(long)]
+        force: bool,
+    },
+    /// Take an etcd snapshot, and copy it to the configured destinations
+    TakeSnapshot(Change),
+    /// Download a snapshot that a node has stored; this works without quorum
+    FetchSnapshot(download::Fetch),
+    /// Apply the cluster's kubelet-config ConfigMap and the node's own kubelet settings
+    UpdateKubelet(Change),
+}
+
+#[derive(clap::Args)]
+struct DrainFlags {
+    /// Do not evict the pods first; needed while the Kubernetes API is down
+    #[arg(long)]
+    no_drain: bool,
+    /// Give up if the pods have not been evicted after this time
+    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = |text: &str| duration::parse_within(text, Duration::from_secs(1)..Duration::from_secs(3 * 3600)))]
+    drain_timeout: Duration,
+}
+
+#[derive(clap::Args)]
+struct PowerFlags {
+    #[command(flatten)]
+    confirmed: Confirmed,
+    #[command(flatten)]
+    drain: DrainFlags,
+    /// Continue even if etcd loses quorum or the Kubernetes API goes down, or during an upgrade
+    #[arg(long)]
+    force: bool,
+    /// How long to wait for each node to be ready again, or to be off
+    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = duration::parse)]
+    timeout: Duration,
+}
+
+impl DrainFlags {
+    fn get(&self) -> Drain {
+        Drain { is_skipped: self.no_drain, timeout: self.drain_timeout }
+    }
+}
+
+impl PowerFlags {
+    fn get(&self) -> Power {
+        Power { drain: self.drain.get(), force: self.force, timeout: self.timeout }
+    }
+}
+
+impl Options {
+    pub fn run(self) -> CliResult {
+        let (fleet, json) = (&self.access.connect()?, self.json);
+        let view = inspect::Inspector { fleet, json };
+        let simply = |change: Change, operation: Operation| {
+            change.run(fleet, json, &|runner, node| runner.run(node, operation.clone()))
+        };
+        match self.command {
+            Command::Status { selector, steps: false } => view.status(&selector),
+            Command::Status { selector, steps: true } => view.steps(&selector),
+            Command::Logs { flags, source } => flags.run(fleet, source.source(), json),
+            Command::Dmesg(flags) => flags.run(fleet, LogSource::Kernel, json),
+            Command::Services(selector) => view.table(&selector, &inspect::SERVICES),
+            Command::Containers(selector) => view.table(&selector, &inspect::CONTAINERS),
+            Command::Certs { selector, expires_within } => view.certs(&selector, expires_within),
+            Command::Slots(selector) => view.table(&selector, &inspect::SLOTS),
+            Command::Disk(selector) => view.table(&selector, &inspect::DISK),
+            Command::Network(selector) => view.network(&selector),
+            Command::Snapshots(selector) => view.table(&selector, &inspect::SNAPSHOTS),
+            Command::Metrics(selector) => view.metrics(&selector),
+            Command::Operations(selector) => view.table(&selector, &inspect::OPERATIONS),
+            Command::Cancel(cancel) => cancel.run(fleet, json),
+            Command::Restart { service, change, force } => {
+                simply(change, Operation::Restart { service, force })
+            }
+            Command::Reboot(flags) => {
+                flags.confirmed.run(fleet, json, &|runner, node| flags.get().reboot(runner, node))
+            }
+            Command::Shutdown(flags) => {
+                flags.confirmed.run(fleet, json, &|runner, node| flags.get().shut_down(runner, node))
+            }
+            Command::Reset { confirmed, drain, force } => confirmed
+                .run(fleet, json, &|runner, node| lifecycle::reset(runner, node, &drain.get(), force)),
+            Command::Remove { confirmed, gone: true, .. } => {
+                confirmed.run_without_nodes(fleet, json, &lifecycle::remove_gone)
+            }
+            Command::Remove { confirmed, drain, gone: false } => {
+                confirmed.run(fleet, json, &|runner, node| lifecycle::remove(runner, node, &drain.get()))
+            }
+            Command::Rejoin(confirmed) => confirmed.run(fleet, json, &lifecycle::rejoin),
+            Command::Unfence { change, force } => {
+                change.run(fleet, json, &|runner, node| lifecycle::unfence(runner, node, force))
+            }
+            Command::RenewCerts { change, force } => simply(change, Operation::RenewCerts { force }),
+            Command::TakeSnapshot(change) => simply(change, Operation::TakeSnapshot),
+            Command::FetchSnapshot(fetch) => fetch.run(fleet, json),
+            Command::UpdateKubelet(change) => simply(change, Operation::UpdateKubelet),
+        }
+    }
+}

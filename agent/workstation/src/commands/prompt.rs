@@ -1,0 +1,28 @@
+//! Asks the operator for confirmation.
+
+use std::io::{BufRead, IsTerminal, Write};
+
+use crate::console::Console;
+
+/// Prompts the operator for confirmation. Returns `false` if standard input is not a terminal.
+pub fn confirm() -> bool {
+    if !std::io::stdin().is_terminal() {
+        eprintln!(
+            "kindling: cannot prompt for confirmation because standard input is not a terminal: add --yes to proceed"
+        );
+        return false;
+    }
+    eprint!("continue? [y/N] ");
+    let _ = std::io::stderr().flush();
+    let mut answer = String::new();
+    std::io::stdin().lock().read_line(&mut answer).is_ok() && matches!(answer.trim(), "y" | "yes")
+}
+
+/// Like [`confirm`], unless `yes` is set. Reports a refusal.
+pub fn confirm_rollout(yes: bool, console: Console) -> bool {
+    let is_confirmed = yes || confirm();
+    if !is_confirmed {
+        console.print("nothing was changed");
+    }
+    is_confirmed
+}

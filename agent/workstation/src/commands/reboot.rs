@@ -1,0 +1,101 @@
+//! Implements `kindling reboot --cluster`.
+
+use std::collections::BTreeMap;
+
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+use super::flags::Selector;
+use super::flags::rollout::{LaunchFlags, print_checks};
+use crate::client::node_api::old_agents;
+use crate::client::rollout::refusal::{Reason, Refusal};
+use crate::console;
+use crate::project::cluster_file::Node;
+use model::config::change::{Class, Outage};
+use model::error::{CliResult, Exit};
+use model::node_api::call::View;
+use model::role::types::RoleName;
+use model::text::output::DRY_RUN;
+use model::upgrade::{Target, Work};
+
+#[derive(clap::Args)]
+#[group(id = "reboot-options")]
+#[command(mut_arg("all", |arg| arg.help("Select all nodes, which is the default")))]
+pub struct Options {
+    #[command(flatten)]
+    selector: Selector,
+    /// Run the pre-checks and print the plan; change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    flags: LaunchFlags,
+}
+
+impl Options {
+    pub fn run(&self) -> CliResult {
+        let flags = &self.flags;
+        let fleet = &flags.credential.connect(&flags.access.file)?;
+        let selected = self.selector.select(&fleet.cluster)?;
+        let launch = flags.connect(fleet)?;
+        let live = |node: &Node| launch.nodes.iter().find(|it| it.name() == node.name.as_str());
+        let is_selected = |node: &&Node| selected.iter().any(|it| it.name == node.name);
+        // The coordinator's health gate needs every node that is not a worker.
+        let needed =
+            launch.included().into_iter().filter(|node| is_selected(node) || node.role != RoleName::Worker);
+        let (nodes, absent): (Vec<_>, Vec<_>) =
+            needed.partition(|node| !node.role.runs_kubelet() || live(node).is_some());
+        let responses = fleet.each(&nodes, |node| fleet.get::<IgnoredAny>(node, View::Trial)).into_iter();
+        let errors =
+            BTreeMap::from_iter(responses.filter_map(|(node, it)| {
+                Some((&node.name, old_agents::explain(node, live(node), it.err()?)))
+            }));
+        let target = |node: &Node| {
+            let outage = match node.role {
+                role if role == fleet.cluster.etcd_role() => Outage::Etcd,
+                RoleName::ControlPlane => Outage::ApiServer,
+                _ => Outage::None,
+            };
+            (node.name.to_string(), Target { class: Class::Reboot, outage, ..Target::default() })
+        };
+        let plan =
+            launch.plan(Work::Reboot, nodes.into_iter().filter(is_selected).map(target).collect(), &[])?;
+
+        let (mut refusals, mut warnings) = (launch.refusals(&plan)?, launch.warnings(&plan));
+        warnings.extend(
+            absent.iter().map(|node| format!("{} has not joined the cluster, and is left out", node.name)),
+        );
+        for node in launch.nodes.iter().filter(|it| fleet.cluster.node(it.name()).is_none()) {
+            let cause = format!("{} is missing from the cluster file", node.name());
+            if node.is_control_plane() {
+                refusals.push(Refusal::new(Reason::NodeMissingFromFile, cause, "restore its line"));
+            } else {
+                warnings.push(cause + ", and is left out");
+            }
+        }
+        let failure =
+            old_agents::exit_for(errors.values()).or((!refusals.is_empty()).then_some(Exit::Config));
+        let names = Vec::from_iter(plan.targets.keys().map(String::as_str));
+        flags.console().print(format!("drain and reboot {} node(s): {}", names.len(), names.join(", ")));
+        if flags.json {
+            let state = if failure.is_some() { "refused" } else { "ready" };
+            println!(
+                "{}",
+                json!({ "version": 1, "state": state, "nodes": names, "errors": errors, "refusals": refusals, "warnings": warnings })
+            );
+        }
+        errors.values().for_each(console::error);
+        print_checks(&refusals, &warnings);
+        if let Some(exit) = failure {
+            return Ok(exit);
+        }
+        if self.dry_run {
+            flags.console().print(DRY_RUN);
+            return Ok(Exit::Done);
+        }
+        if !flags.confirm() {
+            return Ok(Exit::Usage);
+        }
+        launch.check_idle()?;
+        Ok(launch.run(plan, crate::client::ledger::origin())?.unwrap_or(Exit::Done))
+    }
+}

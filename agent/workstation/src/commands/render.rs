@@ -1,0 +1,333 @@
+//! Implements `kindling render`.
+
+use std::path::{Path, PathBuf};
+
+use clap_complete::ArgValueCompleter;
+use time::OffsetDateTime;
+
+use super::completion;
+use super::flags::{Context, Inputs, load_inputs};
+use crate::client::connector;
+use crate::client::kubernetes::endpoint::{self, Answer};
+use crate::client::kubernetes::token::{self, ApiAccess, REACH_THE_API, TokenError};
+use crate::client::ledger::{self, Fetched, adopt};
+use crate::console;
+use crate::project::cluster_file::{self, Cluster};
+use crate::project::directory::Lock;
+use crate::project::directory::seen::{self, Seen};
+use crate::project::files;
+use crate::project::secrets::{Expired, Secrets};
+use crate::project::seeds::hypervisor::{self, Target};
+use crate::project::seeds::{self, existing};
+use host::kube::KubeError;
+use model::error::{CliError, CliResult, Exit};
+use model::role::types::{RoleName, Timestamp};
+use model::text::output::DRY_RUN;
+
+/// If set to 1, `render` behaves as with `--no-endpoint-check`.
+const NO_ENDPOINT_CHECK_VARIABLE: &str = "KINDLING_NO_ENDPOINT_CHECK";
+
+#[derive(clap::Args)]
+pub struct RenderOptions {
+    #[command(flatten)]
+    inputs: Inputs,
+    /// The directory for the seeds, which contain secrets [default: seeds in the cluster directory]
+    #[arg(long, value_name = "DIRECTORY")]
+    out: Option<PathBuf>,
+    /// Render only this node's seed, with a new bootstrap token if the cluster is running
+    #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(completion::nodes))]
+    node: Option<String>,
+    /// Also write a script that creates the VMs on this hypervisor
+    #[arg(long, value_enum)]
+    target: Option<Target>,
+    /// The running cluster's API server, as https://HOST:PORT [default: the cluster's endpoint]
+    #[arg(long, value_name = "URL", conflicts_with_all = ["kubeconfig", "new_cluster"])]
+    server: Option<String>,
+    /// Like --server, with the server of this kubeconfig
+    #[arg(long, value_name = "FILE", conflicts_with = "new_cluster")]
+    kubeconfig: Option<PathBuf>,
+    /// Render even if the seeds in --out or the endpoint belong to another cluster; such seeds move to a backup
+    #[arg(long, conflicts_with = "node")]
+    new_cluster: bool,
+    /// Do not check which cluster runs at the endpoint; also set by KINDLING_NO_ENDPOINT_CHECK=1
+    #[arg(long)]
+    no_endpoint_check: bool,
+    /// Let the seeds override the settings that `kindling apply --cluster` has made until now
+    #[arg(long)]
+    rescue: bool,
+    /// Print which files would change; write nothing and create no token
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The checks that keep `render` from mixing up two cluster identities.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum IdentityCheck {
+    SeedsAndEndpoint,
+    /// `--no-endpoint-check`.
+    Seeds,
+    /// `--new-cluster`: nothing is refused, and seeds of another identity move to a backup.
+    NewCluster,
+}
+
+impl RenderOptions {
+    pub fn run(self, cx: &Context) -> CliResult {
+        let (check, access) = (self.identity_check(), self.access());
+        // For a single node, the running cluster can supply the token.
+        let expired = if self.node.is_some() { Expired::Token } else { Expired::Refused };
+        let (file, directory) = (self.inputs.secrets(cx)?, self.inputs.cluster_file.directory());
+        let default = || directory.seeds_to_write(self.inputs.secrets_file.is_given());
+        let out = &self.out.clone().unwrap_or_else(default);
+        let _lock = Lock::acquire(file.path())?;
+        let (mut cluster, mut secrets) = load_inputs(self.inputs.cluster_file.path(), &file, expired)?;
+        if let ApiAccess::Kubeconfig(path) = self.access() {
+            let text = std::fs::read_to_string(&path).unwrap_or_default();
+            connector::use_kubeconfig(&path, host::api::kubeconfig::proxy(&text).as_ref())?;
+        }
+        cluster.rescue = self.rescue.then(|| OffsetDateTime::now_utc().unix_timestamp().unsigned_abs());
+        let node = self.node.as_deref().map(|name| cluster.named(name).cloned()).transpose()?;
+        // Report an unusable --server or --kubeconfig even if no request needs it.
+        token::address(&cluster, &access)?;
+        // Check the seeds first, so that a refused render creates no token.
+        check_seeds(&secrets, out, check, self.dry_run)?;
+        let seen = Seen::read(&directory, &cluster.name);
+        if existing::check(out, &secrets.identity()).is_ok() {
+            let rendered = cluster.with_role(RoleName::ControlPlane).map(|it| &it.name);
+            let rendered = rendered.filter(|name| node.as_ref().is_none_or(|it| it.name == **name));
+            existing::check_keys(out, rendered, |key| {
+                secrets.components.encryption_keys.contains(key) || seen.retired.contains(&key.name())
+            })?;
+        }
+        let needs_token = node.as_ref().filter(|node| node.role.runs_kubelet());
+        match needs_token {
+            Some(node) if !self.dry_run => {
+                if let Some(created) = token_for(&cluster, &secrets, node, &access, check)? {
+                    secrets = secrets.with_token(created.token, created.expires);
+                    self.follow_cluster(&mut cluster, &mut secrets, node, &seen, created.kubernetes)?;
+                }
+            }
+            _ => check_endpoint(&cluster, &secrets, &access, check)?,
+        }
+        if self.dry_run {
+            return self.preview(&cluster, &secrets, out, needs_token.is_some());
+        }
+        let written = match self.target {
+            Some(target) => hypervisor::all(&cluster, &secrets, out, self.node.as_deref(), target)?,
+            None => seeds::all(&cluster, &secrets, out, self.node.as_deref())?,
+        };
+        for file in &written {
+            println!("{} {}", if file.changed { "wrote    " } else { "unchanged" }, file.path.display());
+        }
+        if secrets.node_api.is_none() {
+            console::note(
+                "these seeds do not enable the node API; to enable it, run `kindling secrets add-node-api`",
+            );
+        }
+        Ok(Exit::Done)
+    }
+
+    /// Gives the seed of a node that joins a running cluster what the files may lack. Changes neither file.
+    fn follow_cluster(
+        &self,
+        cluster: &mut Cluster,
+        secrets: &mut Secrets,
+        node: &cluster_file::Node,
+        seen: &Seen,
+        running: Option<model::role::types::KubernetesVersion>,
+    ) -> Result<(), CliError> {
+        if let Some(version) =
+            running.filter(|it| *it != cluster.kubernetes && it.minor.abs_diff(cluster.kubernetes.minor) <= 1)
+        {
+            println!(
+                "note      the seed has the cluster's Kubernetes version, {version}, instead of {}",
+                cluster.kubernetes
+            );
+            cluster.kubernetes = version;
+        }
+        let is_forwarded = connector::resolve(&token::address(cluster, &self.access())?)
+            .is_ok_and(|all| all.iter().any(connector::is_forwarded_port));
+        let Some(Fetched { ledger, .. }) =
+            (!is_forwarded).then(|| Fetched::from(cluster, secrets).ok()).flatten()
+        else {
+            return Ok(());
+        };
+        if let Some(api) = &mut secrets.node_api {
+            adopt::operators(api, &ledger)?;
+        }
+        let summary = ledger.summary(Default::default());
+        let is_outdated =
+            seen.is_outdated(&summary, seen::digest(self.inputs.cluster_file.path()).as_deref());
+        if let Some(current) = summary.current().filter(|_| is_outdated && !self.rescue) {
+            println!(
+                "note      the cluster file may be outdated, so the node gets the cluster-wide settings of {}",
+                ledger::describe(current)
+            );
+            if node.role == RoleName::Worker {
+                adopt::worker_settings(cluster, secrets, &ledger);
+            }
+        }
+        Ok(())
+    }
+
+    fn identity_check(&self) -> IdentityCheck {
+        if self.new_cluster {
+            IdentityCheck::NewCluster
+        } else if self.no_endpoint_check
+            || std::env::var_os(NO_ENDPOINT_CHECK_VARIABLE).is_some_and(|it| it == "1")
+        {
+            IdentityCheck::Seeds
+        } else {
+            IdentityCheck::SeedsAndEndpoint
+        }
+    }
+
+    fn access(&self) -> ApiAccess {
+        let server = self.server.clone().map(ApiAccess::Server);
+        server.or(self.kubeconfig.clone().map(ApiAccess::Kubeconfig)).unwrap_or_default()
+    }
+
+    fn preview(&self, cluster: &Cluster, secrets: &Secrets, out: &Path, needs_token: bool) -> CliResult {
+        let describe = |output: &seeds::Output| {
+            let path = out.join(&output.path);
+            let is_unchanged = files::holds(&path, &output.bytes, output.mode());
+            format!("{} {}", if is_unchanged { "unchanged  " } else { "would write" }, path.display())
+        };
+        let mut lines = Vec::new();
+        seeds::for_each_output(cluster, secrets, self.node.as_deref(), |output| {
+            lines.push(describe(&output));
+            Ok(())
+        })?;
+        if let Some(target) = self.target {
+            lines.extend(
+                hypervisor::outputs(cluster, secrets, self.node.as_deref(), target)?.iter().map(describe),
+            );
+        }
+        println!("{}", lines.join("\n"));
+        if needs_token {
+            println!("would create a bootstrap token if the cluster is running, which changes the seed");
+        }
+        println!("{DRY_RUN}");
+        Ok(Exit::Done)
+    }
+}
+
+fn check_seeds(secrets: &Secrets, out: &Path, check: IdentityCheck, dry_run: bool) -> Result<(), CliError> {
+    let Err(error) = existing::check(out, &secrets.identity()) else { return Ok(()) };
+    if check != IdentityCheck::NewCluster {
+        return Err(error.into());
+    }
+    if dry_run {
+        println!("would move the previous seeds in {} to a backup", out.display());
+        return Ok(());
+    }
+    let backup = existing::move_to_backup(out, OffsetDateTime::now_utc())?;
+    println!(
+        "moved     the previous seeds to {}; they may be the last copy of that cluster's keys",
+        backup.display()
+    );
+    Ok(())
+}
+
+fn check_endpoint(
+    cluster: &Cluster,
+    secrets: &Secrets,
+    access: &ApiAccess,
+    check: IdentityCheck,
+) -> Result<(), CliError> {
+    if check != IdentityCheck::SeedsAndEndpoint {
+        return Ok(());
+    }
+    let at = token::address(cluster, access)?;
+    match endpoint::probe(&at, &secrets.ca.certificate) {
+        Answer::Unreachable | Answer::SameCa => Ok(()),
+        Answer::OtherCa => Err(other_cluster_at(&at.to_string())),
+        Answer::NoRoute(error) => Err(CliError::new(
+            Exit::Config,
+            format!("cannot determine which cluster runs at {at}: {error}; nothing was written"),
+            error.remedy,
+        )),
+        Answer::Stalled => Err(CliError::new(
+            Exit::Config,
+            format!(
+                "cannot determine which cluster runs at {at}: the TLS handshake timed out; nothing was written"
+            ),
+            "try again, or add --no-endpoint-check",
+        )),
+    }
+}
+
+fn other_cluster_at(at: &str) -> CliError {
+    CliError::new(
+        Exit::Config,
+        format!(
+            "the server at {at} does not belong to this cluster: the CA in the secrets file did not sign its certificate; nothing was written"
+        ),
+        "to manage the cluster at that address, restore its secrets.toml from a backup or with `kindling secrets \
+         recover`. To replace it with a new cluster, render all seeds with --new-cluster. If the address is an unrelated \
+         server on this workstation's network, add --no-endpoint-check",
+    )
+}
+
+/// Creates a token in the running cluster. `None` if the cluster is unreachable and the token in the secrets file is still valid.
+fn token_for(
+    cluster: &Cluster,
+    secrets: &Secrets,
+    node: &cluster_file::Node,
+    access: &ApiAccess,
+    check: IdentityCheck,
+) -> Result<Option<token::Created>, CliError> {
+    let now = OffsetDateTime::now_utc();
+    let error = match token::create(cluster, secrets, node, access, now) {
+        Ok(made) => {
+            println!(
+                "token     {} created in the cluster, expires at {}",
+                made.token.id(),
+                Timestamp(made.expires)
+            );
+            if cluster.vip_holders().any(|holder| holder.name == node.name)
+                && cluster.vip_holders().count() > 1
+            {
+                println!(
+                    "note      if {} is a new VRRP peer, run `kindling apply --cluster` before it boots; otherwise it joins the cluster but cannot own the VIP",
+                    node.name
+                );
+            }
+            return Ok(Some(made));
+        }
+        Err(error) => error,
+    };
+    match &error {
+        TokenError::Untrusted { at, .. } if check == IdentityCheck::SeedsAndEndpoint => {
+            return Err(other_cluster_at(at));
+        }
+        // TLS rejects a certificate's dates before it checks the issuer.
+        TokenError::Silent { source: KubeError::Ended { .. } | KubeError::Clock { .. }, .. } => {
+            check_endpoint(cluster, secrets, access, check)?;
+        }
+        _ => {}
+    }
+    if *access != ApiAccess::Endpoint || matches!(error, TokenError::NoRoute(_)) {
+        return Err(error.into());
+    }
+    match secrets.token_expires(cluster) {
+        Some(end) if end <= now => Err(CliError::new(
+            Exit::Config,
+            format!("{error}; the bootstrap token in the secrets file expired at {}", Timestamp(end)),
+            format!(
+                "{REACH_THE_API}; if the cluster has never been bootstrapped, run `kindling secrets renew`"
+            ),
+        )),
+        end => {
+            let mut life = end
+                .map_or_else(|| "never expires".to_owned(), |end| format!("expires at {}", Timestamp(end)));
+            if cluster.setup.delete_bootstrap_tokens {
+                life += " but is deleted once all nodes have joined";
+            }
+            eprintln!(
+                "kindling: {error}\n  the seed of {} uses the bootstrap token from the secrets file, which {life}; if the cluster is already bootstrapped, {REACH_THE_API}",
+                node.name
+            );
+            Ok(None)
+        }
+    }
+}

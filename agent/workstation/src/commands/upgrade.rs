@@ -1,0 +1,295 @@
+//! Implements `kindling upgrade`.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use serde_json::json;
+use time::OffsetDateTime;
+
+use super::flags::rollout::{OverrideFlags, Pace};
+use super::flags::{ClusterAccess, CredentialFlag};
+use super::prompt::confirm_rollout;
+use crate::client::kubernetes::refused;
+use crate::client::ledger;
+use crate::client::rollout::overrides::Overrides;
+use crate::client::rollout::session::Session;
+use crate::client::rollout::store::Base;
+use crate::client::rollout::{RolloutOptions, missing_tools, unhealthy, watch};
+use crate::console::{self, Console};
+use crate::project::cluster_file::Cluster;
+use crate::upgrade::compatibility::KUBELET_CONFIG;
+use crate::upgrade::delivery::Delivery;
+use crate::upgrade::describe::describe;
+use crate::upgrade::plan::{ClusterState, from, recipients, upgrade_spec};
+use crate::upgrade::prechecks::refusals;
+use crate::upgrade::rollback::plan_rollback;
+use crate::upgrade::source::{Image, inspect};
+use crate::upgrade::warning::Reason;
+use crate::upgrade::warnings::warnings;
+use crate::upgrade::{cri_socket, kube_proxy, resume};
+use host::api::cluster_configuration::{self, ClusterConfiguration};
+use host::api::objects::Pod;
+use host::api::paths::KUBE_SYSTEM;
+use host::api::read::Reader;
+use host::api::upgrade::read;
+use host::error::StepError;
+use model::error::{CliError, CliResult, Exit};
+use model::text::output::DRY_RUN;
+use model::upgrade::{Command, UpgradeSpec};
+
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
+#[group(id = "upgrade-options")]
+pub struct Options {
+    #[command(subcommand)]
+    subcommand: Option<Subcommand>,
+    /// The image to upgrade to: the path or URL of the `update` directory that `kindling image build --update` wrote
+    source: Option<String>,
+    /// The SHA-256 of the SHA256SUMS file in the `update` directory; required for an http:// URL
+    #[arg(long, value_name = "SHA256")]
+    sums: Option<String>,
+    /// Run the pre-checks and print the plan; change nothing
+    #[arg(long, alias = "plan")]
+    dry_run: bool,
+    /// Do not prompt for confirmation
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    pace: Pace,
+    /// The drain timeout in minutes. `--drain` is the old name of `--drain-timeout`, kept for compatibility.
+    #[arg(long, hide = true, conflicts_with = "drain_timeout", value_parser = clap::value_parser!(u64).range(1..1440))]
+    drain: Option<u64>,
+    /// Do not upgrade the load balancers and external etcd nodes
+    #[arg(long)]
+    nodes_only: bool,
+    #[command(flatten)]
+    overrides: OverrideFlags,
+    #[command(flatten)]
+    source_flags: SourceFlags,
+    /// Print the plan and each status update as JSON, one object per line; all other text goes to standard error
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(flatten)]
+    access: ClusterAccess,
+    #[command(flatten)]
+    credential: CredentialFlag,
+}
+
+#[derive(Debug, clap::Args)]
+struct SourceFlags {
+    /// The address and port on which to serve a local `update` directory to the nodes [default: a random port]
+    #[arg(long, value_name = "ADDRESS:PORT", requires = "source")]
+    listen: Option<SocketAddr>,
+    /// A recent file from `kindling snapshot fetch`, to rely on if a control plane node's image cannot take snapshots
+    #[arg(long, value_name = "FILE", requires = "source")]
+    snapshot: Option<PathBuf>,
+}
+
+impl SourceFlags {
+    fn has_snapshot(&self) -> Result<bool, StepError> {
+        self.snapshot.as_deref().map(missing_tools::check_snapshot).transpose().map(|it| it.is_some())
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct DryRun {
+    /// Print what would be done; change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Subcommand {
+    /// Show the upgrade status of each node
+    Status,
+    /// Print each node's status changes until the upgrade finishes or stops
+    Watch,
+    /// Pause the upgrade; nodes finish their current tasks
+    Pause(DryRun),
+    /// Resume a paused or stopped upgrade
+    Resume {
+        /// The directory or URL of the upgrade's image; needed if the image is no longer at its original location
+        source: Option<String>,
+        #[command(flatten)]
+        source_flags: SourceFlags,
+        #[command(flatten)]
+        overrides: OverrideFlags,
+        #[command(flatten)]
+        mode: DryRun,
+    },
+    /// Cancel the upgrade; upgraded nodes are not rolled back
+    Abort(DryRun),
+    /// Roll all nodes back to the previous image, if that is still possible
+    Rollback {
+        /// Do not prompt for confirmation
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        overrides: OverrideFlags,
+        #[command(flatten)]
+        mode: DryRun,
+    },
+}
+
+impl Options {
+    pub fn run(&self) -> CliResult {
+        let Some(subcommand) = &self.subcommand else { return self.start() };
+        let (session, _) = &self.access.session(self.json)?;
+        Ok(match subcommand {
+            Subcommand::Watch => session.watch_to_the_end(None),
+            Subcommand::Status => session.status(),
+            Subcommand::Pause(mode) => session.pause(mode.dry_run),
+            Subcommand::Abort(mode) => session.abort(mode.dry_run),
+            Subcommand::Rollback { yes, overrides, mode } => {
+                roll_back(session, &overrides.get(), *yes, mode.dry_run)
+            }
+            Subcommand::Resume { source, source_flags, overrides, mode } => {
+                let (overrides, has_snapshot) = (&overrides.get(), source_flags.has_snapshot()?);
+                let delivery = self.delivery(source_flags, overrides);
+                resume::resume(
+                    session,
+                    source.as_deref().zip(Some(&delivery)),
+                    overrides,
+                    has_snapshot,
+                    mode.dry_run,
+                )
+            }
+        }?)
+    }
+
+    fn delivery(&self, source_flags: &SourceFlags, overrides: &Overrides) -> Delivery {
+        Delivery {
+            fleet: self.credential.connect(&self.access.file).map_err(|error| error.cause()),
+            skip: overrides.skip.clone(),
+            console: Console { json: self.json },
+            listen: source_flags.listen,
+        }
+    }
+
+    fn start(&self) -> CliResult {
+        let Some(source) = &self.source else {
+            return Err(CliError::new(
+                Exit::Usage,
+                "no image source specified",
+                "run `kindling upgrade SOURCE`, where SOURCE is the path or URL of the new image's `update` directory. For details, run `kindling upgrade --help`",
+            ));
+        };
+        let (session, cluster) = &self.access.session(self.json)?;
+        session.key.check()?;
+        Ok(self.begin(session, source, cluster.as_ref())?)
+    }
+
+    fn begin(&self, session: &Session, source: &str, cluster: Option<&Cluster>) -> Result<Exit, StepError> {
+        let (overrides, has_snapshot) = (&self.overrides.get(), self.source_flags.has_snapshot()?);
+        let image = inspect(source, self.sums.as_deref())?;
+        let kube = &session.kube;
+        let nodes = kube.nodes().map_err(refused)?;
+        overrides.check(&nodes)?;
+        let kubeadm = cluster_configuration::find(kube).map_err(refused)?;
+        let last = read(kube).map_err(refused)?;
+        let kubelet = kube.find_config_map(KUBE_SYSTEM, KUBELET_CONFIG).map_err(refused)?;
+        let before = ClusterState {
+            nodes: &nodes,
+            kubeadm: kubeadm.as_ref().and_then(ClusterConfiguration::of),
+            kubelet: kubelet.as_ref(),
+            last: last.as_ref(),
+            cluster: cluster.filter(|_| !self.nodes_only),
+            overrides,
+        };
+        // A refused upgrade needs no warnings, and the cluster may be unable to list its pods.
+        let is_refused = !refusals(&before, &image).is_empty();
+        let pods = if is_refused { Vec::new() } else { kube.list::<Pod>(None).map_err(refused)? };
+        if !self.show(session, &before, &pods, &image)? {
+            return Ok(Exit::Config);
+        }
+        let (delivery, recipients) =
+            (self.delivery(&self.source_flags, overrides), recipients(&before, &image));
+        delivery.check(&image, &recipients)?;
+        if self.dry_run {
+            session.console.print(DRY_RUN);
+            return Ok(Exit::Done);
+        }
+        if !confirm_rollout(self.yes, session.console) {
+            return Ok(Exit::Usage);
+        }
+        cri_socket::annotate_nodes(kube).and_then(|()| kube_proxy::pin_mode(kube)).map_err(refused)?;
+        let url = delivery.offer(&image, &nodes, &recipients)?;
+        let options = RolloutOptions { drain: self.drain_minutes(), ..self.pace.options() };
+        let mut upgrade_spec = upgrade_spec(&before, &image, url, options, OffsetDateTime::now_utc());
+        upgrade_spec.plan.unhealthy = unhealthy::find(&pods);
+        store_and_watch(session, &upgrade_spec, &Base::of(last.as_ref()), has_snapshot)
+    }
+
+    fn drain_minutes(&self) -> u64 {
+        self.drain.unwrap_or(self.pace.options().drain)
+    }
+
+    /// Prints the upgrade plan, the failed pre-checks and the warnings. Returns whether all pre-checks passed.
+    fn show(
+        &self,
+        session: &Session,
+        before: &ClusterState<'_>,
+        pods: &[Pod],
+        image: &Image,
+    ) -> Result<bool, StepError> {
+        let plan = describe(before, image, self.pace.options().workers);
+        session.console.print(&plan);
+        let refusals = refusals(before, image);
+        refusals.iter().for_each(console::error);
+        let mut warnings = if refusals.is_empty() {
+            warnings(&session.kube, before, pods, image.kubernetes).map_err(refused)?
+        } else {
+            Vec::new()
+        };
+        if before.cluster.is_none() && !self.nodes_only {
+            warnings.push(Reason::NoClusterFile.because(format!(
+                "{} does not exist, so load balancers and external etcd nodes will not be upgraded. To upgrade them, pass the cluster file with --cluster. To skip them without this warning, pass --nodes-only",
+                self.access.file.path().display()
+            )));
+        }
+        let messages: Vec<&str> = warnings.iter().map(|warning| warning.message.as_str()).collect();
+        messages.iter().for_each(console::warn);
+        if self.json {
+            let state = if refusals.is_empty() { "ready" } else { "refused" };
+            let plan = json!({ "version": 1, "state": state, "image": image.version, "from": from(before),
+                "to": image.kubernetes, "plan": plan.to_string(), "steps": plan.steps, "estimated_minutes": plan.minutes,
+                "drain_timeout_minutes": self.drain_minutes(), "refusals": refusals, "warnings": messages, "warning_details": warnings });
+            println!("{plan}");
+        }
+        Ok(refusals.is_empty())
+    }
+}
+
+fn roll_back(session: &Session, overrides: &Overrides, yes: bool, dry_run: bool) -> Result<Exit, StepError> {
+    let base = Base::of(Some(&session.upgrade_state()?));
+    let upgrade_state = session.prepare(Command::Rollback, overrides)?;
+    let members = watch::members(&session.kube, &upgrade_state).map_err(refused)?;
+    let Some(mut upgrade_spec) = plan_rollback(&upgrade_state, &members, OffsetDateTime::now_utc())? else {
+        return session.abort(dry_run);
+    };
+    overrides.apply(&mut upgrade_spec.plan);
+    session.console.print(format!("roll back to image {}", upgrade_spec.plan.image));
+    if upgrade_spec.plan.downgrades_kubernetes() {
+        session.console.print(format!(
+            "downgrade Kubernetes from {} to {}",
+            upgrade_spec.plan.from, upgrade_spec.plan.kubernetes
+        ));
+    }
+    if dry_run {
+        return session.report_dry_run("start this rollback");
+    }
+    if !confirm_rollout(yes, session.console) {
+        return Ok(Exit::Usage);
+    }
+    store_and_watch(session, &upgrade_spec, &base, false)
+}
+
+fn store_and_watch(
+    session: &Session,
+    spec: &UpgradeSpec,
+    base: &Base,
+    has_snapshot: bool,
+) -> Result<Exit, StepError> {
+    session.store(spec, &ledger::origin(), base)?;
+    resume::watch_to_the_end(session, &spec.plan.id, has_snapshot)
+}

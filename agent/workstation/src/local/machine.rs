@@ -1,0 +1,55 @@
+//! One node of a local cluster.
+
+use std::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+
+use model::role::types::{MacAddress, RoleName};
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Machine {
+    /// Position in the cluster file, for names that must be short.
+    pub index: usize,
+    pub name: String,
+    pub role: RoleName,
+    /// `None` for a node that uses DHCP.
+    pub address: Option<Ipv4Addr>,
+    /// The position of the node's subnet in the cluster file.
+    #[serde(default)]
+    pub network: usize,
+    pub mac: MacAddress,
+    pub interface: String,
+    pub cpus: u32,
+    pub memory_mb: u32,
+}
+
+impl Machine {
+    /// Returns an empty text for a node that uses DHCP.
+    pub fn address_text(&self) -> String {
+        self.address.map(|address| address.to_string()).unwrap_or_default()
+    }
+
+    pub fn is_kubernetes_node(&self) -> bool {
+        self.role.runs_kubelet()
+    }
+}
+
+#[cfg(test)]
+pub mod tests {
+    use super::*;
+
+    pub fn machine(index: usize, name: &str, role: RoleName) -> Machine {
+        let last = 10 + u8::try_from(index).expect("few machines");
+        Machine {
+            index,
+            name: name.to_owned(),
+            role,
+            address: Some(Ipv4Addr::new(10, 0, 0, last)),
+            network: 0,
+            mac: MacAddress([0x52, 0x54, 0, 0, 0, last]),
+            interface: "host0".into(),
+            cpus: 2,
+            memory_mb: 2048,
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Combines the operators in the secrets file with those in the cluster.
+
+use time::OffsetDateTime;
+
+use crate::client::kubernetes;
+use crate::client::ledger::{self, Owner, adopt};
+use crate::console;
+use crate::project::cluster_file::Cluster;
+use crate::project::files;
+use crate::project::secrets::kubeconfig::kubeconfig_for;
+use crate::project::secrets::node_api::{ADMIN, Issued, NodeApiSecrets};
+use crate::project::secrets::sealed::SecretsFile;
+use crate::project::secrets::{Secrets, change};
+use host::api::kubeconfig::Kubeconfig;
+use host::api::operators as rbac;
+use host::kube::{Kube, KubeError};
+use model::error::CliError;
+use model::ledger::{Grant, Ledger};
+use model::node_api::Id;
+use model::node_api::operator::Access;
+use model::node_api::operator::Operator;
+use model::pki;
+use model::role::types::DnsName;
+
+pub struct Registry {
+    pub cluster: Cluster,
+    pub secrets: Secrets,
+    /// The credentials of both sources.
+    pub api: NodeApiSecrets,
+    pub owner: Owner,
+    file: SecretsFile,
+    /// Empty if no control plane node has provided it.
+    ledger: Ledger,
+}
+
+impl Registry {
+    pub fn load(cluster: Cluster, secrets: Secrets, file: SecretsFile) -> Result<Self, CliError> {
+        let api = secrets.node_api.clone().ok_or_else(|| {
+            files::problem(
+                file.path(),
+                "the file has no keys for the node API",
+                "run `kindling secrets add-node-api`",
+            )
+        })?;
+        let owner = Owner::new(&cluster, &secrets)?;
+        let mut registry = Self { cluster, secrets, api, owner, file, ledger: Ledger::default() };
+        match registry.owner.read().or_else(|error| match error.has_old_agent {
+            true => registry.bound_operators().map_err(|error| error.to_string()),
+            false => Err(error.to_string()),
+        }) {
+            Ok(ledger) => registry.ledger = ledger,
+            Err(error) => console::warn(format!("only the secrets file's operators are known: {error}")),
+        }
+        adopt::operators(&mut registry.api, &registry.ledger)?;
+        Ok(registry)
+    }
+
+    pub fn issue(&mut self, name: DnsName, role: Access) -> Result<Operator, CliError> {
+        let operator = Operator { name, role, id: Id::random()? };
+        self.api.credentials.push(Issued { operator: operator.clone(), revoked: false });
+        Ok(operator)
+    }
+
+    /// Agents without a ledger record an operator only in a ClusterRoleBinding.
+    fn bound_operators(&self) -> Result<Ledger, KubeError> {
+        let mut ledger = Ledger::default();
+        rbac::import(&mut ledger, &rbac::bindings(&self.kubernetes()?)?);
+        Ok(ledger)
+    }
+
+    /// Adds the credentials to the file, which another command may have changed since it was read.
+    pub fn save(&self) -> Result<(), CliError> {
+        Ok(change::change(&self.file, OffsetDateTime::now_utc(), false, |mut secrets| {
+            secrets.node_api.iter_mut().for_each(|api| api.merge(&self.api));
+            Ok(secrets)
+        })?)
+    }
+
+    /// Adds the credentials to the cluster's ledger, with the new ClusterRole of one operator.
+    pub fn share(&self, grant: Option<(&Operator, Option<&str>)>) -> Result<(), String> {
+        let mut additions = adopt::ledger_of(&self.api);
+        if let Some((operator, cluster_role)) = grant {
+            // The new grant must win even if this workstation's clock is behind.
+            let known = self.ledger.operators.get(&operator.id).and_then(|it| it.grant.as_ref());
+            let grant = Grant {
+                time: ledger::now().max(known.map_or(0, |it| it.time + 1)),
+                cluster_role: cluster_role.map(str::to_owned),
+            };
+            additions.operators.entry(operator.id.clone()).and_modify(|it| it.grant = Some(grant));
+        }
+        self.owner
+            .exchange(&additions)
+            .map(drop)
+            .or_else(|error| if error.has_old_agent { Ok(()) } else { Err(error.to_string()) })
+    }
+
+    /// Connects with a new admin certificate, so that an expired one cannot prevent a revocation.
+    pub fn kubernetes(&self) -> Result<Kube, KubeError> {
+        let admin = pki::admin(&self.secrets.ca, OffsetDateTime::now_utc())
+            .map_err(|error| KubeError::Client(error.to_string()))?;
+        let config = Kubeconfig::parse(kubeconfig_for(&self.cluster, &self.secrets, ADMIN, &admin).expose())
+            .expect("a rendered kubeconfig is valid");
+        kubernetes::reach(&config, Some(&self.cluster)).map(|(kube, ..)| kube)
+    }
+
+    /// Removes the revoked users from all bindings, and restores the missing bindings. Describes each change.
+    pub fn update_bindings(&self, kube: &Kube) -> Result<Vec<String>, KubeError> {
+        let revoked = self.api.revoked();
+        let unbound = rbac::unbind(kube, &|id| revoked.contains(id))?;
+        let mut changes =
+            Vec::from_iter(unbound.iter().map(|name| format!("removed a revoked user from {name}")));
+        let bindings = rbac::bindings(kube)?;
+        let mut ledger = Ledger { revoked, ..self.ledger.clone() };
+        rbac::import(&mut ledger, &bindings);
+        changes.extend(rbac::restore_bindings(kube, &ledger, &bindings)?);
+        Ok(changes)
+    }
+}

@@ -1,0 +1,158 @@
+//! The validated cluster file.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use super::derive::{default_mac, vmware_mac};
+use super::draft::Draft;
+use super::network::Network;
+use super::node::{self, DeriveMac, Node};
+use super::placement::{Libvirt, Proxmox, Vsphere};
+use model::error::{Diagnostic, Exit};
+use model::ports::{NODE_API, NODE_API_ALTERNATE};
+use model::role::host::HostSettings;
+use model::role::setup::Setup;
+use model::role::shared::{
+    Arguments, ControlPlaneSettings, Deadlines, Endpoint, Flannel, Images, KubeletSettings, Networking,
+    Registry, Snapshots, VrrpSettings,
+};
+use model::role::types::*;
+use model::text::suggest;
+
+/// A validated cluster file.
+#[derive(Debug, Clone)]
+pub struct Cluster {
+    pub name: ClusterName,
+    pub kubernetes: KubernetesVersion,
+    pub runtime: RuntimeName,
+    pub networking: Networking,
+    pub images: Images,
+    pub control_plane: ControlPlaneSettings,
+    pub arguments: Arguments,
+    /// Settings that all kubelets share.
+    pub kubelet: KubeletSettings,
+    /// The operating system settings that all nodes with a kubelet share.
+    pub host: HostSettings,
+    /// Has placeholders for the encryption keys and the secret files.
+    pub setup: Setup,
+    pub endpoint: Endpoint,
+    pub vrrp: VrrpSettings,
+    pub network: Network,
+    pub flannel: Flannel,
+    pub deadlines: Deadlines,
+    pub snapshots: Snapshots,
+    /// Registries without their passwords, which are in secrets.toml.
+    pub registries: Vec<Registry>,
+    pub vsphere: Option<Vsphere>,
+    pub libvirt: Option<Libvirt>,
+    pub proxmox: Option<Proxmox>,
+    /// The nodes in the order of the file.
+    pub nodes: Vec<Node>,
+    /// Not a key of the file: the time of `kindling render --rescue`, in seconds since the epoch.
+    pub rescue: Option<u64>,
+    /// Not a key of the file: the members of the applied configuration, if the file may be outdated.
+    pub applied_hosts: Option<BTreeMap<DnsName, Ipv4Addr>>,
+    _validated: Validated,
+}
+
+/// Keeps the struct literal to this file, so that every [`Cluster`] is a validated one.
+#[derive(Debug, Clone)]
+struct Validated;
+
+/// The error for an unknown node name.
+#[derive(Debug, thiserror::Error)]
+#[error("node `{name}` not found in the cluster file")]
+pub struct NoSuchNode {
+    name: String,
+    remedy: String,
+}
+
+impl Diagnostic for NoSuchNode {
+    fn remedy(&self) -> Option<String> {
+        Some(self.remedy.clone())
+    }
+
+    fn exit(&self) -> Exit {
+        Exit::Config
+    }
+}
+
+impl Cluster {
+    /// Builds the cluster from a valid draft, and fills in the defaults. `None` only if a problem has been reported.
+    pub(super) fn of(draft: Draft) -> Option<Self> {
+        let main = draft.main_subnet()?;
+        let network = draft.network?.whole(main);
+        let name = draft.name?;
+        // vCenter accepts static MAC addresses only from VMware's own block.
+        let derive: DeriveMac = if draft.vsphere.is_some() { vmware_mac } else { default_mac };
+        let nodes = node::whole(&name, draft.nodes?, derive, main)?;
+        Some(Self {
+            host: draft.features.host_settings(),
+            setup: draft.features.into_setup(&nodes, &network),
+            nodes,
+            kubernetes: draft.kubernetes?,
+            runtime: draft.runtime.unwrap_or(RuntimeName::Containerd),
+            networking: draft.networking,
+            images: draft.images,
+            control_plane: draft.control_plane,
+            arguments: draft.arguments,
+            kubelet: draft.kubelet,
+            endpoint: draft.endpoint?.whole()?,
+            vrrp: draft.vrrp.unwrap_or_else(|| VrrpSettings::of(&name)),
+            network,
+            flannel: draft.flannel,
+            deadlines: draft.deadlines,
+            snapshots: draft.snapshots,
+            registries: draft.registries,
+            vsphere: draft.vsphere,
+            libvirt: draft.libvirt,
+            proxmox: draft.proxmox,
+            rescue: None,
+            applied_hosts: None,
+            name,
+            _validated: Validated,
+        })
+    }
+
+    pub fn node(&self, name: &str) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.name.as_str() == name)
+    }
+
+    /// The node of a name that the operator typed, or an error that suggests the nearest name.
+    pub fn named(&self, name: &str) -> Result<&Node, NoSuchNode> {
+        self.node(name).ok_or_else(|| NoSuchNode {
+            name: name.to_owned(),
+            remedy: suggest::choose(name, self.nodes.iter().map(|node| node.name.as_str())),
+        })
+    }
+
+    pub fn with_role(&self, role: RoleName) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(move |node| node.role == role)
+    }
+
+    /// Returns the role of the nodes that run an etcd member.
+    pub fn etcd_role(&self) -> RoleName {
+        let is_external = self.with_role(RoleName::Etcd).next().is_some();
+        if is_external { RoleName::Etcd } else { RoleName::ControlPlane }
+    }
+
+    /// Returns the nodes that may own the VIP, by descending priority.
+    pub fn vip_holders(&self) -> impl Iterator<Item = &Node> {
+        let holder = match self.endpoint.by {
+            EndpointBy::LoadBalancer => Some(RoleName::LoadBalancer),
+            EndpointBy::Stacked => Some(RoleName::ControlPlane),
+            EndpointBy::External => None,
+        };
+        self.nodes.iter().filter(move |node| Some(node.role) == holder)
+    }
+
+    /// The node API yields its port to an endpoint that uses it.
+    pub fn node_api_port(&self) -> u16 {
+        if self.endpoint.port == NODE_API { NODE_API_ALTERNATE } else { NODE_API }
+    }
+
+    /// `https://host:port` of the endpoint.
+    pub fn server(&self) -> String {
+        format!("https://{}:{}", self.endpoint.host, self.endpoint.port)
+    }
+}

@@ -1,0 +1,81 @@
+//! The cluster file: read, checked as a whole, and completed with its defaults.
+//!
+//! A [`Cluster`] comes only from [`Cluster::parse`], so every one is valid. The seeds depend on the two files alone:
+//! the same inputs give the same bytes.
+
+mod check;
+mod cluster;
+mod content;
+mod derive;
+mod draft;
+mod features;
+mod hardening;
+mod host_keys;
+mod metallb;
+mod network;
+mod node;
+pub mod placement;
+pub mod schema;
+mod security;
+mod subnets;
+
+use std::path::Path;
+
+use model::text::input::{Problem, Report, Source};
+
+pub use cluster::{Cluster, NoSuchNode};
+pub use content::MAX_FILES_BYTES;
+pub use derive::{default_mac, vmware_mac};
+pub(crate) use draft::Draft;
+pub use network::Network;
+pub use node::{Card, Node};
+pub use subnets::NodeSubnet;
+
+/// Reads and validates a cluster file. The report holds the warnings, or on failure every mistake.
+pub fn load(path: &Path) -> Result<(Cluster, Report), Report> {
+    Cluster::parse(read(path)?)
+}
+
+/// Like [`load`], for a command that only needs to reach the nodes. A missing `source` file or an unusable component
+/// flag must not prevent a diagnosis or a restore.
+pub fn load_for_access(path: &Path) -> Result<(Cluster, Report), Report> {
+    Cluster::parse_with(read(path)?, true)
+}
+
+fn read(path: &Path) -> Result<Source, Report> {
+    super::files::read(
+        path,
+        "pass its path with --cluster, or restore it from a backup; for a new cluster, run `kindling new`",
+    )
+}
+
+impl Cluster {
+    pub fn parse(source: Source) -> Result<(Self, Report), Report> {
+        Self::parse_with(source, false)
+    }
+
+    fn parse_with(source: Source, lenient: bool) -> Result<(Self, Report), Report> {
+        let directory = &source.path.with_file_name("");
+        let read = model::text::input::read(source, |root| {
+            let (mut draft, findings) =
+                (Draft::read(root, content::Reading { directory, lenient }), root.findings());
+            draft.features.expand(&mut draft.arguments, &mut draft.kubelet);
+            findings.lenient_if(lenient, || check::settings(&draft, findings));
+            check::cluster(&draft, findings);
+            if root.findings().has_errors() { None } else { Cluster::of(draft) }
+        });
+        read.map_err(explain).map_err(check::ipv6::explain_unsupported)
+    }
+}
+
+/// Replaces the parser's error for a duplicate key, usually a node name, with an error that includes the key.
+fn explain(mut report: Report) -> Report {
+    for Problem { span, message, remedy, .. } in &mut report.problems {
+        if message.contains("duplicate key") {
+            let name = report.source.text.get(span.clone()).unwrap_or_default().trim();
+            *message = format!("duplicate key `{name}`");
+            *remedy = "remove or rename one of the two entries; keys and node names must be unique".into();
+        }
+    }
+    report
+}

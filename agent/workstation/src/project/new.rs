@@ -1,0 +1,122 @@
+//! Creates a cluster directory: a cluster file to edit, its schema, and the secrets.
+
+use std::path::{Path, PathBuf};
+
+use time::OffsetDateTime;
+
+use super::cluster_file::schema;
+use super::directory::{CLUSTER_FILE, SEALED_SECRETS_FILE, SECRETS_FILE, SEEDS};
+use super::files::{self, FileError};
+use super::secrets::Secrets;
+use super::seeds::existing;
+use model::error::{Diagnostic, Exit};
+use model::pki::PkiError;
+use model::text::suggest;
+
+#[derive(Debug, thiserror::Error)]
+pub enum NewError {
+    #[error("unknown example `{name}`")]
+    NoSuchExample { name: String },
+    #[error(transparent)]
+    Pki(#[from] PkiError),
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error(
+        "{path} contains the seeds of an existing cluster, and new secrets would not work with that cluster",
+        path = .path.display()
+    )]
+    ExistingSeeds { path: PathBuf },
+}
+
+impl Diagnostic for NewError {
+    fn remedy(&self) -> Option<String> {
+        Some(match self {
+            Self::NoSuchExample { name } => suggest::choose(name, names()),
+            Self::ExistingSeeds { .. } => {
+                "restore secrets.toml from a backup, or recreate it with `kindling secrets recover`. For a new cluster, choose another directory".into()
+            }
+            Self::File(error) => return error.remedy(),
+            Self::Pki(_) => return None,
+        })
+    }
+
+    fn exit(&self) -> Exit {
+        Exit::Config
+    }
+}
+
+/// The cluster files that `kindling new --example` offers; the first is the default.
+pub const EXAMPLES: [(&str, &str); 6] = [
+    ("template", include_str!("cluster_file/template.toml")),
+    ("lecture", include_str!("../../../../examples/lecture.toml")),
+    ("stacked", include_str!("../../../../examples/stacked.toml")),
+    ("single", include_str!("../../../../examples/single.toml")),
+    ("demo", include_str!("../../../../examples/demo.toml")),
+    ("external-etcd", include_str!("../../../../examples/external-etcd.toml")),
+];
+
+pub fn names() -> impl Iterator<Item = &'static str> {
+    EXAMPLES.iter().map(|(name, _)| *name)
+}
+
+/// Writes `cluster.toml`, its schema for editors, and `secrets.toml` (0600) into `directory`. Refuses if either file
+/// exists: without its secrets a running cluster cannot be reached.
+pub fn create(
+    directory: &Path,
+    example: Option<&str>,
+    now: OffsetDateTime,
+) -> Result<Vec<PathBuf>, NewError> {
+    create_for(directory, example, Vec::new(), now, false)
+}
+
+/// As [`create`]; for age recipients the secrets become `secrets.toml.age`. A dry run only returns the paths.
+pub fn create_for(
+    directory: &Path,
+    example: Option<&str>,
+    recipients: Vec<String>,
+    now: OffsetDateTime,
+    dry_run: bool,
+) -> Result<Vec<PathBuf>, NewError> {
+    let name = example.unwrap_or(EXAMPLES[0].0);
+    let (_, text) = EXAMPLES
+        .iter()
+        .find(|(known, _)| *known == name)
+        .ok_or_else(|| NewError::NoSuchExample { name: name.to_owned() })?;
+    let cluster = directory.join(CLUSTER_FILE);
+    let [plain, sealed] = [SECRETS_FILE, SEALED_SECRETS_FILE].map(|name| directory.join(name));
+    let remedy = "choose another directory; to renew only the bootstrap token and the admin certificate, run `kindling secrets renew`";
+    let seeds = directory.join(SEEDS);
+    let has_secrets = plain.exists() || sealed.exists();
+    if !has_secrets && !existing::read_all(&seeds).is_ok_and(|files| files.is_empty()) {
+        return Err(NewError::ExistingSeeds { path: seeds });
+    }
+    for path in [&cluster, &plain, &sealed] {
+        if path.symlink_metadata().is_ok() {
+            return Err(FileError::Exists { path: path.clone(), remedy: remedy.into() }.into());
+        }
+    }
+    let secrets = if recipients.is_empty() { plain } else { sealed };
+    let generated = Secrets { recipients, ..Secrets::generate(now)? }.to_file(&secrets)?;
+    let schema = directory.join(schema::FILE);
+    if dry_run {
+        return Ok(vec![cluster, secrets, schema]);
+    }
+    files::create_private_directory(directory)?;
+    // The secrets come first: a cluster file alone would look complete.
+    files::write_new(&secrets, &generated, 0o600, remedy)?;
+    // The schema is stored next to the file, so that editors download nothing
+    // (https://taplo.tamasfe.dev/configuration/directives.html#the-schema-directive).
+    files::write(&schema, schema::cluster_text().as_bytes(), 0o644)?;
+    let text = format!("#:schema ./{}\n{}", schema::FILE, hardened(text));
+    files::write_new(&cluster, text.as_bytes(), 0o644, remedy)?;
+    Ok(vec![cluster, secrets, schema])
+}
+
+/// Adds the hardened profile to an example, before its `[nodes]` table and that table's comment.
+fn hardened(text: &str) -> String {
+    let nodes = text.find("\n[nodes]").filter(|_| !text.contains("\n[security]"));
+    match nodes.and_then(|at| text[..=at].rfind("\n\n")) {
+        Some(at) => format!("{}\n\n[security]\nprofile = \"hardened\"{}", &text[..at], &text[at..]),
+        None => text.to_owned(),
+    }
+}

@@ -1,0 +1,46 @@
+//! Rewrites the secrets file under the lock of its directory.
+
+use time::OffsetDateTime;
+
+use super::sealed::SecretsFile;
+use super::{Expired, Secrets};
+use crate::project::directory::Lock;
+use crate::project::files;
+use model::error::{CliError, Exit};
+use model::pki::PkiError;
+
+/// Replaces the bootstrap token and the admin certificate in a secrets file. All other keys stay.
+pub fn renew(secrets: &SecretsFile, now: OffsetDateTime, dry_run: bool) -> Result<(), CliError> {
+    change(secrets, now, dry_run, |old| old.renewed(now))
+}
+
+/// Like [`renew`], but also replaces the passwords. The CAs, the service account keys and the recipients stay.
+pub fn rotate(secrets: &SecretsFile, now: OffsetDateTime, dry_run: bool) -> Result<(), CliError> {
+    change(secrets, now, dry_run, |old| old.rotated(now))
+}
+
+/// Rewrites a secrets file, encrypted as before. `change` gets the content that the file has under the lock.
+pub fn change(
+    secrets: &SecretsFile,
+    now: OffsetDateTime,
+    dry_run: bool,
+    change: impl FnOnce(Secrets) -> Result<Secrets, PkiError>,
+) -> Result<(), CliError> {
+    let _lock = Lock::acquire(secrets.path())?;
+    let (old, _) = Secrets::load_with(secrets, None, now, Expired::All)?;
+    if secrets.is_sealed() == old.recipients.is_empty() {
+        return Err(CliError::new(
+            Exit::Config,
+            format!(
+                "{} is encrypted but has no `age_recipients`, or has `age_recipients` but is not encrypted; nothing was changed",
+                secrets.path().display()
+            ),
+            "in an encrypted file, add age_recipients = [\"age1...\"] below `version`; in a plaintext file, remove that line",
+        ));
+    }
+    let bytes = change(old)?.to_file(secrets.path())?;
+    if !dry_run {
+        files::write(secrets.path(), &bytes, 0o600)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! `secrets.toml.age`: the secrets, encrypted for age recipients (<https://age-encryption.org/v1>). The plain text is in
+//! memory only.
+
+use std::ffi::OsString;
+use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
+
+use age::armor::{ArmoredReader, ArmoredWriter, Format};
+use age::x25519::{Identity, Recipient};
+use age::{Decryptor, Encryptor};
+use serde::{Deserialize, Deserializer};
+
+use crate::project::files::{self, FileError};
+use host::input_file;
+use model::role::types::Secret;
+use model::text::input::{Report, Source, Unquoted};
+
+/// The environment variable with the path of an age identity, for commands without `--age-identity`.
+pub const IDENTITY_VARIABLE: &str = "KINDLING_AGE_IDENTITY";
+const NAME_ONE: &str =
+    "specify an age identity file (AGE-SECRET-KEY-1...) with --age-identity FILE or KINDLING_AGE_IDENTITY";
+const RESTORE: &str = "restore the secrets file from a backup, or pass its path with --secrets. Without a backup, `kindling secrets recover` \
+                       recreates it from a control plane seed. New secrets do not work with an existing cluster";
+/// The most bytes of an encrypted file, whose armor takes a third more than the text, and of what is in it.
+const MAX_FILE_BYTES: u64 = 2 * input_file::WRITTEN;
+
+/// The path of a secrets file, and that of the age identity which decrypts it.
+#[derive(Debug, Clone)]
+pub struct SecretsFile {
+    path: PathBuf,
+    identity: Option<PathBuf>,
+}
+
+impl SecretsFile {
+    /// Takes `secrets.toml.age` instead of `path` if only that file exists.
+    pub fn new(path: &Path, identity: Option<PathBuf>) -> Self {
+        let mut sealed = OsString::from(path);
+        sealed.push(".age");
+        let sealed = PathBuf::from(sealed);
+        let path = if !path.exists() && sealed.exists() { sealed } else { path.to_path_buf() };
+        let named = || std::env::var_os(IDENTITY_VARIABLE).filter(|name| !name.is_empty()).map(PathBuf::from);
+        Self { path, identity: identity.or_else(named) }
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Whether the file is encrypted.
+    pub fn is_sealed(&self) -> bool {
+        self.bytes().is_ok_and(|bytes| is_sealed(&bytes))
+    }
+
+    fn bytes(&self) -> std::io::Result<Vec<u8>> {
+        input_file::read(&self.path, MAX_FILE_BYTES)
+    }
+
+    /// Reads the plain text. A file that is not encrypted must be readable by its owner alone.
+    pub(super) fn read(&self) -> Result<Source, Report> {
+        match self.bytes() {
+            Ok(bytes) if is_sealed(&bytes) => {
+                let text = self.open(&bytes)?;
+                Ok(Source::new(&self.path, text.expose()))
+            }
+            Ok(bytes) if bytes.trim_ascii().is_empty() => {
+                Err(files::problem(&self.path, "the file is empty", RESTORE))
+            }
+            _ => files::read_private(&self.path, RESTORE),
+        }
+    }
+
+    fn open(&self, bytes: &[u8]) -> Result<Secret, Report> {
+        let Some(identity) = &self.identity else {
+            return Err(files::problem(
+                &self.path,
+                "the file is age-encrypted, but no age identity was specified",
+                NAME_ONE,
+            ));
+        };
+        let identities = identities(identity)?;
+        let broken = |what: String| {
+            let remedy =
+                "restore the file from a backup, or specify a different identity with --age-identity";
+            files::problem(&self.path, what, remedy)
+        };
+        let decryptor = Decryptor::new(ArmoredReader::new(bytes))
+            .map_err(|error| broken(format!("the age file is truncated or corrupt: {error}")))?;
+        let reader = decryptor
+            .decrypt(identities.iter().map(|identity| identity as &dyn age::Identity))
+            .map_err(|error| {
+                broken(format!("cannot decrypt the file with the identity {}: {error}", identity.display()))
+            })?;
+        let mut text = String::new();
+        reader
+            .take(MAX_FILE_BYTES)
+            .read_to_string(&mut text)
+            .map_err(|error| broken(format!("the age file is truncated or corrupt: {error}")))?;
+        Ok(Secret::new(text))
+    }
+}
+
+fn is_sealed(bytes: &[u8]) -> bool {
+    bytes.starts_with(b"age-encryption.org/") || bytes.starts_with(b"-----BEGIN AGE ENCRYPTED FILE-----")
+}
+
+/// Reads the identities of a file that `age-keygen` wrote. No error quotes a line of the file.
+fn identities(path: &Path) -> Result<Vec<Identity>, Report> {
+    let source = files::read_private(path, NAME_ONE)?;
+    let lines = source.text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let identities: Option<Vec<Identity>> = lines.map(|line| line.parse().ok()).collect();
+    identities.filter(|list| !list.is_empty()).ok_or_else(|| {
+        files::problem(
+            path,
+            "invalid age identity file: expected one AGE-SECRET-KEY-1... key per line",
+            NAME_ONE,
+        )
+    })
+}
+
+/// Collects recipients (`age1...`) from the command line and from files with one a line and `#` comments.
+pub fn recipients(given: &[String], files: &[PathBuf]) -> Result<Vec<String>, Report> {
+    let remedy = "specify an age public key (age1...), as printed by `age-keygen`";
+    let mut list = Vec::new();
+    let mut add = |at: &Path, text: &str| {
+        let good = text.parse::<Recipient>();
+        good.map_err(|_| files::problem(at, NO_RECIPIENT, remedy))?;
+        if !list.iter().any(|known| known == text) {
+            list.push(text.to_owned());
+        }
+        Ok(())
+    };
+    given.iter().try_for_each(|text| add(Path::new("--age-recipient"), text))?;
+    for path in files {
+        let source = files::read(path, "specify a file with one age recipient per line")?;
+        let lines = source.text.lines().map(str::trim).filter(|l| !l.is_empty() && !l.starts_with('#'));
+        lines.clone().try_for_each(|line| add(path, line))?;
+        if lines.count() == 0 {
+            return Err(files::problem(path, "the file contains no age recipient", remedy));
+        }
+    }
+    Ok(list)
+}
+
+/// The error for an invalid recipient. The value may be a private key, so it is not quoted.
+const NO_RECIPIENT: &str = "contains a value that is not a valid age recipient";
+
+/// `age_recipients` of a secrets file.
+pub(super) struct Recipients(pub Vec<String>);
+
+impl<'de> Deserialize<'de> for Recipients {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let list = Vec::<String>::deserialize(deserializer)?;
+        if list.iter().any(|text| text.parse::<Recipient>().is_err()) {
+            return Err(serde::de::Error::custom(NO_RECIPIENT));
+        }
+        Ok(Self(list))
+    }
+}
+
+impl Unquoted for Recipients {
+    const KIND: &'static str = "array";
+}
+
+pub fn encryptor(recipients: &[String]) -> std::io::Result<Encryptor> {
+    let parsed = recipients.iter().map(|text| text.parse::<Recipient>());
+    let parsed: Vec<Recipient> = parsed.collect::<Result<_, _>>().map_err(std::io::Error::other)?;
+    Encryptor::with_recipients(parsed.iter().map(|r| r as &dyn age::Recipient)).map_err(std::io::Error::other)
+}
+
+/// Encrypts for all of `recipients`, in ASCII armor, so that the file can be mailed and committed.
+pub fn seal(text: &Secret, recipients: &[String], path: &Path) -> Result<Vec<u8>, FileError> {
+    let failed = |error: &dyn std::fmt::Display| FileError::Io {
+        path: path.to_path_buf(),
+        source: std::io::Error::other(format!("cannot encrypt the file: {error}")),
+    };
+    let write = || {
+        let armor = ArmoredWriter::wrap_output(Vec::new(), Format::AsciiArmor)?;
+        let mut writer = encryptor(recipients)?.wrap_output(armor)?;
+        writer.write_all(text.expose().as_bytes())?;
+        writer.finish()?.finish()
+    };
+    write().map_err(|error: std::io::Error| failed(&error))
+}

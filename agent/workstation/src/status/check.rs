@@ -1,0 +1,41 @@
+//! Runs all checks of a cluster.
+
+use super::evaluate::evaluate;
+use super::{ClusterStatus, collect, consistency, drift, node_reports};
+use crate::client::node_api::{Fleet, health};
+use crate::client::{connector, kubernetes};
+use crate::project::cluster_file::Cluster;
+use host::api::kubeconfig::Kubeconfig;
+use host::kube::KubeError;
+
+/// Also returns the nodes' reports, which are available while the Kubernetes API is down.
+pub fn check<'f>(
+    config: &Kubeconfig,
+    cluster: Option<&Cluster>,
+    fleet: Option<&'f Fleet>,
+) -> (Result<ClusterStatus, KubeError>, Vec<health::Health<'f>>) {
+    let (observed, reports) = std::thread::scope(|scope| {
+        let reports =
+            scope.spawn(|| fleet.map(|fleet| health::collect(fleet, &fleet.all())).unwrap_or_default());
+        (collect::observe(config, cluster), reports.join().expect("querying the nodes does not panic"))
+    });
+    let status = observed.map(|observed| {
+        let mut status = evaluate(&observed);
+        if let Some(cluster) = cluster {
+            status.findings.extend(consistency::roles(cluster, &observed.nodes));
+            if cluster.host.kubelet_certificates
+                && let Ok((kube, ..)) = kubernetes::reach(config, Some(cluster))
+            {
+                status.findings.extend(consistency::serving_certificates(&kube, &observed.nodes));
+            }
+        }
+        status.findings.extend(fleet.and_then(|fleet| consistency::newest_snapshot(fleet, &reports)));
+        node_reports::add(&mut status, &reports);
+        if let Some((fleet, ca)) = fleet.zip(config.ca.parse().ok()) {
+            drift::add(&mut status, fleet, &ca, &observed.nodes, &reports);
+        }
+        status.notes.extend(connector::describe());
+        status
+    });
+    (status, reports)
+}

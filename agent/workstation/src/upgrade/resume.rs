@@ -1,0 +1,91 @@
+//! Resumes a rollout. An upgrade may need its image again, or may have stopped at a node that cannot take snapshots.
+
+use super::cri_socket;
+use super::delivery::Delivery;
+use super::plan::nodes_needing_download;
+use super::prechecks::{PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY};
+use super::source::inspect;
+use crate::client::kubernetes::refused;
+use crate::client::rollout::overrides::Overrides;
+use crate::client::rollout::session::Session;
+use crate::client::rollout::{missing_tools, unhealthy, watch};
+use crate::console;
+use host::api::objects::Pod;
+use host::api::read::Reader;
+use host::download::FILE_SCHEME;
+use host::error::StepError;
+use model::error::Exit;
+use model::role::types::RoleName;
+use model::upgrade::{Command, State};
+
+/// Resumes a paused or stopped rollout.
+///
+/// If `source` is given, the command then watches the upgrade until it finishes or stops. It cannot exit earlier,
+/// because it may be serving the image to the nodes.
+pub fn resume(
+    session: &Session,
+    source: Option<(&str, &Delivery)>,
+    overrides: &Overrides,
+    has_snapshot: bool,
+    dry_run: bool,
+) -> Result<Exit, StepError> {
+    let upgrade_state = session.prepare(Command::Resume, overrides)?;
+    let mut plan = upgrade_state.upgrade_spec.plan.clone();
+    let sums = Some(upgrade_state.upgrade_spec.plan.source.sums.as_str());
+    let members = watch::members(&session.kube, &upgrade_state).map_err(refused)?;
+    let recipients = nodes_needing_download(&upgrade_state, &members);
+    if let Some((source, delivery)) = source {
+        let image = inspect(source, sums)?;
+        if image.location.has_credentials() && !plan.machines.is_empty() {
+            return Err(StepError::permanent(PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY));
+        }
+        plan.publisher_signature = image.signature.clone();
+        delivery.check(&image, &recipients)?;
+        if !dry_run {
+            let nodes = session.kube.nodes().map_err(refused)?;
+            plan.source.url = delivery.offer(&image, &nodes, &recipients)?;
+        }
+    } else if let Some(name) = recipients.first() {
+        let remedy = "pass the image directory or URL again: `kindling upgrade resume SOURCE`";
+        if plan.source.url.starts_with(FILE_SCHEME) {
+            return Err(StepError::permanent(format!("{name} needs another upload of the image"), remedy));
+        }
+        inspect(&plan.source.url, sums).map_err(|error| {
+            StepError::permanent(
+                format!("{name} must download the image, which is no longer available at its original location: {error}"),
+                remedy,
+            )
+        })?;
+    }
+    if plan.version > 1 && !plan.is_rollback {
+        plan.unhealthy = unhealthy::find(&session.kube.list::<Pod>(None).map_err(refused)?);
+        unhealthy::describe(&plan.unhealthy).for_each(console::warn);
+    }
+    if dry_run {
+        return session.report_dry_run(&format!("resume the {}", plan.title()));
+    }
+    cri_socket::annotate_nodes(&session.kube).map_err(refused)?;
+    let id = plan.id.clone();
+    session.run_again(&upgrade_state, plan)?;
+    if source.is_some() { watch_to_the_end(session, &id, has_snapshot) } else { session.accepted() }
+}
+
+/// `has_snapshot` is set if the operator has a snapshot that may replace those of the nodes; see [`missing_tools`].
+pub fn watch_to_the_end(session: &Session, id: &str, has_snapshot: bool) -> Result<Exit, StepError> {
+    let mut status = watch::watch(&session.kube, session.console, Some(id))?;
+    while has_snapshot && status.state == State::Stopped {
+        let stopped = session.prepare(Command::Resume, &Overrides::default())?;
+        let (spec, members) =
+            (&stopped.upgrade_spec, watch::members(&session.kube, &stopped).map_err(refused)?);
+        let blocked = missing_tools::find(spec, &members).filter(|it| it.role == RoleName::ControlPlane);
+        let Some(member) = blocked.filter(|_| id == spec.plan.id) else { break };
+        session.console.print(format!(
+            "{}: cannot take its own snapshot; relying on the one in --snapshot",
+            member.name
+        ));
+        missing_tools::skip_snapshot(&session.kube, spec, member).map_err(refused)?;
+        session.run_again(&stopped, spec.plan.clone())?;
+        status = watch::watch(&session.kube, session.console, Some(id))?;
+    }
+    Ok(session.summarize(&status))
+}
