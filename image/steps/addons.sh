@@ -11,17 +11,17 @@ check_addons() {
     for word in ${ADDONS-}; do
         name=${word##*/} name=${name%.yaml}
         [[ $name =~ ^[a-z0-9]([a-z0-9-]*[a-z0-9])?$ && ($word == "$name" || $word == *.yaml) ]] ||
-            die "ADDONS=: \"$word\" is not of the form NAME or PATH/NAME.yaml, with lowercase letters, digits and hyphens in NAME"
-        [[ -z ${seen[$name]-} ]] || die "ADDONS=: \"${seen[$name]}\" and \"$word\" are both the add-on $name: remove or rename one"
+            die "${OPTION[ADDONS]}: \"$word\" is not of the form NAME or PATH/NAME.yaml, with lowercase letters, digits and hyphens in NAME"
+        [[ -z ${seen[$name]-} ]] || die "${OPTION[ADDONS]}: \"${seen[$name]}\" and \"$word\" are both the add-on $name: remove or rename one"
         seen[$name]=$word
         if [[ $word == *.yaml ]]; then
-            [[ -f $word && -r $word && -s $word ]] || die "ADDONS=: the manifest \"$word\" is missing, unreadable or empty"
+            [[ -f $word && -r $word && -s $word ]] || die "${OPTION[ADDONS]}: the manifest \"$word\" is missing, unreadable or empty"
             # A symbolic link keeps its name, which is the add-on's.
             USER_ADDONS+=("$(realpath "$(dirname "$word")")/$name.yaml")
         fi
         file=$(addon_manifest "$name")
         [[ -n $file ]] ||
-            die "ADDONS=: unknown add-on \"$word\": use the path of a .yaml file, or one of: $(basename -s .yaml "$BUILT_IN_ADDONS"/*.yaml | xargs)"
+            die "${OPTION[ADDONS]}: unknown add-on \"$word\": use the path of a .yaml file, or one of: $(basename -s .yaml "$BUILT_IN_ADDONS"/*.yaml | xargs)"
         SELECTED_ADDONS+=("$file")
     done
 }

@@ -15,7 +15,7 @@ prune() { # STEP
 
 # Output goes to a log that is shown only if mkosi fails: a good bake prints its steps and nothing else.
 run_mkosi() { # FOLDER ARGUMENTS...
-    local folder=$1 option=MIRROR=
+    local folder=$1 option="${OPTION[MIRROR]}"
     local log=$CACHE/mkosi-${folder##*/}.log
     shift
     [[ $folder != "$IMAGE/tools" ]] || option=$(debian_mirror_option)
@@ -26,7 +26,7 @@ run_mkosi() { # FOLDER ARGUMENTS...
         # Progress bars are one long line.
         tr '\r' '\n' <"$log" | grep -v '%$' | tail -n 40 >&2
         die "mkosi failed in $folder (full log: $log). If a package download failed, set $option to another mirror,
-PROXY= to a proxy, EXTRA_CA= to a private CA, or SECURITY_MIRROR= to another mirror of Debian's security updates"
+${OPTION[PROXY]} to a proxy, ${OPTION[EXTRA_CA]} to a private CA, or ${OPTION[SECURITY_MIRROR]} to another mirror of Debian's security updates"
     }
 }
 

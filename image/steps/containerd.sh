@@ -70,22 +70,22 @@ check_containerd() {
     CONTAINERD_FROM=$choice CONTAINERD_SUM=${CONTAINERD_SHA256-}
     CONTAINERD_SUM=${CONTAINERD_SUM,,}
     [[ -z $CONTAINERD_SUM || $CONTAINERD_SUM =~ ^[0-9a-f]{64}$ ]] ||
-        die "CONTAINERD_SHA256=$CONTAINERD_SHA256 is not a SHA-256 checksum (64 hexadecimal digits)"
+        die "${OPTION_WITH[CONTAINERD_SHA256]}$CONTAINERD_SHA256 is not a SHA-256 checksum (64 hexadecimal digits)"
     if [[ $choice == distribution ]]; then
-        [[ -z $CONTAINERD_SUM ]] || die "CONTAINERD_SHA256= needs CONTAINERD= with the file or URL of a release archive"
+        [[ -z $CONTAINERD_SUM ]] || die "${OPTION[CONTAINERD_SHA256]} needs ${OPTION[CONTAINERD]} with the file or URL of a release archive"
         CONTAINERD_FROM=''
         return 0
     fi
     ! containerd_is_provided ||
-        die "CONTAINERD=$choice conflicts with the containerd that PACKAGES= or KUBERNETES_DIR= provides: remove one of them"
+        die "${OPTION_WITH[CONTAINERD]}$choice conflicts with the containerd that ${OPTION[PACKAGES]} or ${OPTION[KUBERNETES_DIR]} provides: remove one of them"
     if [[ $choice == release ]]; then
         CONTAINERD_FROM=$CONTAINERD_RELEASES/v$CONTAINERD_VERSION/containerd-$CONTAINERD_VERSION-linux-$ARCHITECTURE.tar.gz
         CONTAINERD_SUM=${CONTAINERD_SUM:-${CONTAINERD_SHA256_OF[$ARCHITECTURE]}}
     elif is_url "$choice"; then
-        [[ -n $CONTAINERD_SUM ]] || die "CONTAINERD=$choice needs CONTAINERD_SHA256= to verify the download"
+        [[ -n $CONTAINERD_SUM ]] || die "${OPTION_WITH[CONTAINERD]}$choice needs ${OPTION[CONTAINERD_SHA256]} to verify the download"
     else
         [[ -f $choice && -s $choice ]] ||
-            die "CONTAINERD=$choice: no such file. Pass release, distribution, or the file or URL of a release archive (.tar.gz)"
+            die "${OPTION_WITH[CONTAINERD]}$choice: no such file. Pass release, distribution, or the file or URL of a release archive (.tar.gz)"
         CONTAINERD_FROM=$(realpath "$choice")
         [[ -z $CONTAINERD_SUM ]] || verify_sha256 containerd "$CONTAINERD_FROM" "$CONTAINERD_FROM" "$CONTAINERD_SUM"
     fi
@@ -108,9 +108,9 @@ fetch_containerd() {
         if is_url "$CONTAINERD_FROM"; then
             archive=$CACHE/containerd/$CONTAINERD_SUM
             download_verified containerd "$CONTAINERD_FROM" "$CONTAINERD_SUM" "$archive" \
-                "- download it elsewhere and pass the file: CONTAINERD=FILE (sha256 $CONTAINERD_SUM)
-- set PROXY= if a proxy is needed, and EXTRA_CA= for its CA
-- CONTAINERD=distribution uses the distribution's package, which may not support this Kubernetes version"
+                "- download it elsewhere and pass the file: ${OPTION_WITH[CONTAINERD]}FILE (sha256 $CONTAINERD_SUM)
+- set ${OPTION[PROXY]} if a proxy is needed, and ${OPTION[EXTRA_CA]} for its CA
+- ${OPTION_WITH[CONTAINERD]}distribution uses the distribution's package, which may not support this Kubernetes version"
         fi
         clear_folder "$directory.new"
         package_containerd "$archive" "$directory.new"
@@ -124,10 +124,10 @@ package_containerd() { # ARCHIVE DIRECTORY
     local program version unpacked=$2/unpacked root=$2/root unit=$IMAGE/steps/containerd.service
     mkdir -p "$unpacked" "$root"/{DEBIAN,usr/bin,usr/lib/systemd/system}
     tar -xf "$1" -C "$unpacked" --no-same-owner ||
-        die "cannot unpack $CONTAINERD_FROM: CONTAINERD= accepts a release archive (.tar.gz); pass a .deb in PACKAGES="
+        die "cannot unpack $CONTAINERD_FROM: ${OPTION[CONTAINERD]} accepts a release archive (.tar.gz); pass a .deb in ${OPTION[PACKAGES]}"
     for program in "${CONTAINERD_PROGRAMS[@]}"; do
         [[ -f $unpacked/bin/$program ]] || die "$CONTAINERD_FROM has no bin/$program, so it is not a containerd release archive"
-        of_architecture "$unpacked/bin/$program" || die "bin/$program in $CONTAINERD_FROM is not built for ARCHITECTURE=$ARCHITECTURE"
+        of_architecture "$unpacked/bin/$program" || die "bin/$program in $CONTAINERD_FROM is not built for ${OPTION_WITH[ARCHITECTURE]}$ARCHITECTURE"
         install -m 0755 "$unpacked/bin/$program" "$root/usr/bin/"
     done
     version=$(containerd_version "$root/usr/bin/containerd")
@@ -159,6 +159,6 @@ warn_if_containerd_is_unsupported() { # VERSION
         say "warning: cannot tell whether containerd $1 supports Kubernetes $minor. Check \"Kubernetes Support\" in containerd's RELEASES.md"
     elif ! containerd_is_supported "$1"; then
         say "warning: containerd $1 does not support Kubernetes $minor, which needs ${listed// /+ or }+.
-        Bake with CONTAINERD=release to download containerd $CONTAINERD_VERSION, or with CONTAINERD=FILE to use a release archive."
+        Bake with ${OPTION_WITH[CONTAINERD]}release to download containerd $CONTAINERD_VERSION, or with ${OPTION_WITH[CONTAINERD]}FILE to use a release archive."
     fi
 }

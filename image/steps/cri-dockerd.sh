@@ -17,10 +17,10 @@ check_cri_dockerd() {
     CRI_DOCKERD_FROM=${CRI_DOCKERD-} CRI_DOCKERD_SUM=${CRI_DOCKERD_SHA256-} CRI_DOCKERD_LEFT_OUT=''
     CRI_DOCKERD_SUM=${CRI_DOCKERD_SUM,,}
     [[ -z $CRI_DOCKERD_SUM || $CRI_DOCKERD_SUM =~ ^[0-9a-f]{64}$ ]] ||
-        die "CRI_DOCKERD_SHA256=$CRI_DOCKERD_SHA256 is not a SHA-256 checksum (64 hexadecimal digits)"
+        die "${OPTION_WITH[CRI_DOCKERD_SHA256]}$CRI_DOCKERD_SHA256 is not a SHA-256 checksum (64 hexadecimal digits)"
     case $CRI_DOCKERD_FROM in
         none)
-            [[ -z $CRI_DOCKERD_SUM ]] || die "CRI_DOCKERD=none conflicts with CRI_DOCKERD_SHA256=: there is no file to verify"
+            [[ -z $CRI_DOCKERD_SUM ]] || die "${OPTION_WITH[CRI_DOCKERD]}none conflicts with ${OPTION[CRI_DOCKERD_SHA256]}: there is no file to verify"
             CRI_DOCKERD_FROM='' CRI_DOCKERD_LEFT_OUT=yes
             return 0
             ;;
@@ -30,8 +30,8 @@ check_cri_dockerd() {
                 cri_dockerd_sum "$given" "$given"
                 return 0
             elif [[ -n $given ]]; then
-                [[ -z $CRI_DOCKERD_SUM ]] || die "CRI_DOCKERD_SHA256= does not apply to \"$given\" in PACKAGES=, which apt downloads and verifies:
-remove CRI_DOCKERD_SHA256=, or pass the package as a .deb file"
+                [[ -z $CRI_DOCKERD_SUM ]] || die "${OPTION[CRI_DOCKERD_SHA256]} does not apply to \"$given\" in ${OPTION[PACKAGES]}, which apt downloads and verifies:
+remove ${OPTION[CRI_DOCKERD_SHA256]}, or pass the package as a .deb file"
                 return 0
             fi
             CRI_DOCKERD_FROM=$default
@@ -40,10 +40,10 @@ remove CRI_DOCKERD_SHA256=, or pass the package as a .deb file"
     if is_url "$CRI_DOCKERD_FROM"; then
         [[ $CRI_DOCKERD_FROM != "$default" || -n $CRI_DOCKERD_SUM ]] || CRI_DOCKERD_SUM=${CRI_DOCKERD_SHA256_OF[$ARCHITECTURE]}
         [[ -n $CRI_DOCKERD_SUM ]] ||
-            die "CRI_DOCKERD=$CRI_DOCKERD_FROM needs CRI_DOCKERD_SHA256= to verify the download"
+            die "${OPTION_WITH[CRI_DOCKERD]}$CRI_DOCKERD_FROM needs ${OPTION[CRI_DOCKERD_SHA256]} to verify the download"
     else
-        [[ ! -d $CRI_DOCKERD_FROM ]] || die "CRI_DOCKERD=$CRI_DOCKERD_FROM is a directory: pass the path of the binary, .deb or .tgz file"
-        [[ -s $CRI_DOCKERD_FROM ]] || die "CRI_DOCKERD=$CRI_DOCKERD_FROM: no such file. Pass none, or the file or URL
+        [[ ! -d $CRI_DOCKERD_FROM ]] || die "${OPTION_WITH[CRI_DOCKERD]}$CRI_DOCKERD_FROM is a directory: pass the path of the binary, .deb or .tgz file"
+        [[ -s $CRI_DOCKERD_FROM ]] || die "${OPTION_WITH[CRI_DOCKERD]}$CRI_DOCKERD_FROM: no such file. Pass none, or the file or URL
 of a binary, a .deb or a release archive (.tgz)"
         CRI_DOCKERD_FROM=$(realpath "$CRI_DOCKERD_FROM")
         # Verify it now, because an up-to-date bake skips the installation.
@@ -86,9 +86,9 @@ fetch_cri_dockerd() {
     if is_url "$CRI_DOCKERD_FROM"; then
         file=$folder/$CRI_DOCKERD_SUM
         download_verified cri-dockerd "$CRI_DOCKERD_FROM" "$CRI_DOCKERD_SUM" "$file" \
-            "- download it elsewhere and pass the file: CRI_DOCKERD=FILE (sha256 $CRI_DOCKERD_SUM)
-- set PROXY= if a proxy is needed, and EXTRA_CA= for its CA
-- CRI_DOCKERD=none omits cri-dockerd: $WITHOUT_CRI_DOCKERD"
+            "- download it elsewhere and pass the file: ${OPTION_WITH[CRI_DOCKERD]}FILE (sha256 $CRI_DOCKERD_SUM)
+- set ${OPTION[PROXY]} if a proxy is needed, and ${OPTION[EXTRA_CA]} for its CA
+- ${OPTION_WITH[CRI_DOCKERD]}none omits cri-dockerd: $WITHOUT_CRI_DOCKERD"
     fi
     sum=$(sha256sum "$file")
     CRI_DOCKERD_PROGRAM=$folder/${sum%% *}.program
@@ -116,7 +116,7 @@ unpack_cri_dockerd() { # FILE PROGRAM
         *) die "$CRI_DOCKERD_FROM is not an ELF binary, a .deb or a .tgz" ;;
     esac
     [[ -s $2 ]] || die "$CRI_DOCKERD_FROM does not contain a cri-dockerd binary"
-    of_architecture "$2" || die "cri-dockerd from $CRI_DOCKERD_FROM is not built for ARCHITECTURE=$ARCHITECTURE"
+    of_architecture "$2" || die "cri-dockerd from $CRI_DOCKERD_FROM is not built for ${OPTION_WITH[ARCHITECTURE]}$ARCHITECTURE"
     chmod 0755 "$2"
 }
 
@@ -137,7 +137,7 @@ lay_cri_dockerd() {
     [[ -z $CRI_DOCKERD_LEFT_OUT ]] || rm -f "$TREE/usr/bin/cri-dockerd"
     [[ -z $CRI_DOCKERD_PROGRAM ]] || install -m 0755 "$CRI_DOCKERD_PROGRAM" "$TREE/usr/bin/cri-dockerd"
     if [[ ! -e $TREE/usr/bin/cri-dockerd ]]; then
-        say "the image has no cri-dockerd: $WITHOUT_CRI_DOCKERD (set CRI_DOCKERD= to include it)"
+        say "the image has no cri-dockerd: $WITHOUT_CRI_DOCKERD (set ${OPTION[CRI_DOCKERD]} to include it)"
         return 0
     fi
     cri_dockerd_version "$TREE" >/dev/null

@@ -5,7 +5,7 @@ PROBE=(--retry 0 --connect-timeout 5 --max-time 15)
 
 # Prints one line with tab-separated fields, for `kindling doctor`.
 finding() { # ID ok|warning|error MESSAGE [REMEDY]
-    printf '%s\t%s\t%s\t%s\n' "$1" "$2" "${3//[[:space:]]/ }" "${4-}" | masked | as_flags
+    printf '%s\t%s\t%s\t%s\n' "$1" "$2" "${3//[[:space:]]/ }" "${4-}" | masked
 }
 
 # COMMAND prints the source that it has reached, or why it failed.
@@ -15,7 +15,7 @@ probe_source() { # ID OPTION COMMAND...
     if text=$(trap - ERR && "${@:3}"); then
         finding "$1" ok "$text is reachable"
     else
-        finding "$1" error "$text" "set $2 to another source, PROXY= to a proxy, or EXTRA_CA= to a private CA"
+        finding "$1" error "$text" "set $2 to another source, ${OPTION[PROXY]} to a proxy, or ${OPTION[EXTRA_CA]} to a private CA"
     fi
 }
 
@@ -89,14 +89,14 @@ doctor() {
     trap 'rm -rf "$CACHE"' EXIT
     probe_source debian "$(debian_mirror_option)" probe_repository debian_mirror "$DEBIAN_RELEASE" Debian
     if [[ -n $(given_debian_mirror) && -z $(debian_security_mirror) ]]; then
-        finding security warning "the repository of Debian's security updates is unknown" 'set SECURITY_MIRROR= to its URL'
+        finding security warning "the repository of Debian's security updates is unknown" "set ${OPTION[SECURITY_MIRROR]} to its URL"
     else
-        probe_source security SECURITY_MIRROR= probe_repository debian_security_mirror "$DEBIAN_RELEASE-security" Debian
+        probe_source security "${OPTION[SECURITY_MIRROR]}" probe_repository debian_security_mirror "$DEBIAN_RELEASE-security" Debian
     fi
-    [[ $DISTRO != ubuntu ]] || probe_source ubuntu MIRROR= probe_repository ubuntu_mirror "$UBUNTU_RELEASE" Ubuntu
-    [[ $KUBERNETES != apt ]] || probe_source kubernetes KUBERNETES_MIRROR= probe_kubernetes
-    ! is_url "$CONTAINERD_FROM" || probe_source containerd CONTAINERD= probe_url "$CONTAINERD_FROM"
-    ! is_url "$CRI_DOCKERD_FROM" || probe_source cri-dockerd CRI_DOCKERD= probe_url "$CRI_DOCKERD_FROM"
+    [[ $DISTRO != ubuntu ]] || probe_source ubuntu "${OPTION[MIRROR]}" probe_repository ubuntu_mirror "$UBUNTU_RELEASE" Ubuntu
+    [[ $KUBERNETES != apt ]] || probe_source kubernetes "${OPTION[KUBERNETES_MIRROR]}" probe_kubernetes
+    ! is_url "$CONTAINERD_FROM" || probe_source containerd "${OPTION[CONTAINERD]}" probe_url "$CONTAINERD_FROM"
+    ! is_url "$CRI_DOCKERD_FROM" || probe_source cri-dockerd "${OPTION[CRI_DOCKERD]}" probe_url "$CRI_DOCKERD_FROM"
     registries=$(needed_registries)
-    for registry in $registries; do probe_source registry IMAGE_MIRRORS= probe_registry "$registry"; done
+    for registry in $registries; do probe_source registry "${OPTION[IMAGE_MIRRORS]}" probe_registry "$registry"; done
 }

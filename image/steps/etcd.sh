@@ -37,5 +37,5 @@ extract_from_image() { # IMAGE PROGRAM
         [[ ! -e $to ]] || { chmod 0755 "$to" && return 0; }
     done
     die "$1 has no $2, so the nodes could not take snapshots or be upgraded. Put the binary into KUBERNETES_DIR/bin, or add a
-package that provides it to PACKAGES="
+package that provides it to ${OPTION[PACKAGES]}"
 }

@@ -6,10 +6,10 @@ check_extras() {
     EXTRA_PACKAGES=() DEBS=()
     for word in ${PACKAGES-}; do
         if [[ $word == *.deb ]]; then
-            dpkg-deb --info "$word" >/dev/null 2>&1 || die "PACKAGES=: \"$word\" is not a readable .deb file"
+            dpkg-deb --info "$word" >/dev/null 2>&1 || die "${OPTION[PACKAGES]}: \"$word\" is not a readable .deb file"
             DEBS+=("$(realpath "$word")")
         else
-            [[ $word =~ ^[a-z0-9][a-z0-9+.=:~*-]+$ ]] || die "PACKAGES=: \"$word\" is not a package name or a .deb file"
+            [[ $word =~ ^[a-z0-9][a-z0-9+.=:~*-]+$ ]] || die "${OPTION[PACKAGES]}: \"$word\" is not a package name or a .deb file"
             EXTRA_PACKAGES+=("$word")
         fi
     done
@@ -23,13 +23,13 @@ check_extras() {
         done
     done
     if [[ -n ${EXTRA_CA-} ]]; then
-        grep -q 'BEGIN CERTIFICATE' "$EXTRA_CA" 2>/dev/null || die "EXTRA_CA=$EXTRA_CA is not a readable file of PEM certificates"
-        ! grep -q 'PRIVATE KEY' "$EXTRA_CA" || die "EXTRA_CA=$EXTRA_CA contains a private key: pass a file with only certificates, so that the key stays out of the image"
+        grep -q 'BEGIN CERTIFICATE' "$EXTRA_CA" 2>/dev/null || die "${OPTION_WITH[EXTRA_CA]}$EXTRA_CA is not a readable file of PEM certificates"
+        ! grep -q 'PRIVATE KEY' "$EXTRA_CA" || die "${OPTION_WITH[EXTRA_CA]}$EXTRA_CA contains a private key: pass a file with only certificates, so that the key stays out of the image"
         EXTRA_CA=$(realpath "$EXTRA_CA")
     fi
     if [[ -n ${SSH_KEY-} ]]; then
         if grep -q 'PRIVATE KEY' "$SSH_KEY" 2>/dev/null || ! grep -qE '^(ssh|ecdsa|sk)-[^ ]+ AAAA' "$SSH_KEY" 2>/dev/null; then
-            die "SSH_KEY=$SSH_KEY is not a file of SSH public keys: pass a .pub file from ssh-keygen"
+            die "${OPTION_WITH[SSH_KEY]}$SSH_KEY is not a file of SSH public keys: pass a .pub file from ssh-keygen"
         fi
         SSH_KEY=$(realpath "$SSH_KEY")
         EXTRA_PACKAGES+=(openssh-server)
@@ -37,11 +37,11 @@ check_extras() {
     if [[ -n ${PUBLISHER_KEY-} ]]; then
         # The first byte is the tag of a public key packet (RFC 9580, section 4.2). A private or armored key has another.
         [[ $(od -An -tx1 -N1 "$PUBLISHER_KEY" 2>/dev/null) == ' '@(98|99|9a|c6) ]] ||
-            die "PUBLISHER_KEY=$PUBLISHER_KEY is not a binary OpenPGP public key: create the file with gpg --export, without --armor"
+            die "${OPTION_WITH[PUBLISHER_KEY]}$PUBLISHER_KEY is not a binary OpenPGP public key: create the file with gpg --export, without --armor"
         PUBLISHER_KEY=$(realpath "$PUBLISHER_KEY")
     fi
     if [[ -n ${PROXY-} ]]; then
-        [[ $PROXY == http?(s)://* ]] || die "PROXY=$PROXY is not an HTTP or HTTPS URL, such as http://proxy.example:3128"
+        [[ $PROXY == http?(s)://* ]] || die "${OPTION_WITH[PROXY]}$PROXY is not an HTTP or HTTPS URL, such as http://proxy.example:3128"
         export http_proxy=$PROXY https_proxy=$PROXY
     fi
 }
@@ -61,7 +61,7 @@ lay_extras() {
             /BEGIN CERTIFICATE/ { n++; on = 1 }
             on { print >(folder "/operator-" n ".crt") }
             /END CERTIFICATE/ { on = 0 }' "$EXTRA_CA"
-        chroot "$TREE" update-ca-certificates >"$CACHE/ca.log" 2>&1 || die "cannot install EXTRA_CA=$EXTRA_CA: update-ca-certificates failed (see $CACHE/ca.log)"
+        chroot "$TREE" update-ca-certificates >"$CACHE/ca.log" 2>&1 || die "cannot install ${OPTION_WITH[EXTRA_CA]}$EXTRA_CA: update-ca-certificates failed (see $CACHE/ca.log)"
     fi
     if [[ -n ${SSH_KEY-} ]]; then
         # In /etc, so that keys can be changed on a node; root's home folder is on /var and empty in the image.

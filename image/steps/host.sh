@@ -37,7 +37,7 @@ find_mkosi() {
         find_mirrors debian
         download_mkosi "$home" "$(debian_sources)" ||
             die "cannot download mkosi from the Debian repository $(debian_mirror): set $(debian_mirror_option) to another mirror,
-PROXY= to a proxy, or EXTRA_CA= to a private CA"
+${OPTION[PROXY]} to a proxy, or ${OPTION[EXTRA_CA]} to a private CA"
     fi
     MKOSI=(env "PYTHONPATH=$home/usr/lib/python3/dist-packages" /usr/bin/python3 -m mkosi)
 }

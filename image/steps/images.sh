@@ -8,15 +8,15 @@ check_images() {
     [[ $KUBERNETES == dir ]] || IMAGES=${IMAGES:-kubeadm}
     for word in ${IMAGES-}; do
         if [[ $word == none ]]; then
-            [[ $IMAGES == none ]] || die "IMAGES=: none cannot be combined with other values"
+            [[ $IMAGES == none ]] || die "${OPTION[IMAGES]}: none cannot be combined with other values"
         elif [[ $word == kubeadm ]]; then
             IMAGES_OF_KUBEADM=yes
         elif [[ -d $word ]]; then
-            add_archives "$(realpath "$word")" || die "IMAGES=: the directory \"$word\" contains no image archives (uncompressed .tar)"
+            add_archives "$(realpath "$word")" || die "${OPTION[IMAGES]}: the directory \"$word\" contains no image archives (uncompressed .tar)"
         elif [[ -s $word && $word == *.tar ]]; then
             IMAGE_ARCHIVES+=("$(realpath "$word")")
         else
-            die "IMAGES=: \"$word\" is not an image archive (.tar), a directory of archives, \"kubeadm\" or \"none\""
+            die "${OPTION[IMAGES]}: \"$word\" is not an image archive (.tar), a directory of archives, \"kubeadm\" or \"none\""
         fi
     done
     if [[ $KUBERNETES == dir && -d $KUBERNETES_DIR/images ]]; then
@@ -24,11 +24,11 @@ check_images() {
     fi
     UPDATE_IMAGES=${UPDATE_IMAGES-}
     [[ -z $UPDATE_IMAGES || -n $(compgen -G "$UPDATE_IMAGES/*.tar") ]] ||
-        die "UPDATE_IMAGES=$UPDATE_IMAGES is not a directory with image archives (uncompressed .tar)"
+        die "${OPTION_WITH[UPDATE_IMAGES]}$UPDATE_IMAGES is not a directory with image archives (uncompressed .tar)"
     [[ -n $UPDATE_IMAGES || $KUBERNETES != dir || ! -d $KUBERNETES_DIR/update-images ]] || UPDATE_IMAGES=$KUBERNETES_DIR/update-images
     for word in ${IMAGE_MIRRORS-}; do
         [[ $word =~ ^$name=$name$ ]] ||
-            die "IMAGE_MIRRORS=: \"$word\" is not of the form REGISTRY=MIRROR, such as ghcr.io=harbor.example.org/ghcr"
+            die "${OPTION[IMAGE_MIRRORS]}: \"$word\" is not of the form REGISTRY=MIRROR, such as ghcr.io=harbor.example.org/ghcr"
     done
 }
 
@@ -136,11 +136,11 @@ fetch_image() { # NAME
         run_tool skopeo --insecure-policy --command-timeout 30m copy --quiet --retry-times 3 "${options[@]}" ${EXTRA_CA:+--src-cert-dir "$CACHE/images/certs"} \
             "docker://$from" "oci-archive:$archive.new:$1" ||
             die "cannot download $from
-- set IMAGE_REPOSITORY= to another registry for kubeadm's images
-- set IMAGE_MIRRORS= for other images, such as ghcr.io=harbor.example.org/ghcr
-- add an archive that contains $1 to IMAGES=
-- set PROXY= if a proxy is needed, and EXTRA_CA= if the registry or proxy uses a private CA
-- IMAGES=none skips all downloads but etcd's, so nodes pull the images at boot"
+- set ${OPTION[IMAGE_REPOSITORY]} to another registry for kubeadm's images
+- set ${OPTION[IMAGE_MIRRORS]} for other images, such as ghcr.io=harbor.example.org/ghcr
+- add an archive that contains $1 to ${OPTION[IMAGES]}
+- set ${OPTION[PROXY]} if a proxy is needed, and ${OPTION[EXTRA_CA]} if the registry or proxy uses a private CA
+- ${OPTION_WITH[IMAGES]}none skips all downloads but etcd's, so nodes pull the images at boot"
         mv "$archive.new" "$archive"
     fi
     # Its last use, by which those go that no bake wants any more; its own time is left, by which a digest is known.

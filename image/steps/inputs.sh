@@ -4,53 +4,53 @@
 check_options() {
     case $DISTRO in
         debian | ubuntu) ;;
-        *) die "DISTRO=$DISTRO is not supported: use ubuntu or debian" ;;
+        *) die "${OPTION_WITH[DISTRO]}$DISTRO is not supported: use ubuntu or debian" ;;
     esac
     ARCHITECTURE=${ARCHITECTURE:-$(dpkg --print-architecture 2>/dev/null || uname -m)}
     case $ARCHITECTURE in
         amd64 | x86_64) ARCHITECTURE=amd64 MKOSI_ARCHITECTURE=x86-64 ELF_MACHINE=62 KIND=$DISTRO ;;
         arm64 | aarch64) ARCHITECTURE=arm64 MKOSI_ARCHITECTURE=arm64 ELF_MACHINE=183 KIND=$DISTRO-arm64 ;;
-        *) die "ARCHITECTURE=$ARCHITECTURE is not supported: use amd64 or arm64" ;;
+        *) die "${OPTION_WITH[ARCHITECTURE]}$ARCHITECTURE is not supported: use amd64 or arm64" ;;
     esac
     PLATFORM=(--distribution "$DISTRO" --architecture "$MKOSI_ARCHITECTURE")
     case $KUBERNETES in
         dir)
-            [[ -n ${KUBERNETES_DIR-} ]] || die "KUBERNETES=dir needs KUBERNETES_DIR=, a directory that contains VERSION and bin/"
+            [[ -n ${KUBERNETES_DIR-} ]] || die "${OPTION_WITH[KUBERNETES]}dir needs ${OPTION[KUBERNETES_DIR]}, a directory that contains VERSION and bin/"
             [[ -s $KUBERNETES_DIR/VERSION && -d $KUBERNETES_DIR/bin ]] || die "$KUBERNETES_DIR must contain a VERSION file and a bin/ directory"
             KUBERNETES_DIR=$(realpath "$KUBERNETES_DIR")
             local asked=${KUBERNETES_VERSION-}
             KUBERNETES_VERSION=$(<"$KUBERNETES_DIR/VERSION")
             [[ -z $asked || v${asked#v} == "$KUBERNETES_VERSION" ]] ||
-                die "KUBERNETES_VERSION=$asked does not match $KUBERNETES_VERSION in $KUBERNETES_DIR: remove KUBERNETES_VERSION=, or pass another directory"
+                die "${OPTION_WITH[KUBERNETES_VERSION]}$asked does not match $KUBERNETES_VERSION in $KUBERNETES_DIR: remove ${OPTION[KUBERNETES_VERSION]}, or pass another directory"
             [[ $KUBERNETES_VERSION =~ ^v1\.([0-9]+)\.[0-9]+$ ]] ||
                 die "$KUBERNETES_DIR/VERSION contains \"$KUBERNETES_VERSION\": expected a version such as v1.36.3"
             ((BASH_REMATCH[1] >= 32)) || die "$KUBERNETES_DIR contains Kubernetes $KUBERNETES_VERSION, which is not supported: use 1.32 or newer"
             ;;
         apt)
-            [[ -z ${KUBERNETES_DIR-} ]] || die "KUBERNETES_DIR=$KUBERNETES_DIR conflicts with KUBERNETES=apt: set KUBERNETES=dir, or remove KUBERNETES_DIR="
+            [[ -z ${KUBERNETES_DIR-} ]] || die "${OPTION_WITH[KUBERNETES_DIR]}$KUBERNETES_DIR conflicts with ${OPTION_WITH[KUBERNETES]}apt: set ${OPTION_WITH[KUBERNETES]}dir, or remove ${OPTION[KUBERNETES_DIR]}"
             [[ ${KUBERNETES_VERSION-} =~ ^v?1\.([0-9]+)\.[0-9]+$ ]] ||
-                die "KUBERNETES=apt needs KUBERNETES_VERSION=, such as 1.36.3"
-            ((BASH_REMATCH[1] >= 32)) || die "KUBERNETES_VERSION=$KUBERNETES_VERSION is not supported: use 1.32 or newer"
+                die "${OPTION_WITH[KUBERNETES]}apt needs ${OPTION[KUBERNETES_VERSION]}, such as 1.36.3"
+            ((BASH_REMATCH[1] >= 32)) || die "${OPTION_WITH[KUBERNETES_VERSION]}$KUBERNETES_VERSION is not supported: use 1.32 or newer"
             KUBERNETES_VERSION=${KUBERNETES_VERSION#v}
             ;;
-        *) die "KUBERNETES=$KUBERNETES is not supported: use apt or dir" ;;
+        *) die "${OPTION_WITH[KUBERNETES]}$KUBERNETES is not supported: use apt or dir" ;;
     esac
-    [[ -z ${UPDATE_XZ-} || -z ${TREE_ONLY-} ]] || die "UPDATE_XZ=1 needs the disk's partitions: remove TREE_ONLY=1"
+    [[ -z ${UPDATE_XZ-} || -z ${TREE_ONLY-} ]] || die "${OPTION[UPDATE_XZ]} needs the disk's partitions: remove ${OPTION[TREE_ONLY]}"
     check_mirrors
     SECURE_BOOT=()
     if [[ -n ${SECURE_BOOT_KEY-}${SECURE_BOOT_CERTIFICATE-} ]]; then
         [[ -r ${SECURE_BOOT_KEY-} && -r ${SECURE_BOOT_CERTIFICATE-} ]] ||
-            die "SECURE_BOOT_KEY= and SECURE_BOOT_CERTIFICATE= must both be readable PEM files: a private key and its certificate"
+            die "${OPTION[SECURE_BOOT_KEY]} and ${OPTION[SECURE_BOOT_CERTIFICATE]} must both be readable PEM files: a private key and its certificate"
         SECURE_BOOT=(--secure-boot yes --secure-boot-auto-enroll no --secure-boot-key "$(realpath "$SECURE_BOOT_KEY")"
             --secure-boot-certificate "$(realpath "$SECURE_BOOT_CERTIFICATE")")
     fi
 }
 
 check_baking() {
-    [[ -x $AGENT ]] || die "no agent binary at $AGENT: run make build, or set AGENT="
+    [[ -x $AGENT ]] || die "no agent binary at $AGENT: run make build, or set ${OPTION[AGENT]}"
     local program
     for program in "$AGENT" ${KUBERNETES_DIR:+"$KUBERNETES_DIR/bin/kubelet"}; do
-        of_architecture "$program" || die "$program is not built for ARCHITECTURE=$ARCHITECTURE: set AGENT= and KUBERNETES_DIR= to binaries for that architecture.
+        of_architecture "$program" || die "$program is not built for ${OPTION_WITH[ARCHITECTURE]}$ARCHITECTURE: set ${OPTION[AGENT]} and ${OPTION[KUBERNETES_DIR]} to binaries for that architecture.
 To cross-compile the agent, install a linker for the target and run: cargo build --release --package kindling --no-default-features --target TARGET"
     done
 }

@@ -9,7 +9,7 @@ check_mirrors() {
         uri=${!option-}
         [[ -n $uri ]] || continue
         [[ ${uri,,} =~ ^https?://[^/[:space:]]+(/[^[:space:]]*)?$ ]] ||
-            die "$option=$uri is not an HTTP or HTTPS URL, such as http://mirror.example/debian; other schemes are not supported"
+            die "${OPTION_WITH[$option]}$uri is not an HTTP or HTTPS URL, such as http://mirror.example/debian; other schemes are not supported"
         while [[ $uri == */ ]]; do uri=${uri%/}; done
         # apt knows schemes in small letters only.
         scheme=${uri%%:*}
@@ -167,7 +167,7 @@ given_debian_mirror() {
 
 # The option that names another.
 debian_mirror_option() {
-    if [[ $DISTRO == debian ]]; then echo MIRROR=; else echo DEBIAN_MIRROR=; fi
+    if [[ $DISTRO == debian ]]; then echo "${OPTION[MIRROR]}"; else echo "${OPTION[DEBIAN_MIRROR]}"; fi
 }
 
 # Empty where MIRROR= does not say.
@@ -177,7 +177,7 @@ debian_security_mirror() {
     if [[ -n ${SECURITY_MIRROR-} ]]; then
         printf '%s\n' "$SECURITY_MIRROR"
     elif [[ -z $mirror ]]; then
-        find_archive debian-security "$DEBIAN_RELEASE-security" Debian SECURITY_MIRROR=
+        find_archive debian-security "$DEBIAN_RELEASE-security" Debian "${OPTION[SECURITY_MIRROR]}"
         printf '%s\n' "${HOST_ARCHIVES[debian-security]}"
     elif [[ $mirror == */debian ]]; then
         # Mirrors keep both archives side by side.
@@ -192,7 +192,7 @@ ubuntu_mirror() {
     if [[ -n ${MIRROR-} ]]; then
         printf '%s\n' "$MIRROR"
     else
-        find_archive "$name" "$UBUNTU_RELEASE" Ubuntu MIRROR=
+        find_archive "$name" "$UBUNTU_RELEASE" Ubuntu "${OPTION[MIRROR]}"
         printf '%s\n' "${HOST_ARCHIVES[$name]}"
     fi
 }
@@ -213,10 +213,10 @@ distribution_mirror() {
 mirror_warnings() {
     if [[ $DISTRO == debian && -z $(debian_security_mirror) ]]; then
         say "warning: the image will have no security updates: $(debian_mirror) does not end in /debian, so the URL of its
-        security repository is unknown. Set SECURITY_MIRROR= to that URL."
+        security repository is unknown. Set ${OPTION[SECURITY_MIRROR]} to that URL."
     fi
     if [[ $DISTRO == ubuntu && $ARCHITECTURE != amd64 && -n ${MIRROR-} && $MIRROR != *-ports ]]; then
-        say "warning: MIRROR=$MIRROR may have no $ARCHITECTURE packages: most mirrors keep them in a separate repository, ubuntu-ports"
+        say "warning: ${OPTION_WITH[MIRROR]}$MIRROR may have no $ARCHITECTURE packages: most mirrors keep them in a separate repository, ubuntu-ports"
     fi
 }
 
@@ -307,8 +307,8 @@ kubernetes_sandbox_tree() { # FOLDER
         failures+=("  $uri/Release.key: $why")
         uri=
     done
-    [[ -n $uri ]] || die "cannot download the signing key of the Kubernetes $minor packages: set KUBERNETES_MIRROR= to another mirror,
-PROXY= to a proxy, or EXTRA_CA= to a private CA. Tried:
+    [[ -n $uri ]] || die "cannot download the signing key of the Kubernetes $minor packages: set ${OPTION[KUBERNETES_MIRROR]} to another mirror,
+${OPTION[PROXY]} to a proxy, or ${OPTION[EXTRA_CA]} to a private CA. Tried:
 $(printf '%s\n' "${failures[@]}")"
     printf 'Types: deb\nURIs: %s/\nSuites: /\nSigned-By: /etc/apt/keyrings/kubernetes.asc\n' "$uri" \
         >"$1/etc/apt/sources.list.d/kubernetes.sources"

@@ -4,8 +4,8 @@
 # `kindling image build` sets KINDLING_COMMAND to its command line.
 SHOWN_PROGRAM=${KINDLING_COMMAND:+kindling} SHOWN_PROGRAM=${SHOWN_PROGRAM:-${PROGRAM-}}
 
-say() { printf '[%4ds] %s\n' "$SECONDS" "$*" | masked | as_flags >&2; }
-die() { printf '%s: %s\n' "$SHOWN_PROGRAM" "$*" | masked | as_flags >&2; exit 1; }
+say() { printf '[%4ds] %s\n' "$SECONDS" "$*" | masked >&2; }
+die() { printf '%s: %s\n' "$SHOWN_PROGRAM" "$*" | masked >&2; exit 1; }
 # The URL of a proxy or mirror may contain a password.
 masked() { sed -E 's|(://)[^/[:space:]]+@|\1...@|g'; }
 
@@ -18,24 +18,27 @@ ended() { # CODE FILE LINE COMMAND
 }
 trap 'ended "$?" "${BASH_SOURCE[0]-$0}" "$LINENO" "$BASH_COMMAND"' ERR
 
-# The options of `image/bake`, of which `make image` passes on those that are set.
-OPTIONS=(DISTRO KUBERNETES KUBERNETES_DIR KUBERNETES_VERSION KUBERNETES_MIRROR ARCHITECTURE MIRROR SECURITY_MIRROR DEBIAN_MIRROR
-    CONTAINERD CONTAINERD_SHA256 UPDATE_IMAGES CRI_DOCKERD CRI_DOCKERD_SHA256 IMAGES IMAGE_REPOSITORY IMAGE_MIRRORS PACKAGES EXTRA_CA SSH_KEY PUBLISHER_KEY PROXY AGENT OUT KINDLING_CACHE
-    ADDONS UNITS TREE_ONLY UPDATE UPDATE_XZ REFRESH SECURE_BOOT_KEY SECURE_BOOT_CERTIFICATE SOURCE_DATE_EPOCH)
+# For messages, OPTION[NAME] is how the caller spells an option: `NAME=`, or `--name` under `kindling image build`. A value may
+# directly follow OPTION_WITH[NAME].
+declare -gA OPTION OPTION_WITH
+OPTIONS=()
+read_options() {
+    local name flag value
+    while IFS='|' read -r name flag value _; do
+        [[ $name != '#'* ]] || continue
+        OPTIONS+=("$name")
+        if [[ -n ${KINDLING_COMMAND-} ]]; then
+            OPTION[$name]=--$flag OPTION_WITH[$name]="--$flag "
+        else
+            OPTION[$name]=$name= OPTION_WITH[$name]=$name=
+            [[ -n $value ]] || OPTION[$name]+=1
+        fi
+    done <"${BASH_SOURCE[0]%/*}/../options"
+}
+read_options
 
 # By which whatever fetches goes where PROXY= is not given.
 PROXIES=(http_proxy https_proxy no_proxy HTTP_PROXY HTTPS_PROXY NO_PROXY)
-
-# Under `kindling image build`, replaces the options in a message by their flags.
-as_flags() {
-    [[ -n ${KINDLING_COMMAND-} ]] || { cat && return; }
-    local name flag script='s/\b(TREE_ONLY|UPDATE|UPDATE_XZ|REFRESH)=1/\1=/g;'
-    for name in "${OPTIONS[@]}"; do
-        flag=${name#KINDLING_} flag=${flag//_/-} flag=--${flag,,}
-        script+="s/\b$name=([[:space:],:;.]( |$)|[[:space:]]|$)/$flag\1/g; s/\b$name=/$flag /g;"
-    done
-    sed -E "$script"
-}
 
 # Prints the command that repeats this call as root. sudo does not pass on the caller's variables.
 again() {

@@ -3,11 +3,11 @@
 # containerd, because an import at boot costs minutes on nodes that share a CPU. Sourced by `image/bake`.
 
 containerd_store() {
-    local version started etcd
+    local version etcd
     STORE=
     fetch_images
     if ((${#IMAGE_ARCHIVES[@]} == 0)); then
-        say "no container images are preloaded: nodes will pull them at boot (set IMAGES=kubeadm to preload them)"
+        say "no container images are preloaded: nodes will pull them at boot (set ${OPTION_WITH[IMAGES]}kubeadm to preload them)"
         return 0
     fi
     etcd=$(wanted_images)
@@ -18,14 +18,12 @@ containerd_store() {
     say "preloading container images from ${#IMAGE_ARCHIVES[@]} archives"
     local work=$CACHE/$KIND/store.work
     clear_folder "$work"
-    started=$(date +%s)
     # A mount and process namespace of its own: whatever happens in it, nothing stays mounted or running.
     unshare --mount --pid --fork --kill-child --propagation private \
         bash "$IMAGE/steps/fill-store" "$BASE/tree" "$work" "$etcd" "${IMAGE_ARCHIVES[@]}" >"$CACHE/store.log" 2>&1 || {
         tail -n 40 "$CACHE/store.log" >&2
         die "cannot import the container images into containerd's store (full log: $CACHE/store.log)"
     }
-    "$IMAGE/steps/settle-store" "$work/containerd" "$started"
     mv "$work" "$STORE"
     touch "$STORE"
     prune store

@@ -10,7 +10,7 @@ node_tree() {
     cp -a --reflink=auto "$BASE/tree" "$TREE"
     install -D -m 0755 "$AGENT" "$TREE/usr/bin/kindling"
     chroot "$TREE" /usr/bin/kindling --version >/dev/null ||
-        die "the agent $AGENT does not run in the image. If it needs a newer glibc, set AGENT= to a binary from an older distribution"
+        die "the agent $AGENT does not run in the image. If it needs a newer glibc, set ${OPTION[AGENT]} to a binary from an older distribution"
     # The units' Documentation= points to this file.
     install -D -m 0644 "$ROOT/docs/image.md" "$TREE/usr/share/doc/kindling/README.md"
     mkdir -p "$TREE/usr/share/kindling/addons"

@@ -6,7 +6,7 @@ check_units() {
     read -rd '' -a EXTRA_UNITS <<<"${UNITS-}" || true
     for unit in "${EXTRA_UNITS[@]}"; do
         [[ $unit =~ ^[[:alnum:]][[:alnum:]:_.\\-]*(@[[:alnum:]:_.\\-]+)?\.(service|socket|timer|path|mount|automount|target)$ ]] ||
-            die "UNITS=: \"$unit\" is not a complete unit name, such as multipathd.service or wg-quick@wg0.service"
+            die "${OPTION[UNITS]}: \"$unit\" is not a complete unit name, such as multipathd.service or wg-quick@wg0.service"
     done
 }
 
@@ -17,12 +17,12 @@ enable_units() {
     local unit output state
     for unit in "${EXTRA_UNITS[@]}"; do
         output=$(tree_systemctl enable "$unit" 2>&1) ||
-            die "UNITS=: cannot enable $unit: $(tail -n 1 <<<"$output")
-Check the unit's name, and that PACKAGES= lists its package."
+            die "${OPTION[UNITS]}: cannot enable $unit: $(tail -n 1 <<<"$output")
+Check the unit's name, and that ${OPTION[PACKAGES]} lists its package."
         # `enable` also succeeds for a unit that has no [Install] section.
         state=$(tree_systemctl is-enabled "$unit" 2>/dev/null) || true
         [[ $state == enabled ]] ||
-            die "UNITS=: cannot enable $unit, whose state is \"$state\": list the socket or timer that starts it, or the real name of an alias"
+            die "${OPTION[UNITS]}: cannot enable $unit, whose state is \"$state\": list the socket or timer that starts it, or the real name of an alias"
     done
     # Building the disk applies the presets again. This file sorts before the one that disables all other units.
     unit_presets | LC_ALL=C sort >"$TREE/usr/lib/systemd/system-preset/00-kindling-units.preset"

@@ -10,7 +10,7 @@ check_programs() {
     mapfile -t programs < <(node_needs program)
     # shellcheck disable=SC2016  # expanded in the image
     missing=$(PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot "$TREE" sh -c 'for name; do [ -x "$(command -v "$name")" ] || printf " %s" "$name"; done' - "${programs[@]}")
-    [[ -z $missing ]] || die "the image lacks programs that the nodes need:$missing. Add the packages that provide them to PACKAGES=,
+    [[ -z $missing ]] || die "the image lacks programs that the nodes need:$missing. Add the packages that provide them to ${OPTION[PACKAGES]},
 or the binaries to KUBERNETES_DIR/bin"
 }
 
@@ -23,12 +23,12 @@ booted_kernel() {
 check_kernel() {
     local name missing=() kernel
     kernel=$(booted_kernel)
-    [[ -n $kernel ]] || die "the root file system has no kernel: no package from the distribution or PACKAGES= installed usr/lib/modules/*/vmlinuz"
+    [[ -n $kernel ]] || die "the root file system has no kernel: no package from the distribution or ${OPTION[PACKAGES]} installed usr/lib/modules/*/vmlinuz"
     for name in $(node_needs module); do
         grep -qsE "/${name//[-_]/[-_]}\.ko(\.[a-z]+)?(:|$)" "$kernel"/modules.{dep,builtin} || missing+=("$name")
     done
     ((${#missing[@]} == 0)) || die "kernel ${kernel##*/} lacks required modules: ${missing[*]}. The image would not boot, or its nodes
-would not work. Add a package that provides the modules to PACKAGES= (Ubuntu: linux-image-generic)"
+would not work. Add a package that provides the modules to ${OPTION[PACKAGES]} (Ubuntu: linux-image-generic)"
 }
 
 # The preloaded images need their file capabilities, and overlayfs needs the marks of opaque directories.

@@ -5,8 +5,9 @@ mod local;
 
 use serde_json::json;
 
+use crate::commands::flags::ClusterFile;
 use crate::commands::flags::Context;
-use crate::commands::image::flags::{ContentFlags, SourceFlags};
+use crate::commands::image::flags::Table;
 use crate::image::Scripts;
 use check::{Check, State};
 use model::error::{CliError, CliResult, Exit};
@@ -31,7 +32,9 @@ pub struct Options {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    sources: SourceFlags,
+    file: ClusterFile,
+    #[command(flatten)]
+    sources: Table<false>,
 }
 
 impl Options {
@@ -53,8 +56,7 @@ impl Options {
     }
 
     fn bake_checks(&self, cx: &Context) -> Result<Vec<Check>, CliError> {
-        let (mut variables, cache) =
-            (self.sources.variables(&ContentFlags::default())?, self.sources.cache()?);
+        let (mut variables, cache) = (self.sources.variables(&self.file)?, self.sources.cache()?);
         if variables["KUBERNETES_VERSION"].is_empty() && variables["KUBERNETES_DIR"].is_empty() {
             variables.insert("KUBERNETES_VERSION".into(), format!("1.{NEWEST_MINOR}.0"));
         }

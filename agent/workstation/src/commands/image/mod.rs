@@ -4,9 +4,9 @@ pub mod flags;
 
 use serde_json::json;
 
+use crate::commands::flags::ClusterFile;
 use crate::commands::flags::Context;
 use crate::image::Scripts;
-use flags::{ContentFlags, SourceFlags};
 use model::error::{CliError, CliResult, Exit};
 use model::text::output::DRY_RUN;
 
@@ -23,11 +23,11 @@ pub enum Command {
 #[derive(clap::Args)]
 pub struct BuildOptions {
     #[command(flatten)]
-    sources: SourceFlags,
+    file: ClusterFile,
     #[command(flatten)]
-    content: ContentFlags,
+    table: flags::Table<true>,
     /// Also package the disk for vSphere, as kindling.ova
-    #[arg(long, conflicts_with = "tree_only")]
+    #[arg(long, conflicts_with = "tree-only")]
     ova: bool,
     /// Check the options and print the image's version; write only to the cache
     #[arg(long)]
@@ -40,9 +40,9 @@ pub struct BuildOptions {
 impl Command {
     pub fn run(self, cx: &Context) -> CliResult {
         let Self::Build(options) = self;
-        let BuildOptions { sources, content, ova, dry_run, json } = *options;
-        let (variables, out) = (sources.variables(&content)?, sources.out());
-        let scripts = Scripts::unpack(cx.image_sources, &sources.cache()?)?;
+        let BuildOptions { file, table, ova, dry_run, json } = *options;
+        let (variables, out) = (table.variables(&file)?, table.out());
+        let scripts = Scripts::unpack(cx.image_sources, &table.cache()?)?;
         let Some(mut version) = scripts.run("bake", &["--dry-run"], &variables)? else {
             return Ok(Exit::Config);
         };
