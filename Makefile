@@ -17,11 +17,11 @@ help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 	@echo
 	@echo "  Options for 'make image', for example: make image DISTRO=debian SSH_KEY=~/.ssh/id_ed25519.pub"
-	@image/bake --help | grep -E '^  [A-Z_]+=|^ {20}'
+	@image/bake --help | grep -E '^  [A-Z0-9_]+=|^ {20}'
 
 
 .PHONY: demo
-demo: demo-build ## Start a cluster of one control plane node and one worker behind a VIP; DRIVER=qemu|machines (default: QEMU if KVM works)
+demo: tools ## Start a cluster of one control plane node and one worker behind a VIP; DRIVER=qemu|machines (default: QEMU if KVM works)
 	tools/demo $(or $(DRIVER),auto)
 
 .PHONY: demo-down
@@ -29,8 +29,8 @@ demo-down: ## Stop and remove the demo cluster
 	$(KINDLING) down --cluster $(DEMO)/cluster.toml --state $(DEMO)/state
 
 .PHONY: demo-ha
-demo-ha: demo-build ## Start the reference topology in nspawn containers: three control plane nodes, two load balancers, one worker (root)
-	tools/demo-ha
+demo-ha: tools ## Start the reference topology in nspawn containers: three control plane nodes, two load balancers, one worker (root)
+	tools/demo ha
 
 .PHONY: demo-ha-down
 demo-ha-down: ## Stop and remove the HA demo cluster
@@ -48,7 +48,6 @@ tools: ## Check that the Rust toolchain is installed
 .PHONY: demo-build
 demo-build:
 	image/build workstation
-demo demo-ha: export AGENT ?= $(CURDIR)/$(KINDLING)
 
 # Tests use the release build of the node binary, and the debug build of the workstation binary, whose release link takes minutes.
 .PHONY: test-build node-build

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use clap::Command;
+use clap::{Arg, Command};
 
 /// Every visible command is in exactly one group. The image's binary has no workstation commands, so a group may be empty.
 pub const GROUPS: [(&str, &[&str]); 5] = [
@@ -10,13 +10,25 @@ pub const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Operate a cluster",
         &[
-            "status", "node", "etcd", "apply", "upgrade", "reboot", "rollout", "snapshot", "restore",
-            "secrets", "operator", "support", "report",
+            "status",
+            "kubeconfig",
+            "node",
+            "etcd",
+            "apply",
+            "upgrade",
+            "reboot",
+            "rollout",
+            "snapshot",
+            "restore",
+            "secrets",
+            "operator",
+            "support",
+            "report",
         ],
     ),
     ("Run a cluster on this host", &["up", "power", "down"]),
     ("On a node itself", &["certs", "reset"]),
-    ("Reference", &["explain", "schema", "man", "completions"]),
+    ("Reference", &["explain", "schema", "man", "completions", "version"]),
 ];
 
 const EXAMPLES: &str = "\
@@ -35,15 +47,32 @@ Exit codes:
   2    invalid command line, or a change that was not confirmed
   3    the node's agent or the rollout has not finished yet
   4    the agent has never run on this host
-  5    a dry run of `kindling apply --cluster` found a difference
+  5    a dry run of `kindling apply` found a difference
   78   invalid file, or an unmet requirement; fix the cause before retrying";
+
+/// Hides the commands and flags that work only on a node. They are still accepted.
+pub fn without_node_commands(command: Command) -> Command {
+    const NODE_COMMANDS: [&str; 2] = ["certs", "reset"];
+    const NODE_FLAGS: [&str; 3] = ["role_file", "wait", "if_due"];
+    fn without_flags(command: Command) -> Command {
+        let hide =
+            |flag: Arg| if NODE_FLAGS.contains(&flag.get_id().as_str()) { flag.hide(true) } else { flag };
+        command.mut_args(hide).mut_subcommands(without_flags)
+    }
+    without_flags(command)
+        .mut_subcommands(|it| if NODE_COMMANDS.contains(&it.get_name()) { it.hide(true) } else { it })
+}
 
 /// Replaces clap's single list of commands by [`GROUPS`].
 pub fn grouped(command: Command) -> Command {
     let header = *command.get_styles().get_header();
     let mut template = String::from("{about}\n\n{usage-heading} {usage}\n");
     for (heading, names) in GROUPS {
-        let mut commands = names.iter().filter_map(|name| command.find_subcommand(name)).peekable();
+        let mut commands = names
+            .iter()
+            .filter_map(|name| command.find_subcommand(name))
+            .filter(|it| !it.is_hide_set())
+            .peekable();
         if commands.peek().is_some() {
             let _ = writeln!(template, "\n{header}{heading}:{header:#}");
         }

@@ -3,6 +3,7 @@
 mod completion;
 mod end;
 pub mod help;
+mod json_failure;
 
 use std::time::Duration;
 
@@ -41,11 +42,12 @@ pub enum Command {
     #[cfg(feature = "workstation")]
     #[command(flatten)]
     Workstation(workstation::commands::Command),
-    /// Change a running cluster to match its cluster file or, on a node, apply the role file
+    /// Configure this node from its role file
     #[cfg_attr(
         feature = "workstation",
         command(
-            after_help = "Examples:\n  kindling apply --cluster --dry-run\n  kindling apply --cluster prod/cluster.toml --yes\n  kindling apply --cluster --direct cp1"
+            about = "Change a running cluster to match its cluster file",
+            after_help = "Examples:\n  kindling apply --dry-run\n  kindling apply --cluster prod/cluster.toml --yes\n  kindling apply --direct cp1"
         )
     )]
     Apply {
@@ -61,10 +63,11 @@ pub enum Command {
         command(after_help = "Examples:\n  kindling plan --node cp1 --short")
     )]
     Plan(Plan),
-    /// Show the health of the cluster or, on a node, the result of its agent
+    /// Show the result of this node's agent
     #[cfg_attr(
         feature = "workstation",
         command(
+            about = "Show the health of the cluster",
             after_help = "Examples:\n  kindling status\n  kindling status --cluster prod/cluster.toml --json"
         )
     )]
@@ -102,28 +105,31 @@ pub enum Snapshot {
     #[cfg(feature = "workstation")]
     #[command(flatten)]
     Workstation(workstation::commands::snapshot::Command),
-    /// Check that a snapshot is intact and that every value in it decrypts; change nothing
-    #[cfg(feature = "workstation")]
-    #[command(
-        after_help = "Examples:\n  kindling snapshot verify cp1:latest\n  kindling snapshot verify backup.db --offline"
+    /// Take a snapshot of this node's etcd member
+    #[cfg_attr(
+        feature = "workstation",
+        command(about = "Take a snapshot on each etcd member, and copy it to the configured destinations")
     )]
-    Verify(workstation::commands::snapshot::Verify),
-    /// Take a snapshot on each control plane node or, on a node, of its own etcd member
     Now {
         #[cfg(feature = "workstation")]
         #[command(flatten)]
-        access: ClusterAccess,
+        nodes: workstation::commands::snapshot::Nodes,
+        /// Print JSON
+        #[cfg(feature = "workstation")]
+        #[arg(long)]
+        json: bool,
         #[command(flatten)]
         here: node::commands::snapshot::Now,
         /// Check that a snapshot can be taken; change nothing
         #[arg(long)]
         dry_run: bool,
     },
-    /// List the latest snapshot of each control plane node or, on a node, all of its snapshots
+    /// List this node's snapshots
+    #[cfg_attr(feature = "workstation", command(about = "List the snapshots that the nodes have stored"))]
     List {
         #[cfg(feature = "workstation")]
         #[command(flatten)]
-        access: ClusterAccess,
+        nodes: workstation::commands::snapshot::Nodes,
         /// Print JSON
         #[arg(long)]
         json: bool,
@@ -164,7 +170,9 @@ pub struct Status {
 
 /// The whole command line.
 pub fn command() -> clap::Command {
-    help::grouped(Cli::command())
+    let is_workstation =
+        cfg!(feature = "workstation") && !std::path::Path::new(model::paths::ROLE_FILE).exists();
+    help::grouped(if is_workstation { help::without_node_commands(Cli::command()) } else { Cli::command() })
 }
 
 /// Decides whether a command that exists on both sides is about the cluster, rather than about this host.
@@ -188,9 +196,9 @@ fn is_about_cluster(access: &ClusterAccess, node_flag: Option<&str>) -> Result<b
 fn run(cli: Cli) -> CliResult {
     let reads_secrets = match &cli.command {
         Command::Workstation(command) => command.reads_secrets(),
-        Command::Apply { remote, .. } => remote.is_given(),
+        Command::Apply { remote, .. } => remote.is_given() || in_cluster_directory(),
         Command::Plan(plan) => plan.target.reads_secrets(),
-        Command::Snapshot { what } => matches!(what, Snapshot::Workstation(_) | Snapshot::Verify(_)),
+        Command::Snapshot { what } => matches!(what, Snapshot::Workstation(_)),
         Command::Restore { .. } => true,
         _ => false,
     };
@@ -210,7 +218,6 @@ fn run(cli: Cli) -> CliResult {
     match cli.command {
         Command::Workstation(command) => command.run(&cx),
         Command::Snapshot { what: Snapshot::Workstation(command) } => command.run(&cx),
-        Command::Snapshot { what: Snapshot::Verify(command) } => command.run(&cx),
         Command::Plan(plan) => match plan.target.node_spec(&cx, plan.role_file.explicit_path().is_some())? {
             Some(spec) => {
                 let facts = node::bootstrap::assumed_facts::assumed(&spec);
@@ -219,23 +226,20 @@ fn run(cli: Cli) -> CliResult {
             }
             None => run_on_node(Command::Plan(plan)),
         },
-        Command::Apply { options, remote } if remote.is_given() => match options.role_file.explicit_path() {
-            None => remote.run(&cx, options.dry_run),
-            Some(_) => Err(CliError::new(
+        Command::Apply { options, remote } => match options.role_file.explicit_path() {
+            None if remote.is_given() || in_cluster_directory() => remote.run(&cx, options.dry_run),
+            Some(_) if remote.is_given() => Err(CliError::new(
                 Exit::Usage,
                 "a role file applies only on a node, not to a whole cluster",
                 "pass the cluster file with --cluster FILE",
             )),
-        },
-        Command::Apply { options, .. }
-            if options.role_file.explicit_path().map_or_else(in_cluster_directory, is_cluster_file) =>
-        {
-            Err(CliError::new(
+            Some(path) if is_cluster_file(path) => Err(CliError::new(
                 Exit::Config,
-                "without --cluster, this command configures the local host from a role file",
-                "to change a running cluster, run `kindling apply --cluster FILE`",
-            ))
-        }
+                format!("{} is a cluster file, not a role file", path.display()),
+                format!("to change the running cluster, run `kindling apply --cluster {}`", path.display()),
+            )),
+            _ => options.run(),
+        },
         Command::Restore { options: RestoreOptions { role_file: Some(_), .. }, remote }
             if remote.is_given() =>
         {
@@ -265,13 +269,15 @@ fn run(cli: Cli) -> CliResult {
         {
             workstation::commands::status::run(&access, &credential, json)
         }
-        Command::Snapshot { what: Snapshot::Now { access, here, dry_run } }
-            if is_about_cluster(&access, here.node_flag())? =>
+        Command::Snapshot { what: Snapshot::Now { nodes, here, dry_run, json } }
+            if is_about_cluster(&nodes.access, here.node_flag())? || nodes.needs_node_api() || json =>
         {
-            workstation::commands::snapshot::now(&access, dry_run)
+            nodes.now(dry_run, json)
         }
-        Command::Snapshot { what: Snapshot::List { access, json } } if is_about_cluster(&access, None)? => {
-            workstation::commands::snapshot::list(&access, json)
+        Command::Snapshot { what: Snapshot::List { nodes, json } }
+            if is_about_cluster(&nodes.access, None)? || nodes.needs_node_api() =>
+        {
+            nodes.list(json)
         }
         command => run_on_node(command),
     }
@@ -293,15 +299,21 @@ fn run_on_node(command: Command) -> CliResult {
         Command::Node(command) => command.run(),
         Command::Completions { shell } => completion::completions(shell),
         #[cfg(feature = "workstation")]
-        Command::Workstation(_)
-        | Command::Snapshot { what: Snapshot::Workstation(_) | Snapshot::Verify(_) } => {
+        Command::Workstation(_) | Command::Snapshot { what: Snapshot::Workstation(_) } => {
             unreachable!("`run` handles the workstation's commands")
         }
     }
 }
 
 fn parse_and_run() -> CliResult {
-    let cli = Cli::from_arg_matches(&command().get_matches()).unwrap_or_else(|error| error.exit());
+    let cli = command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)).unwrap_or_else(
+        |error| {
+            if error.use_stderr() {
+                json_failure::of_usage(&error);
+            }
+            error.exit()
+        },
+    );
     if cli.verbose {
         node::system::console::enable_debug_log();
     }
@@ -316,6 +328,7 @@ pub fn main() {
     } else {
         ("kindling", parse_and_run())
     };
+    json_failure::of_result(&result);
     let mut exit = result.unwrap_or_else(|error| error.report(program));
     if let Some(error) = model::text::output::finish().filter(|_| exit == Exit::Done) {
         let cause = format!("cannot write to standard output: {error}");

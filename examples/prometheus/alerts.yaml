@@ -54,7 +54,7 @@ groups:
             Run `kindling node certs {{ $labels.instance }}`, then
             `kindling node renew-certs {{ $labels.instance }}`.
 
-      # The threshold is that of `kindling status --cluster`. The delay lets a new node take its first snapshot.
+      # The threshold is that of `kindling status`. The delay lets a new node take its first snapshot.
       - alert: KindlingSnapshotOverdue
         expr: time() - kindling_snapshot_timestamp_seconds > 2 * (kindling_snapshot_interval_seconds > 0) + 3600
         for: 90m
@@ -63,7 +63,7 @@ groups:
           summary: The etcd snapshot of {{ $labels.instance }} is overdue.
           remedy: >-
             Run `kindling node logs {{ $labels.instance }} --unit kindling-snapshot`, then
-            `kindling node take-snapshot {{ $labels.instance }}`.
+            `kindling snapshot now --node {{ $labels.instance }}`.
 
       - alert: KindlingSnapshotNotCopied
         expr: time() - kindling_snapshot_copied_timestamp_seconds > 2 * (kindling_snapshot_interval_seconds > 0) + 3600
@@ -71,7 +71,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: No recent etcd snapshot of {{ $labels.instance }} has been copied off the node.
-          remedy: Run `kindling node take-snapshot {{ $labels.instance }}`, which reports why the copy fails.
+          remedy: Run `kindling snapshot now --node {{ $labels.instance }}`, which reports why the copy fails.
 
       - alert: KindlingVipHasNoOwner
         expr: sum by (job, cluster) (kindling_vip_owner) == 0
@@ -79,7 +79,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No scraped node of cluster {{ $labels.cluster }} owns the VIP.
-          remedy: Run `kindling status --cluster` and `kindling node logs --unit keepalived`.
+          remedy: Run `kindling status` and `kindling node logs --unit keepalived`.
 
       - alert: KindlingVipHasSeveralOwners
         expr: sum by (job, cluster) (kindling_vip_owner) > 1
@@ -95,7 +95,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Image {{ $labels.image }} has no boot attempts left on {{ $labels.instance }}.
-          remedy: Run `kindling upgrade status` and `kindling node logs {{ $labels.instance }} --unit kindling`.
+          remedy: Run `kindling rollout status` and `kindling node logs {{ $labels.instance }} --unit kindling`.
 
       - alert: KindlingSlotInTrial
         expr: kindling_slot_info{state="trial"} == 1
@@ -111,7 +111,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The upgrade has stopped.
-          remedy: Run `kindling upgrade status`, then `kindling upgrade resume` or `kindling upgrade rollback`.
+          remedy: Run `kindling rollout status`, then `kindling rollout resume` or `kindling upgrade rollback`.
 
       - alert: KindlingNodeFenced
         expr: kindling_fenced == 1
@@ -131,4 +131,4 @@ groups:
           summary: The {{ $labels.collector }} metrics of {{ $labels.instance }} cannot be read.
           remedy: >-
             Run `kindling node status {{ $labels.instance }}`, `kindling node slots {{ $labels.instance }}` and
-            `kindling node snapshots {{ $labels.instance }}` to find the error.
+            `kindling snapshot list --node {{ $labels.instance }}` to find the error.

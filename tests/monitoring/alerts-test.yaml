@@ -140,7 +140,7 @@ tests:
           - exp_labels: { severity: warning, job: kindling, instance: cp1 }
             exp_annotations:
               summary: The etcd snapshot of cp1 is overdue.
-              remedy: Run `kindling node logs cp1 --unit kindling-snapshot`, then `kindling node take-snapshot cp1`.
+              remedy: Run `kindling node logs cp1 --unit kindling-snapshot`, then `kindling snapshot now --node cp1`.
 
   - name: "KindlingSnapshotNotCopied: recent copies, disabled snapshots and nodes without a destination are ignored"
     interval: 1m
@@ -167,7 +167,7 @@ tests:
           - exp_labels: { severity: warning, job: kindling, instance: cp1 }
             exp_annotations:
               summary: No recent etcd snapshot of cp1 has been copied off the node.
-              remedy: Run `kindling node take-snapshot cp1`, which reports why the copy fails.
+              remedy: Run `kindling snapshot now --node cp1`, which reports why the copy fails.
 
   - name: "KindlingVipHasNoOwner: a failover is ignored"
     interval: 1m
@@ -192,7 +192,7 @@ tests:
           - exp_labels: { severity: critical, job: kindling, cluster: none }
             exp_annotations:
               summary: No scraped node of cluster none owns the VIP.
-              remedy: Run `kindling status --cluster` and `kindling node logs --unit keepalived`.
+              remedy: Run `kindling status` and `kindling node logs --unit keepalived`.
 
   - name: "KindlingVipHasSeveralOwners: each cluster is counted separately"
     interval: 1m
@@ -234,7 +234,7 @@ tests:
           - exp_labels: { severity: warning, job: kindling, instance: cp1, image: new, state: failed }
             exp_annotations:
               summary: Image new has no boot attempts left on cp1.
-              remedy: Run `kindling upgrade status` and `kindling node logs cp1 --unit kindling`.
+              remedy: Run `kindling rollout status` and `kindling node logs cp1 --unit kindling`.
 
   - name: "KindlingSlotInTrial: a normal upgrade is ignored"
     interval: 1m
@@ -272,7 +272,7 @@ tests:
           - exp_labels: { severity: warning, job: kindling }
             exp_annotations:
               summary: The upgrade has stopped.
-              remedy: Run `kindling upgrade status`, then `kindling upgrade resume` or `kindling upgrade rollback`.
+              remedy: Run `kindling rollout status`, then `kindling rollout resume` or `kindling upgrade rollback`.
 
   - name: "KindlingNodeFenced: a normal restore is ignored"
     interval: 1m
@@ -309,5 +309,5 @@ tests:
             exp_annotations:
               summary: The slots metrics of cp1 cannot be read.
               remedy: >-
-                Run `kindling node status cp1`, `kindling node slots cp1` and `kindling node snapshots cp1` to find
+                Run `kindling node status cp1`, `kindling node slots cp1` and `kindling snapshot list --node cp1` to find
                 the error.

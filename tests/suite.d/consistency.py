@@ -20,6 +20,8 @@ def scenario_files(suite):
         return [Path("tests/disk/upgrade")]
     if "tests/disk/day-two" in suite.command:
         return [Path("tests/disk/day-two")]
+    if "tests/cluster/getting-started" in suite.command:
+        return [Path("tests/cluster/getting-started")]
     return sorted(Path("tests/cluster/scenarios").glob("*.sh"))
 
 

@@ -9,6 +9,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use reqwest::blocking::{Client, Response};
 
 use crate::error::StepError;
+use crate::kube::root_cause;
 use crate::{atomic, route};
 use model::digest::hex;
 use model::text::hidden::shown;
@@ -43,7 +44,7 @@ pub fn download(url: &str, digest: &str, to: &Path, room: u64) -> Result<(), Ste
                 .build();
             let answer =
                 client.and_then(|client| client.get(url).send()).and_then(Response::error_for_status);
-            Box::new(answer.map_err(|error| failed(&error.without_url()))?)
+            Box::new(answer.map_err(|error| failed(&root_cause(&error)))?)
         }
     };
     let unwritten = |error: &io::Error| StepError::file("write", to, error);
@@ -101,7 +102,7 @@ fn get(url: &str, anybody: bool, timeout: Duration) -> reqwest::Result<Response>
 
 fn body(url: &str, response: reqwest::Result<Response>) -> Result<Vec<u8>, StepError> {
     let response = response.map_err(|error| {
-        route::failure_of_route(url, &error).unwrap_or_else(|| unreadable(url, &error.without_url()))
+        route::failure_of_route(url, &error).unwrap_or_else(|| unreadable(url, &root_cause(&error)))
     })?;
     let mut bytes = Vec::new();
     response.take(CHUNK as u64).read_to_end(&mut bytes).map_err(|error| unreadable(url, &error))?;

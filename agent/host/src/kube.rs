@@ -172,7 +172,7 @@ impl Kube {
         credentials: Credentials,
         timeout: Duration,
     ) -> Result<Self, KubeError> {
-        let broken = |error: reqwest::Error| KubeError::Client(chain(&error));
+        let broken = |error: reqwest::Error| KubeError::Client(root_cause(&error));
         let routed = target.clone();
         let mut builder = route::to_cluster(Client::builder(), move |_| Some(routed.clone()))
             .tls_certs_only([reqwest::Certificate::from_pem(ca.as_bytes()).map_err(broken)?])
@@ -330,7 +330,7 @@ impl Kube {
     }
 
     fn classify(&self, error: &reqwest::Error) -> KubeError {
-        let reason = shown(&chain(error));
+        let reason = shown(&root_cause(error));
         let address = self.target.clone();
         let Some(why) = refused_certificate(error) else {
             return self.unreachable(reason, error.is_timeout());
@@ -395,21 +395,21 @@ fn is_of_another_time(why: &rustls::CertificateError) -> bool {
     )
 }
 
-/// An error with its causes, without the URL that reqwest puts in front.
-pub fn chain(error: &reqwest::Error) -> String {
-    let mut parts: Vec<String> = Vec::new();
-    let mut source = std::error::Error::source(error);
-    while let Some(error) = source {
-        let text = error.to_string();
-        if parts.last() != Some(&text) {
-            parts.push(text);
+/// Returns the innermost cause of a failed request. The outer ones only name the layers of the HTTP library.
+pub fn root_cause(error: &reqwest::Error) -> String {
+    match std::iter::successors(std::error::Error::source(error), |it| (*it).source()).last() {
+        _ if error.is_timeout() => "timed out".into(),
+        Some(cause) => without_os_code(cause),
+        None => {
+            error.status().map_or_else(|| "the request is invalid".into(), |status| format!("HTTP {status}"))
         }
-        source = error.source();
     }
-    if parts.is_empty() {
-        parts.push(if error.is_timeout() { "timed out".into() } else { error.to_string() });
-    }
-    parts.join(": ")
+}
+
+/// Formats an error without a suffix such as ` (os error 111)`.
+pub fn without_os_code(error: impl ToString) -> String {
+    let text = error.to_string();
+    text.split_once(" (os error ").map_or(text.as_str(), |(cause, _)| cause).to_owned()
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ pub enum Exit {
     Running,
     /// `kindling status`: the agent has never run on this host.
     NeverRan,
-    /// `kindling apply --cluster --dry-run`: the cluster differs from the cluster file.
+    /// `kindling apply --dry-run`: the cluster differs from the cluster file.
     Differs,
     /// A file is invalid, or a requirement is not met (EX_CONFIG in sysexits.h). The operator must fix the cause, so
     /// the unit does not retry.
@@ -94,6 +94,18 @@ impl CliError {
             Self::Failed(error) => error.to_string(),
             Self::InvalidFiles(reports) => reports.iter().map(Report::to_string).collect(),
         }
+    }
+
+    /// Returns the error as `--json` prints it.
+    pub fn json(&self) -> serde_json::Value {
+        let (exit, remedy, problems) = match self {
+            Self::Failed(error) => (error.exit(), error.remedy(), Vec::new()),
+            Self::InvalidFiles(reports) => {
+                (Exit::Config, None, reports.iter().flat_map(Report::records).collect())
+            }
+        };
+        let error = serde_json::json!({ "cause": self.cause(), "remedy": remedy, "problems": problems });
+        serde_json::json!({ "version": 1, "state": "failed", "exit_code": exit.code(), "error": error })
     }
 
     /// Prints the error on standard error, and returns the exit code.

@@ -28,7 +28,7 @@ pub struct ServingRequest {
 pub enum Mismatch {
     #[error("the requester is not a kubelet")]
     Requester,
-    #[error("the node is not in the applied cluster file; run `kindling apply --cluster`")]
+    #[error("the node is not in the applied cluster file; run `kindling apply`")]
     UnknownNode,
     #[error("the signer or the usages are not those of a kubelet serving certificate")]
     Purpose,

@@ -26,6 +26,7 @@ fn every_command_is_in_one_group_and_has_examples_that_parse() {
     let top_level: Vec<_> = commands().into_iter().filter(|(path, _)| !path.contains(' ')).collect();
     let mut names: Vec<&str> = top_level.iter().map(|(name, _)| name.as_str()).collect();
     let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+    grouped.retain(|name| !command().find_subcommand(name).unwrap().is_hide_set());
     names.sort_unstable();
     grouped.sort_unstable();
     assert_eq!(names, grouped);
@@ -63,13 +64,11 @@ fn every_command_that_changes_something_has_a_dry_run() {
         "explain",
         "schema",
         "completions",
-        "certs",
+        "version",
         "snapshot list",
         "snapshot verify",
         "rollout history",
         "node operations",
-        "upgrade status",
-        "upgrade watch",
         "rollout status",
         "rollout watch",
         "etcd members",
@@ -84,7 +83,6 @@ fn every_command_that_changes_something_has_a_dry_run() {
         "node slots",
         "node disk",
         "node network",
-        "node snapshots",
         "node metrics",
     ];
     for (path, inner) in commands().into_iter().filter(|(_, inner)| !inner.is_subcommand_required_set()) {

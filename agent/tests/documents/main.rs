@@ -30,16 +30,11 @@ use workstation::project::cluster_file::Cluster;
 use workstation::project::cluster_file::schema;
 
 /// Blocks that cannot be checked: document, first line, why.
-const UNCHECKED: [(&str, &str, &str); 4] = [
+const UNCHECKED: [(&str, &str, &str); 3] = [
     (
         "docs/upgrades.md",
         "upgrade to image 1.37.2-261130.0601-5fc368e",
         "needs a cluster; follows upgrade/describe.rs",
-    ),
-    (
-        "docs/upgrades.md",
-        "upgrade to 1.37.2-261130.0601-5fc368e: in progress",
-        "needs a cluster; follows upgrade/status.rs",
     ),
     (
         "docs/vsphere.md",

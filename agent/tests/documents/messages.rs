@@ -16,7 +16,7 @@ fn every_message_of_troubleshooting_is_said_by_the_code() {
             let path = entry.unwrap().path();
             if path.is_dir() {
                 collect(&path, text);
-            } else if path.extension().is_some_and(|e| e == "rs") {
+            } else if path.extension().is_none_or(|e| e == "rs" || e == "sh") && !path.is_symlink() {
                 text.push_str(&fs::read_to_string(path).unwrap());
             }
         }
@@ -25,6 +25,7 @@ fn every_message_of_troubleshooting_is_said_by_the_code() {
     for side in ["src", "model/src", "host/src", "node/src", "workstation/src"] {
         collect(&root().join("agent").join(side), &mut code);
     }
+    collect(&root().join("image"), &mut code);
     let page = fs::read_to_string(root().join("docs/troubleshooting.md")).unwrap();
     let (mut count, mut problems) = (0, Vec::new());
     for line in page.lines().filter_map(|line| line.strip_prefix("| `")) {

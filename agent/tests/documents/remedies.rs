@@ -29,8 +29,8 @@ const NODE_PROGRAMS: &[&str] = &[
     "systemctl",
 ];
 
-/// The visible subcommands that work only on a node. Hidden subcommands are rejected too.
-const NODE_SUBCOMMANDS: &[&str] = &["apply", "certs", "reset"];
+/// The subcommands that work only on a node. Hidden subcommands are rejected too.
+const NODE_SUBCOMMANDS: &[&str] = &["certs", "reset"];
 
 /// Lowercase phrases that presume access to a node's shell or files.
 const FORBIDDEN_PHRASES: &[&str] = &[
@@ -159,7 +159,7 @@ fn kindling_problem(arguments: &[&str]) -> Option<String> {
     const SAMPLES: &[&str] = &["cp1", "kubelet", "1", "10m", "127.0.0.1:8080", "k3x9a1b2c4"];
     let mut definition = command();
     let name = *arguments.first()?;
-    if (NODE_SUBCOMMANDS.contains(&name) && !arguments.starts_with(&["apply", "--cluster"]))
+    if NODE_SUBCOMMANDS.contains(&name)
         || definition.find_subcommand(name).is_some_and(clap::Command::is_hide_set)
         || (name == "status" && arguments.contains(&"--wait"))
     {

@@ -36,5 +36,5 @@ fn an_answer_that_takes_longer_than_a_survey_waits_is_heard() {
     });
     let said =
         String::from_utf8(kindling(&["upgrade", "status", "--kubeconfig", "busy.conf"]).stderr).unwrap();
-    assert!(said.contains("no upgrade found in the cluster"), "{said}");
+    assert!(said.contains("no rollout found in the cluster"), "{said}");
 }

@@ -158,7 +158,7 @@ fn node_commands_never_report_on_a_workstation() {
     {
         workstation.expect(command, 78, "this host is not a Kindling node");
     }
-    workstation.expect("status", 4, "kindling status --cluster");
+    workstation.expect("status", 4, "or pass --cluster");
 }
 
 #[test]
@@ -193,9 +193,9 @@ fn a_dry_run_changes_nothing() {
         ("new --renew", "would renew"),
         ("secrets rotate", "would rotate"),
         ("secrets recover --secrets recovered.toml", "would write recovered.toml"),
-        ("render", "unchanged   seeds/node1/seed.img"),
-        ("render --cluster changed.toml", "would write seeds/node1/seed.img"),
-        ("render --target libvirt", "would write seeds/libvirt/define.sh"),
+        ("render", "unchanged seeds/node1\n"),
+        ("render --cluster changed.toml", "would write seeds/node1\n"),
+        ("render --target libvirt", "would write seeds/libvirt\n"),
         ("render --node node1", "would create a bootstrap token"),
         ("render --secrets other/secrets.toml --new-cluster", "would move the previous seeds"),
         ("man pages", "would write"),

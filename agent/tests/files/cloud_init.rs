@@ -28,7 +28,7 @@ fn its_schema_accepts_every_user_data() {
     let clusters = new::EXAMPLES.map(|(name, _)| example(name));
     for (n, cluster) in clusters.iter().chain([&rich()]).enumerate() {
         let folder = scratch.path(&n.to_string());
-        seeds::all(cluster, &dummies(), &folder, None).unwrap();
+        seeds::write(cluster, &dummies(), &folder, None, None, false).unwrap();
         // each call takes a third of a second: one node of a role will do
         let of = |role| cluster.with_role(role).last();
         for node in [RoleName::ControlPlane, RoleName::Worker, RoleName::LoadBalancer, RoleName::Etcd]
@@ -52,7 +52,7 @@ fn its_networkd_renderer_sets_address_route_and_servers() {
     for (n, (cluster, node)) in [(example("lecture"), "node1"), (rich(), "node1.kang.org")].iter().enumerate()
     {
         let folder = scratch.path(&n.to_string());
-        seeds::all(cluster, &dummies(), &folder, None).unwrap();
+        seeds::write(cluster, &dummies(), &folder, None, None, false).unwrap();
         let input = folder.join(node).join("network-config");
         let output = scratch.path(&format!("{n}-networkd"));
         let args = ["devel", "net-convert", "--kind", "yaml", "-O", "networkd", "-D", "debian", "-p"];
@@ -78,7 +78,7 @@ fn its_networkd_renderer_sets_address_route_and_servers() {
     }
 }
 
-/// Otherwise `kindling apply --cluster` would find a difference on a new node, and reboot the node.
+/// Otherwise `kindling apply` would find a difference on a new node, and reboot the node.
 #[test]
 fn network_settings_are_read_back_from_the_files_of_cloud_init() {
     let edit = r#"network = { mtu = 1400, search = ["b.test", "a.test"], dns = ["10.0.0.9", "10.0.0.8"] }
@@ -117,7 +117,7 @@ fn yaml_gives_the_role_file_back() {
                   assert f['encoding'] == 'b64'; \
                   sys.exit(base64.b64decode(f['content']) != open(sys.argv[2], 'rb').read())";
     let scratch = Scratch::new();
-    seeds::all(&cluster, &real_with_harbor(), &scratch.path("out"), None).unwrap();
+    seeds::write(&cluster, &real_with_harbor(), &scratch.path("out"), None, None, false).unwrap();
     for node in &cluster.nodes {
         let folder = scratch.path("out").join(node.name.as_str());
         let (user_data, role) = (folder.join("user-data"), folder.join("role.toml"));
@@ -143,7 +143,7 @@ fn whatever_the_cluster_file_takes_cloud_init_reads_as_text() {
     }
     let cluster = cluster(&(text + "\n"));
     let scratch = Scratch::new();
-    seeds::all(&cluster, &real_with_harbor(), &scratch.path("out"), None).unwrap();
+    seeds::write(&cluster, &real_with_harbor(), &scratch.path("out"), None, None, false).unwrap();
     let script = "import sys, yaml; folder = sys.argv[1]; d = yaml.safe_load(open(folder + '/user-data')); \
                   m = yaml.safe_load(open(folder + '/meta-data')); \
                   assert d['hostname'] == m['local-hostname'] == sys.argv[2], (d['hostname'], m)";

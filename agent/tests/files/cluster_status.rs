@@ -1,4 +1,4 @@
-//! `kindling status --cluster`, on what the API of a real cluster answered: a control plane and two workers, and its Nodes again
+//! `kindling status`, on what the API of a real cluster answered: a control plane and two workers, and its Nodes again
 //! after one machine was powered off (`data/survey/record`).
 
 use host::api::objects::{Lease, List, Node, Pod, Time, Version};

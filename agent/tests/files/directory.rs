@@ -25,11 +25,7 @@ fn cluster_file_of_another_directory_is_never_combined_with_these_secrets_or_see
     }
     assert!(staging.files() == before);
 
-    staging.expect(
-        "render --cluster prod/cluster.toml --secrets prod/secrets.toml",
-        0,
-        "prod/seeds/master1/role.toml",
-    );
+    staging.expect("render --cluster prod/cluster.toml --secrets prod/secrets.toml", 0, "prod/seeds/master1");
     let after = staging.files();
     assert!(before.iter().all(|(path, content)| after[path] == *content));
 }

@@ -76,7 +76,7 @@ fn role_file_keeps_version_1_unless_it_needs_a_new_table() {
 #[test]
 fn secrets_of_version_3_survive_a_rewrite_and_a_recovery_and_reach_no_worker() {
     let (secrets, scratch) = (secrets(), Scratch::new());
-    seeds::all(&full(), &secrets, &scratch.path("seeds"), None).unwrap();
+    seeds::write(&full(), &secrets, &scratch.path("seeds"), None, None, false).unwrap();
     let path =
         recover::recover(&scratch.path("seeds"), &scratch.path("secrets.toml"), Vec::new(), NOW, false)
             .unwrap();

@@ -178,7 +178,7 @@ fn manual_pages_are_there_and_without_warnings() {
         assert!(out(&shown).contains(&name.replacen('-', " ", 1)) || out(&shown).contains(&name), "{name}");
     }
     assert!(count >= 20, "only {count} pages");
-    for name in ["render", "secrets-rotate", "certs-renew"] {
+    for name in ["render", "secrets-rotate", "node-status"] {
         assert!(pages.join(format!("kindling-{name}.1")).exists(), "{name}");
     }
     assert!(!pages.join("kindling-switch.1").exists(), "what `up` runs by itself has no page");

@@ -109,14 +109,16 @@ fn files_are_their_owners_alone_and_scripts_can_be_run() {
     let scratch = Scratch::new();
     let cluster = lecture("");
     for target in [Target::Vsphere, Target::Libvirt] {
-        let written = hypervisor::all(&cluster, &dummies(), &scratch.path("seeds"), None, target).unwrap();
+        let written =
+            seeds::write(&cluster, &dummies(), &scratch.path("seeds"), None, Some(target), false).unwrap();
         assert!(written.iter().any(|w| w.path.ends_with("node1/seed.img")), "the seeds are there, too");
         for file in &written {
             let mode = fs::metadata(&file.path).unwrap().permissions().mode() & 0o7777;
             let script = file.path.extension().is_some_and(|e| e == "sh");
             assert_eq!(mode, if script { 0o700 } else { 0o600 }, "{}", file.path.display());
         }
-        let again = hypervisor::all(&cluster, &dummies(), &scratch.path("seeds"), None, target).unwrap();
+        let again =
+            seeds::write(&cluster, &dummies(), &scratch.path("seeds"), None, Some(target), false).unwrap();
         assert!(again.iter().all(|w| !w.changed), "the same inputs give the same bytes");
     }
 }
@@ -133,7 +135,9 @@ fn one_node_alone_is_rendered_with_the_settings_of_all() {
 #[test]
 fn a_seed_that_guestinfo_cannot_hold_is_refused_with_a_way_out() {
     let mut cluster = lecture("");
-    cluster.registries[0].ca = Some(REAL.ca.certificate.repeat(50).parse().unwrap());
+    // Random keys do not compress.
+    let authority = |_| rcgen::generate_simple_self_signed([]).unwrap().cert.pem();
+    cluster.registries[0].ca = Some(String::from_iter((0..300).map(authority)).parse().unwrap());
     let error = hypervisor::outputs(&cluster, &dummies(), None, Target::Vsphere).err().unwrap().with_remedy();
     assert!(error.contains("guestinfo.userdata for ") && error.contains("remedy: "), "{error}");
 }
@@ -143,7 +147,7 @@ fn libvirts_schema_accepts_every_domain() {
     let scratch = Scratch::new();
     for (name, table) in [("plain", ""), ("placed", LIBVIRT)] {
         let cluster = lecture(table);
-        hypervisor::all(&cluster, &dummies(), &scratch.path(name), None, Target::Libvirt).unwrap();
+        seeds::write(&cluster, &dummies(), &scratch.path(name), None, Some(Target::Libvirt), false).unwrap();
         for node in &cluster.nodes {
             let path = scratch.path(name).join(format!("libvirt/{}.xml", node.name));
             let Some((good, text)) = run("virt-xml-validate", &[path.to_str().unwrap(), "domain"]) else {
@@ -181,9 +185,21 @@ open(f"{out}/user-data", "w").write(source.get_userdata_raw())
 print(source.get_instance_id(), source.metadata["local-hostname"])
 "#;
     let scratch = Scratch::new();
-    let cluster = lecture(VSPHERE);
-    hypervisor::all(&cluster, &REAL, &scratch.path("seeds"), None, Target::Vsphere).unwrap();
-    for node in ["master1", "node1", "ha1"] {
+    // With this many nodes, a seed fits only if it is compressed.
+    let text = workstation::project::new::EXAMPLES[1]
+        .1
+        .replace("/24", "/16")
+        .replace("10.244.0.0/16", "10.128.0.0/9");
+    let workers = (0..1000).map(|n| {
+        format!("worker-{n} = {{ role = 'worker', address = '10.0.{}.{}/16' }}\n", n / 200 + 1, n % 200 + 1)
+    });
+    let cluster = cluster(&(text + &String::from_iter(workers)));
+    for (node, encoding) in [("master1", "gzip+base64"), ("node1", "base64"), ("ha1", "base64")] {
+        seeds::write(&cluster, &REAL, &scratch.path("seeds"), Some(node), Some(Target::Vsphere), false)
+            .unwrap();
+        let userdata = scratch.path(&format!("seeds/vsphere/{node}/guestinfo.userdata"));
+        assert_eq!(fs::read_to_string(userdata.with_extension("userdata.encoding")).unwrap(), encoding);
+        assert!(seeds::existing::read(&userdata).is_ok());
         let (folder, out) = (scratch.path("seeds").join("vsphere").join(node), scratch.path(node));
         fs::create_dir_all(&out).unwrap();
         let output =
@@ -209,6 +225,28 @@ print(source.get_instance_id(), source.metadata["local-hostname"])
             "Gateway=10.0.0.2".into(),
         ] {
             assert!(network.lines().any(|l| l == line), "no line {line} in\n{network}");
+        }
+    }
+}
+
+#[test]
+fn scripts_refuse_unknown_arguments_before_they_run_anything() {
+    let scratch = Scratch::new();
+    let image = scratch.write("image", "");
+    for (target, script) in [(Target::Libvirt, "libvirt/define.sh"), (Target::Vsphere, "vsphere/deploy.sh")] {
+        seeds::write(&lecture(""), &dummies(), &scratch.path("seeds"), None, Some(target), false).unwrap();
+        for word in ["--dry-run", "extra"] {
+            let output = Command::new("bash")
+                .arg(scratch.path("seeds").join(script))
+                .arg(&image)
+                .arg(word)
+                .output()
+                .unwrap();
+            let text = String::from_utf8_lossy(&output.stderr);
+            assert!(
+                !output.status.success() && text.contains(word) && text.contains("usage: "),
+                "{script}: {text}"
+            );
         }
     }
 }

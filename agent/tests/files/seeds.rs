@@ -229,7 +229,7 @@ fn files_are_private_and_a_second_render_changes_nothing() {
     let scratch = Scratch::new();
     let folder = scratch.path("out");
     let cluster = example("demo");
-    let written = seeds::all(&cluster, &REAL, &folder, None).unwrap();
+    let written = seeds::write(&cluster, &REAL, &folder, None, None, false).unwrap();
     assert_eq!(written.len(), 2 + 5 * cluster.nodes.len());
     assert!(written.iter().all(|w| w.changed));
     fs::write(folder.join("cp1/notes"), "the operator's own").unwrap();
@@ -238,7 +238,7 @@ fn files_are_private_and_a_second_render_changes_nothing() {
         assert_eq!(mode(&file.path), 0o600, "{}", file.path.display());
         assert_eq!(mode(file.path.parent().unwrap()), 0o700);
     }
-    let again = seeds::all(&cluster, &REAL, &folder, None).unwrap();
+    let again = seeds::write(&cluster, &REAL, &folder, None, None, false).unwrap();
     assert!(again.iter().all(|w| !w.changed));
     assert!(folder.join("cp1/notes").exists());
     let leftovers = fs::read_dir(folder.join("cp1")).unwrap().count();
@@ -249,13 +249,13 @@ fn files_are_private_and_a_second_render_changes_nothing() {
 fn one_node_alone_can_be_rendered_and_a_wrong_name_writes_nothing() {
     let scratch = Scratch::new();
     let cluster = example("demo");
-    let error = seeds::all(&cluster, &REAL, &scratch.path("none"), Some("w9")).unwrap_err();
+    let error = seeds::write(&cluster, &REAL, &scratch.path("none"), Some("w9"), None, false).unwrap_err();
     assert_eq!(
         error.with_remedy(),
         "node `w9` not found in the cluster file\n  remedy: choose one of cp1, w1"
     );
     assert!(!scratch.path("none").exists());
-    seeds::all(&cluster, &REAL, &scratch.path("one"), Some("w1")).unwrap();
+    seeds::write(&cluster, &REAL, &scratch.path("one"), Some("w1"), None, false).unwrap();
     let names: Vec<_> = fs::read_dir(scratch.path("one")).unwrap().map(|e| e.unwrap().file_name()).collect();
     assert_eq!(names, ["w1"]);
 }

@@ -10,6 +10,8 @@ use model::node_api::operation::Operation;
 use model::node_api::views::NodeStatus;
 use model::role::types::RoleName;
 
+/// A node ends an operation that takes much longer.
+pub const MAX_DRAIN_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(900);
 const AFTER_REMOVAL: &str =
     "next: delete the VM and its seed disk, and remove the node from the cluster file";

@@ -70,10 +70,10 @@ impl Registry {
 
     /// Adds the credentials to the file, which another command may have changed since it was read.
     pub fn save(&self) -> Result<(), CliError> {
-        Ok(change::change(&self.file, OffsetDateTime::now_utc(), false, |mut secrets| {
+        change::change(&self.file, OffsetDateTime::now_utc(), false, |mut secrets| {
             secrets.node_api.iter_mut().for_each(|api| api.merge(&self.api));
             Ok(secrets)
-        })?)
+        })
     }
 
     /// Adds the credentials to the cluster's ledger, with the new ClusterRole of one operator.

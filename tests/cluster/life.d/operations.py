@@ -250,5 +250,5 @@ class Step:
         self.wait_until_ready()
         # The node that lost power in its trial has reverted the change.
         if self.race and command.wait():
-            command.fails("rollout resume|apply --cluster")
+            command.fails("rollout resume|kindling apply")
             self.apply_in(self.main)

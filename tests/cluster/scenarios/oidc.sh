@@ -14,9 +14,7 @@ oidc() {
     token=$(oidc_token signing)
     eventually "the token is rejected before the change" 1 token_is_rejected "$first" "$token"
     add_oidc_recipe
-    # The endpoint's host name resolves only on the nodes.
-    (umask 077 && sed "s|server: .*|server: https://$vip:$port|" "$work/seeds/admin.conf" >"$work/issuer/admin.conf")
-    KUBECONFIG=issuer/admin.conf follow_manual recipes OIDC
+    KUBECONFIG=seeds/admin.conf follow_manual recipes OIDC
     expect_no_difference
     for node in "${control_planes[@]}"; do
         # An API server fetches the issuer's keys in the background.

@@ -42,7 +42,7 @@ refused_versions() {
     echo "0  kindling_1.$((minor - 1)).0-1.efi" >"$folder/SHA256SUMS"
     ends_with 78 '"reason":"downgrade"' "$folder" --yes --json
     ends_with 78 'the SHA-256 of SHA256SUMS is' "$UPDATE_FROM" --sums 00 --yes
-    ends_with 78 'no upgrade found' status
+    ends_with 78 'no rollout found' status
 }
 
 damaged_file() {
@@ -64,7 +64,7 @@ disk_too_small() {
     eventually "nothing of it is on the machine" 1 nothing_staged master1
     eventually "the API answers" 1 vip_answers
     small_var master1
-    ends_with 78 'kindling upgrade resume SOURCE' resume
+    ends_with 78 'kindling rollout resume SOURCE' resume
 }
 
 # The machines share the host's file system, so the unit that upgrades one gets a /var of its own with this size; without, the machine's.

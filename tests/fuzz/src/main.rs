@@ -17,10 +17,10 @@ use model::text::input::{Report, Source};
 use node::bootstrap::assumed_facts::assumed;
 use node::bootstrap::plan::plan;
 use time::macros::datetime;
-use workstation::cluster_file::Cluster;
-use workstation::formation::{Shape, of_record, svg};
-use workstation::secrets::Secrets;
-use workstation::seeds::{self, seed::Seed};
+use workstation::project::cluster_file::Cluster;
+use workstation::project::secrets::Secrets;
+use workstation::project::seeds::{self, seed::Seed};
+use workstation::report::{Shape, of_record, svg};
 
 static READER: LazyLock<String> = LazyLock::new(|| std::env::var("READER").expect("READER names one"));
 static SECRETS: LazyLock<Secrets> =

@@ -14,6 +14,9 @@ use model::render::document_of;
 use model::role::types::Secret;
 use model::text::yaml;
 
+/// A kubeconfig may list many clusters.
+const MAX_FILE_BYTES: u64 = 16 << 20;
+
 #[derive(Debug, Clone)]
 pub struct Kubeconfig {
     /// The host in `server:`.
@@ -74,7 +77,7 @@ impl Kubeconfig {
     }
 
     pub fn read(path: &Path) -> Result<Self, KubeconfigError> {
-        let text = std::fs::read_to_string(path)
+        let text = crate::input_file::read_text_within(path, MAX_FILE_BYTES)
             .map_err(|source| KubeconfigError::Unreadable { path: path.into(), source })?;
         Self::parse(&text).map_err(|source| KubeconfigError::Invalid { path: path.into(), source })
     }
@@ -253,7 +256,7 @@ mod tests {
     fn a_rendered_kubeconfig_is_read() {
         let text = include_str!("../../../tests/data/cluster/golden/stacked/admin.conf");
         let config = Kubeconfig::parse(text).expect("it is one");
-        assert_eq!((config.host.as_str(), config.port), ("kubeapi.kang.org", 8443));
+        assert_eq!((config.host.as_str(), config.port), ("10.0.0.10", 8443));
         assert!(!config.ca.is_empty() && !config.certificate.is_empty() && config.ca != config.certificate);
     }
 

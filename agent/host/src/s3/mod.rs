@@ -16,7 +16,7 @@ use rusty_s3::actions::CreateMultipartUpload;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 
 use crate::error::StepError;
-use crate::kube::chain;
+use crate::kube::root_cause;
 use model::role::S3;
 use model::text::hidden::shown;
 
@@ -146,9 +146,8 @@ fn read_response(
 ) -> Result<Response, Failure> {
     let temporary =
         |cause: String| Failure { error: StepError::transient(cause, REMEDY), is_temporary: true };
-    let response = sent.map_err(|error| {
-        temporary(format!("the S3 server is not responding: {}", chain(&error.without_url())))
-    })?;
+    let response =
+        sent.map_err(|error| temporary(format!("the S3 server is not responding: {}", root_cause(&error))))?;
     let status = response.status();
     let etag = response.headers().get("etag").and_then(|it| it.to_str().ok()).unwrap_or_default().to_owned();
     let mut bytes = Vec::new();

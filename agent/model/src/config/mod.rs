@@ -1,4 +1,4 @@
-//! Defines how `kindling apply --cluster` describes a node's configuration and the changes to it.
+//! Defines how `kindling apply` describes a node's configuration and the changes to it.
 
 pub mod change;
 pub mod keys;

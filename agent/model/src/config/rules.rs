@@ -32,7 +32,7 @@ pub fn classify(
         ["endpoint", "vip"] if direct => (Reboot, ""),
         ["endpoint", "vip"] => (
             NotPossible,
-            "a rollout depends on the VIP. If `endpoint.host` is a DNS name, run `kindling apply --cluster --direct NODE` for each node, starting with the nodes that can own the VIP",
+            "a rollout depends on the VIP. If `endpoint.host` is a DNS name, run `kindling apply --direct NODE` for each node, starting with the nodes that can own the VIP",
         ),
         ["kubernetes"] => (NotPossible, UPGRADE),
         ["image_repository"] => (
@@ -57,12 +57,13 @@ pub fn classify(
         ["sysctls" | "kernel_modules" | "disks", ..] => (Reboot, ""),
         ["containerd"] | ["security", "kubelet_certificates"] => (Restart, ""),
         ["cloud_provider"] => (Restart, "the cloud provider initializes only Nodes that have the taint node.cloudprovider.kubernetes.io/uninitialized, which existing Nodes lack"),
-        ["kube_proxy", "enabled" | "mode"] => (Reload, "kube-proxy changes at the end. Afterwards, run `kindling reboot --cluster` to remove its previous rules"),
+        ["kube_proxy", "enabled" | "mode"] => (Reload, "kube-proxy changes at the end. Afterwards, run `kindling reboot` to remove its previous rules"),
         ["manifests", .., "sha256"] if is_applied_once(key, current, wanted) => (Reload, "the mode is \"once\", so objects that have been applied stay as they are"),
         // If a component must restart for one of these, the comparison of its files raises the class.
         ["encryption" | "files" | "manifests" | "kube_proxy" | "metrics" | "kubelets" | "security", ..] => (Reload, ""),
 
-        ["mac" | "cards", ..] | ["network", "gateway" | "gateway6" | "interface" | "mtu"] => (Reboot, ""),
+        ["mac", ..] => (Reboot, "the VM must already have the new MAC address, or the node loses its network and reverts. Adding or removing [vsphere] changes generated addresses; to keep one, set the node's `mac`"),
+        ["cards", ..] | ["network", "gateway" | "gateway6" | "interface" | "mtu"] => (Reboot, ""),
         ["kubelet", field, ..] | ["node", "kubelet", field, ..] => (of_kubelet_field(field), ""),
         // Changing these at run time would also remove the DNS servers of the lease.
         ["network", "dns" | "search"] if current.network.address.is_dhcp() => (Reboot, ""),

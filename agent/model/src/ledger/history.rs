@@ -50,7 +50,7 @@ pub struct Origin {
 pub enum Kind {
     #[default]
     Apply,
-    /// `kindling apply --cluster --direct`.
+    /// `kindling apply --direct`.
     Direct,
     /// A change that an agent without a ledger has applied.
     Imported,

@@ -26,7 +26,7 @@ use history::History;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Ledger {
     pub version: FirstVersion,
-    /// `None` until the first `kindling apply --cluster`.
+    /// `None` until the first `kindling apply`.
     pub applied: Option<Generation>,
     pub history: History,
     /// Every encryption key that has not been destroyed, by name.

@@ -78,7 +78,7 @@ impl Ledger {
             removed_nodes
         ]);
         Summary {
-            digest: sha256(&public.to_string()),
+            digest: sha256(public.to_string()),
             generation: self.number(),
             history: history.oldest_first().into_iter().map(rollout).collect(),
             keys,

@@ -64,7 +64,7 @@ pub const UPLOADS: &str = "/var/lib/kindling/uploads";
 pub const FENCED: &str = "/var/lib/kindling/fenced";
 /// A marker file that exists from the moment that a node sets its etcd data aside until its new member votes.
 pub const REJOINING: &str = "/var/lib/kindling/rejoining";
-/// The state of `kindling apply --cluster` on this node. It contains passwords.
+/// The state of `kindling apply` on this node. It contains passwords.
 pub const CONFIG_STATE: &str = "/var/lib/kindling/config";
 /// A directory with a file for each configuration that the node has received, until it commits one.
 pub const CONFIG_STAGED: &str = "/var/lib/kindling/config/staged";

@@ -1,4 +1,4 @@
-//! The first shape of role file version 1, which release faf0e18 renders and reads.
+//! The first shape of role file version 1, which release 0.1.0 renders and reads.
 //!
 //! | first shape | current shape |
 //! |---|---|

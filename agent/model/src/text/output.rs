@@ -10,8 +10,8 @@
 use std::borrow::Cow;
 use std::fmt::Arguments;
 use std::io::{self, Write};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use super::hidden::escaped;
 
@@ -37,8 +37,27 @@ fn note(result: io::Result<()>) {
     }
 }
 
+/// What standard output has received.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Printed {
+    Nothing,
+    /// Only single lines, such as a stream of JSON objects.
+    Lines,
+    /// A text of several lines, such as a JSON document.
+    Document,
+}
+
+static PRINTED: Mutex<Printed> = Mutex::new(Printed::Nothing);
+
+pub fn printed() -> Printed {
+    *PRINTED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 pub fn out(text: Arguments<'_>) {
-    note(io::stdout().lock().write_all(plain(&text.to_string()).as_bytes()));
+    let (text, mut printed) = (text.to_string(), PRINTED.lock().unwrap_or_else(PoisonError::into_inner));
+    *printed =
+        (*printed).max(if text.trim_end().contains('\n') { Printed::Document } else { Printed::Lines });
+    note(io::stdout().lock().write_all(plain(&text).as_bytes()));
 }
 
 /// A failure is dropped: standard error is where it would be reported.

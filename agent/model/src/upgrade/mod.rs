@@ -102,7 +102,7 @@ pub struct Plan {
     /// each with the names of the affected nodes. Their pods on those nodes do not block the upgrade.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unhealthy: BTreeMap<String, BTreeSet<String>>,
-    /// Whether nodes accept unsigned assignments. This is necessary if an agent of release 121c2fb may coordinate.
+    /// Whether nodes accept unsigned assignments. This is necessary if an agent of release 0.2.0 may coordinate.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unsigned_assignments: bool,
     /// Whether a rollback of this upgrade needs `unsigned_assignments`, because it returns to such an agent.

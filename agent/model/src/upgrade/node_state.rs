@@ -41,7 +41,7 @@ impl NodeStatus {
         if self.is_skipped(plan) && !self.is_upgraded(plan) {
             return NodeState::Skipped;
         }
-        // An agent of release 121c2fb reports a revert as a failed boot, so check for a revert first.
+        // An agent of release 0.2.0 reports a revert as a failed boot, so check for a revert first.
         if self.is_reverted(plan) {
             return NodeState::Reverted;
         }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{DesiredState, Phase};
 
-/// The state of an upgrade, as `kindling upgrade status` reports it.
+/// The state of an upgrade, as `kindling rollout status` reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum State {

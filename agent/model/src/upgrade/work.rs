@@ -12,9 +12,9 @@ pub enum Work {
     /// `kindling upgrade`, or its rollback.
     #[default]
     Upgrade,
-    /// `kindling apply --cluster`. The configuration itself is staged on the nodes, and never stored in etcd.
+    /// `kindling apply`. The configuration itself is staged on the nodes, and never stored in etcd.
     Apply,
-    /// `kindling reboot --cluster`.
+    /// `kindling reboot`.
     Reboot,
 }
 
@@ -29,11 +29,6 @@ impl Work {
             Self::Apply => "configuration change",
             Self::Reboot => "rolling reboot",
         }
-    }
-
-    /// The command under which messages refer to `status`, `resume` and `abort`.
-    pub fn command(self) -> &'static str {
-        if self.is_upgrade() { "kindling upgrade" } else { "kindling rollout" }
     }
 }
 

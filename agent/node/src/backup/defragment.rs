@@ -17,7 +17,7 @@ use model::role::{NodeSpec, Role};
 const MIN_FREED_BYTES: u64 = 64 << 20;
 /// How long a member may take to respond again after its defragmentation, or to finish a compaction.
 const SETTLE_TIMEOUT_SECS: u64 = 300;
-const REMEDY: &str = "run `kindling status --cluster` to check etcd. The node tries again every hour";
+const REMEDY: &str = "run `kindling status` to check etcd. The node tries again every hour";
 
 /// Defragments the members that need it, if this node runs the etcd leader. `report` receives progress messages.
 ///

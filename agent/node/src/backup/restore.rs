@@ -71,7 +71,7 @@ impl Restore<'_> {
         if !exists(self.host, path)? {
             return Err(StepError::permanent(
                 format!("snapshot {} does not exist", path.display()),
-                "run `kindling node snapshots` to list the snapshots on the nodes",
+                "run `kindling snapshot list` to list the snapshots on the nodes",
             ));
         }
         Ok(path.display().to_string())

@@ -72,7 +72,7 @@ fn refuse(mut status: Status, error: StepError, observer: &mut dyn Observer) -> 
 /// status of the previous run.
 pub fn record(step: &Step, before: &Status, was_worker: bool) -> StepRecord {
     let find = |id: &str| before.steps.iter().find(|record| record.id == id);
-    // Release faf0e18 used the step ID `join` on every control plane node except the first. Keep that ID: without it,
+    // Release 0.1.0 used the step ID `join` on every control plane node except the first. Keep that ID: without it,
     // that release would try to join again after a rollback.
     let old =
         find(step.id).or_else(|| find(step_id::JOIN).filter(|_| step.id == step_id::INIT && !was_worker));

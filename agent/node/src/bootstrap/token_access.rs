@@ -136,7 +136,7 @@ fn skew_blocker(
     (is_upgrade_pending && own.minor > upgrade_state.kubelets.minor).then(|| {
         Reason::new(
             format!("an upgrade to {} is in progress; this node will join after all control plane nodes are upgraded", plan.image),
-            "run `kindling upgrade status` on the workstation to check the upgrade's progress. To join without waiting, boot this node with the previous image",
+            "run `kindling rollout status` on the workstation to check the upgrade's progress. To join without waiting, boot this node with the previous image",
         )
     })
 }

@@ -150,7 +150,7 @@ impl Renewal<'_> {
         waiting: &mut dyn FnMut(&str),
     ) -> Result<bool, StepError> {
         let ask = || upgrade::read(client).map_err(Reason::from).into();
-        let remedy = "run `kindling upgrade status` on the workstation to check whether an upgrade is in progress. During an upgrade, certificates are renewed only if one expires within 7 days";
+        let remedy = "run `kindling rollout status` on the workstation to check whether an upgrade is in progress. During an upgrade, certificates are renewed only if one expires within 7 days";
         let upgrade_state = wait(self.host, RetryPolicy::seconds(20), waiting, ask, remedy)?;
         Ok(upgrade_state.is_some_and(|upgrade_state| upgrade_state.phase == Phase::Running))
     }

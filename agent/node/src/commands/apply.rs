@@ -34,7 +34,7 @@ use model::text::input::Report;
 pub struct Options {
     #[command(flatten)]
     pub role_file: RoleFileFlag,
-    /// Change nothing: print the differences or, on a node, the bootstrap steps
+    /// Print what would be done; change nothing
     #[arg(long)]
     pub dry_run: bool,
 }

@@ -18,10 +18,10 @@ use model::role::NodeSpec;
 #[derive(Debug, clap::Args)]
 #[group(id = "restore-options")]
 pub struct RestoreOptions {
-    /// A snapshot file or directory; on a workstation also NODE:NAME, NODE:latest, or s3://BUCKET/PREFIX for the newest snapshot there
+    /// A snapshot file or directory; NODE:NAME or NODE:latest; or s3://BUCKET/PREFIX for the newest snapshot there
     #[arg(required_unless_present = "undo")]
     pub snapshot: Option<PathBuf>,
-    /// On a workstation: return to the etcd data from before the last restore, whether or not it has finished
+    /// Return to the etcd data from before the last restore, whether or not it has finished
     #[arg(long, conflicts_with_all = ["snapshot", "encryption_config", "role_file"])]
     pub undo: bool,
     /// Restore without asking for confirmation

@@ -41,7 +41,7 @@ pub fn status(json: bool, wait: Option<Duration>) -> CliResult {
                 return Err(CliError::new(
                     Exit::NeverRan,
                     format!("{STATUS_FILE} does not exist: the agent has not run on this host"),
-                    "if this host is a node, read its console to find the cause. If it is a workstation, run `kindling status --cluster`",
+                    "if this host is a node, read its console to find the cause. On a workstation, run the command in the cluster directory, or pass --cluster",
                 ));
             }
             _ => host.sleep(Duration::from_millis(500)),

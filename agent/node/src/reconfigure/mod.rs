@@ -1,4 +1,4 @@
-//! Changes the configuration of a running node, for `kindling apply --cluster`.
+//! Changes the configuration of a running node, for `kindling apply`.
 //!
 //! [`compare`] finds the files that differ from a configuration, using the bootstrap plan and dry runs of kubeadm. Its
 //! result includes a [`transition`]: the files to write and the services to restart. A [`trial`] saves the inverse of

@@ -20,7 +20,7 @@ pub fn api_error(error: KubeError) -> StepError {
 /// How long to retry an API request, in seconds.
 pub const API_RETRY_SECS: u64 = 600;
 /// The advice shown to the operator if the Kubernetes API is still unavailable after [`API_RETRY_SECS`].
-pub const API_UNAVAILABLE_REMEDY: &str = "run `kindling status --cluster` on the workstation to find the failing API server or load balancer. If all API servers and load balancers are healthy, check this node's network";
+pub const API_UNAVAILABLE_REMEDY: &str = "run `kindling status` on the workstation to find the failing API server or load balancer. If all API servers and load balancers are healthy, check this node's network";
 
 /// Calls `request`, and retries it after transient errors for up to [`API_RETRY_SECS`]. The API can be unavailable
 /// while control plane nodes restart.
@@ -39,7 +39,7 @@ pub fn log_wait(reason: &str) {
 }
 
 /// The advice shown to the operator if this node's API server does not respond.
-pub const API_SERVER_DOWN_REMEDY: &str = "run `kindling status --cluster` on the workstation. To see why the API server is not responding, run `kindling node status NODE` and `kindling node logs NODE --container kube-apiserver`";
+pub const API_SERVER_DOWN_REMEDY: &str = "run `kindling status` on the workstation. To see why the API server is not responding, run `kindling node status NODE` and `kindling node logs NODE --container kube-apiserver`";
 /// The advice shown to the operator if the control plane endpoint is unreachable.
 pub const ENDPOINT_UNREACHABLE_REMEDY: &str = "check the consoles of the control plane nodes to see what they are waiting for. Also check that this node can reach the control plane endpoint";
 

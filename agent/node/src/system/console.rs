@@ -173,8 +173,7 @@ mod tests {
             fs::write(path, text).unwrap();
         }
         print_below(&root, LINE);
-        let received = ["dev/console", "dev/tty0"].map(|device| fs::read_to_string(root.join(device)).ok());
-        received
+        ["dev/console", "dev/tty0"].map(|device| fs::read_to_string(root.join(device)).ok())
     }
 
     #[test]

@@ -17,8 +17,7 @@ use model::role::shared::{Disk, Filesystem};
 /// A blank disk has no known signature, and only zeros in this many bytes at each end.
 const BLANK_BYTES: u64 = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(600);
-const ATTACH: &str =
-    "attach the disk to the VM, or correct `disks` and run `kindling apply --cluster --direct NODE`";
+const ATTACH: &str = "attach the disk to the VM, or correct `disks` and run `kindling apply --direct NODE`";
 
 #[derive(Deserialize)]
 pub struct Device {
@@ -78,7 +77,7 @@ pub fn mount(host: &dyn Host, disk: &Disk, may_format: bool) -> Result<(), StepE
     let refuse = |what: String| {
         StepError::permanent(
             format!("{disk} ({}) {what}; it was neither formatted nor mounted", device.path),
-            "attach a blank disk, or overwrite the first and last MiB of this one with zeros in the hypervisor, and run `kindling node restart kindling NODE`. If this is the wrong disk, correct `disks` and run `kindling apply --cluster --direct NODE`",
+            "attach a blank disk, or overwrite the first and last MiB of this one with zeros in the hypervisor, and run `kindling node restart kindling NODE`. If this is the wrong disk, correct `disks` and run `kindling apply --direct NODE`",
         )
     };
     if let Some(other) = device.mountpoints.iter().flatten().next() {
@@ -92,7 +91,7 @@ pub fn mount(host: &dyn Host, disk: &Disk, may_format: bool) -> Result<(), StepE
     {
         return Err(StepError::permanent(
             format!("mounting {disk} would hide the files in {}", disk.mount),
-            "set another `mount`, and run `kindling apply --cluster --direct NODE`. A pod can then move the files",
+            "set another `mount`, and run `kindling apply --direct NODE`. A pod can then move the files",
         ));
     }
     let wanted = disk.filesystem.name();
@@ -110,7 +109,7 @@ pub fn mount(host: &dyn Host, disk: &Disk, may_format: bool) -> Result<(), StepE
     }
     // The marker holds the UUID of the new file system, so a disk that was swapped in meanwhile is not formatted.
     // If mkfs has not written its superblock, nothing identifies the disk, and it must still be blank.
-    let marker = format!("{FORMATTING}/{}", model::digest::sha256(&format!("{disk} {}", device.size)));
+    let marker = format!("{FORMATTING}/{}", model::digest::sha256(format!("{disk} {}", device.size)));
     let unfinished = read_text(host, &marker)?;
     if !may_format && (unfinished.is_some() || !has_filesystem) {
         return Err(StepError::transient(

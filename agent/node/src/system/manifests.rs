@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::api::api_error;
 use super::{addons, files};
@@ -15,12 +14,12 @@ use host::error::StepError;
 use model::file_spec::FileSpec;
 use model::paths::RUN_FOLDER;
 use model::role::NodeSpec;
+use model::role::manifest::documents;
 use model::role::manifest::{Manifest, Mode};
-use model::text::yaml;
 
 const KUBECTL_TIMEOUT: Duration = Duration::from_secs(600);
 const MAX_ERROR_CHARS: usize = 600;
-const REMEDY: &str = "correct the manifest, and run `kindling apply --cluster`";
+const REMEDY: &str = "correct the manifest, and run `kindling apply`";
 /// Deleting these would delete data.
 const NEVER_DELETED: [&str; 4] = [
     "Namespace",
@@ -107,18 +106,19 @@ pub fn deletions(record: &Record, wanted: &[Manifest]) -> Result<Vec<String>, St
 
 /// Reads the objects of a manifest without the API server, which does not know the kinds of a new CRD yet.
 fn objects_in(manifest: &Manifest) -> BTreeSet<Object> {
-    let documents: Vec<Value> =
-        manifest.text().and_then(|text| yaml::read_all(&text).ok()).unwrap_or_default();
-    let items = documents
-        .iter()
-        .flat_map(|it| it["items"].as_array().map_or(std::slice::from_ref(it), Vec::as_slice));
-    let object = |it: &Value| {
-        let namespace = it["metadata"]["namespace"].as_str().filter(|it| !it.is_empty()).unwrap_or("default");
-        let (version, kind, name) =
-            (it["apiVersion"].as_str()?, it["kind"].as_str()?, it["metadata"]["name"].as_str()?);
-        parse_object(&format!("{version} {kind} {namespace} {name}"))
-    };
-    items.filter_map(object).collect()
+    let (text, mut found) = (manifest.text().unwrap_or_default(), BTreeSet::new());
+    for document in documents::parse(&text).map_while(Result::ok) {
+        found.extend(document.objects().iter().filter_map(|it| {
+            parse_object(&format!(
+                "{} {} {} {}",
+                it.api_version?,
+                it.kind?,
+                it.namespace().unwrap_or("default"),
+                it.name()?
+            ))
+        }));
+    }
+    found
 }
 
 pub struct Applier<'a> {

@@ -217,7 +217,7 @@ impl State {
         Some(format!(
             "kindling-watcher: the VIP is flapping: it moved to this node {acquired} times within {FLAP_WINDOW_SECS} s, and each move dropped all connections to \
              the API | remedy: assign dedicated CPUs to each node that can own the VIP. If the nodes must share CPUs, \
-             increase advert_ms under [vrrp] in cluster.toml, then run `kindling apply --cluster`"
+             increase advert_ms under [vrrp] in cluster.toml, then run `kindling apply`"
         ))
     }
 }

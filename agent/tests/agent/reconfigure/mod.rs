@@ -1,4 +1,4 @@
-//! `kindling apply --cluster` on the fake host. kubeadm's dry runs use the real kubeadm.
+//! `kindling apply` on the fake host. kubeadm's dry runs use the real kubeadm.
 
 mod encryption;
 mod faults;

@@ -25,6 +25,7 @@ const SAMPLES: &[(&str, &str, &str, Class, &str, &str)] = &[
     ("kube_proxy.strict_arp", "kube_proxy.strict_arp = true", "kube_proxy.strict_arp", Reload, ROLE_FILE, "strict_arp = true"),
     ("manifests[].content manifests[].name", "manifests = [{ name = 'marked', content = '{apiVersion: v1, kind: Namespace, metadata: {name: a}}' }]", "manifests.marked.sha256", Reload, ROLE_FILE, "marked"),
     ("manifests[].mode manifests[].source", "manifests = [{ source = '@/team.yaml', mode = 'sync' }]", "manifests.team.yaml.mode", Reload, ROLE_FILE, "mode = \"sync\""),
+    ("manifests[].namespace", "manifests = [{ name = 'a', namespace = 'marked', content = '{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}' }]", "manifests.a.sha256", Reload, ROLE_FILE, "name = \"a\""),
     ("metallb.addresses", "addons = ['flannel', 'metallb']\nmetallb.addresses = ['10.0.0.77']", "manifests.kindling-metallb.sha256", Reload, ROLE_FILE, "kindling-metallb"),
     ("metrics.etcd", "metrics.etcd = '0.0.0.0'", "etcd_args.listen-metrics-urls", Restart, ETCD_MANIFEST, "http://0.0.0.0:2381"),
     ("metrics.kube_proxy", "metrics.kube_proxy = '0.0.0.0'", "metrics.kube_proxy", Reload, ROLE_FILE, "kube_proxy_metrics = true"),

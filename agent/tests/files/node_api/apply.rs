@@ -1,4 +1,4 @@
-//! What `kindling apply --cluster` and `kindling reboot --cluster` report or refuse before a rollout starts.
+//! What `kindling apply` and `kindling reboot` report or refuse before a rollout starts.
 
 use serde_json::{Value, json};
 
@@ -70,7 +70,7 @@ fn dry_run_tells_no_difference_from_a_difference_and_from_an_unknown_state() {
 #[test]
 fn cluster_file_is_never_applied_to_the_workstation() {
     let Some(site) = Site::with_nodes(&[]) else { return };
-    site.expect("apply", 78, "kindling apply --cluster FILE");
-    site.expect("apply cluster.toml", 78, "kindling apply --cluster FILE");
+    site.expect("apply", 1, "10.0.0.10:6443 is not responding");
+    site.expect("apply cluster.toml", 78, "kindling apply --cluster cluster.toml");
     site.expect("apply --cluster --role-file seeds/node1/role.toml", 2, "only on a node");
 }

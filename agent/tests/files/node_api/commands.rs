@@ -106,3 +106,23 @@ fn support_archive_holds_no_secret() {
     assert!(text.contains("leaked ***") && text.contains("nodes/node1/status.json: "), "{text}");
     assert_eq!(secrets.iter().flat_map(|secret| forms(secret)).find(|form| text.contains(form)), None);
 }
+
+#[test]
+fn snapshot_commands_and_direct_reboots_use_the_node_api() {
+    let Some(site) = Site::with_nodes(&["master1", "master2", "node1"]) else { return };
+    site.expect("snapshot now", 0, "warning: master3: 10.0.0.103");
+    site.expect("snapshot now --node master2", 0, "");
+    site.expect("node take-snapshot master1", 0, "");
+    let taken = ["master1", "master2", "master2", "master1"].map(|node| format!("{node} take-snapshot"));
+    assert_eq!(site.take_performed(), taken);
+    site.expect("snapshot now --node master3", 1, "not responding");
+    site.script.lock().unwrap().snapshots =
+        vec![serde_json::json!({ "name": "first", "taken": "2026-01-31T12:00:00Z" })];
+    let list: Value = serde_json::from_str(&site.expect("snapshot list --json", 0, "")).unwrap();
+    assert!(list[0]["taken"] == "2026-01-31T12:00:00Z" && list[1]["snapshots"][0]["name"] == "first");
+    assert!(list[2]["node"] == "master3" && list[2]["error"]["reason"] == "unreachable");
+    site.expect("reboot --direct", 2, "no node is selected");
+    site.script.lock().unwrap().failing = "node1 reboot".into();
+    site.expect("reboot node1 --direct --no-drain --yes", 1, "staged failure");
+    assert_eq!(site.take_performed(), ["node1 reboot"]);
+}

@@ -24,7 +24,7 @@ use crate::project::cluster_file::{Cluster, Node};
 use crate::project::directory::Lock;
 use crate::project::directory::seen::Seen;
 use crate::project::secrets::{Expired, Secrets};
-use crate::project::seeds::hypervisor::{self, Target as Hypervisor};
+use crate::project::seeds::hypervisor::Target as Hypervisor;
 use crate::project::seeds::{self, existing};
 use model::config::Scope;
 use model::config::change::Class;
@@ -154,7 +154,7 @@ impl Flags {
                 return Err(CliError::new(
                     Exit::Failed,
                     "a control plane node has not received the new encryption key",
-                    "run `kindling apply --cluster` again",
+                    "run `kindling apply` again",
                 ));
             }
             let plan = plan_of(&launch, &diff, pass)?;
@@ -210,7 +210,7 @@ impl Flags {
             let state = if result.is_ok() { "done" } else { "stopped" };
             println!("{}", json!({ "version": 1, "state": state, "error": result.as_ref().err() }));
         }
-        Ok(result.map(|()| Exit::Done)?)
+        Ok(result.inspect_err(console::error).map_or(Exit::Failed, |()| Exit::Done))
     }
 
     /// Prints the differences, and asks for confirmation. Returns the exit code if the command ends here.
@@ -275,10 +275,7 @@ impl Flags {
                 token::create(cluster, &secrets, cluster.named(name)?, &api, OffsetDateTime::now_utc())?;
             secrets = secrets.with_token(created.token, created.expires);
         }
-        match self.target {
-            Some(target) => hypervisor::all(cluster, &secrets, &out, Some(name), target)?,
-            None => seeds::all(cluster, &secrets, &out, Some(name))?,
-        };
+        seeds::write(cluster, &secrets, &out, Some(name), self.target, false)?;
         self.launch.console().print(format!(
             "{name}: wrote its seed to {}; boot the node with that seed",
             out.join(name).display()

@@ -88,6 +88,8 @@ fn check(files: &[PathBuf], secrets: Option<&SecretsFile>, json: bool) -> Exit {
 
 /// Whether a file is read as a role file: by its keys or, if they are ambiguous, by its name.
 fn is_role_file(path: &Path) -> bool {
-    let known = std::fs::read_to_string(path).ok().and_then(|text| RoleFile::is_in(&text));
+    // A pipe can be read only once.
+    let text = path.is_file().then(|| host::input_file::read_text(path).ok()).flatten();
+    let known = text.and_then(|text| RoleFile::is_in(&text));
     known.unwrap_or_else(|| path.file_name().is_some_and(|name| name == "role.toml"))
 }

@@ -8,6 +8,7 @@ mod etcd;
 mod explain;
 pub mod flags;
 mod image;
+mod kubeconfig;
 mod man;
 mod new;
 mod node;
@@ -27,6 +28,7 @@ pub mod status;
 mod support;
 mod up;
 mod upgrade;
+mod version;
 
 use std::path::PathBuf;
 
@@ -49,7 +51,7 @@ pub enum Command {
         #[command(subcommand)]
         what: image::Command,
     },
-    /// Create a commented cluster.toml and its secrets.toml
+    /// Create a cluster.toml and its secrets.toml
     #[command(
         after_help = "Examples:\n  kindling new\n  kindling new prod --example stacked --age-recipients-file team.txt"
     )]
@@ -67,6 +69,14 @@ pub enum Command {
         after_help = "Examples:\n  kindling render --target vsphere\n  kindling render --node w4\n  kindling render --dry-run"
     )]
     Render(render::RenderOptions),
+    /// Print an admin kubeconfig with a new client certificate
+    #[command(
+        after_help = "Examples:\n  kindling kubeconfig --out prod.conf\n  kindling kubeconfig --server https://api.example.org:6443"
+    )]
+    Kubeconfig(kubeconfig::Options),
+    /// Print the version of this binary and, in a cluster directory, the image of each node
+    #[command(after_help = "Examples:\n  kindling version\n  kindling version --client --json")]
+    Version(version::Options),
     /// Report every error in a cluster file or role file
     #[command(after_help = "Examples:\n  kindling check\n  kindling check --secrets secrets.toml --json")]
     Check(check::CheckOptions),
@@ -83,11 +93,11 @@ pub enum Command {
     Down(up::DownFlags),
     /// Upgrade a running cluster to another image, node by node
     #[command(after_help = "Examples:\n  kindling upgrade build/image/ubuntu/update --dry-run\n  \
-                      kindling upgrade build/image/ubuntu/update --drain-timeout 30m\n  kindling upgrade status --json")]
+                      kindling upgrade build/image/ubuntu/update --drain-timeout 30m\n  kindling upgrade rollback")]
     Upgrade(Box<upgrade::Options>),
     /// Drain and reboot the nodes of a running cluster, with the health checks of an upgrade
     #[command(
-        after_help = "Examples:\n  kindling reboot --cluster --dry-run\n  kindling reboot --role worker --workers 3"
+        after_help = "Examples:\n  kindling reboot --dry-run\n  kindling reboot --role worker --workers 3\n  kindling reboot cp1 --direct --no-drain"
     )]
     Reboot(Box<reboot::Options>),
     /// Show, pause, resume, abort or list upgrades, configuration changes and rolling reboots
@@ -95,10 +105,10 @@ pub enum Command {
         after_help = "Examples:\n  kindling rollout status\n  kindling rollout resume --skip w3\n  kindling rollout history"
     )]
     Rollout(rollout::Options),
-    /// Inspect, restart, reboot or remove nodes through the node API
+    /// Inspect, repair, shut down or remove nodes through the node API
     #[command(
         after_help = "Examples:\n  kindling node status\n  kindling node logs cp1 --container etcd --follow\n  \
-        kindling node reboot --role worker\n  kindling node remove w3 --gone"
+        kindling node restart kubelet w1\n  kindling node remove w3 --gone"
     )]
     Node(node::Options),
     /// Inspect and maintain the etcd cluster
@@ -159,7 +169,7 @@ impl Command {
             Self::New(options) => options.reads_secrets(),
             Self::Check(options) => options.reads_secrets(),
             Self::Secrets { what } => !matches!(what, secrets::SecretsCommand::Recover(_)),
-            Self::Render(_) | Self::Operator { .. } | Self::Support(_) => true,
+            Self::Render(_) | Self::Kubeconfig(_) | Self::Operator { .. } | Self::Support(_) => true,
             _ => false,
         }
     }
@@ -176,6 +186,8 @@ impl Command {
             Self::New(options) => options.run(cx),
             Self::Secrets { what } => what.run(cx),
             Self::Render(options) => options.run(cx),
+            Self::Kubeconfig(options) => options.run(cx),
+            Self::Version(options) => options.run(cx),
             Self::Check(options) => Ok(options.run(cx)),
             Self::Up(options) => options.run(),
             Self::Power(options) => options.run(),

@@ -1,6 +1,6 @@
 //! Implements `kindling new`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::builder::PossibleValuesParser;
 use time::OffsetDateTime;
@@ -16,7 +16,7 @@ pub struct Options {
     /// The directory for the new files
     #[arg(default_value = ".")]
     directory: PathBuf,
-    /// Start from an example
+    /// Start from an example; `template` shows every key as a comment
     #[arg(long, value_parser = PossibleValuesParser::new(new::names()))]
     example: Option<String>,
     /// The released spelling of `kindling secrets renew`.
@@ -44,8 +44,17 @@ impl Options {
             return would("write", &paths.iter().map(PathBuf::as_path).collect::<Vec<_>>());
         }
         paths.iter().for_each(|path| println!("wrote {}", path.display()));
+        let cd = if self.directory == Path::new(".") {
+            String::new()
+        } else {
+            format!(" in {}", self.directory.display())
+        };
         println!(
-            "next: edit cluster.toml, then run `kindling render` in the same directory; keep the secrets safe and private"
+            "\ncreated a cluster with new keys and the hardened profile\nnext{cd}:\n  \
+             1. back up the secrets file, and keep it private\n  \
+             2. set the addresses in cluster.toml, and run `kindling check`\n  \
+             3. bake the node image as root with `kindling image build`\n  \
+             4. write the seeds with `kindling render`"
         );
         Ok(Exit::Done)
     }

@@ -1,15 +1,18 @@
-//! Implements `kindling reboot --cluster`.
+//! Implements `kindling reboot`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::de::IgnoredAny;
 use serde_json::json;
 
 use super::flags::Selector;
 use super::flags::rollout::{LaunchFlags, print_checks};
+use super::rolling::{Rollout, probe};
 use crate::client::node_api::old_agents;
 use crate::client::rollout::refusal::{Reason, Refusal};
 use crate::console;
+use crate::lifecycle::{Drain, MAX_DRAIN_TIMEOUT, Power};
 use crate::project::cluster_file::Node;
 use model::config::change::{Class, Outage};
 use model::error::{CliResult, Exit};
@@ -18,9 +21,12 @@ use model::role::types::RoleName;
 use model::text::output::DRY_RUN;
 use model::upgrade::{Target, Work};
 
+/// The time that a direct reboot gets in addition to `--health-timeout`.
+const BOOT_TIME: Duration = Duration::from_secs(300);
+
 #[derive(clap::Args)]
 #[group(id = "reboot-options")]
-#[command(mut_arg("all", |arg| arg.help("Select all nodes, which is the default")))]
+#[command(mut_arg("all", |arg| arg.help("Select all nodes, which is the default without --direct")))]
 pub struct Options {
     #[command(flatten)]
     selector: Selector,
@@ -29,12 +35,30 @@ pub struct Options {
     dry_run: bool,
     #[command(flatten)]
     flags: LaunchFlags,
+    /// Reboot the selected nodes from this workstation, one at a time; this works without the Kubernetes API
+    #[arg(long, conflicts_with_all = ["workers", "windows", "skip", "force_drain"])]
+    direct: bool,
+    /// With --direct: do not evict the pods first; needed while the Kubernetes API is down
+    #[arg(long, requires = "direct")]
+    no_drain: bool,
+    /// With --direct: continue even if etcd loses quorum or the Kubernetes API goes down, or during a rollout
+    #[arg(long, requires = "direct")]
+    force: bool,
 }
 
 impl Options {
     pub fn run(&self) -> CliResult {
         let flags = &self.flags;
         let fleet = &flags.credential.connect(&flags.access.file)?;
+        if self.direct {
+            let drain =
+                Drain { is_skipped: self.no_drain, timeout: flags.pace.drain_timeout.min(MAX_DRAIN_TIMEOUT) };
+            let power = Power { drain, force: self.force, timeout: flags.pace.health_timeout + BOOT_TIME };
+            let rollout = Rollout { fleet, json: flags.json, dry_run: self.dry_run, yes: flags.yes };
+            return Ok(
+                rollout.run(&probe(fleet, &self.selector)?, &|runner, node| power.reboot(runner, node))
+            );
+        }
         let selected = self.selector.select(&fleet.cluster)?;
         let launch = flags.connect(fleet)?;
         let live = |node: &Node| launch.nodes.iter().find(|it| it.name() == node.name.as_str());

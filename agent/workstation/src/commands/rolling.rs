@@ -40,29 +40,27 @@ pub struct Confirmed {
     yes: bool,
 }
 
+fn selected<'f>(fleet: &'f Fleet, selector: &Selector) -> Result<Vec<&'f Node>, CliError> {
+    if !selector.is_given() {
+        return Err(CliError::new(Exit::Usage, "no node is selected", "pass node names, --role or --all"));
+    }
+    let mut nodes = selector.select(&fleet.cluster)?;
+    nodes.sort_by_key(|node| ROLE_ORDER.iter().position(|role| *role == node.role));
+    Ok(nodes)
+}
+
+/// Returns the selected nodes in the order of the change, each with its error if it does not respond.
+pub fn probe<'f>(fleet: &'f Fleet, selector: &Selector) -> Result<Vec<PerNode<'f, ()>>, CliError> {
+    Ok(health::collect(fleet, &selected(fleet, selector)?)
+        .into_iter()
+        .map(|(node, status)| (node, status.map(drop)))
+        .collect())
+}
+
 impl Change {
-    fn nodes<'f>(&self, fleet: &'f Fleet) -> Result<Vec<&'f Node>, CliError> {
-        if !self.selector.is_given() {
-            return Err(CliError::new(
-                Exit::Usage,
-                "no node is selected",
-                "pass node names, --role or --all",
-            ));
-        }
-        let mut nodes = self.selector.select(&fleet.cluster)?;
-        nodes.sort_by_key(|node| ROLE_ORDER.iter().position(|role| *role == node.role));
-        Ok(nodes)
-    }
-
-    fn probed<'f>(&self, fleet: &'f Fleet) -> Result<Vec<PerNode<'f, ()>>, CliError> {
-        Ok(health::collect(fleet, &self.nodes(fleet)?)
-            .into_iter()
-            .map(|(node, status)| (node, status.map(drop)))
-            .collect())
-    }
-
     pub fn run(&self, fleet: &Fleet, json: bool, work: Work<'_>) -> CliResult {
-        Ok(Rollout { fleet, json, dry_run: self.dry_run, yes: true }.run(&self.probed(fleet)?, work))
+        Ok(Rollout { fleet, json, dry_run: self.dry_run, yes: true }
+            .run(&probe(fleet, &self.selector)?, work))
     }
 }
 
@@ -72,12 +70,13 @@ impl Confirmed {
     }
 
     pub fn run(&self, fleet: &Fleet, json: bool, work: Work<'_>) -> CliResult {
-        Ok(self.rollout(fleet, json).run(&self.change.probed(fleet)?, work))
+        Ok(self.rollout(fleet, json).run(&probe(fleet, &self.change.selector)?, work))
     }
 
     /// Like [`Self::run`], for a change that does not need the selected nodes to respond.
     pub fn run_without_nodes(&self, fleet: &Fleet, json: bool, work: Work<'_>) -> CliResult {
-        let nodes: Vec<_> = self.change.nodes(fleet)?.into_iter().map(|node| (node, Ok(()))).collect();
+        let nodes: Vec<_> =
+            selected(fleet, &self.change.selector)?.into_iter().map(|node| (node, Ok(()))).collect();
         Ok(self.rollout(fleet, json).run(&nodes, work))
     }
 }

@@ -24,7 +24,7 @@ pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> C
     let mut status = status.map_err(|error| {
         let has_reports = reports.iter().any(|(_, report)| report.is_ok());
         let (what, remedy) = (error.to_string(), remedy(&error, has_reports).to_owned());
-        if has_reports {
+        if has_reports || json {
             let failure = Finding {
                 reason: Reason::ApiUnavailable,
                 about: "API".into(),

@@ -130,7 +130,7 @@ impl Options {
         };
         archive.add(("version.txt".into(), Ok(format!("kindling {}\n", env!("CARGO_PKG_VERSION")))))?;
         // Parsing drops the comments, which may contain anything.
-        let cluster_file = std::fs::read_to_string(self.access.file.path())?
+        let cluster_file = host::input_file::read_text(self.access.file.path())?
             .parse::<toml::Table>()
             .map_err(io::Error::other)?;
         archive.add(("cluster.toml".into(), Ok(cluster_file.to_string())))?;

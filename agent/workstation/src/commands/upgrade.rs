@@ -1,24 +1,20 @@
 //! Implements `kindling upgrade`.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
-
 use serde_json::json;
 use time::OffsetDateTime;
 
 use super::flags::rollout::{OverrideFlags, Pace};
-use super::flags::{ClusterAccess, CredentialFlag};
 use super::prompt::confirm_rollout;
+use super::rollout::{Common, Control, DryRun, SourceFlags};
 use crate::client::kubernetes::refused;
 use crate::client::ledger;
 use crate::client::rollout::overrides::Overrides;
 use crate::client::rollout::session::Session;
 use crate::client::rollout::store::Base;
-use crate::client::rollout::{RolloutOptions, missing_tools, unhealthy, watch};
-use crate::console::{self, Console};
+use crate::client::rollout::{RolloutOptions, unhealthy, watch};
+use crate::console::{self};
 use crate::project::cluster_file::Cluster;
 use crate::upgrade::compatibility::KUBELET_CONFIG;
-use crate::upgrade::delivery::Delivery;
 use crate::upgrade::describe::describe;
 use crate::upgrade::plan::{ClusterState, from, recipients, upgrade_spec};
 use crate::upgrade::prechecks::refusals;
@@ -39,6 +35,7 @@ use model::upgrade::{Command, UpgradeSpec};
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
+#[command(mut_subcommands(|it| { let is_alias = it.get_name() != "rollback"; it.hide(is_alias) }))]
 #[group(id = "upgrade-options")]
 pub struct Options {
     #[command(subcommand)]
@@ -66,59 +63,14 @@ pub struct Options {
     overrides: OverrideFlags,
     #[command(flatten)]
     source_flags: SourceFlags,
-    /// Print the plan and each status update as JSON, one object per line; all other text goes to standard error
-    #[arg(long, global = true)]
-    json: bool,
     #[command(flatten)]
-    access: ClusterAccess,
-    #[command(flatten)]
-    credential: CredentialFlag,
-}
-
-#[derive(Debug, clap::Args)]
-struct SourceFlags {
-    /// The address and port on which to serve a local `update` directory to the nodes [default: a random port]
-    #[arg(long, value_name = "ADDRESS:PORT", requires = "source")]
-    listen: Option<SocketAddr>,
-    /// A recent file from `kindling snapshot fetch`, to rely on if a control plane node's image cannot take snapshots
-    #[arg(long, value_name = "FILE", requires = "source")]
-    snapshot: Option<PathBuf>,
-}
-
-impl SourceFlags {
-    fn has_snapshot(&self) -> Result<bool, StepError> {
-        self.snapshot.as_deref().map(missing_tools::check_snapshot).transpose().map(|it| it.is_some())
-    }
-}
-
-#[derive(Debug, clap::Args)]
-pub(super) struct DryRun {
-    /// Print what would be done; change nothing
-    #[arg(long)]
-    pub dry_run: bool,
+    common: Common,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Subcommand {
-    /// Show the upgrade status of each node
-    Status,
-    /// Print each node's status changes until the upgrade finishes or stops
-    Watch,
-    /// Pause the upgrade; nodes finish their current tasks
-    Pause(DryRun),
-    /// Resume a paused or stopped upgrade
-    Resume {
-        /// The directory or URL of the upgrade's image; needed if the image is no longer at its original location
-        source: Option<String>,
-        #[command(flatten)]
-        source_flags: SourceFlags,
-        #[command(flatten)]
-        overrides: OverrideFlags,
-        #[command(flatten)]
-        mode: DryRun,
-    },
-    /// Cancel the upgrade; upgraded nodes are not rolled back
-    Abort(DryRun),
+    #[command(flatten)]
+    Control(Control),
     /// Roll all nodes back to the previous image, if that is still possible
     Rollback {
         /// Do not prompt for confirmation
@@ -133,36 +85,13 @@ enum Subcommand {
 
 impl Options {
     pub fn run(&self) -> CliResult {
-        let Some(subcommand) = &self.subcommand else { return self.start() };
-        let (session, _) = &self.access.session(self.json)?;
-        Ok(match subcommand {
-            Subcommand::Watch => session.watch_to_the_end(None),
-            Subcommand::Status => session.status(),
-            Subcommand::Pause(mode) => session.pause(mode.dry_run),
-            Subcommand::Abort(mode) => session.abort(mode.dry_run),
-            Subcommand::Rollback { yes, overrides, mode } => {
-                roll_back(session, &overrides.get(), *yes, mode.dry_run)
+        match &self.subcommand {
+            None => self.start(),
+            Some(Subcommand::Control(control)) => control.run(&self.common),
+            Some(Subcommand::Rollback { yes, overrides, mode }) => {
+                let (session, _) = &self.common.access.session(self.common.json)?;
+                Ok(roll_back(session, &overrides.get(), *yes, mode.dry_run)?)
             }
-            Subcommand::Resume { source, source_flags, overrides, mode } => {
-                let (overrides, has_snapshot) = (&overrides.get(), source_flags.has_snapshot()?);
-                let delivery = self.delivery(source_flags, overrides);
-                resume::resume(
-                    session,
-                    source.as_deref().zip(Some(&delivery)),
-                    overrides,
-                    has_snapshot,
-                    mode.dry_run,
-                )
-            }
-        }?)
-    }
-
-    fn delivery(&self, source_flags: &SourceFlags, overrides: &Overrides) -> Delivery {
-        Delivery {
-            fleet: self.credential.connect(&self.access.file).map_err(|error| error.cause()),
-            skip: overrides.skip.clone(),
-            console: Console { json: self.json },
-            listen: source_flags.listen,
         }
     }
 
@@ -174,7 +103,7 @@ impl Options {
                 "run `kindling upgrade SOURCE`, where SOURCE is the path or URL of the new image's `update` directory. For details, run `kindling upgrade --help`",
             ));
         };
-        let (session, cluster) = &self.access.session(self.json)?;
+        let (session, cluster) = &self.common.access.session(self.common.json)?;
         session.key.check()?;
         Ok(self.begin(session, source, cluster.as_ref())?)
     }
@@ -203,7 +132,7 @@ impl Options {
             return Ok(Exit::Config);
         }
         let (delivery, recipients) =
-            (self.delivery(&self.source_flags, overrides), recipients(&before, &image));
+            (self.source_flags.delivery(&self.common, overrides), recipients(&before, &image));
         delivery.check(&image, &recipients)?;
         if self.dry_run {
             session.console.print(DRY_RUN);
@@ -244,12 +173,12 @@ impl Options {
         if before.cluster.is_none() && !self.nodes_only {
             warnings.push(Reason::NoClusterFile.because(format!(
                 "{} does not exist, so load balancers and external etcd nodes will not be upgraded. To upgrade them, pass the cluster file with --cluster. To skip them without this warning, pass --nodes-only",
-                self.access.file.path().display()
+                self.common.access.file.path().display()
             )));
         }
         let messages: Vec<&str> = warnings.iter().map(|warning| warning.message.as_str()).collect();
         messages.iter().for_each(console::warn);
-        if self.json {
+        if self.common.json {
             let state = if refusals.is_empty() { "ready" } else { "refused" };
             let plan = json!({ "version": 1, "state": state, "image": image.version, "from": from(before),
                 "to": image.kubernetes, "plan": plan.to_string(), "steps": plan.steps, "estimated_minutes": plan.minutes,

@@ -63,7 +63,7 @@ pub struct NodeResult {
     pub log_end: Vec<String>,
 }
 
-/// Writes the lines under both released keys, `last_words` (faf0e18) and `log_end` (121c2fb), unless there are none.
+/// Writes the lines under both released keys, `last_words` (0.1.0) and `log_end` (0.2.0), unless there are none.
 fn serialize_log_end<S: serde::Serializer>(lines: &[String], serializer: S) -> Result<S::Ok, S::Error> {
     let keys = ["log_end", "last_words"].into_iter().filter(|_| !lines.is_empty());
     serializer.collect_map(keys.map(|key| (key, lines)))

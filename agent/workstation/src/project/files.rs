@@ -39,7 +39,7 @@ impl Diagnostic for FileError {
     }
 }
 
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> FileError {
+pub(super) fn failed(path: &Path) -> impl FnOnce(io::Error) -> FileError {
     let path = path.to_path_buf();
     move |source| FileError::Io { path, source }
 }
@@ -59,6 +59,9 @@ pub fn read(path: &Path, missing: &str) -> Result<Source, Report> {
         Err(error) if error.kind() == ErrorKind::NotFound => Err(problem(path, "file not found", missing)),
         Err(error) if error.kind() == ErrorKind::InvalidData => {
             Err(problem(path, error.to_string(), "check that this is the right file, and save it as UTF-8"))
+        }
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => {
+            Err(problem(path, format!("cannot read the file: {error}"), "check that this is the right file"))
         }
         Err(error) => {
             Err(problem(path, format!("cannot read the file: {error}"), "check the path and its permissions"))
@@ -89,7 +92,7 @@ pub fn create_private_directory(path: &Path) -> Result<(), FileError> {
 }
 
 /// Rejects a directory for secrets if other users could replace a file in it.
-fn check_directory(path: &Path) -> Result<(), FileError> {
+pub(super) fn check_directory(path: &Path) -> Result<(), FileError> {
     let directory = atomic::directory_of(path);
     let refuse = |path: &Path, reason| Err(FileError::Open { path: path.to_path_buf(), reason });
     if directory.symlink_metadata().map_err(failed(directory))?.is_symlink() {

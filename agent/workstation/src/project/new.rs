@@ -45,14 +45,15 @@ impl Diagnostic for NewError {
     }
 }
 
-/// The cluster files that `kindling new --example` offers; the first is the default.
-pub const EXAMPLES: [(&str, &str); 6] = [
+/// The cluster files that `kindling new --example` offers.
+pub const EXAMPLES: [(&str, &str); 7] = [
     ("template", include_str!("cluster_file/template.toml")),
     ("lecture", include_str!("../../../../examples/lecture.toml")),
     ("stacked", include_str!("../../../../examples/stacked.toml")),
     ("single", include_str!("../../../../examples/single.toml")),
     ("demo", include_str!("../../../../examples/demo.toml")),
     ("external-etcd", include_str!("../../../../examples/external-etcd.toml")),
+    ("default", include_str!("cluster_file/default.toml")),
 ];
 
 pub fn names() -> impl Iterator<Item = &'static str> {
@@ -77,7 +78,7 @@ pub fn create_for(
     now: OffsetDateTime,
     dry_run: bool,
 ) -> Result<Vec<PathBuf>, NewError> {
-    let name = example.unwrap_or(EXAMPLES[0].0);
+    let name = example.unwrap_or("default");
     let (_, text) = EXAMPLES
         .iter()
         .find(|(known, _)| *known == name)

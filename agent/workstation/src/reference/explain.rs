@@ -41,7 +41,13 @@ pub fn find<'k>(all: &'k [Key], name: &str) -> Result<Vec<&'k Key>, UnknownKey> 
         return Ok(vec![key]);
     }
     let known = all.iter().map(|key| key.key.as_str()).chain(all.iter().map(Key::name));
-    let remedy = format!("{}run `kindling explain` to list all keys", suggest::hint(name, known));
+    let partial =
+        all.iter().filter(|key| name.len() > 2 && key.name().contains(name)).map(|key| key.key.clone());
+    let hint = match Vec::from_iter(partial) {
+        partial if partial.is_empty() => suggest::hint(name, known),
+        partial => format!("these keys contain `{name}`: {}; ", model::text::output::short_list(&partial)),
+    };
+    let remedy = format!("{hint}run `kindling explain` to list all keys");
     Err(UnknownKey { name: name.to_owned(), remedy })
 }
 

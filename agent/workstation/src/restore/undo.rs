@@ -41,7 +41,7 @@ pub fn plan<'n>(runner: &Runner<'_>, health: &[Health<'n>]) -> Result<Undo<'n>, 
         CliError::new(
             Exit::Failed,
             "cannot undo: no reachable etcd member has data from before a restore",
-            "power on the missing members, or restore a snapshot from `kindling node snapshots`",
+            "power on the missing members, or restore a snapshot from `kindling snapshot list`",
         )
     })
 }

@@ -32,7 +32,7 @@ pub fn failed(error: impl Diagnostic) -> CliError {
 }
 
 /// The nodes that run an etcd member, or only the specified node.
-fn members<'c>(cluster: &'c Cluster, only: Option<&str>) -> Result<Vec<&'c Node>, CliError> {
+pub fn members<'c>(cluster: &'c Cluster, only: Option<&str>) -> Result<Vec<&'c Node>, CliError> {
     let role = cluster.etcd_role();
     let Some(name) = only else { return Ok(cluster.with_role(role).collect()) };
     let node = cluster.named(name).map_err(failed)?;
@@ -66,7 +66,7 @@ pub fn find(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<
         }
     }
     let here = format!(
-        "run this command from a host that can reach port {} on the etcd members; if etcd has lost quorum, use a snapshot stored on one of the nodes, which `kindling node snapshots` lists",
+        "run this command from a host that can reach port {} on the etcd members; if etcd has lost quorum, use a snapshot stored on one of the nodes, which `kindling snapshot list` lists",
         ports::ETCD_CLIENT
     );
     let Reason { text, remedy } = Reason::all(&silent);

@@ -65,7 +65,7 @@ pub fn serving_certificates(kube: &Kube, live: &[Node]) -> Vec<Finding> {
         reason: Reason::ServingCertificatePending,
         about: node.name().into(),
         what: "the kubelet's request for a serving certificate has not been approved; `kubectl logs` and `kubectl exec` depend on it".into(),
-        remedy: "list the node with its address in the cluster file, and run `kindling apply --cluster`".into(),
+        remedy: "list the node with its address in the cluster file, and run `kindling apply`".into(),
     }
     };
     live.iter().filter(is_pending).map(finding).collect()
@@ -99,6 +99,6 @@ pub fn newest_snapshot(fleet: &Fleet, reports: &[Health<'_>]) -> Option<Finding>
             "the newest snapshot, {}:{}, cannot be restored: {why}",
             node.name, snapshot.name
         )),
-        remedy: format!("take a new snapshot with `kindling node take-snapshot {}`", node.name),
+        remedy: format!("take a new snapshot with `kindling snapshot now --node {}`", node.name),
     })
 }

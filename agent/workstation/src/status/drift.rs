@@ -1,4 +1,4 @@
-//! Adds the differences from the cluster file to `kindling status --cluster`.
+//! Adds the differences from the cluster file to `kindling status`.
 //!
 //! Drift is not a finding: a cluster is healthy while an edit to its file waits to be applied.
 

@@ -1,4 +1,4 @@
-//! Defines a problem that `kindling status --cluster` reports.
+//! Defines a problem that `kindling status` reports.
 
 use serde::Serialize;
 

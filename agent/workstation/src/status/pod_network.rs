@@ -8,6 +8,7 @@ use super::evaluate::{Evaluator, is_dns};
 use super::finding::Reason;
 use host::api::objects::Pod;
 use host::api::paths::{self, KUBE_SYSTEM};
+use host::api::read::Reader;
 use host::kube::{Kube, KubeError};
 
 /// The port of CoreDNS's `ready` plugin, as kubeadm configures it.
@@ -28,7 +29,15 @@ pub(super) fn reached(kube: &Kube, pods: &[Pod]) -> Vec<Probe> {
         };
         Some(Probe { name: pod.node()?.to_owned(), error })
     };
-    pods.iter().filter(|pod| is_dns(pod) && pod.is_ready()).filter_map(ask).collect()
+    // A terminating pod stays Ready for a while, but CoreDNS has already closed the port.
+    let is_serving = |pod: &Pod| is_dns(pod) && pod.is_ready() && pod.metadata.deletion_timestamp.is_none();
+    // The deletion may also start during the probe.
+    let still_serves = |pod: &Pod| {
+        kube.find_object::<Pod>(Some(KUBE_SYSTEM), pod.name())
+            .map_or(true, |it| it.as_ref().is_some_and(is_serving))
+    };
+    let probe = |pod: &Pod| ask(pod).filter(|probe| probe.error.is_none() || still_serves(pod));
+    pods.iter().filter(|pod| is_serving(pod)).filter_map(probe).collect()
 }
 
 impl Evaluator<'_> {
@@ -39,7 +48,7 @@ impl Evaluator<'_> {
                     Reason::PodNetworkUnreachable,
                     "pod network",
                     format!("the API server cannot reach the pods on {name}: {error}"),
-                    "allow the VXLAN UDP port (8472, unless changed in [flannel]) between all nodes. If some or all TCP packets are still lost, the hypervisor may be dropping VXLAN traffic: set a different `vxlan_port` or `backend`, then run `kindling apply --cluster --dry-run` for the steps",
+                    "allow the VXLAN UDP port (8472, unless changed in [flannel]) between all nodes. If some or all TCP packets are still lost, the hypervisor may be dropping VXLAN traffic: set a different `vxlan_port` or `backend`, then run `kindling apply --dry-run` for the steps",
                 );
             }
         }

@@ -10,7 +10,7 @@ impl Evaluator<'_> {
         // External etcd members have no Node objects.
         if self.is_external() {
             self.notes.push(
-                "external etcd snapshots were not checked; run `kindling node snapshots` to list them".into(),
+                "external etcd snapshots were not checked; run `kindling snapshot list` to list them".into(),
             );
             return;
         }

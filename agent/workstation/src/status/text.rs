@@ -54,7 +54,7 @@ impl fmt::Display for ClusterStatus {
         }
         if let Some(diff) = &self.drift {
             if diff.differs() {
-                writeln!(f, "\ndrift from the cluster file, which `kindling apply --cluster` corrects:")?;
+                writeln!(f, "\ndrift from the cluster file, which `kindling apply` corrects:")?;
             }
             write!(f, "{diff}")?;
         }

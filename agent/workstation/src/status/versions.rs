@@ -56,7 +56,7 @@ impl Evaluator<'_> {
         let config = self.observed.kubeadm.as_ref().and_then(ClusterConfiguration::of);
         let noted = config.and_then(|config| minor(&config.kubernetes_version?));
         if let Some(noted) = noted.filter(|noted| *noted != api) {
-            self.find(Reason::KubeadmConfigVersionMismatch, "kubeadm-config", format!("specifies Kubernetes 1.{noted}, but the API server runs {server}"), "finish the interrupted upgrade with `kindling upgrade resume` or, if no upgrade is in progress, correct `kubernetesVersion` with `kubectl -n kube-system edit configmap kubeadm-config`; until then, a joining control plane node would use the version in kubeadm-config");
+            self.find(Reason::KubeadmConfigVersionMismatch, "kubeadm-config", format!("specifies Kubernetes 1.{noted}, but the API server runs {server}"), "finish the interrupted upgrade with `kindling rollout resume` or, if no upgrade is in progress, correct `kubernetesVersion` with `kubectl -n kube-system edit configmap kubeadm-config`; until then, a joining control plane node would use the version in kubeadm-config");
         }
         if self.observed.kubeadm.is_none() {
             self.find(Reason::KubeadmConfigMissing, "kubeadm-config", "the ConfigMap is missing: no node can join", format!("run `kindling plan --node NAME` for a control plane node. From the {KUBEADM_FILE} that it prints, save the ClusterConfiguration document as FILE. Then run `kubectl -n kube-system create configmap kubeadm-config --from-file=ClusterConfiguration=FILE`"));

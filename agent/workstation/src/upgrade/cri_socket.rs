@@ -1,6 +1,6 @@
 //! Adds kubeadm's CRI socket annotation to Nodes that lack it, because `kubeadm upgrade` fails without the annotation.
 //!
-//! Kindling release 121c2fb left the annotation unset on some control plane nodes. A fix in the node agent would come
+//! Kindling release 0.2.0 left the annotation unset on some control plane nodes. A fix in the node agent would come
 //! too late, because a node still runs the previous release's agent when `kubeadm upgrade` starts. The `kindling
 //! upgrade` command therefore adds the annotation from the workstation, before the upgrade starts.
 

@@ -83,7 +83,7 @@ pub fn recipients(before: &ClusterState<'_>, image: &Image) -> Vec<String> {
     outdated.map(|node| node.name().to_owned()).chain(machines(before).into_keys()).collect()
 }
 
-/// Returns the names of the control plane nodes that run the agent of release 121c2fb or an earlier agent.
+/// Returns the names of the control plane nodes that run the agent of release 0.2.0 or an earlier agent.
 pub fn released_control_planes(before: &ClusterState<'_>) -> Vec<String> {
     let nodes = before.nodes.iter().filter(|node| node.is_control_plane() && !signs_orders(node));
     nodes.map(|node| node.name().to_owned()).collect()

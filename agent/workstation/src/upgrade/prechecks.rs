@@ -27,13 +27,13 @@ pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
         found.push(Refusal::new(
             Reason::NodeNotReady,
             format!("{} is not Ready", node.name()),
-            "run `kindling status --cluster` to find out why the node is not Ready. If the node is a worker, you can exclude it from the upgrade with --skip NODE. If the node is permanently gone, delete it with `kubectl delete node`",
+            "run `kindling status` to find out why the node is not Ready. If the node is a worker, you can exclude it from the upgrade with --skip NODE. If the node is permanently gone, delete it with `kubectl delete node`",
         ));
     }
     match from(before).zip(newest(before)) {
         None => found.push(Refusal::new(Reason::UnknownVersion,
             "the kubeadm-config ConfigMap does not specify a Kubernetes version",
-            "run `kindling status --cluster`, which prints instructions to recreate the ConfigMap",
+            "run `kindling status`, which prints instructions to recreate the ConfigMap",
         )),
         Some((_, newest)) if image.kubernetes < newest => found.push(Refusal::new(Reason::Downgrade,
             format!(

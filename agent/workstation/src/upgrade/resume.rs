@@ -46,7 +46,7 @@ pub fn resume(
             plan.source.url = delivery.offer(&image, &nodes, &recipients)?;
         }
     } else if let Some(name) = recipients.first() {
-        let remedy = "pass the image directory or URL again: `kindling upgrade resume SOURCE`";
+        let remedy = "pass the image directory or URL again: `kindling rollout resume SOURCE`";
         if plan.source.url.starts_with(FILE_SCHEME) {
             return Err(StepError::permanent(format!("{name} needs another upload of the image"), remedy));
         }

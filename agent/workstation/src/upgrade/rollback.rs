@@ -32,7 +32,7 @@ pub fn plan_rollback(
     if let Some(why) = rollback_blocker(upgrade_state, members) {
         return Err(StepError::permanent(
             why,
-            "if you need the previous version, restore a pre-upgrade etcd snapshot with `kindling restore`. Otherwise, continue the upgrade with `kindling upgrade resume`",
+            "if you need the previous version, restore a pre-upgrade etcd snapshot with `kindling restore`. Otherwise, continue the upgrade with `kindling rollout resume`",
         ));
     }
     let Some(image) = plan.before.clone() else {

@@ -8,7 +8,7 @@ use super::Images;
 use crate::text::input::Section;
 
 /// Settings for flannel, the pod network (CNI) add-on in the image. They are applied at cluster bootstrap.
-/// `kindling apply --cluster` refuses a later change, and prints the manual steps.
+/// `kindling apply` refuses a later change, and prints the manual steps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(deny_unknown_fields, default, extend(

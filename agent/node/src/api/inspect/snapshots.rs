@@ -34,7 +34,7 @@ pub fn find(host: &dyn Host, spec: Option<&NodeSpec>, name: &str) -> Result<Path
     found.map(|(_, snapshot)| snapshot.directory).ok_or_else(|| {
         StepError::permanent(
             format!("this node has no snapshot {name}"),
-            "choose a snapshot from `kindling node snapshots`",
+            "choose a snapshot from `kindling snapshot list`",
         )
     })
 }

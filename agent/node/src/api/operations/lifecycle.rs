@@ -42,7 +42,7 @@ impl Run<'_> {
         }) {
             return Err(StepError::permanent(
                 "an upgrade or another rollout is in progress",
-                "run `kindling upgrade pause` first, or add --force",
+                "run `kindling rollout pause` first, or add --force",
             ));
         }
         Ok(())

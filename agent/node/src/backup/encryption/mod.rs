@@ -145,7 +145,7 @@ fn missing_keys(config: Option<&Path>, missing: &str) -> StepError {
         ),
         match config {
             None => {
-                "set encrypt_secrets = true in [security], run `kindling apply --cluster --direct NODE` for each control plane node, and repeat the command"
+                "set encrypt_secrets = true in [security], run `kindling apply --direct NODE` for each control plane node, and repeat the command"
             }
             Some(path) if is_managed(path) => {
                 "pass a secrets file that has these keys with --secrets, or choose another snapshot"
@@ -196,7 +196,7 @@ pub fn reencrypt(
         // The reconciliation rewrites the Secrets.
         if is_rewrite_pending(&retry_api(host, || setup_record::read(client).map_err(api_error))?) {
             report(
-                "warning: the Secrets have not been encrypted with the current key yet. The API servers keep the snapshot's keys until the next `kindling apply --cluster`",
+                "warning: the Secrets have not been encrypted with the current key yet. The API servers keep the snapshot's keys until the next `kindling apply`",
             );
             return files::remove(host, ENCRYPTION_BEFORE);
         }

@@ -1,6 +1,6 @@
 //! Writes the files that the flags of the control plane components refer to.
 //!
-//! After the join, the step only restores missing files. A change must go through `kindling apply --cluster`, which can
+//! After the join, the step only restores missing files. A change must go through `kindling apply`, which can
 //! revert it and coordinates the encryption keys.
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};

@@ -45,7 +45,7 @@ impl Reconcile for ControllerResult {
             return retry_api(cx, "", || check_kubelet_certificate(host)).map(|()| None);
         };
         let client = own_api_first(cx)?;
-        retry_api(cx, "correct the manifest, and run `kindling apply --cluster --direct NODE`", || {
+        retry_api(cx, "correct the manifest, and run `kindling apply --direct NODE`", || {
             let mut record = setup_record::read(&client)?;
             let Some(name) = names.iter().find(|name| !record.contains_key(&format!("{MANIFEST}{name}")))
             else {

@@ -148,7 +148,7 @@ impl Reconcile for VipFree {
         let why = format!(
             "one of the VRRP peers ({}) owns VIP {} but sends no VRRP advertisements to this node, so this node \
              cannot take over the VIP. The owner's seed was rendered before this node was added to cluster.toml. \
-             Run `kindling apply --cluster`, then `kindling node restart kindling NODE` for this node\n",
+             Run `kindling apply`, then `kindling node restart kindling NODE` for this node\n",
             self.peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
             self.vip
         );

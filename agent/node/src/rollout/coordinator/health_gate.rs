@@ -48,7 +48,7 @@ impl HealthGate<'_> {
         if let Some(member) = members.iter().find(has_failed_later) {
             let name = &member.name;
             let what = if plan.work.is_upgrade() { "runs the new image" } else { "has finished its task" };
-            return Err(format!("{name} {what} and is not Ready; to continue without this worker, run `{} resume --skip {name}`", plan.work.command()).into());
+            return Err(format!("{name} {what} and is not Ready; to continue without this worker, run `kindling rollout resume --skip {name}`").into());
         }
         // Check the API server on each control plane Node. If an etcd member has no Node, the etcd check below detects
         // it.

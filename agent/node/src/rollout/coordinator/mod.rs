@@ -140,7 +140,7 @@ impl Coordinator<'_> {
 
     fn verify_plan(&self, upgrade_state: &UpgradeState) -> Result<(), Invalid> {
         let plan = &upgrade_state.upgrade_spec.plan;
-        // Release 121c2fb writes unsigned plans. An upgrade that it started must be able to finish after this node has
+        // Release 0.2.0 writes unsigned plans. An upgrade that it started must be able to finish after this node has
         // reached the new image. The coordinator signs no assignment for such a plan, so only old agents follow it.
         let is_released = plan.version == 1
             && !plan.is_rollback

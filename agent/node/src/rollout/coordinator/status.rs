@@ -13,7 +13,7 @@ use super::probe;
 /// How long failing health checks or failing API requests may block an upgrade. After this time, the upgrade stops.
 pub const MAX_BLOCKED_MINUTES: u64 = 30;
 
-/// Writes the status that `kindling upgrade status` shows.
+/// Writes the status that `kindling rollout status` shows.
 pub struct StatusWriter<'a> {
     pub client: &'a AdminClient<'a>,
     /// The upgrade state that the coordinator read at the start of the current poll.

@@ -53,7 +53,7 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
                 "etcd {version} must be upgraded to {wanted} before its next minor version, but the update does not contain etcd_{wanted} (the required etcd binary)"
             ),
             format!(
-                "run `kindling upgrade abort`, then run `kindling image build --update` to bake the image update again. Bake it on a host that can pull the container image etcd:{wanted}-0"
+                "run `kindling rollout abort`, then run `kindling image build --update` to bake the image update again. Bake it on a host that can pull the container image etcd:{wanted}-0"
             ),
         ));
     }

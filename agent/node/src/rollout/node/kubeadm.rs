@@ -67,7 +67,7 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
             }
             Err(error) => Attempt::Never(error),
         };
-        let remedy = "run `kindling status --cluster` and fix the problems that it reports. Also check that the cluster can run a new pod, because kubeadm's preflight checks start one";
+        let remedy = "run `kindling status` and fix the problems that it reports. Also check that the cluster can run a new pod, because kubeadm's preflight checks start one";
         wait(host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, remedy)
     };
     match spec.control_plane() {

@@ -56,7 +56,7 @@ use model::role::{NodeSpec, Role};
 use model::upgrade::{Assignment, Done, NodeStatus, Phase, Plan, REPORT, Report, Task, UpgradeSpec, Work};
 
 /// The remedy for an upgrade plan that fails verification.
-pub const UNVERIFIED_PLAN_REMEDY: &str = "if the admin certificate has expired, run `kindling secrets renew`, `kindling render` and `kindling upgrade resume`. Otherwise, run `kindling upgrade abort`, then start the upgrade again with the current `kindling`";
+pub const UNVERIFIED_PLAN_REMEDY: &str = "if the admin certificate has expired, run `kindling secrets renew`, `kindling render` and `kindling rollout resume`. Otherwise, run `kindling rollout abort`, then start the upgrade again with the current `kindling`";
 
 pub struct NodeUpgrader<'a> {
     pub host: &'a dyn Host,
@@ -214,7 +214,7 @@ impl NodeUpgrader<'_> {
             Err(invalid @ (Invalid::Outdated | Invalid::Expired)) if assignment.attempt == *attempt => {
                 Err(StepError::permanent(
                     format!("the task assignment {invalid}"),
-                    "check that the nodes' clocks are synchronized, then run `kindling upgrade resume`",
+                    "check that the nodes' clocks are synchronized, then run `kindling rollout resume`",
                 ))
             }
             Err(invalid) => {
@@ -380,7 +380,7 @@ impl NodeUpgrader<'_> {
                     Attempt::Ready,
                 )
             },
-            "wait for the command that holds the node lock to finish, then run `kindling upgrade resume`. To identify that command, run `kindling node services NODE`",
+            "wait for the command that holds the node lock to finish, then run `kindling rollout resume`. To identify that command, run `kindling node services NODE`",
         )?;
         work()
     }

@@ -58,7 +58,7 @@ impl NodeUpgrader<'_> {
             (Phase::Failed, _) => {
                 return Err(StepError::permanent(
                     format!("{}; the node has its previous configuration", trial.message),
-                    "if the cluster file is wrong, correct it and run `kindling apply --cluster`",
+                    "if the cluster file is wrong, correct it and run `kindling apply`",
                 ));
             }
             (Phase::Healthy, Task::Confirm) => decide(Verdict::Confirmed),

@@ -111,7 +111,7 @@ fn wait_until_etcd_can_restart(
     let attempt =
         || Attempt::from(etcd.check_can_stop(spec.address(), &hosts).map_err(|error| error.to_string()));
     let remedy =
-        "power on, repair or replace the node of the failed etcd member, then run `kindling upgrade resume`";
+        "power on, repair or replace the node of the failed etcd member, then run `kindling rollout resume`";
     wait(host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, remedy)
 }
 

@@ -126,7 +126,7 @@ fn fetch_file(host: &dyn Host, source: &Source, name: &str, digest: &str) -> Res
     {
         return Err(StepError::permanent(
             "the image has not been uploaded to this node",
-            "run `kindling upgrade resume SOURCE`, which uploads it",
+            "run `kindling rollout resume SOURCE`, which uploads it",
         ));
     }
     let max_bytes = Space::of_var(host)?.spare(EVICTION_FREE_PERCENT);

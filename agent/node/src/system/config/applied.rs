@@ -1,4 +1,4 @@
-//! Keeps a seed from undoing the settings that `kindling apply --cluster` has made.
+//! Keeps a seed from undoing the settings that `kindling apply` has made.
 
 use serde::{Deserialize, Serialize};
 

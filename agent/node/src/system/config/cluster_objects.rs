@@ -39,7 +39,7 @@ const MANAGED_LISTS: [&str; 9] = [
     "etcd.local.extraArgs",
     "etcd.external.endpoints",
 ];
-const FLANNEL_NOTE: &str = "a rollout would split the pod network. During planned downtime, set `Backend` with `kubectl -n kube-flannel edit configmap kube-flannel-cfg`, then run `kubectl -n kube-flannel delete pods --all` and `kindling reboot --cluster`";
+const FLANNEL_NOTE: &str = "a rollout would split the pod network. During planned downtime, set `Backend` with `kubectl -n kube-flannel edit configmap kube-flannel-cfg`, then run `kubectl -n kube-flannel delete pods --all` and `kindling reboot`";
 
 pub struct ClusterObjects<'a> {
     pub client: &'a AdminClient<'a>,

@@ -1,4 +1,4 @@
-//! Stores the state of `kindling apply --cluster` on this node, and reads the node's current settings.
+//! Stores the state of `kindling apply` on this node, and reads the node's current settings.
 
 pub mod applied;
 pub mod cluster_objects;

@@ -12,7 +12,7 @@ use model::paths::{CONFIG_STAGED, CONFIG_STAGED_RELEASED, CONFIG_TRIAL, CONFIG_V
 
 const MAX_STAGED: usize = 4;
 
-pub const APPLY_AGAIN: &str = "run `kindling apply --cluster` again";
+pub const APPLY_AGAIN: &str = "run `kindling apply` again";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -155,7 +155,7 @@ impl Snapshotter<'_> {
         ClusterConfiguration::of(&config)?.version()
     }
 
-    /// Updates the snapshot annotations on this control plane node's Node object. `kindling status --cluster` reads
+    /// Updates the snapshot annotations on this control plane node's Node object. `kindling status` reads
     /// these annotations. This function:
     ///
     /// - Records the creation time of the newest snapshot.

@@ -27,7 +27,7 @@ pub fn check(host: &dyn Host, path: &str) -> Result<SnapshotStatus, StepError> {
     let invalid = |why: &str| {
         StepError::permanent(
             format!("{path} is not a valid etcd snapshot: {why}"),
-            "choose another snapshot; `kindling node snapshots` lists the snapshots on the nodes",
+            "choose another snapshot; `kindling snapshot list` lists the snapshots on the nodes",
         )
     };
     let file = Path::new(path);

@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use host::kube::without_os_code;
 use host::route::NoRoute;
 
 /// Why one attempt to connect has failed, before any diagnosis.
@@ -16,7 +17,7 @@ pub(super) enum DialError {
 }
 
 pub(super) fn dial_directly(address: SocketAddr, timeout: Duration) -> Result<TcpStream, DialError> {
-    TcpStream::connect_timeout(&address, timeout).map_err(|error| DialError::Rejected(error.to_string()))
+    TcpStream::connect_timeout(&address, timeout).map_err(|error| DialError::Rejected(without_os_code(error)))
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

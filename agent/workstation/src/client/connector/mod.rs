@@ -118,6 +118,14 @@ pub fn use_kubeconfig(file: &Path, proxy: Option<&Secret>) -> Result<(), CliErro
     Ok(())
 }
 
+/// Returns the state directory, if the cluster is a local one.
+pub fn local_state() -> Option<std::path::PathBuf> {
+    match CONNECTOR.path() {
+        NetworkPath::Local(network) => Some(network.state().to_owned()),
+        _ => None,
+    }
+}
+
 /// Describes the path to the cluster, unless it is the host's network.
 pub fn describe() -> Option<String> {
     match CONNECTOR.path() {

@@ -182,6 +182,6 @@ pub fn address(cluster: &Cluster, access: &ApiAccess) -> Result<Target, TokenErr
 }
 
 fn server_of(kubeconfig: &Path) -> Option<String> {
-    let text = std::fs::read_to_string(kubeconfig).ok()?;
+    let text = host::input_file::read_text(kubeconfig).ok()?;
     kubeconfig::server(&text)
 }

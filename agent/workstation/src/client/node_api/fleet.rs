@@ -15,7 +15,7 @@ use super::probe::Probe;
 use super::{Cause, NodeError};
 use crate::console;
 use crate::project::cluster_file::{Cluster, Node};
-use host::kube::{chain, refused_certificate};
+use host::kube::{refused_certificate, root_cause};
 use host::route;
 use model::node_api::Problem;
 use model::node_api::authority::server_name;
@@ -136,7 +136,7 @@ impl Fleet {
             NodeError::failed(
                 node,
                 format!("this node has no snapshot {name}"),
-                "choose one from `kindling node snapshots`",
+                "choose one from `kindling snapshot list`",
             )
         })
     }
@@ -206,7 +206,7 @@ impl Fleet {
             ),
             None => NodeError::unreachable(
                 node,
-                route::diagnose(&address.into(), chain(&error)),
+                route::diagnose(&address.into(), root_cause(&error)),
                 |reason| format!("{address} is not responding: {reason}"),
                 UNREACHABLE_REMEDY,
             ),

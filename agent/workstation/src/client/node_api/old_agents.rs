@@ -26,7 +26,7 @@ pub fn exit_for<'e>(errors: impl IntoIterator<Item = &'e NodeError>) -> Option<E
     Some(if is_too_old { Exit::Config } else { Exit::Failed })
 }
 
-/// Whether the node's agent signs and verifies orders. The agent of release 121c2fb does not.
+/// Whether the node's agent signs and verifies orders. The agent of release 0.2.0 does not.
 pub fn signs_orders(node: &objects::Node) -> bool {
     let version = node.metadata.labels.get(VERSION_LABEL);
     version.is_some() && node.metadata.annotations.get(SIGNING_ANNOTATION) == version

@@ -107,7 +107,7 @@ impl<'a> Launch<'a> {
             Refusal::new(
                 Reason::NodeNotReady,
                 format!("{} is not Ready", node.name()),
-                "run `kindling status --cluster` for the cause. To repair the node's settings, run `kindling apply --cluster --direct NODE`. To leave out a worker, pass --skip NODE",
+                "run `kindling status` for the cause. To repair the node's settings, run `kindling apply --direct NODE`. To leave out a worker, pass --skip NODE",
             )
         }));
         Ok(found)

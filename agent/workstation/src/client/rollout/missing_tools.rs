@@ -26,7 +26,7 @@ pub fn find<'m>(spec: &UpgradeSpec, members: &'m [NodeStatus]) -> Option<&'m Nod
     })
 }
 
-/// The wordings are those of e6286544 and 121c2fb.
+/// The wordings are those of 0.3.0 and 0.2.0.
 fn is_missing_tool(error: &str) -> bool {
     ["`etcdutl ", "`etcdctl "].iter().any(|tool| error.contains(tool))
         && ["cannot start `", "` cannot be started"].iter().any(|text| error.contains(text))
@@ -35,8 +35,8 @@ fn is_missing_tool(error: &str) -> bool {
 /// Describes the cause and the way forward.
 pub fn explain(member: &NodeStatus) -> String {
     let remedy = match member.role {
-        RoleName::Etcd => "run `kindling upgrade abort`, and upgrade the other nodes with --nodes-only. Then replace each etcd node's disk with the new image, one at a time".into(),
-        _ => format!("{FETCH}, then `kindling upgrade resume SOURCE --snapshot FILE`"),
+        RoleName::Etcd => "run `kindling rollout abort`, and upgrade the other nodes with --nodes-only. Then replace each etcd node's disk with the new image, one at a time".into(),
+        _ => format!("{FETCH}, then `kindling rollout resume SOURCE --snapshot FILE`"),
     };
     format!("the current image of {} lacks the tools to take an etcd snapshot; {remedy}", member.name)
 }

@@ -48,11 +48,11 @@ impl Diagnostic for Refusal {
 }
 
 pub fn in_progress(plan: &Plan) -> Refusal {
-    let (article, command) = (if plan.work.is_upgrade() { "an" } else { "the" }, plan.work.command());
+    let article = if plan.work.is_upgrade() { "an" } else { "the" };
     Refusal::new(
         Reason::UpgradeInProgress,
         format!("{article} {} is already in progress", plan.title()),
-        format!("check its progress with `{command} status`. To cancel it, run `{command} abort`"),
+        "check its progress with `kindling rollout status`. To cancel it, run `kindling rollout abort`",
     )
 }
 

@@ -33,8 +33,8 @@ impl Session {
     pub fn upgrade_state(&self) -> Result<UpgradeState, StepError> {
         read(&self.kube).map_err(refused)?.ok_or_else(|| {
             StepError::permanent(
-                "no upgrade found in the cluster",
-                "start an upgrade with `kindling upgrade SOURCE`",
+                "no rollout found in the cluster",
+                "start one with `kindling upgrade SOURCE`, `kindling apply` or `kindling reboot`",
             )
         })
     }
@@ -108,7 +108,7 @@ impl Session {
             Err(invalid) => {
                 return Err(StepError::permanent(
                     format!("cannot {}: the stored upgrade plan {invalid}", verb(command)),
-                    "find out who changed the ConfigMap kube-system/kindling-upgrade. Then run `kindling upgrade abort`, and start a new upgrade with `kindling upgrade SOURCE`",
+                    "find out who changed the ConfigMap kube-system/kindling-upgrade. Then run `kindling rollout abort`, and start a new upgrade with `kindling upgrade SOURCE`",
                 ));
             }
         }
@@ -126,7 +126,7 @@ impl Session {
         read_last_upgrade(&self.kube).map_err(refused)?.ok_or_else(|| {
             StepError::permanent(
                 "cannot roll back: the cluster has had no upgrade, or has since been restored from an earlier snapshot",
-                "to undo a configuration change, restore the previous cluster file and run `kindling apply --cluster`",
+                "to undo a configuration change, restore the previous cluster file and run `kindling apply`",
             )
         })
     }
@@ -140,7 +140,7 @@ impl Session {
         self.patch(upgrade_state, &patch)
     }
 
-    /// Signs a plan that was read from the cluster. A plan of release 121c2fb stays unsigned, because nothing shows that
+    /// Signs a plan that was read from the cluster. A plan of release 0.2.0 stays unsigned, because nothing shows that
     /// an administrator wrote it.
     fn sign_again(&self, plan: &Plan) -> Result<StoredPlan, StepError> {
         if plan.version == 1 { Ok(StoredPlan::unsigned(plan)) } else { self.key.sign_plan(plan) }
@@ -196,7 +196,7 @@ fn changes_state(upgrade_state: &UpgradeState, command: Command) -> Result<bool,
     let (what, remedy) = match state {
         State::Aborting => (
             "is being aborted",
-            "run `kindling upgrade watch` to wait for the abort. Then start a new upgrade with `kindling upgrade SOURCE`",
+            "run `kindling rollout watch` to wait for the abort. Then start a new upgrade with `kindling upgrade SOURCE`",
         ),
         State::Aborted => ("was aborted", "start a new upgrade with `kindling upgrade SOURCE`"),
         State::Done => (
@@ -204,7 +204,7 @@ fn changes_state(upgrade_state: &UpgradeState, command: Command) -> Result<bool,
             "to start a new upgrade, run `kindling upgrade SOURCE`. To undo this upgrade, run `kindling upgrade rollback`",
         ),
         State::Running | State::Paused | State::Stopped => {
-            ("has not finished", "run `kindling upgrade status`")
+            ("has not finished", "run `kindling rollout status`")
         }
     };
     let plan = &upgrade_state.upgrade_spec.plan;
@@ -240,7 +240,7 @@ fn unconfirmed(error: KubeError) -> StepError {
     match error {
         KubeError::Unreachable { .. } | KubeError::NoRoute(_) => StepError::transient(
             error.to_string(),
-            "wait until the API server responds again, then check `kindling upgrade status`: this command may have taken effect despite the error",
+            "wait until the API server responds again, then check `kindling rollout status`: this command may have taken effect despite the error",
         ),
         _ => refused(error),
     }

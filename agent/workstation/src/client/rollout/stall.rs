@@ -27,7 +27,7 @@ pub fn cause(kube: &Kube, upgrade_state: &UpgradeState) -> Option<String> {
     rejected_write(kube).or_else(|| {
         (idle_secs > MAX_UNCOORDINATED_SECS).then(|| {
             format!(
-                "no control plane node has coordinated the upgrade for {} minutes; run `kindling status --cluster`",
+                "no control plane node has coordinated the upgrade for {} minutes; run `kindling status`",
                 idle_secs / 60
             )
         })

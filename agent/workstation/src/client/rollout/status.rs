@@ -119,11 +119,7 @@ impl Status {
             State::Aborted => format!("aborted{remark}"),
             State::Stopped => match &self.way_forward {
                 Some(text) => format!("stopped: {}", plain(text)),
-                None => format!(
-                    "stopped: {}; run `{} resume` to retry",
-                    plain(&self.message),
-                    self.work.command()
-                ),
+                None => format!("stopped: {}; run `kindling rollout resume` to retry", plain(&self.message)),
             },
             State::Done => format!("done{remark}"),
         }

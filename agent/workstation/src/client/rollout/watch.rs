@@ -61,7 +61,7 @@ pub fn watch(kube: &Kube, console: Console, id: Option<&str>) -> Result<Status, 
                 Ok(Status::new(&upgrade_state, &members(kube, &upgrade_state)?))
             }
             None => Err(KubeError::Client(
-                "no upgrade to watch: the ConfigMap kube-system/kindling-upgrade does not exist".into(),
+                "no rollout to watch: the ConfigMap kube-system/kindling-upgrade does not exist".into(),
             )),
         });
         match status {

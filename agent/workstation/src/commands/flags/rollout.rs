@@ -21,7 +21,7 @@ pub struct Pace {
     workers: u16,
     /// How long a node's drain may take before the rollout stops; rounded up to whole minutes
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = drain_timeout)]
-    drain_timeout: Duration,
+    pub drain_timeout: Duration,
     /// How long a changed node may fail its health checks before it reverts and the rollout stops; rounded up to whole minutes
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = health_timeout)]
     pub health_timeout: Duration,
@@ -71,7 +71,7 @@ pub struct LaunchFlags {
     pub credential: CredentialFlag,
     /// Do not prompt for confirmation
     #[arg(long)]
-    yes: bool,
+    pub yes: bool,
     /// Print the plan and each status update as JSON, one object per line; all other text goes to standard error
     #[arg(long)]
     pub json: bool,
@@ -98,7 +98,7 @@ impl LaunchFlags {
 
     pub fn connect<'f>(&self, fleet: &'f Fleet) -> Result<Launch<'f>, CliError> {
         let (session, _) = self.access.session(self.json).inspect_err(|_| {
-            console::note("`kindling apply --cluster --direct NODE` and `kindling node reboot NODE` work without the Kubernetes API");
+            console::note("`kindling apply --direct NODE` and `kindling reboot NODE --direct` work without the Kubernetes API");
         })?;
         Launch::new(session, fleet, self.pace.options(), self.overrides.get())
     }

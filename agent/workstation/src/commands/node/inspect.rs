@@ -75,7 +75,7 @@ const CERTS: Table =
     Table(View::Certs, &[("CERTIFICATE", "path"), ("EXPIRES", "ends"), ("RENEWER", "renewer")]);
 
 impl Table {
-    fn render(&self, results: &[PerNode<'_, Vec<Value>>]) -> String {
+    pub fn render(&self, results: &[PerNode<'_, Vec<Value>>]) -> String {
         let cell = |item: &Value, key: &str| match &item[key] {
             Value::Null => "-".to_owned(),
             Value::String(text) => text.clone(),

@@ -1,14 +1,14 @@
 //! Implements `kindling node`, which inspects and changes nodes through the node API.
 
 mod cancel;
-mod download;
-mod inspect;
+pub(super) mod inspect;
 mod logs;
 
 use std::time::Duration;
 
 use crate::commands::flags::{FleetAccess, Selector};
 use crate::commands::rolling::{Change, Confirmed};
+use crate::commands::snapshot::StoredFlags;
 use crate::lifecycle::{self, Drain, Power};
 use model::error::CliResult;
 use model::node_api::call::LogSource;
@@ -64,7 +64,8 @@ enum Command {
     Disk(Selector),
     /// Show the links, addresses, routes and listening ports
     Network(Selector),
-    /// List the etcd snapshots that each node can restore
+    /// The released spelling of `kindling snapshot list`
+    #[command(hide = true)]
     Snapshots(Selector),
     /// Print the Prometheus metrics
     Metrics(Selector),
@@ -83,7 +84,8 @@ enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// Drain and reboot nodes, one at a time
+    /// The released spelling of `kindling reboot --direct`
+    #[command(hide = true)]
     Reboot(PowerFlags),
     /// Drain nodes and power them off, one at a time
     Shutdown(PowerFlags),
@@ -125,10 +127,12 @@ enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// Take an etcd snapshot, and copy it to the configured destinations
+    /// The released spelling of `kindling snapshot now`
+    #[command(hide = true)]
     TakeSnapshot(Change),
-    /// Download a snapshot that a node has stored; this works without quorum
-    FetchSnapshot(download::Fetch),
+    /// The released spelling of `kindling snapshot fetch --from`
+    #[command(hide = true)]
+    FetchSnapshot(StoredFlags),
     /// Apply the cluster's kubelet-config ConfigMap and the node's own kubelet settings
     UpdateKubelet(Change),
 }
@@ -139,7 +143,7 @@ struct DrainFlags {
     #[arg(long)]
     no_drain: bool,
     /// Give up if the pods have not been evicted after this time
-    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = |text: &str| duration::parse_within(text, Duration::from_secs(1)..Duration::from_secs(3 * 3600)))]
+    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = |text: &str| duration::parse_within(text, Duration::from_secs(1)..lifecycle::MAX_DRAIN_TIMEOUT))]
     drain_timeout: Duration,
 }
 

@@ -2,28 +2,50 @@
 
 mod history;
 
-use crate::client::rollout::session::Session;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use crate::client::rollout::missing_tools;
+use crate::client::rollout::overrides::Overrides;
 use crate::commands::flags::rollout::OverrideFlags;
 use crate::commands::flags::{ClusterAccess, CredentialFlag};
-use crate::commands::upgrade::DryRun;
+use crate::console::Console;
+use crate::upgrade::delivery::Delivery;
 use crate::upgrade::resume::resume;
 use host::error::StepError;
-use model::error::{CliResult, Exit};
+use model::error::CliResult;
 
 #[derive(Debug, clap::Args)]
 #[group(id = "rollout-options")]
 pub struct Options {
     #[command(subcommand)]
     command: Command,
-    /// Print each status as JSON, one object per line
-    #[arg(long, global = true)]
-    json: bool,
     #[command(flatten)]
-    access: ClusterAccess,
+    common: Common,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Common {
+    /// Print the plan and each status as JSON, one object per line; all other text goes to standard error
+    #[arg(long, global = true)]
+    pub json: bool,
+    #[command(flatten)]
+    pub access: ClusterAccess,
+    #[command(flatten)]
+    credential: CredentialFlag,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
+    #[command(flatten)]
+    Control(Control),
+    /// List the past rollouts with their authors; this works without the Kubernetes API
+    History,
+}
+
+/// `kindling upgrade` has these subcommands too, as hidden aliases.
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum Control {
     /// Show the status of each node
     Status,
     /// Print each node's status changes until the rollout finishes or stops
@@ -32,6 +54,10 @@ enum Command {
     Pause(DryRun),
     /// Resume a paused or stopped rollout
     Resume {
+        /// The directory or URL of an upgrade's image; needed if the image is no longer at its original location
+        source: Option<String>,
+        #[command(flatten)]
+        source_flags: SourceFlags,
         #[command(flatten)]
         overrides: OverrideFlags,
         #[command(flatten)]
@@ -39,26 +65,63 @@ enum Command {
     },
     /// Cancel the rollout; nodes that have finished keep their change
     Abort(DryRun),
-    /// List the past rollouts with their authors; this works without the Kubernetes API
-    History(CredentialFlag),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct DryRun {
+    /// Print what would be done; change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct SourceFlags {
+    /// The address and port on which to serve a local `update` directory to the nodes [default: a random port]
+    #[arg(long, value_name = "ADDRESS:PORT", requires = "source")]
+    listen: Option<SocketAddr>,
+    /// A recent file from `kindling snapshot fetch`, to rely on if a control plane node's image cannot take snapshots
+    #[arg(long, value_name = "FILE", requires = "source")]
+    snapshot: Option<PathBuf>,
+}
+
+impl SourceFlags {
+    pub fn delivery(&self, common: &Common, overrides: &Overrides) -> Delivery {
+        Delivery {
+            fleet: common.credential.connect(&common.access.file).map_err(|error| error.cause()),
+            skip: overrides.skip.clone(),
+            console: Console { json: common.json },
+            listen: self.listen,
+        }
+    }
+
+    pub fn has_snapshot(&self) -> Result<bool, StepError> {
+        self.snapshot.as_deref().map(missing_tools::check_snapshot).transpose().map(|it| it.is_some())
+    }
 }
 
 impl Options {
     pub fn run(&self) -> CliResult {
-        let in_session = |work: &dyn Fn(&Session) -> Result<Exit, StepError>| {
-            Ok(work(&self.access.session(self.json)?.0)?)
-        };
+        let Common { json, access, credential } = &self.common;
         match &self.command {
-            Command::Status => in_session(&|it| it.status()),
-            Command::Watch => in_session(&|it| it.watch_to_the_end(None)),
-            Command::Pause(mode) => in_session(&|it| it.pause(mode.dry_run)),
-            Command::Resume { overrides, mode } => {
-                in_session(&|it| resume(it, None, &overrides.get(), false, mode.dry_run))
-            }
-            Command::Abort(mode) => in_session(&|it| it.abort(mode.dry_run)),
-            Command::History(credential) => {
-                history::print(&credential.connect(&self.access.file)?, self.json)
-            }
+            Command::Control(control) => control.run(&self.common),
+            Command::History => history::print(&credential.connect(&access.file)?, *json),
         }
+    }
+}
+
+impl Control {
+    pub fn run(&self, common: &Common) -> CliResult {
+        let (session, _) = &common.access.session(common.json)?;
+        Ok(match self {
+            Self::Status => session.status(),
+            Self::Watch => session.watch_to_the_end(None),
+            Self::Pause(mode) => session.pause(mode.dry_run),
+            Self::Abort(mode) => session.abort(mode.dry_run),
+            Self::Resume { source, source_flags, overrides, mode } => {
+                let (overrides, has_snapshot) = (&overrides.get(), source_flags.has_snapshot()?);
+                let delivery = source_flags.delivery(common, overrides);
+                resume(session, source.as_deref().zip(Some(&delivery)), overrides, has_snapshot, mode.dry_run)
+            }
+        }?)
     }
 }

@@ -182,7 +182,7 @@ impl DestroyOptions {
         Err(CliError::new(
             Exit::Config,
             format!("the API servers still use {name}; nothing was changed"),
-            "retire the key first: delete its line in the secrets file, and run `kindling apply --cluster`. If it is the first key, run `kindling secrets rotate-encryption-key` before that",
+            "retire the key first: delete its line in the secrets file, and run `kindling apply`. If it is the first key, run `kindling secrets rotate-encryption-key` before that",
         ))
     }
 }

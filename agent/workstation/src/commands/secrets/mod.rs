@@ -144,7 +144,7 @@ fn rotate(secrets: &SecretsFile, dry_run: bool) -> CliResult {
     println!(
         "rotated the bootstrap token, the admin certificate, the VRRP password and the HAProxy stats password in {}\n\
          the CAs and the service account keys are unchanged, so a running cluster keeps working\n\
-         next: run `kindling render` and, for a running cluster, `kindling apply --cluster`. Until then, old and\n\
+         next: run `kindling render` and, for a running cluster, `kindling apply`. Until then, old and\n\
          new passwords can coexist: VRRP version 3 sends no password, and each HAProxy checks only its own stats password",
         secrets.path().display()
     );
@@ -161,7 +161,7 @@ fn rotate_encryption_key(secrets: &SecretsFile, dry_run: bool) -> CliResult {
         return would("add an encryption key to", &[secrets.path()]);
     }
     println!(
-        "added the encryption key {} to {}\nnext: back up the file, because no snapshot can be restored without its key. For a running cluster, then run `kindling apply --cluster`",
+        "added the encryption key {} to {}\nnext: back up the file, because no snapshot can be restored without its key. For a running cluster, then run `kindling apply`",
         key.name(),
         secrets.path().display()
     );

@@ -1,10 +1,11 @@
-//! Implements `kindling snapshot now` and `list` through the Kubernetes API.
+//! Requests and lists snapshots through the Kubernetes API, if the node API is not available.
 //!
 //! Each control plane node checks its Node for a request once a minute, and records its latest snapshot there.
 
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
+use serde_json::json;
 
 use crate::client::kubernetes::refused;
 use crate::client::rollout::session::Session;
@@ -18,19 +19,20 @@ use host::kube::{Kube, KubeError};
 use model::error::{CliError, CliResult, Exit};
 use model::role::shared::{COPIED_ANNOTATION, SNAPSHOT_ANNOTATION, SNAPSHOT_WANTED};
 use model::text::output::{DRY_RUN, plain};
-use model::text::table;
 
+/// Without quorum, the API server accepts a request and does not respond.
+const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A node checks for a request once a minute, and a snapshot of a large database takes minutes.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// The latest snapshot of a control plane node.
 #[derive(Serialize)]
-struct Newest {
-    node: String,
-    taken: Option<String>,
+pub struct Newest {
+    pub node: String,
+    pub taken: Option<String>,
     /// The latest snapshot in the S3 bucket.
-    copied: Option<String>,
+    pub copied: Option<String>,
 }
 
 /// Refuses a cluster with external etcd, whose members have no Node objects.
@@ -39,7 +41,7 @@ fn has_own_etcd(kube: &Kube) -> Result<(), StepError> {
     if kubeadm.as_ref().and_then(ClusterConfiguration::of).is_some_and(|it| it.has_external_etcd()) {
         return Err(StepError::permanent(
             "this cluster uses external etcd, whose hosts have no Node objects",
-            "run `kindling snapshot fetch` to download a snapshot, `kindling node snapshots` to list the stored snapshots, or `kindling node take-snapshot NODE` to take a snapshot on an etcd node",
+            "run the command without --kubeconfig, in a cluster directory with seeds/admin.pem, from a host that can reach the etcd nodes. `kindling snapshot fetch` needs only etcd",
         ));
     }
     Ok(())
@@ -61,8 +63,8 @@ fn set_requested(kube: &Kube, node: &str, value: Option<String>) -> Result<(), K
 }
 
 /// Requests a snapshot from each Ready control plane node, and waits for all of them.
-pub fn now(access: &ClusterAccess, dry_run: bool) -> CliResult {
-    let Session { kube, key, .. } = &access.session(false)?.0;
+pub fn now(access: &ClusterAccess, dry_run: bool, json: bool) -> CliResult {
+    let Session { kube, key, console } = &access.session(json)?.0;
     key.check()?;
     has_own_etcd(kube)?;
     let ready = planes(kube).map_err(refused)?;
@@ -75,17 +77,22 @@ pub fn now(access: &ClusterAccess, dry_run: bool) -> CliResult {
             "run `kindling snapshot fetch`, which needs only etcd",
         ));
     }
+    let nodes = waited
+        .iter()
+        .map(|name| json!({ "name": name, "role": "control-plane", "result": { "dry_run": dry_run } }));
+    let result = json!({ "version": 1, "nodes": Vec::from_iter(nodes) });
     if dry_run {
-        println!("would request a snapshot from {}\n{DRY_RUN}", waited.join(", "));
+        console.print(format!("would request a snapshot from {}\n{DRY_RUN}", waited.join(", ")));
+        console.event(&result);
         return Ok(Exit::Done);
     }
     for node in &waited {
         set_requested(kube, node, Some(key.snapshot_request(node)?)).map_err(refused)?;
     }
-    println!(
+    console.print(format!(
         "waiting for {} to take a snapshot (nodes check for requests once a minute)",
         plain(&waited.join(", "))
-    );
+    ));
     let end = Instant::now() + SNAPSHOT_TIMEOUT;
     while !waited.is_empty() {
         std::thread::sleep(POLL_INTERVAL);
@@ -94,7 +101,7 @@ pub fn now(access: &ClusterAccess, dry_run: bool) -> CliResult {
             let annotations = &node.metadata.annotations;
             if waited.iter().any(|name| name == node.name()) && !annotations.contains_key(SNAPSHOT_WANTED) {
                 let taken = annotations.get(SNAPSHOT_ANNOTATION).map_or("", String::as_str);
-                println!("{}: snapshot taken at {}", plain(node.name()), plain(taken));
+                console.print(format!("{}: snapshot taken at {}", plain(node.name()), plain(taken)));
                 waited.retain(|name| name != node.name());
             }
         }
@@ -105,35 +112,25 @@ pub fn now(access: &ClusterAccess, dry_run: bool) -> CliResult {
             return Err(CliError::new(
                 Exit::Failed,
                 format!("{late}: timed out after {minutes} minutes waiting for a snapshot"),
-                "check the cluster with `kindling status --cluster`, then run `kindling node logs NODE --unit kindling-snapshot` and `kindling node logs NODE --unit kindling-upgrade`",
+                "check the cluster with `kindling status`, then run `kindling node logs NODE --unit kindling-snapshot` and `kindling node logs NODE --unit kindling-upgrade`",
             ));
         }
     }
+    console.event(&result);
     Ok(Exit::Done)
 }
 
-/// Prints the latest snapshot of each control plane node.
-pub fn list(access: &ClusterAccess, json: bool) -> CliResult {
-    let kube = &access.session(json)?.0.kube;
+/// Returns the latest snapshot of each control plane node.
+pub fn newest(access: &ClusterAccess) -> Result<Vec<Newest>, CliError> {
+    let kube = &access.session(false)?.0.kube.within(LIST_TIMEOUT);
     has_own_etcd(kube)?;
     let newest = |node: &Node| {
-        let said = |annotation: &str| node.metadata.annotations.get(annotation).cloned();
+        let value = |annotation: &str| node.metadata.annotations.get(annotation).cloned();
         Newest {
             node: node.name().to_owned(),
-            taken: said(SNAPSHOT_ANNOTATION),
-            copied: said(COPIED_ANNOTATION),
+            taken: value(SNAPSHOT_ANNOTATION),
+            copied: value(COPIED_ANNOTATION),
         }
     };
-    let all: Vec<Newest> = planes(kube).map_err(refused)?.iter().map(newest).collect();
-    if json {
-        println!("{}", serde_json::to_string_pretty(&all).expect("the snapshot list serializes to JSON"));
-        return Ok(Exit::Done);
-    }
-    let mut rows = vec![["CONTROL PLANE", "LATEST SNAPSHOT", "LATEST IN BUCKET"].map(str::to_owned).to_vec()];
-    rows.extend(all.into_iter().map(|one| {
-        let shown = |time: Option<String>| time.unwrap_or_else(|| "-".to_owned());
-        vec![one.node, shown(one.taken), shown(one.copied)]
-    }));
-    print!("{}", table(rows, 9));
-    Ok(Exit::Done)
+    Ok(planes(kube).map_err(refused)?.iter().map(newest).collect())
 }

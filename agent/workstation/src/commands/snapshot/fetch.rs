@@ -1,7 +1,9 @@
 //! Implements `kindling snapshot fetch`.
 
+use super::stored::StoredFlags;
 use crate::commands::completion;
-use crate::commands::flags::{Context, Inputs};
+use crate::commands::flags::{Context, CredentialFlag, Inputs};
+use crate::console::Console;
 use crate::project::cluster_file::Cluster;
 use crate::project::files::{self, FileError};
 use crate::project::secrets::Expired;
@@ -10,18 +12,10 @@ use clap_complete::ArgValueCompleter;
 use model::error::{CliResult, Exit};
 use model::role::types::Timestamp;
 use model::text::output::DRY_RUN;
+use serde_json::json;
 use std::path::PathBuf;
 use std::time::Instant;
 use time::OffsetDateTime;
-
-#[derive(clap::Subcommand)]
-pub enum Command {
-    /// Download a snapshot from etcd to this workstation, for `kindling restore`
-    #[command(
-        after_help = "Examples:\n  kindling snapshot fetch\n  kindling snapshot fetch --node cp2 backup.db"
-    )]
-    Fetch(Fetch),
-}
 
 #[derive(clap::Args)]
 pub struct Fetch {
@@ -30,25 +24,47 @@ pub struct Fetch {
     /// The node to download from [default: the first etcd member that has quorum]
     #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(completion::nodes))]
     node: Option<String>,
-    /// Find an etcd member, but download nothing
+    /// Download this stored snapshot into a new directory instead; this works without quorum and without the secrets file
+    #[arg(long, value_name = "NODE:NAME", conflicts_with = "node", requires = "out", value_parser = stored_name)]
+    from: Option<(String, String)>,
+    #[command(flatten)]
+    credential: CredentialFlag,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    /// Find the snapshot or the etcd member, but download nothing
     #[arg(long)]
     dry_run: bool,
-    /// The file to create [default: CLUSTER-TIME.db]
+    /// The file or, with --from, the directory to create [default: CLUSTER-TIME.db]
     out: Option<PathBuf>,
 }
 
-impl Command {
+fn stored_name(text: &str) -> Result<(String, String), &'static str> {
+    let (node, name) =
+        text.split_once(':').ok_or("expected NODE:latest, or NODE:NAME from `kindling snapshot list`")?;
+    Ok((node.into(), name.into()))
+}
+
+impl Fetch {
     pub fn run(self, cx: &Context) -> CliResult {
-        let Self::Fetch(Fetch { inputs, node, dry_run, out }) = self;
-        let (cluster, secrets) = inputs.load(cx, Expired::Token)?;
+        let Self { inputs, node, from, credential, json, dry_run, out } = self;
+        if let Some(((node, snapshot), out)) = from.zip(out.clone()) {
+            return StoredFlags { node, snapshot, out, dry_run }
+                .run(&credential.connect(&inputs.cluster_file)?, json);
+        }
+        let (cluster, secrets) = inputs.load(cx, Expired::All)?;
         let (name, member) = find(&cluster, &secrets, node.as_deref())?;
         let out = out.unwrap_or_else(|| default_name(&cluster));
         let remedy = "specify a different output file, or remove the existing file";
+        let print = |bytes: Option<u64>, text: String| {
+            let value = json!({ "version": 1, "dry_run": dry_run, "path": out.to_string_lossy(), "node": name, "bytes": bytes });
+            Console { json }.result(&value, text);
+        };
         if dry_run {
             if out.symlink_metadata().is_ok() {
-                return Err(failed(FileError::Exists { path: out, remedy: remedy.into() }));
+                return Err(failed(FileError::Exists { path: out.clone(), remedy: remedy.into() }));
             }
-            println!("would download a snapshot from {name} to {}\n{DRY_RUN}", out.display());
+            print(None, format!("would download a snapshot from {name} to {}\n{DRY_RUN}", out.display()));
             return Ok(Exit::Done);
         }
         let begun = Instant::now();
@@ -58,11 +74,14 @@ impl Command {
             Ok(())
         })
         .map_err(failed)?;
-        println!(
-            "{}: downloaded {} MiB from {name} in {} s; the snapshot contains all of the cluster's Secrets",
-            out.display(),
-            bytes >> 20,
-            begun.elapsed().as_secs()
+        print(
+            Some(bytes),
+            format!(
+                "{}: downloaded {} MiB from {name} in {} s; the snapshot contains all of the cluster's Secrets",
+                out.display(),
+                bytes >> 20,
+                begun.elapsed().as_secs()
+            ),
         );
         Ok(Exit::Done)
     }

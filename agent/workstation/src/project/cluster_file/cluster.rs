@@ -150,9 +150,4 @@ impl Cluster {
     pub fn node_api_port(&self) -> u16 {
         if self.endpoint.port == NODE_API { NODE_API_ALTERNATE } else { NODE_API }
     }
-
-    /// `https://host:port` of the endpoint.
-    pub fn server(&self) -> String {
-        format!("https://{}:{}", self.endpoint.host, self.endpoint.port)
-    }
 }

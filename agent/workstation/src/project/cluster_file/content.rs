@@ -1,22 +1,27 @@
 //! Reads the tables whose content is inline or in a separate file: `[[files]]`, `[[manifests]]` and `[[containerd]]`.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use schemars::{JsonSchema, Schema};
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::manifest::{self, Prepared};
 use host::input_file;
 use model::config::UNKNOWN_PASSWORD;
 use model::role::manifest::{MAX_MANIFEST_BYTES, Manifest, Mode};
 use model::role::setup::File;
+use model::role::types::DnsName;
 use model::role::types::{Encoded, FileName, Multiline};
 use model::text::input::Section;
-use model::text::yaml;
+use model::text::output::short_list;
 
 /// Starts the names of the files and manifests that Kindling generates.
 pub const RESERVED_PREFIX: &str = "kindling-";
 /// The limit for all of `[[files]]` together. The secret files have the same limit.
 pub const MAX_FILES_BYTES: usize = 384 << 10;
+const BUILT_IN_NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
 const MAX_FRAGMENTS_BYTES: usize = 64 << 10;
 const MAX_COMPRESSED_MANIFESTS_BYTES: usize = 1 << 20;
 
@@ -61,6 +66,9 @@ pub struct ManifestTable {
     /// When the manifest is applied.
     #[schemars(default, example = &"sync", extend("x-example-with" = { "source": "team.yaml" }))]
     mode: Mode,
+    /// The namespace of the objects that specify none. Pass the same name to `helm template --namespace`.
+    #[schemars(with = "Option<String>", regex(pattern = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$"), example = &"team", extend("x-default" = "\"default\"", "x-example-with" = { "source": "team.yaml" }))]
+    namespace: Option<String>,
 }
 
 #[derive(JsonSchema)]
@@ -146,6 +154,16 @@ impl Content {
         }
     }
 
+    fn warn(&self, s: &Section<'_, '_>, what: &str, objects: &[String], remedy: &str) {
+        let (key, subject) = self
+            .source
+            .as_ref()
+            .map_or(("content", "the text".into()), |it| ("source", it.display().to_string()));
+        if !objects.is_empty() {
+            s.warning(key, format!("{subject} {what}: {}", short_list(objects)), remedy);
+        }
+    }
+
     fn into_file(self, secret: bool) -> File {
         File { name: self.name, secret, encoded: Encoded::new(self.content) }
     }
@@ -227,37 +245,58 @@ pub fn containerd(parent: &mut Section<'_, '_>, reading: Reading<'_>) -> Vec<Fil
 }
 
 pub fn manifests(root: &mut Section<'_, '_>, reading: Reading<'_>) -> Vec<Manifest> {
+    const NAMESPACE: &str = "use the name of a namespace, such as \"monitoring\"";
+    let known = RefCell::new(BTreeSet::from(BUILT_IN_NAMESPACES.map(str::to_owned)));
     read_all(root, ("manifests", MAX_COMPRESSED_MANIFESTS_BYTES), reading, |s, names| {
         let mode = s.optional("mode", "use \"once\" or \"sync\"").unwrap_or_default();
-        let ManifestTable { content, mode } =
-            ManifestTable { content: Content::read(s, reading, names, false)?, mode };
-        if !reading.lenient {
-            check_objects(s, &content);
+        let namespace = s.optional::<DnsName>("namespace", NAMESPACE).map(|it| it.to_string());
+        if namespace.as_ref().is_some_and(|it| it.contains('.')) {
+            s.error("namespace", "a namespace cannot contain a dot", NAMESPACE);
         }
-        let manifest = Manifest::new(content.name, mode, &content.content);
+        let ManifestTable { content, mode, namespace } =
+            ManifestTable { content: Content::read(s, reading, names, false)?, mode, namespace };
+        let mut prepared = manifest::prepare(&content.content, namespace.as_deref());
+        if !reading.lenient {
+            known.borrow_mut().append(&mut prepared.namespaces);
+            if let Some(name) = namespace.filter(|it| !known.borrow().contains(it)) {
+                let remedy =
+                    "unless the namespace already exists, add a Namespace object in an earlier manifest";
+                s.warning(
+                    "namespace",
+                    format!("neither this manifest nor an earlier one creates the namespace {name}"),
+                    remedy,
+                );
+            }
+            report(s, &content, mode, &prepared);
+            if !prepared.errors.is_empty() {
+                return None;
+            }
+        }
+        let manifest = Manifest::new(content.name, mode, prepared.text.as_ref().unwrap_or(&content.content));
         Some((manifest.encoded.expose().len() / 4 * 3, manifest))
     })
 }
 
-fn check_objects(s: &Section<'_, '_>, manifest: &Content) {
-    const REMEDY: &str =
-        "use plain Kubernetes objects, such as the output of `helm template` or `kubectl kustomize`";
-    let documents: Vec<Value> = match yaml::read_all(&manifest.content) {
-        Ok(documents) => documents,
-        Err(error) => return manifest.error(s, error, REMEDY),
-    };
-    let objects = Vec::from_iter(
-        documents
-            .iter()
-            .flat_map(|it| it["items"].as_array().map_or(std::slice::from_ref(it), Vec::as_slice)),
+fn report(s: &Section<'_, '_>, content: &Content, mode: Mode, prepared: &Prepared) {
+    prepared.errors.iter().for_each(|(cause, remedy)| content.error(s, cause, remedy));
+    content.warn(
+        s,
+        "has Helm hooks that are not part of an installation, and will not be applied",
+        &prepared.skipped_hooks,
+        "to silence this warning, delete these objects; if the chart needs no installation hook, add --no-hooks to `helm template`",
     );
-    if objects.is_empty() {
-        manifest.error(s, "contains no object", REMEDY);
+    if mode == Mode::Sync {
+        content.warn(
+            s,
+            "has installation hooks, which \"sync\" runs again after each deletion",
+            &prepared.install_jobs,
+            "use mode = \"once\", or add --no-hooks to `helm template`",
+        );
     }
-    for (number, object) in (1..).zip(objects) {
-        let is_missing = |path: &&str| !path.split('.').fold(object, |value, key| &value[key]).is_string();
-        if let Some(field) = ["apiVersion", "kind", "metadata.name"].into_iter().find(is_missing) {
-            manifest.error(s, format!("has no `{field}` in object {number}"), REMEDY);
-        }
-    }
+    content.warn(
+        s,
+        "contains private keys",
+        &prepared.secrets_with_keys,
+        "keep this file out of version control, or create these Secrets separately",
+    );
 }

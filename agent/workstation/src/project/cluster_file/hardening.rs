@@ -1,6 +1,6 @@
 //! Turns the parts of `[security]` into component flags, kubelet settings and files.
 //!
-//! Nodes receive only the result. If a later release changes a value here, `kindling apply --cluster` shows the change.
+//! Nodes receive only the result. If a later release changes a value here, `kindling apply` shows the change.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -11,6 +11,7 @@ mod draft;
 mod features;
 mod hardening;
 mod host_keys;
+mod manifest;
 mod metallb;
 mod network;
 mod node;

@@ -163,7 +163,7 @@ impl NodeDraft {
         let cards = s.sections("cards").into_iter().filter_map(Card::read).collect();
         let settings = NodeSettings::read(&mut s, name.as_ref(), role, version);
         let (disks, host) = (Disk::read_all(&mut s), HostKeys::read(&mut s, reading));
-        // Release faf0e18 had this key. It is read only if present, so errors never suggest it.
+        // Release 0.1.0 had this key. It is read only if present, so errors never suggest it.
         if s.has("first") && s.optional::<bool>("first", "remove this key").is_some() {
             s.warning(
                 "first",

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use flate2::read::GzDecoder;
 use serde::Deserialize;
 use time::OffsetDateTime;
 use time::macros::format_description;
@@ -104,6 +105,13 @@ pub fn check_keys<'n>(
     Ok(())
 }
 
+/// Returns the MAC address by which the seed in `directory` finds its primary interface, if it uses one.
+pub fn mac_address(directory: &Path) -> Option<String> {
+    let config: serde_json::Value =
+        yaml::read(&input_file::read_text(&directory.join("network-config")).ok()?).ok()?;
+    config["ethernets"]["node"]["match"]["macaddress"].as_str().map(str::to_owned)
+}
+
 /// Fails unless every seed and kubeconfig in `directory` has this identity.
 pub fn check(directory: &Path, identity: &Identity) -> Result<(), ExistingError> {
     for file in read_all(directory)? {
@@ -154,7 +162,7 @@ pub fn read(path: &Path) -> Result<Rendered, ExistingError> {
         Some(USER_DATA) => role_in_user_data(&bytes),
         Some(DISK) => user_data_on_disk(bytes).ok().and_then(|bytes| role_in_user_data(&bytes)),
         Some(GUESTINFO) => {
-            STANDARD.decode(bytes.trim_ascii()).ok().and_then(|bytes| role_in_user_data(&bytes))
+            STANDARD.decode(bytes.trim_ascii()).ok().and_then(|bytes| role_in_user_data(&decompressed(bytes)))
         }
         _ => String::from_utf8(bytes).ok(),
     };
@@ -229,6 +237,15 @@ fn may_exist(path: &Path) -> bool {
 
 fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
+}
+
+fn decompressed(bytes: Vec<u8>) -> Vec<u8> {
+    let mut plain = Vec::new();
+    if GzDecoder::new(&bytes[..]).take(MAX_FILE_BYTES).read_to_end(&mut plain).is_ok() {
+        plain
+    } else {
+        bytes
+    }
 }
 
 fn user_data_on_disk(disk: Vec<u8>) -> io::Result<Vec<u8>> {

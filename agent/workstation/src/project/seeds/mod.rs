@@ -4,14 +4,15 @@ pub mod existing;
 pub mod hypervisor;
 pub mod node_api;
 pub mod seed;
+mod write;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::project::cluster_file::{Card, Cluster, NoSuchNode, Node};
 use crate::project::directory::{CREDENTIAL, KUBECONFIG};
-use crate::project::files::{self, FileError};
+use crate::project::files::FileError;
 use crate::project::secrets::Secrets;
 use crate::project::secrets::kubeconfig::kubeconfig;
 use model::config::network::{DHCP, NodeNetwork};
@@ -26,13 +27,17 @@ use model::role::shared::{Arguments, Flannel, KubeletSettings, Registry, Snapsho
 use model::role::types::*;
 use seed::Seed;
 
+pub use write::write;
+
 #[derive(Debug, thiserror::Error)]
 pub enum RenderError {
     #[error(transparent)]
     NoSuchNode(#[from] NoSuchNode),
     #[error("cannot create the seed disk for {node}: {source}")]
     Disk { node: DnsName, source: std::io::Error },
-    #[error("guestinfo.{key} for {node} is {length} bytes, which exceeds the VMware Tools limit of 64 KiB")]
+    #[error(
+        "guestinfo.{key} for {node} is {length} bytes after compression, which exceeds the VMware Tools limit of 64 KiB"
+    )]
     TooLong { node: DnsName, key: &'static str, length: usize },
     #[error("cannot connect the VMs in {subnet}: {cause}")]
     Link { subnet: Subnet, cause: &'static str },
@@ -47,7 +52,7 @@ impl Diagnostic for RenderError {
         match self {
             Self::NoSuchNode(error) => error.remedy(),
             Self::TooLong { .. } => Some(
-                "remove some files, labels, registries or CA certificates, or boot this node with its seed.img as a second disk".into(),
+                "a seed lists all nodes with a static address, and contains the files, registries and CA certificates. Remove some of these, or boot this node with its seed.img as a second disk".into(),
             ),
             Self::Link { .. } => Some("set `link` in [[network.subnets]] to the name of that network in the hypervisor".into()),
             Self::File(error) => error.remedy(),
@@ -58,13 +63,6 @@ impl Diagnostic for RenderError {
     fn exit(&self) -> Exit {
         Exit::Config
     }
-}
-
-/// A rendered file, and whether its text differs from that of the last render.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Written {
-    pub path: PathBuf,
-    pub changed: bool,
 }
 
 /// One file to be written below the output directory.
@@ -125,38 +123,6 @@ pub fn for_each_output(
     Ok(())
 }
 
-/// Writes all files of [`outputs`] below `directory`, each atomically: directories have mode 0700, files 0600. Nothing is
-/// written unless everything can be rendered, and other files in the directory stay.
-pub fn all(
-    cluster: &Cluster,
-    secrets: &Secrets,
-    directory: &Path,
-    only: Option<&str>,
-) -> Result<Vec<Written>, RenderError> {
-    for_each_output(cluster, secrets, only, |_| Ok(()))?;
-    let mut written = Vec::new();
-    for_each_output(cluster, secrets, only, |output| {
-        written.extend(write(directory, &[output])?);
-        Ok(())
-    })?;
-    Ok(written)
-}
-
-/// Writes `outputs` below `directory`.
-pub fn write(directory: &Path, outputs: &[Output]) -> Result<Vec<Written>, RenderError> {
-    let mut written = Vec::new();
-    files::create_private_directory(directory)?;
-    for output in outputs {
-        let path = directory.join(&output.path);
-        if let Some(parent) = path.parent() {
-            files::create_private_directory(parent)?;
-        }
-        let changed = files::write(&path, &output.bytes, output.mode())?;
-        written.push(Written { path, changed });
-    }
-    Ok(written)
-}
-
 pub fn seed_of(cluster: &Cluster, secrets: &Secrets, node: &Node) -> Result<Seed, PkiError> {
     Ok(Seed::new(
         cluster,
@@ -195,7 +161,7 @@ pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::Rol
     file
 }
 
-/// Returns what `kindling apply --cluster` sends to a node.
+/// Returns what `kindling apply` sends to a node.
 pub fn node_config(cluster: &Cluster, node: &Node, role: file::RoleFile) -> NodeConfig {
     let (settings, subnet) = (&cluster.network.settings, cluster.network.subnet_of(node));
     let address = |card: &Card| card.address.map_or(DHCP.into(), |address| address.to_string());

@@ -2,7 +2,7 @@
 //!
 //! The instance id contains a digest of the whole seed, because cloud-init runs `write_files` only for a new id. A
 //! node with an unchanged seed therefore does nothing, and a node with a new seed takes the new role file at its next
-//! boot. After `kindling apply --cluster` has changed a node, only a rescue seed changes its settings.
+//! boot. After `kindling apply` has changed a node, only a rescue seed changes its settings.
 
 use std::io::{self, Cursor, Write as _};
 

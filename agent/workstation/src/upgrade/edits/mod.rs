@@ -37,7 +37,7 @@ const MIGRATED_PLUGINS: [&str; 16] = [
 ];
 
 /// Returns the warnings for an upgrade that runs kubeadm. `has_released_agent` is whether a control plane node runs the
-/// agent of release 121c2fb, which neither keeps add-on settings nor tolerates a custom Corefile.
+/// agent of release 0.2.0, which neither keeps add-on settings nor tolerates a custom Corefile.
 pub fn lost_to_kubeadm(
     kube: &Kube,
     before: &ClusterState<'_>,

@@ -27,7 +27,7 @@ use crate::text::input::Section;
 #[cfg_attr(feature = "schema", schemars(default))]
 pub struct Arguments {
     /// Extra flags for the API server, such as audit logging, OIDC or admission flags. Omit the leading dashes.
-    /// In a running cluster, `kindling apply --cluster` changes the flags on one node at a time. Any
+    /// In a running cluster, `kindling apply` changes the flags on one node at a time. Any
     /// file that a flag refers to must be listed in `[[files]]` or `image_files`. These flags override those of
     /// `[security]`. Do not put secrets here: every user on a control plane node can see process arguments. Flags that
     /// kubeadm uses to connect the cluster components are rejected.
@@ -66,7 +66,7 @@ pub struct Arguments {
 
     /// Extra flags for every etcd member. Omit the leading dashes. On slow nodes, increase `election-timeout`: a
     /// member that receives no heartbeat from the leader for that many milliseconds starts an election, during which
-    /// the API accepts no writes. `kindling apply --cluster` changes the flags in a running
+    /// the API accepts no writes. `kindling apply` changes the flags in a running
     /// cluster. Flags that members use to discover and authenticate each other are rejected.
     #[cfg_attr(feature = "schema", schemars(example = BTreeMap::from([("heartbeat-interval", "500"), ("election-timeout", "5000")]), transform = flag_names, extend(
         "default" = {},

@@ -129,6 +129,7 @@ fn check_content(flag: &str, text: &str) -> Result<Value, (String, String)> {
     }
     let Some((_, kind)) = KINDS.into_iter().find(|(known, _)| *known == flag) else { return Ok(Value::Null) };
     let remedy = format!("use one YAML document with `apiVersion` and `kind: {kind}`");
+    yaml::tree::Reader::default().document(text, 1).map_err(|error| (error.to_string(), remedy.clone()))?;
     let config: Value = yaml::read(text).map_err(|error| (error.to_string(), remedy.clone()))?;
     let anonymous = &config["anonymous"];
     match flag {

@@ -16,7 +16,15 @@ die() {
     exit 1
 }
 
-image=${1-}
+image='' start=yes
+for word in "$@"; do
+    if [[ $word == --no-start ]]; then
+        start=
+    else
+        [[ $word != -* && -z $image ]] || die "unexpected argument $word; usage: define.sh QCOW2 [--no-start]"
+        image=$word
+    fi
+done
 [[ -n $image ]] || die "missing disk image argument; example: define.sh build/image/ubuntu/kindling.qcow2"
 [[ -r $image ]] || die "cannot read $image"
 for program in virsh qemu-img; do
@@ -59,7 +67,7 @@ mkdir -p "$folder"
 while read -r node domain <&3; do define "$node" "$domain"; done 3<<<"$nodes"
 
 # Start all VMs in parallel; the nodes discover each other.
-if [[ ${2-} != --no-start && ${#made[@]} -gt 0 ]]; then
+if [[ -n $start && ${#made[@]} -gt 0 ]]; then
     failed=0 jobs=()
     for domain in "${made[@]}"; do
         virsh -q start "$domain" &

@@ -13,15 +13,18 @@ use crate::project::cluster_file::{Cluster, Node};
 use crate::project::secrets::Secrets;
 use crate::project::seeds::seed::Seed;
 use crate::project::seeds::{self, Output, RenderError};
+use model::role::manifest::gzip;
 
 /// The largest message that open-vm-tools accepts (GUESTMSG_MAX_IN_SIZE), minus its command and key.
 const MAX_VALUE_BYTES: usize = 64 * 1024 - 128;
 
-/// The encoding without compression, because keys and certificates hardly shrink.
-const ENCODING: &str = "base64";
-
-pub fn outputs(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<Vec<Output>, RenderError> {
-    let mut outputs = vec![text("vsphere/deploy.sh", include_str!("deploy.sh"))];
+pub fn for_each_output(
+    cluster: &Cluster,
+    secrets: &Secrets,
+    only: Option<&str>,
+    mut consume: impl FnMut(Output) -> Result<(), RenderError>,
+) -> Result<(), RenderError> {
+    consume(text("vsphere/deploy.sh", include_str!("deploy.sh")))?;
     let mut list = String::new();
     for node in &cluster.nodes {
         let (seed, lacks_manifests) = fitting_seed(cluster, secrets, node)?;
@@ -41,23 +44,31 @@ pub fn outputs(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Resu
         }
         if lacks_manifests {
             console::warn(format!(
-                "the manifests do not fit into the guestinfo of {0}; after that node has booted, run `kindling apply --cluster --direct {0}`",
+                "the manifests do not fit into the guestinfo of {0}; after that node has booted, run `kindling apply --direct {0}`",
                 node.name
             ));
         }
         for (key, value) in [("metadata", metadata(&seed)), ("userdata", seed.user_data.expose().to_owned())]
         {
-            let value = STANDARD.encode(value);
+            let (encoding, value) = encode(&value);
             if value.len() > MAX_VALUE_BYTES {
                 return Err(RenderError::TooLong { node: node.name.clone(), key, length: value.len() });
             }
             let path = format!("vsphere/{}/guestinfo.{key}", node.name);
-            outputs.push(text(path.clone() + ".encoding", ENCODING));
-            outputs.push(text(path, value));
+            consume(text(path.clone() + ".encoding", encoding))?;
+            consume(text(path, value))?;
         }
     }
-    outputs.push(text("vsphere/settings", settings(cluster, &list)));
-    Ok(outputs)
+    consume(text("vsphere/settings", settings(cluster, &list)))
+}
+
+/// Returns the name of the encoding, and the encoded text. It is compressed only if necessary, so that it is easy to inspect.
+fn encode(text: &str) -> (&'static str, String) {
+    let plain = STANDARD.encode(text);
+    if plain.len() <= MAX_VALUE_BYTES {
+        return ("base64", plain);
+    }
+    ("gzip+base64", STANDARD.encode(gzip(text)))
 }
 
 /// Returns the node's seed, and whether the manifests had to be left out. The node API can deliver them later.
@@ -67,7 +78,7 @@ fn fitting_seed(cluster: &Cluster, secrets: &Secrets, node: &Node) -> Result<(Se
     let seed = Seed::new(cluster, node, &role, api.as_ref());
     if api.is_none()
         || role.setup.manifests.is_empty()
-        || STANDARD.encode(seed.user_data.expose()).len() <= MAX_VALUE_BYTES
+        || encode(seed.user_data.expose()).1.len() <= MAX_VALUE_BYTES
     {
         return Ok((seed, false));
     }

@@ -1,5 +1,7 @@
 //! A Kubernetes manifest that the control plane nodes apply.
 
+pub mod documents;
+
 use std::io::{Read, Write};
 
 use base64::Engine as _;
@@ -11,8 +13,8 @@ use flate2::write::GzEncoder;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::types::{FileName, Secret};
 use crate::digest::sha256;
+use crate::role::types::{FileName, Secret};
 
 /// The size limit of one manifest.
 pub const MAX_MANIFEST_BYTES: u64 = 16 << 20;
@@ -46,9 +48,7 @@ pub struct Manifest {
 
 impl Manifest {
     pub fn new(name: FileName, mode: Mode, text: &str) -> Self {
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
-        let bytes = encoder.write_all(text.as_bytes()).and_then(|()| encoder.finish());
-        let encoded = Secret::new(STANDARD.encode(bytes.expect("writing to memory cannot fail")));
+        let encoded = Secret::new(STANDARD.encode(gzip(text)));
         Self { name, mode, sha256: sha256(text), encoded }
     }
 
@@ -58,4 +58,9 @@ impl Manifest {
         GzDecoder::new(&bytes[..]).take(MAX_MANIFEST_BYTES).read_to_string(&mut text).ok()?;
         (sha256(&text) == self.sha256).then_some(text)
     }
+}
+
+pub fn gzip(text: &str) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    encoder.write_all(text.as_bytes()).and_then(|()| encoder.finish()).expect("writing to memory cannot fail")
 }

@@ -1,4 +1,4 @@
-//! Implements `kindling node fetch-snapshot`.
+//! Implements `kindling snapshot fetch --from`.
 
 use crate::client::node_api::Fleet;
 use crate::client::node_api::results::size;
@@ -11,21 +11,21 @@ use serde_json::json;
 use std::path::PathBuf;
 
 #[derive(clap::Args)]
-pub struct Fetch {
+pub struct StoredFlags {
     /// The node that has the snapshot
     #[arg(add = ArgValueCompleter::new(completion::nodes))]
-    node: String,
+    pub(super) node: String,
     /// A name from `kindling node snapshots`, or latest
-    snapshot: String,
+    pub(super) snapshot: String,
     /// The directory to create
     #[arg(long, value_name = "DIRECTORY")]
-    out: PathBuf,
+    pub(super) out: PathBuf,
     /// Find the snapshot, but download nothing
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
 }
 
-impl Fetch {
+impl StoredFlags {
     pub fn run(&self, fleet: &Fleet, json: bool) -> CliResult {
         let node = fleet.cluster.named(&self.node)?;
         let snapshot = fleet.find_snapshot(node, &self.snapshot)?;

@@ -1,28 +1,29 @@
 //! Implements `kindling render`.
 
+mod summary;
+
 use std::path::{Path, PathBuf};
 
 use clap_complete::ArgValueCompleter;
 use time::OffsetDateTime;
 
-use super::completion;
-use super::flags::{Context, Inputs, load_inputs};
 use crate::client::connector;
 use crate::client::kubernetes::endpoint::{self, Answer};
 use crate::client::kubernetes::token::{self, ApiAccess, REACH_THE_API, TokenError};
 use crate::client::ledger::{self, Fetched, adopt};
-use crate::console;
+use crate::commands::completion;
+use crate::commands::flags::{Context, Inputs, load_inputs};
+use crate::console::{self, Console};
 use crate::project::cluster_file::{self, Cluster};
 use crate::project::directory::Lock;
 use crate::project::directory::seen::{self, Seen};
-use crate::project::files;
 use crate::project::secrets::{Expired, Secrets};
-use crate::project::seeds::hypervisor::{self, Target};
+use crate::project::seeds::hypervisor::Target;
 use crate::project::seeds::{self, existing};
 use host::kube::KubeError;
 use model::error::{CliError, CliResult, Exit};
 use model::role::types::{RoleName, Timestamp};
-use model::text::output::DRY_RUN;
+use summary::Summary;
 
 /// If set to 1, `render` behaves as with `--no-endpoint-check`.
 const NO_ENDPOINT_CHECK_VARIABLE: &str = "KINDLING_NO_ENDPOINT_CHECK";
@@ -52,12 +53,15 @@ pub struct RenderOptions {
     /// Do not check which cluster runs at the endpoint; also set by KINDLING_NO_ENDPOINT_CHECK=1
     #[arg(long)]
     no_endpoint_check: bool,
-    /// Let the seeds override the settings that `kindling apply --cluster` has made until now
+    /// Let the seeds override the settings that `kindling apply` has made until now
     #[arg(long)]
     rescue: bool,
     /// Print which files would change; write nothing and create no token
     #[arg(long)]
     dry_run: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
 }
 
 /// The checks that keep `render` from mixing up two cluster identities.
@@ -81,7 +85,7 @@ impl RenderOptions {
         let _lock = Lock::acquire(file.path())?;
         let (mut cluster, mut secrets) = load_inputs(self.inputs.cluster_file.path(), &file, expired)?;
         if let ApiAccess::Kubeconfig(path) = self.access() {
-            let text = std::fs::read_to_string(&path).unwrap_or_default();
+            let text = host::input_file::read_text(&path).unwrap_or_default();
             connector::use_kubeconfig(&path, host::api::kubeconfig::proxy(&text).as_ref())?;
         }
         cluster.rescue = self.rescue.then(|| OffsetDateTime::now_utc().unix_timestamp().unsigned_abs());
@@ -89,9 +93,9 @@ impl RenderOptions {
         // Report an unusable --server or --kubeconfig even if no request needs it.
         token::address(&cluster, &access)?;
         // Check the seeds first, so that a refused render creates no token.
-        check_seeds(&secrets, out, check, self.dry_run)?;
         let seen = Seen::read(&directory, &cluster.name);
-        if existing::check(out, &secrets.identity()).is_ok() {
+        if self.check_seeds(&secrets, out, check)? {
+            warn_about_mac_addresses(&cluster, out, self.node.as_deref());
             let rendered = cluster.with_role(RoleName::ControlPlane).map(|it| &it.name);
             let rendered = rendered.filter(|name| node.as_ref().is_none_or(|it| it.name == **name));
             existing::check_keys(out, rendered, |key| {
@@ -101,23 +105,28 @@ impl RenderOptions {
         let needs_token = node.as_ref().filter(|node| node.role.runs_kubelet());
         match needs_token {
             Some(node) if !self.dry_run => {
-                if let Some(created) = token_for(&cluster, &secrets, node, &access, check)? {
+                if let Some(created) = token_for(&cluster, &secrets, node, &access, check, self.console())? {
                     secrets = secrets.with_token(created.token, created.expires);
                     self.follow_cluster(&mut cluster, &mut secrets, node, &seen, created.kubernetes)?;
                 }
             }
             _ => check_endpoint(&cluster, &secrets, &access, check)?,
         }
-        if self.dry_run {
-            return self.preview(&cluster, &secrets, out, needs_token.is_some());
-        }
-        let written = match self.target {
-            Some(target) => hypervisor::all(&cluster, &secrets, out, self.node.as_deref(), target)?,
-            None => seeds::all(&cluster, &secrets, out, self.node.as_deref())?,
+        let files = seeds::write(&cluster, &secrets, out, self.node.as_deref(), self.target, self.dry_run)?;
+        let summary = Summary {
+            version: 1,
+            dry_run: self.dry_run,
+            directory: out,
+            files: &files,
+            token_expires: secrets
+                .token_expires(&cluster)
+                .filter(|_| node.is_none() || needs_token.is_some())
+                .map(Timestamp),
+            nodes: if node.is_some() { 1 } else { cluster.nodes.len() },
+            target: self.target,
+            may_create_token: self.dry_run && needs_token.is_some(),
         };
-        for file in &written {
-            println!("{} {}", if file.changed { "wrote    " } else { "unchanged" }, file.path.display());
-        }
+        self.console().result(&summary, &summary);
         if secrets.node_api.is_none() {
             console::note(
                 "these seeds do not enable the node API; to enable it, run `kindling secrets add-node-api`",
@@ -138,10 +147,10 @@ impl RenderOptions {
         if let Some(version) =
             running.filter(|it| *it != cluster.kubernetes && it.minor.abs_diff(cluster.kubernetes.minor) <= 1)
         {
-            println!(
+            self.console().print(format!(
                 "note      the seed has the cluster's Kubernetes version, {version}, instead of {}",
                 cluster.kubernetes
-            );
+            ));
             cluster.kubernetes = version;
         }
         let is_forwarded = connector::resolve(&token::address(cluster, &self.access())?)
@@ -158,10 +167,10 @@ impl RenderOptions {
         let is_outdated =
             seen.is_outdated(&summary, seen::digest(self.inputs.cluster_file.path()).as_deref());
         if let Some(current) = summary.current().filter(|_| is_outdated && !self.rescue) {
-            println!(
+            self.console().print(format!(
                 "note      the cluster file may be outdated, so the node gets the cluster-wide settings of {}",
                 ledger::describe(current)
-            );
+            ));
             if node.role == RoleName::Worker {
                 adopt::worker_settings(cluster, secrets, &ledger);
             }
@@ -186,46 +195,43 @@ impl RenderOptions {
         server.or(self.kubeconfig.clone().map(ApiAccess::Kubeconfig)).unwrap_or_default()
     }
 
-    fn preview(&self, cluster: &Cluster, secrets: &Secrets, out: &Path, needs_token: bool) -> CliResult {
-        let describe = |output: &seeds::Output| {
-            let path = out.join(&output.path);
-            let is_unchanged = files::holds(&path, &output.bytes, output.mode());
-            format!("{} {}", if is_unchanged { "unchanged  " } else { "would write" }, path.display())
-        };
-        let mut lines = Vec::new();
-        seeds::for_each_output(cluster, secrets, self.node.as_deref(), |output| {
-            lines.push(describe(&output));
-            Ok(())
-        })?;
-        if let Some(target) = self.target {
-            lines.extend(
-                hypervisor::outputs(cluster, secrets, self.node.as_deref(), target)?.iter().map(describe),
-            );
+    fn console(&self) -> Console {
+        Console { json: self.json }
+    }
+
+    /// Returns whether the seeds in `out`, if there are any, belong to this cluster.
+    fn check_seeds(&self, secrets: &Secrets, out: &Path, check: IdentityCheck) -> Result<bool, CliError> {
+        let Err(error) = existing::check(out, &secrets.identity()) else { return Ok(true) };
+        if check != IdentityCheck::NewCluster {
+            return Err(error.into());
         }
-        println!("{}", lines.join("\n"));
-        if needs_token {
-            println!("would create a bootstrap token if the cluster is running, which changes the seed");
-        }
-        println!("{DRY_RUN}");
-        Ok(Exit::Done)
+        self.console().print(if self.dry_run {
+            format!("would move the previous seeds in {} to a backup", out.display())
+        } else {
+            let backup = existing::move_to_backup(out, OffsetDateTime::now_utc())?;
+            format!(
+                "moved     the previous seeds to {}; they may be the last copy of that cluster's keys",
+                backup.display()
+            )
+        });
+        Ok(false)
     }
 }
 
-fn check_seeds(secrets: &Secrets, out: &Path, check: IdentityCheck, dry_run: bool) -> Result<(), CliError> {
-    let Err(error) = existing::check(out, &secrets.identity()) else { return Ok(()) };
-    if check != IdentityCheck::NewCluster {
-        return Err(error.into());
+/// A seed finds its interface by the MAC address, so an existing VM would lose its network with the new seed.
+fn warn_about_mac_addresses(cluster: &Cluster, out: &Path, only: Option<&str>) {
+    let nodes = cluster.nodes.iter().filter(|node| only.is_none_or(|name| node.name.as_str() == name));
+    let changes = Vec::from_iter(nodes.filter_map(|node| {
+        let old = existing::mac_address(&out.join(node.name.as_str()))
+            .filter(|old| *old != node.mac.to_string())?;
+        Some(format!("\n  {}: {old} -> {}", node.name, node.mac))
+    }));
+    if !changes.is_empty() && cluster.network.settings.interface.is_none() {
+        console::warn(format!(
+            "these MAC addresses differ from the previous seeds; generated addresses depend on the cluster's name and on [vsphere]:{}\n  remedy: if the VMs exist, set each node's `mac` to its previous address, and render again",
+            changes.concat()
+        ));
     }
-    if dry_run {
-        println!("would move the previous seeds in {} to a backup", out.display());
-        return Ok(());
-    }
-    let backup = existing::move_to_backup(out, OffsetDateTime::now_utc())?;
-    println!(
-        "moved     the previous seeds to {}; they may be the last copy of that cluster's keys",
-        backup.display()
-    );
-    Ok(())
 }
 
 fn check_endpoint(
@@ -275,22 +281,23 @@ fn token_for(
     node: &cluster_file::Node,
     access: &ApiAccess,
     check: IdentityCheck,
+    console: Console,
 ) -> Result<Option<token::Created>, CliError> {
     let now = OffsetDateTime::now_utc();
     let error = match token::create(cluster, secrets, node, access, now) {
         Ok(made) => {
-            println!(
+            console.print(format!(
                 "token     {} created in the cluster, expires at {}",
                 made.token.id(),
                 Timestamp(made.expires)
-            );
+            ));
             if cluster.vip_holders().any(|holder| holder.name == node.name)
                 && cluster.vip_holders().count() > 1
             {
-                println!(
-                    "note      if {} is a new VRRP peer, run `kindling apply --cluster` before it boots; otherwise it joins the cluster but cannot own the VIP",
+                console.print(format!(
+                    "note      if {} is a new VRRP peer, run `kindling apply` before it boots; otherwise it joins the cluster but cannot own the VIP",
                     node.name
-                );
+                ));
             }
             return Ok(Some(made));
         }

@@ -1,5 +1,7 @@
 //! YAML of other programs, read by a parser.
 
+pub mod tree;
+
 use serde::de::DeserializeOwned;
 
 /// The error for a text that is not YAML or lacks a required value. The message quotes nothing, because the text may
@@ -14,13 +16,6 @@ pub struct YamlError {
 pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
     yaml_serde::from_str(text)
         .map_err(|error| YamlError { line: error.location().map(|location| location.line()) })
-}
-
-/// Reads a file of several documents, and skips the empty ones.
-pub fn read_all<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, YamlError> {
-    let documents = yaml_serde::Deserializer::from_str(text).map(serde::Deserialize::deserialize);
-    let read: Result<Vec<T>, yaml_serde::Error> = documents.filter_map(Result::transpose).collect();
-    read.map_err(|error| YamlError { line: error.location().map(|location| location.line()) })
 }
 
 #[cfg(test)]

@@ -1,0 +1,136 @@
+//! What a new user sees: the results of `new` and `render`, the kubeconfig, the help, and errors without a cluster.
+
+use std::fs::{self, File};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
+use serde_json::Value;
+
+use crate::cli::Workstation;
+use host::api::kubeconfig::Kubeconfig;
+
+#[test]
+fn new_and_render_end_with_the_next_step_and_the_kubeconfig_needs_no_dns_record() {
+    let Some(here) = Workstation::empty() else { return };
+    here.expect("new", 0, "`kindling image build`");
+    assert!(fs::read_to_string(here.0.path("cluster.toml")).unwrap().lines().count() < 30);
+    let text = here.expect(
+        "render",
+        0,
+        "4 seed(s) in seeds: 22 of 22 files changed\nthe bootstrap token expires at 2",
+    );
+    assert!(text.lines().count() <= 10 && text.ends_with("`kindling status --watch`\n"), "{text}");
+    let config = Kubeconfig::read(&here.0.path("seeds/admin.conf")).unwrap();
+    assert_eq!(
+        (config.server().to_string(), config.name),
+        ("10.0.0.10:6443".into(), Some("kubeapi.example.org".into()))
+    );
+    let again: Value = serde_json::from_str(&here.expect("render --json", 0, "")).unwrap();
+    assert!(
+        again["files"].as_array().unwrap().iter().all(|file| file["changed"] == false) && again["nodes"] == 4
+    );
+    let disk = fs::metadata(here.0.path("seeds/w1/seed.img")).unwrap();
+    assert!(disk.blocks() * 512 < disk.len() / 8, "the seed disk is sparse");
+}
+
+#[test]
+fn changed_mac_addresses_are_reported_with_a_remedy_that_keeps_them() {
+    let Some(here) = Workstation::with_seeds() else { return };
+    let [file, network] = ["cluster.toml", "seeds/node1/network-config"]
+        .map(|name| fs::read_to_string(here.0.path(name)).unwrap());
+    here.0.write("cluster.toml", &format!("{file}\n[vsphere]\ncpus = 4\n"));
+    let text = here.expect("render --dry-run", 0, "set each node's `mac`");
+    let old = &text.split_once("  node1: ").unwrap().1[..17];
+    here.0.write(
+        "cluster.toml",
+        &format!(
+            "{}\n[vsphere]\ncpus = 4\n",
+            file.replace("\nnode1   = {", &format!("\nnode1 = {{ mac = \"{old}\","))
+        ),
+    );
+    assert!(!here.expect("render", 0, "  node2: 52:54:00:").contains("  node1: "));
+    assert_eq!(fs::read_to_string(here.0.path("seeds/node1/network-config")).unwrap(), network);
+}
+
+#[test]
+fn kubeconfig_is_private_and_replaces_only_its_own_file() {
+    let Some(here) = Workstation::with_seeds() else { return };
+    let redirected = File::create(here.0.path("printed")).unwrap();
+    redirected.set_permissions(fs::Permissions::from_mode(0o644)).unwrap();
+    assert!(
+        here.command("kubeconfig --server localhost:7443").stdout(redirected).status().unwrap().success()
+    );
+    assert_eq!(fs::metadata(here.0.path("printed")).unwrap().mode() & 0o777, 0o600);
+    assert_eq!(Kubeconfig::read(&here.0.path("printed")).unwrap().port, 7443);
+    here.expect("kubeconfig --out printed", 0, "wrote printed");
+    assert_eq!(Kubeconfig::read(&here.0.path("printed")).unwrap().host, "10.0.0.10");
+    here.expect("new other", 0, "");
+    let before = here.files();
+    here.expect(
+        "kubeconfig --cluster other/cluster.toml --secrets other/secrets.toml --out printed",
+        78,
+        "already exists",
+    );
+    assert_eq!(here.files(), before);
+}
+
+#[test]
+fn the_help_hides_what_works_only_on_a_node_and_the_old_spellings() {
+    let Some(here) = Workstation::empty() else { return };
+    for (line, hidden) in [
+        ("--help", "On a node"),
+        ("apply --help", "role"),
+        ("status --help", "--wait"),
+        ("upgrade --help", "  pause"),
+        ("node --help", "snapshot"),
+    ] {
+        assert!(!here.expect(line, 0, "Usage").contains(hidden), "{line}");
+    }
+    here.expect("certs --help", 0, "Usage");
+    here.expect("version", 0, "supports Kubernetes 1.32 to 1.");
+    here.expect("explain dhcp", 78, "network.dhcp_range");
+    here.expect("check /dev/zero", 78, "1 MiB");
+}
+
+#[test]
+fn without_a_cluster_each_command_gives_the_root_cause_and_json() {
+    let Some(here) = Workstation::with_seeds() else { return };
+    for line in [
+        "status",
+        "version",
+        "node status",
+        "etcd status",
+        "apply",
+        "reboot",
+        "reboot node1 --direct",
+        "rollout status",
+        "rollout history",
+        "upgrade .",
+        "snapshot now",
+        "snapshot list",
+        "snapshot fetch",
+        "snapshot fetch --from master1:latest d",
+        "snapshot verify master1:latest",
+        "restore master1:latest",
+        "secrets fetch",
+        "operator sync",
+        "support",
+        "report",
+    ] {
+        let output = here.command(&format!("{line} --json")).output().unwrap();
+        let values = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+        let text = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned();
+        assert!(!output.status.success() && values.map(Result::unwrap).count() == 1, "{line}: {text}");
+        assert!(text.contains("Network is unreachable"), "{line}: {text}");
+        assert!(
+            ["client error", "tcp connect", "os error"].iter().all(|it| !text.contains(it)),
+            "{line}: {text}"
+        );
+    }
+    for (line, code, path) in [
+        ("render --json --nonsense", 2, "/error/cause"),
+        ("render --json --secrets none", 78, "/error/problems/0"),
+    ] {
+        let value: Value = serde_json::from_slice(&here.command(line).output().unwrap().stdout).unwrap();
+        assert!(value["exit_code"] == code && value.pointer(path).is_some(), "{value}");
+    }
+}
