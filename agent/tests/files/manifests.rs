@@ -53,7 +53,8 @@ fn what_kubectl_accepts_is_delivered_unchanged_or_in_the_namespace() {
     for path in files {
         let (text, stem) = (fs::read_to_string(&path).unwrap(), path.file_stem().unwrap().to_str().unwrap());
         let (delivered, report) = deliver(&text, "");
-        assert_eq!(delivered.as_ref(), Some(&text), "{report}");
+        let without_null_list = text.trim_start_matches("apiVersion: v1\nkind: List\nitems: null\n");
+        assert_eq!(delivered.as_deref(), Some(without_null_list), "{report}");
         let expected =
             Vec::from_iter((1..=text.matches(stem).count()).map(|n| format!("kube-system/{stem}-{n}")));
         assert_eq!(objects(&deliver(&text, "namespace = \"kube-system\"").0.unwrap()), expected);

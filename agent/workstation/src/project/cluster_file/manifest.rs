@@ -42,6 +42,11 @@ pub fn prepare(text: &str, namespace: Option<&str>) -> Prepared {
                 return prepared;
             }
         };
+        // A chart's loop without iterations gives such a List. kubectl's validation would reject the whole file.
+        if matches!(document.root.get("items"), Some(Node::Scalar { text: None, .. })) {
+            is_changed = true;
+            continue;
+        }
         let objects = document.objects();
         let hooks = document.root.at(&["metadata", "annotations", HOOK_ANNOTATION]);
         let label = || Vec::from_iter(objects.iter().map(describe)).join(", ");
