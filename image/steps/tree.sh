@@ -74,7 +74,7 @@ lay_factory() {
     local file
     for file in chrony/chrony.conf containerd/config.toml containers/registries.conf.d/90-kindling.conf crictl.yaml \
         crio/crio.conf.d/90-kindling.conf default/kubelet docker/daemon.json haproxy/haproxy.cfg hosts \
-        keepalived/keepalived.conf modules-load.d/90-kindling.conf nginx/nginx.conf sysctl.d/90-kindling.conf; do
+        keepalived/keepalived.conf modules-load.d/90-kindling.conf nginx/nginx.conf ssl/certs/kindling.crt sysctl.d/90-kindling.conf; do
         [[ ! -f $TREE/etc/$file ]] || install -D -m 0644 "$TREE/etc/$file" "$TREE/usr/share/factory/etc/$file"
     done
 }

@@ -126,7 +126,7 @@ impl KubeError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Untrusted { .. } => Some(
-                "boot all nodes with seeds from the same `kindling render`, or choose a different endpoint",
+                "boot all nodes with seeds from the same `kindling render`, or choose a different endpoint. After a key rotation, use the new files",
             ),
             Self::Ended { .. } => Some(
                 "run `kindling node restart kindling NODE` for that node, or reboot that node, to renew its expired certificates",
@@ -175,7 +175,7 @@ impl Kube {
         let broken = |error: reqwest::Error| KubeError::Client(root_cause(&error));
         let routed = target.clone();
         let mut builder = route::to_cluster(Client::builder(), move |_| Some(routed.clone()))
-            .tls_certs_only([reqwest::Certificate::from_pem(ca.as_bytes()).map_err(broken)?])
+            .tls_certs_only(reqwest::Certificate::from_pem_bundle(ca.as_bytes()).map_err(broken)?)
             // A kubelet's proxied response could otherwise send this client, with its credentials, to any address.
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(timeout / 2)

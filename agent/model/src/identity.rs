@@ -2,14 +2,16 @@
 //!
 //! Only public keys count, so a CA certificate that was reissued for the same key keeps the identity.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use rcgen::{KeyPair, PublicKeyData};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use crate::role::keys::{Pki, Trusted};
 use crate::role::{NodeSpec, Role};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     Ca,
     FrontProxyCa,
@@ -19,6 +21,8 @@ pub enum Part {
 
 impl Part {
     pub const ALL: [Self; 4] = [Self::Ca, Self::FrontProxyCa, Self::EtcdCa, Self::ServiceAccount];
+
+    pub const CAS: [Self; 3] = [Self::Ca, Self::FrontProxyCa, Self::EtcdCa];
 
     /// The keys of the public and the private half under `[pki]` in role files and secrets files. The first is also
     /// the key in a node's status record.
@@ -63,6 +67,31 @@ pub fn fingerprint(text: &str) -> Option<String> {
         _ => KeyPair::from_pem(text).ok()?.subject_public_key_info(),
     };
     Some(format!("sha256:{}", crate::digest::sha256(public_key)))
+}
+
+/// Returns the fingerprint of each block in a PEM bundle.
+pub fn fingerprints(bundle: &str) -> BTreeSet<String> {
+    pem::parse_many(bundle)
+        .unwrap_or_default()
+        .iter()
+        .filter_map(|block| fingerprint(&pem::encode(block)))
+        .collect()
+}
+
+impl Pki {
+    /// Returns the fingerprints of the keys that sign.
+    pub fn signers(&self) -> BTreeSet<String> {
+        let Self { ca, front_proxy_ca, etcd_ca, sa_public, .. } = self;
+        let keys = [Some(&**ca), front_proxy_ca.as_deref(), etcd_ca.as_deref(), sa_public.as_deref()];
+        keys.into_iter().flatten().filter_map(fingerprint).collect()
+    }
+
+    /// Returns the fingerprints of all keys that are trusted.
+    pub fn fingerprints(&self) -> BTreeSet<String> {
+        let Trusted { ca, front_proxy_ca, etcd_ca, sa_public } = &self.trusted;
+        let keys = [ca.as_deref(), front_proxy_ca.as_deref(), etcd_ca.as_deref(), sa_public.as_deref()];
+        keys.into_iter().flatten().filter_map(fingerprint).chain(self.signers()).collect()
+    }
 }
 
 /// The fingerprints that one source has. A part may be missing, as on a worker, or appear once for each half.
@@ -117,6 +146,12 @@ impl Identity {
         self.0.iter().find(|(known, _)| *known == part).map(|(_, fingerprint)| fingerprint.as_str())
     }
 
+    /// Returns the identity without the keys that have one of these fingerprints.
+    pub fn without(mut self, fingerprints: &BTreeSet<String>) -> Self {
+        self.0.retain(|(_, fingerprint)| !fingerprints.contains(fingerprint));
+        self
+    }
+
     /// The first part that both identities have and that differs.
     pub fn mismatch(&self, other: &Self) -> Option<Mismatch> {
         let short = |fingerprint: &str| fingerprint.chars().take("sha256:".len() + 12).collect();
@@ -135,7 +170,7 @@ mod tests {
     #[test]
     fn both_halves_of_a_key_have_one_fingerprint() {
         let ca = pki::authority("a", time::macros::datetime!(2026-01-31 12:00 UTC)).unwrap();
-        let pair = pki::key_pair().unwrap();
+        let pair = pki::key_pair(crate::pki::KeyType::Ecdsa).unwrap();
         let of = |pem: &str| fingerprint(pem).unwrap();
         assert_eq!(of(&ca.certificate), of(ca.key.expose()));
         assert_eq!(of(&pair.public), of(pair.key.expose()));

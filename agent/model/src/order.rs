@@ -155,8 +155,7 @@ impl Verifier<'_> {
 }
 
 fn parse_certificates(text: &str) -> Vec<CertificateDer<'static>> {
-    let blocks = pem::parse_many(text).unwrap_or_default().into_iter();
-    blocks.filter(|block| block.tag() == "CERTIFICATE").map(|block| block.into_contents().into()).collect()
+    crate::pki::chain::decode_all(text).into_iter().map(Into::into).collect()
 }
 
 /// An administrator's request for an etcd snapshot. Stored as JSON in the Node annotation

@@ -4,8 +4,8 @@
 //! 1. [`commands`] parses options, prints output, and returns exit codes.
 //! 2. [`api`] serves the node API.
 //! 3. [`reconfigure`] changes a running node, using the bootstrap plan.
-//! 4. [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`controller`], [`vip`] and [`reset`] are the features.
-//!    None imports another.
+//! 4. [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`controller`], [`syslog`], [`vip`] and [`reset`] are the
+//!    features. None imports another.
 //! 5. [`system`] contains the code that several features share.
 //!
 //! `tools/house --check` enforces these import rules.
@@ -22,5 +22,6 @@ pub mod controller;
 pub mod reconfigure;
 pub mod reset;
 pub mod rollout;
+pub mod syslog;
 pub mod system;
 pub mod vip;

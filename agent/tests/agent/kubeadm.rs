@@ -16,7 +16,7 @@ use model::paths::{CERTS_CONFIG, KUBELET_CERTIFICATE};
 use model::pki::{Leaf, issue};
 use model::status::State;
 use node::bootstrap::plan::plan;
-use node::system::certificates::list::expired;
+use node::system::certificates::list::invalid;
 
 const FOLDERS: [&str; 3] = ["etc", "var/lib", "run"];
 /// Runs what follows with the machine's files.
@@ -139,7 +139,7 @@ fn the_real_kubeadm_renews_what_has_ended_and_writes_again_what_was_left_empty()
     }
     for node in ["cp1", "cp2", "xcp1"] {
         let (spec, host) = (spec(node), slept(node));
-        let count = expired(&host).len();
+        let count = invalid(&host).len();
         assert!(count >= 7, "{node}: only {count} certificates have ended");
         let empty = |path: &str| host.put(path, "");
         // Beside those that have ended.
@@ -147,7 +147,7 @@ fn the_real_kubeadm_renews_what_has_ended_and_writes_again_what_was_left_empty()
         empty("/etc/kubernetes/scheduler.conf");
         let status = run(&spec, &host);
         assert_eq!(status.state, State::Done, "{node}: {:?}", status.failure);
-        let left: Vec<String> = expired(&host).iter().map(ToString::to_string).collect();
+        let left: Vec<String> = invalid(&host).iter().map(|it| it.describe(host::date(&host))).collect();
         assert_eq!(left, Vec::<String>::new(), "{node}");
 
         // The fake has no links: this is where the kubelet's certificate leads to.

@@ -137,7 +137,7 @@ fn shells_complete_commands_options_and_the_names_of_nodes() {
             (&["kindling", "render", "--nod"], &["--node"]),
             (&["kindling", "render", "--node", ""], &["cp1", "w1"]),
             (&["kindling", "power", "off", "c"], &["cp1"]),
-            (&["kindling", "secrets", "ro"], &["rotate", "rotate-encryption-key"]),
+            (&["kindling", "secrets", "ro"], &["rotate", "rotate-identity", "rotate-encryption-key"]),
             (&["kindling", "render", "--target", "l"], &["libvirt"]),
             (&["kindling", "render", "--cluster", "mine.toml", "--node", "ha"], &["ha1", "ha2"]),
             (&["kindling", "explain", "endpoint.b"], &["endpoint.by"]),

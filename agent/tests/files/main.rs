@@ -2,6 +2,7 @@
 //! what the command line prints.
 
 mod administrator;
+mod aged;
 mod canary;
 mod cli;
 mod cloud_init;
@@ -25,9 +26,11 @@ mod manifests;
 mod networks;
 mod node_api;
 mod output;
+mod pod_security;
 mod released;
 mod render;
 mod role_file;
+mod rotation;
 mod schema;
 mod schema_patterns;
 mod sealed;

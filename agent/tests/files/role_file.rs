@@ -110,10 +110,10 @@ fn readable_by_the_group() {
 
 #[test]
 fn of_a_newer_version() {
-    let text = role_file("w1").replacen("version = 1", "version = 4", 1);
+    let text = role_file("w1").replacen("version = 1", "version = 5", 1);
     assert_eq!(
         report("newer-version", Some(&text), 0o600),
-        "DIR/role.toml:2:11: error: version: the role file has version 4, but this agent supports only versions up to 3\n  \
+        "DIR/role.toml:2:11: error: version: the role file has version 5, but this agent supports only versions up to 4\n  \
          remedy: bake the image with a newer Kindling, or render the seed with the Kindling version in the image"
     );
 }

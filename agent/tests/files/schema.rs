@@ -250,6 +250,7 @@ fn the_schema_has_the_keys_that_the_reader_reads() {
     (file.vrrp, file.proxy) = (balancer.vrrp, balancer.proxy);
     file.node.labels.insert("zone".into(), "a".into());
     file.flannel.vxlan_port = 4789;
+    file.pki.trusted.ca = Some(file.pki.ca.clone());
     file.snapshots.keep = 9;
     file.host.disks = crate::support::cluster(WHOLE).nodes.remove(0).disks;
     file.snapshots.folder = Some("/var/mnt/backup".into());
@@ -322,7 +323,8 @@ fn every_key_is_told_whole() {
         assert!(key.description.ends_with('.'), "{} has no description", key.key);
         let told = key.table || key.required || key.default.is_some() || key.key == "endpoint.vip";
         assert!(told, "{}: what does it mean when it is missing?", key.key);
-        let shown = key.table || key.example.is_some() || key.key.ends_with(".ca");
+        let shown =
+            key.table || key.example.is_some() || key.key.ends_with(".ca") || key.key.ends_with("_cas");
         assert!(shown, "{} has no example", key.key);
         for value in &key.values {
             assert!(value.meaning.ends_with('.'), "{}: {} has no meaning", key.key, value.value);

@@ -112,7 +112,7 @@ fn a_ca_must_match_its_key() {
     let said = told(None, |t| swap(t, REAL.ca.key.expose().trim_end(), REAL.etcd_ca.key.expose().trim_end()));
     assert_eq!(said, ["pki.ca_key: does not match the certificate: their public keys differ"]);
     let said = told(None, |t| swap(t, REAL.ca.key.expose().trim_end(), "lost"));
-    assert_eq!(said, ["pki.ca_key: is not a PEM private key (PKCS#8, or PKCS#1 for RSA)"]);
+    assert_eq!(said, ["pki.ca_key: is not a PEM private key (PKCS#8, PKCS#1 for RSA, or SEC 1 for ECDSA)"]);
 }
 
 #[test]

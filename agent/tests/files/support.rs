@@ -84,6 +84,10 @@ pub fn dummies() -> Secrets {
         token_ends: None,
         registries: [("harbor.kang.org".to_owned(), Secret::new("dummyharbor"))].into(),
         s3_key: None,
+        issuers: Vec::new(),
+        rotation: None,
+        retired: Default::default(),
+        proxy_password: None,
         node_api: None,
         components: Default::default(),
     }

@@ -25,6 +25,7 @@ pub mod project;
 pub mod reference;
 pub mod report;
 pub mod restore;
+pub mod rotation;
 pub mod snapshot;
 pub mod status;
 pub mod support;

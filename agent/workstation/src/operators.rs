@@ -7,11 +7,9 @@ use crate::client::ledger::{self, Owner, adopt};
 use crate::console;
 use crate::project::cluster_file::Cluster;
 use crate::project::files;
-use crate::project::secrets::kubeconfig::kubeconfig_for;
-use crate::project::secrets::node_api::{ADMIN, Issued, NodeApiSecrets};
+use crate::project::secrets::node_api::{Issued, NodeApiSecrets};
 use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Secrets, change};
-use host::api::kubeconfig::Kubeconfig;
 use host::api::operators as rbac;
 use host::kube::{Kube, KubeError};
 use model::error::CliError;
@@ -19,7 +17,6 @@ use model::ledger::{Grant, Ledger};
 use model::node_api::Id;
 use model::node_api::operator::Access;
 use model::node_api::operator::Operator;
-use model::pki;
 use model::role::types::DnsName;
 
 pub struct Registry {
@@ -28,7 +25,7 @@ pub struct Registry {
     /// The credentials of both sources.
     pub api: NodeApiSecrets,
     pub owner: Owner,
-    file: SecretsFile,
+    pub file: SecretsFile,
     /// Empty if no control plane node has provided it.
     ledger: Ledger,
 }
@@ -96,10 +93,8 @@ impl Registry {
 
     /// Connects with a new admin certificate, so that an expired one cannot prevent a revocation.
     pub fn kubernetes(&self) -> Result<Kube, KubeError> {
-        let admin = pki::admin(&self.secrets.ca, OffsetDateTime::now_utc())
+        let config = kubernetes::owner_kubeconfig(&self.cluster, &self.secrets)
             .map_err(|error| KubeError::Client(error.to_string()))?;
-        let config = Kubeconfig::parse(kubeconfig_for(&self.cluster, &self.secrets, ADMIN, &admin).expose())
-            .expect("a rendered kubeconfig is valid");
         kubernetes::reach(&config, Some(&self.cluster)).map(|(kube, ..)| kube)
     }
 

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::route::Target;
 use model::error::{Diagnostic, Exit};
+use model::pki::Pair;
 use model::render::document_of;
 use model::role::types::Secret;
 use model::text::yaml;
@@ -246,6 +247,30 @@ pub fn towards(text: &str, server: &str, name: &str) -> Result<Secret, InvalidKu
         changed = true;
     }
     if changed { Ok(Secret::new(document_of(file))) } else { Err(InvalidKubeconfig::Missing("server")) }
+}
+
+/// Returns the CA bundle and the embedded client certificate of a kubeconfig, in PEM format.
+pub fn certificates(text: &str) -> [Option<String>; 2] {
+    let file = yaml::read::<File>(text).unwrap_or_default();
+    let ca = file.cluster().and_then(|it| it.certificate_authority_data.as_ref());
+    [ca, file.user().and_then(|it| it.client_certificate_data.as_ref())]
+        .map(|data| String::from_utf8(STANDARD.decode(data?).ok()?).ok())
+}
+
+/// Returns the kubeconfig with another CA bundle and, if `client` is given, another embedded client certificate.
+pub fn with_certificates(text: &str, ca: &str, client: Option<&Pair>) -> Result<String, InvalidKubeconfig> {
+    let mut file: Value = yaml::read(text)?;
+    let mut set = |kind: &'static str, key: &str, pem: &str| {
+        let entry = file.pointer_mut(&format!("/{kind}s/0/{kind}")).and_then(Value::as_object_mut);
+        entry.ok_or(InvalidKubeconfig::Missing(kind))?.insert(key.into(), STANDARD.encode(pem).into());
+        Ok::<_, InvalidKubeconfig>(())
+    };
+    set("cluster", "certificate-authority-data", ca)?;
+    if let Some(Pair { certificate, key }) = client {
+        set("user", "client-certificate-data", certificate)?;
+        set("user", "client-key-data", key.expose())?;
+    }
+    Ok(document_of(file))
 }
 
 #[cfg(test)]

@@ -23,5 +23,6 @@ pub mod read;
 pub mod restored;
 pub mod revocations;
 pub mod setup_record;
+pub mod tokens;
 pub mod upgrade;
 pub mod write;

@@ -30,6 +30,10 @@ pub const SIGNING_REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesign
 pub const BOOTSTRAP_TOKENS: &str =
     "/api/v1/namespaces/kube-system/secrets?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken";
 
+pub const SERVICE_ACCOUNT_TOKENS: &str =
+    "/api/v1/secrets?fieldSelector=type%3Dkubernetes.io%2Fservice-account-token";
+pub const ROOT_CAS: &str = "/api/v1/configmaps?fieldSelector=metadata.name%3Dkube-root-ca.crt";
+
 /// The collections in a support archive: the path of each API group, and its resources. Secrets are not among them.
 pub const SUPPORT_COLLECTIONS: [(&str, &[&str]); 11] = [
     (
@@ -164,6 +168,11 @@ pub fn kubelet_metrics(node: &str) -> String {
 /// The path at which the API server proxies `path` on a pod's `port`.
 pub fn pod_proxy(namespace: &str, pod: &str, port: u16, path: &str) -> String {
     format!("{}:{port}/proxy{path}", object::<Pod>(Some(namespace), pod))
+}
+
+/// The path of a workload in the group `apps`. `kind` is a name such as `StatefulSet`.
+pub fn workload(kind: &str, namespace: &str, name: &str) -> String {
+    format!("/apis/apps/v1/namespaces/{namespace}/{}s/{name}", kind.to_lowercase())
 }
 
 #[cfg(test)]

@@ -22,6 +22,8 @@ pub const GENERATION: &str = "generation";
 /// Present while those objects are being updated. With the value [`REWRITE`], the Secrets must be rewritten too.
 pub const PENDING: &str = "pending";
 pub const REWRITE: &str = "rewrite";
+/// Present while a key rotation is unfinished, which blocks upgrades and rollbacks.
+pub const ROTATION: &str = "rotation";
 /// The names of the add-ons that have been installed, separated by commas.
 pub const ADDONS: &str = "addons";
 /// The paths of kube-proxy's settings that the cluster file has changed from their defaults, separated by commas.

@@ -33,8 +33,8 @@ use model::ledger::history::Origin;
 use model::order::{Invalid, Kind, Signature, Signer, UnusableKey, Verifier};
 use model::role::types::{KubernetesVersion, RoleName};
 use model::upgrade::{
-    ASSIGNMENT, Assignment, DesiredState, NodeStatus, Phase, Plan, REPORT, State, UpgradeSpec,
-    WORK_PLAN_VERSION,
+    ASSIGNMENT, Assignment, DesiredState, NodeStatus, Phase, Plan, REPORT, ROTATION_PLAN_VERSION, State,
+    UpgradeSpec,
 };
 
 pub const NAME: &str = "kindling-upgrade";
@@ -144,7 +144,7 @@ pub fn read_last_upgrade(api: &impl Reader) -> Result<Option<UpgradeState>, Kube
 fn read_in(api: &impl Reader, namespace: &str, name: &str) -> Result<Option<UpgradeState>, KubeError> {
     let Some(ConfigMap { data, metadata }) = api.find_config_map(namespace, name)? else { return Ok(None) };
     let plan: Plan = parse(&data, PLAN)?;
-    if plan.version > WORK_PLAN_VERSION {
+    if plan.version > ROTATION_PLAN_VERSION {
         let reason = format!("the plan has format version {}, which needs a newer Kindling", plan.version);
         return Err(KubeError::Answer { path: super::paths::UPGRADE_STATE.to_owned(), reason });
     }

@@ -55,6 +55,7 @@ impl Fake {
             path if path.starts_with("/api/v1/nodes/") => self.node(request),
             path if path.starts_with("/api/v1/namespaces/kube-system/pods/") => self.mirror_pod(path),
             path if path.contains("/daemonsets/") => Err(MISSING),
+            path if path.ends_with("/extension-apiserver-authentication") => Err(MISSING),
             path if path.contains("/clusterrolebindings") => self.binding(request),
             path if path.contains("/kube-node-lease/") => Ok(self.node_lease(path)),
             path if path.contains("kindling-endpoints") || path.ends_with("/kube-public/configmaps") => {

@@ -52,7 +52,9 @@ pub fn config_for(pair: &Pair, client_ca: Option<&str>) -> Result<ServerConfig, 
         None => WebPkiClientVerifier::no_client_auth(),
         Some(client_ca) => {
             let mut roots = RootCertStore::empty();
-            roots.add(parse(client_ca)?)?;
+            for ca in CertificateDer::pem_slice_iter(client_ca.as_bytes()) {
+                roots.add(ca.map_err(TlsError::Certificate)?)?;
+            }
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build()?
         }
     };

@@ -32,8 +32,9 @@ pub fn compare(current: &Settings, wanted: &Settings, direct: bool) -> Vec<Chang
             "this image cannot change the key: run `kindling upgrade` first",
         ));
         let [from, to] = [from, to].map(|value| value.cloned().unwrap_or_default());
-        let is_hidden = ["password", "secret_key", ".ca"].iter().any(|suffix| key.ends_with(suffix))
-            && ![NODES, LABELS].iter().any(|prefix| key.starts_with(prefix));
+        let is_hidden =
+            ["password", "secret_key", ".ca", ".trusted_cas"].iter().any(|suffix| key.ends_with(suffix))
+                && ![NODES, LABELS].iter().any(|prefix| key.starts_with(prefix));
         let is_file = key.starts_with("files.") || key == "containerd";
         let difference =
             if is_hidden || is_file { Difference::Hidden } else { Difference::Value { from, to } };
@@ -80,6 +81,7 @@ fn by_key(Settings { role: file, network: links }: &Settings) -> BTreeMap<String
             "cards": cards, "endpoint": endpoint, "nodes": hosts, "deadlines": deadlines, "snapshots": snapshots }),
         json!({ "network": network.time }),
         json!({ "network": network.proxies }),
+        json!({ "network": network.site }),
         json!({ "network": { "interface": interface, "gateway": gateway, "dns": dns, "search": search, "mtu": mtu } }),
         json!({ "address6": network.address6, "network": { "gateway6": gateway6 } }),
         json!({ "proxy": proxy }),

@@ -1,17 +1,20 @@
 //! Defines how `kindling apply` describes a node's configuration and the changes to it.
 
 pub mod change;
+pub mod key_change;
 pub mod keys;
 pub mod network;
 pub mod passes;
 pub mod rules;
 pub mod trial;
+mod version;
 
 use serde::{Deserialize, Serialize};
 
 use crate::role::RoleFile;
 use crate::role::types::Secret;
 use network::NodeNetwork;
+pub use version::{FirstVersion, UnknownVersion};
 
 /// The size limit of a request that contains a [`NodeConfig`].
 pub const MAX_CONFIG_BYTES: usize = 4 << 20;
@@ -30,13 +33,16 @@ pub struct NodeConfig {
     /// Limits the configuration to what this pass may change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pass: Option<passes::Pass>,
+    /// If set, the node takes only the `[pki]` table from `role`, which then includes the private keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<key_change::KeyChange>,
 }
 
 impl NodeConfig {
     pub fn new(role: RoleFile, network: NodeNetwork) -> Self {
         let mut role = role.scrub();
         role.pki.etcd_ca_key = None;
-        Self { role: Secret::new(role.to_toml()), network, pass: None }
+        Self { role: Secret::new(role.to_toml()), network, pass: None, keys: None }
     }
 }
 
@@ -73,29 +79,6 @@ pub struct Staged {
     pub approved: Vec<change::Change>,
 }
 
-/// The `version` field of a format that has only version 1. Any other number fails to parse.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "u32", into = "u32")]
-pub struct FirstVersion;
-
-#[derive(Debug, thiserror::Error)]
-#[error("format version {0} needs a newer Kindling")]
-pub struct UnknownVersion(u32);
-
-impl TryFrom<u32> for FirstVersion {
-    type Error = UnknownVersion;
-
-    fn try_from(version: u32) -> Result<Self, UnknownVersion> {
-        if version == 1 { Ok(Self) } else { Err(UnknownVersion(version)) }
-    }
-}
-
-impl From<FirstVersion> for u32 {
-    fn from(_: FirstVersion) -> Self {
-        1
-    }
-}
-
 impl RoleFile {
     /// Returns these settings with the token and the keys of `other`.
     pub fn with_credentials_of(mut self, other: &Self) -> Self {
@@ -121,6 +104,7 @@ impl RoleFile {
                 own.clone_from(other);
             }
         };
+        copy(&mut self.network.proxies.proxy_password, other.network.proxies.proxy_password.as_ref());
         for registry in &mut self.registries {
             let same = other.registries.iter().find(|it| it.host == registry.host);
             copy(&mut registry.password, same.and_then(|it| it.password.as_ref()));

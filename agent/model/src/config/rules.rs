@@ -64,6 +64,7 @@ pub fn classify(
 
         ["mac", ..] => (Reboot, "the VM must already have the new MAC address, or the node loses its network and reverts. Adding or removing [vsphere] changes generated addresses; to keep one, set the node's `mac`"),
         ["cards", ..] | ["network", "gateway" | "gateway6" | "interface" | "mtu"] => (Reboot, ""),
+        ["kubelet", "clusterDNS"] | ["node", "kubelet", "clusterDNS"] => (Drain, "the DNS cache must already be running: install it in an earlier apply. DaemonSet pods keep the previous servers until they are recreated"),
         ["kubelet", field, ..] | ["node", "kubelet", field, ..] => (of_kubelet_field(field), ""),
         // Changing these at run time would also remove the DNS servers of the lease.
         ["network", "dns" | "search"] if current.network.address.is_dhcp() => (Reboot, ""),
@@ -77,7 +78,9 @@ pub fn classify(
         | ["endpoint", "proxy"]
         | ["network", "ntp"] => (Restart, ""),
         ["vrrp", "vrid"] => (Restart, "two nodes own the VIP until all have the new ID, so API connections may be reset"),
-        ["network", "http_proxy" | "https_proxy" | "no_proxy"] | ["registries", .., "username" | "password"] => (runtime_restart, ""),
+        ["network", "trusted_cas"] if current.role.runs_kubelet() => (runtime_restart, "the control plane components trust a new CA only after their next restart"),
+        ["network", "trusted_cas" | "extra_hosts" | "syslog", ..] => (Reload, ""),
+        ["network", "http_proxy" | "https_proxy" | "no_proxy" | "proxy_username" | "proxy_password"] | ["registries", .., "username" | "password"] => (runtime_restart, ""),
         // containerd reads these settings at each pull.
         ["registries", ..] if current.runtime == RuntimeName::Containerd => (Reload, ""),
         ["registries", ..] => (runtime_restart, ""),
@@ -101,8 +104,9 @@ pub fn of_kubelet_field(field: &str) -> Class {
     const REBOOT: [&str; 5] =
         ["cgroup", "kubeletCgroups", "systemCgroups", "userNamespaces", "topologyManager"];
     // These apply only to new containers, or may make the kubelet reject running pods when it restarts.
-    const DRAIN: [&str; 16] = [
+    const DRAIN: [&str; 17] = [
         "allowedUnsafeSysctls",
+        "clusterDNS",
         "cpuCFSQuota",
         "cpuManagerPolicy",
         "enforceNodeAllocatable",

@@ -47,3 +47,6 @@ impl Trial {
         !matches!(self.phase, Phase::Committed | Phase::Failed)
     }
 }
+
+/// The message of a trial that a boot has ended.
+pub const INTERRUPTED: &str = "the node rebooted or lost power before the change was confirmed";

@@ -60,6 +60,7 @@ impl RoleFile {
         self.hosts.extend(own_address.map(|address| (self.name.clone(), address)));
         self.network.time = applied.network.time.clone();
         self.network.proxies = applied.network.proxies.clone();
+        self.network.site = applied.network.site.clone();
         self.host.external_cloud_provider = applied.host.external_cloud_provider;
         self.host.kubelet_certificates = applied.host.kubelet_certificates;
         self.host.file_modes = applied.host.file_modes;

@@ -57,6 +57,8 @@ pub enum Kind {
     Upgrade,
     Rollback,
     Reboot,
+    /// One phase of `kindling secrets rotate-identity`.
+    Rotation,
 }
 
 /// The variants are ordered, and a merge keeps the later one.
@@ -89,6 +91,7 @@ impl Entry {
         let kind = match plan.work {
             Work::Upgrade if plan.is_rollback => Kind::Rollback,
             Work::Upgrade => Kind::Upgrade,
+            Work::Apply if plan.rotation.is_some() => Kind::Rotation,
             Work::Apply => Kind::Apply,
             Work::Reboot => Kind::Reboot,
         };

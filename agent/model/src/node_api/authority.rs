@@ -26,10 +26,27 @@ pub fn server_name(node: &DnsName) -> String {
     format!("{node}.node.invalid")
 }
 
-/// Derives the node API's secret from the key of the Kubernetes CA, whose holder already controls every node.
+/// Derives the node API's first secret from the key of the Kubernetes CA, whose holder already controls every node.
 pub fn secret_of(ca_key: &PrivateKey) -> Secret {
-    let key =
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, ca_key.expose().as_bytes()), b"kindling node API");
+    derive_secret(ca_key, 0)
+}
+
+/// Returns the secrets that the node API can have with this key, in order. Each rotation takes the next one.
+///
+/// A control plane node and `kindling secrets recover` therefore need no stored copy of the secret.
+pub fn secrets_of(ca_key: &PrivateKey) -> impl Iterator<Item = Secret> {
+    const MAX_ROTATIONS: u32 = 1000;
+    (0..MAX_ROTATIONS).map(|number| derive_secret(ca_key, number))
+}
+
+/// Returns the secret behind the node API's CA certificate `ca`, if it is derived from this key.
+pub fn find_secret(ca_key: &PrivateKey, ca: &Certificate) -> Option<Secret> {
+    secrets_of(ca_key).find(|secret| Authority::new(secret).is_ok_and(|it| it.certificate == *ca))
+}
+
+fn derive_secret(ca_key: &PrivateKey, number: u32) -> Secret {
+    let label = if number == 0 { "kindling node API".into() } else { format!("kindling node API {number}") };
+    let key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, ca_key.expose().as_bytes()), label.as_bytes());
     Secret::new(key.as_ref().iter().map(|byte| format!("{byte:02x}")).collect::<String>())
 }
 

@@ -33,6 +33,8 @@ pub enum View {
     Certs,
     Slots,
     Disk,
+    /// What uses the space in /var.
+    Usage,
     Network,
     Snapshots,
     Etcd,
@@ -52,7 +54,7 @@ pub enum View {
 }
 
 impl View {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Status,
         Self::Record,
         Self::Services,
@@ -60,6 +62,7 @@ impl View {
         Self::Certs,
         Self::Slots,
         Self::Disk,
+        Self::Usage,
         Self::Network,
         Self::Snapshots,
         Self::Etcd,
@@ -81,6 +84,7 @@ impl View {
             Self::Certs => "certs",
             Self::Slots => "slots",
             Self::Disk => "disk",
+            Self::Usage => "usage",
             Self::Network => "network",
             Self::Snapshots => "snapshots",
             Self::Etcd => "etcd",

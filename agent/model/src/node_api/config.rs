@@ -8,10 +8,12 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::Id;
+use crate::identity::fingerprint;
 use crate::role::types::{Certificate, PrivateKey, Secret};
 use crate::text::input::{self, Report, Source};
 
-pub const VERSION: i64 = 1;
+/// The newest version of the file. Version 2 adds `trusted`, and is used only during a rotation.
+const VERSION: i64 = 2;
 const REMEDY: &str =
     "run `kindling render` with the Kindling version of the image, and boot the node with the new seed";
 
@@ -26,9 +28,26 @@ pub struct Config {
     pub ca: Certificate,
     pub certificate: Certificate,
     pub key: PrivateKey,
+    /// During a rotation, the other CA whose credentials are accepted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trusted: Option<Certificate>,
 }
 
 impl Config {
+    /// Returns the CAs whose credentials are accepted.
+    pub fn client_cas(&self) -> Certificate {
+        self.ca.with(self.trusted.as_ref())
+    }
+
+    pub fn fingerprints(&self) -> BTreeSet<String> {
+        self.trusted.iter().chain([&self.ca]).filter_map(|ca| fingerprint(ca)).collect()
+    }
+
+    /// Returns these settings with the keys of `other`.
+    pub fn with_keys_of(self, other: &Self) -> Self {
+        Self { port: self.port, revoked: self.revoked, ..other.clone() }
+    }
+
     pub fn to_toml(&self) -> Secret {
         Secret::new(toml::to_string(self).expect("TOML supports every type in this file"))
     }
@@ -36,10 +55,12 @@ impl Config {
     pub fn parse(source: Source) -> Result<Self, Report> {
         let read = input::read(source, |root| {
             let version = root.required_secret("version", REMEDY);
-            if let Some(version) = version.filter(|version: &i64| *version != VERSION) {
+            if let Some(version) = version.filter(|version: &i64| !(1..=VERSION).contains(version)) {
                 root.error(
                     "version",
-                    format!("version {version} is not supported: this image supports version {VERSION}"),
+                    format!(
+                        "version {version} is not supported: this image supports versions up to {VERSION}"
+                    ),
                     REMEDY,
                 );
             }
@@ -50,7 +71,9 @@ impl Config {
             );
             let [ca, certificate] = ["ca", "certificate"].map(|key| root.required_secret(key, REMEDY));
             let key = root.required_secret("key", REMEDY);
+            let trusted = root.optional_secret("trusted", REMEDY);
             Some(Self {
+                trusted,
                 version: version?,
                 cluster: cluster?,
                 port: port?,

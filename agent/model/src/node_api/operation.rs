@@ -8,10 +8,11 @@ use super::{Id, Problem};
 use crate::role::types::DnsName;
 
 /// The services that can be restarted. The last four are static pods on a control plane node.
-pub const SERVICES: [&str; 16] = [
+pub const SERVICES: [&str; 17] = [
     "kindling",
     "kindling-watcher",
     "kindling-controller",
+    "kindling-syslog",
     "chrony",
     "containerd",
     "docker",
@@ -44,6 +45,19 @@ pub enum Operation {
     },
     Shutdown {
         force: bool,
+    },
+    /// Stops the kubelet and the workloads without an eviction, each within its grace period and `timeout_secs`. With
+    /// `system`, also stops the pods that workloads depend on. The control plane keeps running.
+    StopPods {
+        system: bool,
+        timeout_secs: u32,
+        force: bool,
+    },
+    /// Frees disk space in /var.
+    Prune {
+        images: bool,
+        logs: bool,
+        snapshots: bool,
     },
     /// With `force`, the node does not remove itself from the cluster first.
     Reset {

@@ -59,6 +59,7 @@ pub enum FaultKind {
     Container,
     Etcd,
     Clock,
+    Disk,
     Revocations,
     /// A check could not run, or a newer node reports another kind of fault.
     #[serde(other)]

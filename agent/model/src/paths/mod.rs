@@ -19,7 +19,15 @@ pub const KUBELET_PATCH: &str = "/etc/kindling/patches/kubeletconfiguration0+mer
 pub const DISCOVERY_FILE: &str = "/etc/kindling/discovery.conf";
 /// The environment of cri-dockerd's unit.
 pub const CRI_DOCKERD_FILE: &str = "/etc/kindling/cri-dockerd.env";
-/// The HTTP proxy of the container runtimes, which their units read.
+/// `network.trusted_cas`. Go and rustls read every file in this directory.
+pub const TRUSTED_CAS: &str = "/etc/ssl/certs/kindling.crt";
+/// The position in the journal up to which the syslog server has received the entries.
+pub const SYSLOG_CURSOR: &str = "/var/lib/kindling/syslog-cursor";
+/// An empty file that holds disk space, with which a full disk can be cleaned up.
+pub const SPACE_RESERVE: &str = "/var/lib/kindling/reserve";
+/// The size of each data disk when its file system was last grown.
+pub const DISK_SIZES: &str = "/run/kindling/disk-sizes";
+/// The HTTP proxy of the container runtimes with its password, which their units read.
 pub const RUNTIME_PROXY: &str = "/etc/kindling/runtime-proxy.env";
 /// The watcher's configuration, see [`crate::render::watched`].
 pub const WATCHER_FILE: &str = "/etc/kindling/watcher.toml";
@@ -75,6 +83,10 @@ pub const LEDGER: &str = "/var/lib/kindling/config/ledger.json";
 pub const LEDGER_LOCK: &str = "/run/kindling/ledger.lock";
 /// The revoked credentials that this node has learned from the cluster.
 pub const REVOKED: &str = "/var/lib/kindling/config/revoked.json";
+/// What this node knows of the cluster's previous keys. While this file exists, a seed does not change the node's keys.
+pub const KEY_HISTORY: &str = "/var/lib/kindling/config/keys.json";
+/// A marker file with which an operator vouches for the clock until the next boot.
+pub const CLOCK_CONFIRMED: &str = "/run/kindling/clock-confirmed";
 /// The URL of the current update, with its user name and password.
 pub const UPDATE_SOURCE: &str = "/var/lib/kindling/config/source.json";
 /// The state of the current or last trial of a configuration.
@@ -254,6 +266,10 @@ pub const BOOTSTRAP_CONF: &str = "/etc/kubernetes/bootstrap-kubelet.conf";
 /// The scheduler's kubeconfig.
 pub const SCHEDULER_CONF: &str = "/etc/kubernetes/scheduler.conf";
 pub const PKI: &str = "/etc/kubernetes/pki";
+/// While two cluster CAs are trusted: the one with which the controller manager signs.
+pub const SIGNING_CA: &str = "/etc/kubernetes/pki/ca-signer.crt";
+/// An intermediate cluster CA with its issuers, which pods receive as `kube-root-ca.crt`.
+pub const CA_WITH_CHAIN: &str = "/etc/kubernetes/pki/ca-chain.crt";
 /// The API server's certificate for etcd, without the extension.
 pub const ETCD_CLIENT_PAIR: &str = "/etc/kubernetes/pki/apiserver-etcd-client";
 
@@ -319,6 +335,8 @@ pub mod unit {
     pub const UPGRADE: &str = "kindling-upgrade.service";
     pub const TRIAL: &str = "kindling-trial.service";
     pub const CONTROLLER: &str = "kindling-controller.service";
+    pub const SYSLOG: &str = "kindling-syslog.service";
+    pub const TRIM: &str = "fstrim.service";
     pub const CERTS: &str = "kindling-certs.service";
     pub const HAPROXY: &str = "haproxy.service";
     pub const NGINX: &str = "nginx.service";

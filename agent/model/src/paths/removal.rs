@@ -52,6 +52,7 @@ impl Removal {
                 CA_FILE,
                 CRI_DOCKERD_FILE,
                 RUNTIME_PROXY,
+                SYSLOG_CURSOR,
                 WATCHER_FILE,
                 WATCHER_FOLDER,
                 PATCHES,
@@ -107,6 +108,7 @@ impl Removal {
                 CHRONY_CONFIG,
                 MODULES_CONFIG,
                 SYSCTL_CONFIG,
+                TRUSTED_CAS,
             ],
             Self::ResetOfRegistries => &[CONTAINERD_REGISTRIES, DOCKER_REGISTRIES, CRIO_REGISTRIES],
             Self::ResetAtLast => &[ROLE_FILE],
@@ -123,6 +125,7 @@ impl Removal {
                 IMPORTED_ARCHIVES,
                 MOUNTS,
                 FORMATTING,
+                SPACE_RESERVE,
                 AUDIT_LOGS,
                 AUDIT_LOG,
                 KUBEADM_LOG,
@@ -162,6 +165,7 @@ pub const SECRETS: &[&str] = &[
     NODE_API_STATE,
     CONTAINERD_CONFIG,
     HAPROXY_CONFIG,
+    RUNTIME_PROXY,
 ];
 
 #[cfg(test)]

@@ -21,11 +21,13 @@ pub fn bootstrap_kubeconfig(spec: &NodeSpec, token: &BootstrapToken) -> String {
     kubeconfig(spec, by_token(token), &own_api_server(spec))
 }
 
-/// The kubeconfig for /etc/kubernetes/kubelet.conf of a control plane. Its certificate is a file that the kubelet renews.
+/// The kubeconfig for /etc/kubernetes/kubelet.conf. Its certificate is a file that the kubelet renews.
 pub fn kubelet_kubeconfig(spec: &NodeSpec) -> String {
     let keys = ["client-certificate", "client-key"];
     let user = keys.into_iter().fold(Map::new(), |user, key| user.with(key, KUBELET_CERTIFICATE));
-    kubeconfig(spec, user, &own_api_server(spec))
+    let server =
+        if spec.control_plane().is_some() { own_api_server(spec) } else { spec.control_plane_endpoint() };
+    kubeconfig(spec, user, &server)
 }
 
 fn own_api_server(spec: &NodeSpec) -> String {

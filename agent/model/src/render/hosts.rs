@@ -42,5 +42,8 @@ ff02::2 ip6-allrouters
             let _ = writeln!(text, "{address} {name}");
         }
     }
+    for (name, address) in &spec.network.site.extra_hosts {
+        let _ = writeln!(text, "{address} {name}");
+    }
     text
 }

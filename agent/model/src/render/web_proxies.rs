@@ -2,12 +2,17 @@
 
 use crate::render::WRITTEN_BY;
 use crate::role::NodeSpec;
+use crate::text::url::percent_encoded;
 
-/// The variables, or `None` without a proxy. A runtime asks the cluster's own machines, too: registries may run there.
+/// The variables, which hold the proxy's password, or `None` without a proxy. A runtime asks the cluster's own machines, too: registries may run there.
 pub fn web_proxies(spec: &NodeSpec) -> Option<String> {
     let proxies = &spec.network.proxies;
     let mut text = String::from(WRITTEN_BY);
+    let login = proxies
+        .login()
+        .map(|(user, password)| [user, password.expose()].map(percent_encoded).join(":") + "@");
     for (key, url) in proxies.given() {
+        let url = url.to_string().replacen("://", &format!("://{}", login.as_deref().unwrap_or_default()), 1);
         text += &format!("{}={url}\n", key.to_ascii_uppercase());
     }
     proxies.given().next()?;

@@ -14,19 +14,21 @@ use super::components::Component;
 use super::encryption::Key;
 use super::first_shape::{self, Shape};
 use super::host::HostSettings;
+pub use super::keys::Pki;
 use super::setup::Setup;
 use super::shared::kubelet::{Scope, judge};
 use super::shared::{
     Arguments, ControlPlaneSettings, Deadlines, Endpoint, EndpointKeys, Flannel, Images, KubeletSettings,
-    Networking, NodeSettings, Passwords, Registry, Snapshots, Time, VrrpSettings, WebProxies, flags,
+    Networking, NodeSettings, Passwords, Registry, Site, Snapshots, Time, VrrpSettings, WebProxies, flags,
     registries,
 };
 use super::types::*;
 use crate::text::input::{Report, Section, Source};
 
 /// The newest role file version this binary reads. Version 2 adds `[host]`, `[setup]` and etcd's metrics address.
-/// Version 3 adds IPv6, DHCP and a VIP in another subnet.
-pub const VERSION: i64 = 3;
+/// Version 3 adds IPv6, DHCP and a VIP in another subnet. Version 4 adds `pki.ca_chain`, `[pki.trusted]`, the keys of
+/// [`Site`], proxy credentials and `clusterDNS`.
+pub const VERSION: i64 = 4;
 /// The size limit of a role file, most of which is for manifests.
 pub const MAX_ROLE_BYTES: u64 = 3 << 20;
 
@@ -133,6 +135,8 @@ pub struct Network {
     pub time: Time,
     #[serde(flatten)]
     pub proxies: WebProxies,
+    #[serde(flatten)]
+    pub site: Site,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -192,37 +196,6 @@ pub struct Etcd {
     pub args: BTreeMap<String, String>,
 }
 
-/// Certificates and keys in PEM format. Workers and load balancers have only `ca`; external etcd nodes also have the
-/// etcd CA.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(deny_unknown_fields))]
-pub struct Pki {
-    /// The cluster's CA.
-    pub ca: Certificate,
-    /// The key of the cluster's CA.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ca_key: Option<PrivateKey>,
-    /// The CA of the API server's aggregation layer.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub front_proxy_ca: Option<Certificate>,
-    /// The key of the aggregation layer's CA.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub front_proxy_ca_key: Option<PrivateKey>,
-    /// etcd's CA.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub etcd_ca: Option<Certificate>,
-    /// The key of etcd's CA.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub etcd_ca_key: Option<PrivateKey>,
-    /// The public key that verifies service account tokens.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub sa_public: Option<PublicKey>,
-    /// The private key that signs service account tokens.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub sa_key: Option<PrivateKey>,
-}
-
 impl RoleFile {
     /// Sets the lowest version that supports the content, so that an older image accepts the file if it can.
     pub fn with_lowest_version(self) -> Self {
@@ -234,13 +207,20 @@ impl RoleFile {
         let is_first = self.host.is_default()
             && self.setup.is_default()
             && !etcd_flags.any(|flags| flags.contains_key("listen-metrics-urls"));
-        let Network { address, address6, .. } = &self.network;
+        let Network { address, address6, proxies, site, .. } = &self.network;
         let is_third = address.is_dhcp()
             || address6.is_some()
             || self.networking.pods6.is_some()
             || self.endpoint.vip.is_some_and(|vip| !address.subnet().contains(&vip))
             || !self.setup.kubelets.values().all(KubeletAddresses::is_single);
-        let version = if is_third {
+        let is_fourth = self.pki.ca_chain.is_some()
+            || !self.pki.trusted.is_empty()
+            || *site != Site::default()
+            || proxies.proxy_username.is_some()
+            || [&self.kubelet, &self.node.kubelet].iter().any(|it| it.get("clusterDNS").is_some());
+        let version = if is_fourth {
+            4
+        } else if is_third {
             3
         } else if is_first {
             1
@@ -372,7 +352,7 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Option<RoleFile> {
     }
     let token = root.optional_secret("token", RENDER);
     let token_expires = root.optional_secret("token_expires", RENDER);
-    let pki = root.required_section("pki", RENDER).and_then(read_pki);
+    let pki = root.required_section("pki", RENDER).and_then(|section| Pki::read(section, RENDER));
     Some(RoleFile {
         version: version?,
         shape,
@@ -417,9 +397,10 @@ fn read_network(mut s: Section<'_, '_>) -> Option<Network> {
     let address = s.required("address", RENDER);
     let address6 = s.optional("address6", RENDER);
     let time = Time::read(&mut s);
-    let proxies = WebProxies::read(&mut s);
+    let proxies = WebProxies::read(&mut s, Passwords::Here);
+    let site = Site::read(&mut s);
     s.finish();
-    Some(Network { address: address?, address6, time, proxies })
+    Some(Network { address: address?, address6, time, proxies, site })
 }
 
 fn read_node(
@@ -467,17 +448,4 @@ fn read_etcd(mut s: Section<'_, '_>, version: Option<KubernetesVersion>) -> Opti
     let args = s.section("args").map(|args| flags(Component::Etcd, version, args));
     s.finish();
     Some(Etcd { members: members?, args: args.unwrap_or_default() })
-}
-
-fn read_pki(mut s: Section<'_, '_>) -> Option<Pki> {
-    let ca = s.required_secret("ca", RENDER);
-    let ca_key = s.optional_secret("ca_key", RENDER);
-    let front_proxy_ca = s.optional_secret("front_proxy_ca", RENDER);
-    let front_proxy_ca_key = s.optional_secret("front_proxy_ca_key", RENDER);
-    let etcd_ca = s.optional_secret("etcd_ca", RENDER);
-    let etcd_ca_key = s.optional_secret("etcd_ca_key", RENDER);
-    let sa_public = s.optional_secret("sa_public", RENDER);
-    let sa_key = s.optional_secret("sa_key", RENDER);
-    s.finish();
-    Some(Pki { ca: ca?, ca_key, front_proxy_ca, front_proxy_ca_key, etcd_ca, etcd_ca_key, sa_public, sa_key })
 }

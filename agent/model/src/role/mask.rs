@@ -10,6 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{NodeSpec, Registry};
+use crate::text::url::percent_encoded;
 
 /// The shortest secret that is hidden inside other words, too.
 const LONG: usize = 8;
@@ -31,7 +32,9 @@ impl Mask {
         if let Some(kubernetes) = spec.kubernetes() {
             // The token's id is public.
             mask.add(&kubernetes.token.expose()[7..]);
-            for (user, password) in kubernetes.registries.iter().filter_map(Registry::login) {
+            for (user, password) in
+                kubernetes.registries.iter().filter_map(Registry::login).chain(spec.network.proxies.login())
+            {
                 mask.add(password.expose());
                 // Basic authentication is the base64 of both.
                 mask.add(&format!("{user}:{}", password.expose()));
@@ -63,16 +66,7 @@ impl Mask {
         }
         // JSON, TOML and YAML escape these alike.
         let escaped = secret.replace('\\', "\\\\").replace('"', "\\\"");
-        let by_percent: String = secret
-            .bytes()
-            .map(|byte| match byte {
-                b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                    char::from(byte).to_string()
-                }
-                _ => format!("%{byte:02X}"),
-            })
-            .collect();
-        for form in [secret.to_owned(), escaped, by_percent] {
+        for form in [secret.to_owned(), escaped, percent_encoded(secret)] {
             if !self.words.contains(&form) {
                 self.words.push(form);
             }

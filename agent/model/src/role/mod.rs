@@ -8,6 +8,7 @@ pub mod etcd_version;
 pub mod file;
 mod first_shape;
 pub mod host;
+pub mod keys;
 pub mod manifest;
 mod mask;
 mod read;
@@ -43,7 +44,10 @@ pub struct NodeSpec {
     /// Snapshots of the etcd member on this machine.
     pub snapshots: Snapshots,
     /// The cluster's CA certificate, PEM: every role verifies the API server with it.
+    /// Like the other CAs and the service account's public key, it is a bundle of two during a rotation.
     pub ca: Certificate,
+    /// The issuers of an intermediate CA.
+    pub ca_chain: Option<Certificates>,
     pub role: Role,
     /// Whether the machine has joined: the token is then gone, and the keys are only in kubeadm's folder.
     pub scrubbed: bool,
@@ -143,6 +147,11 @@ impl NodeSpec {
     /// The cluster's CA with its key, which only control planes have.
     pub fn authority(&self, role: &ControlPlaneRole) -> Pair {
         Pair { certificate: self.ca.clone(), key: role.pki.ca_key.clone() }
+    }
+
+    /// Returns the CAs that verify the cluster's servers. OpenSSL needs the chain up to a root.
+    pub fn server_trust(&self) -> String {
+        format!("{}{}", self.ca, self.ca_chain.as_deref().unwrap_or_default())
     }
 
     pub fn role_name(&self) -> RoleName {

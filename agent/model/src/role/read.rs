@@ -2,6 +2,7 @@
 
 use super::types::*;
 use super::*;
+use crate::paths::{CA_WITH_CHAIN, SIGNING_CA};
 use crate::text::input::{Findings, Report, Source};
 
 const RENDER: &str = "render the seed again with `kindling render`";
@@ -46,7 +47,8 @@ fn validate(file: RoleFile, findings: &Findings) -> Option<NodeSpec> {
         hosts: file.hosts,
         deadlines: file.deadlines,
         snapshots: file.snapshots.clone(),
-        ca: file.pki.ca,
+        ca: file.pki.ca.with(file.pki.trusted.ca.as_ref()),
+        ca_chain: file.pki.ca_chain,
         role,
         scrubbed: file.scrubbed,
     })
@@ -100,7 +102,7 @@ fn etcd(file: &RoleFile, findings: &Findings) -> Option<EtcdRole> {
         kubernetes: file.kubernetes,
         members: etcd.members,
         args: etcd.args,
-        ca: ca?,
+        ca: ca?.with(file.pki.trusted.etcd_ca.as_ref()),
         ca_key: ca_key?,
     })
 }
@@ -146,6 +148,14 @@ fn control_plane(file: &RoleFile, findings: &Findings) -> Option<ControlPlaneRol
             (format!("{}-automatic-reload", encryption::FLAG), "true".into()),
         ]);
     }
+    let flags = &mut own.arguments.controller_manager_args;
+    // The signer accepts only a file with exactly one certificate (pkg/controller/certificates/signer/ca_provider.go).
+    if file.pki.trusted.ca.is_some() {
+        flags.insert("cluster-signing-cert-file".into(), SIGNING_CA.into());
+    }
+    if file.pki.ca_chain.is_some() {
+        flags.insert("root-ca-file".into(), CA_WITH_CHAIN.into());
+    }
     Some(ControlPlaneRole {
         kubernetes: kubernetes?,
         joins: own.joins,
@@ -176,11 +186,11 @@ fn control_plane_pki(file: &RoleFile, findings: &Findings) -> Option<ControlPlan
     let sa_key = key("sa_key", &pki.sa_key);
     Some(ControlPlanePki {
         ca_key: ca_key?,
-        front_proxy_ca: front_proxy_ca?,
+        front_proxy_ca: front_proxy_ca?.with(pki.trusted.front_proxy_ca.as_ref()),
         front_proxy_ca_key: front_proxy_ca_key?,
-        etcd_ca: etcd_ca?,
+        etcd_ca: etcd_ca?.with(pki.trusted.etcd_ca.as_ref()),
         etcd_ca_key: etcd_ca_key?,
-        sa_public: sa_public?,
+        sa_public: sa_public?.with(pki.trusted.sa_public.as_ref()),
         sa_key: sa_key?,
     })
 }

@@ -10,6 +10,7 @@ pub mod output;
 pub mod suggest;
 pub mod syntax;
 mod table;
+pub mod url;
 pub mod yaml;
 
 pub use table::table;

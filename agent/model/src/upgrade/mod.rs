@@ -42,6 +42,8 @@ pub const REPORT: &str = "kindling/upgrade";
 pub const PLAN_VERSION: u32 = 2;
 /// The format version of the plans for any other [`Work`].
 pub const WORK_PLAN_VERSION: u32 = 3;
+/// The format version of a plan with [`Plan::rotation`], and the newest one that this release reads.
+pub const ROTATION_PLAN_VERSION: u32 = 4;
 /// The default of [`Plan::health_timeout`].
 pub const HEALTH_TIMEOUT_MINUTES: u64 = 10;
 /// Replaces the list of nodes in [`Plan::unhealthy`] if a DaemonSet is unhealthy on too many nodes to list.
@@ -119,6 +121,9 @@ pub struct Plan {
     pub targets: Targets,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow_up: Option<FollowUp>,
+    /// The phase of a key rotation. Such a change leaves the settings as they are, and confirms no generation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rotation: Option<String>,
 }
 
 fn first_version() -> u32 {
@@ -242,6 +247,7 @@ impl Plan {
             work: Work::Upgrade,
             targets: Targets::new(),
             follow_up: None,
+            rotation: None,
         }
     }
 

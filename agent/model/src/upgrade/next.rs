@@ -32,6 +32,8 @@ pub enum Action {
     /// Assign the node's current task again, which restarts the task's timeout. This is needed after the operator
     /// resumes the upgrade.
     Renew(String),
+    /// Start the upgrade of a node again that has returned to its previous image. The node stays cordoned meanwhile.
+    Retry(String),
     /// Evict the node's pods, then assign [`Plan::main_task`] once none remain.
     Drain(String),
     /// Run the health checks of a node that has changed. Then remove its assignment, or assign [`Task::Confirm`] or
@@ -66,6 +68,8 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
         members.iter().filter(|it| it.is_critical()).map(|it| it.name.clone()).collect();
     let left_behind = left_behind(upgrade_spec, &members, now);
     members.retain(|member| left_behind.iter().all(|(name, _)| *name != member.name));
+    // A node that has failed goes first, so that the same fault cannot reach a second node.
+    members.sort_by_key(|member| !member.has_failed_before(plan));
     let members = members.as_slice();
     let fault = members
         .iter()
@@ -85,6 +89,9 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
         } else {
             Next::Actions(actions)
         };
+    }
+    if actions.iter().any(|action| matches!(action, Action::Retry(_))) {
+        return Next::Actions(actions);
     }
     let mut behind: Vec<&NodeStatus> = members.iter().filter(|member| !member.is_upgraded(plan)).collect();
     if behind.is_empty() && at_work == 0 && actions.is_empty() {
@@ -114,10 +121,14 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
             actions.push(Action::Assign(name, task));
         }
     } else {
-        let free = parallel_workers(plan, members).saturating_sub(at_work);
+        let retried = behind.iter().find(|member| member.has_failed_before(plan));
+        let free = retried.map_or_else(|| parallel_workers(plan, members), |_| 1).saturating_sub(at_work);
         // Upgrade one zone at a time: replicas spread across zones tolerate the loss of one zone, not two.
         let busy = members.iter().find(|member| member.assignment(plan).is_some());
-        let zone = busy.map(|member| &member.zone).or_else(|| behind.iter().map(|member| &member.zone).min());
+        let zone = busy
+            .or(retried.copied())
+            .map(|member| &member.zone)
+            .or_else(|| behind.iter().map(|member| &member.zone).min());
         let waiting =
             behind.iter().filter(|member| member.assignment.is_none() && Some(&member.zone) == zone);
         actions.extend(
@@ -213,9 +224,11 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
     let can_wait = |member: &NodeStatus| !plan.is_rollback || (member.ready && !member.has_failing_server);
     // Upgrade the VIP owner last, so that a faulty image shows up first on a standby load balancer.
     let mut balancers: Vec<&NodeStatus> = with(RoleName::LoadBalancer).collect();
-    balancers.sort_by_key(|member| (can_wait(member), member.has_vip));
+    balancers.sort_by_key(|member| (can_wait(member), !member.has_failed_before(plan), member.has_vip));
     let mut planes: Vec<&NodeStatus> = with(RoleName::ControlPlane).collect();
-    planes.sort_by_key(|member| (can_wait(member), member.name == coordinator));
+    planes.sort_by_key(|member| {
+        (can_wait(member), !member.has_failed_before(plan), member.name == coordinator)
+    });
     let plane =
         |task, is_behind: &dyn Fn(&NodeStatus) -> bool| Some((*planes.iter().find(|m| is_behind(m))?, task));
     let boot =
@@ -235,6 +248,11 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
 }
 
 impl NodeStatus {
+    /// Whether the node has reported an error in any attempt of `plan`, and has made no progress since.
+    fn has_failed_before(&self, plan: &Plan) -> bool {
+        self.report(plan).is_some_and(|report| report.failed.is_some())
+    }
+
     /// Whether the node runs an API server or an etcd member.
     fn is_critical(&self) -> bool {
         matches!(self.role, RoleName::ControlPlane | RoleName::Etcd)
@@ -294,12 +312,16 @@ fn action_for_assignment(upgrade_spec: &UpgradeSpec, member: &NodeStatus, now: u
     let is_cancelled = upgrade_spec.desired_state == DesiredState::Abort
         && (matches!(assignment.task, Task::Stage | Task::Drain)
             || is_resumed
+            || (plan.work == Work::Reboot && member.has_changed(plan))
             || member.fault(upgrade_spec, now).is_some()
             || (!member.ready && now.saturating_sub(assignment.since) > INTERRUPTED_TASK_SECS));
     let has_rebooted = member.runs_target_image(plan) && member.ready;
     let is_done = match assignment.task {
         _ if is_cancelled => true,
-        Task::Revert if is_resumed && member.is_reverted(plan) => true,
+        Task::Revert if is_resumed && member.is_reverted(plan) => {
+            let may_start = upgrade_spec.desired_state == DesiredState::Run && plan.is_open(now);
+            return may_start.then(|| Action::Retry(name()));
+        }
         Task::Drain if member.runs_target_image(plan) => true,
         _ if is_resumed => return Some(Action::Renew(name())),
         Task::Drain => return Some(Action::Drain(name())),

@@ -15,6 +15,7 @@ impl Plan {
     pub fn title(&self) -> String {
         match self.work {
             Work::Upgrade => format!("upgrade to {}", self.image),
+            _ if self.rotation.is_some() => format!("key rotation {}", self.id),
             work => format!("{} {}", work.noun(), self.id),
         }
     }

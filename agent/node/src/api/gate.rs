@@ -67,7 +67,7 @@ struct Gate {
 /// Serves the API on `listener` from background threads until the process exits.
 pub fn start(listener: TcpListener, config: Config, backend: impl Backend) -> io::Result<()> {
     let pair = Pair { certificate: config.certificate.clone(), key: config.key.clone() };
-    let tls = Arc::new(tls::config_for(&pair, Some(&config.ca)).map_err(io::Error::other)?);
+    let tls = Arc::new(tls::config_for(&pair, Some(&config.client_cas())).map_err(io::Error::other)?);
     let gate = Arc::new(Gate {
         config: Mutex::new(config),
         revoking: Mutex::default(),

@@ -1,12 +1,8 @@
 //! Streams the journal, a container's log or kubeadm's log, without this node's secrets.
 
-use std::io::{self, BufRead, BufReader, Read};
-use std::process::{self, Child, Stdio};
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
-
-use super::gate::{EventSink, Reply};
+use super::gate::Reply;
 use super::inspect::containers;
+use crate::system::output_lines;
 use host::error::StepError;
 use host::{Command, Host};
 use model::node_api::Problem;
@@ -14,16 +10,12 @@ use model::node_api::call::{LogEvent, LogRequest, LogSource};
 use model::paths::{AUDIT_LOG, KUBEADM_LOG};
 use model::role::Mask;
 
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// Without `follow`, the stream fails after this many consecutive heartbeats.
-const MAX_IDLE_HEARTBEATS: u32 = 60;
-/// Longer lines are truncated.
-const MAX_LINE_BYTES: u64 = 64 << 10;
-
 pub fn stream(host: &dyn Host, request: &LogRequest, mask: Mask) -> Result<Reply, StepError> {
     let (command, follow) = (command(host, request)?, request.follow);
     Ok(Reply::Logs(Box::new(move |send| {
-        forward(&command, follow, &mask, send).or_else(|error| {
+        let mut forward =
+            |line: Option<&str>| send(line.map_or(LogEvent::Idle, |it| LogEvent::Line(mask.hide(it))));
+        output_lines::read(&command, follow, &mut forward).or_else(|error| {
             let remedy = "see any message above, and run `kindling node status NODE`".to_owned();
             send(LogEvent::Failed(Problem { cause: format!("cannot read the log: {error}"), remedy }))
         })
@@ -73,94 +65,4 @@ fn command(host: &dyn Host, request: &LogRequest) -> Result<Command, StepError> 
             Command::query("crictl", fixed.into_iter().chain(since).chain(follow).chain([id]))
         }
     })
-}
-
-struct KillOnDrop(Child);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn forward(command: &Command, follow: bool, mask: &Mask, send: EventSink<'_>) -> io::Result<()> {
-    // One pipe keeps the order of a container's standard output and standard error.
-    let (reader, writer) = io::pipe()?;
-    let child = process::Command::new(&command.program)
-        .args(&command.args)
-        .stdin(Stdio::null())
-        .stdout(writer.try_clone()?)
-        .stderr(writer)
-        .spawn()?;
-    let mut child = KillOnDrop(child);
-    let (sender, lines) = mpsc::sync_channel(16);
-    std::thread::Builder::new().spawn(move || {
-        let mut reader = BufReader::new(reader);
-        while read_line(&mut reader).transpose().is_some_and(|line| sender.send(line).is_ok()) {}
-    })?;
-    let mut idle = 0;
-    while follow || idle < MAX_IDLE_HEARTBEATS {
-        match lines.recv_timeout(HEARTBEAT_INTERVAL) {
-            Ok(line) => {
-                idle = 0;
-                send(LogEvent::Line(mask.hide(&line?)))?;
-            }
-            Err(RecvTimeoutError::Timeout) => {
-                idle += 1;
-                send(LogEvent::Idle)?;
-            }
-            Err(RecvTimeoutError::Disconnected) => {
-                let status = child.0.wait()?;
-                return if status.success() {
-                    Ok(())
-                } else {
-                    Err(io::Error::other(format!("{} failed ({status})", command.program)))
-                };
-            }
-        }
-    }
-    Err(io::ErrorKind::TimedOut.into())
-}
-
-fn read_line(reader: &mut impl BufRead) -> io::Result<Option<String>> {
-    let mut line = Vec::new();
-    if reader.take(MAX_LINE_BYTES).read_until(b'\n', &mut line)? == 0 {
-        return Ok(None);
-    }
-    if line.pop_if(|last| *last == b'\n').is_none() && reader.skip_until(b'\n')? > 0 {
-        line.extend(b" [truncated]");
-    }
-    Ok(Some(String::from_utf8_lossy(&line).into_owned()))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::cell::RefCell;
-
-    use super::*;
-
-    #[test]
-    fn output_is_masked_and_truncated_and_a_failure_is_reported() {
-        let (mut mask, lines) = (Mask::default(), RefCell::new(Vec::new()));
-        mask.add("swordfish");
-        let command =
-            Command::query("sh", ["-c", "echo a swordfish >&2; printf '%070000d\\nlast' 0; exit 3"]);
-        let result = forward(&command, false, &mask, &|event| {
-            if let LogEvent::Line(line) = event {
-                lines.borrow_mut().push(line);
-            }
-            Ok(())
-        });
-        assert!(result.unwrap_err().to_string().contains("exit status: 3"));
-        assert_eq!(lines.into_inner(), ["a ***", &("0".repeat(64 << 10) + " [truncated]"), "last"]);
-    }
-
-    #[test]
-    fn quiet_stream_stops_when_the_client_is_gone() {
-        let result = forward(&Command::query("sleep", ["3600"]), true, &Mask::default(), &|_| {
-            Err(io::ErrorKind::BrokenPipe.into())
-        });
-        assert_eq!(result.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
-    }
 }

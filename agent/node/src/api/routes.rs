@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::gate::{Backend, Reply};
+use super::inspect::usage;
 use super::inspect::{config, containers, etcd, health, ledger, services, snapshots, system};
 use super::operations::{cancel, store};
 use super::{comparison, load_spec, logs, mask_of, metrics, settings, uploads};
@@ -86,6 +87,7 @@ fn read(host: &dyn Host, view: View, settings: &Config) -> Result<Value, StepErr
         View::Certs => entries(host).iter().map(certificate).collect(),
         View::Slots => json!(system::slots(host)?),
         View::Disk => json!(system::file_systems(host)?),
+        View::Usage => json!(usage::list(host)?),
         View::Network => system::network(host)?,
         View::Snapshots => json!(snapshots::list(host, load_spec(host).ok().as_ref())?),
         View::Etcd => json!(etcd::view(host, &load_spec(host)?)?),

@@ -1,5 +1,6 @@
 //! Selects the certificates with which the node API starts, and keeps the list of revoked credentials.
 
+use crate::system::config::key_history::KeyHistory;
 use crate::system::{files, identity};
 use host::error::StepError;
 use host::{Host, read_text};
@@ -25,6 +26,13 @@ pub fn load(host: &dyn Host) -> Result<Config, StepError> {
     });
     let config = match (from_seed, saved) {
         (Ok(mut config), saved) => {
+            // The seed may predate a rotation.
+            if let Some((saved, history)) = saved.as_ref().zip(KeyHistory::read(host).ok().flatten())
+                && config.fingerprints() != saved.fingerprints()
+                && history.covers(&saved.fingerprints(), &config.fingerprints())
+            {
+                config = config.with_keys_of(saved);
+            }
             config.revoked.extend(saved.into_iter().flat_map(|saved| saved.revoked));
             config
         }

@@ -21,6 +21,7 @@ use model::paths::{
     ETCD_PKI, HAPROXY_CONFIG, HOSTS, KEEPALIVED_CONFIG, KUBEADM_FILE, KUBELET_CONF, KUBELET_PATCH,
     MODULES_CONFIG, NGINX_CONFIG, PKI, SYSCTL_CONFIG, VRRP_WAITS, WATCHER_FILE, unit,
 };
+use model::paths::{CA_WITH_CHAIN, SIGNING_CA};
 use model::role::etcd_version::{OLDEST_ETCD, oldest_etcd};
 use model::role::types::ProxyKind;
 use model::role::{ControlPlaneRole, Kubernetes, NodeSpec, Role};
@@ -56,7 +57,7 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
     steps.push(step(
         "ca",
         "install the cluster CA certificate",
-        Files(vec![FileSpec::public(CA_FILE, &*spec.ca)]),
+        Files(vec![FileSpec::public(CA_FILE, spec.server_trust())]),
     ));
     if let Some(kubernetes) = spec.kubernetes() {
         if !kubernetes.host.disks.is_empty() {
@@ -74,6 +75,15 @@ pub fn plan(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
     } else {
         // The image starts containerd at boot, because most nodes need it.
         steps.push(step("runtime", "disable the container runtime", Off(vec![unit::CONTAINERD])));
+        let cas = runtime::trusted_cas(spec);
+        steps.extend(cas.map(|file| step("trusted-cas", "install the trusted CAs", Files(vec![file]))));
+    }
+    if let Some(url) = &spec.network.site.syslog {
+        steps.push(step(
+            "syslog",
+            format!("forward the journal to {url}"),
+            Service::new(unit::SYSLOG, Vec::new()),
+        ));
     }
     steps.extend(endpoint(spec, facts));
     match &spec.role {
@@ -295,7 +305,8 @@ fn healthy(spec: &NodeSpec) -> Option<Healthy> {
     }
 }
 
-fn pki(spec: &NodeSpec) -> Vec<FileSpec> {
+/// Returns the CAs and the service account keys in kubeadm's directory on a control plane node.
+pub fn pki(spec: &NodeSpec) -> Vec<FileSpec> {
     let Some(role) = spec.control_plane() else { return Vec::new() };
     let at = |name: &str| format!("{PKI}/{name}");
     let mut files = vec![
@@ -307,6 +318,8 @@ fn pki(spec: &NodeSpec) -> Vec<FileSpec> {
         FileSpec::public(at("sa.pub"), &*role.pki.sa_public),
         FileSpec::secret(at("sa.key"), role.pki.sa_key.expose()),
     ];
+    files.extend((spec.ca != spec.ca.first()).then(|| FileSpec::public(SIGNING_CA, &*spec.ca.first())));
+    files.extend(spec.ca_chain.as_ref().map(|_| FileSpec::public(CA_WITH_CHAIN, spec.server_trust())));
     // kubeadm needs the etcd CA key only for stacked etcd.
     if role.etcd.is_none() {
         files.push(FileSpec::secret(at("etcd/ca.key"), role.pki.etcd_ca_key.expose()));

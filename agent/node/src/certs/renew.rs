@@ -17,7 +17,7 @@ use time::OffsetDateTime;
 use super::restart::Restart;
 use crate::system::api::API_SERVER_DOWN_REMEDY;
 use crate::system::certificates::issue::Certificates;
-use crate::system::certificates::list::{Entry, Renewer, entries, expired};
+use crate::system::certificates::list::{Entry, Renewer, entries, invalid};
 use crate::system::certificates::renewal;
 use crate::system::certificates::renewal::restore_certs;
 use crate::system::{control_planes, kubeadm};
@@ -30,6 +30,7 @@ use host::kube::Server;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Host, date, exists};
 use model::paths::CERTS_RENEWAL;
+use model::pki::renew::CA_REMEDY;
 use model::pki::validity;
 use model::ports::API_SERVER;
 use model::role::{ControlPlaneRole, NodeSpec};
@@ -41,7 +42,7 @@ use model::upgrade::Phase;
 /// The wait is short so that `kindling apply` can run soon. Only `kindling apply` can renew expired certificates
 /// without an API server, and it cannot start while `kindling certs renew` holds this node's lock file.
 const EXPIRED_WAIT_SECS: u64 = 60;
-pub const EXPIRED_CERT_REMEDY: &str = "reboot the node, or run `kindling node restart kindling NODE`. The agent then renews the expired certificates or, on a worker, prints recovery steps";
+pub const EXPIRED_CERT_REMEDY: &str = "run `kindling node renew-certs NODE`";
 
 /// A renewal is urgent if a certificate expires within this time. An urgent renewal proceeds even during an upgrade,
 /// and even if the API servers on other control plane nodes are not ready.
@@ -81,7 +82,9 @@ impl Renewal<'_> {
                     "cannot renew certificates: this node's date ({}) is outside the validity period of the cluster CA",
                     now.date()
                 ),
-                "correct this node's clock in the hypervisor, or list reachable servers under [network] ntp in cluster.toml. To see why the clock is not synchronized, run `kindling node logs NODE --unit chrony`. The renewal is retried tomorrow",
+                format!(
+                    "correct this node's clock in the hypervisor, or list reachable servers under [network] ntp in cluster.toml. To see why the clock is not synchronized, run `kindling node logs NODE --unit chrony`. If the clock is right, {CA_REMEDY}"
+                ),
             ));
         }
         if let Some(certificates) = Certificates::of_etcd_member(self.spec) {
@@ -110,12 +113,14 @@ impl Renewal<'_> {
             return Ok(format!("no certificates are due for renewal{first}"));
         }
         let client = AdminClient::new(self.host, self.spec, role)?;
-        let ended = expired(self.host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm);
+        let ended = invalid(self.host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm);
         let deadline = if ended.is_some() { EXPIRED_WAIT_SECS } else { self.spec.deadlines.cluster };
         let name = self.spec.name.as_str();
         let lock = lease::acquire(&client, lease::CONTROL_PLANE, name, deadline, waiting);
         let lock = lock.map_err(|error| match &ended {
-            Some(ended) => StepError::transient(format!("{ended}; {error}"), EXPIRED_CERT_REMEDY),
+            Some(ended) => {
+                StepError::transient(format!("{}; {error}", ended.describe(now)), EXPIRED_CERT_REMEDY)
+            }
             None => error,
         })?;
         // An upgrade also restarts API servers, and two of them must not be down at the same time. An urgent

@@ -15,6 +15,7 @@ use crate::rollout::node::{fallback, manifests};
 use crate::system::api::{as_kubelet, log_wait};
 use crate::system::certificates::renewal;
 use crate::system::config::applied;
+use crate::system::config::key_history;
 use crate::system::console::{Lines, Observer};
 use crate::system::facts::{Facts, facts_error};
 use crate::system::{console, dhcp, events, identity, image, maintenance, status_record, systemd};
@@ -57,6 +58,9 @@ pub fn run(role_file: &Path) -> CliResult {
     // previous seed.
     if let Err(error) = previous_seeds::forget(&host) {
         log::warn!("{error}");
+    }
+    if role_file == Path::new(ROLE_FILE) {
+        key_history::override_seed(&host)?;
     }
     if role_file == Path::new(ROLE_FILE) && applied::override_seed(&host)? {
         console::print("kindling: rebooting to use the network settings of the rescue seed");

@@ -60,6 +60,7 @@ enum State {
     Valid,
     ExpiresSoon,
     Expired,
+    NotYetValid,
     /// The file cannot be parsed as a certificate.
     Invalid,
 }
@@ -80,6 +81,7 @@ impl<'a> Record<'a> {
         let state = match entry.ends {
             None => State::Invalid,
             Some(ends) if ends <= now => State::Expired,
+            Some(_) if entry.starts > Some(now) => State::NotYetValid,
             Some(ends) if ends - now < soon => State::ExpiresSoon,
             Some(_) => State::Valid,
         };
@@ -132,9 +134,11 @@ fn show(soon: time::Duration, json: bool) -> CliResult {
     }
     let describe = |Record { entry, state, .. }: &Record<'_>| match days(entry, now) {
         Some(days) if *state == State::ExpiresSoon => format!("{} expires in {days} days", entry.path),
-        _ => entry.to_string(),
+        _ => entry.describe(now),
     };
-    let remedy = if records.iter().any(|record| record.state == State::Expired) {
+    let remedy = if records.iter().any(|record| record.entry.renewed_by == Renewer::Manual) {
+        model::pki::renew::CA_REMEDY
+    } else if records.iter().any(|record| matches!(record.state, State::Expired | State::NotYetValid)) {
         EXPIRED_CERT_REMEDY
     } else {
         "run `kindling node renew-certs NODE` on the workstation to renew the certificates now. To see why they were not renewed automatically, run `kindling node logs NODE --unit kindling-certs`"

@@ -7,6 +7,7 @@ use crate::backup::pod_network;
 use crate::reconfigure::catch_up::{self, CaughtUp, is_behind};
 use crate::rollout::state::client;
 use crate::system::api::{api_error, as_kubelet};
+use crate::system::certificates::list::{Entry, invalid};
 use crate::system::facts::{Facts, facts_error};
 use crate::system::image;
 use crate::system::ledger::{revoked, rollouts, store};
@@ -45,6 +46,12 @@ pub fn while_idle(host: &dyn Host, spec: &NodeSpec, last: Option<&UpgradeState>)
     let is_in_restore = [FENCED, RESTORING].iter().any(|path| exists(host, path).unwrap_or(true));
     if is_in_restore || !systemd::is_active(host, unit::AGENT) {
         return;
+    }
+    // The clock may have been corrected since the boot.
+    if let Some(entry) = invalid(host).into_iter().find(Entry::is_checked_by_agent) {
+        log::warn!("{}: restarting the agent", entry.describe(host::date(host)));
+        let restarted = host.run(&systemd::command(Action::QueueRestart, unit::AGENT));
+        return warn("restart the agent", restarted.map(drop).map_err(Into::into));
     }
     if let Some(last) = last.filter(|_| spec.control_plane().is_some()) {
         warn("record the rollout in the ledger", rollouts::record(host, last));

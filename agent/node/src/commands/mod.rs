@@ -54,6 +54,9 @@ pub enum Command {
     /// Approve kubelet certificates, delete used tokens and apply manifests (run by kindling-controller.service)
     #[command(hide = true)]
     RunController,
+    /// Forward the journal to a syslog server (run by kindling-syslog.service)
+    #[command(hide = true)]
+    ForwardJournal,
     /// Import container image archives into containerd (run by `kindling apply`)
     #[command(hide = true)]
     ImportImages,
@@ -82,6 +85,11 @@ impl Command {
             Self::RunComparison { id } => serve_api::run_comparison(&id),
             Self::RunTrial { at_boot } => trial::run(at_boot),
             Self::RunController => controller::run(),
+            Self::ForwardJournal => {
+                let _lines = Lines::new();
+                crate::syslog::run(&host::linux::Linux::default());
+                Ok(Exit::Done)
+            }
             Self::ImportImages => import_images::import_images(),
             Self::MayStart => may_start::may_start(),
             Self::UpgradeAgent { wait } => {

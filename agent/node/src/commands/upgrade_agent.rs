@@ -15,6 +15,7 @@ use crate::system::files;
 use crate::system::identity;
 use crate::system::snapshots::take::Snapshotter;
 use crate::system::systemd::{self, Action};
+use crate::system::{data_disks, disk_space};
 use host::api::upgrade::UpgradeState;
 use host::error::StepError;
 use host::linux::Linux;
@@ -46,6 +47,7 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
     let host = Linux::reusing_connections();
     let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
     let is_node = spec.kubernetes().is_some();
+    maintain_disks(&host, &spec);
     // Without kubelet.conf, this node has not joined the cluster yet.
     if is_node && !exists(&host, KUBELET_CONF).unwrap_or(false) {
         return Ok(Exit::Done);
@@ -123,6 +125,7 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
             host.sleep(REBOOT_TIMEOUT);
             return Ok(Exit::Done);
         }
+        let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
         // If the upgrade was resumed during the delay, the coordinator may have started a drain. Do not exit in that
         // case: no pods would be evicted until the timer restarts this command, but the drain timeout would keep
         // running.
@@ -134,6 +137,12 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
             return Ok(Exit::Done);
         }
     }
+}
+
+fn maintain_disks(host: &dyn Host, spec: &NodeSpec) {
+    let disks = spec.kubernetes().into_iter().flat_map(|it| &it.host.disks);
+    let results = disks.map(|disk| data_disks::grow(host, disk)).chain([disk_space::keep_reserve(host)]);
+    results.filter_map(Result::err).for_each(|error| log::warn!("{error}"));
 }
 
 /// Reads the upgrade state, and saves its phase for the node's metrics.

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::key_change;
 use super::outdated::{Content, Outdated};
 use super::transition::{Resolver, Transition, UnitAction};
 use super::{component_files, host_files, kubernetes_files};
@@ -63,6 +64,11 @@ pub fn compare(
 ) -> Result<Planned, StepError> {
     let (current, has_foreign_keys) = current_settings(host, facts)?;
     let mut comparison = Comparison { joined: has_joined(host)?, ..Comparison::default() };
+    if let Some(request) = &config.keys {
+        let (comparison, transition) =
+            key_change::plan(host, facts, config, request, current.role.kubernetes, comparison)?;
+        return Ok(Planned { comparison, transition });
+    }
     let ledger =
         &if current.role.control_plane.is_some() { store::load(host)?.ledger } else { Ledger::default() };
     let mut wanted = wanted_settings(&current.role, ledger, config, scope, &mut comparison)?;
@@ -210,10 +216,10 @@ fn wanted_settings(
     comparison: &mut Comparison,
 ) -> Result<Settings, StepError> {
     let (role, _) = RoleFile::parse(Source::new("role file", config.role.expose())).map_err(rejected)?;
-    if fingerprint(&role.pki.ca) != fingerprint(&current.pki.ca) {
+    if fingerprint(&role.pki.ca).is_none_or(|ca| !current.pki.fingerprints().contains(&ca)) {
         return Err(StepError::permanent(
             "the configuration belongs to another cluster",
-            "pass this cluster's secrets file with --secrets",
+            "pass this cluster's secrets file with --secrets. After a key rotation, get that file from the operator who ran it",
         ));
     }
     if !config.network.is_valid() {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use super::gateway;
 use super::transition::Transition;
 use crate::bootstrap::crash_log;
-use crate::bootstrap::steps::clock::synchronised;
 use crate::bootstrap::steps::controller::check_kubelet_certificate;
 use crate::system::api::as_kubelet;
+use crate::system::clock::is_synchronized;
 use crate::system::config::network;
 use crate::system::dhcp;
 use crate::system::kubeadm_files::components_of;
@@ -96,6 +96,7 @@ impl Health<'_> {
         }
         checks.extend(changes_network.then_some(Check::Dns));
         checks.extend(transition.changes_unit(unit::CHRONY).then_some(Check::Clock));
+        checks.extend(transition.changes_unit(unit::API).then_some(Check::Unit(unit::API)));
         checks.extend(spec.proxy().map(|_| Check::Unit(unit::proxy(spec.endpoint.proxy))));
         checks.extend(model::render::watched(spec).map(|_| Check::Unit(unit::WATCHER)));
         checks.extend(spec.vrrp().map(|_| Check::Unit(unit::KEEPALIVED)));
@@ -215,7 +216,7 @@ impl Health<'_> {
                 })
             }
             Check::Clock => {
-                require(synchronised(host), &|| "chrony has not synchronized with an NTP server".into())
+                require(is_synchronized(host), &|| "chrony has not synchronized with an NTP server".into())
             }
             Check::Unit(name) => require(systemd::is_active(host, name), &|| {
                 format!("{name} is not running{}", crash_log::last_error_of_unit(host, name))

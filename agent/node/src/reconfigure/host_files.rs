@@ -7,6 +7,7 @@ use crate::bootstrap::steps::{Action, Service, Step};
 use host::error::StepError;
 use host::{Host, exists, read_text};
 use model::paths::{CHRONY_CONFIG, CONTAINERD_REGISTRIES, FACTORY, KUBELET_PATCH, PKI, unit};
+use model::paths::{CRICTL_CONFIG, TRUSTED_CAS};
 use model::render::is_written_by_us;
 
 /// Returns the services of a plan that the agent has started.
@@ -59,6 +60,10 @@ pub fn outdated(host: &dyn Host, steps: &[Step]) -> Result<Vec<Outdated>, StepEr
         |path: &str| steps.iter().flat_map(|step| step.files()).any(|file| file.path == Path::new(path));
     if !is_planned(KUBELET_PATCH) {
         expect(KUBELET_PATCH.as_ref(), None, Effect::None)?;
+    }
+    // On a node with a kubelet, this file belongs to the container runtime.
+    if !is_planned(TRUSTED_CAS) && !is_planned(CRICTL_CONFIG) {
+        expect(TRUSTED_CAS.as_ref(), None, Effect::None)?;
     }
     if !is_planned(CHRONY_CONFIG)
         && read_text(host, CHRONY_CONFIG)?.is_some_and(|text| is_written_by_us(&text))

@@ -10,6 +10,8 @@ mod component_files;
 mod gateway;
 mod health;
 mod host_files;
+mod key_change;
+mod key_files;
 mod kubernetes_files;
 mod outdated;
 pub mod transition;

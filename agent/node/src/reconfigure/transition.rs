@@ -29,6 +29,9 @@ const POLICY_CHECKPOINTS: [&str; 2] = ["cpu_manager_state", "memory_manager_stat
 pub struct Transition {
     /// `None` removes the file.
     pub files: BTreeMap<PathBuf, Option<Content>>,
+    /// The symbolic links to create, with their targets. A revert keeps them, and removes only the targets.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub links: BTreeMap<String, String>,
     /// The new target of /etc/localtime.
     pub timezone: Option<String>,
     pub resolver: Option<Resolver>,
@@ -175,8 +178,9 @@ impl Transition {
         for name in POLICY_CHECKPOINTS.into_iter().filter(|_| self.resets_checkpoints) {
             files::remove(host, Path::new(KUBELET_CONFIG).with_file_name(name))?;
         }
-        if let Some(target) = &self.timezone {
-            host.run(&Command::new("ln", ["-sfn", target, LOCALTIME]))?;
+        let links = self.links.iter().map(|(link, target)| (link.as_str(), target));
+        for (link, target) in links.chain(self.timezone.iter().map(|target| (LOCALTIME, target))) {
+            host.run(&Command::new("ln", ["-sfn", target, link]))?;
             host.sync();
         }
         Ok(())

@@ -28,6 +28,7 @@ use host::api::admin_client::AdminClient;
 use host::api::setup_record::{self, ENCRYPTION_KEY, is_rewrite_pending};
 use host::error::StepError;
 use model::config::change::{Class, Outage};
+use model::config::trial::INTERRUPTED;
 use model::config::trial::{Phase, Trial};
 use model::config::{FirstVersion, Scope, Staged};
 use model::file_spec::FileSpec;
@@ -66,7 +67,6 @@ pub struct TrialRunner<'a> {
 
 /// Restores the previous files if the node has booted during a trial. Runs before the network and the kubelet start.
 pub fn recover_at_boot(host: &dyn Host) -> Result<(), StepError> {
-    const INTERRUPTED: &str = "the node rebooted or lost power before the change was confirmed";
     let Some(mut trial) = trial::read(host)?.filter(Trial::is_open) else { return Ok(()) };
     (trial.phase, trial.message) = match trial.phase {
         Phase::Requested => (Phase::Failed, INTERRUPTED.into()),
@@ -171,10 +171,15 @@ impl TrialRunner<'_> {
         for change in &comparison.changes {
             let why = match change.class {
                 Class::NotPossible => "the change is not possible",
+                // The kubelet or the agent may have replaced a certificate in the meantime.
+                _ if staged.config.keys.is_some() => continue,
                 _ if !staged.approved.contains(change) => "the node has changed since it was compared",
                 _ => continue,
             };
             return Err(StepError::permanent(format!("{why}: {change}"), trial::APPLY_AGAIN));
+        }
+        if staged.config.keys.is_some() {
+            return Ok(transition);
         }
         self.check_keeps_recorded_key(spec, &transition)?;
         let marker = serde_json::json!(Applied::of(self.host, staged)?).to_string();

@@ -152,6 +152,7 @@ fn units(spec: &NodeSpec) -> Vec<&'static str> {
     }
     units.extend(spec.proxy().map(|_| unit::proxy(spec.endpoint.proxy)));
     units.extend(spec.etcd().map(|_| unit::ETCD));
+    units.extend(spec.network.site.syslog.as_ref().map(|_| unit::SYSLOG));
     units.extend(spec.control_plane().filter(|role| role.setup.needs_controller()).map(|_| unit::CONTROLLER));
     if let Some(kubernetes) = spec.kubernetes() {
         units.extend(runtime::units(kubernetes.runtime));

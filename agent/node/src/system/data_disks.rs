@@ -1,4 +1,4 @@
-//! Finds, formats and mounts the data disks.
+//! Finds, formats, mounts and grows the data disks.
 //!
 //! The mounts are transient units. Both the agent and the kubelet's start check create them, so the role file is the only
 //! state.
@@ -11,6 +11,7 @@ use super::files;
 use host::error::StepError;
 use host::{Command, CommandError, Host, exists, read_text};
 use model::file_spec::FileSpec;
+use model::paths::DISK_SIZES;
 use model::paths::FORMATTING;
 use model::role::shared::{Disk, Filesystem};
 
@@ -172,5 +173,26 @@ fn format(
     };
     host.run(&command.timeout(TIMEOUT))?;
     host.sync();
+    Ok(())
+}
+
+/// Grows the file system of a mounted disk, once in each boot and whenever the hypervisor has enlarged the disk.
+pub fn grow(host: &dyn Host, disk: &Disk) -> Result<(), StepError> {
+    // vSphere does not notify the guest of a new size.
+    let rescan = format!("/sys/block/{}/device/rescan", find(host, disk)?.path.trim_start_matches("/dev/"));
+    if exists(host, &rescan)? {
+        host.write_kernel(rescan.as_ref(), "1")
+            .map_err(|error| StepError::file("write", rescan.as_ref(), &error))?;
+    }
+    let device = find(host, disk)?;
+    let size = FileSpec::public(
+        format!("{DISK_SIZES}/{}", model::digest::sha256(&disk.mount)),
+        device.size.to_string(),
+    );
+    if device.is_mounted_at(disk) && !files::matches(host, &size)? {
+        log::info!("fitting {} to the {} MiB of {disk}", disk.mount, device.size >> 20);
+        host.run(&Command::new("/usr/lib/systemd/systemd-growfs", [&disk.mount]).timeout(TIMEOUT))?;
+        files::write(host, &size)?;
+    }
     Ok(())
 }

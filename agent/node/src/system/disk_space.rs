@@ -3,11 +3,15 @@
 
 use host::error::StepError;
 use host::{Command, Host};
+use model::paths::SPACE_RESERVE;
 
 /// The percentage of /var that must always stay free. etcd exits if a write fails because the disk is full.
 pub const MIN_FREE_PERCENT: u64 = 2;
 /// The percentage of free space below which the kubelet evicts pods by default (`nodefs.available`).
 pub const EVICTION_FREE_PERCENT: u64 = 10;
+
+pub const FULL_REMEDY: &str = "run `kindling node disk NODE --usage` to see what uses the space, and `kindling node prune NODE` to free some. To grow /var, give the node a larger disk, then reboot the node";
+const RESERVE_BYTES: u64 = 32 << 20;
 
 /// The total size and the free space of /var, in bytes.
 pub struct Space {
@@ -39,7 +43,7 @@ impl Space {
             format!(
                 "not enough disk space: /var has {free} MiB free but needs {needed} MiB ({taken} MiB for {what}, plus a {percent}% reserve)"
             ),
-            "give the node a larger disk, then reboot the node to grow /var; `kindling node disk NODE` shows the disk usage",
+            FULL_REMEDY,
         ))
     }
 }
@@ -65,4 +69,14 @@ fn numbers<const N: usize>(host: &dyn Host, command: &Command) -> Result<[u64; N
             "report this error to the Kindling project, and attach the bundle that `kindling support` creates",
         )
     })
+}
+
+/// Creates [`SPACE_RESERVE`], unless /var is short of space.
+pub fn keep_reserve(host: &dyn Host) -> Result<(), StepError> {
+    if !host::exists(host, SPACE_RESERVE)?
+        && Space::of_var(host)?.spare(EVICTION_FREE_PERCENT) > RESERVE_BYTES
+    {
+        host.run(&Command::new("fallocate", [&format!("--length={RESERVE_BYTES}"), SPACE_RESERVE]))?;
+    }
+    Ok(())
 }

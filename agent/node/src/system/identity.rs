@@ -15,7 +15,7 @@ use model::text::input::Source;
 const REMEDY: &str = "to keep this node in its current cluster: (1) restore that cluster's secrets.toml from a \
                       backup, or recreate it with `kindling secrets recover`; (2) run `kindling render`; (3) boot \
                       the node with the new seed. To move the node to the other cluster instead, replace the \
-                      node's disk with a fresh copy of the image, and boot the node with the other cluster's seed. Nothing was \
+                      node's disk with a fresh copy of the image, and boot the node with the other cluster's seed. If the node has missed a key rotation, run `kindling node renew-certs NODE`. Nothing was \
                       changed on this node";
 
 /// Fails if this node has joined a cluster and `spec` belongs to a different cluster.

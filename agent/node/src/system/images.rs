@@ -3,7 +3,7 @@
 //! Image archives (.tar files) that are added to the node are imported in the background, so that the node can become
 //! Ready without waiting for the import.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use host::error::StepError;
@@ -96,6 +96,11 @@ pub fn preloaded(host: &dyn Host) -> Vec<String> {
     let list =
         readable_text(host, PRELOADED_IMAGES).and_then(|text| serde_json::from_str::<Vec<Image>>(&text).ok());
     list.into_iter().flatten().map(|image| image.name).collect()
+}
+
+/// Returns the names of the pinned images, and the digests under which a runtime may list them instead.
+pub fn pinned(host: &dyn Host) -> Result<BTreeSet<String>, StepError> {
+    Ok(stored(host)?.into_iter().filter(|it| it.pinned).flat_map(|it| [it.name, it.digest]).collect())
 }
 
 pub fn unpinned(host: &dyn Host) -> Result<(Vec<String>, Vec<String>), StepError> {

@@ -12,6 +12,7 @@ use serde::de::IgnoredAny;
 use time::OffsetDateTime;
 
 use super::{files, manifest};
+use crate::system::clock;
 use host::api::kubeconfig;
 use host::api::kubeconfig::User;
 use host::error::StepError;
@@ -77,11 +78,10 @@ pub fn validity_period(text: &str) -> Option<(OffsetDateTime, OffsetDateTime)> {
     }
 }
 
-/// Returns the time at which the kubelet's client certificate expired, or `None` if there is no expired certificate. A
-/// kubelet that starts with an expired client certificate exits immediately.
-pub fn kubelet_certificate_expired_at(host: &dyn Host) -> Result<Option<OffsetDateTime>, StepError> {
-    let life = read_text(host, KUBELET_CERTIFICATE)?.and_then(|text| validity_period(&text));
-    Ok(life.map(|(_, end)| end).filter(|end| *end <= date(host)))
+/// Describes why the kubelet's client certificate is not valid now. `None` if it is valid or missing.
+pub fn kubelet_certificate_fault(host: &dyn Host) -> Result<Option<String>, StepError> {
+    let validity = read_text(host, KUBELET_CERTIFICATE)?.and_then(|text| validity_period(&text));
+    Ok(validity.filter(|it| clock::is_invalid(host, *it)).map(|it| clock::describe(it, date(host))))
 }
 
 /// Whether the text ends with a complete PEM `-----END` line.
@@ -115,8 +115,8 @@ fn whole_user(kubeconfig: &str) -> Option<User> {
 /// Whether the kubelet has a valid certificate and kubeconfig, or can obtain them through TLS bootstrapping.
 pub fn kubelet_can_start(host: &dyn Host) -> Result<bool, StepError> {
     let is_kubeconfig = |text: &str| whole_user(text).is_some();
-    let has_certificate = has_whole(host, KUBELET_CERTIFICATE, &is_identity)?
-        && kubelet_certificate_expired_at(host)?.is_none();
+    let has_certificate =
+        has_whole(host, KUBELET_CERTIFICATE, &is_identity)? && kubelet_certificate_fault(host)?.is_none();
     if has_certificate && has_whole(host, KUBELET_CONF, &is_kubeconfig)? {
         return Ok(true);
     }
@@ -166,8 +166,7 @@ fn pair(name: &str) -> [String; 2] {
 /// kubeadm and the kubelet recreate a file only if it is missing. If an expired or incomplete file exists, they either
 /// reject it or use it as is.
 pub fn remove_unusable(host: &dyn Host) -> Result<Vec<String>, StepError> {
-    let now = date(host);
-    let is_expired = |text: &str| validity_period(text).is_some_and(|(_, end)| end <= now);
+    let is_invalid = |text: &str| validity_period(text).is_some_and(|it| clock::is_invalid(host, it));
     let mut removed = Vec::new();
     let mut keep = |paths: &[PathBuf], is_whole: &dyn Fn(&str) -> bool| -> Result<(), StepError> {
         if !is_partial(host, paths, is_whole)? {
@@ -181,13 +180,13 @@ pub fn remove_unusable(host: &dyn Host) -> Result<Vec<String>, StepError> {
     };
     let leaves = LEAVES.iter().map(|leaf| format!("{PKI}/{leaf}"));
     for name in leaves.chain([format!("{KUBELET_PKI}/kubelet")]) {
-        keep(&pair(&name).map(PathBuf::from), &|text: &str| is_pem(text) && !is_expired(text))?;
+        keep(&pair(&name).map(PathBuf::from), &|text: &str| is_pem(text) && !is_invalid(text))?;
     }
     for component in COMPONENTS {
         keep(&[format!("{MANIFESTS}/{component}.yaml").into()], &manifest::is_complete)?;
     }
     keep(&[format!("{PKI}/ca.crt").into()], &is_pem)?;
-    keep(&[KUBELET_CERTIFICATE.into()], &|text: &str| is_identity(text) && !is_expired(text))?;
+    keep(&[KUBELET_CERTIFICATE.into()], &|text: &str| is_identity(text) && !is_invalid(text))?;
     keep(&[KUBELET_CONFIG.into()], &is_document)?;
     keep(&[KUBELET_INSTANCE_CONFIG.into()], &is_document)?;
     keep(&[KUBEADM_FLAGS.into()], &is_environment)?;
@@ -196,7 +195,7 @@ pub fn remove_unusable(host: &dyn Host) -> Result<Vec<String>, StepError> {
     // program recovers from this state, so a kubeconfig that refers to a missing certificate is removed too.
     let has_certificate = exists(host, KUBELET_CERTIFICATE)?;
     let is_usable = |text: &str| {
-        let user = whole_user(text).filter(|_| !is_expired(text));
+        let user = whole_user(text).filter(|_| !is_invalid(text));
         user.is_some_and(|u| has_certificate || u.client_certificate.as_deref() != Some(KUBELET_CERTIFICATE))
     };
     for path in CONFS.map(conf).into_iter().chain([KUBELET_CONF, BOOTSTRAP_CONF].map(str::to_owned)) {

@@ -83,7 +83,7 @@ pub fn deletions(record: &Record, wanted: &[Manifest]) -> Result<Vec<String>, St
         let entry = applied.remove(manifest.name.as_str()).unwrap_or_default();
         let keeps_objects =
             entry.matches(manifest) || (entry.mode, manifest.mode) == (Mode::Sync, Mode::Once);
-        declared.extend(if keeps_objects { entry.objects.clone() } else { objects_in(manifest) });
+        declared.extend(if keeps_objects { entry.objects.clone() } else { objects_in(manifest)? });
         candidates.push((manifest.name.to_string(), entry));
     }
     // The record has no namespace for a cluster-scoped object, whatever its manifest specifies.
@@ -105,9 +105,11 @@ pub fn deletions(record: &Record, wanted: &[Manifest]) -> Result<Vec<String>, St
 }
 
 /// Reads the objects of a manifest without the API server, which does not know the kinds of a new CRD yet.
-fn objects_in(manifest: &Manifest) -> BTreeSet<Object> {
-    let (text, mut found) = (manifest.text().unwrap_or_default(), BTreeSet::new());
-    for document in documents::parse(&text).map_while(Result::ok) {
+fn objects_in(manifest: &Manifest) -> Result<BTreeSet<Object>, StepError> {
+    let damaged = || StepError::permanent(format!("cannot parse the manifest {}", manifest.name), REMEDY);
+    let (text, mut found) = (manifest.text().ok_or_else(damaged)?, BTreeSet::new());
+    for document in documents::parse(&text) {
+        let document = document.map_err(|_| damaged())?;
         found.extend(document.objects().iter().filter_map(|it| {
             parse_object(&format!(
                 "{} {} {} {}",
@@ -118,7 +120,7 @@ fn objects_in(manifest: &Manifest) -> BTreeSet<Object> {
             ))
         }));
     }
-    found
+    Ok(found)
 }
 
 pub struct Applier<'a> {

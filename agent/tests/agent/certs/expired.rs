@@ -33,7 +33,7 @@ fn slept(node: &str) -> Fake {
 
 /// Nothing has ended, and all that uses certificates runs with the new ones.
 fn assert_awake(host: &Fake, why: &str) {
-    let ended: Vec<String> = expired(host).iter().map(ToString::to_string).collect();
+    let ended: Vec<String> = invalid(host).iter().map(|it| it.describe(host::date(host))).collect();
     assert_eq!(ended, Vec::<String>::new(), "{why}");
     for (path, text) in &*host.renewed.borrow() {
         assert!(host.text(path).as_ref() == Some(text), "{why}: {path} is not the new one");
@@ -56,7 +56,7 @@ fn what_ended_while_a_control_plane_was_off_is_renewed_at_its_boot_without_the_c
         assert_eq!(status.state, State::Done, "{node}: {:?}", status.failure);
         assert_awake(&host, node);
         let said = |line: &String| {
-            line.contains(" expired on 2031-03-") && line.contains("renewing expired certificates locally")
+            line.contains(" expired on 2031-03-") && line.contains("renewing the certificates locally")
         };
         assert!(told.0.iter().any(said), "{node}: {:?}", told.0);
         // A file in its place would end the kubelet's own rotation.
@@ -81,7 +81,7 @@ fn what_a_power_cut_left_empty_is_made_again_beside_certificates_that_have_ended
     let status = run(&spec("cp1"), &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert!(empty.iter().all(|path| host.text(path).is_some_and(|text| !text.is_empty())));
-    assert!(expired(&host).is_empty() && host.runs_with("kubelet.service").is_some());
+    assert!(invalid(&host).is_empty() && host.runs_with("kubelet.service").is_some());
 }
 
 /// Its certificates are Kindling's own.
@@ -91,14 +91,14 @@ fn a_member_of_an_external_etcd_that_slept_a_year_issues_its_certificates_again(
     assert_eq!(run(&spec, &host).state, State::Done);
     host.sleep(std::time::Duration::from_secs(400 * 86_400));
     host.boot();
-    let before: Vec<String> = expired(&host).iter().map(ToString::to_string).collect();
+    let before: Vec<String> = invalid(&host).iter().map(|it| it.describe(host::date(&host))).collect();
     assert!(
         before.len() == 3 && before.iter().all(|line| line.contains(" expired on 2031-03-")),
         "{before:?}"
     );
     let status = run(&spec, &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
-    assert!(expired(&host).is_empty());
+    assert!(invalid(&host).is_empty());
 }
 
 #[test]
@@ -143,11 +143,7 @@ fn the_timer_leaves_what_has_ended_to_the_agent_where_no_api_answers() {
     let start = host.now();
     let error = renew(&host).expect_err("the API cannot answer");
     assert!(error.retry && error.cause.contains(" expired on 2031-03-"), "{error}");
-    assert!(
-        error.remedy.starts_with("reboot the node, or run `kindling node restart kindling NODE`"),
-        "{}",
-        error.remedy
-    );
+    assert!(error.remedy.starts_with("run `kindling node renew-certs NODE`"), "{}", error.remedy);
     assert!((host.now() - start).as_secs() < 100, "{:?}", host.now() - start);
 }
 
@@ -158,7 +154,7 @@ fn no_certificate_is_renewed_by_a_clock_that_is_set_right_soon() {
     host.no_time_server.set(true);
     let in_two_years = 1_900_000_000 + 2 * 365 * 86_400;
     host.wrong_clock.set(Some((in_two_years, host.now() + std::time::Duration::from_secs(20))));
-    assert!(!expired(&host).is_empty());
+    assert!(!invalid(&host).is_empty());
     let status = run(&spec("cp1"), &host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert!(!host.log.borrow().iter().any(|line| line.contains("certs renew")));
@@ -171,11 +167,14 @@ fn spec_here(host: &Fake) -> NodeSpec {
 }
 
 #[test]
-fn a_worker_whose_certificate_ended_asks_for_a_fresh_seed_and_joins_again_with_it() {
+fn worker_with_an_expired_certificate_names_the_remedy_and_also_joins_with_a_fresh_seed() {
     let host = slept("w1");
     let failure = run(&spec_here(&host), &host).failure.expect("it has no token");
     assert!(failure.cause.starts_with("the kubelet's certificate expired on 2031-03-"), "{failure:?}");
-    assert!(failure.remedy.starts_with("run `kindling render --node w1`") && !failure.retry, "{failure:?}");
+    assert!(
+        failure.remedy.starts_with("run `kindling node renew-certs w1`") && !failure.retry,
+        "{failure:?}"
+    );
     cloud_init(&host, "w1");
     let spec = spec_here(&host);
     for cut in [Cut::Before, Cut::Half, Cut::After] {
@@ -196,7 +195,7 @@ fn a_worker_whose_certificate_ended_asks_for_a_fresh_seed_and_joins_again_with_i
                 }
                 assert_eq!(status.state, State::Done, "{why}, {end:?}: {:?}", status.failure);
                 assert!(
-                    expired(&host).is_empty() && host.runs_with("kubelet.service").is_some(),
+                    invalid(&host).is_empty() && host.runs_with("kubelet.service").is_some(),
                     "{why}, {end:?}"
                 );
                 assert_eq!(host.text(BOOTSTRAP_CONF), None, "{why}, {end:?}: the token stays");
@@ -208,4 +207,35 @@ fn a_worker_whose_certificate_ended_asks_for_a_fresh_seed_and_joins_again_with_i
             }
         }
     }
+}
+
+/// Returns a control plane node whose certificates were issued while its clock was a month ahead.
+fn corrected_clock() -> Fake {
+    let host = slept("cp1");
+    for (path, text) in files(&host, Duration::days(-30)) {
+        host.put(&path, &text);
+    }
+    host.put(KUBELET_CERTIFICATE, certificate(&host, Duration::days(-30)).in_one().expose());
+    host.boot();
+    host
+}
+
+#[test]
+fn certificates_from_the_future_are_renewed_once_the_clock_is_confirmed() {
+    let host = corrected_clock();
+    let (status, told) = run_told(&spec("cp1"), &host);
+    assert_eq!(status.state, State::Done, "{:?}", status.failure);
+    assert!(told.0.iter().any(|line| line.contains(" is not valid before ")), "{:?}", told.0);
+    assert_awake(&host, "with a time server");
+
+    // A slow clock looks the same, and must not replace good certificates.
+    let host = corrected_clock();
+    host.no_time_server.set(true);
+    let before = host.text("/etc/kubernetes/pki/apiserver.crt");
+    let failure = run(&spec("cp1"), &host).failure.unwrap();
+    assert!(failure.remedy.contains("kindling node renew-certs cp1"), "{failure:?}");
+    assert_eq!(host.text("/etc/kubernetes/pki/apiserver.crt"), before);
+    host.put(model::paths::CLOCK_CONFIRMED, "");
+    assert_eq!(run(&spec("cp1"), &host).state, State::Done);
+    assert_awake(&host, "after the remedy");
 }

@@ -18,7 +18,7 @@ use model::role::NodeSpec;
 use model::status::State;
 use model::text::input::Source;
 use node::certs::renew::{Renewal, due};
-use node::system::certificates::list::{Renewer, entries, expired};
+use node::system::certificates::list::{Renewer, entries, invalid};
 use node::system::certificates::renewal::restore_certs;
 use time::Duration;
 

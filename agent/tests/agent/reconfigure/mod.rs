@@ -163,7 +163,12 @@ impl Running {
         let (cluster, password) = (self.cluster(edit), Secret::new(PASSWORD));
         let registries = cluster.registries.iter().map(|it| (it.host.clone(), password.clone())).collect();
         let node = cluster.node(self.name).unwrap();
-        let mut secrets = Secrets { registries, s3_key: Some(password), ..secrets().clone() };
+        let mut secrets = Secrets {
+            registries,
+            proxy_password: Some(password.clone()),
+            s3_key: Some(password),
+            ..secrets().clone()
+        };
         secrets.components.files.insert(features::SECRET_FILE.0.into(), Secret::new(features::SECRET_FILE.1));
         let role = role_file(&cluster, &secrets, node);
         (role.clone(), node_config(&cluster, node, role))

@@ -60,7 +60,12 @@ impl Made {
             Cluster::parse(Source::new("cluster.toml", text)).map_err(|report| report.to_string())?;
         let with_login = cluster.registries.iter().filter(|registry| registry.username.is_some());
         let passwords = with_login.map(|registry| (registry.host.clone(), Secret::new(PASSWORD))).collect();
-        let mut secrets = Secrets { registries: passwords, components: REAL.components.clone(), ..dummies() };
+        let mut secrets = Secrets {
+            registries: passwords,
+            components: REAL.components.clone(),
+            proxy_password: Some(Secret::new("p:w$")),
+            ..dummies()
+        };
         secrets.components.files.insert(SECRET_FILE.0.into(), Secret::new(SECRET_FILE.1));
         let Ok(node) = cluster.node(node).ok_or(()) else { return Ok(None) };
         let role = seeds::role_file(&cluster, &secrets, node);

@@ -269,6 +269,35 @@ fn of_machines() -> Vec<Row> {
         )
         .without(network(&secure)),
         row(
+            "network.proxy_username",
+            network(&format!("{secure}\nproxy_username = 'a@b'")),
+            "w1",
+            File(PROXY),
+            "http://a%40b:p%3Aw%24@marked.test:3128",
+        )
+        .without(network(&secure)),
+        row(
+            "network.extra_hosts",
+            network("extra_hosts = { 'marked.test' = 'fd00::7' }"),
+            "w1",
+            File("/etc/hosts"),
+            "fd00::7 marked.test",
+        ),
+        row(
+            "network.syslog",
+            network("syslog = 'tls://marked.test'"),
+            "w1",
+            Step("syslog"),
+            "kindling-syslog",
+        ),
+        row(
+            "network.trusted_cas",
+            network(&format!("trusted_cas = {:?}", &*crate::support::dummies().etcd_ca.certificate)),
+            "w1",
+            File("/etc/ssl/certs/kindling.crt"),
+            "BEGIN CERTIFICATE",
+        ),
+        row(
             "network.ntp",
             network("ntp = [\"marked.test\"]"),
             "w1",

@@ -3,7 +3,7 @@
 //! Each node compares itself with its part of the file. The configurations are then staged through the node API, so
 //! that no secret passes through etcd, and the rollout coordinator activates them one node at a time.
 
-pub mod direct;
+pub mod baseline;
 pub mod generation;
 pub mod plan;
-pub mod stage;
+pub mod pod_security;

@@ -2,7 +2,9 @@
 
 pub mod connector;
 pub mod diff;
+pub mod keys;
 pub mod kubernetes;
 pub mod ledger;
 pub mod node_api;
 pub mod rollout;
+pub mod trial;

@@ -9,16 +9,17 @@ use time::OffsetDateTime;
 use super::completion;
 use super::flags::rollout::{LaunchFlags, print_checks};
 use super::flags::{Context, SecretsFlags, load_inputs};
-use crate::apply::direct;
 use crate::apply::generation::Generation;
 use crate::apply::plan::{adds_key, plan_of, refusals};
-use crate::apply::stage::stage;
+use crate::apply::pod_security;
 use crate::client::diff::{Comparer, Diff};
+use crate::client::kubernetes::refused;
 use crate::client::kubernetes::token::{self, ApiAccess};
 use crate::client::ledger::{self, Owner};
 use crate::client::node_api::{Fleet, Runner, old_agents};
 use crate::client::rollout::refusal::Refusal;
 use crate::client::rollout::store::Base;
+use crate::client::trial::{self, stage};
 use crate::console;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::directory::Lock;
@@ -50,6 +51,9 @@ pub struct Flags {
     /// With --direct: continue even if that breaks etcd's quorum, or during a rollout
     #[arg(long, requires = "direct")]
     force: bool,
+    /// Enforce Pod Security although it would reject the pods of running workloads
+    #[arg(long, conflicts_with = "direct")]
+    ignore_pod_security: bool,
     /// The directory for the seeds of new nodes [default: seeds in the cluster directory]
     #[arg(long, value_name = "DIRECTORY")]
     out: Option<PathBuf>,
@@ -63,6 +67,7 @@ impl Flags {
         self.launch.is_given()
             || self.secrets.is_given()
             || self.direct.is_some()
+            || self.ignore_pod_security
             || self.out.is_some()
             || self.target.is_some()
     }
@@ -89,8 +94,15 @@ impl Flags {
         let diff = comparer.compare(&nodes, false);
         let plan = plan_of(&launch, &diff, None)?;
         let has_changes = diff.changes().next().is_some();
-        let blockers = if has_changes { launch.refusals(&plan)? } else { Vec::new() };
+        let mut blockers = if has_changes { launch.refusals(&plan)? } else { Vec::new() };
         let mut warnings = launch.warnings(&plan);
+        let rejected =
+            pod_security::refusals(&launch.session.kube, &fleet.cluster, &diff).map_err(refused)?;
+        if self.ignore_pod_security {
+            warnings.extend(rejected.into_iter().map(|it| it.cause));
+        } else {
+            blockers.extend(rejected);
+        }
         warnings.extend(diff.passes.iter().map(|pass| {
             format!(
                 "an additional rollout will first {}; keep this command running, or repeat it",
@@ -111,7 +123,7 @@ impl Flags {
             }
         } else if has_changes {
             launch.check_idle()?;
-            stage(fleet, &comparer, &diff, &plan.id, false)?;
+            stage(fleet, |node| Ok(comparer.config(node)), &diff, &plan.id, false)?;
             base.id = Some(plan.id.clone());
             if let Some(exit) = launch.run(plan, generation.origin(&diff))? {
                 return Ok(exit);
@@ -162,7 +174,7 @@ impl Flags {
                 return Err(refusal.into());
             }
             launch.check_idle()?;
-            stage(fleet, &comparer, &diff, &plan.id, false)?;
+            stage(fleet, |node| Ok(comparer.config(node)), &diff, &plan.id, false)?;
             base.id = Some(plan.id.clone());
             if let Some(exit) = launch.run(plan, generation.origin(&diff))? {
                 return Ok(Some(exit));
@@ -192,8 +204,8 @@ impl Flags {
             return Ok(exit);
         }
         let (revision, runner) = (Id::random()?.to_string(), Runner::new(fleet, false, self.launch.json));
-        let result = stage(fleet, comparer, &diff, &revision, true).and_then(|()| {
-            direct::apply(&runner, node, &revision, self.launch.pace.health_timeout, self.force)
+        let result = stage(fleet, |node| Ok(comparer.config(node)), &diff, &revision, true).and_then(|()| {
+            trial::apply(&runner, None, node, &revision, self.launch.pace.health_timeout, self.force)
         });
         // A direct change must also work while no control plane node responds.
         let (mut additions, outcome) =
@@ -263,7 +275,7 @@ impl Flags {
     fn write_seed(&self, cluster: &Cluster, secrets: &Secrets, name: &str) -> Result<(), CliError> {
         let access = &self.launch.access;
         let out = self.out.clone().unwrap_or_else(|| access.file.directory().seeds());
-        existing::check(&out, &secrets.identity())?;
+        existing::check(&out, secrets)?;
         let (node, seen) = (cluster.named(name)?, Seen::read(&access.file.directory(), &cluster.name));
         existing::check_keys(&out, [&node.name].into_iter(), |key| {
             secrets.components.encryption_keys.contains(key) || seen.retired.contains(&key.name())

@@ -67,7 +67,7 @@ fn check(files: &[PathBuf], secrets: Option<&SecretsFile>, json: bool) -> Exit {
     }
     if let Some(path) = secrets {
         reports.push(
-            Secrets::load_with(path, last.as_ref(), OffsetDateTime::now_utc(), Expired::Refused)
+            Secrets::load_with(path, last.as_ref(), OffsetDateTime::now_utc(), Expired::Warned)
                 .map_or_else(|e| e, |(_, report)| report),
         );
     }

@@ -12,6 +12,8 @@ use crate::client::connector;
 use crate::project::directory::KUBECONFIG;
 use crate::project::files::{self, FileError};
 use crate::project::secrets::Expired;
+use crate::project::secrets::Secrets;
+use crate::project::secrets::kubeconfig::is_of_cluster;
 use crate::project::secrets::kubeconfig::kubeconfig_for;
 use crate::project::secrets::node_api::ADMIN;
 use host::api::kubeconfig::{API_SERVER_NAME, Kubeconfig, server_host_and_port, towards};
@@ -40,13 +42,13 @@ pub struct Options {
 impl Options {
     pub fn run(&self, cx: &Context) -> CliResult {
         let (cluster, secrets) = self.inputs.load(cx, Expired::All)?;
-        let admin = pki::admin(&secrets.ca, OffsetDateTime::now_utc())?;
+        let admin = pki::admin(secrets.client_ca(), OffsetDateTime::now_utc())?;
         let mut text = kubeconfig_for(&cluster, &secrets, ADMIN, &admin);
         if let Some(server) = self.server()? {
             text = towards(text.expose(), &format!("https://{server}"), API_SERVER_NAME)
                 .expect("a rendered kubeconfig is valid");
         }
-        if let Some(path) = self.out.as_ref().filter(|path| !is_replaceable(path, &secrets.ca.certificate)) {
+        if let Some(path) = self.out.as_ref().filter(|path| !is_replaceable(path, &secrets)) {
             let remedy = "the file is not a kubeconfig of only this cluster; pass another path, and list both files in $KUBECONFIG";
             return Err(FileError::Exists { path: path.clone(), remedy: remedy.into() }.into());
         }
@@ -81,12 +83,13 @@ impl Options {
 }
 
 /// A file such as ~/.kube/config may hold the only credentials of other clusters or users.
-fn is_replaceable(path: &Path, ca: &str) -> bool {
+fn is_replaceable(path: &Path, secrets: &Secrets) -> bool {
     let is_own = |text: String| {
         let is_single = |file: Value| {
             ["clusters", "users"].iter().all(|key| file[key].as_array().is_some_and(|it| it.len() == 1))
         };
-        yaml::read(&text).is_ok_and(is_single) && Kubeconfig::parse(&text).is_ok_and(|config| config.ca == ca)
+        yaml::read(&text).is_ok_and(is_single)
+            && Kubeconfig::parse(&text).is_ok_and(|config| is_of_cluster(&config.ca, secrets))
     };
     path.symlink_metadata().is_err() || input_file::read_text(path).is_ok_and(is_own)
 }

@@ -168,6 +168,7 @@ impl Command {
         match self {
             Self::New(options) => options.reads_secrets(),
             Self::Check(options) => options.reads_secrets(),
+            Self::Node(options) => options.reads_secrets(),
             Self::Secrets { what } => !matches!(what, secrets::SecretsCommand::Recover(_)),
             Self::Render(_) | Self::Kubeconfig(_) | Self::Operator { .. } | Self::Support(_) => true,
             _ => false,
@@ -195,7 +196,7 @@ impl Command {
             Self::Upgrade(options) => options.run(),
             Self::Reboot(options) => options.run(),
             Self::Rollout(options) => options.run(),
-            Self::Node(options) => options.run(),
+            Self::Node(options) => options.run(cx),
             Self::Etcd(options) => options.run(),
             Self::Operator { what } => what.run(cx),
             Self::Support(options) => options.run(cx),

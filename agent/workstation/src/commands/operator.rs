@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde_json::{Value, json};
-use time::OffsetDateTime;
 
 use super::flags::{Context, Inputs, load_inputs};
 use super::output::print_results;
@@ -13,19 +12,16 @@ use crate::console::Console;
 use crate::operators::Registry;
 use crate::project::files;
 use crate::project::secrets::Expired;
-use crate::project::secrets::kubeconfig::kubeconfig_for;
+use crate::project::secrets::credentials;
 use crate::project::secrets::node_api::Issued;
 use host::api::operators as rbac;
 use model::error::{CliError, CliResult, Exit};
 use model::node_api::Id;
 use model::node_api::call::Call;
 use model::node_api::operator::{Access, Operator};
-use model::pki::{self, Leaf};
 use model::role::types::DnsName;
 use model::text::output::DRY_RUN;
 use model::text::table;
-
-const KUBECONFIG_VALIDITY: time::Duration = time::Duration::days(365);
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -140,7 +136,7 @@ fn add(mut registry: Registry, options: &Add) -> CliResult {
             format!("run `kindling operator revoke {name}` first, or choose another name"),
         ));
     }
-    let [credential, kubeconfig] = ["pem", "conf"].map(|extension| out.join(format!("{name}.{extension}")));
+    let [credential, kubeconfig] = credentials::paths(out, name);
     let paths = format!("{} and {}", credential.display(), kubeconfig.display());
     let mut result = json!({ "dry_run": options.dry_run, "credential": credential.to_string_lossy(), "kubeconfig": kubeconfig.to_string_lossy() });
     if options.dry_run {
@@ -157,15 +153,7 @@ fn add(mut registry: Registry, options: &Add) -> CliResult {
     let cluster_role = binding.map(|it| Some(it).filter(|it| *it != "none"));
     let shared = registry.share(cluster_role.map(|it| (&operator, it)));
     let user = rbac::user_name(&operator.name, &operator.id);
-    let leaf =
-        Leaf { common_name: &user, organization: None, names: &[], server: false, life: KUBECONFIG_VALIDITY };
-    let pair = pki::issue(&registry.secrets.ca, &leaf, OffsetDateTime::now_utc())?;
-    files::write(&credential, registry.api.authority()?.credential(&operator)?.expose().as_bytes(), 0o600)?;
-    files::write(
-        &kubeconfig,
-        kubeconfig_for(&registry.cluster, &registry.secrets, name.as_str(), &pair).expose().as_bytes(),
-        0o600,
-    )?;
+    credentials::write(&registry.cluster, &registry.secrets, &operator, out)?;
     let mut text = format!("wrote {paths}\nthe Kubernetes user is {user}");
     if let Some(cluster_role) = binding {
         let wanted = Some(cluster_role).filter(|it| *it != "none");
@@ -198,7 +186,7 @@ fn revoke(mut registry: Registry, Revoke { name, id, common, dry_run }: Revoke) 
         registry.save()?;
         if has_new_admin {
             eprintln!(
-                "kindling: run `kindling render` to write a new seeds/admin.pem. The kubeconfig seeds/admin.conf cannot be revoked"
+                "kindling: run `kindling render` to write a new seeds/admin.pem. Only `kindling secrets rotate-identity` revokes the kubeconfig seeds/admin.conf"
             );
         }
     }

@@ -43,7 +43,7 @@ impl PlanTarget {
             }
             return Ok(None);
         };
-        let (cluster, secrets) = self.inputs.load(cx, Expired::Refused)?;
+        let (cluster, secrets) = self.inputs.load(cx, Expired::All)?;
         let text = crate::project::seeds::role_file(&cluster, &secrets, cluster.named(name)?).to_toml();
         Ok(Some(NodeSpec::parse(Source::new(format!("role file of {name}"), text))?.0))
     }

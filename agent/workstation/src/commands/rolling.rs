@@ -10,34 +10,30 @@ use super::output::print_results;
 use super::prompt::confirm;
 use crate::client::node_api::results::{PerNode, successes};
 use crate::client::node_api::{Cause, Fleet, NodeError, Runner, health};
+use crate::lifecycle::shutdown::ROLE_ORDER;
 use crate::project::cluster_file::Node;
 use model::error::{CliError, CliResult, Exit};
-use model::role::types::RoleName;
 use model::text::output::DRY_RUN;
-
-/// Workers come first, because their drain needs the other roles.
-const ROLE_ORDER: [RoleName; 4] =
-    [RoleName::Worker, RoleName::ControlPlane, RoleName::Etcd, RoleName::LoadBalancer];
 
 pub type Work<'a> = &'a dyn Fn(&Runner<'_>, &Node) -> Result<(), NodeError>;
 
 #[derive(clap::Args)]
 pub struct Change {
     #[command(flatten)]
-    selector: Selector,
+    pub selector: Selector,
     /// Run the checks and print the steps; change nothing
     #[arg(long)]
-    dry_run: bool,
+    pub dry_run: bool,
 }
 
 /// A change that needs confirmation.
 #[derive(clap::Args)]
 pub struct Confirmed {
     #[command(flatten)]
-    change: Change,
+    pub change: Change,
     /// Do not prompt for confirmation
     #[arg(long)]
-    yes: bool,
+    pub yes: bool,
 }
 
 fn selected<'f>(fleet: &'f Fleet, selector: &Selector) -> Result<Vec<&'f Node>, CliError> {
@@ -58,9 +54,16 @@ pub fn probe<'f>(fleet: &'f Fleet, selector: &Selector) -> Result<Vec<PerNode<'f
 }
 
 impl Change {
+    pub fn probe<'f>(&self, fleet: &'f Fleet) -> Result<Vec<PerNode<'f, ()>>, CliError> {
+        probe(fleet, &self.selector)
+    }
+
     pub fn run(&self, fleet: &Fleet, json: bool, work: Work<'_>) -> CliResult {
-        Ok(Rollout { fleet, json, dry_run: self.dry_run, yes: true }
-            .run(&probe(fleet, &self.selector)?, work))
+        Ok(self.run_on(fleet, json, &self.probe(fleet)?, work))
+    }
+
+    pub fn run_on(&self, fleet: &Fleet, json: bool, nodes: &[PerNode<'_, ()>], work: Work<'_>) -> Exit {
+        Rollout { fleet, json, dry_run: self.dry_run, yes: true }.run(nodes, work)
     }
 }
 

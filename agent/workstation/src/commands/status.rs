@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use super::flags::{ClusterAccess, CredentialFlag};
 use super::output::print_results;
 use crate::client::connector;
+use crate::client::kubernetes;
 use crate::client::node_api::{Fleet, health, results};
 use crate::console::Console;
 use crate::status::node_reports::findings;
@@ -23,7 +24,10 @@ pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> C
     let (status, reports) = status::check(&config, cluster.as_ref(), fleet.as_ref());
     let mut status = status.map_err(|error| {
         let has_reports = reports.iter().any(|(_, report)| report.is_ok());
-        let (what, remedy) = (error.to_string(), remedy(&error, has_reports).to_owned());
+        let (what, remedy) = match kubernetes::check_not_expired(&config) {
+            Err(expired) => (format!("{error}; {}", expired.cause), expired.remedy),
+            Ok(()) => (error.to_string(), remedy(&error, has_reports).to_owned()),
+        };
         if has_reports || json {
             let failure = Finding {
                 reason: Reason::ApiUnavailable,
@@ -48,9 +52,9 @@ pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> C
 fn remedy(error: &KubeError, has_node_reports: bool) -> &'static str {
     match error {
         KubeError::Status { status: 401 | 403, .. } => {
-            "run `kindling secrets renew`, then `kindling render`: the kubeconfig's client certificate has expired or belongs to another cluster"
+            "the kubeconfig has been revoked, or belongs to another cluster: get a current one from `kindling kubeconfig` or `kindling operator add`"
         }
-        KubeError::Untrusted { .. } => "pass this cluster's kubeconfig with --kubeconfig",
+        KubeError::Untrusted { .. } => "pass this cluster's kubeconfig with --kubeconfig. After a key rotation, use the new one",
         _ if has_node_reports => error.remedy().unwrap_or("the Kubernetes API is unavailable: fix the faults that the nodes report"),
         _ => error.remedy().unwrap_or("check the node consoles: neither the endpoint nor any control plane node responds to this workstation"),
     }

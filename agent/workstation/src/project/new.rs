@@ -108,16 +108,33 @@ pub fn create_for(
     // The schema is stored next to the file, so that editors download nothing
     // (https://taplo.tamasfe.dev/configuration/directives.html#the-schema-directive).
     files::write(&schema, schema::cluster_text().as_bytes(), 0o644)?;
-    let text = format!("#:schema ./{}\n{}", schema::FILE, hardened(text));
+    let text = format!("#:schema ./{}\n{}", schema::FILE, with_defaults(text));
     files::write_new(&cluster, text.as_bytes(), 0o644, remedy)?;
     Ok(vec![cluster, secrets, schema])
 }
 
-/// Adds the hardened profile to an example, before its `[nodes]` table and that table's comment.
-fn hardened(text: &str) -> String {
-    let nodes = text.find("\n[nodes]").filter(|_| !text.contains("\n[security]"));
-    match nodes.and_then(|at| text[..=at].rfind("\n\n")) {
-        Some(at) => format!("{}\n\n[security]\nprofile = \"hardened\"{}", &text[..at], &text[at..]),
-        None => text.to_owned(),
+/// Adds the tables that every new cluster gets to an example, before its `[nodes]` table and that table's comment.
+fn with_defaults(example: &str) -> String {
+    const TABLES: [(&str, &str); 2] = [
+        ("[security]", "[security]\nprofile = \"hardened\""),
+        (
+            "[kubelet]",
+            "# The memory that pods cannot take from the operating system and from Kubernetes.\n[kubelet]\n\
+             systemReserved = { memory = \"256Mi\" }\nkubeReserved = { memory = \"256Mi\" }",
+        ),
+    ];
+    let mut text = example.to_owned();
+    // The template shows the kubelet's table as a top-level key, which would then be a duplicate.
+    if let Some(key) =
+        text.find("\n#kubelet =").filter(|at| text.find("\n[").is_some_and(|table| *at < table))
+    {
+        let end = text[key + 1..].find('\n').map_or(text.len(), |length| key + 1 + length);
+        text.replace_range(text[..key].rfind('\n').unwrap_or(key)..end, "");
     }
+    for (_, table) in TABLES.into_iter().filter(|(heading, _)| !example.contains(&format!("\n{heading}"))) {
+        if let Some(at) = text.find("\n[nodes]").and_then(|at| text[..=at].rfind("\n\n")) {
+            text.insert_str(at, &format!("\n\n{table}"));
+        }
+    }
+    text
 }

@@ -8,6 +8,7 @@ use time::OffsetDateTime;
 use toml::{Table, Value};
 
 use super::files::{self, FileError};
+use super::secrets::Expired;
 use super::secrets::components::ComponentSecrets;
 use super::secrets::node_api::NodeApiSecrets;
 use super::secrets::{Secrets, new_token, whole_seconds};
@@ -15,7 +16,9 @@ use super::seeds::existing::{self, ExistingError, Rendered};
 use host::input_file;
 use model::error::{Diagnostic, Exit};
 use model::identity::{Identity, Part};
+use model::node_api::authority::find_secret;
 use model::pki::{self, KeyPairPem, Pair, PkiError};
+use model::role::types::Certificates;
 use model::role::types::Secret;
 use model::text::input::{Report, Source};
 
@@ -91,7 +94,7 @@ pub fn recover_with(
     let path = if recipients.is_empty() { plain } else { sealed };
     let mut secrets = Secrets { recipients, ..secrets_in(from, &role_files(from)?, whole_seconds(now))? };
     complete(&mut secrets)?;
-    Secrets::parse(Source::new(&path, secrets.to_toml().expose()), None, now)
+    Secrets::parse_with(Source::new(&path, secrets.to_toml().expose()), None, now, Expired::Warned)
         .map_err(|report| RecoverError::Invalid(Box::new(report)))?;
     let bytes = secrets.to_file(&path)?;
     if !dry_run {
@@ -127,7 +130,13 @@ fn role_files(from: &Path) -> Result<Vec<Table>, RecoverError> {
 fn pki_directory(directory: &Path) -> Table {
     let names = Part::ALL.into_iter().flat_map(|part| part.keys().into_iter().zip(part.files()));
     let read = |(key, file): (&str, &str)| {
-        Some((key.to_owned(), Value::String(input_file::read_text(&directory.join(file)).ok()?)))
+        // During a rotation, the file has a second block, which does not sign.
+        let text = input_file::read_text(&directory.join(file)).ok()?;
+        let first = text.split_once("-----\n-----BEGIN CERT").or(text.split_once("-----\n-----BEGIN PUBLIC"));
+        Some((
+            key.to_owned(),
+            Value::String(first.map_or(text.clone(), |(first, _)| format!("{first}-----\n"))),
+        ))
     };
     Table::from_iter([("pki".to_owned(), Value::Table(names.filter_map(read).collect()))])
 }
@@ -144,6 +153,9 @@ fn secrets_in(from: &Path, roles: &[Table], now: OffsetDateTime) -> Result<Secre
     let ca = pair(Part::Ca)?;
     let [public, key] = Part::ServiceAccount.keys();
     let mut node_api = NodeApiSecrets::initial(&ca.key);
+    let node_api_ca = text(roles, &["node_api", "ca"]).and_then(|text| text.parse().ok());
+    node_api.key = node_api_ca.and_then(|it| find_secret(&ca.key, &it)).unwrap_or(node_api.key);
+    let chain = text(roles, &["pki", "ca_chain"]).and_then(|text| text.parse::<Certificates>().ok());
     let revoked = roles.iter().filter_map(|role| role.get("node_api")?.get("revoked")?.as_array()).flatten();
     for id in revoked.filter_map(|id| id.as_str()?.parse().ok()) {
         node_api.revoke(id)?;
@@ -152,6 +164,10 @@ fn secrets_in(from: &Path, roles: &[Table], now: OffsetDateTime) -> Result<Secre
         token: new_token()?,
         token_made: now,
         token_ends: None,
+        issuers: chain.map(|it| it.split()).unwrap_or_default(),
+        rotation: None,
+        retired: Default::default(),
+        proxy_password: text(roles, &["network", "proxy_password"]).map(Secret::new),
         vrrp_password: password(&["vrrp", "password"], 8)?,
         stats_password: password(&["proxy", "stats_password"], 24)?,
         front_proxy_ca: pair(Part::FrontProxyCa)?,

@@ -20,6 +20,7 @@ use host::linux::Linux;
 use host::retry::Reason;
 use host::snapshot_checksum::Verifier;
 use model::error::{CliError, Diagnostic, Exit};
+use model::pki::Pair;
 use model::ports;
 
 /// The time for the whole of it: a database has 8 GiB at most.
@@ -45,7 +46,8 @@ pub fn members<'c>(cluster: &'c Cluster, only: Option<&str>) -> Result<Vec<&'c N
 
 /// A client of the first etcd member that has quorum: a member without quorum may lack the newest writes.
 pub fn find(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<(String, Kube), CliError> {
-    let (host, ca) = (Linux::default(), &secrets.etcd_ca);
+    let certificate = secrets.etcd_ca.certificate.with(secrets.trusted().etcd_ca.as_ref());
+    let (host, ca) = (Linux::default(), &Pair { certificate, key: secrets.etcd_ca.key.clone() });
     let identity = client_certificate(&host, ca, "kindling", None).map_err(failed)?;
     let etcd = Etcd::with(&host, &ca.certificate, identity.clone(), REQUEST_TIMEOUT);
     let mut silent: Vec<Reason> = Vec::new();

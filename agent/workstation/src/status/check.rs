@@ -31,7 +31,7 @@ pub fn check<'f>(
         }
         status.findings.extend(fleet.and_then(|fleet| consistency::newest_snapshot(fleet, &reports)));
         node_reports::add(&mut status, &reports);
-        if let Some((fleet, ca)) = fleet.zip(config.ca.parse().ok()) {
+        if let Some((fleet, ca)) = fleet.zip(model::role::types::Certificate::first_in(&config.ca)) {
             drift::add(&mut status, fleet, &ca, &observed.nodes, &reports);
         }
         status.notes.extend(connector::describe());

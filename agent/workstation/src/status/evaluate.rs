@@ -343,18 +343,10 @@ impl<'a> Evaluator<'a> {
         }
         rows.extend(self.kubelets());
         if let Some(ends) = self.observed.admin {
-            rows.push(self.certificate(
-                "this kubeconfig",
-                ends,
-                "run `kindling secrets renew`, then `kindling render`",
-            ));
+            rows.push(self.certificate("this kubeconfig", ends, "run `kindling secrets renew`"));
         }
         if let Some(ends) = self.observed.ca {
-            rows.push(self.certificate(
-                "the cluster's CA",
-                ends,
-                "plan a new cluster: Kindling cannot replace the CA; a CA is valid for ten years",
-            ));
+            rows.push(self.certificate("the cluster's CA", ends, model::pki::renew::CA_REMEDY));
         }
         rows.sort_by_key(|r| r.days);
         rows

@@ -37,8 +37,9 @@ pub fn certificate(
 ) -> Result<Certificate, Refusal> {
     let bad = |error: &dyn std::fmt::Display| Refusal::Bad(error.to_string());
     let mut roots = RootCertStore::empty();
-    let authority = CertificateDer::from_pem_slice(ca.as_bytes()).map_err(|e| bad(&e))?;
-    roots.add(authority).map_err(|e| bad(&e))?;
+    for authority in CertificateDer::pem_slice_iter(ca.as_bytes()) {
+        roots.add(authority.map_err(|e| bad(&e))?).map_err(|e| bad(&e))?;
+    }
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

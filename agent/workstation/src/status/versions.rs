@@ -6,7 +6,6 @@ use super::NodeRow;
 use super::evaluate::Evaluator;
 use super::finding::Reason;
 use host::api::cluster_configuration::ClusterConfiguration;
-use model::paths::KUBEADM_FILE;
 use model::role::components::Component;
 
 fn minor(version: &str) -> Option<i64> {
@@ -59,7 +58,7 @@ impl Evaluator<'_> {
             self.find(Reason::KubeadmConfigVersionMismatch, "kubeadm-config", format!("specifies Kubernetes 1.{noted}, but the API server runs {server}"), "finish the interrupted upgrade with `kindling rollout resume` or, if no upgrade is in progress, correct `kubernetesVersion` with `kubectl -n kube-system edit configmap kubeadm-config`; until then, a joining control plane node would use the version in kubeadm-config");
         }
         if self.observed.kubeadm.is_none() {
-            self.find(Reason::KubeadmConfigMissing, "kubeadm-config", "the ConfigMap is missing: no node can join", format!("run `kindling plan --node NAME` for a control plane node. From the {KUBEADM_FILE} that it prints, save the ClusterConfiguration document as FILE. Then run `kubectl -n kube-system create configmap kubeadm-config --from-file=ClusterConfiguration=FILE`"));
+            self.find(Reason::KubeadmConfigMissing, "kubeadm-config", "the ConfigMap is missing: no node can join", "a control plane node recreates it within two minutes. If it stays missing, run `kindling node logs --role control-plane --unit kindling-upgrade`");
         }
     }
 

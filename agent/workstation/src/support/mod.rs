@@ -143,7 +143,8 @@ pub fn mask_of(secrets: &Secrets) -> Mask {
     let passwords = [&secrets.vrrp_password, &secrets.stats_password]
         .into_iter()
         .chain(secrets.registries.values())
-        .chain(&secrets.s3_key);
+        .chain(&secrets.s3_key)
+        .chain(&secrets.proxy_password);
     passwords
         .chain(secrets.node_api.as_ref().map(|it| &it.key))
         .for_each(|password| mask.add(password.expose()));

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 pub use self::time::Time;
 pub use node::{Address, Node, NodeInfo, PRESSURES, Taint};
-pub use pod::{ContainerStatus, Phase, Pod};
+pub use pod::{ContainerStatus, Phase, Pod, ROOT_CA};
 pub use written::{
     Changes, ClusterRoleBinding, DeleteOptions, Eviction, MetadataPatch, NewToken, NodeSpecPatch, Object,
     Patch, Preconditions, Reference, Role, RoleBinding, Rule, Secret, readers,

@@ -33,13 +33,34 @@ pub struct Spec {
     pub volumes: Vec<Volume>,
 }
 
-/// The kinds of volume that affect a drain. At most one field is set.
+/// The kinds of volume that affect a drain or a key rotation. At most one field is set.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Volume {
     pub persistent_volume_claim: Option<IgnoredAny>,
     pub ephemeral: Option<IgnoredAny>,
     pub empty_dir: Option<IgnoredAny>,
+    pub config_map: Option<Source>,
+    pub projected: Option<Source>,
+}
+
+/// A ConfigMap, or the list of what a projected volume combines.
+#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub struct Source {
+    name: String,
+    #[serde(deserialize_with = "or_default")]
+    sources: Vec<Volume>,
+}
+
+/// The ConfigMap in each namespace from which pods take the cluster CA.
+pub const ROOT_CA: &str = "kube-root-ca.crt";
+
+impl Volume {
+    fn has_config_map(&self, name: &str) -> bool {
+        self.config_map.as_ref().is_some_and(|it| it.name == name)
+            || self.projected.iter().flat_map(|it| &it.sources).any(|it| it.has_config_map(name))
+    }
 }
 
 /// The kinds of affinity that the pod has.
@@ -201,9 +222,25 @@ impl Pod {
         Some(format!("{}/{}", self.namespace(), self.daemon_set()?))
     }
 
+    /// Returns the kind and the name of the workload that manages the pod, or `Pod` and the pod's name.
+    pub fn workload(&self) -> (&str, &str) {
+        let Some(owner) = self.metadata.owner_references.iter().find(|owner| owner.controller) else {
+            return ("Pod", self.name());
+        };
+        let hash = self.metadata.labels.get("pod-template-hash").filter(|_| owner.kind == "ReplicaSet");
+        match hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-')) {
+            Some(deployment) => ("Deployment", deployment),
+            None => (&owner.kind, &owner.name),
+        }
+    }
+
     /// Whether the pod is ready and is not being deleted.
     pub fn is_available(&self) -> bool {
         self.is_ready() && self.metadata.deletion_timestamp.is_none()
+    }
+
+    pub fn mounts_cluster_ca(&self) -> bool {
+        self.spec.volumes.iter().any(|it| it.has_config_map(ROOT_CA))
     }
 
     /// The number of PersistentVolumes that the pod claims.

@@ -15,6 +15,7 @@ mod networking;
 mod node;
 mod registries;
 mod s3;
+mod site;
 mod snapshots;
 mod time;
 mod vrrp;
@@ -35,6 +36,7 @@ pub use registries::{
     Passwords, Registry, basic, host_of, is_registry_host, path_of, quoted, refuse_secret, registries,
 };
 pub use s3::S3;
+pub use site::Site;
 pub use snapshots::{COPIED_ANNOTATION, SNAPSHOT_ANNOTATION, SNAPSHOT_WANTED, Snapshots};
 pub use time::Time;
 pub use vrrp::VrrpSettings;

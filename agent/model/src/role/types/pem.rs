@@ -7,6 +7,7 @@ use std::fmt;
 use std::ops::Deref;
 use std::str::FromStr;
 
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, ECDSA_P384_SHA384_ASN1_SIGNING, EcdsaKeyPair};
 use pem::{EncodeConfig, LineEnding, Pem};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use x509_parser::der_parser::parse_der;
@@ -19,11 +20,13 @@ use super::{InvalidValue, Secret, string_type};
 use crate::text::input::Unquoted;
 
 const CERTIFICATE: &str = "CERTIFICATE";
+const END_CERTIFICATE: &str = "-----END CERTIFICATE-----\n";
 const PUBLIC_KEY: &str = "PUBLIC KEY";
-const PRIVATE_KEYS: [&str; 2] = ["PRIVATE KEY", "RSA PRIVATE KEY"];
+const PRIVATE_KEYS: [&str; 3] = ["PRIVATE KEY", "RSA PRIVATE KEY", EC_PRIVATE_KEY];
+const EC_PRIVATE_KEY: &str = "EC PRIVATE KEY";
 const NO_CERTIFICATE: &str = "is not a PEM certificate";
 const NO_PUBLIC_KEY: &str = "is not a PEM public key";
-const NO_PRIVATE_KEY: &str = "is not a PEM private key (PKCS#8, or PKCS#1 for RSA)";
+const NO_PRIVATE_KEY: &str = "is not a PEM private key (PKCS#8, PKCS#1 for RSA, or SEC 1 for ECDSA)";
 
 /// The blocks of a text; `otherwise` is the error if there are none, or one that is cut short. Nothing is quoted.
 fn blocks(text: &str, otherwise: &str) -> Result<Vec<Pem>, InvalidValue> {
@@ -36,6 +39,8 @@ fn blocks(text: &str, otherwise: &str) -> Result<Vec<Pem>, InvalidValue> {
 /// The only block, of one of these labels.
 fn block(text: &str, labels: &[&str], otherwise: &str) -> Result<Pem, InvalidValue> {
     let mut blocks = blocks(text, otherwise)?;
+    // `openssl ecparam -genkey` writes this block before the key, which names the curve too.
+    blocks.retain(|block| block.tag() != "EC PARAMETERS");
     if blocks.len() > 1 {
         return Err(InvalidValue::new(format!("contains {} PEM blocks, expected exactly one", blocks.len())));
     }
@@ -55,7 +60,7 @@ fn certificate(block: Pem) -> Result<String, InvalidValue> {
     }
 }
 
-/// One X.509 certificate.
+/// One X.509 certificate. During a rotation, [`Certificate::with`] appends another CA that is trusted too.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate(String);
 
@@ -78,6 +83,45 @@ impl FromStr for Certificates {
             return Err(InvalidValue::new("contains a PEM block that is not a certificate"));
         }
         blocks.into_iter().map(certificate).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl Certificates {
+    /// `None` if the list is empty.
+    pub fn join<'c>(list: impl IntoIterator<Item = &'c Certificate>) -> Option<Self> {
+        Some(list.into_iter().map(|it| it.0.as_str()).collect::<String>())
+            .filter(|it| !it.is_empty())
+            .map(Self)
+    }
+
+    /// Returns at least one certificate.
+    pub fn split(&self) -> Vec<Certificate> {
+        self.0.split_inclusive(END_CERTIFICATE).map(|text| Certificate(text.to_owned())).collect()
+    }
+}
+
+impl Certificate {
+    /// Returns a bundle in which this certificate signs, and both are trusted.
+    pub fn with(&self, other: Option<&Self>) -> Self {
+        Self(format!("{self}{}", other.map_or("", |it| it)))
+    }
+
+    /// Returns the certificate of a bundle that signs.
+    pub fn first(&self) -> Self {
+        Self(self.0.split_inclusive(END_CERTIFICATE).take(1).collect())
+    }
+
+    /// Returns the first certificate in a PEM text that may also have other blocks, such as its key.
+    pub fn first_in(text: &str) -> Option<Self> {
+        let blocks = pem::parse_many(text).ok()?;
+        certificate(blocks.into_iter().find(|block| block.tag() == CERTIFICATE)?).ok().map(Self)
+    }
+}
+
+impl PublicKey {
+    /// Returns a bundle of both keys.
+    pub fn with(&self, other: Option<&Self>) -> Self {
+        Self(format!("{self}{}", other.map_or("", |it| it)))
     }
 }
 
@@ -116,7 +160,7 @@ public_pem!(Certificate, "PEM certificate", "-----BEGIN CERTIFICATE-----");
 public_pem!(Certificates, "PEM certificates", "-----BEGIN CERTIFICATE-----");
 public_pem!(PublicKey, "PEM public key", "-----BEGIN PUBLIC KEY-----");
 
-/// A private key without a password, PKCS#8 or PKCS#1. As a [`Secret`] it has no `Display`, and a `Debug` that hides it.
+/// A private key without a password, PKCS#8, PKCS#1 or SEC 1. As a [`Secret`] it has no `Display`, and a `Debug` that hides it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PrivateKey(Secret);
 
@@ -133,12 +177,22 @@ impl PrivateKey {
 impl FromStr for PrivateKey {
     type Err = InvalidValue;
     fn from_str(text: &str) -> Result<Self, InvalidValue> {
-        let block = block(text, &PRIVATE_KEYS, NO_PRIVATE_KEY)?;
+        let mut block = block(text, &PRIVATE_KEYS, NO_PRIVATE_KEY)?;
+        if block.tag() == EC_PRIVATE_KEY {
+            block = sec1_to_pkcs8(block.contents()).ok_or_else(|| InvalidValue::new(NO_PRIVATE_KEY))?;
+        }
         match parse_der(block.contents()) {
             Ok(([], _)) => Ok(Self(Secret::new(written(block)))),
             _ => Err(InvalidValue::new(NO_PRIVATE_KEY)),
         }
     }
+}
+
+/// Earlier releases read ECDSA keys only as PKCS#8.
+fn sec1_to_pkcs8(der: &[u8]) -> Option<Pem> {
+    let curves = [&ECDSA_P256_SHA256_ASN1_SIGNING, &ECDSA_P384_SHA384_ASN1_SIGNING];
+    let key = curves.into_iter().find_map(|curve| EcdsaKeyPair::from_private_key_der(curve, der).ok())?;
+    Some(Pem::new("PRIVATE KEY", key.to_pkcs8v1().ok()?.as_ref()))
 }
 
 macro_rules! unquoted {
@@ -159,7 +213,7 @@ impl Serialize for PrivateKey {
 }
 
 #[cfg(feature = "schema")]
-super::schema_type!(PrivateKey, text("PEM private key", "-----BEGIN (RSA )?PRIVATE KEY-----", None));
+super::schema_type!(PrivateKey, text("PEM private key", "-----BEGIN (RSA |EC )?PRIVATE KEY-----", None));
 
 #[cfg(test)]
 mod tests {
@@ -169,7 +223,7 @@ mod tests {
     #[test]
     fn what_is_read_is_one_block_written_anew() {
         let pair = pki::authority("a", time::macros::datetime!(2026-01-31 12:00 UTC)).unwrap();
-        let sa = pki::key_pair().unwrap();
+        let sa = pki::key_pair(crate::pki::KeyType::Rsa).unwrap();
         let (certificate, key, public) = (&*pair.certificate, pair.key.expose(), &*sa.public);
         let windows = |text: &str| text.replace('\n', "\r\n");
         for text in [

@@ -28,9 +28,7 @@ impl FromStr for ProxyUrl {
     type Err = InvalidValue;
     fn from_str(text: &str) -> Result<Self, InvalidValue> {
         if text.contains('@') {
-            return Err(InvalidValue::new(
-                "contains credentials, which every process on the node could read",
-            ));
+            return Err(InvalidValue::new("contains credentials, which do not belong in this file"));
         }
         let is_of_web = text.starts_with("http://") || text.starts_with("https://");
         if !is_of_web || !is_registry_host(host_of(text)) || !path_of(text).is_empty() {

@@ -66,7 +66,7 @@ fn play(upgrade_spec: &UpgradeSpec, members: &mut Vec<NodeStatus>, coordinator: 
                     }
                 }
                 Action::Verify(name) => panic!("{name}: no baseline was recorded"),
-                Action::Renew(name) => panic!("{name}: nothing was resumed"),
+                Action::Renew(name) | Action::Retry(name) => panic!("{name}: nothing was resumed"),
                 Action::Drain(name) => {
                     let at = find(members, &name);
                     members[at].assignment = assignment(Task::Boot);
@@ -399,5 +399,5 @@ fn stop_waits_for_reboots_and_uncordons_the_other_workers() {
     members[3].image = Some("1.36.3-1".into());
     assert_eq!(before_stop(&upgrade_spec, &members, 0), None);
     upgrade_spec.attempt = 2;
-    assert_eq!(action_for_assignment(&upgrade_spec, &members[3], 0), Some(Action::Complete("w1".into())));
+    assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(vec![Action::Retry("w1".into())]));
 }

@@ -6,6 +6,7 @@ use super::{containers, services, system};
 use crate::api::{mask_of, uploads};
 use crate::backup::fence;
 use crate::bootstrap::crash_log;
+use crate::system::disk_space::{FULL_REMEDY, MIN_FREE_PERCENT, Space};
 use crate::system::kubeadm_files::components_of;
 use crate::system::{maintenance, status_record, vip_state};
 use host::api::admin_client::administrator;
@@ -24,6 +25,8 @@ use model::text::hidden::short;
 
 /// The agent starts only after cloud-init and the network.
 const BOOT_GRACE_SECS: u64 = 300;
+/// Part of the message with which etcd panics (go.etcd.io/raft, log.go).
+const OUTDATED_LOG: &str = "Was the raft log corrupted, truncated, or lost?";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 struct Check<'a> {
@@ -47,6 +50,8 @@ pub fn check(host: &dyn Host, spec: &Result<NodeSpec, StepError>) -> NodeStatus 
     let mut check = Check { host, node: host.hostname(), status };
     let units = check.or_fault("services", services::list(host)).unwrap_or_default();
     let record = check.or_fault("status record", status_record::load(host)).flatten();
+    // A full disk is the cause of any other fault, so it comes first.
+    check.disk();
     check.agent(&units, record.as_ref());
     check.services(&units);
     if let Err(error) = fence::check(host) {
@@ -67,6 +72,31 @@ impl Check<'_> {
 
     fn or_fault<T>(&mut self, name: &str, result: Result<T, StepError>) -> Option<T> {
         result.map_err(|error| self.fault(FaultKind::Unknown, name, error.cause, error.remedy)).ok()
+    }
+
+    fn disk(&mut self) {
+        if let Some(space) =
+            self.or_fault("disk", Space::of_var(self.host)).filter(|it| it.spare(MIN_FREE_PERCENT) == 0)
+        {
+            let cause = format!("the file system is full: {} MiB are free", space.spare(0) >> 20);
+            self.fault(FaultKind::Disk, "/var", cause, FULL_REMEDY.into());
+        }
+    }
+
+    /// Reports an etcd member that exits because its log is older than the leader remembers. Returns whether it has.
+    fn outdated_etcd(&mut self, log: &str) -> bool {
+        let is_outdated = log.contains(OUTDATED_LOG);
+        if is_outdated {
+            let cause =
+                "the member has lost entries that it had acknowledged, as after a revert to a VM snapshot";
+            self.fault(
+                FaultKind::Etcd,
+                "etcd",
+                cause.into(),
+                format!("run `kindling node rejoin {}`", self.node),
+            );
+        }
+        is_outdated
     }
 
     /// The record may be from the previous boot, so the unit's state decides whether the agent has finished.
@@ -125,7 +155,13 @@ impl Check<'_> {
     }
 
     fn service_fault(&mut self, Service { unit, state, detail, .. }: &Service) {
-        let last = services::last_line(self.host, unit)
+        // A stack trace follows the panic.
+        if unit == unit::ETCD
+            && self.outdated_etcd(&services::last_lines(self.host, unit, 60).unwrap_or_default())
+        {
+            return;
+        }
+        let last = services::last_lines(self.host, unit, 1)
             .map(|line| format!("; last message: {line}"))
             .unwrap_or_default();
         let remedy = format!("run `kindling node logs {} --unit {unit}`", self.node);
@@ -172,6 +208,9 @@ impl Check<'_> {
             let last = crash_log::last_error(self.host, name, true)
                 .map(|line| format!("; last error: {line}"))
                 .unwrap_or_default();
+            if self.outdated_etcd(&last) {
+                continue;
+            }
             let remedy = match newest {
                 Some(_) => format!("run `kindling node logs {} --container {name}`", self.node),
                 None => format!("run `kindling node logs {} --unit kubelet`", self.node),

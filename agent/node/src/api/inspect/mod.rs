@@ -8,6 +8,7 @@ pub mod ledger;
 pub mod services;
 pub mod snapshots;
 pub mod system;
+pub mod usage;
 
 use std::time::Duration;
 

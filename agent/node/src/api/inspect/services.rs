@@ -37,12 +37,12 @@ fn parse(block: &str) -> Option<Service> {
     })
 }
 
-/// Returns the last line that the unit's own processes have logged in this boot.
-pub fn last_line(host: &dyn Host, unit: &str) -> Option<String> {
+/// Returns the last `count` lines that the unit's own processes have logged in this boot.
+pub fn last_lines(host: &dyn Host, unit: &str, count: usize) -> Option<String> {
     let line = query(
         host,
         "journalctl",
-        &["--boot", "--quiet", "--output=cat", "--lines=1", &format!("_SYSTEMD_UNIT={unit}")],
+        &["--boot", "--quiet", "--output=cat", &format!("--lines={count}"), &format!("_SYSTEMD_UNIT={unit}")],
     )
     .ok()?;
     Some(line.trim().to_owned()).filter(|line| !line.is_empty())

@@ -34,7 +34,7 @@ impl Run<'_> {
         if exists(self.host, ETCD_MEMBER)? { quorum::check_can_stop(self.host, self.spec()?) } else { Ok(()) }
     }
 
-    fn check_no_upgrade(&self) -> Result<(), StepError> {
+    pub(super) fn check_no_upgrade(&self) -> Result<(), StepError> {
         if self.spec().is_ok_and(|spec| {
             upgrade_state(self.host, spec).is_some_and(|it| {
                 it.phase == Phase::Running && it.upgrade_spec.desired_state != DesiredState::Pause

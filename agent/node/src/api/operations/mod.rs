@@ -4,6 +4,8 @@ pub mod cancel;
 mod cluster;
 mod etcd;
 mod lifecycle;
+mod pods;
+mod prune;
 mod recovery;
 pub mod store;
 mod upkeep;
@@ -78,6 +80,10 @@ impl Run<'_> {
             Operation::Shutdown { force } => {
                 self.power("power the node off", "ShuttingDown", systemd::power_off(), *force)
             }
+            Operation::StopPods { system, timeout_secs, force } => {
+                self.stop_pods(*system, *timeout_secs, *force)
+            }
+            Operation::Prune { images, logs, snapshots } => self.prune(*images, *logs, *snapshots),
             Operation::Reset { force } => self.reset(*force),
             Operation::RenewCerts { force } => self.renew_certs(*force),
             Operation::TakeSnapshot => self.take_snapshot(),

@@ -6,14 +6,22 @@ use super::Run;
 use crate::backup::copy::copy;
 use crate::certs::renew::{Renewal, due};
 use crate::system::certificates::list::entries;
+use crate::system::certificates::list::{Entry, from_the_future, invalid};
+use crate::system::files;
 use crate::system::kubeadm;
 use crate::system::lock::await_lock;
 use crate::system::snapshots::member::Member;
 use crate::system::snapshots::take::Snapshotter;
 use crate::system::systemd::{self, Action};
 use host::error::StepError;
+use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, date, exists};
+use model::file_spec::FileSpec;
+use model::paths::CLOCK_CONFIRMED;
 use model::paths::{KUBELET_CONF, LOCK, PATCHES, unit};
+use model::role::Role;
+
+const REPAIR_TIMEOUT_SECS: u64 = 300;
 
 impl Run<'_> {
     fn locked<T>(&self, command: &str, work: impl FnOnce() -> Result<T, StepError>) -> Result<T, StepError> {
@@ -21,7 +29,36 @@ impl Run<'_> {
         work()
     }
 
+    /// Returns a certificate that keeps the cluster from working, and that a regular renewal therefore cannot replace.
+    fn unusable_certificate(&self) -> Option<String> {
+        let mut list = invalid(self.host).into_iter().chain(from_the_future(self.host));
+        Some(list.find(Entry::is_checked_by_agent)?.describe(date(self.host)))
+    }
+
+    /// Has the agent replace the certificates without the cluster. The operator's request vouches for the clock.
+    fn repair_certs(&self, fault: &str) -> Result<(), StepError> {
+        if matches!(self.spec()?.role, Role::Worker(_)) {
+            return Err(StepError::permanent(
+                format!("{fault}, and a worker has no CA key"),
+                "repeat the command in a directory with the secrets file, or pass that file with --secrets",
+            ));
+        }
+        self.change(&format!("replace the invalid certificates: {fault}"), || {
+            files::write(self.host, &FileSpec::public(CLOCK_CONFIRMED, ""))?;
+            self.interrupt_others(false)?;
+            self.host.run(&systemd::command(Action::QueueRestart, unit::AGENT))?;
+            let attempt = || self.unusable_certificate().map_or(Attempt::Ready(()), Attempt::not_yet);
+            let policy = RetryPolicy::seconds(REPAIR_TIMEOUT_SECS);
+            wait(self.host, policy, &mut self.progress(), attempt, "run `kindling node status NODE`")?;
+            self.announce("CertificatesRenewed", "replaced the invalid certificates");
+            Ok(())
+        })
+    }
+
     pub(super) fn renew_certs(&self, force: bool) -> Result<(), StepError> {
+        if let Some(fault) = self.unusable_certificate() {
+            return self.repair_certs(&fault);
+        }
         let renewal = Renewal {
             host: self.host,
             spec: self.spec()?,

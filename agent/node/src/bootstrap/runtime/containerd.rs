@@ -10,6 +10,7 @@ use crate::bootstrap::steps::{Service, Step, step};
 use crate::system::facts::Facts;
 use crate::system::leftovers::Leftover;
 use model::file_spec::FileSpec;
+use model::paths::TRUSTED_CAS;
 use model::paths::{
     CNI, CONTAINERD_CONFIG, CONTAINERD_REGISTRIES, KUBELET_FLAGS, REGISTRY_LOGINS, RUNTIME_PROXY, unit,
 };
@@ -17,7 +18,7 @@ use model::render::WRITTEN_BY;
 use model::role::shared::{path_of, quoted};
 use model::role::{Kubernetes, Registry};
 
-pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<FileSpec>) -> Vec<Step> {
+pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, shared: Vec<FileSpec>) -> Vec<Step> {
     let (major, minor) = facts.containerd.unwrap_or((1, 7));
     let version = ContainerdVersion { major, minor };
     let text = config(kubernetes, version, pause, facts.container.is_some());
@@ -29,7 +30,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
         let hosts = registry_hosts(registry, &kubernetes.registries);
         files.extend(hosts.into_iter().map(|(path, text)| FileSpec::public(path, text)));
     }
-    files.extend(proxy);
+    files.extend(shared);
     // containerd keeps running if its CRI plugin fails to load, for example if inotify instances are exhausted.
     let service = Service::new(unit::CONTAINERD, files)
         .probed_by("ctr", &["plugins", "ls"])
@@ -39,6 +40,7 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
         .without(Leftover::Registries(CERTS_D.0))
         .without(Leftover::File(REGISTRY_LOGINS))
         .without(Leftover::File(RUNTIME_PROXY))
+        .without(Leftover::File(TRUSTED_CAS))
         .without(Leftover::File(KUBELET_FLAGS));
     let title = "configure containerd with systemd cgroups and registries";
     vec![step("containerd", title, service)]

@@ -7,6 +7,7 @@ use crate::bootstrap::steps::{Service, Step, step};
 use crate::system::facts::Facts;
 use crate::system::leftovers::Leftover;
 use model::file_spec::FileSpec;
+use model::paths::TRUSTED_CAS;
 use model::paths::{
     CNI, CRIO_CONFIG, CRIO_MIRRORS, CRIO_REGISTRIES, KUBELET_FLAGS, REGISTRY_LOGINS, RUNC_IN_CONTAINER,
     RUNTIME_PROXY, unit,
@@ -15,7 +16,7 @@ use model::render::WRITTEN_BY;
 use model::role::shared::{host_of, path_of, quoted};
 use model::role::{Kubernetes, Registry};
 
-pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<FileSpec>) -> Vec<Step> {
+pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, shared: Vec<FileSpec>) -> Vec<Step> {
     let mut files = vec![
         FileSpec::public(CRIO_CONFIG, config(kubernetes, pause, facts.keeps_oom_scores())),
         FileSpec::public(CRIO_MIRRORS, registries(kubernetes)),
@@ -24,13 +25,14 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
         files.extend(marked_ca(CRIO_REGISTRIES, registry).map(|(path, text)| FileSpec::public(path, text)));
     }
     files.extend(logins_file(kubernetes));
-    files.extend(proxy);
+    files.extend(shared);
     let service = Service::new(unit::CRIO, files)
         .instead_of(unit::ALL_OF_DOCKER)
         .instead_of(&[unit::CONTAINERD])
         .without(Leftover::Registries(CRIO_REGISTRIES))
         .without(Leftover::File(REGISTRY_LOGINS))
         .without(Leftover::File(RUNTIME_PROXY))
+        .without(Leftover::File(TRUSTED_CAS))
         .without(Leftover::File(KUBELET_FLAGS));
     vec![step("crio", "configure CRI-O with systemd cgroups and registries", service)]
 }

@@ -16,6 +16,7 @@ use crate::bootstrap::steps::{Service, Step, UnitFiles, step};
 use crate::system::facts::Facts;
 use crate::system::leftovers::Leftover;
 use model::file_spec::FileSpec;
+use model::paths::TRUSTED_CAS;
 use model::paths::{
     CONTAINERD_CONFIG, CRI_DOCKERD_FILE, DOCKER_CONFIG, DOCKER_REGISTRIES, KUBELET_FLAGS, REGISTRY_LOGINS,
     RUNC_IN_CONTAINER, RUNTIME_PROXY, unit,
@@ -26,7 +27,7 @@ use model::role::types::KubernetesVersion;
 use model::role::{Kubernetes, NodeSpec, Registry};
 
 const CERTS_D: containerd::CertsDir = containerd::CertsDir(DOCKER_REGISTRIES);
-pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<FileSpec>) -> Vec<Step> {
+pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, shared: Vec<FileSpec>) -> Vec<Step> {
     let containerd_service =
         Service::new(unit::CONTAINERD, vec![FileSpec::public(CONTAINERD_CONFIG, containerd_no_cri())])
             .probed_by("ctr", &["version"])
@@ -35,12 +36,13 @@ pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, proxy: Option<
     files.extend(trust(kubernetes).into_iter().map(|(path, text)| FileSpec::public(path, text)));
     // dockerd stores no credentials. With each pull, the kubelet passes the credentials of the image's registry.
     files.extend(logins_file(kubernetes));
-    files.extend(proxy);
+    files.extend(shared);
     let docker = Service::new(unit::DOCKER, files)
         .probed_by("docker", &["version"])
         .without(Leftover::Registries(CERTS_D.0))
         .without(Leftover::File(REGISTRY_LOGINS))
-        .without(Leftover::File(RUNTIME_PROXY));
+        .without(Leftover::File(RUNTIME_PROXY))
+        .without(Leftover::File(TRUSTED_CAS));
     let file = FileSpec::public(CRI_DOCKERD_FILE, environment(pause));
     let shim = Service::new(unit::CRI_DOCKERD, vec![file]);
     vec![

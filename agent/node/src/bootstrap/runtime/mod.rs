@@ -14,6 +14,7 @@ use crate::system::facts::Facts;
 use crate::system::runtime::uses_containerd_store;
 use model::cri_socket::socket;
 use model::file_spec::FileSpec;
+use model::paths::TRUSTED_CAS;
 use model::paths::{CRICTL_CONFIG, RUNTIME_PROXY};
 use model::render::{WRITTEN_BY, web_proxies};
 use model::role::types::RuntimeName;
@@ -34,11 +35,16 @@ fn pause_image(kubernetes: &Kubernetes) -> String {
 pub fn steps(spec: &NodeSpec, kubernetes: &Kubernetes, facts: &Facts) -> Vec<Step> {
     let pause = facts.pause_image.clone().unwrap_or_else(|| pause_image(kubernetes));
     let pause = pause.as_str();
-    let proxy = web_proxies(spec).map(|text| FileSpec::public(RUNTIME_PROXY, text));
+    let proxy = web_proxies(spec).map(|text| match spec.network.proxies.login() {
+        Some(_) => FileSpec::secret(RUNTIME_PROXY, text),
+        None => FileSpec::public(RUNTIME_PROXY, text),
+    });
+    // A runtime reads these files only at its start.
+    let shared = Vec::from_iter(proxy.into_iter().chain(trusted_cas(spec)));
     let mut steps = match kubernetes.runtime {
-        RuntimeName::Containerd => containerd::steps(kubernetes, facts, pause, proxy),
-        RuntimeName::Docker => docker::steps(kubernetes, facts, pause, proxy),
-        RuntimeName::Crio => crio::steps(kubernetes, facts, pause, proxy),
+        RuntimeName::Containerd => containerd::steps(kubernetes, facts, pause, shared),
+        RuntimeName::Docker => docker::steps(kubernetes, facts, pause, shared),
+        RuntimeName::Crio => crio::steps(kubernetes, facts, pause, shared),
     };
     let file = FileSpec::public(CRICTL_CONFIG, crictl(socket(kubernetes.runtime)));
     steps.push(step("crictl", "configure crictl for the container runtime", Files(vec![file])));
@@ -77,4 +83,13 @@ pub fn unmet_requirement(
 /// Renders /etc/crictl.yaml (<https://github.com/kubernetes-sigs/cri-tools/blob/master/docs/crictl.md>).
 fn crictl(socket: &str) -> String {
     format!("{WRITTEN_BY}runtime-endpoint: {socket}\nimage-endpoint: {socket}\ntimeout: 10\n")
+}
+
+/// Returns the file with `network.trusted_cas`.
+pub fn trusted_cas(spec: &NodeSpec) -> Option<FileSpec> {
+    spec.network
+        .site
+        .trusted_cas
+        .as_ref()
+        .map(|cas| FileSpec::public(TRUSTED_CAS, format!("{WRITTEN_BY}{cas}")))
 }

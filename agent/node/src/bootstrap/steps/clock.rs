@@ -6,10 +6,12 @@ use time::OffsetDateTime;
 use time::macros::format_description;
 
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::system::certificates::list::expired;
+use crate::system::certificates::list::{from_the_future, invalid};
+use crate::system::clock::is_synchronized;
+use host::date;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
-use host::{Command, Host, date};
+use model::pki::renew::CA_REMEDY;
 use model::pki::validity;
 use model::role::NodeSpec;
 
@@ -48,14 +50,21 @@ impl Clock {
                 _ => return Attempt::Ready(()),
             };
             // Omit the time of day, so that a long wait logs one line instead of one per minute.
-            Attempt::not_yet(format!("this node's clock is wrong: {} {reason}", now.date()))
+            let cause = if now > until {
+                "this node's clock is wrong, or the CA has expired"
+            } else {
+                "this node's clock is wrong"
+            };
+            Attempt::not_yet(format!("{cause}: {} {reason}", now.date()))
         };
         wait(
             host,
             RetryPolicy::seconds(CLOCK_SET_TIMEOUT_SECS),
             cx.waiting,
             attempt,
-            "set the hypervisor or VM clock to the correct time (UTC); the agent retries automatically. To use NTP instead, list reachable servers under [network] ntp in cluster.toml, then run `kindling render` again",
+            &format!(
+                "set the hypervisor or VM clock to the correct time (UTC); the agent retries automatically. To use NTP instead, list reachable servers under [network] ntp in cluster.toml, then run `kindling render` again. If the clock is right, {CA_REMEDY}"
+            ),
         )
     }
 
@@ -65,10 +74,13 @@ impl Clock {
         self.wait_until_plausible(cx)?;
         let host = cx.host;
         // The first boot issues the certificates. Later boots need only a plausible time, unless a certificate
-        // appears to have expired: a wrong clock must not trigger a renewal.
+        // appears to be invalid: a wrong clock must not trigger a renewal.
         let needs_ntp = match cx.completed {
             false => self.servers,
-            true => !self.shares_host_clock && !expired(host).is_empty(),
+            true => {
+                let is_consistent = || invalid(host).is_empty() && from_the_future(host).is_empty();
+                !self.shares_host_clock && !is_consistent()
+            }
         };
         if !needs_ntp {
             return Ok(CheckResult::matches());
@@ -77,7 +89,7 @@ impl Clock {
             host,
             RetryPolicy { longest: Duration::from_secs(1), ..RetryPolicy::seconds(NTP_TIMEOUT_SECS) },
             cx.waiting,
-            || match synchronised(host) {
+            || match is_synchronized(host) {
                 true => Attempt::Ready(()),
                 false => Attempt::not_yet("no NTP server has responded yet"),
             },
@@ -102,13 +114,6 @@ impl Reconcile for Clock {
     fn act(&self, _: &mut Context<'_>) -> Result<Option<String>, StepError> {
         Ok(None)
     }
-}
-
-pub fn synchronised(host: &dyn Host) -> bool {
-    // The last field of the report is the leap status (chronyc(1)).
-    host.run(&Command::query("chronyc", ["-c", "tracking"]).timeout(Duration::from_secs(5))).is_ok_and(
-        |output| output.stdout.trim().rsplit(',').next().is_some_and(|leap| leap != "Not synchronised"),
-    )
 }
 
 fn text(time: OffsetDateTime) -> String {

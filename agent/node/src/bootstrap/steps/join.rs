@@ -206,6 +206,12 @@ impl Reconcile for Join {
             return Ok(CheckResult::Differs("a previous run was interrupted during this step".into()));
         }
         let Some(why) = needs_another_join(cx.host)? else { return Ok(CheckResult::matches()) };
+        if cx.spec.scrubbed && kubeadm_files::kubelet_certificate_fault(cx.host)?.is_some() {
+            return Err(StepError::permanent(
+                why,
+                format!("run `kindling node renew-certs {}`", cx.spec.name),
+            ));
+        }
         if cx.spec.scrubbed {
             return Err(StepError::permanent(
                 format!("{why}, and this node cannot rejoin because it no longer has a bootstrap token"),
@@ -262,8 +268,8 @@ impl Reconcile for Join {
 /// Returns the reason why a worker that has already joined must join again, or `None` if the kubelet's certificate and
 /// files are still usable. For example, the kubelet certificate expires if the node is powered off for a year.
 fn needs_another_join(host: &dyn Host) -> Result<Option<String>, StepError> {
-    if let Some(end) = kubeadm_files::kubelet_certificate_expired_at(host)? {
-        return Ok(Some(format!("the kubelet's certificate expired on {}", end.date())));
+    if let Some(fault) = kubeadm_files::kubelet_certificate_fault(host)? {
+        return Ok(Some(format!("the kubelet's certificate {fault}")));
     }
     if !exists(host, KUBELET_CONF)? {
         return Ok(Some(format!("{KUBELET_CONF} is missing")));

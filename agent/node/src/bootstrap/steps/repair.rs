@@ -1,7 +1,7 @@
 //! Repairs the certificates and configuration files of a control plane node that has already joined the cluster.
 //!
-//! The step renews certificates that expired while the node was powered off, and regenerates files that a power
-//! loss truncated.
+//! The step renews certificates that expired while the node was powered off, or that were issued while its clock was
+//! ahead. It also regenerates files that a power loss truncated.
 //!
 //! Until these files are repaired, the Kubernetes API may be unavailable and the kubelet may not start. The step
 //! therefore works offline, with the CA keys on this node. It does not coordinate with other control plane nodes.
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::certificates::before_kubeadm;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::system::certificates::list::{Entry, Renewer, expired};
+use crate::system::certificates::list::{Entry, Renewer, from_the_future, invalid};
 use crate::system::certificates::renewal;
 use crate::system::kubeadm_files::kubelet_can_start;
 use crate::system::systemd::{self, Action};
@@ -20,17 +20,13 @@ use crate::system::{files, kubeadm, kubeadm_files, split_brain, static_pods};
 use host::error::StepError;
 use host::{Command, Host, date, exists};
 use model::file_spec::FileSpec;
+use model::paths::KUBELET_SERVING_CERTIFICATE;
 use model::paths::{
     ETCD_MANIFEST, ETCD_MEMBER, KUBELET_CERTIFICATE, KUBELET_CONF, KUBELET_PKI, KUBERNETES, MANIFESTS, PKI,
     unit,
 };
-use model::pki::{Leaf, issue};
+use model::pki;
 use model::role::types::KubernetesVersion;
-
-/// The validity period of the kubelet client certificate that the repair step issues. The value matches the default of
-/// the controller manager's `--cluster-signing-duration` flag, because the controller manager normally signs this
-/// certificate.
-const KUBELET_CERT_VALIDITY: time::Duration = time::Duration::days(365);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Repair {
@@ -45,12 +41,12 @@ pub struct Repair {
     pub kubeadm: KubernetesVersion,
 }
 
-/// Returns the expired certificates that the repair step renews. The step covers the certificates that kubeadm manages
+/// Returns the invalid certificates that the repair step renews. The step covers the certificates that kubeadm manages
 /// and the kubelet's client certificate.
 ///
 /// Certificates for external etcd are left out, because other steps issue them.
-fn expired_certs(host: &dyn Host) -> Vec<Entry> {
-    let mut list = expired(host);
+fn invalid_certs(host: &dyn Host) -> Vec<Entry> {
+    let mut list = invalid(host);
     list.retain(|entry| entry.renewed_by == Renewer::Kubeadm || entry.path == KUBELET_CERTIFICATE);
     list
 }
@@ -140,9 +136,9 @@ impl Repair {
                 kubeadm::log_result(host, spec, "certs renew", &command, host.run(&command))
             })
         })?;
-        match expired_certs(host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm) {
+        match invalid_certs(host).into_iter().find(|entry| entry.renewed_by == Renewer::Kubeadm) {
             Some(entry) => Err(StepError::permanent(
-                format!("kubeadm did not renew a certificate: {entry}"),
+                format!("kubeadm did not renew a certificate: {}", entry.describe(date(host))),
                 format!("run `kindling node logs {} --kubeadm` to read kubeadm's output", spec.name),
             )),
             None => Ok(()),
@@ -155,15 +151,7 @@ impl Repair {
 fn issue_kubelet_certificate(cx: &Context<'_>) -> Result<(), StepError> {
     let (host, spec) = (cx.host, cx.spec);
     let role = spec.control_plane().expect("the repair step should run only on a control plane node");
-    let common_name = format!("system:node:{}", spec.name);
-    let leaf = Leaf {
-        common_name: &common_name,
-        organization: Some("system:nodes"),
-        names: &[],
-        server: false,
-        life: KUBELET_CERT_VALIDITY,
-    };
-    let pair = issue(&spec.authority(role), &leaf, date(host)).map_err(|error| {
+    let pair = pki::kubelet(&spec.authority(role), spec.name.as_str(), None, date(host)).map_err(|error| {
         StepError::permanent(
             format!("cannot issue the kubelet's certificate: {error}"),
             "run `kindling render` with the cluster's secrets.toml, then boot the node with the new seed. The CA in the node's current role file is unusable",
@@ -191,8 +179,24 @@ impl Reconcile for Repair {
         let torn = kubeadm_files::unusable(cx.host)?
             .into_iter()
             .map(|path| format!("{path} is missing or truncated"));
-        let expired = expired_certs(cx.host).into_iter().map(|entry| entry.to_string());
-        Ok(CheckResult::differing(&torn.chain(expired).collect::<Vec<_>>()))
+        let (now, invalid) = (date(cx.host), invalid_certs(cx.host));
+        let mut future = from_the_future(cx.host).into_iter().filter(|it| it.renewed_by == Renewer::Kubeadm);
+        if let Some(entry) = future.find(|entry| !invalid.contains(entry)) {
+            return Err(StepError::transient(
+                format!(
+                    "{}, and no NTP server has confirmed this node's date, {}",
+                    entry.describe(now),
+                    now.date()
+                ),
+                format!(
+                    "correct the clock. If it is right, run `kindling node renew-certs {}`",
+                    cx.spec.name
+                ),
+            ));
+        }
+        Ok(CheckResult::differing(&Vec::from_iter(
+            torn.chain(invalid.iter().map(|entry| entry.describe(now))),
+        )))
     }
 
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
@@ -202,9 +206,9 @@ impl Reconcile for Repair {
         if !damaged.is_empty() {
             self.remove(cx, &damaged)?;
         }
-        let expired = expired_certs(host);
+        let expired = invalid_certs(host);
         if let Some(first) = expired.first() {
-            (cx.working)(&format!("{first}: renewing expired certificates locally"));
+            (cx.working)(&format!("{}: renewing the certificates locally", first.describe(date(host))));
         }
         if expired.iter().any(|entry| entry.renewed_by == Renewer::Kubeadm) {
             self.renew(cx)?;
@@ -214,6 +218,10 @@ impl Reconcile for Repair {
         }
         if !kubelet_can_start(host)? {
             issue_kubelet_certificate(cx)?;
+        }
+        // The kubelet would keep a serving certificate from the future until it is due for rotation.
+        if invalid(host).iter().any(|entry| entry.path == KUBELET_SERVING_CERTIFICATE) {
+            files::remove(host, KUBELET_SERVING_CERTIFICATE)?;
         }
         host.sync();
         // The running static pods still use the old files. Stop them, and the kubelet restarts them.

@@ -82,5 +82,6 @@ fn scrubbed_role_file(host: &dyn Host) -> Result<Option<String>, StepError> {
 fn accepted_role_file(cx: &Context<'_>) -> Result<Option<FileSpec>, StepError> {
     let Some(text) = read_text(cx.host, ROLE_FILE)? else { return Ok(None) };
     let Ok((file, _)) = RoleFile::parse(Source::new(ROLE_FILE, text)) else { return Ok(None) };
-    Ok((file.pki.ca == cx.spec.ca).then(|| FileSpec::secret(ACCEPTED_ROLE_FILE, file.scrub().to_toml())))
+    Ok((file.pki.ca == cx.spec.ca.first())
+        .then(|| FileSpec::secret(ACCEPTED_ROLE_FILE, file.scrub().to_toml())))
 }

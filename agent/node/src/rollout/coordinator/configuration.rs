@@ -24,7 +24,9 @@ impl Coordinator<'_> {
         // Another node may have confirmed an earlier generation without reaching this node.
         peers::sync(host, spec)?;
         view.lock.keep()?;
-        rollouts::confirm(host, view.upgrade_state)?;
+        if view.upgrade_state.upgrade_spec.plan.rotation.is_none() {
+            rollouts::confirm(host, view.upgrade_state)?;
+        }
         let cause = Cause::Apply(&view.upgrade_state.upgrade_spec.plan, view.lock);
         reconcile(view.client, spec, cause, &mut |text| {
             status.set(Phase::Running, &format!("{CLUSTER_STEP}{text}"))

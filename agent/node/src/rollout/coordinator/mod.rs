@@ -19,6 +19,7 @@ use super::node::UNVERIFIED_PLAN_REMEDY;
 use super::state::POLL_INTERVAL;
 use crate::system::api::log_wait;
 use crate::system::cluster_dns::rebalance;
+use crate::system::config::{current_role, spec_of};
 use crate::system::image::running;
 use crate::system::ledger::rollouts;
 use cluster_view::{ClusterView, retryable};
@@ -59,13 +60,28 @@ impl Coordinator<'_> {
         }
     }
 
+    /// Whether a key rotation has changed this node since `self.spec` was loaded. Such keys work until the end of the
+    /// current rollout, but not in the next one.
+    fn has_outdated_keys(&self) -> bool {
+        let current = current_role(self.host).and_then(|role| spec_of(self.host, &role, false));
+        current.is_ok_and(|it| {
+            it.ca != self.spec.ca || it.control_plane().map(|it| &it.pki) != Some(&self.role.pki)
+        })
+    }
+
     fn coordinate(&self) -> Result<End, StepError> {
         let client = AdminClient::own_first(self.host, self.spec, self.role)?;
-        if !matches!(read(&client).map_err(retryable)?, Some(UpgradeState { phase: Phase::Running, .. })) {
+        if self.has_outdated_keys()
+            || !matches!(read(&client).map_err(retryable)?, Some(UpgradeState { phase: Phase::Running, .. }))
+        {
             return Ok(End::Over);
         }
         let name = self.spec.name.as_str();
         let lock = lease::acquire(&client, lease::UPGRADE, name, LEASE_WAIT_SECS, &mut |_| {})?;
+        if self.has_outdated_keys() {
+            lock.release();
+            return Ok(End::Over);
+        }
         log::info!("this node is now the upgrade coordinator");
         // The periodic check does not run during a rollout, and another rollout may start before the next check.
         let record = || {
@@ -204,15 +220,21 @@ impl Coordinator<'_> {
         if is_aborting && actions.iter().all(|action| matches!(action, Action::Complete(_))) {
             return self.abort(view, status, &actions);
         }
-        let mut blocker = None;
+        let (mut blocker, mut failures) = (None, Vec::new());
         for action in actions {
+            if !failures.is_empty() && matches!(action, Action::Assign(..)) {
+                continue;
+            }
             match self.perform(view, action, progress)? {
                 Step::Done => progress.has_advanced = true,
                 Step::Waiting(why) => waits.push(why),
                 Step::Blocked(why) => blocker = Some(why),
                 Step::HandOver => return Ok(Some(End::HandOver)),
-                Step::Failed { node, why } => return self.stop(view, status, &node, &why),
+                Step::Failed { node, why } => failures.push((node, why)),
             }
+        }
+        if !failures.is_empty() {
+            return self.stop(view, status, &failures);
         }
         if status.track_blocked(blocker.is_some())?
             && let Some(why) = &blocker
@@ -259,17 +281,21 @@ impl Coordinator<'_> {
         Ok(())
     }
 
-    /// Stops the upgrade because of the node `name`. If other nodes are still rebooting, records the cause instead, so
+    /// Stops the upgrade because of `failures`, each a node and its cause. If other nodes are still rebooting, records the cause instead, so
     /// that a later poll stops the upgrade.
     fn stop(
         &self,
         view: &ClusterView<'_>,
         status: &StatusWriter<'_>,
-        name: &str,
-        why: &str,
+        failures: &[(String, String)],
     ) -> Result<Option<End>, StepError> {
-        let upgrade_spec = &view.upgrade_state.upgrade_spec;
-        let others: Vec<NodeStatus> = view.members.iter().filter(|it| it.name != name).cloned().collect();
+        let (upgrade_spec, why) = (&view.upgrade_state.upgrade_spec, &failures[0].1);
+        let others: Vec<NodeStatus> = view
+            .members
+            .iter()
+            .filter(|it| failures.iter().all(|(name, _)| it.name != *name))
+            .cloned()
+            .collect();
         if before_stop(upgrade_spec, &others, self.host.wall_clock()).is_none() {
             return status.end(Phase::Stopped, why);
         }

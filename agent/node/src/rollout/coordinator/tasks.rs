@@ -57,6 +57,12 @@ impl Coordinator<'_> {
                 let assignment = view.assignment_of(&name);
                 self.continue_with(view, &name, assignment.task, assignment.has_cordoned().then_some(true))
             }
+            Action::Retry(name) => self.continue_with(
+                view,
+                &name,
+                Task::Drain,
+                view.assignment_of(&name).has_cordoned().then_some(true),
+            ),
             Action::Drain(name) => self.drain(view, &name, progress),
             Action::Verify(name) => self.verify(view, &name, progress),
             Action::Complete(name) => self.complete(view, &name).map(|()| Step::Done),
@@ -278,14 +284,13 @@ impl Coordinator<'_> {
         match checks.verify(view, node, assignment, &self.role.kubernetes).map_err(retryable)? {
             Verdict::Healthy => self.accept(view, name),
             Verdict::Pending(why) => Ok(Step::Waiting(format!("{name}: {why}"))),
-            // A reboot cannot be undone. The node stays cordoned.
-            Verdict::Harmed(why) if work == Work::Reboot => {
-                self.schedule_stop(
-                    view,
-                    &format!("{name}: {why}; after repairing the node, run `kubectl uncordon {name}`"),
-                )?;
-                view.patch(name, None, None).map(|()| Step::Done)
-            }
+            // A reboot cannot be undone. The node keeps its task, so that a resumed rollout checks it again first.
+            Verdict::Harmed(why) if work == Work::Reboot => Ok(Step::Failed {
+                node: name.to_owned(),
+                why: format!(
+                    "{name}: {why}; the node stays cordoned until the rollout is resumed or aborted"
+                ),
+            }),
             Verdict::Harmed(why) => {
                 if work.is_upgrade()
                     && let Err(reason) = self.check_health(view, name, Task::Revert)

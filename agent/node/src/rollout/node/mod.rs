@@ -10,7 +10,6 @@
 //! The node acts only on a plan and an assignment that an administrator has signed ([`model::order`]).
 
 mod api_server;
-mod containers;
 pub mod etcd;
 pub mod etcd_service;
 pub mod fallback;
@@ -56,7 +55,7 @@ use model::role::{NodeSpec, Role};
 use model::upgrade::{Assignment, Done, NodeStatus, Phase, Plan, REPORT, Report, Task, UpgradeSpec, Work};
 
 /// The remedy for an upgrade plan that fails verification.
-pub const UNVERIFIED_PLAN_REMEDY: &str = "if the admin certificate has expired, run `kindling secrets renew`, `kindling render` and `kindling rollout resume`. Otherwise, run `kindling rollout abort`, then start the upgrade again with the current `kindling`";
+pub const UNVERIFIED_PLAN_REMEDY: &str = "if the admin certificate has expired, run `kindling secrets renew` and `kindling rollout resume`. Otherwise, run `kindling rollout abort`, then start the upgrade again with the current `kindling`";
 
 pub struct NodeUpgrader<'a> {
     pub host: &'a dyn Host,

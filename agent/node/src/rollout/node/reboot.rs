@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use super::{NodeUpgrader, containers, fallback, kubeadm, traffic};
+use super::{NodeUpgrader, fallback, kubeadm, traffic};
+use crate::system::containers;
 use crate::system::events;
 use crate::system::static_pods::stop_control_plane;
 use crate::system::systemd::{self, Action};

@@ -10,6 +10,7 @@ use host::error::StepError;
 use host::{Command, Host, date, read_text};
 use model::file_spec::FileSpec;
 use model::paths::{ETCD_CLIENT_PAIR, ETCD_PKI};
+use model::pki::renew::CA_REMEDY;
 use model::pki::{Leaf, Pair, end_of, issue, outdated};
 use model::role::NodeSpec;
 
@@ -132,7 +133,7 @@ impl Certificates {
             if left <= Duration::ZERO {
                 return Err(StepError::permanent(
                     "cannot issue certificates: the CA in the role file has expired or is not a valid certificate",
-                    "check this node's clock. If the clock is correct, create a new cluster (a CA is valid for ten years)",
+                    format!("check this node's clock. If the clock is right, {CA_REMEDY}"),
                 ));
             }
             let pair = issue(&self.ca, &leaf.leaf(VALIDITY.min(left)), now).map_err(|error| {

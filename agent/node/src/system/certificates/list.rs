@@ -1,15 +1,14 @@
 //! Lists the certificates that Kindling, kubeadm and the kubelet store on a node.
 
-use std::fmt;
-
 use Renewer::*;
 use serde::{Serialize, Serializer};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::issue::ETCD_LEAVES;
+use crate::system::clock;
 use crate::system::kubeadm_files::{AUTHORITIES, CONFS, LEAVES, conf, validity_period};
-use host::{Host, date, may_exist, read_text};
+use host::{Host, may_exist, read_text};
 use model::paths::{
     CA_FILE, ETCD_CLIENT_PAIR, ETCD_PKI, KUBELET_CERTIFICATE, KUBELET_PKI, PKI, ROOT_KUBECONFIG,
 };
@@ -29,7 +28,7 @@ pub enum Renewer {
     /// The certificate is never renewed, because no client verifies it. This applies to the kubelet's self-signed
     /// serving certificate.
     Never,
-    /// An operator must renew the certificate manually. This applies to CAs, which are valid for ten years.
+    /// An operator must renew the certificate. This applies to CAs, which are valid for ten years.
     Manual,
 }
 
@@ -41,7 +40,7 @@ impl Renewer {
             Self::Kubelet => "the kubelet, automatically",
             Self::Copy => "kindling-certs.timer, as a copy of admin.conf",
             Self::Never => "not renewed, because no client verifies this certificate",
-            Self::Manual => "an operator, manually (a CA is valid for ten years)",
+            Self::Manual => "an operator, using kindling secrets rotate-identity",
         }
     }
 
@@ -80,13 +79,15 @@ pub struct Entry {
     pub renewed_by: Renewer,
 }
 
-/// Formats the entry for an error message: "PATH expired on DATE" or "PATH is not a certificate".
-impl fmt::Display for Entry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.ends {
-            Some(ends) => write!(f, "{} expired on {}", self.path, ends.date()),
-            None => write!(f, "{} is not a certificate", self.path),
-        }
+impl Entry {
+    fn validity(&self) -> Option<(OffsetDateTime, OffsetDateTime)> {
+        self.starts.zip(self.ends)
+    }
+
+    /// Describes a certificate that is not valid at `now`, such as "PATH expired on DATE".
+    pub fn describe(&self, now: OffsetDateTime) -> String {
+        let fault = self.validity().map_or("is not a certificate".into(), |it| clock::describe(it, now));
+        format!("{} {fault}", self.path)
     }
 }
 
@@ -137,9 +138,24 @@ pub fn entries(host: &dyn Host) -> Vec<Entry> {
     list
 }
 
-/// Returns this node's expired certificates, except those that are never renewed automatically (such as CAs).
-pub fn expired(host: &dyn Host) -> Vec<Entry> {
-    let now = date(host);
-    let is_renewed = |e: &Entry| !matches!(e.renewed_by, Never | Manual);
-    entries(host).into_iter().filter(|e| is_renewed(e) && e.ends.is_some_and(|ends| ends <= now)).collect()
+fn renewable(host: &dyn Host) -> impl Iterator<Item = Entry> {
+    entries(host).into_iter().filter(|entry| !matches!(entry.renewed_by, Never | Manual))
+}
+
+/// Returns the certificates that have expired or, by a trusted clock, are not valid yet. CAs are left out.
+pub fn invalid(host: &dyn Host) -> Vec<Entry> {
+    renewable(host).filter(|entry| entry.validity().is_some_and(|it| clock::is_invalid(host, it))).collect()
+}
+
+/// Returns the certificates that are not valid yet by this node's clock, which may be wrong.
+pub fn from_the_future(host: &dyn Host) -> Vec<Entry> {
+    renewable(host).filter(|entry| entry.starts.is_some_and(|it| clock::is_ahead(host, it))).collect()
+}
+
+impl Entry {
+    /// Whether the agent replaces the certificate if it is invalid or, on a worker, reports that. The kubelet requests a
+    /// new serving certificate itself.
+    pub fn is_checked_by_agent(&self) -> bool {
+        self.renewed_by.is_ours() || self.path == KUBELET_CERTIFICATE
+    }
 }

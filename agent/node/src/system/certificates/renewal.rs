@@ -10,6 +10,7 @@ use super::issue::Certificates;
 use super::list::{Renewer, entries};
 use crate::system::kubeadm_files::{CONFS, LEAVES, conf};
 use crate::system::kubeconfig;
+use host::api::kubeconfig::with_certificates;
 use host::error::StepError;
 use host::{Command, Host, read_text, readable_text};
 use model::paths::{CERTS_BEFORE, CERTS_RENEWAL, PKI};
@@ -24,7 +25,7 @@ pub fn is_restart_pending(host: &dyn Host) -> Result<bool, StepError> {
     Ok(read_text(host, CERTS_RENEWAL)?.as_deref() == Some(RESTARTING))
 }
 
-fn is_renewing(host: &dyn Host) -> Result<bool, StepError> {
+pub fn is_renewing(host: &dyn Host) -> Result<bool, StepError> {
     Ok(read_text(host, CERTS_RENEWAL)?.as_deref() == Some(RENEWING))
 }
 
@@ -72,6 +73,12 @@ pub fn renew(
 fn complete(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     if let Some(certificates) = Certificates::of_etcd_client(spec) {
         certificates.ensure(host)?;
+    }
+    // kubeadm writes only the first CA of a bundle into a kubeconfig.
+    for path in CONFS.map(conf).iter().filter(|_| spec.ca != spec.ca.first()) {
+        if let Some(Ok(text)) = read_text(host, path)?.map(|text| with_certificates(&text, &spec.ca, None)) {
+            write(host, path.as_ref(), &text, 0o600)?;
+        }
     }
     kubeconfig::copy(host)?;
     host.sync();

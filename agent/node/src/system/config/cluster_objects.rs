@@ -13,7 +13,7 @@ use crate::system::kubeadm_upgrade::cluster_version;
 use crate::system::manifests;
 use host::api::admin_client::AdminClient;
 use host::api::flannel;
-use host::api::objects::Patch;
+use host::api::objects::{ConfigMap, Metadata, Patch};
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
 use host::api::setup_record::{self, ADDONS, ENCRYPTION_KEY};
@@ -39,6 +39,8 @@ const MANAGED_LISTS: [&str; 9] = [
     "etcd.local.extraArgs",
     "etcd.external.endpoints",
 ];
+/// The name of the ConfigMap, and its key.
+const KUBEADM_CONFIG: (&str, &str) = ("kubeadm-config", "ClusterConfiguration");
 const FLANNEL_NOTE: &str = "a rollout would split the pod network. During planned downtime, set `Backend` with `kubectl -n kube-flannel edit configmap kube-flannel-cfg`, then run `kubectl -n kube-flannel delete pods --all` and `kindling reboot`";
 
 pub struct ClusterObjects<'a> {
@@ -114,6 +116,14 @@ impl ClusterObjects<'_> {
         })
     }
 
+    /// Creates kubeadm's ConfigMap, unless it exists.
+    pub fn create_kubeadm_config(&self) -> Result<(), StepError> {
+        let text = render::document_of(render::cluster_configuration(self.spec, self.role, self.env));
+        let metadata = Metadata::new(Some(KUBE_SYSTEM), KUBEADM_CONFIG.0);
+        let data = [(KUBEADM_CONFIG.1.into(), text)].into();
+        self.client.create_if_absent(&ConfigMap { metadata, data }).map_err(api_error)
+    }
+
     fn updates(&self) -> Result<Vec<Update>, StepError> {
         Ok([self.kubeadm()?, self.kubelet()?].into_iter().filter(|it| !it.fields.is_empty()).collect())
     }
@@ -123,7 +133,7 @@ impl ClusterObjects<'_> {
     }
 
     fn kubeadm(&self) -> Result<Update, StepError> {
-        let (name, key) = ("kubeadm-config", "ClusterConfiguration");
+        let (name, key) = KUBEADM_CONFIG;
         let invalid = || {
             StepError::permanent(
                 "the ConfigMap kube-system/kubeadm-config has no valid ClusterConfiguration",

@@ -2,6 +2,7 @@
 
 pub mod applied;
 pub mod cluster_objects;
+pub mod key_history;
 pub mod kube_proxy;
 pub mod network;
 pub mod preview;

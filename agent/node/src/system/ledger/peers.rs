@@ -13,7 +13,7 @@ use host::error::StepError;
 use host::kube::{Credentials, Method, Request, Server};
 use model::ledger::sealed::{SealError, Sealed};
 use model::ledger::summary::{KeyUse, Summary};
-use model::node_api::authority::{Authority, secret_of};
+use model::node_api::authority::{Authority, find_secret, secret_of};
 use model::node_api::call::{Call, View};
 use model::role::NodeSpec;
 
@@ -41,7 +41,8 @@ pub fn sync(host: &dyn Host, spec: &NodeSpec) -> Result<Stored, StepError> {
     let mut stored = store::load(host)?;
     let Some((role, settings)) = spec.control_plane().zip(api_settings(host)?) else { return Ok(stored) };
     let key = &role.pki.ca_key;
-    let credential = Authority::new(&secret_of(key)).and_then(|it| it.owner_credential(spec.name.clone()));
+    let secret = find_secret(key, &settings.ca).unwrap_or_else(|| secret_of(key));
+    let credential = Authority::new(&secret).and_then(|it| it.owner_credential(spec.name.clone()));
     let credentials = Credentials::Certificate(credential.map_err(|error| {
         StepError::transient(
             format!("cannot issue a credential for the node API: {error}"),
@@ -52,7 +53,7 @@ pub fn sync(host: &dyn Host, spec: &NodeSpec) -> Result<Stored, StepError> {
         let peer = Peer {
             host,
             address,
-            server: Server::at(&settings.ca, address, settings.port),
+            server: Server::at(&settings.client_cas(), address, settings.port),
             credentials: &credentials,
         };
         let own = stored.ledger.summary(KeyUse::default()).digest;

@@ -28,7 +28,7 @@ fn add(ledger: &mut Ledger, state: &UpgradeState) {
 /// Saves what a trial may replace on a control plane node: its encryption keys and, before the first change, its settings.
 pub fn before_trial(host: &dyn Host, staged: &Staged) -> Result<(), StepError> {
     let role = &current_role(host)?;
-    if role.control_plane.is_none() {
+    if role.control_plane.is_none() || staged.config.keys.is_some() {
         return Ok(());
     }
     let initial = (!staged.direct).then(|| store::own_generation(host, role, SEEDS, 0)).transpose()?;

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::revoked;
 use crate::system::config::applied::Applied;
+use crate::system::config::key_history::KeyHistory;
 use crate::system::config::{current_role, network, read_json, trial, write_json};
 use crate::system::encryption;
 use host::Host;
@@ -21,7 +22,7 @@ use model::role::types::DnsName;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Stored {
     version: FirstVersion,
-    /// The fingerprint of the cluster's CA. Until it has joined, a node may boot with the seed of another cluster.
+    /// The fingerprint of the cluster's CA when the file was created. Until it has joined, a node may boot with the seed of another cluster.
     cluster: Option<String>,
     /// The newest generation that this node's own settings have adopted or superseded.
     pub followed: u64,
@@ -30,7 +31,10 @@ pub struct Stored {
 
 fn read(host: &dyn Host, role: &RoleFile) -> Result<Stored, StepError> {
     let cluster = fingerprint(&role.pki.ca);
-    let stored = read_json::<Stored>(host, LEDGER)?.filter(|it| it.cluster == cluster);
+    let history = KeyHistory::read(host)?.unwrap_or_default();
+    let is_own =
+        |it: &Stored| history.covers(&role.pki.fingerprints(), &it.cluster.iter().cloned().collect());
+    let stored = read_json::<Stored>(host, LEDGER)?.filter(is_own);
     Ok(stored.unwrap_or(Stored { cluster, ..Stored::default() }))
 }
 

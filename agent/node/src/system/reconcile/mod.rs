@@ -6,6 +6,7 @@
 
 mod access;
 mod components;
+mod identity;
 pub mod nodes;
 
 use super::api::{api_error, log_wait};
@@ -17,7 +18,9 @@ use super::kubeadm::environment;
 use super::ledger::{peers, settings};
 use super::manifests::Applier;
 use host::api::admin_client::AdminClient;
+use host::api::cluster_configuration;
 use host::api::lease::{self, Lock};
+use host::api::read::Reader;
 use host::api::setup_record::{
     self, ADDONS, ENCRYPTION_KEY, ENCRYPTION_KEYS, GENERATION, PENDING, REWRITE, Record, is_rewrite_pending,
 };
@@ -25,6 +28,7 @@ use host::api::upgrade;
 use host::error::StepError;
 use model::ledger::Ledger;
 use model::ledger::history::{Entry, Kind};
+use model::role::types::KubernetesVersion;
 use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::{Phase, Plan};
 
@@ -76,7 +80,24 @@ pub fn reconcile(
     };
     let identities =
         deleted.and(nodes::mark_control_plane(client, own)).and(access::reconcile(client, ledger));
-    update_settings(client, ledger, cause, progress).and(identities)
+    let recreated = recreate_kubeadm_config(client, ledger);
+    update_settings(client, ledger, cause, progress).and(identities).and(recreated)
+}
+
+/// Without this ConfigMap, no node can join and no rollout can start.
+fn recreate_kubeadm_config(client: &AdminClient<'_>, ledger: &Ledger) -> Result<(), StepError> {
+    if cluster_configuration::find(client).map_err(api_error)?.is_some() {
+        return Ok(());
+    }
+    log::warn!("recreating the ConfigMap kube-system/kubeadm-config");
+    let (host, emulated) = (client.host(), host::emulated::here());
+    let mut file = settings::confirmed(host, ledger)?;
+    let running = KubernetesVersion::of_program(&client.version().map_err(api_error)?);
+    file.kubernetes = running.unwrap_or(file.kubernetes);
+    let spec = &spec_of(host, &file, emulated)?;
+    let role = control_plane(spec);
+    let env = &environment(spec, &role.kubernetes, &Facts { emulated, ..Facts::of_system(spec, host) });
+    ClusterObjects { client, spec, role, env }.create_kubeadm_config()
 }
 
 fn control_plane(spec: &NodeSpec) -> &ControlPlaneRole {
@@ -176,6 +197,7 @@ impl Update<'_> {
             self.set(PENDING, Some(""))?;
         }
 
+        identity::reconcile(client, spec, role, record)?;
         let facts = Facts { emulated: host::emulated::here(), ..Facts::of_system(spec, host) };
         let env = &environment(spec, &role.kubernetes, &facts);
         let objects = ClusterObjects { client, spec, role, env };

@@ -28,6 +28,7 @@ allowedUnsafeSysctls = ["net.core.somaxconn"]
 cgroupRoot = "/"
 cgroupsPerQOS = true
 clientCertificateKeyAlgorithm = "ECDSA-P384"
+clusterDNS = ["169.254.20.10"]
 configMapAndSecretChangeDetectionStrategy = "Cache"
 containerLogMaxFiles = 7
 containerLogMaxSize = "77Mi"

@@ -5,13 +5,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme};
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::client::connector;
 use host::route::{Failure, NoRoute, Target};
+use model::pki::chain::is_der_signed_by;
 
 /// The time for name resolution, and for the TCP connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -56,7 +55,8 @@ pub fn probe(at: &Target, ca: &str) -> Answer {
             Ok(Event::Resolved) => timeout = HANDSHAKE_TIMEOUT,
             Ok(Event::Connected) => is_connected = true,
             Ok(Event::NoRoute(error)) => return Answer::NoRoute(error),
-            Ok(Event::Certificate(leaf)) if is_signed_by(&leaf, ca) => answer = Answer::SameCa,
+            // An expired certificate or a wrong clock must not hide which cluster this is.
+            Ok(Event::Certificate(leaf)) if is_der_signed_by(&leaf, ca) => answer = Answer::SameCa,
             Ok(Event::Certificate(_)) => return Answer::OtherCa,
             Err(_)
                 if answer == Answer::Unreachable
@@ -67,15 +67,6 @@ pub fn probe(at: &Target, ca: &str) -> Answer {
             }
             Err(_) => return answer,
         }
-    }
-}
-
-/// Checks the signature only: an expired certificate or a wrong clock must not hide which cluster this is.
-fn is_signed_by(leaf: &[u8], ca: &str) -> bool {
-    let Ok(ca) = CertificateDer::from_pem_slice(ca.as_bytes()) else { return false };
-    match (X509Certificate::from_der(leaf), X509Certificate::from_der(&ca)) {
-        (Ok((_, leaf)), Ok((_, ca))) => leaf.verify_signature(Some(ca.public_key())).is_ok(),
-        _ => false,
     }
 }
 

@@ -9,13 +9,19 @@ use std::time::Duration;
 
 use crate::client::connector;
 use crate::project::cluster_file::Cluster;
+use crate::project::secrets::Secrets;
+use crate::project::secrets::kubeconfig::kubeconfig_for;
+use crate::project::secrets::node_api::ADMIN;
 use host::api::kubeconfig::Kubeconfig;
 use host::api::paths;
 use host::error::StepError;
 use host::kube::{Credentials, Kube, KubeError};
 use host::route::Target;
+use model::pki::renew::CA_REMEDY;
+use model::pki::{self, PkiError};
 use model::ports;
 use model::role::types::{RoleName, Secret};
+use time::OffsetDateTime;
 
 pub use admin_key::AdminKey;
 
@@ -26,7 +32,31 @@ const API_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Like [`reach`], for a command that waits for a busy server.
 pub fn connect(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Kube, StepError> {
+    check_not_expired(config)?;
     reach(config, cluster).map(|(kube, ..)| kube.within(API_TIMEOUT)).map_err(refused)
+}
+
+pub fn check_not_expired(config: &Kubeconfig) -> Result<(), StepError> {
+    let check = |what: &str, pem: &str, remedy: String| match pki::end_of(pem) {
+        Some(end) if end <= OffsetDateTime::now_utc() => {
+            Err(StepError::permanent(format!("the kubeconfig's {what} expired on {}", end.date()), remedy))
+        }
+        _ => Ok(()),
+    };
+    check(
+        "CA certificate",
+        &config.ca,
+        format!("{CA_REMEDY}. If a colleague has done so, get the new files"),
+    )?;
+    let remedy = "run `kindling secrets renew`, which updates seeds/admin.conf. For a colleague's kubeconfig, repeat `kindling operator add`";
+    check("client certificate", &config.certificate, remedy.into())
+}
+
+/// Returns a kubeconfig with a new admin certificate, so that an expired or outdated one is no obstacle.
+pub fn owner_kubeconfig(cluster: &Cluster, secrets: &Secrets) -> Result<Kubeconfig, PkiError> {
+    let admin = pki::admin(secrets.client_ca(), OffsetDateTime::now_utc())?;
+    let text = kubeconfig_for(cluster, secrets, ADMIN, &admin);
+    Ok(Kubeconfig::parse(text.expose()).expect("a rendered kubeconfig is valid"))
 }
 
 /// Adds a remedy for the administrator to a failed API request.

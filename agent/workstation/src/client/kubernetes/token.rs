@@ -15,6 +15,7 @@ use host::api::{bootstrap_token, setup_record};
 use host::kube::{Credentials, Kube, KubeError};
 use host::route::{NoRoute, Target};
 use model::error::{Diagnostic, Exit};
+use model::pki;
 use model::pki::PkiError;
 use model::role::types::{BootstrapToken, KubernetesVersion};
 
@@ -136,7 +137,7 @@ fn create_once(
         ),
         false => Ok(()),
     };
-    let identity = secrets.admin.in_one();
+    let identity = pki::admin(secrets.client_ca(), now)?.in_one();
     let mut last = None;
     let targets = connector::resolve(&target).map_err(|error| TokenError::Silent {
         at: at.clone(),
@@ -144,7 +145,7 @@ fn create_once(
     })?;
     for target in targets {
         let credentials = Credentials::Certificate(identity.clone());
-        let kube = Kube::at(target, Some(API_SERVER_NAME), &secrets.ca.certificate, credentials, TIMEOUT);
+        let kube = Kube::at(target, Some(API_SERVER_NAME), &secrets.server_trust(), credentials, TIMEOUT);
         match kube.and_then(|kube| register(&kube).and_then(|()| kube.create(&secret)).map(|()| kube)) {
             Ok(kube) => {
                 let config = cluster_configuration::find(&kube).ok().flatten();

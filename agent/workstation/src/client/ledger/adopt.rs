@@ -111,6 +111,15 @@ pub fn passwords(secrets: &mut Secrets, cluster: &Cluster, ledger: &Ledger, repl
         secrets.s3_key = s3_key;
         changes.push("add the S3 secret key".into());
     }
+    let proxy = role
+        .network
+        .proxies
+        .proxy_password
+        .filter(|_| cluster.network.settings.proxies.proxy_username.is_some());
+    if proxy.is_some() && proxy != secrets.proxy_password && (replace || secrets.proxy_password.is_none()) {
+        secrets.proxy_password = proxy;
+        changes.push("add the proxy password".into());
+    }
     if let Some(password) =
         role.proxy.and_then(|it| it.stats_password).filter(|it| replace && *it != secrets.stats_password)
     {
@@ -124,7 +133,9 @@ pub fn passwords(secrets: &mut Secrets, cluster: &Cluster, ledger: &Ledger, repl
 pub fn worker_settings(cluster: &mut Cluster, secrets: &mut Secrets, ledger: &Ledger) {
     let Some((role, applied)) = applied_role(ledger).zip(ledger.applied.as_ref()) else { return };
     let (network, host) = (&mut cluster.network.settings, &mut cluster.host);
-    (network.time, network.proxies) = (role.network.time, role.network.proxies);
+    secrets.proxy_password.clone_from(&role.network.proxies.proxy_password);
+    (network.time, network.proxies, network.site) =
+        (role.network.time, role.network.proxies, role.network.site);
     network.dns = applied.config.network.dns.iter().filter_map(|it| it.parse().ok()).collect();
     network.search = applied.config.network.search.iter().filter_map(|it| it.parse().ok()).collect();
     (host.external_cloud_provider, host.kubelet_certificates) =

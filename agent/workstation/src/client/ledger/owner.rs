@@ -1,21 +1,27 @@
 //! Exchanges the whole ledger with the control plane nodes, which only the holder of the secrets file can do.
 
 use super::{control_planes, has_old_agent};
+use crate::client::node_api::Cause;
 use crate::client::node_api::results::successes;
 use crate::client::node_api::{Fleet, NodeError};
 use crate::project::cluster_file::Cluster;
 use crate::project::secrets::Secrets;
 use model::error::{CliError, Diagnostic, Exit};
+use model::identity::Part;
 use model::ledger::Ledger;
 use model::ledger::sealed::Sealed;
+use model::node_api::Id;
 use model::node_api::call::Call;
 use model::node_api::operator::Access;
+use model::node_api::operator::Operator;
 use model::role::types::PrivateKey;
 
 /// A client with the role `owner`.
 pub struct Owner {
     pub fleet: Fleet,
     ca_key: PrivateKey,
+    /// During a rotation, the CA key that some nodes may have instead.
+    other_key: Option<PrivateKey>,
 }
 
 /// Why no control plane node has exchanged the ledger.
@@ -39,17 +45,18 @@ impl Diagnostic for NoLedger {
 
 impl Owner {
     pub fn new(cluster: &Cluster, secrets: &Secrets) -> Result<Self, CliError> {
-        let api = secrets.node_api.as_ref().ok_or_else(|| {
+        let name = Access::Owner.name().parse().expect("the name is valid");
+        let credential = secrets.credential(&Operator { name, role: Access::Owner, id: Id::random()? })?;
+        let credential = credential.ok_or_else(|| {
             CliError::new(
                 Exit::Config,
                 "the secrets file has no keys for the node API",
                 "run `kindling secrets add-node-api`",
             )
         })?;
-        let credential =
-            api.authority()?.owner_credential(Access::Owner.name().parse().expect("the name is valid"))?;
         let fleet = Fleet::new(cluster.clone(), &credential).expect("a new credential is valid");
-        Ok(Self { fleet, ca_key: secrets.ca.key.clone() })
+        let other_key = secrets.rotation.as_ref().and_then(|it| Some(it.cas.get(&Part::Ca)?.key.clone()));
+        Ok(Self { fleet, ca_key: secrets.ca.key.clone(), other_key })
     }
 
     pub fn read(&self) -> Result<Ledger, NoLedger> {
@@ -63,8 +70,14 @@ impl Owner {
             let failed = |error: model::ledger::sealed::SealError| {
                 NodeError::failed(node, error.to_string(), "use this cluster's secrets file")
             };
-            let call = Call::MergeLedger(Sealed::new(additions, &self.ca_key).map_err(failed)?);
-            self.fleet.call::<Sealed>(node, &call)?.open(&self.ca_key).map_err(failed)
+            let exchange = |key| {
+                let call = Call::MergeLedger(Sealed::new(additions, key).map_err(failed)?);
+                self.fleet.call::<Sealed>(node, &call)?.open(key).map_err(failed)
+            };
+            exchange(&self.ca_key).or_else(|error| match &self.other_key {
+                Some(key) if error.reason == Cause::Failed => exchange(key),
+                _ => Err(error),
+            })
         });
         let merged = successes(&results).map(|(_, it)| it.clone()).reduce(|mut all, other| {
             all.merge(other);

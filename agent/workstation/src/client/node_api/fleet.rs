@@ -48,10 +48,10 @@ impl Fleet {
     /// `credential` is the text of a credential file. Returns `None` if it is invalid: a parser's error could quote the key.
     pub fn new(cluster: Cluster, credential: &Secret) -> Option<Self> {
         let pem = credential.expose().as_bytes();
-        let [_, ca] = <[_; 2]>::try_from(reqwest::Certificate::from_pem_bundle(pem).ok()?).ok()?;
+        let cas = reqwest::Certificate::from_pem_bundle(pem).ok()?.into_iter().skip(1);
         let identity = reqwest::Identity::from_pem(pem).ok()?;
         let builder = Client::builder()
-            .tls_certs_only([ca])
+            .tls_certs_only(cas)
             .identity(identity)
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(CONNECT_TIMEOUT)
@@ -202,7 +202,7 @@ impl Fleet {
                 node,
                 Cause::Untrusted,
                 format!("the server at {address} is not this node of this cluster: {why}"),
-                "check the node's address in the cluster file, and that the credential and the node's seed come from the same secrets file",
+                "check the node's address in the cluster file, and that the credential and the node's seed come from the same secrets file. After a key rotation, use the new credential; if the node has missed the rotation, run `kindling node renew-certs NODE`",
             ),
             None => NodeError::unreachable(
                 node,

@@ -26,9 +26,10 @@ impl Probe {
     /// `credential` is the text of a credential file. `None` if it is invalid.
     pub fn new(credential: &[u8]) -> Option<Self> {
         let certificates = CertificateDer::pem_slice_iter(credential).collect::<Result<Vec<_>, _>>().ok()?;
-        let [client, ca] = <[_; 2]>::try_from(certificates).ok()?;
+        // During a rotation, there are two CAs.
+        let (client, cas) = certificates.split_first().filter(|(_, cas)| (1..=2).contains(&cas.len()))?;
         let mut roots = RootCertStore::empty();
-        roots.add(ca).ok()?;
+        cas.iter().try_for_each(|ca| roots.add(ca.clone())).ok()?;
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let verifier =
             WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone()).build().ok()?;
@@ -37,7 +38,7 @@ impl Probe {
             .ok()?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(AnyNode(verifier)))
-            .with_client_auth_cert(vec![client], PrivateKeyDer::from_pem_slice(credential).ok()?)
+            .with_client_auth_cert(vec![client.clone()], PrivateKeyDer::from_pem_slice(credential).ok()?)
             .ok()?;
         config.resumption = Resumption::disabled();
         Some(Self(config.into()))

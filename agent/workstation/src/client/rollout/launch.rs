@@ -25,7 +25,7 @@ use model::role::types::RoleName;
 use model::upgrade::{DesiredState, Machine, Phase, Plan, State, Targets, UpgradeSpec, Work};
 
 pub struct Launch<'a> {
-    session: Session,
+    pub session: Session,
     fleet: &'a Fleet,
     options: RolloutOptions,
     overrides: Overrides,

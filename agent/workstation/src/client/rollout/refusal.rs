@@ -21,6 +21,7 @@ pub enum Reason {
     CredentialsInUrl,
     ChangeNotPossible,
     NodeMissingFromFile,
+    PodSecurityViolation,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, thiserror::Error)]

@@ -9,6 +9,7 @@ use crate::client::kubernetes::{AdminKey, refused};
 use crate::console::Console;
 use host::api::objects::Patch;
 use host::api::read::Reader;
+use host::api::setup_record::{self, ROTATION};
 use host::api::upgrade::{StoredPlan, UpgradeState, pause, read, read_last_upgrade, set_desired_state};
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
@@ -28,6 +29,17 @@ pub struct Session {
 impl Session {
     fn patch(&self, upgrade_state: &UpgradeState, patch: &Patch) -> Result<(), StepError> {
         swapped(store::patch(&self.kube, patch, &Base::of(Some(upgrade_state))))
+    }
+
+    /// kubeadm keeps only one CA of a bundle, and an earlier image cannot read the files of an unfinished rotation.
+    pub fn check_no_rotation(&self) -> Result<(), StepError> {
+        if !setup_record::read(&self.kube).map_err(refused)?.contains_key(ROTATION) {
+            return Ok(());
+        }
+        Err(StepError::permanent(
+            "a key rotation is unfinished; nothing was changed",
+            "run `kindling secrets rotate-identity` to finish it, or add --revert to that command",
+        ))
     }
 
     pub fn upgrade_state(&self) -> Result<UpgradeState, StepError> {

@@ -79,7 +79,7 @@ pub struct Selector {
     role: Vec<String>,
     /// Select all nodes, which is the default for a command that changes nothing
     #[arg(long, conflicts_with_all = ["nodes", "role"])]
-    all: bool,
+    pub all: bool,
 }
 
 impl Selector {

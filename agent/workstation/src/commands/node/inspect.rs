@@ -50,6 +50,7 @@ pub const DISK: Table = Table(
         ("FREE INODES", "free_inodes"),
     ],
 );
+pub const USAGE: Table = Table(View::Usage, &[("SIZE", "bytes"), ("CONTENT", "content"), ("PATH", "path")]);
 pub const SNAPSHOTS: Table = Table(
     View::Snapshots,
     &[

@@ -3,10 +3,12 @@
 mod cancel;
 pub(super) mod inspect;
 mod logs;
+mod renew;
+mod shutdown;
 
 use std::time::Duration;
 
-use crate::commands::flags::{FleetAccess, Selector};
+use crate::commands::flags::{Context, FleetAccess, Selector};
 use crate::commands::rolling::{Change, Confirmed};
 use crate::commands::snapshot::StoredFlags;
 use crate::lifecycle::{self, Drain, Power};
@@ -61,7 +63,27 @@ enum Command {
     /// List the images in the A/B slots
     Slots(Selector),
     /// Show the usage of the local file systems
-    Disk(Selector),
+    Disk {
+        #[command(flatten)]
+        selector: Selector,
+        /// Show what uses the space in /var instead
+        #[arg(long)]
+        usage: bool,
+    },
+    /// Free space in /var; without a flag, remove all three kinds of data
+    Prune {
+        #[command(flatten)]
+        confirmed: Confirmed,
+        /// Remove the container images that no container uses, except the preloaded ones
+        #[arg(long)]
+        images: bool,
+        /// Remove the rotated files of the journal, the audit log and the containers' logs
+        #[arg(long)]
+        logs: bool,
+        /// Remove the etcd snapshots, except the newest and the one from before the last upgrade
+        #[arg(long)]
+        snapshots: bool,
+    },
     /// Show the links, addresses, routes and listening ports
     Network(Selector),
     /// The released spelling of `kindling snapshot list`
@@ -87,7 +109,7 @@ enum Command {
     /// The released spelling of `kindling reboot --direct`
     #[command(hide = true)]
     Reboot(PowerFlags),
-    /// Drain nodes and power them off, one at a time
+    /// Drain nodes and power them off; with --all, shut down the whole cluster in order, without evictions
     Shutdown(PowerFlags),
     /// Take nodes out of the cluster, and erase their keys and configuration
     Reset {
@@ -119,14 +141,8 @@ enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// Renew the certificates that expire soon, and restart the components that use them
-    RenewCerts {
-        #[command(flatten)]
-        change: Change,
-        /// Renew the control plane's certificates even if none expires soon
-        #[arg(long)]
-        force: bool,
-    },
+    /// Renew the certificates that expire soon or are not valid, and restart the components that use them
+    RenewCerts(renew::RenewCerts),
     /// The released spelling of `kindling snapshot now`
     #[command(hide = true)]
     TakeSnapshot(Change),
@@ -142,7 +158,7 @@ struct DrainFlags {
     /// Do not evict the pods first; needed while the Kubernetes API is down
     #[arg(long)]
     no_drain: bool,
-    /// Give up if the pods have not been evicted after this time
+    /// Give up if the pods have not been evicted after this time; also limits the grace period in `shutdown --all`
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = |text: &str| duration::parse_within(text, Duration::from_secs(1)..lifecycle::MAX_DRAIN_TIMEOUT))]
     drain_timeout: Duration,
 }
@@ -174,7 +190,11 @@ impl PowerFlags {
 }
 
 impl Options {
-    pub fn run(self) -> CliResult {
+    pub fn reads_secrets(&self) -> bool {
+        matches!(self.command, Command::RenewCerts(_))
+    }
+
+    pub fn run(self, cx: &Context) -> CliResult {
         let (fleet, json) = (&self.access.connect()?, self.json);
         let view = inspect::Inspector { fleet, json };
         let simply = |change: Change, operation: Operation| {
@@ -189,7 +209,18 @@ impl Options {
             Command::Containers(selector) => view.table(&selector, &inspect::CONTAINERS),
             Command::Certs { selector, expires_within } => view.certs(&selector, expires_within),
             Command::Slots(selector) => view.table(&selector, &inspect::SLOTS),
-            Command::Disk(selector) => view.table(&selector, &inspect::DISK),
+            Command::Disk { selector, usage } => {
+                view.table(&selector, if usage { &inspect::USAGE } else { &inspect::DISK })
+            }
+            Command::Prune { confirmed, images, logs, snapshots } => {
+                let all = !(images || logs || snapshots);
+                let prune = Operation::Prune {
+                    images: images || all,
+                    logs: logs || all,
+                    snapshots: snapshots || all,
+                };
+                confirmed.run(fleet, json, &|runner, node| runner.run(node, prune.clone()))
+            }
             Command::Network(selector) => view.network(&selector),
             Command::Snapshots(selector) => view.table(&selector, &inspect::SNAPSHOTS),
             Command::Metrics(selector) => view.metrics(&selector),
@@ -201,9 +232,7 @@ impl Options {
             Command::Reboot(flags) => {
                 flags.confirmed.run(fleet, json, &|runner, node| flags.get().reboot(runner, node))
             }
-            Command::Shutdown(flags) => {
-                flags.confirmed.run(fleet, json, &|runner, node| flags.get().shut_down(runner, node))
-            }
+            Command::Shutdown(flags) => shutdown::run(fleet, &flags.confirmed, &flags.get(), json),
             Command::Reset { confirmed, drain, force } => confirmed
                 .run(fleet, json, &|runner, node| lifecycle::reset(runner, node, &drain.get(), force)),
             Command::Remove { confirmed, gone: true, .. } => {
@@ -216,7 +245,7 @@ impl Options {
             Command::Unfence { change, force } => {
                 change.run(fleet, json, &|runner, node| lifecycle::unfence(runner, node, force))
             }
-            Command::RenewCerts { change, force } => simply(change, Operation::RenewCerts { force }),
+            Command::RenewCerts(renew) => renew.run(cx, &self.access.file, fleet, json),
             Command::TakeSnapshot(change) => simply(change, Operation::TakeSnapshot),
             Command::FetchSnapshot(fetch) => fetch.run(fleet, json),
             Command::UpdateKubelet(change) => simply(change, Operation::UpdateKubelet),

@@ -17,6 +17,7 @@ use crate::console::{self, Console};
 use crate::project::cluster_file::{self, Cluster};
 use crate::project::directory::Lock;
 use crate::project::directory::seen::{self, Seen};
+use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Expired, Secrets};
 use crate::project::seeds::hypervisor::Target;
 use crate::project::seeds::{self, existing};
@@ -77,13 +78,11 @@ enum IdentityCheck {
 impl RenderOptions {
     pub fn run(self, cx: &Context) -> CliResult {
         let (check, access) = (self.identity_check(), self.access());
-        // For a single node, the running cluster can supply the token.
-        let expired = if self.node.is_some() { Expired::Token } else { Expired::Refused };
         let (file, directory) = (self.inputs.secrets(cx)?, self.inputs.cluster_file.directory());
         let default = || directory.seeds_to_write(self.inputs.secrets_file.is_given());
         let out = &self.out.clone().unwrap_or_else(default);
         let _lock = Lock::acquire(file.path())?;
-        let (mut cluster, mut secrets) = load_inputs(self.inputs.cluster_file.path(), &file, expired)?;
+        let (mut cluster, mut secrets) = load_inputs(self.inputs.cluster_file.path(), &file, Expired::All)?;
         if let ApiAccess::Kubeconfig(path) = self.access() {
             let text = host::input_file::read_text(&path).unwrap_or_default();
             connector::use_kubeconfig(&path, host::api::kubeconfig::proxy(&text).as_ref())?;
@@ -92,6 +91,7 @@ impl RenderOptions {
         let node = self.node.as_deref().map(|name| cluster.named(name).cloned()).transpose()?;
         // Report an unusable --server or --kubeconfig even if no request needs it.
         token::address(&cluster, &access)?;
+        self.check_expiry(&file, &cluster, &secrets)?;
         // Check the seeds first, so that a refused render creates no token.
         let seen = Seen::read(&directory, &cluster.name);
         if self.check_seeds(&secrets, out, check)? {
@@ -105,7 +105,7 @@ impl RenderOptions {
         let needs_token = node.as_ref().filter(|node| node.role.runs_kubelet());
         match needs_token {
             Some(node) if !self.dry_run => {
-                if let Some(created) = token_for(&cluster, &secrets, node, &access, check, self.console())? {
+                if let Some(created) = token_for(&cluster, &secrets, node, &access, check, &self)? {
                     secrets = secrets.with_token(created.token, created.expires);
                     self.follow_cluster(&mut cluster, &mut secrets, node, &seen, created.kubernetes)?;
                 }
@@ -133,6 +133,22 @@ impl RenderOptions {
             );
         }
         Ok(Exit::Done)
+    }
+
+    /// Fails if the output would contain an expired credential that the nodes or the operator need.
+    fn check_expiry(&self, file: &SecretsFile, cluster: &Cluster, secrets: &Secrets) -> Result<(), CliError> {
+        let now = OffsetDateTime::now_utc();
+        let load = |expired| Secrets::load_with(file, Some(cluster), now, expired).map(drop);
+        // The running cluster supplies a single node's token, and a rescue seed is for a node that has joined.
+        if self.node.is_some() || self.rescue {
+            return Ok(());
+        }
+        load(Expired::Refused).or_else(|report| {
+            let is_running = self.identity_check() == IdentityCheck::SeedsAndEndpoint
+                && endpoint::probe(&token::address(cluster, &self.access())?, &secrets.server_trust())
+                    == Answer::SameCa;
+            Ok(if is_running { load(Expired::Token) } else { Err(report) }?)
+        })
     }
 
     /// Gives the seed of a node that joins a running cluster what the files may lack. Changes neither file.
@@ -201,7 +217,7 @@ impl RenderOptions {
 
     /// Returns whether the seeds in `out`, if there are any, belong to this cluster.
     fn check_seeds(&self, secrets: &Secrets, out: &Path, check: IdentityCheck) -> Result<bool, CliError> {
-        let Err(error) = existing::check(out, &secrets.identity()) else { return Ok(true) };
+        let Err(error) = existing::check(out, secrets) else { return Ok(true) };
         if check != IdentityCheck::NewCluster {
             return Err(error.into());
         }
@@ -244,7 +260,7 @@ fn check_endpoint(
         return Ok(());
     }
     let at = token::address(cluster, access)?;
-    match endpoint::probe(&at, &secrets.ca.certificate) {
+    match endpoint::probe(&at, &secrets.server_trust()) {
         Answer::Unreachable | Answer::SameCa => Ok(()),
         Answer::OtherCa => Err(other_cluster_at(&at.to_string())),
         Answer::NoRoute(error) => Err(CliError::new(
@@ -281,9 +297,9 @@ fn token_for(
     node: &cluster_file::Node,
     access: &ApiAccess,
     check: IdentityCheck,
-    console: Console,
+    options: &RenderOptions,
 ) -> Result<Option<token::Created>, CliError> {
-    let now = OffsetDateTime::now_utc();
+    let (now, console) = (OffsetDateTime::now_utc(), options.console());
     let error = match token::create(cluster, secrets, node, access, now) {
         Ok(made) => {
             console.print(format!(
@@ -312,6 +328,12 @@ fn token_for(
             check_endpoint(cluster, secrets, access, check)?;
         }
         _ => {}
+    }
+    if options.rescue {
+        console::warn(format!(
+            "{error}; the seed has no new bootstrap token, which a node that has joined does not need"
+        ));
+        return Ok(None);
     }
     if *access != ApiAccess::Endpoint || matches!(error, TokenError::NoRoute(_)) {
         return Err(error.into());

@@ -65,10 +65,9 @@ impl FetchOptions {
             (load(cx, &self.inputs)?, self.inputs.cluster_file.directory());
         let mut fetched = if self.offline { Fetched::default() } else { Fetched::from(&cluster, &secrets)? };
         let (seen, identity) = (Seen::read(&directory, &cluster.name), secrets.identity());
-        let seeds = existing::read_all(&directory.seeds())?
-            .into_iter()
-            .flatten()
-            .filter(|it| identity.mismatch(&it.identity).is_none());
+        let seeds = existing::read_all(&directory.seeds())?.into_iter().flatten().filter(|it| {
+            identity.mismatch(&it.identity.clone().without(&secrets.other_fingerprints())).is_none()
+        });
         let mut in_seeds = Vec::from_iter(seeds.flat_map(|it| it.encryption_keys()));
         in_seeds.retain(|key| !seen.retired.contains(&key.name()));
         fetched.ledger.add_keys(in_seeds);

@@ -1,5 +1,6 @@
 //! Implements `kindling secrets`.
 
+mod identity;
 mod keys;
 
 use std::path::{Path, PathBuf};
@@ -10,7 +11,9 @@ use crate::client::ledger::Fetched;
 use crate::commands::flags::{ClusterFile, Context, SecretsFlags};
 use crate::console;
 use crate::project::directory::seen::Seen;
+use crate::project::directory::{KUBECONFIG, SEEDS};
 use crate::project::recover;
+use crate::project::secrets::kubeconfig;
 use crate::project::secrets::node_api::NodeApiSecrets;
 use crate::project::secrets::sealed::{self, SecretsFile};
 use crate::project::secrets::{Expired, Secrets, change};
@@ -42,6 +45,8 @@ pub enum SecretsCommand {
     Renew(ChangeOptions),
     /// Replace the bootstrap token, the admin certificate and the passwords; the CAs stay
     Rotate(ChangeOptions),
+    /// Replace the CAs, the service account key or the node API's secret of a running cluster, or renew the CA certificates
+    RotateIdentity(Box<identity::Options>),
     /// Add a new key for encrypting Secrets at rest; the previous keys stay, for earlier snapshots
     RotateEncryptionKey(ChangeOptions),
     /// Add the encryption keys, operators, revocations and passwords that the cluster has and the secrets file lacks
@@ -99,6 +104,7 @@ impl SecretsCommand {
             Self::RotateEncryptionKey(options) => {
                 rotate_encryption_key(&options.secrets_file.file(cx), options.dry_run)
             }
+            Self::RotateIdentity(options) => options.run(cx),
             Self::Fetch(options) => options.run(cx),
             Self::DestroyEncryptionKey(options) => options.run(cx),
             Self::Recover(options) => options.run(),
@@ -112,6 +118,16 @@ pub(super) fn renew(secrets: &SecretsFile, dry_run: bool) -> CliResult {
         return would("renew the bootstrap token and the admin certificate in", &[secrets.path()]);
     }
     println!("renewed the bootstrap token and the admin certificate in {}", secrets.path().display());
+    refresh_kubeconfig(secrets)
+}
+
+/// Gives the rendered kubeconfig the new admin certificate.
+fn refresh_kubeconfig(file: &SecretsFile) -> CliResult {
+    let (secrets, _) = Secrets::load_with(file, None, OffsetDateTime::now_utc(), Expired::All)?;
+    let path = file.path().with_file_name(SEEDS).join(KUBECONFIG);
+    if kubeconfig::refresh(&path, &secrets)? {
+        println!("updated {}", path.display());
+    }
     Ok(Exit::Done)
 }
 
@@ -148,7 +164,7 @@ fn rotate(secrets: &SecretsFile, dry_run: bool) -> CliResult {
          new passwords can coexist: VRRP version 3 sends no password, and each HAProxy checks only its own stats password",
         secrets.path().display()
     );
-    Ok(Exit::Done)
+    refresh_kubeconfig(secrets)
 }
 
 fn rotate_encryption_key(secrets: &SecretsFile, dry_run: bool) -> CliResult {

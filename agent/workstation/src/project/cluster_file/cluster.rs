@@ -1,6 +1,6 @@
 //! The validated cluster file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use super::derive::{default_mac, vmware_mac};
@@ -35,6 +35,8 @@ pub struct Cluster {
     pub host: HostSettings,
     /// Has placeholders for the encryption keys and the secret files.
     pub setup: Setup,
+    /// The namespaces that Pod Security does not check. `None` if `security.pod_security` is off.
+    pub pod_security_exempt: Option<BTreeSet<String>>,
     pub endpoint: Endpoint,
     pub vrrp: VrrpSettings,
     pub network: Network,
@@ -87,6 +89,9 @@ impl Cluster {
         let derive: DeriveMac = if draft.vsphere.is_some() { vmware_mac } else { default_mac };
         let nodes = node::whole(&name, draft.nodes?, derive, main)?;
         Some(Self {
+            pod_security_exempt: Some(&draft.features.security)
+                .filter(|it| it.pod_security)
+                .map(|it| it.exempt_namespaces()),
             host: draft.features.host_settings(),
             setup: draft.features.into_setup(&nodes, &network),
             nodes,

@@ -75,7 +75,7 @@ pub struct Draft {
     /// Kubelet settings for all nodes. The keys are KubeletConfiguration field names, such as `kubeReserved`,
     /// `evictionHard`, `maxPods`, `shutdownGracePeriod` and `containerLogMaxSize`. `kubeadm init` stores them in the
     /// cluster's KubeletConfiguration, which nodes read when they join. `kindling apply` changes them in
-    /// a running cluster. Fields that Kindling or kubeadm manages, such as `cgroupDriver` and `clusterDNS`, are
+    /// a running cluster. Fields that Kindling or kubeadm manages, such as `cgroupDriver` and `clusterDomain`, are
     /// rejected.
     #[schemars(with = "Option<KubeletSettings>", example = json!({ "maxPods": 200, "kubeReserved": { "memory": "500Mi" } }), transform = with_meanings, extend(
         "default" = {},
@@ -88,7 +88,7 @@ pub struct Draft {
 
     pub vrrp: Option<VrrpSettings>,
 
-    #[schemars(required)]
+    #[schemars(required, transform = without("proxy_password", "/properties"))]
     pub network: Option<NetworkDraft>,
 
     #[schemars(with = "Option<Flannel>")]

@@ -71,11 +71,13 @@ impl Security {
 
     fn expand_api_server(&self, flags: &mut BTreeMap<String, String>, files: &mut Vec<File>) {
         let ca = format!("{PKI}/ca.crt");
+        // Without these limits, the audit log would fill the disk.
+        let has_file = self.audit_log || flags.get("audit-log-path").is_some_and(|path| path != "-");
         let values = [
             (self.audit_log, "audit-log-path", AUDIT_LOG),
-            (self.audit_log, "audit-log-maxage", "30"),
-            (self.audit_log, "audit-log-maxbackup", "10"),
-            (self.audit_log, "audit-log-maxsize", "100"),
+            (has_file, "audit-log-maxage", "30"),
+            (has_file, "audit-log-maxbackup", "10"),
+            (has_file, "audit-log-maxsize", "100"),
             (self.short_lived_tokens, "service-account-extend-token-expiration", "false"),
             (self.kubelet_certificates, KUBELET_CA_FLAG, &ca),
         ];
@@ -98,14 +100,16 @@ impl Security {
         }
     }
 
+    pub(super) fn exempt_namespaces(&self) -> BTreeSet<String> {
+        self.pod_security_exempt.iter().cloned().chain(EXEMPT_NAMESPACES.map(str::to_owned)).collect()
+    }
+
     fn admission_configuration(&self) -> String {
-        let exempt =
-            BTreeSet::from_iter(self.pod_security_exempt.iter().map(String::as_str).chain(EXEMPT_NAMESPACES));
         let configuration = json!({
             "apiVersion": "pod-security.admission.config.k8s.io/v1",
             "kind": "PodSecurityConfiguration",
             "defaults": { "enforce": "baseline", "warn": "restricted", "audit": "restricted" },
-            "exemptions": { "namespaces": exempt },
+            "exemptions": { "namespaces": self.exempt_namespaces() },
         });
         document_of(json!({ "apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration",
             "plugins": [{ "name": "PodSecurity", "configuration": configuration }] }))

@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 
 use super::node::Node;
 use super::subnets::{NodeSubnet, read_dhcp_range, read_gateway6};
-use model::role::shared::{Time, WebProxies};
+use model::role::shared::{Passwords, Site, Time, WebProxies};
 use model::role::types::{AddressRange, DnsName, Ipv4};
 use model::text::input::Section;
 
@@ -66,6 +66,9 @@ pub struct NetworkSettings {
 
     #[schemars(flatten)]
     pub proxies: WebProxies,
+
+    #[schemars(flatten)]
+    pub site: Site,
 
     /// The MTU in bytes, 1280 to 9216. It must be the same on all nodes and on the switches between them. VXLAN
     /// encapsulation uses 50 bytes, which flannel subtracts from the pod MTU.
@@ -147,7 +150,8 @@ impl NetworkSettings {
                 .optional("search", "specify a list of domains, such as [\"example.org\"]")
                 .unwrap_or_default(),
             time: Time::read(s),
-            proxies: WebProxies::read(s),
+            proxies: WebProxies::read(s, Passwords::Elsewhere),
+            site: Site::read(s),
             mtu: s.optional("mtu", "specify the MTU in bytes, such as 9000"),
             interface: s.optional("interface", "specify a network interface name, such as eth0"),
         };

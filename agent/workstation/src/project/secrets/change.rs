@@ -26,6 +26,16 @@ pub fn change(
     dry_run: bool,
     change: impl FnOnce(Secrets) -> Result<Secrets, PkiError>,
 ) -> Result<(), CliError> {
+    update(secrets, now, dry_run, |old| Ok(change(old)?)).map(drop)
+}
+
+/// Like [`change`], for a change that can be refused. Returns the new content.
+pub fn update(
+    secrets: &SecretsFile,
+    now: OffsetDateTime,
+    dry_run: bool,
+    change: impl FnOnce(Secrets) -> Result<Secrets, CliError>,
+) -> Result<Secrets, CliError> {
     let _lock = Lock::acquire(secrets.path())?;
     let (old, _) = Secrets::load_with(secrets, None, now, Expired::All)?;
     if secrets.is_sealed() == old.recipients.is_empty() {
@@ -38,9 +48,10 @@ pub fn change(
             "in an encrypted file, add age_recipients = [\"age1...\"] below `version`; in a plaintext file, remove that line",
         ));
     }
-    let bytes = change(old)?.to_file(secrets.path())?;
+    let new = change(old)?;
+    let bytes = new.to_file(secrets.path())?;
     if !dry_run {
         files::write(secrets.path(), &bytes, 0o600)?;
     }
-    Ok(())
+    Ok(new)
 }

@@ -1,10 +1,15 @@
 //! Renders a kubeconfig. This is possible before any node boots, because the secrets file has the CA.
 
+use std::path::Path;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::Secrets;
 use crate::project::cluster_file::Cluster;
+use crate::project::files::{self, FileError};
+use host::api::kubeconfig::Kubeconfig;
+use model::identity::fingerprint;
 use model::pki::Pair;
 use model::role::shared::Endpoint;
 use model::role::types::Secret;
@@ -23,7 +28,7 @@ pub fn kubeconfig_for(cluster: &Cluster, secrets: &Secrets, user: &str, pair: &P
         Some(vip) => format!("https://{vip}:{port}\n    tls-server-name: \"{host}\""),
         None => format!("https://{host}:{port}"),
     };
-    let ca = STANDARD.encode(&*secrets.ca.certificate);
+    let ca = STANDARD.encode(secrets.server_trust());
     let certificate = STANDARD.encode(&*pair.certificate);
     let key = STANDARD.encode(pair.key.expose());
     Secret::new(format!(
@@ -48,4 +53,30 @@ current-context: \"{name}\"
 preferences: {{}}
 "
     ))
+}
+
+/// Whether a kubeconfig with this CA bundle belongs to the cluster, now or before a rotation.
+pub fn is_of_cluster(ca: &str, secrets: &Secrets) -> bool {
+    let own = fingerprint(&secrets.ca.certificate);
+    fingerprint(ca).is_some_and(|ca| secrets.other_fingerprints().contains(&ca) || own == Some(ca))
+}
+
+/// Gives a rendered admin kubeconfig the current certificates, and keeps its server. Returns whether the file has changed.
+/// A missing file stays missing, and the file of another cluster stays as it is.
+pub fn refresh(path: &Path, secrets: &Secrets) -> Result<bool, FileError> {
+    let text = host::input_file::read_text(path).unwrap_or_default();
+    if !Kubeconfig::parse(&text).is_ok_and(|config| is_of_cluster(&config.ca, secrets)) {
+        return Ok(false);
+    }
+    let updated = text.lines().map(|line| {
+        let (key, _) = line.split_once(':').unwrap_or_default();
+        let pem = match key.trim().trim_matches('"') {
+            "certificate-authority-data" => &secrets.server_trust(),
+            "client-certificate-data" => &*secrets.admin.certificate,
+            "client-key-data" => secrets.admin.key.expose(),
+            _ => return format!("{line}\n"),
+        };
+        format!("{key}: {}\n", STANDARD.encode(pem))
+    });
+    files::write(path, updated.collect::<String>().as_bytes(), 0o600)
 }

@@ -3,9 +3,14 @@
 
 pub mod change;
 pub mod components;
+pub mod credentials;
+mod key_tables;
+mod keys;
 pub mod kubeconfig;
 pub mod node_api;
 mod passwords;
+mod phases;
+pub mod rotation;
 pub mod sealed;
 
 use std::collections::BTreeMap;
@@ -19,37 +24,40 @@ use time::{Duration, OffsetDateTime};
 use crate::project::cluster_file::Cluster;
 use crate::project::files::FileError;
 use components::ComponentSecrets;
+pub use keys::Expired;
+use keys::Pki;
 use model::identity::{Identity, Part};
-use model::pki::{self, Flaw, KeyPairPem, Pair, PkiError};
+use model::node_api::authority::secret_of;
+use model::pki;
+use model::pki::KeyType;
+use model::pki::chain::issuers_of;
+use model::pki::{KeyPairPem, Pair, PkiError};
 use model::role::encryption::Key;
+use model::role::types::Certificate;
 use model::role::types::{BootstrapToken, STATS_PASSWORD, Secret, Timestamp, VRRP_PASSWORD, read_password};
 use model::text::input::{Report, Section, Source};
 use node_api::NodeApiSecrets;
+use passwords::read_proxy_password;
 use passwords::{RESTORE_FILE, check_registries, check_s3_key, read_registries, read_s3_key};
+use rotation::{Retired, Rotation};
 use sealed::{Recipients, SecretsFile};
 
 /// The newest secrets file version this binary reads. Version 2 adds `[node_api]`, and version 3 `[encryption]` and
-/// `[files]`. A file has the lowest version that supports its tables.
-const VERSION: i64 = 3;
+/// `[files]`. Version 4 adds `[rotation]`, `[retired]`, `[proxy]` and certificate chains. A file has the lowest version
+/// that supports its content.
+const VERSION: i64 = 4;
+const FOURTH_TABLES: [&str; 3] = ["rotation", "retired", "proxy"];
 
-fn lowest_version(has_node_api: bool, has_components: bool) -> i64 {
-    if has_components { VERSION } else { 1 + i64::from(has_node_api) }
+fn lowest_version(has_node_api: bool, has_components: bool, is_fourth: bool) -> i64 {
+    match (is_fourth, has_components) {
+        (true, _) => 4,
+        (_, true) => 3,
+        _ => 1 + i64::from(has_node_api),
+    }
 }
 
 const RENEW: &str = "before cluster bootstrap, run `kindling secrets renew` to generate a new token; to add a node to a running \
                      cluster, run `kindling render --node NAME`, which creates a token in the cluster";
-const ONE_CERTIFICATE: &str = "specify exactly one certificate here, and its private key in the matching `_key` entry; if the certificate \
-                               is lost, restore the file from a backup: a running cluster accepts only its own keys";
-
-/// How expired secrets are treated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Expired {
-    Refused,
-    /// An expired token is accepted: the caller replaces or checks it.
-    Token,
-    /// An expired token and administrator's certificate are accepted: the caller replaces both.
-    All,
-}
 
 /// Validated secrets. Their `Debug` shows none of them.
 #[derive(Debug, Clone)]
@@ -67,6 +75,12 @@ pub struct Secrets {
     pub etcd_ca: Pair,
     pub service_account: KeyPairPem,
     pub admin: Pair,
+    /// The issuers of any intermediate CAs.
+    pub issuers: Vec<Certificate>,
+    pub rotation: Option<Rotation>,
+    pub retired: Retired,
+    /// The password for `network.proxy_username`.
+    pub proxy_password: Option<Secret>,
     /// Passwords by the registry's host, as in the cluster file.
     pub registries: BTreeMap<String, Secret>,
     /// The secret key for the snapshot bucket, if the cluster file specifies one.
@@ -90,7 +104,11 @@ impl Secrets {
             stats_password: Secret::new(pki::password(24)?),
             front_proxy_ca: pki::authority("front-proxy-ca", now)?,
             etcd_ca: pki::authority("etcd-ca", now)?,
-            service_account: pki::key_pair()?,
+            service_account: pki::key_pair(KeyType::Rsa)?,
+            issuers: Vec::new(),
+            rotation: None,
+            retired: Retired::default(),
+            proxy_password: None,
             admin: pki::admin(&ca, now)?,
             node_api: Some(NodeApiSecrets::initial(&ca.key)),
             ca,
@@ -112,9 +130,15 @@ impl Secrets {
     }
 
     /// Replaces the bootstrap token and the administrator's certificate, the two that expire.
-    pub fn renewed(self, now: OffsetDateTime) -> Result<Self, PkiError> {
+    pub fn renewed(mut self, now: OffsetDateTime) -> Result<Self, PkiError> {
         let now = whole_seconds(now);
-        Ok(Self { token: new_token()?, token_made: now, admin: pki::admin(&self.ca, now)?, ..self })
+        // The operator has replaced the CA of a new cluster, and the node API's secret must be derived from its key.
+        if !self.is_admin_trusted() && self.rotation.is_none() && !self.is_node_api_derived() {
+            let previous =
+                self.node_api.as_mut().map(|api| std::mem::replace(&mut api.key, secret_of(&self.ca.key)));
+            self.retired.node_api_keys.extend(previous);
+        }
+        Ok(Self { token: new_token()?, token_made: now, admin: pki::admin(self.client_ca(), now)?, ..self })
     }
 
     /// As [`Secrets::renewed`], with new passwords too: all secrets that can change in a running cluster.
@@ -168,7 +192,7 @@ impl Secrets {
         now: OffsetDateTime,
         expired: Expired,
     ) -> Result<(Self, Report), Report> {
-        model::text::input::read(from.read()?, |root| read(root, cluster, now, expired))
+        Self::parse_with(from.read()?, cluster, now, expired)
     }
 
     pub fn parse(
@@ -176,12 +200,27 @@ impl Secrets {
         cluster: Option<&Cluster>,
         now: OffsetDateTime,
     ) -> Result<(Self, Report), Report> {
-        model::text::input::read(source, |root| read(root, cluster, now, Expired::Refused))
+        Self::parse_with(source, cluster, now, Expired::Refused)
+    }
+
+    pub fn parse_with(
+        source: Source,
+        cluster: Option<&Cluster>,
+        now: OffsetDateTime,
+        expired: Expired,
+    ) -> Result<(Self, Report), Report> {
+        model::text::input::read(source, |root| read(root, cluster, now, expired))
     }
 
     /// The text that [`Secrets::parse`] reads back.
     pub fn to_toml(&self) -> Secret {
-        let version = lowest_version(self.node_api.is_some(), !self.components.is_empty());
+        let is_fourth = self.rotation.is_some()
+            || self.retired != Retired::default()
+            || self.proxy_password.is_some()
+            || Part::CAS
+                .iter()
+                .any(|part| !issuers_of(&self.authority(*part).certificate, &self.issuers).is_empty());
+        let version = lowest_version(self.node_api.is_some(), !self.components.is_empty(), is_fourth);
         let mut text = format!(
             "# Cluster secrets, generated by `kindling new`. Keep this file at mode 0600, back it up securely,\n\
              # and never commit it: it grants full control of the cluster.\n\
@@ -219,21 +258,11 @@ impl Secrets {
         if let Some(api) = &self.node_api {
             line(format_args!("{}", api.to_toml().expose()));
         }
-        line(format_args!("{}\n[pki]", self.components.to_toml().expose()));
-        for (key, pem) in [
-            ("ca", &*self.ca.certificate),
-            ("ca_key", self.ca.key.expose()),
-            ("front_proxy_ca", &self.front_proxy_ca.certificate),
-            ("front_proxy_ca_key", self.front_proxy_ca.key.expose()),
-            ("etcd_ca", &self.etcd_ca.certificate),
-            ("etcd_ca_key", self.etcd_ca.key.expose()),
-            ("sa_public", &self.service_account.public),
-            ("sa_key", self.service_account.key.expose()),
-            ("admin", &self.admin.certificate),
-            ("admin_key", self.admin.key.expose()),
-        ] {
-            line(format_args!("{key} = '''\n{}\n'''", pem.trim_end()));
+        if let Some(password) = &self.proxy_password {
+            line(format_args!("\n[proxy]\npassword = {}", quoted(password.expose())));
         }
+        line(format_args!("{}", self.components.to_toml().expose()));
+        text += self.key_tables().expose();
         Secret::new(text)
     }
 }
@@ -257,11 +286,14 @@ fn read(
     now: OffsetDateTime,
     expired: Expired,
 ) -> Option<Secrets> {
-    let lowest = lowest_version(root.has("node_api"), root.has("encryption") || root.has("files"));
+    let fourth = FOURTH_TABLES.into_iter().find(|table| root.has(table));
+    let lowest =
+        lowest_version(root.has("node_api"), root.has("encryption") || root.has("files"), fourth.is_some());
     let version =
         root.required_secret::<i64>("version", &format!("add version = {lowest} as the first line"));
     if version.is_some_and(|version| (1..lowest).contains(&version)) {
-        let tables = if lowest == VERSION { "[encryption] or [files]" } else { "[node_api]" };
+        let earlier = if lowest == 3 { "[encryption] or [files]" } else { "[node_api]" };
+        let tables = fourth.map_or(earlier.into(), |table| format!("[{table}]"));
         root.error(
             "version",
             format!("a file with {tables} must have version {lowest}"),
@@ -296,10 +328,15 @@ fn read(
         check_registries(root, cluster, &registries);
         check_s3_key(root, cluster, s3_key.is_some());
     }
-    let pki = root.required_section("pki", RESTORE_FILE).and_then(|s| read_pki(s, now, expired));
+    let proxy_password = read_proxy_password(root, cluster);
+    let pki = keys::read(root, now, expired);
     let (token, token_made) = token??;
-    let Pki { ca, front_proxy_ca, etcd_ca, service_account, admin } = pki?;
-    Some(Secrets {
+    let Pki { ca, front_proxy_ca, etcd_ca, service_account, admin, issuers, rotation, retired } = pki?;
+    let secrets = Secrets {
+        issuers,
+        rotation,
+        retired,
+        proxy_password,
         node_api,
         components,
         token,
@@ -321,7 +358,15 @@ fn read(
         },
         recipients: recipients.map(|Recipients(list)| list).unwrap_or_default(),
         token_ends: None,
-    })
+    };
+    if expired == Expired::Warned && secrets.rotation.is_none() && !secrets.is_node_api_derived() {
+        root.warning(
+            "node_api",
+            "the secret is not derived from `pki.ca_key`, so the control plane nodes cannot exchange their ledger",
+            "before cluster bootstrap, run `kindling secrets renew`. For a running cluster, run `kindling secrets rotate-identity node-api`",
+        );
+    }
+    Some(secrets)
 }
 
 fn read_token(
@@ -334,10 +379,12 @@ fn read_token(
     let made: Option<Timestamp> =
         s.required_secret("made", "specify the creation time of the token, such as 2026-01-31T12:00:00Z");
     let made = made.map(|Timestamp(time)| time);
-    if let (Some(made), Some(cluster), Expired::Refused) = (made, cluster, expired) {
+    if let (Some(made), Some(cluster), Expired::Refused | Expired::Warned) = (made, cluster, expired) {
         let life = Duration::hours(i64::from(cluster.control_plane.token_ttl_hours));
         if !life.is_zero() && made + life <= now {
-            s.error(
+            let report = if expired == Expired::Warned { Section::warning } else { Section::error };
+            report(
+                &s,
                 "made",
                 format!(
                     "the bootstrap token expired: it was created {} hours ago and its TTL is {} hours (`token_ttl_hours` in the cluster file)",
@@ -356,78 +403,4 @@ fn read_machines_password(mut s: Section<'_, '_>, lengths: RangeInclusive<usize>
     let password = read_password(&mut s, "password", lengths, RESTORE_FILE);
     s.finish();
     password
-}
-
-struct Pki {
-    ca: Pair,
-    front_proxy_ca: Pair,
-    etcd_ca: Pair,
-    service_account: KeyPairPem,
-    admin: Pair,
-}
-
-fn read_pki(mut s: Section<'_, '_>, now: OffsetDateTime, expired: Expired) -> Option<Pki> {
-    let mut pair = |certificate: &str, key: &str| {
-        let certificate = s.required_secret(certificate, ONE_CERTIFICATE);
-        let key = s.required_secret(key, RESTORE_FILE);
-        Some(Pair { certificate: certificate?, key: key? })
-    };
-    let ca = pair("ca", "ca_key");
-    let front_proxy_ca = pair("front_proxy_ca", "front_proxy_ca_key");
-    let etcd_ca = pair("etcd_ca", "etcd_ca_key");
-    let admin = pair("admin", "admin_key");
-    let public = s.required_secret("sa_public", RESTORE_FILE);
-    let key = s.required_secret("sa_key", RESTORE_FILE);
-    for (name, pair) in [("ca", &ca), ("front_proxy_ca", &front_proxy_ca), ("etcd_ca", &etcd_ca)] {
-        let Some(pair) = pair else { continue };
-        for flaw in pki::check_authority(pair, now) {
-            report(&s, name, flaw, RESTORE_FILE);
-        }
-        warn_of_end(&s, name, &pair.certificate, now);
-    }
-    if let (Some(ca), Some(admin), true) = (&ca, &admin, expired != Expired::All) {
-        for flaw in pki::check_client(admin, &ca.certificate, now) {
-            report(&s, "admin", flaw, "run `kindling secrets renew` to issue a new admin certificate");
-        }
-    }
-    let service_account = public.zip(key).map(|(public, key)| KeyPairPem { public, key });
-    if let Some(pair) = &service_account {
-        if let Some(flaw) = pki::check_key_pair(pair) {
-            let message = match flaw {
-                Flaw::WrongKey => "the private key does not match `pki.sa_public`",
-                other => other.message(),
-            };
-            s.error("sa_key", message, RESTORE_FILE);
-        } else if !pki::is_rsa_or_ecdsa(&pair.key) {
-            s.error("sa_key", "unsupported key type: kubeadm accepts only RSA and ECDSA keys", RESTORE_FILE);
-        }
-    }
-    s.finish();
-    Some(Pki {
-        ca: ca?,
-        front_proxy_ca: front_proxy_ca?,
-        etcd_ca: etcd_ca?,
-        service_account: service_account?,
-        admin: admin?,
-    })
-}
-
-fn report(s: &Section<'_, '_>, name: &str, flaw: Flaw, remedy: &str) {
-    let key = if flaw.is_of_key() { format!("{name}_key") } else { name.to_owned() };
-    s.error(&key, flaw.message(), remedy);
-}
-
-fn warn_of_end(s: &Section<'_, '_>, name: &str, certificate: &str, now: OffsetDateTime) {
-    let Some(end) = pki::end_of(certificate) else { return };
-    let left = end - now;
-    if left > Duration::ZERO && left < Duration::days(90) {
-        s.warning(
-            name,
-            format!(
-                "the CA certificate expires in {} days, which invalidates every certificate that it signed",
-                left.whole_days()
-            ),
-            "plan a CA rotation or a migration to a new cluster",
-        );
-    }
 }

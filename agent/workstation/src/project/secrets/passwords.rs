@@ -89,6 +89,33 @@ pub fn check_s3_key(root: &Section<'_, '_>, cluster: &Cluster, is_there: bool) {
     }
 }
 
+/// With a cluster, also checks that the two files match.
+pub fn read_proxy_password(root: &mut Section<'_, '_>, cluster: Option<&Cluster>) -> Option<Secret> {
+    const ADD: &str = "add [proxy] password = \"...\", and set version = 4";
+    match cluster.map(|it| it.network.settings.proxies.proxy_username.is_some()) {
+        Some(true) if !root.has("proxy") => {
+            root.error(
+                "proxy",
+                "the [proxy] table is missing, but the cluster file sets `proxy_username`",
+                ADD,
+            );
+        }
+        Some(false) if root.has("proxy") => root.error(
+            "proxy",
+            "the [proxy] table is set, but the cluster file has no `proxy_username`",
+            "set `proxy_username` in [network], or remove [proxy] from this file",
+        ),
+        _ => {}
+    }
+    let mut s = root.section("proxy")?;
+    let password: Option<Secret> = s.required_secret("password", ADD);
+    if password.as_ref().is_some_and(|it| it.expose().is_empty()) {
+        s.error("password", "the password is empty", ADD);
+    }
+    s.finish();
+    password
+}
+
 /// The remedy for a damaged secrets file.
 pub(super) const RESTORE_FILE: &str = "restore the file from a backup, or move it elsewhere and run `kindling secrets recover`: \
                     a running cluster accepts only its own keys";

@@ -15,6 +15,7 @@ use time::macros::format_description;
 
 use crate::project::directory::{CREDENTIAL, KUBECONFIG};
 use crate::project::files::{self, FileError};
+use crate::project::secrets::Secrets;
 use host::api::kubeconfig::Kubeconfig;
 use host::input_file;
 use model::error::{Diagnostic, Exit};
@@ -112,11 +113,12 @@ pub fn mac_address(directory: &Path) -> Option<String> {
     config["ethernets"]["node"]["match"]["macaddress"].as_str().map(str::to_owned)
 }
 
-/// Fails unless every seed and kubeconfig in `directory` has this identity.
-pub fn check(directory: &Path, identity: &Identity) -> Result<(), ExistingError> {
+/// Fails unless every seed and kubeconfig in `directory` belongs to the cluster of `secrets`, now or before a rotation.
+pub fn check(directory: &Path, secrets: &Secrets) -> Result<(), ExistingError> {
+    let (identity, others) = (secrets.identity(), secrets.other_fingerprints());
     for file in read_all(directory)? {
         let Rendered { path, identity: found, .. } = file?;
-        if let Some(mismatch) = identity.mismatch(&found) {
+        if let Some(mismatch) = identity.mismatch(&found.without(&others)) {
             return Err(ExistingError::OtherCluster { path, mismatch });
         }
     }

@@ -22,6 +22,7 @@ use model::pki::PkiError;
 use model::ports;
 use model::role::file;
 use model::role::host::HostSettings;
+use model::role::keys::Trusted;
 use model::role::setup::Setup;
 use model::role::shared::{Arguments, Flannel, KubeletSettings, Registry, Snapshots, WebProxies};
 use model::role::types::*;
@@ -148,6 +149,8 @@ pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::Rol
     if let Some(bucket) = &mut file.snapshots.s3 {
         bucket.secret_key = secrets.s3_key.clone();
     }
+    file.network.proxies.proxy_password =
+        file.network.proxies.proxy_password.and(secrets.proxy_password.clone());
     secrets.components.fill(&mut file.setup);
     if let Some(vrrp) = &mut file.vrrp {
         vrrp.password = secrets.vrrp_password.clone();
@@ -158,7 +161,7 @@ pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::Rol
     if let Some(control_plane) = &mut file.control_plane {
         control_plane.joins = secrets.is_token_of_cluster();
     }
-    file
+    file.with_lowest_version()
 }
 
 /// Returns what `kindling apply` sends to a node.
@@ -203,11 +206,8 @@ pub fn role_file_without_secrets(cluster: &Cluster, ca: &Certificate, node: &Nod
             address: node.address,
             address6: node.address6,
             time: cluster.network.settings.time.clone(),
-            proxies: if runs_kubelet {
-                cluster.network.settings.proxies.clone()
-            } else {
-                WebProxies::default()
-            },
+            site: cluster.network.settings.site.clone(),
+            proxies: if runs_kubelet { proxies(cluster) } else { WebProxies::default() },
         },
         endpoint: cluster.endpoint.clone(),
         hosts: hosts(cluster, node),
@@ -237,16 +237,7 @@ pub fn role_file_without_secrets(cluster: &Cluster, ca: &Certificate, node: &Nod
         etcd,
         token: None,
         token_expires: None,
-        pki: file::Pki {
-            ca: ca.clone(),
-            ca_key: None,
-            front_proxy_ca: None,
-            front_proxy_ca_key: None,
-            etcd_ca: None,
-            etcd_ca_key: None,
-            sa_public: None,
-            sa_key: None,
-        },
+        pki: file::Pki::of_ca(ca.clone()),
     }
     .with_lowest_version()
 }
@@ -271,6 +262,11 @@ fn snapshots(cluster: &Cluster) -> Snapshots {
         bucket.secret_key = Some(placeholder());
     }
     snapshots
+}
+
+fn proxies(cluster: &Cluster) -> WebProxies {
+    let proxies = cluster.network.settings.proxies.clone();
+    WebProxies { proxy_password: proxies.proxy_username.as_ref().map(|_| placeholder()), ..proxies }
 }
 
 fn registries(cluster: &Cluster) -> Vec<Registry> {
@@ -322,6 +318,7 @@ fn etcd(cluster: &Cluster, role: RoleName) -> Option<file::Etcd> {
 fn pki(secrets: &Secrets, role: RoleName) -> file::Pki {
     let control_plane = role == RoleName::ControlPlane;
     let etcd = control_plane || role == RoleName::Etcd;
+    let Trusted { ca, front_proxy_ca, etcd_ca, sa_public } = secrets.trusted();
     let key = |key: &PrivateKey| control_plane.then(|| key.clone());
     file::Pki {
         ca: secrets.ca.certificate.clone(),
@@ -332,5 +329,12 @@ fn pki(secrets: &Secrets, role: RoleName) -> file::Pki {
         etcd_ca_key: etcd.then(|| secrets.etcd_ca.key.clone()),
         sa_public: control_plane.then(|| secrets.service_account.public.clone()),
         sa_key: key(&secrets.service_account.key),
+        ca_chain: secrets.ca_chain(),
+        trusted: Trusted {
+            ca,
+            front_proxy_ca: front_proxy_ca.filter(|_| control_plane),
+            etcd_ca: etcd_ca.filter(|_| etcd),
+            sa_public: sa_public.filter(|_| control_plane),
+        },
     }
 }

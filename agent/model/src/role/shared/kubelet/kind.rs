@@ -26,6 +26,8 @@ pub enum Kind {
     Cpus,
     Ints,
     Texts,
+    /// The IP addresses of DNS servers. resolv.conf(5) allows three.
+    Servers,
     Words(Vec<&'static str>),
     Map(Entry),
 }
@@ -91,6 +93,7 @@ impl Kind {
             "cpus" => Self::Cpus,
             "ints" => Self::Ints,
             "texts" => Self::Texts,
+            "servers" => Self::Servers,
             "words" => Self::Words(words()),
             "options" => Self::Map(Entry::Option),
             "thresholds" => Self::Map(Entry::Threshold),
@@ -129,6 +132,12 @@ impl Kind {
             Self::Cpus => text(&is_cpu_set),
             Self::Ints => each(&|item| item.as_integer().is_some_and(|n| I32.contains(&n))),
             Self::Texts => each(&Value::is_str),
+            Self::Servers => {
+                value.as_array().is_some_and(|list| (1..=3).contains(&list.len()))
+                    && each(&|item| {
+                        item.as_str().is_some_and(|text| text.parse::<std::net::IpAddr>().is_ok())
+                    })
+            }
             Self::Words(words) => each(&|item| item.as_str().is_some_and(|text| words.contains(&text))),
         }
     }
@@ -213,6 +222,7 @@ impl fmt::Display for Kind {
             Self::Cpus => f.write_str("a quoted CPU list, such as \"0-3,8\""),
             Self::Ints => f.write_str("a list of integers"),
             Self::Texts => f.write_str("a list of strings"),
+            Self::Servers => f.write_str("a list of one to three IP addresses"),
             Self::Words(words) => write!(f, "a list containing any of {}", words.join(", ")),
             Self::Map(entry) => {
                 write!(f, "a table in which each value is {}", entry.one())?;

@@ -14,11 +14,6 @@ const OWNED: &[(&[&str], &str, &str)] = &[
     ),
     (&["cgroupDriver"], "is always systemd, to match the container runtimes in the image", "remove this key"),
     (
-        &["clusterDNS"],
-        "is derived from the service CIDR",
-        "set `services` at the top level of the file instead",
-    ),
-    (
         &["clusterDomain"],
         "is derived from the cluster DNS domain",
         "set `dns_domain` at the top level of the file instead",

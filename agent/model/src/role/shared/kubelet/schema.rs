@@ -112,7 +112,7 @@ fn of_kind(kind: &Kind) -> Value {
         Kind::Word(words) => json!({ "type": "string", "enum": words }),
         Kind::Cpus => json!({ "type": "string", "pattern": r"^[0-9]+(-[0-9]+)?(,[0-9]+(-[0-9]+)?)*$" }),
         Kind::Ints => list(json!({ "type": "integer" })),
-        Kind::Texts => list(json!({ "type": "string" })),
+        Kind::Texts | Kind::Servers => list(json!({ "type": "string" })),
         Kind::Words(words) => list(json!({ "type": "string", "enum": words })),
         Kind::Map(entry) => {
             let of = match entry {

@@ -91,3 +91,39 @@ fn reverted_node_is_uncordoned_and_is_retried_after_a_resume() {
     );
     assert_eq!(batches(&UpgradeSpec { attempt: 2, ..spec }, members), ["w1 Drain", "w2 Drain"]);
 }
+
+#[test]
+fn failed_node_goes_first_and_alone_after_a_resume() {
+    let targets = ["cp1", "cp2", "cp3", "w1", "w2", "w3"].map(|name| (name, Class::Restart));
+    let mut spec = UpgradeSpec { attempt: 2, ..rollout(Work::Apply, &targets) };
+    spec.plan.workers = 3;
+    let after_failure_of = |index: usize| {
+        let mut members = cluster();
+        members[index].report = Some(Report {
+            plan: "a".into(),
+            attempt: 1,
+            done: Done::Nothing,
+            failed: Some("crashed".into()),
+        });
+        batches(&spec, members)
+    };
+    assert_eq!(after_failure_of(0)[0], "cp1 Apply", "the coordinator would otherwise be last");
+    assert_eq!(after_failure_of(5)[3..], ["w3 Apply", "w1 Apply, w2 Apply"]);
+}
+
+#[test]
+fn node_that_is_unhealthy_after_its_reboot_is_checked_again_or_released_by_an_abort() {
+    let (spec, mut members) =
+        (rollout(Work::Reboot, &[("w1", Class::Reboot), ("w2", Class::Reboot)]), cluster());
+    members[3].assignment = Some(Assignment::new("a", 1, Task::Apply, 0));
+    set_done(&mut members[3], Done::Applied);
+    let actions = |spec: UpgradeSpec| next(&spec, &members, "cp1", 0);
+    assert_eq!(
+        actions(UpgradeSpec { attempt: 2, ..spec.clone() }),
+        Next::Actions(vec![Action::Renew("w1".into())])
+    );
+    assert_eq!(
+        actions(UpgradeSpec { desired_state: DesiredState::Abort, ..spec }),
+        Next::Actions(vec![Action::Complete("w1".into())])
+    );
+}

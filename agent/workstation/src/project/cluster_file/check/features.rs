@@ -33,6 +33,7 @@ pub fn features(draft: &Draft, findings: &Findings) {
     }
     check_docker_version(draft, findings);
     check_serial_numbers(draft, findings);
+    check_extra_hosts(draft, findings);
     if let Some(region) = draft.snapshots.s3.as_ref().and_then(|s3| s3.other_region()) {
         findings.error(
             "snapshots.s3.region",
@@ -149,6 +150,21 @@ fn check_pool(draft: &Draft, metallb: &Metallb, findings: &Findings) {
             metallb.addresses[..at].iter().find(|it| it.start() <= range.end() && range.start() <= it.end())
         {
             error(&format!("overlaps {}", show(other)));
+        }
+    }
+}
+
+/// A second entry for a name that Kindling writes into /etc/hosts would redirect some of its clients.
+fn check_extra_hosts(draft: &Draft, findings: &Findings) {
+    let endpoint = draft.endpoint.as_ref().filter(|it| it.vip.is_some()).and_then(|it| it.host.as_ref());
+    for name in draft.network.iter().flat_map(|network| network.settings.site.extra_hosts.keys()) {
+        let is_endpoint = endpoint.is_some_and(|host| host.to_string() == name.as_str());
+        if is_endpoint || name.as_str() == "localhost" || draft.node_named(name).is_some() {
+            findings.error(
+                "network.extra_hosts",
+                format!("Kindling already writes an entry for {name}"),
+                "remove this name",
+            );
         }
     }
 }

@@ -1,12 +1,17 @@
-//! Applies a staged configuration to one node without Kubernetes. The workstation confirms the change itself.
+//! Stages configurations on the nodes, and activates one without Kubernetes. The workstation then confirms the change itself.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use serde::de::IgnoredAny;
 
+use crate::client::diff::Diff;
+use crate::client::ledger;
+use crate::client::node_api::Fleet;
 use crate::client::node_api::{Cause, NodeError, Runner, health};
 use crate::project::cluster_file::Node;
 use model::config::trial::{Phase, Trial};
+use model::config::{FirstVersion, NodeConfig, Staged};
 use model::node_api::call::{Call, View};
 use model::node_api::operation::Operation;
 
@@ -14,24 +19,55 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for the reboots into the change and out of it.
 const REBOOT_TIME: Duration = Duration::from_secs(900);
 
+/// Sends each node in `diff` its configuration, which stays inactive until a rollout or [`apply`] activates it.
+pub fn stage(
+    fleet: &Fleet,
+    config: impl Fn(&Node) -> Result<NodeConfig, NodeError> + Sync,
+    diff: &Diff,
+    revision: &str,
+    direct: bool,
+) -> Result<(), NodeError> {
+    let changes = BTreeMap::from_iter(diff.nodes.iter().map(|it| (it.name.as_str(), &it.changes)));
+    let nodes =
+        Vec::from_iter(fleet.cluster.nodes.iter().filter(|node| changes.contains_key(node.name.as_str())));
+    let results = fleet.each(&nodes, |node| {
+        let staged = Staged {
+            version: FirstVersion,
+            revision: revision.into(),
+            issued: ledger::now(),
+            config: config(node)?,
+            direct,
+            approved: changes[node.name.as_str()].clone(),
+        };
+        fleet.call_with_retries::<IgnoredAny>(node, &Call::Stage(Box::new(staged)))
+    });
+    results.into_iter().try_for_each(|(_, result)| result.map(drop))
+}
+
+/// `previous` reaches the node until the change gives it the keys of `runner`.
 pub fn apply(
     runner: &Runner<'_>,
+    previous: Option<&Fleet>,
     node: &Node,
     revision: &str,
     health_timeout: Duration,
     force: bool,
 ) -> Result<(), NodeError> {
     let timeout_secs = health_timeout.as_secs().try_into().unwrap_or(u32::MAX);
-    runner.run(node, Operation::Apply { revision: revision.into(), timeout_secs, force })?;
+    let operation = Operation::Apply { revision: revision.into(), timeout_secs, force };
+    Runner::new(previous.unwrap_or(runner.fleet), false, false).run(node, operation)?;
     // The node may wait for its health, for the confirmation, and for its health after a revert.
     let (fleet, timeout, start, mut last) =
         (runner.fleet, health_timeout * 3 + REBOOT_TIME, Instant::now(), String::new());
     while start.elapsed() < timeout {
         let progress = match fleet
             .get::<Option<Trial>>(node, View::Trial)
+            .or_else(|error| previous.map_or(Err(error), |it| it.get(node, View::Trial)))
             .map(|it| it.filter(|trial| trial.revision == revision))
         {
-            Err(error) if matches!(error.reason, Cause::Unreachable | Cause::Busy) => "not responding".into(),
+            Err(error) if matches!(error.reason, Cause::Unreachable | Cause::Busy) || previous.is_some() => {
+                "not responding".into()
+            }
             Err(error) if error.reason == Cause::NoRoute => error.cause,
             Err(error) => return Err(error),
             Ok(None) => {

@@ -1,5 +1,9 @@
 //! Makes keys, certificates and passwords, and checks them whenever they are read.
 
+pub mod chain;
+mod der;
+pub mod renew;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -25,6 +29,8 @@ const BACKDATE: Duration = Duration::hours(1);
 pub enum PkiError {
     #[error("cannot generate a key or certificate: {0}")]
     Make(#[from] rcgen::Error),
+    #[error("cannot parse a certificate")]
+    Parse,
     #[error("the kernel's random number generator failed")]
     Random,
 }
@@ -56,9 +62,27 @@ pub struct KeyPairPem {
     pub key: PrivateKey,
 }
 
-/// RSA of 2048 bits, as kubeadm makes keys by default.
-fn rsa() -> Result<KeyPair, PkiError> {
-    Ok(KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048)?)
+/// The type of a new CA key or service account key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyType {
+    /// 2048 bits, which is kubeadm's default.
+    Rsa,
+    /// The curve P-256.
+    Ecdsa,
+}
+
+impl KeyType {
+    pub fn of(key: &PrivateKey) -> Self {
+        let is_rsa = KeyPair::from_pem(key.expose()).is_ok_and(|key| key.is_compatible(&PKCS_RSA_SHA256));
+        if is_rsa { Self::Rsa } else { Self::Ecdsa }
+    }
+
+    fn generate(self) -> Result<KeyPair, PkiError> {
+        Ok(match self {
+            Self::Rsa => KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048)?,
+            Self::Ecdsa => KeyPair::generate()?,
+        })
+    }
 }
 
 fn named(common_name: &str, now: OffsetDateTime, life: Duration) -> CertificateParams {
@@ -72,7 +96,11 @@ fn named(common_name: &str, now: OffsetDateTime, life: Duration) -> CertificateP
 
 /// Makes a CA as kubeadm does, with kubeadm's common name for it.
 pub fn authority(common_name: &str, now: OffsetDateTime) -> Result<Pair, PkiError> {
-    let key = rsa()?;
+    authority_with(KeyType::Rsa, common_name, now)
+}
+
+pub fn authority_with(key_type: KeyType, common_name: &str, now: OffsetDateTime) -> Result<Pair, PkiError> {
+    let key = key_type.generate()?;
     let mut params = named(common_name, now, CA_LIFE);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![
@@ -142,7 +170,9 @@ fn sign(
     params.extended_key_usages = usages;
     params.use_authority_key_identifier_extension = true;
     let certificate = params.signed_by(key, &issuer)?;
-    Ok(Pair::new(&certificate.pem(), key))
+    // rcgen keeps one value of each attribute, but a company's CA may have a subject such as DC=corp, DC=example.
+    let subject = with(&ca.certificate, |ca| ca.subject().as_raw().to_vec());
+    Ok(Pair::new(&der::with_issuer(certificate.der(), &subject, issuer.key()).ok_or(PkiError::Parse)?, key))
 }
 
 /// Makes a client certificate with the rights of cluster-admin, as in kubeadm's super-admin.conf. Unlike
@@ -158,12 +188,33 @@ pub fn admin(ca: &Pair, now: OffsetDateTime) -> Result<Pair, PkiError> {
     issue(ca, &leaf, now)
 }
 
-pub fn key_pair() -> Result<KeyPairPem, PkiError> {
-    let key = rsa()?;
+pub fn key_pair(key_type: KeyType) -> Result<KeyPairPem, PkiError> {
+    let key = key_type.generate()?;
     Ok(KeyPairPem {
         public: key.public_key_pem().parse().expect(OWN),
         key: key.serialize_pem().parse().expect(OWN),
     })
+}
+
+/// Issues a certificate for the kubelet of `node`, as the controller manager would. `addresses` selects a serving
+/// certificate.
+pub fn kubelet(
+    ca: &Pair,
+    node: &str,
+    addresses: Option<&[IpAddr]>,
+    now: OffsetDateTime,
+) -> Result<Pair, PkiError> {
+    let names = addresses.map(|list| list.iter().map(IpAddr::to_string).chain([node.to_owned()]));
+    let leaf = Leaf {
+        common_name: &format!("system:node:{node}"),
+        organization: Some("system:nodes"),
+        names: &Vec::from_iter(names.into_iter().flatten()),
+        server: addresses.is_some(),
+        life: Duration::days(365),
+    };
+    let usage =
+        if leaf.server { ExtendedKeyUsagePurpose::ServerAuth } else { ExtendedKeyUsagePurpose::ClientAuth };
+    sign(ca, &leaf, &KeyPair::generate()?, vec![usage], now)
 }
 
 /// Makes a password of `length` characters from a-z and 0-9, all equally likely.
@@ -206,20 +257,24 @@ impl Flaw {
         }
     }
 
+    pub fn is_of_date(self) -> bool {
+        matches!(self, Self::NotYet | Self::Ended)
+    }
+
     pub fn is_of_key(self) -> bool {
         matches!(self, Self::NoKey | Self::WrongKey)
     }
 }
 
 /// The DER of a certificate, of which a text that a program wrote has one block at its beginning.
-fn der(pem: &str) -> Option<Vec<u8>> {
+fn decode(pem: &str) -> Option<Vec<u8>> {
     let pem = pem::parse(pem).ok()?;
     (pem.tag() == "CERTIFICATE").then(|| pem.into_contents())
 }
 
 /// Calls `look` with the parsed certificate.
 fn with<T>(certificate: &Certificate, look: impl FnOnce(&X509Certificate<'_>) -> T) -> T {
-    let bytes = der(certificate).expect("the certificate was validated when it was parsed");
+    let bytes = decode(certificate).expect("the certificate was validated when it was parsed");
     look(&X509Certificate::from_der(&bytes).expect("the certificate was validated when it was parsed").1)
 }
 
@@ -255,8 +310,7 @@ pub fn check_authority(pair: &Pair, now: OffsetDateTime) -> Vec<Flaw> {
 /// Every flaw of a client certificate that `ca` should have signed.
 pub fn check_client(pair: &Pair, ca: &Certificate, now: OffsetDateTime) -> Vec<Flaw> {
     with(&pair.certificate, |certificate| {
-        let is_signed = with(ca, |ca| certificate.verify_signature(Some(ca.public_key())).is_ok());
-        let wrong = (!is_signed).then_some(Flaw::WrongIssuer);
+        let wrong = (!chain::is_signed_by(&pair.certificate, ca)).then_some(Flaw::WrongIssuer);
         flaws_of(pair, certificate, now).into_iter().chain(wrong).collect()
     })
 }
@@ -264,7 +318,7 @@ pub fn check_client(pair: &Pair, ca: &Certificate, now: OffsetDateTime) -> Vec<F
 /// The reason why a certificate must be replaced: it differs from `leaf`, or more than half of its lifetime is over
 /// and the CA allows a longer one. `None` where it can stay.
 pub fn outdated(pair: &Pair, ca: &Certificate, leaf: &Leaf<'_>, now: OffsetDateTime) -> Option<String> {
-    let flaw = check_client(pair, ca, now).into_iter().next();
+    let flaw = check_client(pair, &ca.first(), now).into_iter().next();
     if let Some(flaw) = flaw {
         return Some(match flaw {
             Flaw::WrongIssuer => "was signed by a different CA".into(),
@@ -330,7 +384,7 @@ pub fn end_of(certificate: &str) -> Option<OffsetDateTime> {
 
 /// The times at which a certificate begins and ends; `None` if the text is no certificate.
 pub fn validity(certificate: &str) -> Option<(OffsetDateTime, OffsetDateTime)> {
-    let bytes = der(certificate)?;
+    let bytes = decode(certificate)?;
     let (_, certificate) = X509Certificate::from_der(&bytes).ok()?;
     let validity = certificate.validity();
     Some((validity.not_before.to_datetime(), validity.not_after.to_datetime()))

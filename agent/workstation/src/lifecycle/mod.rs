@@ -1,5 +1,7 @@
 //! Reboots, shuts down, resets, removes or rejoins one node, with the help of other nodes.
 
+pub mod shutdown;
+
 use std::time::Duration;
 
 use crate::client::node_api::results::successes;
@@ -115,22 +117,6 @@ impl Power {
             |_| {},
         )?;
         runner.wait_until_ready(&[node], self.timeout)
-    }
-
-    pub fn shut_down(&self, runner: &Runner<'_>, node: &Node) -> Result<(), NodeError> {
-        self.check_redundancy(runner.fleet, node)?;
-        self.drain.drain_and_run(runner, node, Operation::Shutdown { force: self.force })?;
-        if !runner.dry_run {
-            health::wait(
-                runner.fleet,
-                &[node],
-                self.timeout,
-                |it| it.as_ref().is_err_and(NodeError::is_unreachable),
-                |_| {},
-            )?;
-            runner.report(node, "powering off");
-        }
-        Ok(())
     }
 }
 

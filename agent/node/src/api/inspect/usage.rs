@@ -1,0 +1,128 @@
+//! Finds what uses the space in /var.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use host::error::StepError;
+use host::{Command, CommandError, Host};
+use model::paths::{
+    ARCHIVES, AUDIT_LOGS, ETCD_BEFORE, ETCD_DATA, FETCHED, SNAPSHOTS, UPLOADED_UPDATE, UPLOADS,
+};
+
+/// Shorter than the client's timeout.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_ROWS: usize = 20;
+const POD_VOLUMES: &str = "/var/lib/kubelet/pods";
+/// Has a directory NAMESPACE_NAME_UID for each pod.
+const POD_LOGS: &str = "/var/log/pods";
+const IMAGES: &str = "container images and the containers' own files";
+const CONTENTS: [(&str, &str); 12] = [
+    ("/var/lib/containerd", IMAGES),
+    ("/var/lib/docker", IMAGES),
+    ("/var/lib/containers", IMAGES),
+    ("/var/log/journal", "the journal"),
+    (AUDIT_LOGS, "the audit log"),
+    (ETCD_DATA, "etcd's data"),
+    (ETCD_BEFORE, "etcd's data from before a restore or a rejoin"),
+    (SNAPSHOTS, "etcd snapshots"),
+    (UPLOADS, "uploaded etcd snapshots"),
+    (ARCHIVES, "container image archives"),
+    (FETCHED, "a downloaded update"),
+    (UPLOADED_UPDATE, "an uploaded update"),
+];
+
+#[derive(Debug, PartialEq, Serialize)]
+pub struct Usage {
+    path: String,
+    bytes: u64,
+    content: String,
+}
+
+/// Returns the largest users first.
+pub fn list(host: &dyn Host) -> Result<Vec<Usage>, StepError> {
+    let args = ["--one-file-system", "--block-size=1", "--max-depth=4", "--threshold=1M", "/var/"];
+    let (text, is_complete) = match host.run(&Command::query("du", args).timeout(TIMEOUT)) {
+        Ok(output) => (output.stdout, true),
+        // du fails if a file disappears while it runs.
+        Err(CommandError::Failed { output, .. }) if !output.stdout.is_empty() => (output.stdout, true),
+        Err(CommandError::Timeout { output, .. }) => (output.stdout, false),
+        Err(error) => return Err(error.into()),
+    };
+    let mut rows = attribute(&text, &host.list(POD_LOGS.as_ref()).unwrap_or_default());
+    let content = format!("the list is incomplete: counting stopped after {} s", TIMEOUT.as_secs());
+    rows.extend((!is_complete).then(|| Usage { path: "/var".into(), bytes: 0, content }));
+    Ok(rows)
+}
+
+fn describe(path: &Path, pods: &[String]) -> Option<String> {
+    let (parent, name) = (path.parent()?, path.file_name()?.to_str()?);
+    let pod =
+        |directory: &str| directory.rsplit_once('_').map_or(directory, |(pod, _)| pod).replacen('_', "/", 1);
+    if parent == Path::new(POD_LOGS) {
+        return Some(format!("logs of the pod {}", pod(name)));
+    }
+    if parent == Path::new(POD_VOLUMES) {
+        let directory = pods.iter().find(|it| it.ends_with(name));
+        return Some(format!("emptyDir volumes of the pod {}", directory.map_or(name.into(), |it| pod(it))));
+    }
+    CONTENTS.iter().find(|(known, _)| path == Path::new(known)).map(|(_, content)| (*content).into())
+}
+
+/// Counts each byte in the output of `du` once: for a known directory, or else for the deepest listed one.
+fn attribute(du: &str, pods: &[String]) -> Vec<Usage> {
+    let sizes = du.lines().filter_map(|line| line.split_once('\t'));
+    let mut sizes = BTreeMap::from_iter(
+        sizes.filter_map(|(bytes, path)| Some((Path::new(path), bytes.parse::<u64>().ok()?))),
+    );
+    sizes.retain(|path, _| path.ancestors().skip(1).all(|above| describe(above, pods).is_none()));
+    let mut own = sizes.clone();
+    for (path, bytes) in &sizes {
+        if let Some(parent) = path.parent().and_then(|it| own.get_mut(it)) {
+            *parent = parent.saturating_sub(*bytes);
+        }
+    }
+    let mut rows =
+        Vec::from_iter(own.into_iter().filter(|(_, bytes)| *bytes >= 1 << 20).map(|(path, bytes)| Usage {
+            path: path.display().to_string(),
+            bytes,
+            content: describe(path, pods).unwrap_or_else(|| "other files".into()),
+        }));
+    rows.sort_by_key(|row| Reverse(row.bytes));
+    rows.truncate(MAX_ROWS);
+    rows
+}
+
+#[cfg(test)]
+mod tests {
+    use super::attribute;
+
+    #[test]
+    fn each_byte_is_counted_once_and_pods_are_named() {
+        let du = [
+            (40, "lib/containerd/a"),
+            (50, "lib/containerd"),
+            (90, "lib/kubelet/pods/u-1"),
+            (90, "lib/kubelet/pods"),
+            (90, "lib/kubelet"),
+            (140, "lib"),
+            (7, "opt/local-path"),
+            (7, "opt"),
+            (150, ""),
+        ];
+        let du = String::from_iter(du.map(|(mib, path)| format!("{}\t/var/{path}\n", mib << 20)));
+        let rows = attribute(&du, &["shop_db-0_u-1".into()]);
+        assert_eq!(
+            Vec::from_iter(rows.iter().map(|it| (it.bytes >> 20, it.content.as_str(), it.path.as_str()))),
+            [
+                (90, "emptyDir volumes of the pod shop/db-0", "/var/lib/kubelet/pods/u-1"),
+                (50, super::IMAGES, "/var/lib/containerd"),
+                (7, "other files", "/var/opt/local-path"),
+                (3, "other files", "/var/"),
+            ]
+        );
+    }
+}

@@ -1,0 +1,92 @@
+//! Forwards the journal to the server in `network.syslog`, without this node's secrets.
+//!
+//! After a reboot or an outage of the server, forwarding continues from the last saved position. Some entries may then
+//! be sent twice.
+
+mod connection;
+mod message;
+
+use std::io;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::system::config::{current_role, spec_of};
+use crate::system::{files, output_lines};
+use connection::Connection;
+use host::{Command, Host, readable_text};
+use model::file_spec::FileSpec;
+use model::paths::{ROLE_FILE, SYSLOG_CURSOR};
+use model::role::types::SyslogUrl;
+use model::role::{Mask, NodeSpec};
+
+/// The interval between retries, and between checks of the connection and the role file.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Returns when the node has no syslog server any more. An unreachable server is only logged, because it must not make
+/// the node unhealthy.
+pub fn run(host: &dyn Host) {
+    let mut last_error = None;
+    loop {
+        let result = match current_role(host).and_then(|role| spec_of(host, &role, false)) {
+            Ok(spec) => {
+                let Some(url) = &spec.network.site.syslog else { return };
+                forward(host, &spec, url, &mut || {
+                    last_error.take().inspect(|_| log::info!("forwarding the journal to {url} again"));
+                })
+                .map_err(|error| format!("cannot forward the journal to {url}: {error}"))
+            }
+            Err(error) => Err(error.cause),
+        };
+        if let Err(error) = result {
+            if last_error.as_ref() != Some(&error) {
+                log::warn!("{error}");
+            }
+            last_error = Some(error);
+            host.sleep(INTERVAL);
+        }
+    }
+}
+
+/// Returns when the role file has changed. Calls `on_success` whenever the server has accepted entries.
+fn forward(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    url: &SyslogUrl,
+    on_success: &mut dyn FnMut(),
+) -> io::Result<()> {
+    let modified = || std::fs::metadata(ROLE_FILE).and_then(|it| it.modified()).ok();
+    let (role_time, mask, mut connection) = (modified(), Mask::of(spec), Connection::open(host, url)?);
+    let start = readable_text(host, SYSLOG_CURSOR)
+        .map_or("--boot".into(), |cursor| format!("--after-cursor={cursor}"));
+    let journal =
+        Command::query("journalctl", ["--follow", "--no-tail", "--all", "--quiet", "--output=json", &start]);
+    // A position is saved one interval later, when the server's host has had time to reject the entries.
+    let (mut sent, mut unconfirmed, mut next_check) = (None, None, host.now() + INTERVAL);
+    let (mut has_changed, mut has_started) = (false, false);
+    let result = output_lines::read(&journal, true, &mut |line| {
+        if let Some(entry) = line.and_then(|line| serde_json::from_str::<Value>(line).ok()) {
+            has_started = true;
+            connection.send(&mask.hide(&message::format(&entry, spec.name.as_str())))?;
+            sent = entry["__CURSOR"].as_str().map(str::to_owned);
+        }
+        has_started |= line.is_none();
+        if host.now() < next_check {
+            return Ok(());
+        }
+        next_check = host.now() + INTERVAL;
+        connection.check()?;
+        if let Some(cursor) = std::mem::replace(&mut unconfirmed, sent.take()) {
+            on_success();
+            // A full disk must not stop the forwarding.
+            let _ = files::write(host, &FileSpec::public(SYSLOG_CURSOR, cursor));
+        }
+        has_changed = modified() != role_time;
+        if has_changed { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
+    });
+    if !has_started {
+        // journalctl has rejected the position.
+        let _ = files::remove(host, SYSLOG_CURSOR);
+    }
+    if has_changed { Ok(()) } else { result.and(Err(io::Error::other("journalctl has exited"))) }
+}

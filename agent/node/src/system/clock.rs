@@ -1,0 +1,42 @@
+//! Decides whether this node's clock can be trusted, and whether a certificate is valid by it.
+
+use std::time::Duration;
+
+use host::{Command, Host, date, may_exist};
+use model::paths::CLOCK_CONFIRMED;
+use time::OffsetDateTime;
+
+/// A certificate that becomes valid within this time is left alone. Its issuer's clock may be slightly ahead.
+const MAX_SKEW: time::Duration = time::Duration::minutes(10);
+/// systemd creates this file in a container, which uses its host's clock.
+const IN_CONTAINER: &str = "/run/systemd/container";
+
+pub fn is_synchronized(host: &dyn Host) -> bool {
+    // The last field of the report is the leap status (chronyc(1)).
+    host.run(&Command::query("chronyc", ["-c", "tracking"]).timeout(Duration::from_secs(5))).is_ok_and(
+        |output| output.stdout.trim().rsplit(',').next().is_some_and(|leap| leap != "Not synchronised"),
+    )
+}
+
+/// Whether a certificate with this start date comes from the future.
+pub fn is_ahead(host: &dyn Host, start: OffsetDateTime) -> bool {
+    start > date(host) + MAX_SKEW
+}
+
+/// Whether a certificate with this validity period must be replaced.
+///
+/// A certificate from the future counts only if the clock is known to be right, because a slow clock looks the same.
+pub fn is_invalid(host: &dyn Host, (start, end): (OffsetDateTime, OffsetDateTime)) -> bool {
+    let is_trusted =
+        || may_exist(host, IN_CONTAINER) || may_exist(host, CLOCK_CONFIRMED) || is_synchronized(host);
+    end <= date(host) || (is_ahead(host, start) && is_trusted())
+}
+
+/// Completes a sentence about a certificate that is not valid at `now`.
+pub fn describe((start, end): (OffsetDateTime, OffsetDateTime), now: OffsetDateTime) -> String {
+    if start > now {
+        format!("is not valid before {}", start.date())
+    } else {
+        format!("expired on {}", end.date())
+    }
+}

@@ -1,0 +1,243 @@
+//! Implements `kindling secrets rotate-identity`.
+
+use std::path::PathBuf;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap_complete::ArgValueCompleter;
+use serde_json::json;
+use time::OffsetDateTime;
+
+use crate::client::ledger::Owner;
+use crate::client::node_api::old_agents;
+use crate::commands::completion;
+use crate::commands::flags::rollout::{Pace, print_checks};
+use crate::commands::flags::{Context, Inputs, load_inputs};
+use crate::commands::prompt::confirm_rollout;
+use crate::console::{self, Console};
+use crate::operators::Registry;
+use crate::project::secrets::rotation::Phase;
+use crate::project::secrets::{Expired, Secrets};
+use crate::rotation::dependents::Dependents;
+use crate::rotation::start::{Key, Request, keys_of};
+use crate::rotation::{self, Rotator};
+use model::error::{CliError, CliResult, Exit};
+use model::pki::KeyType;
+use model::text::output::DRY_RUN;
+
+#[derive(clap::Args)]
+#[group(id = "rotate-identity-options")]
+pub struct Options {
+    /// The keys to replace; `ca` includes `node-api` [default: all]
+    #[arg(value_enum, value_name = "KEY")]
+    keys: Vec<Key>,
+    #[command(flatten)]
+    inputs: Inputs,
+    /// Keep the keys, and renew the CA certificates; also works after they have expired
+    #[arg(long, conflicts_with_all = ["key", "key_type", "until"])]
+    same_key: bool,
+    /// Use this CA certificate, followed by the certificates of its issuers, instead of generating one
+    #[arg(long, value_name = "FILE", conflicts_with = "key_type")]
+    certificate: Option<PathBuf>,
+    /// The private key for --certificate
+    #[arg(long, value_name = "FILE", requires = "certificate")]
+    key: Option<PathBuf>,
+    /// The type of the generated keys [default: the type of the current key]
+    #[arg(long, value_name = "TYPE", value_parser = PossibleValuesParser::new(["rsa", "ecdsa"]).map(|it| if it == "rsa" { KeyType::Rsa } else { KeyType::Ecdsa }))]
+    key_type: Option<KeyType>,
+    /// Pause after this phase; repeat the command to continue
+    #[arg(long, value_name = "PHASE", value_parser = PossibleValuesParser::new(["trust", "sign"]).map(|it| if it == "trust" { Phase::Trust } else { Phase::Sign }))]
+    until: Option<Phase>,
+    /// Return an unfinished rotation to the previous keys
+    #[arg(long, conflicts_with_all = ["keys", "same_key", "certificate", "key_type", "until"])]
+    revert: bool,
+    /// Leave out this node, which is off; may be repeated
+    #[arg(long, value_name = "NODE", add = ArgValueCompleter::new(completion::nodes))]
+    skip: Vec<String>,
+    /// Continue although pods have not been restarted, or replace a rotation whose secrets file is lost
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    pace: Pace,
+    /// Do not prompt for confirmation
+    #[arg(long)]
+    yes: bool,
+    /// Run the checks and print the plan; change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Print the plan and each status update as JSON, one object per line; all other text goes to standard error
+    #[arg(long)]
+    json: bool,
+}
+
+impl Options {
+    fn request(&self) -> Request<'_> {
+        let Self { keys, same_key, key_type, force, .. } = self;
+        let (certificate, key) = (self.certificate.as_deref(), self.key.as_deref());
+        Request { keys, same_key: *same_key, key_type: *key_type, certificate, key, force: *force }
+    }
+
+    pub fn run(&self, cx: &Context) -> CliResult {
+        self.request().check_usage()?;
+        let (file, now) = (self.inputs.secrets(cx)?, OffsetDateTime::now_utc());
+        let (cluster, secrets) = load_inputs(self.inputs.cluster_file.path(), &file, Expired::All)?;
+        // Another copy of the secrets file may have added an operator, who needs new files too.
+        let registry = Registry::load(cluster, secrets, file)?;
+        let (cluster, file) = (&registry.cluster, &registry.file);
+        let saved = &Secrets { node_api: Some(registry.api.clone()), ..registry.secrets.clone() };
+        self.skip.iter().try_for_each(|name| cluster.named(name).map(drop))?;
+        self.check_state(saved)?;
+        let rotator = Rotator {
+            cluster,
+            directory: self.inputs.cluster_file.directory(),
+            file,
+            console: Console { json: self.json },
+            pace: self.pace.options(),
+            skip: &self.skip,
+            force: self.force,
+        };
+        let start = saved.rotation.is_none().then(|| self.request().prepare(saved, now)).transpose()?;
+        let change = |secrets: Secrets, now| match start.clone() {
+            Some(start) => start.add_to(secrets, now),
+            None if self.revert => secrets.reverted(now),
+            None => Ok(secrets),
+        };
+        let planned = change(saved.clone(), now)?;
+        rotator.check_outputs(&planned)?;
+        if let Some(exit) = self.review(&rotator, saved, &planned)? {
+            return Ok(exit);
+        }
+        if start.is_some() && !rotation::has_expired_ca(&planned) {
+            rotator.take_snapshot(saved)?;
+        }
+        registry.save()?;
+        let secrets = rotator.run(rotator.save(saved, change)?, self.until)?;
+        self.summarize(&rotator, &planned, &secrets);
+        Ok(Exit::Done)
+    }
+
+    /// Fails if the flags do not fit the unfinished rotation.
+    fn check_state(&self, secrets: &Secrets) -> Result<(), CliError> {
+        const FINISH: &str = "run `kindling secrets rotate-identity` without other arguments to finish it";
+        let refuse = |cause: &str, remedy: &str| Err(CliError::new(Exit::Config, cause, remedy));
+        let is_specific = !self.keys.is_empty() || self.same_key;
+        match &secrets.rotation {
+            None if self.revert => refuse(
+                "the secrets file has no unfinished rotation",
+                "a finished rotation cannot be reverted, because its previous keys have been dropped",
+            ),
+            Some(_) if self.revert && secrets.is_renewal() => {
+                refuse("a renewal changes no key, and cannot be reverted", FINISH)
+            }
+            Some(it) if self.revert && it.phase == Phase::Drop && !it.is_reverted => {
+                refuse("the rotation has begun to drop the previous keys, and cannot be reverted", FINISH)
+            }
+            Some(it)
+                if is_specific
+                    && (keys_of(it), secrets.is_renewal()) != (self.request().selected(), self.same_key) =>
+            {
+                refuse("the secrets file has an unfinished rotation of other keys", FINISH)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Prints the plan, and asks for confirmation. Returns the exit code if the command ends here.
+    fn review(
+        &self,
+        rotator: &Rotator<'_>,
+        saved: &Secrets,
+        secrets: &Secrets,
+    ) -> Result<Option<Exit>, CliError> {
+        let (console, fleet) = (rotator.console, &Owner::new(rotator.cluster, secrets)?.fleet);
+        let (diff, refusals, mut warnings, dependents) = if rotation::has_expired_ca(secrets) {
+            let warning =
+                "a CA has expired, so the nodes are changed without Kubernetes. The pods restart afterwards";
+            (rotator.compare(fleet, secrets, None), Vec::new(), vec![warning.into()], Dependents::default())
+        } else if saved.rotation.is_some() && rotator.running(saved)?.is_some() {
+            // A node cannot be compared while it tries a change. The checks follow when that rollout has ended.
+            (Default::default(), Vec::new(), Vec::new(), rotator.dependents(secrets)?)
+        } else {
+            let planned = rotator.plan(fleet, secrets)?;
+            (planned.diff, planned.refusals, planned.warnings, rotator.dependents(secrets)?)
+        };
+        warnings.extend(self.skip.iter().map(|name| format!("{name} keeps the previous keys, and cannot work in the cluster until you run `kindling node renew-certs {name}`")));
+        let rotation = secrets.rotation.as_ref().expect("the rotation has been planned");
+        let last = if secrets.is_renewal() { Phase::Restart } else { Phase::Drop };
+        let phases = [Phase::Trust, Phase::Restart, Phase::Sign, Phase::Drop].into_iter();
+        let phases = Vec::from_iter(phases.filter(|it| (rotation.phase..=last).contains(it)));
+        let keys = json!(keys_of(rotation));
+        let names =
+            Vec::from_iter(keys.as_array().into_iter().flatten().filter_map(|it| it.as_str())).join(", ");
+        let mut lines = vec![format!("{}: {names}", if secrets.is_renewal() { "renew" } else { "rotate" })];
+        lines.extend(phases.iter().map(|it| format!("  {it:8} {}", rotation::purpose(secrets, *it))));
+        lines.extend(diff.nodes.iter().map(|node| {
+            format!(
+                "{}: replace {} file(s){}",
+                node.name,
+                node.changes.len(),
+                node.actions.iter().fold(String::new(), |text, it| text + ", " + it)
+            )
+        }));
+        let Dependents { restarted, manual, token_secrets, bootstrap_tokens } = &dependents;
+        lines.extend(restarted.iter().map(|it| format!("restart {it}")));
+        lines.extend(manual.iter().map(|it| format!("pause until you recreate the pods of {it}")));
+        lines.extend(
+            token_secrets
+                .iter()
+                .map(|it| format!("replace the token in the Secret {it}; its copies stop working")),
+        );
+        lines.extend(bootstrap_tokens.iter().map(|it| format!("delete the Secret {it}")));
+        let operators = Vec::from_iter(rotator.operators(secrets).into_iter().map(|it| &it.name));
+        lines.extend(operators.iter().map(|name| format!("write new files for the operator {name}")));
+        lines.push(format!(
+            "rewrite {} and the files in {}",
+            rotator.file.path().display(),
+            rotator.directory.seeds().display()
+        ));
+        console.print(lines.join("\n"));
+        console.event(
+            &json!({ "version": 1, "dry_run": self.dry_run, "keys": keys, "phases": phases, "diff": diff,
+            "dependents": dependents, "operators": operators, "refusals": refusals, "warnings": warnings }),
+        );
+        diff.errors.values().for_each(console::error);
+        print_checks(&refusals, &warnings);
+        let failure =
+            old_agents::exit_for(diff.errors.values()).or((!refusals.is_empty()).then_some(Exit::Config));
+        Ok(failure.or_else(|| {
+            if self.dry_run {
+                console.print(DRY_RUN);
+                return Some(Exit::Done);
+            }
+            (!confirm_rollout(self.yes, console)).then_some(Exit::Usage)
+        }))
+    }
+
+    fn summarize(&self, rotator: &Rotator<'_>, planned: &Secrets, secrets: &Secrets) {
+        let state = match &planned.rotation {
+            _ if secrets.rotation.is_some() => "paused",
+            Some(rotation) if rotation.is_reverted => "reverted",
+            _ => "done",
+        };
+        let mut lines = vec![match state {
+            "paused" => "the rotation is paused, and the cluster accepts the previous and the new keys\nnext: repeat the command to continue, or add --revert",
+            "reverted" => "the cluster has its previous keys again",
+            _ if planned.is_renewal() => "the cluster has the renewed CA certificates",
+            _ => "the cluster refuses the previous keys",
+        }
+        .to_owned()];
+        lines.push(format!("next: back up {}, and replace every copy of it", rotator.file.path().display()));
+        if !rotator.operators(secrets).is_empty() {
+            lines.push(format!(
+                "next: send each colleague the new files in {}",
+                rotator.directory.operators().display()
+            ));
+        }
+        lines.extend(
+            self.skip
+                .iter()
+                .map(|name| format!("next: when {name} is on, run `kindling node renew-certs {name}`")),
+        );
+        rotator.console.print(lines.join("\n"));
+        rotator.console.event(&json!({ "version": 1, "rotation": state }));
+    }
+}

@@ -1,0 +1,168 @@
+//! Replaces the keys of a running cluster, or renews its CA certificates.
+//!
+//! Each [`Phase`] is saved in the secrets file first, and then rolled out by the coordinator. A phase ends only when no
+//! node differs from it, so the command can be repeated after any interruption.
+
+pub mod dependents;
+pub mod nodes;
+mod outputs;
+pub mod start;
+
+use std::time::Duration;
+
+use serde_json::json;
+use time::OffsetDateTime;
+
+use crate::client::kubernetes::{self, AdminKey, refused};
+use crate::client::ledger::Owner;
+use crate::client::node_api::{Runner, etcd};
+use crate::client::rollout::RolloutOptions;
+use crate::client::rollout::session::Session;
+use crate::console::{self, Console};
+use crate::project::cluster_file::Cluster;
+use crate::project::directory::ClusterDirectory;
+use crate::project::secrets::rotation::Phase;
+use crate::project::secrets::sealed::SecretsFile;
+use crate::project::secrets::{Secrets, change};
+use host::api::paths::KUBE_SYSTEM;
+use host::api::setup_record::{self, ROTATION};
+use host::api::upgrade::{LAST_UPGRADE, read_last_upgrade};
+use host::api::write::Writer;
+use model::error::{CliError, Exit};
+use model::identity::Part;
+use model::node_api::operation::Operation;
+use model::pki::{self, PkiError};
+
+/// client-go reads a pod's token file once a minute.
+const TOKEN_RELOAD_TIME: Duration = Duration::from_secs(60);
+
+pub struct Rotator<'a> {
+    pub cluster: &'a Cluster,
+    pub directory: ClusterDirectory,
+    pub file: &'a SecretsFile,
+    pub console: Console,
+    pub pace: RolloutOptions,
+    /// The nodes that keep their keys.
+    pub skip: &'a [String],
+    pub force: bool,
+}
+
+pub fn phase(secrets: &Secrets) -> Option<Phase> {
+    secrets.rotation.as_ref().map(|it| it.phase)
+}
+
+/// Whether pods must restart, because the bundle in their `kube-root-ca.crt` changes.
+pub fn changes_cluster_ca(secrets: &Secrets) -> bool {
+    secrets.rotation.as_ref().is_some_and(|it| it.cas.contains_key(&Part::Ca))
+}
+
+/// Whether the cluster may be down, because a CA that is being renewed is not valid.
+pub fn has_expired_ca(secrets: &Secrets) -> bool {
+    let mut previous = secrets.rotation.iter().flat_map(|it| it.cas.values());
+    phase(secrets) == Some(Phase::Trust)
+        && secrets.is_renewal()
+        && previous.any(|ca| !pki::check_authority(ca, OffsetDateTime::now_utc()).is_empty())
+}
+
+impl Rotator<'_> {
+    pub fn session(&self, secrets: &Secrets) -> Result<Session, CliError> {
+        let config = kubernetes::owner_kubeconfig(self.cluster, secrets)?;
+        let kube = kubernetes::connect(&config, Some(self.cluster))?;
+        Ok(Session { kube, key: AdminKey::of(config), console: self.console })
+    }
+
+    /// Changes the secrets file, unless another command has changed its keys since `seen` was read.
+    pub fn save(
+        &self,
+        seen: &Secrets,
+        change: impl FnOnce(Secrets, OffsetDateTime) -> Result<Secrets, PkiError>,
+    ) -> Result<Secrets, CliError> {
+        let now = OffsetDateTime::now_utc();
+        let state = |it: &Secrets| (phase(it), it.identity(), it.other_fingerprints());
+        change::update(self.file, now, false, |current| {
+            if state(&current) != state(seen) {
+                let cause = format!("another command has changed the keys in {}", self.file.path().display());
+                return Err(CliError::new(
+                    Exit::Failed,
+                    cause,
+                    "wait for that command, then repeat this one",
+                ));
+            }
+            Ok(change(current, now)?)
+        })
+    }
+
+    pub fn take_snapshot(&self, secrets: &Secrets) -> Result<(), CliError> {
+        let fleet = Owner::new(self.cluster, secrets)?.fleet;
+        let (node, _) = etcd::with_quorum(&fleet, None)?;
+        Ok(Runner::new(&fleet, false, self.console.json).run(node, Operation::TakeSnapshot)?)
+    }
+
+    /// Continues the saved rotation to its end, or until the phase `until` has been rolled out. Returns the secrets.
+    pub fn run(&self, mut secrets: Secrets, until: Option<Phase>) -> Result<Secrets, CliError> {
+        while let Some(phase) = phase(&secrets) {
+            self.console.print(format!("phase {phase}: {}", purpose(&secrets, phase)));
+            self.console.event(&json!({ "version": 1, "phase": phase }));
+            self.write_outputs(&secrets)?;
+            if has_expired_ca(&secrets) {
+                self.change_directly(&secrets)?;
+            }
+            if phase == Phase::Trust && !secrets.is_renewal() {
+                setup_record::set(&self.session(&secrets)?.kube, ROTATION, Some(String::new()))
+                    .map_err(refused)?;
+            }
+            // The nodes are the same in the phase `restart`, but one may have been added or reverted since.
+            self.roll_out(&secrets, phase != Phase::Restart)?;
+            if matches!(phase, Phase::Restart | Phase::Sign) && until.is_some_and(|until| until <= phase) {
+                return Ok(secrets);
+            }
+            match phase {
+                Phase::Restart if changes_cluster_ca(&secrets) => self.restart_workloads(&secrets)?,
+                Phase::Sign => self.prepare_drop(&secrets)?,
+                _ => {}
+            }
+            secrets = self.save(&secrets, Secrets::advanced)?;
+        }
+        self.write_outputs(&secrets)?;
+        if let Err(error) = self.take_snapshot(&secrets) {
+            console::warn(format!(
+                "cannot take a snapshot: {}\n  remedy: run `kindling snapshot now`",
+                error.cause()
+            ));
+        }
+        Ok(secrets)
+    }
+
+    fn prepare_drop(&self, secrets: &Secrets) -> Result<(), CliError> {
+        let Session { kube, key, .. } = self.session(secrets)?;
+        // A rollback verifies the signature of the last upgrade's plan.
+        let last = read_last_upgrade(&kube).map_err(refused)?;
+        if let Some(last) = last.filter(|it| it.stored_plan.verify(key.verifier()).is_ok()) {
+            let signed = key.sign_plan(&last.upgrade_spec.plan)?;
+            kube.patch_config_map(KUBE_SYSTEM, LAST_UPGRADE, &signed.patch()).map_err(refused)?;
+        }
+        if secrets.rotation.as_ref().is_some_and(|it| it.service_account.is_some()) {
+            self.console.print(format!(
+                "waiting {} s for the pods to read their new tokens",
+                TOKEN_RELOAD_TIME.as_secs()
+            ));
+            std::thread::sleep(TOKEN_RELOAD_TIME);
+        }
+        Ok(())
+    }
+}
+
+pub fn purpose(secrets: &Secrets, phase: Phase) -> String {
+    let is_reverted = secrets.rotation.as_ref().is_some_and(|it| it.is_reverted);
+    let [kept, dropped] = if is_reverted { ["previous", "new"] } else { ["new", "previous"] };
+    match phase {
+        Phase::Trust if secrets.is_renewal() => "the nodes receive the renewed CA certificates".into(),
+        Phase::Trust => "the nodes trust the previous and the new keys".into(),
+        Phase::Restart if changes_cluster_ca(secrets) => {
+            "the pods that have loaded the cluster CA restart".into()
+        }
+        Phase::Restart => "no pod needs a restart".into(),
+        Phase::Sign => format!("the {kept} keys sign all certificates and tokens"),
+        Phase::Drop => format!("the nodes refuse the {dropped} keys"),
+    }
+}

@@ -1,0 +1,204 @@
+//! Brings the nodes to the current phase of a rotation.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use super::{Rotator, phase};
+use crate::client::diff::{Diff, NodeDiff};
+use crate::client::keys::{Keys, REPAIR_ORDER};
+use crate::client::kubernetes::refused;
+use crate::client::ledger::{self, Owner};
+use crate::client::node_api::{Fleet, Runner};
+use crate::client::rollout::launch::Launch;
+use crate::client::rollout::overrides::Overrides;
+use crate::client::rollout::refusal::{Reason, Refusal};
+use crate::client::{connector, trial};
+use crate::project::cluster_file::Node;
+use crate::project::secrets::Secrets;
+use host::api::objects;
+use host::api::read::Reader;
+use host::api::upgrade::read;
+use model::config::trial::INTERRUPTED;
+use model::error::{CliError, Exit};
+use model::ledger::history::Origin;
+use model::node_api::call::View;
+use model::text::output::short_list;
+use model::upgrade::{Phase, Plan, ROTATION_PLAN_VERSION, Target, Work};
+
+/// A rollout is repeated after a power cut, or if a kubelet has obtained a certificate from the other CA meanwhile.
+const MAX_ROLLOUTS: usize = 5;
+const READY_TIMEOUT: Duration = Duration::from_secs(900);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const CONTINUE_REMEDY: &str = "fix the cause, and repeat the command, which continues the rotation. Before the phase `drop`, you can also add --revert";
+
+/// A rollout that has been planned, and not started.
+pub struct Planned<'f> {
+    launch: Launch<'f>,
+    plan: Plan,
+    pub diff: Diff,
+    pub refusals: Vec<Refusal>,
+    pub warnings: Vec<String>,
+}
+
+impl Rotator<'_> {
+    fn keys<'s>(&'s self, secrets: &'s Secrets) -> Keys<'s> {
+        Keys { cluster: self.cluster, secrets, force: self.force }
+    }
+
+    fn is_skipped(&self, name: &str) -> bool {
+        self.skip.iter().any(|it| it == name)
+    }
+
+    fn included(&self) -> Vec<&Node> {
+        self.cluster.nodes.iter().filter(|node| !self.is_skipped(node.name.as_str())).collect()
+    }
+
+    /// `live` lists the cluster's Nodes, unless the Kubernetes API is down.
+    pub fn compare(&self, fleet: &Fleet, secrets: &Secrets, live: Option<&[objects::Node]>) -> Diff {
+        let mut diff = Diff::default();
+        for (node, result) in fleet.each(&self.included(), |node| self.keys(secrets).compare(fleet, node)) {
+            let is_absent = node.role.runs_kubelet()
+                && live.is_some_and(|all| all.iter().all(|it| it.name() != node.name.as_str()));
+            match result {
+                Ok(comparison) if comparison.joined => diff.add(node, comparison, None),
+                Err(mut error) if !(error.is_unreachable() && is_absent) => {
+                    if error.is_unreachable() {
+                        error.remedy = format!(
+                            "power the node on, or remove it. To continue without it, pass --skip {}",
+                            node.name
+                        );
+                    }
+                    diff.errors.insert(node.name.to_string(), error);
+                }
+                _ => diff.new_nodes.push(node.name.to_string()),
+            }
+        }
+        diff
+    }
+
+    /// Returns the nodes that the cluster has and the cluster file lacks. They would be locked out.
+    fn unlisted(&self, fleet: &Fleet, live: &[objects::Node]) -> Vec<String> {
+        #[derive(Deserialize)]
+        struct Settings {
+            hosts: BTreeMap<String, Ipv4Addr>,
+        }
+        let known =
+            ledger::control_planes(fleet).into_iter().find_map(|node| fleet.get(node, View::Config).ok());
+        let is_unlisted = |name: &str| self.cluster.node(name).is_none() && !self.is_skipped(name);
+        let is_running = |address| {
+            connector::check_listening((address, self.cluster.node_api_port()).into(), PROBE_TIMEOUT).is_ok()
+        };
+        let hosts = known.into_iter().flat_map(|Settings { hosts }| hosts);
+        let hosts =
+            hosts.filter(|(name, address)| is_unlisted(name) && is_running(*address)).map(|(name, _)| name);
+        let mut names = Vec::from_iter(
+            live.iter().map(|it| it.name().to_owned()).filter(|it| is_unlisted(it)).chain(hosts),
+        );
+        names.sort();
+        names.dedup();
+        names
+    }
+
+    /// Returns the rollout of a rotation that the nodes are still carrying out.
+    pub fn running(&self, secrets: &Secrets) -> Result<Option<String>, CliError> {
+        let state =
+            read(&self.session(secrets)?.kube).map_err(refused)?.filter(|it| it.phase == Phase::Running);
+        Ok(state.map(|it| it.upgrade_spec.plan).filter(|plan| plan.rotation.is_some()).map(|plan| plan.id))
+    }
+
+    pub fn plan<'f>(&self, fleet: &'f Fleet, secrets: &Secrets) -> Result<Planned<'f>, CliError> {
+        let session = self.session(secrets)?;
+        let live = session.kube.nodes().map_err(refused)?;
+        let has_node = |name: &&String| live.iter().any(|it| it.name() == *name);
+        let is_host = |name: &&String| self.cluster.node(name).is_some_and(|it| !it.role.runs_kubelet());
+        let skip = self.skip.iter().filter(|name| has_node(name) || is_host(name)).cloned().collect();
+        let launch =
+            Launch::new(session, fleet, self.pace.clone(), Overrides { skip, force_drain: Vec::new() })?;
+        let diff = self.compare(fleet, secrets, Some(&live));
+        let target = |it: &NodeDiff| Target { class: it.class, outage: it.outage, edit: Default::default() };
+        let targets = diff.nodes.iter().map(|it| (it.name.clone(), target(it))).collect();
+        let plan = Plan {
+            version: ROTATION_PLAN_VERSION,
+            rotation: phase(secrets).map(|phase| phase.to_string()),
+            ..launch.plan(Work::Apply, targets, &diff.new_nodes)?
+        };
+        let mut refusals = launch.refusals(&plan)?;
+        refusals.extend(self.unlisted(fleet, &live).into_iter().map(|name| {
+            Refusal::new(
+                Reason::NodeMissingFromFile,
+                format!("{name} is part of the cluster, but is missing from the cluster file, and would be locked out"),
+                "restore its line, or remove the node",
+            )
+        }));
+        Ok(Planned { warnings: launch.warnings(&plan), launch, plan, diff, refusals })
+    }
+
+    /// Runs rollouts until no node differs. With `is_due`, runs at least one, whose last step updates the objects in etcd.
+    pub(super) fn roll_out(&self, secrets: &Secrets, mut is_due: bool) -> Result<(), CliError> {
+        let fleet = &Owner::new(self.cluster, secrets)?.fleet;
+        if let Some(id) = self.running(secrets)? {
+            self.session(secrets)?.watch_to_the_end(Some(&id))?;
+        }
+        let mut dependents = Vec::new();
+        for _ in 0..MAX_ROLLOUTS {
+            let Planned { launch, plan, mut diff, refusals, .. } = self.plan(fleet, secrets)?;
+            if let Some((_, error)) = diff.errors.pop_first() {
+                return Err(error.into());
+            }
+            if diff.nodes.is_empty() && !is_due {
+                return Ok(());
+            }
+            refusals.into_iter().next().map_or(Ok(()), Err)?;
+            dependents = diff.nodes.iter().map(|it| it.name.clone()).collect();
+            launch.check_idle()?;
+            trial::stage(fleet, |node| self.keys(secrets).config(node), &diff, &plan.id, false)?;
+            let changes = Vec::from_iter(plan.rotation.iter().map(|phase| format!("phase {phase}")));
+            is_due = launch.run(plan, Origin { changes, ..ledger::origin() })?.is_some();
+            if is_due {
+                self.wait_after_power_cut(fleet, secrets, &diff.new_nodes)?;
+            }
+        }
+        let cause = format!("these nodes still depend on other keys: {}", short_list(&dependents));
+        Err(CliError::new(Exit::Failed, cause, CONTINUE_REMEDY))
+    }
+
+    /// Fails if the last rollout has stopped for any other reason than a node's reboot.
+    fn wait_after_power_cut(
+        &self,
+        fleet: &Fleet,
+        secrets: &Secrets,
+        absent: &[String],
+    ) -> Result<(), CliError> {
+        let state = read(&self.session(secrets)?.kube).map_err(refused)?;
+        if !state.is_some_and(|it| it.message.contains(INTERRUPTED)) {
+            return Err(CliError::new(Exit::Failed, "the rotation is unfinished", CONTINUE_REMEDY));
+        }
+        self.console.print("continuing when the nodes are ready");
+        self.wait_until_ready(fleet, absent)
+    }
+
+    fn wait_until_ready(&self, fleet: &Fleet, absent: &[String]) -> Result<(), CliError> {
+        let mut nodes = self.included();
+        nodes.retain(|node| !absent.contains(&node.name.to_string()));
+        Ok(Runner::new(fleet, false, self.console.json).wait_until_ready(&nodes, READY_TIMEOUT)?)
+    }
+
+    /// Changes one node at a time without Kubernetes, which an expired CA has stopped.
+    pub(super) fn change_directly(&self, secrets: &Secrets) -> Result<(), CliError> {
+        let (fleet, keys) = (&Owner::new(self.cluster, secrets)?.fleet, self.keys(secrets));
+        let (runner, mut nodes, mut absent) =
+            (Runner::new(fleet, false, self.console.json), self.included(), Vec::new());
+        nodes.sort_by_key(|node| REPAIR_ORDER.iter().position(|role| *role == node.role));
+        for node in nodes {
+            let comparison = keys.compare(fleet, node)?;
+            absent.extend((!comparison.joined).then(|| node.name.to_string()));
+            if !comparison.changes.is_empty() {
+                keys.apply(&runner, None, (node, comparison), true)?;
+            }
+        }
+        self.wait_until_ready(fleet, &absent)
+    }
+}

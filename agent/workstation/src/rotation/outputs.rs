@@ -1,0 +1,40 @@
+//! Rewrites the seeds and the credentials in the cluster directory for the current phase of a rotation.
+
+use super::Rotator;
+use crate::client::connector;
+use crate::project::directory::seen::Seen;
+use crate::project::directory::{KUBECONFIG, Lock};
+use crate::project::secrets::node_api::ADMIN;
+use crate::project::secrets::{Secrets, credentials, kubeconfig};
+use crate::project::seeds::{self, existing};
+use model::error::CliError;
+use model::node_api::operator::Operator;
+
+impl Rotator<'_> {
+    /// Fails if new seeds would overwrite the last copy of a key.
+    pub fn check_outputs(&self, secrets: &Secrets) -> Result<(), CliError> {
+        let (out, seen) = (self.directory.seeds(), Seen::read(&self.directory, &self.cluster.name));
+        existing::check(&out, secrets)?;
+        Ok(existing::check_keys(&out, self.cluster.nodes.iter().map(|it| &it.name), |key| {
+            secrets.components.encryption_keys.contains(key) || seen.retired.contains(&key.name())
+        })?)
+    }
+
+    /// Returns the colleagues who need new files.
+    pub fn operators<'s>(&self, secrets: &'s Secrets) -> Vec<&'s Operator> {
+        let active = secrets.node_api.iter().flat_map(|api| &api.credentials).filter(|it| !it.revoked);
+        active.map(|it| &it.operator).filter(|it| it.name.as_str() != ADMIN).collect()
+    }
+
+    pub(super) fn write_outputs(&self, secrets: &Secrets) -> Result<(), CliError> {
+        let _lock = Lock::acquire(self.file.path())?;
+        seeds::write(self.cluster, secrets, &self.directory.seeds(), None, None, false)?;
+        connector::local_state()
+            .map(|state| kubeconfig::refresh(&state.join(KUBECONFIG), secrets))
+            .transpose()?;
+        let directory = self.directory.operators();
+        self.operators(secrets)
+            .into_iter()
+            .try_for_each(|it| credentials::write(self.cluster, secrets, it, &directory))
+    }
+}
