@@ -26,6 +26,9 @@ class Model:
     # The path of each operator's files, without the extension, by name.
     active: dict = field(default_factory=dict)
     revoked: dict = field(default_factory=dict)
+    # The step of the last `rotate-identity`, and the operators who were revoked before it and have no files with the new keys.
+    rotated_at: int = 0
+    locked_out: set = field(default_factory=set)
 
     def through(self, address, *arguments):
         return self.main.kubectl("--server", f"https://{address}:6443", *arguments)
@@ -94,5 +97,6 @@ class Model:
             kubectl = self.main.kubectl("get", "secrets", kubeconfig=f"{files}.conf")
             nodes = json.loads(self.main.quietly("node", "disk", "--json", "--credential", f"{files}.pem").wait_for_stdout())["nodes"]
             reasons = {it.get("error", {}).get("reason") for it in nodes}
-            require(reasons == ({None} if name in self.active else {"denied"}), f"the nodes respond to {name} with {reasons}")
-            kubectl.succeeds() if name in self.active else kubectl.fails("Forbidden")
+            reason, refusal = ("untrusted", "unknown authority") if name in self.locked_out else ("denied", "Forbidden")
+            require(reasons == {None if name in self.active else reason}, f"the nodes respond to {name} with {reasons}")
+            kubectl.succeeds() if name in self.active else kubectl.fails(refusal)

@@ -2,13 +2,14 @@
 
 import json
 import os
+import random
 import re
 import shutil
 import time
 from pathlib import Path
 
 from model import Snapshot
-from workstation import WORK, eventually, inject, power, require, say
+from workstation import WORK, eventually, inject, is_running, power, require, say
 
 APPLY = ("apply", "--cluster", "--yes")
 API_SERVER_MANIFEST = "/etc/kubernetes/manifests/kube-apiserver.yaml"
@@ -111,6 +112,22 @@ class Step:
         if self.stale:
             self.apply_in(self.main)
             require(self.main.keys()[0] == directory.keys()[0], "the remedy has not made the cluster's key the first one")
+
+    def rotate_identity(self):
+        node = self.off
+        self.main.kindling("secrets", "rotate-identity", "--yes", *(["--skip", node] if node else [])).succeeds("refuses the previous keys")
+        self.model.rotated_at, self.model.locked_out = self.model.step, set(self.model.revoked)
+        if node:
+            self.power_on()
+            eventually(lambda: self.main.quietly("node", "status", node).fails(f"kindling node renew-certs {node}"))
+            self.main.kindling("node", "renew-certs", node).succeeds()
+
+    def replace_previous_keys(self):
+        """The colleague's files predate a rotation of the identity. They change nothing, and the colleague gets the new keys."""
+        before = self.model.generation()
+        self.stale.kindling(*APPLY).fails("rotat")
+        require(self.model.generation() == before, "a refused apply has changed the generation")
+        self.stale.take_keys_from(self.main)
 
     def recover_secrets(self):
         write_key = self.main.keys()[0]
@@ -252,3 +269,13 @@ class Step:
         if self.race and command.wait():
             command.fails("rollout resume|kindling apply")
             self.apply_in(self.main)
+
+    def shutdown(self):
+        nodes = list(self.main.addresses())
+        self.main.kindling("node", "shutdown", "--all", "--yes").succeeds()
+        eventually(lambda: require(not any(map(is_running, nodes)), "a node is still running"), 120)
+        power("off", *nodes)
+        for node in random.Random(self.model.step).sample(nodes, len(nodes)):
+            power("on", node)
+            time.sleep(3)
+        self.wait_until_ready()

@@ -30,6 +30,8 @@ WEIGHTS = {
     "replace": 2,
     "delete-node": 2,
     "power-cut": 2,
+    "shutdown": 1,
+    "rotate-identity": 2,
 }
 
 
@@ -39,6 +41,7 @@ def is_possible(operation, done):
         "revoke-operator": count("add-operator") > count("revoke-operator"),
         "restore": "snapshot" in done,
         "undo": "restore" in done,
+        "rotate-identity": "rotate-identity" not in done,
         "upgrade": count("upgrade") == count("rollback"),
         "rollback": count("upgrade") > count("rollback"),
         "add-node": count("add-node") == count("remove-node"),
@@ -65,6 +68,7 @@ def step(rng, operation, done):
         "restore": [off],
         "replace": [stale],
         "power-cut": ["race"],
+        "rotate-identity": ["off=node1"],
     }.get(operation, [])
     text = f"{operation}={rng.choice(arguments)}" if arguments else operation
     return f"{text}+{rng.choice(circumstances)}" if circumstances and rng.random() < 0.6 else text

@@ -17,6 +17,8 @@ def run(model, text, copies):
         off=value if kind == "off" else None,
         race=kind == "race",
     )
+    if step.stale and int(value) <= model.rotated_at:
+        step.replace_previous_keys()
     if step.off:
         power("off", step.off)
     getattr(step, name.replace("-", "_"))()

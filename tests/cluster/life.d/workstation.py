@@ -47,6 +47,10 @@ def inject(node, *command):
     subprocess.run(["bash", "-c", 'inside "$@"', "-", node, *command], check=True)
 
 
+def is_running(node):
+    return subprocess.run(["bash", "-c", 'inside "$@"', "-", node, "true"], check=False, stderr=subprocess.DEVNULL).returncode == 0
+
+
 class Command:
     """A process on the workstation. It runs in the background until one of the methods waits for it."""
 
@@ -120,12 +124,16 @@ class Directory:
         copy = Directory(WORK / "colleagues" / name)
         shutil.rmtree(copy.path, ignore_errors=True)
         (copy.path / "seeds").mkdir(parents=True, mode=0o700)
-        for file in ["cluster.toml", "secrets.toml", "seeds/admin.conf", "seeds/admin.pem"]:
-            shutil.copy2(self.path / file, copy.path / file)
+        shutil.copy2(self.cluster, copy.cluster)
+        copy.take_keys_from(self)
         (copy.path / ".kindling").mkdir()
         for link in (self.path / ".kindling").glob("*.local"):
             (copy.path / ".kindling" / link.name).symlink_to(link.readlink())
         return copy
+
+    def take_keys_from(self, other):
+        for file in ["secrets.toml", "seeds/admin.conf", "seeds/admin.pem"]:
+            shutil.copy2(other.path / file, self.path / file)
 
     def edit(self, change):
         self.cluster.write_text(change(self.cluster.read_text()))

@@ -115,6 +115,7 @@ manual_upkeep() {
     before=$(api_certificate_of master3)
     follow_manual certificates-and-secrets Certificates
     eventually "the certificate is new" 1 test "$(api_certificate_of master3)" != "$before"
+    follow_manual certificates-and-secrets "Recover from invalid certificates"
 }
 
 manual_reboot() {

@@ -7,6 +7,8 @@
 // that it took nothing, and goes to another one when it is told to. It sleeps for a second before it asks again, so the next request
 // does not wait for the one before.
 //
+// It reconnects when KUBECONFIG changes, as after a key rotation.
+//
 // With NODEPORT it also asks that Service, each time by a new connection and only once.
 package main
 
@@ -46,8 +48,7 @@ const (
 
 type client struct {
 	counting sync.Mutex
-	maps     typed.ConfigMapInterface
-	nodes    typed.NodeInterface
+	api      atomic.Value
 	answered time.Time
 	longest  time.Duration
 	slowest  time.Duration
@@ -61,6 +62,16 @@ type client struct {
 
 // connect makes a client with a connection of its own.
 func connect(where, kubeconfig string) *client {
+	c := &client{}
+	c.reconnect(where, kubeconfig)
+	return c
+}
+
+func (c *client) core() typed.CoreV1Interface { return c.api.Load().(typed.CoreV1Interface) }
+
+func (c *client) maps() typed.ConfigMapInterface { return c.core().ConfigMaps("default") }
+
+func (c *client) reconnect(where, kubeconfig string) {
 	config, err := clientcmd.BuildConfigFromFlags("https://"+where, kubeconfig)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "client:", err)
@@ -71,8 +82,7 @@ func connect(where, kubeconfig string) *client {
 	config.QPS = -1
 	// client-go shares connections between clients that dial alike.
 	config.Dial = (&net.Dialer{Timeout: patience}).DialContext
-	api := kubernetes.NewForConfigOrDie(config).CoreV1()
-	return &client{maps: api.ConfigMaps("default"), nodes: api.Nodes()}
+	c.api.Store(kubernetes.NewForConfigOrDie(config).CoreV1())
 }
 
 func (c *client) ask(request func(context.Context) error) bool {
@@ -104,7 +114,7 @@ func name(n int) string { return fmt.Sprintf("written-%d", n%objects) }
 
 func (c *client) read(n int) (text string, ok bool) {
 	ok = c.ask(func(ctx context.Context) error {
-		found, err := c.maps.Get(ctx, name(n), meta.GetOptions{})
+		found, err := c.maps().Get(ctx, name(n), meta.GetOptions{})
 		if err == nil {
 			text = found.Data["n"]
 		}
@@ -116,7 +126,7 @@ func (c *client) read(n int) (text string, ok bool) {
 func (c *client) write(n int) bool {
 	patch := fmt.Sprintf(`{"data":{"n":"%d"}}`, n)
 	return c.ask(func(ctx context.Context) error {
-		_, err := c.maps.Patch(ctx, name(n), types.MergePatchType, []byte(patch), meta.PatchOptions{})
+		_, err := c.maps().Patch(ctx, name(n), types.MergePatchType, []byte(patch), meta.PatchOptions{})
 		return err
 	})
 }
@@ -143,7 +153,7 @@ func fetch(ctx context.Context, url string) error {
 func (c *client) entrance(port, before string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
-	nodes, err := c.nodes.List(ctx, meta.ListOptions{FieldSelector: "spec.unschedulable=false"})
+	nodes, err := c.core().Nodes().List(ctx, meta.ListOptions{FieldSelector: "spec.unschedulable=false"})
 	if err != nil {
 		return before
 	}
@@ -171,7 +181,7 @@ func main() {
 	reader, writer := connect(where, kubeconfig), connect(where, kubeconfig)
 	for n := range objects {
 		// It may be there since an earlier run.
-		_, _ = writer.maps.Create(ended, &core.ConfigMap{ObjectMeta: meta.ObjectMeta{Name: name(n)}}, meta.CreateOptions{})
+		_, _ = writer.maps().Create(ended, &core.ConfigMap{ObjectMeta: meta.ObjectMeta{Name: name(n)}}, meta.CreateOptions{})
 	}
 	var acknowledged [objects]int
 	var all sync.WaitGroup
@@ -204,8 +214,15 @@ func main() {
 			customer.ask(func(ctx context.Context) error { return fetch(ctx, url.Load().(string)) })
 		})
 	}
+	loaded, _ := os.ReadFile(kubeconfig)
 	for ended.Err() == nil && os.Getppid() == parent {
 		time.Sleep(every)
+		if text, err := os.ReadFile(kubeconfig); err == nil && !slices.Equal(text, loaded) {
+			loaded = text
+			for _, c := range clients {
+				c.reconnect(where, kubeconfig)
+			}
+		}
 	}
 	stop()
 	all.Wait()
