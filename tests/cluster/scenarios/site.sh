@@ -97,7 +97,7 @@ has_name_server() { kubectl exec "$(web_pod node1)" -- grep -x "nameserver $1" /
 dns_cache() {
     kubectl -n kube-system expose deployment coredns --name dns-cache --cluster-ip 10.96.0.53 --port 53 --protocol UDP
     set_key kubelet.clusterDNS '["10.96.0.53"]'
-    show_and_apply '^node1: drain' 'kubelet.clusterDNS'
+    show_and_apply 'node1.*: drain' 'kubelet.clusterDNS'
     kubectl delete pods -l app=web
     within "a new pod has that server" 60 has_name_server 10.96.0.53
     within "it resolves a Service's name" 120 names_lead_elsewhere "${nodes[@]}"
