@@ -48,10 +48,18 @@ credentials_are() { # accepted|refused
     ! cut -d ' ' -f 1 "$work/tried" | grep -vE "$pattern"
 }
 
+publishes_ca_of() { # KUBECONFIG
+    local published
+    published=$(kubectl -n kube-public get configmap cluster-info -o 'jsonpath={.data.kubeconfig}' | yaml_value certificate-authority-data)
+    [[ -n $published && $published == "$(yaml_value certificate-authority-data <"$work/$1")" ]]
+}
+yaml_value() { sed -nE "s/.*$1: \"?([^\"]*).*/\1/p"; } # KEY
+
 is_rotated() { # WHEN
     eventually "the previous admin.conf, admin.pem, tokens and etcd certificate are refused by every server" 1 credentials_are refused
     eventually "the token Secret has a new token" 15 stored_token new-token
     eventually "that token is accepted" 1 test "$(token_status new-token "${address[master1]}")" = 200
+    eventually "a joining node gets only the new CA" 1 publishes_ca_of seeds/admin.conf
     all_asserted "$1"
     within "the cluster is healthy" 120 on_workstation kindling status
     expect_no_difference

@@ -30,6 +30,12 @@ life_core() {
     all_asserted "after the restore of a Node that has registered again"
 }
 
+# Scenario: After a rotation of all keys: an earlier snapshot, a colleague's outdated files, a new node and a planned shutdown.
+life_identity() {
+    manual_bootstrap
+    run_steps snapshot rotate-identity restore=0 apply+stale=1 add-node shutdown
+}
+
 # Scenario: The same faults after key rotations, which take too long for `make test`; and a snapshot whose key is destroyed.
 life_keys() {
     manual_bootstrap

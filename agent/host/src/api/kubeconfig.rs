@@ -251,10 +251,9 @@ pub fn towards(text: &str, server: &str, name: &str) -> Result<Secret, InvalidKu
 
 /// Returns the CA bundle and the embedded client certificate of a kubeconfig, in PEM format.
 pub fn certificates(text: &str) -> [Option<String>; 2] {
-    let file = yaml::read::<File>(text).unwrap_or_default();
-    let ca = file.cluster().and_then(|it| it.certificate_authority_data.as_ref());
-    [ca, file.user().and_then(|it| it.client_certificate_data.as_ref())]
-        .map(|data| String::from_utf8(STANDARD.decode(data?).ok()?).ok())
+    let file: Value = yaml::read(text).unwrap_or_default();
+    ["/clusters/0/cluster/certificate-authority-data", "/users/0/user/client-certificate-data"]
+        .map(|path| String::from_utf8(STANDARD.decode(file.pointer(path)?.as_str()?).ok()?).ok())
 }
 
 /// Returns the kubeconfig with another CA bundle and, if `client` is given, another embedded client certificate.
@@ -283,6 +282,13 @@ mod tests {
         let config = Kubeconfig::parse(text).expect("it is one");
         assert_eq!((config.host.as_str(), config.port), ("10.0.0.10", 8443));
         assert!(!config.ca.is_empty() && !config.certificate.is_empty() && config.ca != config.certificate);
+    }
+
+    #[test]
+    fn ca_of_cluster_info_is_replaced() {
+        let text = "clusters:\n- cluster:\n    certificate-authority-data: b2xk\n  name: \"\"\ncontexts: null\nusers: null\n";
+        assert_eq!(certificates(text), [Some("old".into()), None]);
+        assert_eq!(certificates(&with_certificates(text, "new", None).unwrap()), [Some("new".into()), None]);
     }
 
     #[test]

@@ -55,9 +55,13 @@ fn set(
 /// A joining worker takes its CAs from this ConfigMap.
 fn update_cluster_info(client: &AdminClient<'_>, spec: &NodeSpec) -> Result<(), KubeError> {
     let (name, key) = ("cluster-info", "kubeconfig");
-    let text =
-        client.find_config_map(KUBE_PUBLIC, name)?.and_then(|mut it| it.data.remove(key)).unwrap_or_default();
-    let [Some(published), _] = kubeconfig::certificates(&text) else { return Ok(()) };
+    let Some(text) = client.find_config_map(KUBE_PUBLIC, name)?.and_then(|mut it| it.data.remove(key)) else {
+        return Ok(());
+    };
+    let invalid = |why: String| KubeError::Client(format!("the ConfigMap {KUBE_PUBLIC}/{name} {why}"));
+    let [Some(published), _] = kubeconfig::certificates(&text) else {
+        return Err(invalid("has no CA certificate".into()));
+    };
     if published == *spec.ca {
         return Ok(());
     }
@@ -71,8 +75,8 @@ fn update_cluster_info(client: &AdminClient<'_>, spec: &NodeSpec) -> Result<(), 
             send(client, Method::Delete, &paths::object::<Secret>(Some(KUBE_SYSTEM), &token.name), None)?;
         }
     }
-    let updated = kubeconfig::with_certificates(&text, &spec.ca, None)
-        .map_err(|error| KubeError::Client(format!("the ConfigMap {KUBE_PUBLIC}/{name} {error}")))?;
+    let updated =
+        kubeconfig::with_certificates(&text, &spec.ca, None).map_err(|error| invalid(error.to_string()))?;
     set(client, KUBE_PUBLIC, name, key, updated)
 }
 
