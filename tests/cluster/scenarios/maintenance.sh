@@ -114,7 +114,7 @@ hypervisor_changes() {
     within "its pod runs again" 200 on_vm true
 }
 
-was_killed_for_memory() { kubectl get pod hog -o json | jq -e '.status | debug(.phase) | .reason == "Evicted" or .containerStatuses[0].state.terminated.reason == "OOMKilled"'; }
+was_killed_for_memory() { kubectl get pod hog -o json | jq -e '.status | debug | .reason == "Evicted" or .containerStatuses[0].state.terminated.reason == "OOMKilled"'; }
 responds_until() { # COMMAND...
     on_workstation timeout $((10 * slow)) kindling node slots node1 >/dev/null || echo "the node API has not responded at $SECONDS s" >>"$work/silences"
     "$@"
