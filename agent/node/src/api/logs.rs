@@ -1,6 +1,6 @@
 //! Streams the journal, a container's log or kubeadm's log, without this node's secrets.
 
-use super::gate::Reply;
+use super::gate::{LogProducer, Reply};
 use super::inspect::containers;
 use crate::system::output_lines;
 use host::error::StepError;
@@ -11,15 +11,18 @@ use model::paths::{AUDIT_LOG, KUBEADM_LOG};
 use model::role::Mask;
 
 pub fn stream(host: &dyn Host, request: &LogRequest, mask: Mask) -> Result<Reply, StepError> {
-    let (command, follow) = (command(host, request)?, request.follow);
-    Ok(Reply::Logs(Box::new(move |send| {
+    Ok(Reply::Logs(masked_output(command(host, request)?, request.follow, mask)))
+}
+
+fn masked_output(command: Command, follow: bool, mask: Mask) -> LogProducer {
+    Box::new(move |send| {
         let mut forward =
             |line: Option<&str>| send(line.map_or(LogEvent::Idle, |it| LogEvent::Line(mask.hide(it))));
         output_lines::read(&command, follow, &mut forward).or_else(|error| {
             let remedy = "see any message above, and run `kindling node status NODE`".to_owned();
             send(LogEvent::Failed(Problem { cause: format!("cannot read the log: {error}"), remedy }))
         })
-    })))
+    })
 }
 
 fn command(host: &dyn Host, request: &LogRequest) -> Result<Command, StepError> {
@@ -65,4 +68,20 @@ fn command(host: &dyn Host, request: &LogRequest) -> Result<Command, StepError> 
             Command::query("crictl", fixed.into_iter().chain(since).chain(follow).chain([id]))
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn streamed_line_is_masked() {
+        let (mut mask, (sender, events)) = (Mask::default(), std::sync::mpsc::channel());
+        mask.add("canary-password");
+        let produce = masked_output(Command::query("echo", ["login with canary-password"]), false, mask);
+        produce(&|event| sender.send(event).map_err(|_| std::io::ErrorKind::BrokenPipe.into())).unwrap();
+        assert!(
+            events.try_iter().any(|event| matches!(event, LogEvent::Line(line) if line == "login with ***"))
+        );
+    }
 }
