@@ -6,6 +6,7 @@ pub mod cluster_configuration;
 pub mod connection;
 pub mod control_planes;
 pub mod dns;
+pub mod drain;
 pub mod endpoint;
 pub mod etcd;
 pub mod events;

@@ -16,7 +16,6 @@ pub mod control_planes;
 pub mod data_disks;
 pub mod dhcp;
 pub mod disk_space;
-pub mod drain;
 pub mod encryption;
 pub mod events;
 pub mod facts;

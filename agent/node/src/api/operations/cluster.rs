@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::Run;
-use crate::system::drain::{Options, RebootDrain};
 use crate::system::ledger::{peers, store};
 use crate::system::maintenance;
 use host::api::admin_client::AdminClient;
 use host::api::control_planes as endpoints;
+use host::api::drain::{Options, RebootDrain};
 use host::api::read::Reader;
 use host::api::setup_record::{self, NODE};
 use host::api::write::Writer;
@@ -51,11 +51,13 @@ impl Run<'_> {
             self.announce_for(name, "Draining", &format!("draining {name}"));
             let (mut drain, options) =
                 (RebootDrain::default(), Options { max_stall: MAX_DRAIN_STALL, force: false });
-            let attempt = || match client.node(name).and_then(|node| drain.advance(&client, &node, options)) {
-                Ok(pending) if pending.is_empty() => Attempt::Ready(()),
-                Ok(pending) => Attempt::not_yet(short_list(&pending)),
-                Err(error) => Attempt::not_yet(error),
-            };
+            let attempt =
+                || match client.node(name).and_then(|node| drain.advance(self.host, &client, &node, options))
+                {
+                    Ok(pending) if pending.is_empty() => Attempt::Ready(()),
+                    Ok(pending) => Attempt::not_yet(short_list(&pending)),
+                    Err(error) => Attempt::not_yet(error),
+                };
             wait(
                 self.host,
                 RetryPolicy::seconds(timeout_secs.into()),

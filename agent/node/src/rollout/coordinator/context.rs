@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::node_checks::NodeChecks;
-use crate::system::drain::RebootDrain;
 use host::Host;
+use host::api::drain::RebootDrain;
 use model::role::{ControlPlaneRole, NodeSpec};
 
 pub struct Coordinator<'a> {

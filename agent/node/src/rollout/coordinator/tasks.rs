@@ -6,11 +6,11 @@ use super::cluster_view::{ClusterView, retryable};
 use super::context::{Coordinator, Progress};
 use super::node_checks::{NodeChecks, Verdict};
 use crate::rollout::etcd_leader::LeadershipTransfer;
-use crate::system::drain;
 use crate::system::events;
 use crate::system::reconcile::nodes::edit_node;
 use host::api::admin_client::administrator_pair;
 use host::api::control_planes::set_leaving;
+use host::api::drain;
 use host::date;
 use host::error::StepError;
 use host::retry::Reason;
@@ -237,7 +237,7 @@ impl Coordinator<'_> {
             Vec::new()
         } else {
             let drain = progress.drains.entry((name.to_owned(), assignment.since)).or_default();
-            drain.advance(view.client, node, options).map_err(retryable)?
+            drain.advance(view.client.host(), view.client, node, options).map_err(retryable)?
         };
         let (timeout_summary, why) = if !remaining.is_empty() {
             // Keep the status short, because every node polls it.

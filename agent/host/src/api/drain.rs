@@ -6,16 +6,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use host::api::admin_client::AdminClient;
-use host::api::dns;
-use host::api::objects::{DaemonSet, Node, Pod};
-use host::api::paths::KUBE_SYSTEM;
-use host::api::read::Reader;
-use host::api::write::Writer;
-use host::date;
-use host::error::StepError;
-use host::kube::KubeError;
-use host::retry::{Attempt, RetryPolicy, wait};
+use super::admin_client::AdminClient;
+use super::dns;
+use super::objects::{DaemonSet, Node, Pod};
+use super::paths::KUBE_SYSTEM;
+use super::read::Reader;
+use super::write::Writer;
+use crate::error::StepError;
+use crate::kube::KubeError;
+use crate::retry::{Attempt, RetryPolicy, wait};
+use crate::{Host, date};
 
 /// How a drain removes a pod from its node.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,11 +62,11 @@ impl RebootDrain {
     /// Returns a message for each pod or volume that the drain is still waiting for.
     pub fn advance(
         &mut self,
-        client: &AdminClient<'_>,
+        host: &dyn Host,
+        client: &(impl Reader + Writer),
         node: &Node,
         options: Options,
     ) -> Result<Vec<String>, KubeError> {
-        let host = client.host();
         let pods = client.pods_on(node.name())?;
         let is_selected = |pod: &&Pod| {
             !pod.stays() && self.uids.as_ref().is_none_or(|uids| uids.contains(&pod.metadata.uid))
@@ -100,7 +100,10 @@ impl RebootDrain {
 }
 
 /// Evicts the pods that have the lowest priority in `pods`, and returns a message for each of them that still exists.
-fn evict_lowest_priority(client: &AdminClient<'_>, pods: &mut [&Pod]) -> Result<Vec<String>, KubeError> {
+fn evict_lowest_priority(
+    client: &(impl Reader + Writer),
+    pods: &mut [&Pod],
+) -> Result<Vec<String>, KubeError> {
     pods.sort_by_key(|pod| pod.spec.priority);
     for equals in pods.chunk_by(|one, next| one.spec.priority == next.spec.priority) {
         let pending = remove_all(client, equals, Removal::EvictButKeepDns)?;
@@ -143,7 +146,7 @@ pub fn before_removal(
 }
 
 /// Cordons the node, and returns the UIDs of the pods to evict before its removal.
-fn cordon_and_select(client: &AdminClient<'_>, name: &str) -> Result<Vec<String>, KubeError> {
+fn cordon_and_select(client: &(impl Reader + Writer), name: &str) -> Result<Vec<String>, KubeError> {
     let Some(node) = client.find_node(name)? else { return Ok(Vec::new()) };
     if !node.spec.unschedulable {
         client.cordon(name)?;
@@ -176,7 +179,11 @@ fn attached(node: &Node, staying: &[&Pod]) -> Option<String> {
 }
 
 /// Evicts or deletes each pod, and returns a message for each pod that still exists.
-fn remove_all(client: &AdminClient<'_>, pods: &[&Pod], removal: Removal) -> Result<Vec<String>, KubeError> {
+fn remove_all(
+    client: &(impl Reader + Writer),
+    pods: &[&Pod],
+    removal: Removal,
+) -> Result<Vec<String>, KubeError> {
     let mut pending = Vec::new();
     for pod in pods {
         let namespace = pod.namespace();
@@ -214,7 +221,7 @@ fn remove_all(client: &AdminClient<'_>, pods: &[&Pod], removal: Removal) -> Resu
 ///
 /// kubeadm creates no PodDisruptionBudget for CoreDNS. Kindling adds none either, because a budget would block the
 /// drain of a single-node cluster.
-fn is_last_dns_pod(client: &AdminClient<'_>, pod: &Pod) -> Result<bool, KubeError> {
+fn is_last_dns_pod(client: &(impl Reader + Writer), pod: &Pod) -> Result<bool, KubeError> {
     let all = dns::pods(client)?;
     let placed = all.iter().filter(|it| !it.is_over() && !it.has_no_place());
     let (working, others): (Vec<&Pod>, Vec<&Pod>) = placed.partition(|it| it.is_available());
