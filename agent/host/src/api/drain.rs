@@ -63,7 +63,7 @@ impl RebootDrain {
     pub fn advance(
         &mut self,
         host: &dyn Host,
-        client: &(impl Reader + Writer),
+        client: &impl Writer,
         node: &Node,
         options: Options,
     ) -> Result<Vec<String>, KubeError> {
@@ -100,10 +100,7 @@ impl RebootDrain {
 }
 
 /// Evicts the pods that have the lowest priority in `pods`, and returns a message for each of them that still exists.
-fn evict_lowest_priority(
-    client: &(impl Reader + Writer),
-    pods: &mut [&Pod],
-) -> Result<Vec<String>, KubeError> {
+fn evict_lowest_priority(client: &impl Writer, pods: &mut [&Pod]) -> Result<Vec<String>, KubeError> {
     pods.sort_by_key(|pod| pod.spec.priority);
     for equals in pods.chunk_by(|one, next| one.spec.priority == next.spec.priority) {
         let pending = remove_all(client, equals, Removal::EvictButKeepDns)?;
@@ -146,7 +143,7 @@ pub fn before_removal(
 }
 
 /// Cordons the node, and returns the UIDs of the pods to evict before its removal.
-fn cordon_and_select(client: &(impl Reader + Writer), name: &str) -> Result<Vec<String>, KubeError> {
+fn cordon_and_select(client: &impl Writer, name: &str) -> Result<Vec<String>, KubeError> {
     let Some(node) = client.find_node(name)? else { return Ok(Vec::new()) };
     if !node.spec.unschedulable {
         client.cordon(name)?;
@@ -179,11 +176,7 @@ fn attached(node: &Node, staying: &[&Pod]) -> Option<String> {
 }
 
 /// Evicts or deletes each pod, and returns a message for each pod that still exists.
-fn remove_all(
-    client: &(impl Reader + Writer),
-    pods: &[&Pod],
-    removal: Removal,
-) -> Result<Vec<String>, KubeError> {
+fn remove_all(client: &impl Writer, pods: &[&Pod], removal: Removal) -> Result<Vec<String>, KubeError> {
     let mut pending = Vec::new();
     for pod in pods {
         let namespace = pod.namespace();
@@ -221,7 +214,7 @@ fn remove_all(
 ///
 /// kubeadm creates no PodDisruptionBudget for CoreDNS. Kindling adds none either, because a budget would block the
 /// drain of a single-node cluster.
-fn is_last_dns_pod(client: &(impl Reader + Writer), pod: &Pod) -> Result<bool, KubeError> {
+fn is_last_dns_pod(client: &impl Writer, pod: &Pod) -> Result<bool, KubeError> {
     let all = dns::pods(client)?;
     let placed = all.iter().filter(|it| !it.is_over() && !it.has_no_place());
     let (working, others): (Vec<&Pod>, Vec<&Pod>) = placed.partition(|it| it.is_available());
