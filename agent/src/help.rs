@@ -6,7 +6,7 @@ use clap::{Arg, Command};
 
 /// Every visible command is in exactly one group. The image's binary has no workstation commands, so a group may be empty.
 pub const GROUPS: [(&str, &[&str]); 5] = [
-    ("Create a cluster", &["doctor", "new", "image", "check", "plan", "render"]),
+    ("Create a cluster", &["doctor", "new", "adopt", "image", "check", "plan", "render"]),
     (
         "Operate a cluster",
         &[

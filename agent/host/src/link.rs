@@ -18,6 +18,8 @@ pub struct Heard {
     /// The machines that answer for an address (ARP).
     pub owners: Vec<(Ipv4Addr, MacAddress)>,
     pub adverts: Vec<Advert>,
+    /// Whether a VRRP master has announced that it stops, with an advertisement of priority 0.
+    pub has_resigned: bool,
 }
 
 /// A VRRP advertisement (RFC 3768 and RFC 5798, section 5).
@@ -65,12 +67,13 @@ impl Heard {
         if ip.len() < 20 || ip[0] >> 4 != 4 || ip[9] != VRRP {
             return;
         }
-        let Some([kind, vrid, ..]) = ip.get(usize::from(ip[0] & 15) * 4..) else { return };
+        let Some([kind, vrid, priority, ..]) = ip.get(usize::from(ip[0] & 15) * 4..) else { return };
         // An advertisement, the only type.
         if kind & 15 == 1 {
             let from = Ipv4Addr::new(ip[12], ip[13], ip[14], ip[15]);
             let is_multicast = Ipv4Addr::new(ip[16], ip[17], ip[18], ip[19]).is_multicast();
             let advert = Advert { from, version: kind >> 4, vrid: *vrid, is_multicast };
+            self.has_resigned |= *priority == 0;
             if !self.adverts.contains(&advert) {
                 self.adverts.push(advert);
             }
@@ -85,21 +88,57 @@ const QUESTIONS: u32 = 3;
 /// Asks who holds `addresses` by ARP probes, which change no machine's tables, and listens for a second after
 /// the last of them. In that time a VRRP group at its usual pace has sent three advertisements.
 pub fn ask(interface: &str, addresses: &[Ipv4Addr]) -> io::Result<Heard> {
-    let index = nix::net::if_::if_nametoindex(interface)?;
-    let protocol = SockProtocol::EthAll;
-    let socket = socket(AddressFamily::Packet, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)?;
-    bind(&socket, index)?;
-    // 224.0.0.18 is for VRRP speakers only, and this machine is none yet.
-    receive_all_multicast(&socket, index)?;
-    let mac = mac_of(interface)?;
-    let mut heard = Heard::default();
+    let (link, mut heard) = (Link::open(interface)?, Heard::default());
     for _ in 0..QUESTIONS {
-        for address in addresses {
-            nix::unistd::write(&socket, &probe(mac, *address))?;
-        }
-        listen(&socket, Instant::now() + PAUSE, &mut heard)?;
+        link.ask(addresses, PAUSE, &mut heard)?;
     }
     Ok(heard)
+}
+
+/// A socket that receives the ARP and VRRP frames of one interface.
+pub struct Link {
+    socket: OwnedFd,
+    pub mac: MacAddress,
+}
+
+impl Link {
+    fn open(interface: &str) -> io::Result<Self> {
+        let index = nix::net::if_::if_nametoindex(interface)?;
+        let socket =
+            socket(AddressFamily::Packet, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::EthAll)?;
+        keep_arp_and_vrrp(&socket)?;
+        bind(&socket, index)?;
+        // Only a VRRP router that uses multicast has joined the group 224.0.0.18.
+        receive_all_multicast(&socket, index)?;
+        Ok(Self { socket, mac: MacAddress(mac_of(interface)?) })
+    }
+
+    /// Opens the interface that has this address.
+    pub fn at(address: Ipv4Addr) -> io::Result<Self> {
+        let found = nix::ifaddrs::getifaddrs()?
+            .find(|it| it.address.and_then(|it| Some(it.as_sockaddr_in()?.ip())) == Some(address));
+        Self::open(
+            &found
+                .ok_or_else(|| io::Error::other(format!("no interface has the address {address}")))?
+                .interface_name,
+        )
+    }
+
+    /// Sends one probe for each address, and listens for `duration`.
+    pub fn ask(&self, addresses: &[Ipv4Addr], duration: Duration, heard: &mut Heard) -> io::Result<()> {
+        for address in addresses {
+            nix::unistd::write(&self.socket, &probe(self.mac.0, *address))?;
+        }
+        listen(&self.socket, Instant::now() + duration, heard)
+    }
+
+    /// Tells the neighbours that the host `owner` has `address` (RFC 5227, section 2.3).
+    pub fn announce(&self, address: Ipv4Addr, owner: MacAddress) -> io::Result<()> {
+        let mut frame = probe(self.mac.0, address);
+        frame[22..28].copy_from_slice(&owner.0);
+        frame[28..32].copy_from_slice(&address.octets());
+        Ok(nix::unistd::write(&self.socket, &frame).map(drop)?)
+    }
 }
 
 /// A question that is asked while something else is done.
@@ -187,16 +226,31 @@ fn receive_all_multicast(socket: &OwnedFd, index: u32) -> io::Result<()> {
         mr_alen: 0,
         mr_address: [0; 8],
     };
-    let length = size_of_val(&request) as libc::socklen_t;
-    // SAFETY: the pointer is to a packet_mreq of that length, which outlives the call.
+    set_option(socket, libc::SOL_PACKET, libc::PACKET_ADD_MEMBERSHIP, &request)
+}
+
+/// Attaches the filter `arp or ip proto 112`, so that the kernel does not copy all traffic to this process.
+fn keep_arp_and_vrrp(socket: &OwnedFd) -> io::Result<()> {
+    use libc::{BPF_ABS, BPF_B, BPF_H, BPF_JEQ, BPF_JMP, BPF_LD, BPF_RET};
+    let mut filter = [
+        (BPF_LD | BPF_H | BPF_ABS, 0, 0, 12),
+        (BPF_JMP | BPF_JEQ, 3, 0, 0x0806),
+        (BPF_JMP | BPF_JEQ, 0, 3, 0x0800),
+        (BPF_LD | BPF_B | BPF_ABS, 0, 0, 23),
+        (BPF_JMP | BPF_JEQ, 0, 1, 112),
+        (BPF_RET, 0, 0, u32::MAX),
+        (BPF_RET, 0, 0, 0),
+    ]
+    .map(|(code, jt, jf, k)| libc::sock_filter { code: code as u16, jt, jf, k });
+    let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_mut_ptr() };
+    set_option(socket, libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, &program)
+}
+
+fn set_option<T>(socket: &OwnedFd, level: i32, name: i32, value: &T) -> io::Result<()> {
+    let length = size_of_val(value) as libc::socklen_t;
+    // SAFETY: the pointer is to a value of that length, which outlives the call.
     let result = unsafe {
-        libc::setsockopt(
-            socket.as_raw_fd(),
-            libc::SOL_PACKET,
-            libc::PACKET_ADD_MEMBERSHIP,
-            (&raw const request).cast(),
-            length,
-        )
+        libc::setsockopt(socket.as_raw_fd(), level, name, std::ptr::from_ref(value).cast(), length)
     };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }

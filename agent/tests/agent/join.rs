@@ -6,6 +6,7 @@ use crate::support::{machine, run, run_told, spec};
 use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::lease::{self, ETCD_JOIN};
+use host::api::setup_record;
 use host::fake::Cut;
 use model::status::{State, StepState};
 use model::upgrade::{DesiredState, Plan, Source, UpgradeSpec};
@@ -447,4 +448,33 @@ fn a_worker_whose_endpoint_is_silent_is_told_to_look_there() {
         failure.remedy.contains("check that this node can reach the control plane endpoint"),
         "{failure:?}"
     );
+}
+
+/// With the flags of kubeadm's ConfigMap, the API server could lack the cluster's encryption key.
+#[test]
+fn node_of_an_adopted_cluster_writes_its_own_static_pods_despite_a_power_cut() {
+    let mut spec = spec("cp2");
+    spec.adopted = true;
+    let with_record = || {
+        let host = machine("cp2");
+        host.cluster.borrow_mut().derived = Some(Default::default());
+        host
+    };
+    let uncut = with_record();
+    assert_eq!(run(&spec, &uncut).state, State::Done);
+    for effect in 0..uncut.effects() {
+        let host = with_record();
+        host.cut_power_at(effect, Cut::After);
+        let mut lines = run_told(&spec, &host).1.0;
+        host.boot();
+        let (status, told) = run_told(&spec, &host);
+        lines.extend(told.0);
+        assert_eq!(status.state, State::Done, "effect {effect}: {:?}", status.failure);
+        assert!(
+            lines.iter().any(|line| line.contains("writing the static pods")),
+            "effect {effect}: {lines:?}"
+        );
+        let client = AdminClient::new(&host, &spec, spec.control_plane().unwrap()).unwrap();
+        assert!(setup_record::read(&client).unwrap().contains_key(setup_record::ADOPTED));
+    }
 }

@@ -30,7 +30,13 @@ use workstation::project::cluster_file::Cluster;
 use workstation::project::cluster_file::schema;
 
 /// Blocks that cannot be checked: document, first line, why.
-const UNCHECKED: [(&str, &str, &str); 3] = [
+const UNCHECKED: [(&str, &str, &str); 5] = [
+    (
+        "docs/adopt.md",
+        "migration: 6 node(s) left: node1, ha1, ha2, master1, master2, master3",
+        "the scenario `migrate` checks it",
+    ),
+    ("docs/terraform.md", "module \"cluster\" {", "an excerpt of examples/terraform/vsphere"),
     (
         "docs/upgrades.md",
         "upgrade to image 1.37.2-261130.0601-5fc368e",
@@ -272,6 +278,7 @@ kubernetes = "v1.37.2"
 endpoint = { by = "external", host = "api.example.org", vip = "10.0.0.10" }
 network = { gateway = "10.0.0.2" }
 nodes.cp1 = { role = "control-plane", address = "10.0.0.11/24" }
+pools.large = { count = 1, addresses = "dhcp" }
 "#;
 
 #[test]

@@ -49,6 +49,9 @@ const FORBIDDEN_PHRASES: &[&str] = &[
 
 /// A path prefix below `agent/`, and the start of a command or phrase that is allowed in those files.
 const EXEMPTIONS: &[(&str, &str)] = &[
+    // Advice about the old machines of an adopted cluster.
+    ("workstation/src/adopt/", "kubeadm"),
+    ("workstation/src/lifecycle/adopted.rs", "systemctl"),
     // Advice about the workstation, the hypervisor, or the host of a node that is a container.
     ("model/src/text/syntax/", "iconv"),
     ("node/src/bootstrap/preflight.rs", "modprobe"),

@@ -12,6 +12,7 @@ use workstation::project::{files, new, seeds};
 
 /// The arguments of each command that needs some. A command may have several lines.
 const LINES: &[&str] = &[
+    "adopt other --kubeconfig missing --from missing --gateway 10.0.0.2/24 --external-endpoint",
     "apply --cluster --dry-run",
     "apply --direct node1 --dry-run",
     "check",

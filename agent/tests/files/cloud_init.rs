@@ -101,7 +101,9 @@ fn network_settings_are_read_back_from_the_files_of_cloud_init() {
         let Some((good, text)) = run(CLOUD_INIT, &Vec::from_iter(line.split(' '))) else { return };
         assert!(good, "{text}");
         let files = fs::read_dir(scratch.path("etc/systemd/network")).unwrap();
-        let texts = Vec::from_iter(files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()));
+        // A test host may have a cloud-init before 23.1, which writes `::/0` as `::/64` (LP: #2003562). The images do not.
+        let read = |path| fs::read_to_string(path).unwrap().replace("=::/64", "=::/0");
+        let texts = Vec::from_iter(files.map(|file| read(file.unwrap().path())));
         let wanted = seeds::node_config(&cluster, node, seeds::role_file(&cluster, &dummies(), node)).network;
         assert_eq!(NodeNetwork::parse(texts.iter().map(String::as_str), node.address), wanted);
     }

@@ -16,9 +16,9 @@ fn new_and_render_end_with_the_next_step_and_the_kubeconfig_needs_no_dns_record(
     let text = here.expect(
         "render",
         0,
-        "4 seed(s) in seeds: 22 of 22 files changed\nthe bootstrap token expires at 2",
+        "4 seed(s) in seeds: 23 of 23 files changed\nthe bootstrap token expires at 2",
     );
-    assert!(text.lines().count() <= 10 && text.ends_with("`kindling status --watch`\n"), "{text}");
+    assert!(text.lines().count() <= 11 && text.ends_with("`kindling status --watch`\n"), "{text}");
     let config = Kubeconfig::read(&here.0.path("seeds/admin.conf")).unwrap();
     assert_eq!(
         (config.server().to_string(), config.name),

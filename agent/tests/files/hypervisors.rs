@@ -64,10 +64,7 @@ fn settings_metadata_and_domains_are_as_recorded() {
 #[test]
 fn what_the_cluster_file_leaves_out_is_left_to_govc() {
     let settings = value(&outputs(&lecture(""), &dummies(), Target::Vsphere), "vsphere/settings");
-    assert!(
-        !settings.contains("GOVC_") && settings.contains("\ncpus=2\nmemory_mb=4096\ndisk_gb=20\n"),
-        "{settings}"
-    );
+    assert!(!settings.contains("GOVC_") && settings.contains(" 2 4096 20\n"), "{settings}");
 }
 
 #[test]
@@ -128,7 +125,7 @@ fn one_node_alone_is_rendered_with_the_settings_of_all() {
     let outputs = hypervisor::outputs(&lecture(VSPHERE), &dummies(), Some("node1"), Target::Vsphere).unwrap();
     let values: Vec<_> = outputs.iter().filter(|o| o.path.to_string_lossy().contains("guestinfo")).collect();
     assert!(values.iter().all(|o| o.path.starts_with("vsphere/node1")) && values.len() == 4);
-    assert!(value(&outputs, "vsphere/settings").contains("master1 kang-master1 00:50:56:"));
+    assert!(value(&outputs, "vsphere/settings").contains("master1 00:50:56:"));
 }
 
 /// A registry's CA as large as a bundle: VMware's tools would cut it.

@@ -2,6 +2,7 @@
 //! what the command line prints.
 
 mod administrator;
+mod adopt;
 mod aged;
 mod canary;
 mod cli;
@@ -27,6 +28,7 @@ mod networks;
 mod node_api;
 mod output;
 mod pod_security;
+mod pools;
 mod released;
 mod render;
 mod role_file;

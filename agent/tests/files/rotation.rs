@@ -111,7 +111,7 @@ fn expired_cas_are_renewed_for_the_same_keys() {
 #[test]
 fn company_ca_is_imported_with_its_chain_and_openssl_verifies_its_certificates() {
     let Some(workstation) = Workstation::with_seeds() else { return };
-    let (directory, now) = (&workstation.0, time::OffsetDateTime::now_utc());
+    let directory = &workstation.0;
     let shell = |script: &str| {
         let (is_ok, output) =
             run("sh", &["-ec", &format!("umask 077; cd {}; {script}", directory.0.display())]).unwrap();
@@ -134,6 +134,7 @@ fn company_ca_is_imported_with_its_chain_and_openssl_verifies_its_certificates()
 
     let (certificate, key) = (directory.path("ca.crt"), directory.path("ca.key"));
     let request = Request { keys: &[Key::Ca], certificate: Some(&certificate), key: Some(&key), ..ALL };
+    let now = time::OffsetDateTime::now_utc();
     let mut secrets = Secrets::generate(now).unwrap();
     secrets = request.prepare(&secrets, now).unwrap().add_to(secrets, now).unwrap();
     while secrets.rotation.is_some() {

@@ -210,9 +210,11 @@ vip = "10.0.0.10"
 [vrrp]
 [network]
 gateway = "10.0.0.2"
+routes = [{ to = "172.16.0.0/16", via = "10.0.0.3" }]
 [[network.subnets]]
 cidr = "10.0.1.0/24"
 gateway = "10.0.1.1"
+routes = [{ to = "172.16.0.0/16", via = "10.0.1.3" }]
 [flannel]
 [snapshots]
 every_hours = 6
@@ -229,13 +231,15 @@ host = "docker.io"
 [libvirt]
 [proxmox]
 [nodes]
-cp1 = { role = "control-plane", address = "10.0.0.11/24", cards = [{ mac = "52:54:00:12:34:99" }], disks = [{ serial = "a", mount = "/var/mnt/a" }], containerd = [{ name = "a", content = "" }] }
+cp1 = { role = "control-plane", address = "10.0.0.11/24", cards = [{ mac = "52:54:00:12:34:99", routes = [{ to = "172.17.0.0/16", via = "10.1.0.1" }] }], disks = [{ serial = "a", mount = "/var/mnt/a" }], containerd = [{ name = "a", content = "" }] }
+[pools]
+cp1 = { count = 0, addresses = "dhcp", cards = [{ link = "a", routes = [{ to = "172.17.0.0/16", via = "10.1.0.1" }] }], disks = [{ serial = "a", mount = "/var/mnt/a" }], containerd = [{ name = "a", content = "" }] }
 "#;
 
 #[test]
 fn the_schema_has_the_keys_that_the_reader_reads() {
     let mut table: toml::Table = WHOLE.parse().unwrap();
-    with_strangers(&mut table, "", &[".nodes"]);
+    with_strangers(&mut table, "", &[".nodes", ".pools"]);
     let report = Cluster::parse(Source::new("cluster.toml", table.to_string())).unwrap_err();
     let mut expected = BTreeMap::new();
     properties(&schema::cluster(), "", "cp1", &mut expected);
@@ -252,7 +256,8 @@ fn the_schema_has_the_keys_that_the_reader_reads() {
     file.flannel.vxlan_port = 4789;
     file.pki.trusted.ca = Some(file.pki.ca.clone());
     file.snapshots.keep = 9;
-    file.host.disks = crate::support::cluster(WHOLE).nodes.remove(0).disks;
+    file.host.disks =
+        crate::support::cluster(WHOLE).nodes.remove(0).disks.into_iter().map(|it| it.disk).collect();
     file.snapshots.folder = Some("/var/mnt/backup".into());
     file.snapshots.s3 = Some(S3 {
         endpoint: "https://s3.test".into(),
@@ -372,7 +377,18 @@ fn the_examples_of_the_keys_are_right() {
             let dual_stack = "pods6 = 'fd01::/56'\nservices6 = 'fd02::/112'\nnetwork.gateway6 = 'fd00::1'\nnodes.cp1.address6 = 'fd00::9/64'";
             merge(&mut whole, to_json(dual_stack));
         }
+        if key.key.starts_with("pools.*.") {
+            merge(&mut whole, to_json("pools.large = { count = 1, addresses = '10.0.0.50-10.0.0.59/24' }"));
+        }
         merge(&mut whole, to_json(&example));
+        if key.key == "pools.*.subnet" {
+            merge(
+                &mut whole,
+                to_json(
+                    "pools.large.addresses = 'dhcp'\nnetwork.subnets = [{ dhcp_range = '10.0.1.9-10.0.1.19' }]",
+                ),
+            );
+        }
         if key.key == "nodes.*.subnet" {
             whole["network"]["subnets"][0]["dhcp_range"] = "10.0.1.9".into();
             let subnet = whole["nodes"]["cp1"].as_object_mut().unwrap().remove("subnet");

@@ -230,7 +230,7 @@ fn files_are_private_and_a_second_render_changes_nothing() {
     let folder = scratch.path("out");
     let cluster = example("demo");
     let written = seeds::write(&cluster, &REAL, &folder, None, None, false).unwrap();
-    assert_eq!(written.len(), 2 + 5 * cluster.nodes.len());
+    assert_eq!(written.len(), 3 + 5 * cluster.nodes.len());
     assert!(written.iter().all(|w| w.changed));
     fs::write(folder.join("cp1/notes"), "the operator's own").unwrap();
     for file in &written {
@@ -256,8 +256,10 @@ fn one_node_alone_can_be_rendered_and_a_wrong_name_writes_nothing() {
     );
     assert!(!scratch.path("none").exists());
     seeds::write(&cluster, &REAL, &scratch.path("one"), Some("w1"), None, false).unwrap();
-    let names: Vec<_> = fs::read_dir(scratch.path("one")).unwrap().map(|e| e.unwrap().file_name()).collect();
-    assert_eq!(names, ["w1"]);
+    let mut names =
+        Vec::from_iter(fs::read_dir(scratch.path("one")).unwrap().map(|e| e.unwrap().file_name()));
+    names.sort();
+    assert_eq!(names, ["inventory.json", "w1"]);
 }
 
 #[test]

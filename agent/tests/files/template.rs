@@ -33,10 +33,12 @@ pub fn template() -> String {
         let is_entry = key.key.starts_with("nodes.*");
         if key.key == "nodes.*" {
             text.push_str(NODES);
+        } else if key.key == "pools.*" {
+            text.push_str("#[pools.large]\n");
         } else if key.table {
             is_in_use = key.required || key.key == "security";
             let head = if key.kind == Kind::ListOfTables {
-                format!("[[{}]]", key.key.replace('*', "cp4"))
+                format!("[[{}]]", key.key.replace("nodes.*", "nodes.cp4").replace('*', "large"))
             } else {
                 format!("[{}]", key.key)
             };

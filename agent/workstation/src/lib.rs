@@ -13,6 +13,7 @@
 #[macro_use]
 extern crate model;
 
+pub mod adopt;
 pub mod apply;
 pub mod client;
 pub mod commands;

@@ -150,7 +150,7 @@ is_upgraded() {
     [[ ${members[0]} != etcd* ]] || eventually "etcd went by its last patch, where it had to" 1 went_by_patch
     eventually "a snapshot names the new version" 10 takes_snapshot_of "$version"
     eventually "every node takes pods" 1 all_take_pods
-    eventually "kube-proxy's mode is pinned" 1 kubectl_says '^ *mode: "?iptables' -n kube-system get configmap kube-proxy -o 'jsonpath={.data.config\.conf}'
+    grep -q '^enabled = false' "$work/cluster.toml" || eventually "kube-proxy's mode is pinned" 1 kubectl_says '^ *mode: "?iptables' -n kube-system get configmap kube-proxy -o 'jsonpath={.data.config\.conf}'
     eventually "what was written before is there" 1 kubectl get configmap written-before -o name
     all_asserted "after the upgrade"
     eventually "a second run changes nothing" 1 clean_second_run

@@ -175,6 +175,15 @@ pub fn workload(kind: &str, namespace: &str, name: &str) -> String {
     format!("/apis/apps/v1/namespaces/{namespace}/{}s/{name}", kind.to_lowercase())
 }
 
+/// The configuration that a node's kubelet runs with, including its flags and defaults.
+pub fn kubelet_configuration(node: &str) -> String {
+    format!("/api/v1/nodes/{node}/proxy/configz")
+}
+
+pub const PERSISTENT_VOLUMES: &str = "/api/v1/persistentvolumes";
+/// The public keys with which the API server verifies service account tokens.
+pub const TOKEN_KEYS: &str = "/openid/v1/jwks";
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -24,6 +24,9 @@ pub const PENDING: &str = "pending";
 pub const REWRITE: &str = "rewrite";
 /// Present while a key rotation is unfinished, which blocks upgrades and rollbacks.
 pub const ROTATION: &str = "rotation";
+/// Present from the first join of a control plane node to an adopted cluster until `kindling apply` has updated kubeadm's
+/// ConfigMaps. An upgrade would otherwise restore the flags of the old nodes.
+pub const ADOPTED: &str = "adopted";
 /// The names of the add-ons that have been installed, separated by commas.
 pub const ADDONS: &str = "addons";
 /// The paths of kube-proxy's settings that the cluster file has changed from their defaults, separated by commas.

@@ -113,6 +113,12 @@ impl Fake {
             }
             ["init", "phase", "certs", "all"] => self.issue_leaves(half).map(|()| String::new()),
             ["init", "phase", "kubeconfig", name] => self.write_conf(name).map(|()| String::new()),
+            ["init", "phase", "control-plane", "all"] => {
+                ["kube-apiserver", "kube-controller-manager", "kube-scheduler"]
+                    .iter()
+                    .for_each(|it| self.write_component(it));
+                Ok(String::new())
+            }
             ["init", "phase", "control-plane", name] => {
                 self.write_component(&format!("kube-{name}"));
                 Ok(String::new())

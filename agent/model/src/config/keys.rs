@@ -55,6 +55,7 @@ fn by_key(Settings { role: file, network: links }: &Settings) -> BTreeMap<String
         cluster,
         name,
         role,
+        adopted,
         kubernetes,
         runtime,
         networking,
@@ -75,7 +76,8 @@ fn by_key(Settings { role: file, network: links }: &Settings) -> BTreeMap<String
         control_plane,
         etcd,
     } = file;
-    let NodeNetwork { interface, mac, gateway, gateway6, dns, search, mtu, cards } = links;
+    let NodeNetwork { interface, mac, gateway, gateway6, dns, search, mtu, cards, routes, card_settings } =
+        links;
     let mut parts = vec![
         json!({ "name": cluster, "host_name": name, "role": role, "address": network.address, "mac": mac,
             "cards": cards, "endpoint": endpoint, "nodes": hosts, "deadlines": deadlines, "snapshots": snapshots }),
@@ -84,7 +86,8 @@ fn by_key(Settings { role: file, network: links }: &Settings) -> BTreeMap<String
         json!({ "network": network.site }),
         json!({ "network": { "interface": interface, "gateway": gateway, "dns": dns, "search": search, "mtu": mtu } }),
         json!({ "address6": network.address6, "network": { "gateway6": gateway6 } }),
-        json!({ "proxy": proxy }),
+        json!({ "network": { "routes": routes }, "cards": card_settings }),
+        json!({ "proxy": proxy, "adopted": adopted }),
     ];
     // The other roles ignore these keys, and an upgrade does not update their Kubernetes version.
     if role.runs_kubelet() {

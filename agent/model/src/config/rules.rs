@@ -63,7 +63,7 @@ pub fn classify(
         ["encryption" | "files" | "manifests" | "kube_proxy" | "metrics" | "kubelets" | "security", ..] => (Reload, ""),
 
         ["mac", ..] => (Reboot, "the VM must already have the new MAC address, or the node loses its network and reverts. Adding or removing [vsphere] changes generated addresses; to keep one, set the node's `mac`"),
-        ["cards", ..] | ["network", "gateway" | "gateway6" | "interface" | "mtu"] => (Reboot, ""),
+        ["cards", ..] | ["network", "routes", ..] | ["network", "gateway" | "gateway6" | "interface" | "mtu"] => (Reboot, ""),
         ["kubelet", "clusterDNS"] | ["node", "kubelet", "clusterDNS"] => (Drain, "the DNS cache must already be running: install it in an earlier apply. DaemonSet pods keep the previous servers until they are recreated"),
         ["kubelet", field, ..] | ["node", "kubelet", field, ..] => (of_kubelet_field(field), ""),
         // Changing these at run time would also remove the DNS servers of the lease.
@@ -87,6 +87,7 @@ pub fn classify(
 
         ["network", "dns"] if direct => (Reload, "pods keep the previous servers. Afterwards, run `kubectl -n kube-system rollout restart deployment coredns`"),
         ["network", "dns"] => (Reload, "CoreDNS restarts at the end. Pods in the host's network keep the previous servers until they are recreated"),
+        ["adopted"] => (Reload, ""),
         ["addons"] => (Reload, "a new add-on is installed. A removed add-on keeps running, but upgrades no longer update it"),
         ["token_ttl_hours"] => (Reload, "existing bootstrap tokens keep their expiry time"),
         ["network", "timezone" | "search"]

@@ -77,6 +77,7 @@ impl RoleFile {
         }
         Self {
             shape: Shape::Current,
+            adopted: self.adopted && applied.adopted,
             images: applied.images.clone(),
             flannel: applied.flannel,
             deadlines: applied.deadlines,

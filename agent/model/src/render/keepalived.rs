@@ -18,8 +18,6 @@ pub const PENALTY: i32 = 90;
 /// taken from the peers' addresses only, and only with a TTL that no router has touched.
 pub fn keepalived(spec: &NodeSpec, interface: &str) -> String {
     let (Some(vrrp), Some(vip)) = (spec.vrrp(), spec.endpoint.vip) else { return String::new() };
-    // Without another holder there is no election.
-    let alone = vrrp.peers.is_empty();
     let mut text = format!(
         "{WRITTEN_BY}
 global_defs {{
@@ -37,7 +35,7 @@ global_defs {{
 ",
         name = spec.name
     );
-    if !alone {
+    if spec.shares_vip() {
         let _ = write!(
             text,
             "    # Tells Kindling's watcher (kindling-watcher.service) who holds the VIP.
@@ -75,7 +73,7 @@ vrrp_instance {cluster} {{
         advert = seconds(vrrp.settings.advert_ms),
     );
     // A single holder has no peer to send to; without peers keepalived multicasts, which no other machine reads.
-    if !alone {
+    if !vrrp.peers.is_empty() {
         let _ = write!(
             text,
             "    unicast_src_ip {}\n    unicast_ttl 255\n    check_unicast_src\n    unicast_peer {{\n",
@@ -84,7 +82,10 @@ vrrp_instance {cluster} {{
         for peer in &vrrp.peers {
             let _ = writeln!(text, "        {peer} min_ttl 255");
         }
-        text.push_str("    }\n    track_file {\n        watcher\n    }\n");
+        text.push_str("    }\n");
+    }
+    if spec.shares_vip() {
+        text.push_str("    track_file {\n        watcher\n    }\n");
     }
     let _ = write!(
         text,

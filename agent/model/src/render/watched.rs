@@ -9,7 +9,7 @@ use crate::role::NodeSpec;
 /// The configuration of the watcher, with nothing secret in it. `None` where the watcher would have nothing to do: no
 /// other machine may hold the VIP, and there is no proxy that could learn of later API servers.
 pub fn watched(spec: &NodeSpec) -> Option<String> {
-    let decides = !spec.vrrp()?.peers.is_empty();
+    let vrrp = spec.vrrp()?;
     let servers = spec.proxy().map(|proxy| {
         let mut text = format!(
             "\n# The API servers of the role file; those that come later the cluster names.\n\
@@ -21,7 +21,7 @@ pub fn watched(spec: &NodeSpec) -> Option<String> {
         }
         text
     });
-    if !decides {
+    if !spec.shares_vip() {
         return servers.map(|servers| format!("{WRITTEN_BY}{}", servers.trim_start()));
     }
     let (why, check, address) = match spec.proxy() {
@@ -37,5 +37,13 @@ pub fn watched(spec: &NodeSpec) -> Option<String> {
         ),
     };
     let servers = servers.unwrap_or_default();
-    Some(format!("{WRITTEN_BY}# {why}\ncheck = \"{check}\"\naddress = \"{address}\"\n{servers}"))
+    let handover = spec.endpoint.vip.filter(|_| spec.adopted).map(|vip| {
+        let (own, vrid, advert_ms) = (spec.address(), vrrp.settings.vrid, vrrp.settings.advert_ms);
+        format!(
+            "\n# This node leaves the VIP to the previous keepalived of the adopted cluster.\n\
+             [handover]\nvip = \"{vip}\"\naddress = \"{own}\"\nvrid = {vrid}\nadvert_ms = {advert_ms}\n"
+        )
+    });
+    let handover = handover.unwrap_or_default();
+    Some(format!("{WRITTEN_BY}# {why}\ncheck = \"{check}\"\naddress = \"{address}\"\n{servers}{handover}"))
 }

@@ -27,7 +27,7 @@ use crate::text::input::{Report, Section, Source};
 
 /// The newest role file version this binary reads. Version 2 adds `[host]`, `[setup]` and etcd's metrics address.
 /// Version 3 adds IPv6, DHCP and a VIP in another subnet. Version 4 adds `pki.ca_chain`, `[pki.trusted]`, the keys of
-/// [`Site`], proxy credentials and `clusterDNS`.
+/// [`Site`], proxy credentials, `clusterDNS` and `adopted`.
 pub const VERSION: i64 = 4;
 /// The size limit of a role file, most of which is for manifests.
 pub const MAX_ROLE_BYTES: u64 = 3 << 20;
@@ -51,6 +51,10 @@ pub struct RoleFile {
     pub name: DnsName,
     /// The node's role.
     pub role: RoleName,
+    /// Whether the cluster still has nodes from before Kindling, whose VIP and kubeadm configuration this node leaves alone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(default))]
+    pub adopted: bool,
     /// Whether the agent has removed the secrets that the node no longer needs after joining.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(default))]
@@ -213,7 +217,8 @@ impl RoleFile {
             || self.networking.pods6.is_some()
             || self.endpoint.vip.is_some_and(|vip| !address.subnet().contains(&vip))
             || !self.setup.kubelets.values().all(KubeletAddresses::is_single);
-        let is_fourth = self.pki.ca_chain.is_some()
+        let is_fourth = self.adopted
+            || self.pki.ca_chain.is_some()
             || !self.pki.trusted.is_empty()
             || *site != Site::default()
             || proxies.proxy_username.is_some()
@@ -296,6 +301,7 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Option<RoleFile> {
     let cluster = root.required("cluster", RENDER);
     let name = root.required("name", RENDER);
     let role = root.required("role", RENDER);
+    let adopted = root.optional("adopted", RENDER);
     let scrubbed = root.optional("scrubbed", RENDER);
     let kubernetes = root.required("kubernetes", RENDER);
     let runtime = root.required("runtime", RENDER);
@@ -359,6 +365,7 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Option<RoleFile> {
         cluster: cluster?,
         name: name?,
         role: role?,
+        adopted: adopted.unwrap_or_default(),
         scrubbed: scrubbed.unwrap_or_default(),
         kubernetes: kubernetes?,
         runtime: runtime?,

@@ -49,6 +49,8 @@ pub struct NodeSpec {
     /// The issuers of an intermediate CA.
     pub ca_chain: Option<Certificates>,
     pub role: Role,
+    /// See [`RoleFile::adopted`].
+    pub adopted: bool,
     /// Whether the machine has joined: the token is then gone, and the keys are only in kubeadm's folder.
     pub scrubbed: bool,
 }
@@ -200,6 +202,11 @@ impl NodeSpec {
             Role::Worker(_) | Role::Etcd(_) => None,
             Role::LoadBalancer(role) => Some(&role.vrrp),
         }
+    }
+
+    /// Whether another host may own the VIP: a VRRP peer, or the previous keepalived of an adopted cluster.
+    pub fn shares_vip(&self) -> bool {
+        self.vrrp().is_some_and(|vrrp| self.adopted || !vrrp.peers.is_empty())
     }
 
     pub fn proxy(&self) -> Option<&Proxy> {

@@ -50,6 +50,7 @@ fn validate(file: RoleFile, findings: &Findings) -> Option<NodeSpec> {
         ca: file.pki.ca.with(file.pki.trusted.ca.as_ref()),
         ca_chain: file.pki.ca_chain,
         role,
+        adopted: file.adopted,
         scrubbed: file.scrubbed,
     })
 }

@@ -269,7 +269,14 @@ impl Findings {
             self.surplus.set(self.surplus.get() + 1);
             return;
         }
-        problems.push(Problem { message: short(problem.message), remedy: short(problem.remedy), ..problem });
+        let problem = Problem { message: short(problem.message), remedy: short(problem.remedy), ..problem };
+        // The nodes of a pool share one table.
+        if !problems
+            .iter()
+            .any(|it| (&it.span, &it.key, &it.message) == (&problem.span, &problem.key, &problem.message))
+        {
+            problems.push(problem);
+        }
     }
 
     pub fn has_errors(&self) -> bool {

@@ -4,6 +4,7 @@
 //! the node's configuration and repairs any differences.
 
 pub mod addons;
+mod adopted;
 pub mod apply;
 pub mod assumed_facts;
 pub mod banner;

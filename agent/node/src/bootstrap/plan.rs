@@ -246,7 +246,10 @@ fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
         let interface = facts.interface_of(spec.address()).unwrap_or("eth0");
         let question =
             VipFree { interface: interface.into(), vip, vrid: vrrp.settings.vrid, peers: vrrp.peers.clone() };
-        steps.push(step("vip", format!("check for address conflicts on VIP {vip}"), question));
+        // The VIP of an adopted cluster has an owner, for which the watcher waits.
+        if !spec.adopted {
+            steps.push(step("vip", format!("check for address conflicts on VIP {vip}"), question));
+        }
         if let Some(text) = render::watched(spec) {
             let service = Service::new(unit::WATCHER, vec![FileSpec::public(WATCHER_FILE, text)]);
             steps.push(step(
@@ -412,9 +415,10 @@ fn ready(spec: &NodeSpec) -> Step {
     }
 }
 
-/// Returns the steps that wait for cluster DNS and spread the CoreDNS pods across nodes.
+/// Returns the steps that wait for cluster DNS and spread the CoreDNS pods across nodes. An adopted cluster keeps
+/// its pods where they are.
 fn dns(spec: &NodeSpec) -> Vec<Step> {
-    let Some(role) = spec.control_plane() else { return Vec::new() };
+    let Some(role) = spec.control_plane().filter(|_| !spec.adopted) else { return Vec::new() };
     let network_addon = role.kubernetes.images.has_pod_network();
     vec![
         step("dns", "wait for cluster DNS", Dns::Available { network_addon }),

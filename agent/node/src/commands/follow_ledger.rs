@@ -8,6 +8,7 @@ use crate::reconfigure::catch_up::{self, CaughtUp, is_behind};
 use crate::rollout::state::client;
 use crate::system::api::{api_error, as_kubelet};
 use crate::system::certificates::list::{Entry, invalid};
+use crate::system::cluster_dns;
 use crate::system::facts::{Facts, facts_error};
 use crate::system::image;
 use crate::system::ledger::{revoked, rollouts, store};
@@ -61,6 +62,7 @@ pub fn while_idle(host: &dyn Host, spec: &NodeSpec, last: Option<&UpgradeState>)
         warn("adopt the applied configuration", catch_up_if_behind(host, spec));
     }
     warn("restore the Node's labels", label_again(host, spec));
+    warn("spread the CoreDNS pods", cluster_dns::spread_after_bootstrap(host, spec));
 }
 
 fn learn_revocations(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {

@@ -301,7 +301,7 @@ impl Planner<'_> {
             (self.host, [&self.current, &self.wanted].map(|side| &side.settings.role.host));
         let disks = new.disks.iter().filter(|disk| !old.disks.contains(disk));
         let mut problems = Vec::from_iter(
-            disks.filter_map(|disk| data_disks::find(host, disk).err()).map(|error| error.cause),
+            disks.filter_map(|disk| data_disks::check_attached(host, disk).err()).map(|error| error.cause),
         );
         // A new module may add sysctls.
         if new.kernel_modules.is_subset(&old.kernel_modules) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::api::api_error;
 use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::dns;
@@ -9,6 +10,7 @@ use host::api::dns::{Answers, Spread, spread};
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
 use host::api::write::Writer;
+use host::error::StepError;
 use host::kube::KubeError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use model::role::NodeSpec;
@@ -98,6 +100,25 @@ pub fn spread_pods(
 pub fn rebalance(spec: &NodeSpec, client: &AdminClient<'_>) {
     let outcome = spread_pods(client, spec, false, &mut |what| log::info!("waiting: {what}"));
     log::info!("cluster DNS: {outcome}");
+}
+
+/// The bootstrap does not wait for an operator's own pod network, so CoreDNS is scheduled only afterwards, on the first
+/// node that becomes Ready. While this control plane node is new, each call evicts one pod if all run on one node.
+pub fn spread_after_bootstrap(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+    const PERIOD: time::Duration = time::Duration::minutes(15);
+    let Some(role) =
+        spec.control_plane().filter(|it| !spec.adopted && !it.kubernetes.images.has_pod_network())
+    else {
+        return Ok(());
+    };
+    let client = AdminClient::own_first(host, spec, role)?;
+    let created = client.node(spec.name.as_str()).map_err(api_error)?.metadata.creation_timestamp;
+    if created.is_some_and(|it| host::date(host) - it.0 < PERIOD)
+        && let (_, Spread::Together { pod, uid, .. }) = evaluate_spread(&client).map_err(api_error)?
+    {
+        client.evict(KUBE_SYSTEM, &pod, &uid).map_err(api_error)?;
+    }
+    Ok(())
 }
 
 pub fn resync_pods(host: &dyn Host, client: &AdminClient<'_>, answers: &Answers) {

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::files;
 use host::error::StepError;
-use host::{Command, CommandError, Host, exists, read_text};
+use host::{Command, CommandError, Host, exists, read_text, readable_text};
 use model::file_spec::FileSpec;
 use model::paths::DISK_SIZES;
 use model::paths::FORMATTING;
@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 const ATTACH: &str = "attach the disk to the VM, or correct `disks` and run `kindling apply --direct NODE`";
 
 #[derive(Deserialize)]
-pub struct Device {
+struct Device {
     path: String,
     serial: Option<String>,
     size: u64,
@@ -29,12 +29,27 @@ pub struct Device {
 }
 
 impl Device {
-    pub fn is_mounted_at(&self, disk: &Disk) -> bool {
+    fn is_mounted_at(&self, disk: &Disk) -> bool {
         self.mountpoints.iter().flatten().any(|path| *path == disk.mount)
     }
 }
 
-pub fn find(host: &dyn Host, disk: &Disk) -> Result<Device, StepError> {
+/// Whether the host of this system container has mounted a directory in place of the disk, as `kindling up` does.
+fn is_provided(host: &dyn Host, disk: &Disk) -> bool {
+    let is_listed = |mounts: String| mounts.lines().any(|line| line.split(' ').nth(4) == Some(&disk.mount));
+    readable_text(host, "/run/systemd/container").is_some()
+        && readable_text(host, "/proc/1/mountinfo").is_some_and(is_listed)
+}
+
+pub fn is_mounted(host: &dyn Host, disk: &Disk) -> bool {
+    is_provided(host, disk) || find(host, disk).is_ok_and(|it| it.is_mounted_at(disk))
+}
+
+pub fn check_attached(host: &dyn Host, disk: &Disk) -> Result<(), StepError> {
+    if is_provided(host, disk) { Ok(()) } else { find(host, disk).map(drop) }
+}
+
+fn find(host: &dyn Host, disk: &Disk) -> Result<Device, StepError> {
     #[derive(Deserialize)]
     struct Listing {
         blockdevices: Vec<Device>,
@@ -47,7 +62,7 @@ pub fn find(host: &dyn Host, disk: &Disk) -> Result<Device, StepError> {
         disk.device.as_ref().and_then(|link| host.run(&Command::query("readlink", ["-e", link])).ok());
     let (mut found, others): (Vec<Device>, _) =
         listing.blockdevices.into_iter().partition(|it| match &disk.serial {
-            Some(serial) => it.serial.as_ref().is_some_and(|own| own.trim() == serial),
+            Some(_) => it.serial.as_ref().is_some_and(|own| disk.has_serial(own.trim())),
             None => target.as_ref().is_some_and(|target| target.stdout.trim() == it.path),
         });
     if found.len() > 1 {
@@ -71,6 +86,9 @@ pub fn find(host: &dyn Host, disk: &Disk) -> Result<Device, StepError> {
 
 /// Mounts the disk unless it is mounted. With `may_format`, first creates the file system on a blank disk.
 pub fn mount(host: &dyn Host, disk: &Disk, may_format: bool) -> Result<(), StepError> {
+    if is_provided(host, disk) {
+        return Ok(());
+    }
     let device = find(host, disk)?;
     if device.is_mounted_at(disk) {
         return Ok(());
@@ -178,6 +196,9 @@ fn format(
 
 /// Grows the file system of a mounted disk, once in each boot and whenever the hypervisor has enlarged the disk.
 pub fn grow(host: &dyn Host, disk: &Disk) -> Result<(), StepError> {
+    if is_provided(host, disk) {
+        return Ok(());
+    }
     // vSphere does not notify the guest of a new size.
     let rescan = format!("/sys/block/{}/device/rescan", find(host, disk)?.path.trim_start_matches("/dev/"));
     if exists(host, &rescan)? {

@@ -20,6 +20,8 @@ pub struct Config {
     pub address: Option<SocketAddr>,
     /// This node's API server proxy (HAProxy or nginx) and its backend servers. `None` if this node runs no such proxy.
     pub servers: Option<Servers>,
+    /// Present while the cluster is being adopted.
+    pub handover: Option<super::handover::Settings>,
 }
 
 /// The type of this node's API server proxy (HAProxy or nginx), and the API servers that the proxy forwards to.

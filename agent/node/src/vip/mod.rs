@@ -12,9 +12,11 @@
 //!
 //! keepalived reports its VRRP state to the watcher through a FIFO.
 //!
-//! The watcher also adds newly joined API servers to the proxy's backends ([`learn`]).
+//! The watcher also adds newly joined API servers to the proxy's backends ([`learn`]), and takes over the VIP of an
+//! adopted cluster ([`handover`]).
 
 pub mod config;
+pub mod handover;
 pub mod haproxy;
 pub mod health;
 pub mod learn;

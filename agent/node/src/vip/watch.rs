@@ -19,6 +19,7 @@ use nix::sys::stat::Mode;
 use sd_notify::NotifyState;
 
 use super::config::Config;
+use super::handover::{self, STANDBY_WEIGHT};
 use super::health::{Health, Outcome, Rules};
 use super::learn;
 use super::probe::Probe;
@@ -26,6 +27,7 @@ use super::weight::weight;
 use crate::system::console;
 use crate::system::vip_state::State;
 use host::Host;
+use host::link::Link;
 use host::linux::Linux;
 use model::paths::{FIFO, VIP_LEAVES, WATCHER_FILE, WATCHER_FOLDER, WEIGHT_FILE};
 use model::status::{VipMove, vip_line};
@@ -48,6 +50,8 @@ enum Event {
     Checked(Outcome),
     /// keepalived entered the MASTER state (`true`) or another state (`false`).
     Master(bool),
+    /// Whether this node must leave the VIP to a host outside its VRRP group.
+    Standby(bool),
 }
 
 /// Runs the VIP watcher until the process is killed. `ca_file` is the path of the cluster's CA certificate.
@@ -59,7 +63,10 @@ pub fn run(ca_file: &Path) -> io::Result<()> {
     let ca = fs::read_to_string(ca_file)?;
     fs::create_dir_all(WATCHER_FOLDER)?;
     // keepalived reads a missing file as 0, which means healthy.
-    if !Path::new(WEIGHT_FILE).exists() {
+    let stands_by = config.handover.is_some() && State::load().master_since.is_none();
+    if stands_by {
+        ensure_weight(STANDBY_WEIGHT)?;
+    } else if !Path::new(WEIGHT_FILE).exists() {
         ensure_weight(weight(false, None))?;
     }
     if let Some(servers) = config.servers {
@@ -73,8 +80,14 @@ pub fn run(ca_file: &Path) -> io::Result<()> {
     let (send, receive) = channel();
     let states = send.clone();
     thread::spawn(move || listen(&states));
+    if let Some(settings) = config.handover {
+        let (link, send) = (Link::at(settings.address)?, send.clone());
+        thread::spawn(move || {
+            handover::run(settings, &link, stands_by, |it| _ = send.send(Event::Standby(it)))
+        });
+    }
     thread::spawn(move || check(&mut probe, &send));
-    decide(&receive, rules)
+    decide(&receive, rules, stands_by)
 }
 
 /// Sends systemd watchdog notifications forever, and runs no health checks.
@@ -143,7 +156,7 @@ fn becomes_master(line: &str) -> Option<bool> {
     }
 }
 
-fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
+fn decide(receive: &Receiver<Event>, rules: Rules, mut stands_by: bool) -> io::Result<()> {
     let mut state = State::load();
     let mut health = Health::new(rules, state.healthy);
     let mut checked = now();
@@ -154,7 +167,8 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
         // bonus, a previous MASTER that resumes from a pause can take the VIP back.
         let master = state.master_since.map(|since| Duration::from_secs_f64((now() - since).max(0.0)));
         let leaves = Path::new(VIP_LEAVES).exists();
-        ensure_weight(weight(health.healthy && !leaves, master.filter(|_| !leaves)))?;
+        let weight = weight(health.healthy && !leaves, master.filter(|_| !leaves));
+        ensure_weight(if stands_by { STANDBY_WEIGHT } else { weight })?;
         if state != before {
             state.log_changes_since(&before);
             state.save()?;
@@ -168,6 +182,7 @@ fn decide(receive: &Receiver<Event>, rules: Rules) -> io::Result<()> {
                 }
             }
             Ok(Event::Master(holds)) => state.become_master(holds),
+            Ok(Event::Standby(it)) => stands_by = it,
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => {
                 return Err(io::Error::other("a background thread of the VIP watcher exited unexpectedly"));

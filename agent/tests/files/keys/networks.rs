@@ -18,7 +18,12 @@ pub const SAMPLES: [(&str, &str, &str, &str, Class); 8] = [
 ];
 
 pub fn keys() -> impl Iterator<Item = String> {
-    // networks.rs and node_api/dhcp.rs have separate tests for these.
-    let others = ["network.dhcp_range", "network.subnets[].link", "network.subnets[].vlan"];
-    SAMPLES.iter().flat_map(|sample| sample.0.split(' ')).chain(others).map(String::from)
+    // networks.rs, node_api/dhcp.rs, pools.rs and adopt.rs have separate tests for these.
+    let others = "network.dhcp_range network.subnets[].link network.subnets[].vlan adopted \
+        network.routes network.subnets[].routes nodes.*.cards[].link nodes.*.cards[].mtu nodes.*.cards[].vlan nodes.*.cards[].routes \
+        nodes.*.cpus nodes.*.memory_mb nodes.*.disk_gb nodes.*.disks[].size_gb";
+    let pools =
+        workstation::reference::keys().into_iter().filter(|it| !it.table && it.key.starts_with("pools."));
+    let listed = SAMPLES.iter().map(|sample| sample.0).chain([others]).flat_map(str::split_whitespace);
+    listed.map(String::from).chain(pools.map(|it| it.key))
 }

@@ -373,9 +373,9 @@ fn of_hypervisors() -> Vec<Row> {
     };
     let (domain, settings) = ("libvirt/w1.xml", "libvirt/settings");
     vec![
-        vsphere("vsphere.cpus", "cpus = 7", "cpus=7"),
-        vsphere("vsphere.memory_mb", "memory_mb = 7776", "memory_mb=7776"),
-        vsphere("vsphere.disk_gb", "disk_gb = 77", "disk_gb=77"),
+        vsphere("vsphere.cpus", "cpus = 7", " 7 4096 20"),
+        vsphere("vsphere.memory_mb", "memory_mb = 7776", " 2 7776 20"),
+        vsphere("vsphere.disk_gb", "disk_gb = 77", " 2 4096 77"),
         vsphere("vsphere.datacenter", "datacenter = \"marked\"", "GOVC_DATACENTER='marked'"),
         vsphere("vsphere.datastore", "datastore = \"marked\"", "GOVC_DATASTORE='marked'"),
         vsphere("vsphere.folder", "folder = \"marked\"", "GOVC_FOLDER='marked'"),
@@ -383,7 +383,7 @@ fn of_hypervisors() -> Vec<Row> {
         vsphere("vsphere.resource_pool", "resource_pool = \"marked\"", "GOVC_RESOURCE_POOL='marked'"),
         libvirt("libvirt.cpus", "cpus = 7", domain, "<vcpu>7</vcpu>"),
         libvirt("libvirt.memory_mb", "memory_mb = 7776", domain, ">7776</memory>"),
-        libvirt("libvirt.disk_gb", "disk_gb = 77", settings, "disk_gb=77"),
+        libvirt("libvirt.disk_gb", "disk_gb = 77", settings, "base-w1 77"),
         libvirt("libvirt.folder", "folder = \"/srv/marked\"", settings, "/srv/marked"),
         libvirt("libvirt.network", "network = \"marked\"", domain, "network='marked'"),
         libvirt("libvirt.bridge", "bridge = \"marked\"", domain, "bridge='marked'"),
@@ -420,21 +420,21 @@ fn of_hypervisors() -> Vec<Row> {
             "proxmox.cpus = 77",
             "w1",
             Render(Target::Proxmox, "proxmox/settings"),
-            "cpus=77",
+            "--cores 77",
         ),
         row(
             "proxmox.memory_mb",
             "proxmox.memory_mb = 7776",
             "w1",
             Render(Target::Proxmox, "proxmox/settings"),
-            "memory_mb=7776",
+            "--memory 7776",
         ),
         row(
             "proxmox.disk_gb",
             "proxmox.disk_gb = 77",
             "w1",
             Render(Target::Proxmox, "proxmox/settings"),
-            "disk_gb=77",
+            "base-w1 77",
         ),
     ]
 }

@@ -51,6 +51,7 @@ fn reboot_with(rival: Rival, message: &str) {
                     stored["data"]["previous"] = json!([own["id"], "aborted"]).to_string().into();
                     Response::ok("{}")
                 }
+                _ if request.path.ends_with("/kindling-setup") => return None,
                 _ => Response::ok(r#"{"items": []}"#),
             })
         },

@@ -5,6 +5,8 @@ pub mod diff;
 pub mod keys;
 pub mod kubernetes;
 pub mod ledger;
+pub mod migration;
 pub mod node_api;
 pub mod rollout;
+pub mod static_pods;
 pub mod trial;

@@ -1,5 +1,6 @@
 //! Defines the workstation's commands, and runs the one that the command line selects.
 
+mod adopt;
 pub mod apply;
 mod check;
 mod completion;
@@ -56,6 +57,11 @@ pub enum Command {
         after_help = "Examples:\n  kindling new\n  kindling new prod --example stacked --age-recipients-file team.txt"
     )]
     New(new::Options),
+    /// Create a cluster.toml and its secrets.toml from a running kubeadm cluster, to replace its nodes one at a time
+    #[command(
+        after_help = "Examples:\n  kindling adopt prod --kubeconfig admin.conf --from kubernetes --gateway 10.0.0.2/24 --vip 10.0.0.10\n  kindling adopt --kubeconfig admin.conf --from kubernetes --gateway 10.0.0.2/24 --external-endpoint --dry-run"
+    )]
+    Adopt(adopt::Options),
     /// Renew, rotate, fetch or recover a cluster's secrets
     #[command(
         after_help = "Examples:\n  kindling secrets renew\n  kindling secrets fetch\n  kindling secrets recover --from seeds/cp1"
@@ -185,6 +191,7 @@ impl Command {
             Self::Doctor(options) => options.run(cx),
             Self::Image { what } => what.run(cx),
             Self::New(options) => options.run(cx),
+            Self::Adopt(options) => options.run(),
             Self::Secrets { what } => what.run(cx),
             Self::Render(options) => options.run(cx),
             Self::Kubeconfig(options) => options.run(cx),

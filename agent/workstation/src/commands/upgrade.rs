@@ -114,7 +114,7 @@ impl Options {
         let kube = &session.kube;
         let nodes = kube.nodes().map_err(refused)?;
         overrides.check(&nodes)?;
-        session.check_no_rotation()?;
+        session.check_can_upgrade()?;
         let kubeadm = cluster_configuration::find(kube).map_err(refused)?;
         let last = read(kube).map_err(refused)?;
         let kubelet = kube.find_config_map(KUBE_SYSTEM, KUBELET_CONFIG).map_err(refused)?;
@@ -192,7 +192,7 @@ impl Options {
 
 fn roll_back(session: &Session, overrides: &Overrides, yes: bool, dry_run: bool) -> Result<Exit, StepError> {
     let base = Base::of(Some(&session.upgrade_state()?));
-    session.check_no_rotation()?;
+    session.check_can_upgrade()?;
     let upgrade_state = session.prepare(Command::Rollback, overrides)?;
     let members = watch::members(&session.kube, &upgrade_state).map_err(refused)?;
     let Some(mut upgrade_spec) = plan_rollback(&upgrade_state, &members, OffsetDateTime::now_utc())? else {

@@ -1,5 +1,6 @@
 //! Reboots, shuts down, resets, removes or rejoins one node, with the help of other nodes.
 
+pub mod adopted;
 pub mod shutdown;
 
 use std::time::Duration;

@@ -21,6 +21,34 @@ pub struct Machine {
     pub interface: String,
     pub cpus: u32,
     pub memory_mb: u32,
+    /// The size of the system disk, if the cluster file specifies one for this node.
+    #[serde(default)]
+    pub disk_gb: Option<u32>,
+    /// The interfaces after the primary one.
+    #[serde(default)]
+    pub nics: Vec<Nic>,
+    #[serde(default)]
+    pub disks: Vec<Disk>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Nic {
+    pub mac: MacAddress,
+    /// The position of the interface's network among the additional networks of the cluster file.
+    pub network: usize,
+    pub mtu: Option<u16>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Disk {
+    pub serial: String,
+    pub size_gb: u32,
+    pub mount: String,
+}
+
+/// Returns the number of additional networks.
+pub fn additional_networks(machines: &[Machine]) -> usize {
+    machines.iter().flat_map(|it| &it.nics).map(|nic| nic.network + 1).max().unwrap_or(0)
 }
 
 impl Machine {
@@ -50,6 +78,9 @@ pub mod tests {
             interface: "host0".into(),
             cpus: 2,
             memory_mb: 2048,
+            disk_gb: None,
+            nics: Vec::new(),
+            disks: Vec::new(),
         }
     }
 }

@@ -17,15 +17,15 @@ pub const HOST_MB: u64 = 2048;
 /// The MiB that QEMU needs for each emulated VM's translated code, in addition to the VM's memory.
 pub const TRANSLATED_MB: u64 = 1024;
 
-/// Memory by role, in MiB; what the operator names wins.
-fn of(role: RoleName, options: &UpOptions, (control_plane, worker): (u32, u32)) -> u32 {
-    match role {
-        RoleName::ControlPlane => options.memory_mb.unwrap_or(control_plane),
-        _ => options.worker_memory_mb.or(options.memory_mb).unwrap_or(match role {
-            RoleName::Worker => worker,
-            _ => DEFAULT_MB,
-        }),
-    }
+/// Returns a node's memory in MiB. The flags take precedence over its own size, which takes precedence over its role.
+fn of(machine: &Machine, options: &UpOptions, (control_plane, worker): (u32, u32)) -> u32 {
+    let flag =
+        options.worker_memory_mb.filter(|_| machine.role != RoleName::ControlPlane).or(options.memory_mb);
+    flag.or(Some(machine.memory_mb).filter(|own| *own > 0)).unwrap_or(match machine.role {
+        RoleName::ControlPlane => control_plane,
+        RoleName::Worker => worker,
+        _ => DEFAULT_MB,
+    })
 }
 
 /// Sets each node's memory, and returns a warning if nodes get less than they should. `emulated_on` is the host's
@@ -42,7 +42,7 @@ pub fn assign(
         Some(host_mb) => fitting(machines, options, host_mb)?,
     };
     for machine in machines {
-        machine.memory_mb = of(machine.role, options, levels);
+        machine.memory_mb = of(machine, options, levels);
     }
     Ok(said)
 }
@@ -53,7 +53,7 @@ fn fitting(
     host_mb: u64,
 ) -> Result<((u32, u32), Option<String>), UpError> {
     let needed = |levels| {
-        let each = machines.iter().map(|m| u64::from(of(m.role, options, levels)) + TRANSLATED_MB);
+        let each = machines.iter().map(|m| u64::from(of(m, options, levels)) + TRANSLATED_MB);
         each.sum::<u64>() + HOST_MB
     };
     let [best, .., least] = EMULATED_MB;
@@ -91,8 +91,11 @@ mod tests {
     ) -> Result<(Vec<u32>, Option<String>), String> {
         let mut options = UpOptions::new("c".into(), "s".into(), "i".into());
         change(&mut options);
-        let mut machines: Vec<Machine> =
-            roles.iter().enumerate().map(|(n, role)| machine(n, &format!("m{n}"), *role)).collect();
+        let mut machines: Vec<Machine> = roles
+            .iter()
+            .enumerate()
+            .map(|(n, role)| Machine { memory_mb: 0, ..machine(n, &format!("m{n}"), *role) })
+            .collect();
         let said = assign(&mut machines, &options, host_mb).map_err(|error| error.with_remedy())?;
         Ok((machines.iter().map(|m| m.memory_mb).collect(), said))
     }

@@ -11,9 +11,10 @@ use aws_lc_rs::digest::{Context, SHA256};
 use ipnet::{Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
 
-use super::machine::Machine;
+use super::machine::{Disk, Machine, Nic};
+use super::options::{DEFAULT_CPUS, DEFAULT_DISK_GB};
 use super::{DriverName, UpError, UpOptions, memory};
-use crate::project::cluster_file::{Cluster, Node, NodeSubnet};
+use crate::project::cluster_file::{Card, Cluster, DataDisk, Node, NodeSubnet};
 use model::digest::hex;
 use model::ports;
 use model::role::types::{AddressRange, HostOrAddress, RoleName};
@@ -67,7 +68,7 @@ pub struct Network {
 }
 
 impl UpPlan {
-    /// Plans everything except the nodes' memory, which [`UpPlan::keep_memory`] or [`UpPlan::assign_memory`] sets.
+    /// Plans everything except the memory of the nodes that have no size of their own, which [`UpPlan::keep_memory`] or [`UpPlan::assign_memory`] sets.
     pub fn new(cluster: &Cluster, options: &UpOptions, driver: DriverName) -> Result<Self, UpError> {
         if driver == DriverName::Qemu && needs_router(cluster) {
             return Err(UpError::new(
@@ -115,9 +116,11 @@ impl UpPlan {
     /// Keeps the memory of the nodes in `old` unless the operator specifies a size. The default for new nodes depends
     /// on the host, and may have changed.
     pub fn keep_memory(&mut self, old: &Self, options: &UpOptions) -> Result<(), UpError> {
+        let sized = Vec::from_iter(self.machines.iter().map(|it| it.memory_mb > 0));
         self.assign_memory(options, None)?;
-        for machine in &mut self.machines {
-            let named = options.memory_mb.is_some()
+        for (machine, has_own_size) in self.machines.iter_mut().zip(sized) {
+            let named = has_own_size
+                || options.memory_mb.is_some()
                 || machine.role != RoleName::ControlPlane && options.worker_memory_mb.is_some();
             if let (false, Ok(old)) = (named, old.machine(&machine.name)) {
                 machine.memory_mb = old.memory_mb;
@@ -154,7 +157,21 @@ impl UpPlan {
     }
 }
 
+/// The flags override a node's own size, so that a workstation can run a cluster file with large VMs.
 fn machine(cluster: &Cluster, options: &UpOptions, index: usize, node: &Node) -> Machine {
+    let nic = |card: &Card| {
+        let (own, mut seen) = (card.keys.network()?, BTreeSet::new());
+        let all = cluster.nodes.iter().flat_map(|it| &it.cards).filter_map(|it| it.keys.network());
+        let network = all.filter(|it| seen.insert(it.clone())).position(|it| it == own)?;
+        Some(Nic { mac: card.mac, network, mtu: card.keys.mtu })
+    };
+    let disk = |it: &DataDisk| {
+        it.to_create().map(|(serial, size_gb)| Disk {
+            serial: serial.into(),
+            size_gb,
+            mount: it.disk.mount.clone(),
+        })
+    };
     Machine {
         index,
         name: node.name.to_string(),
@@ -168,8 +185,11 @@ fn machine(cluster: &Cluster, options: &UpOptions, index: usize, node: &Node) ->
             .unwrap_or_default(),
         mac: node.mac,
         interface: cluster.network.settings.interface.clone().unwrap_or_else(|| INTERFACE.to_owned()),
-        cpus: options.cpus,
-        memory_mb: 0,
+        cpus: node.size.cpus.filter(|_| options.cpus == DEFAULT_CPUS).unwrap_or(options.cpus),
+        memory_mb: node.size.memory_mb.unwrap_or(0),
+        disk_gb: node.size.disk_gb.filter(|_| options.disk_gb == DEFAULT_DISK_GB),
+        nics: node.cards.iter().filter_map(nic).collect(),
+        disks: node.disks.iter().filter_map(disk).collect(),
     }
 }
 
@@ -299,13 +319,17 @@ mod tests {
         let mut old = two();
         (old.machines[0].memory_mb, old.machines[1].memory_mb) = (4096, 3072);
         let mut options = UpOptions::new("c".into(), "s".into(), "i".into());
-        let sizes = |options: &UpOptions| {
+        let sizes_with = |own: u32, options: &UpOptions| {
             let mut wanted = two();
+            (wanted.machines[0].memory_mb, wanted.machines[1].memory_mb) = (0, own);
             wanted.keep_memory(&old, options).expect("sizes");
             wanted.machines.iter().map(|m| m.memory_mb).collect::<Vec<_>>()
         };
+        let sizes = |options: &UpOptions| sizes_with(0, options);
         assert_eq!(sizes(&options), [4096, 3072]);
+        assert_eq!(sizes_with(8192, &options), [4096, 8192]);
         options.worker_memory_mb = Some(1500);
+        assert_eq!(sizes_with(8192, &options), [4096, 1500]);
         assert_eq!(sizes(&options), [4096, 1500]);
         options.memory_mb = Some(2500);
         assert_eq!(sizes(&options), [2500, 1500]);

@@ -100,7 +100,9 @@ pub fn keys() -> Vec<Key> {
 }
 
 /// The name in examples for an entry that the operator names.
-const ENTRY: &str = "cp1";
+fn entry_in(path: &str) -> &'static str {
+    if path.starts_with("pools") { "large" } else { "cp1" }
+}
 
 fn table(path: &str, schema: &Value, keys: &mut Vec<Key>) {
     let must: Vec<&str> =
@@ -129,9 +131,9 @@ fn table(path: &str, schema: &Value, keys: &mut Vec<Key>) {
 }
 
 /// The schema with known keys in a table or list, and the suffix of its path: the table itself, its entries, or its
-/// elements.
+/// elements. A table with `x-inline` is described by its parent key.
 fn inner(schema: &Value) -> Option<(&'static str, &Value)> {
-    let known = |schema: &Value| schema["properties"].is_object();
+    let known = |schema: &Value| schema["properties"].is_object() && schema["x-inline"] != true;
     if known(schema) {
         return Some(("", schema));
     }
@@ -150,7 +152,8 @@ fn key(key: String, schema: &Value, required: bool, must: &[(&str, &Value)]) -> 
         .as_object()
         .into_iter()
         .flatten()
-        .map(|(name, value)| (name.as_str(), value));
+        .map(|(name, value)| (name.as_str(), value))
+        .filter(|(name, _)| must.iter().all(|it| it.0 != *name));
     let must = &Vec::from_iter(must.iter().copied().chain(companions));
     let mut values = meanings(schema, toml);
     // A table with the keys of another component, such as KubeletConfiguration.
@@ -224,18 +227,18 @@ fn toml(value: &Value) -> String {
 /// Lines of a cluster file that give `key` this value; `must` has the required keys of its table.
 fn example(key: &str, value: &Value, must: &[(&str, &Value)]) -> String {
     let Some((parent, name)) = key.rsplit_once('.') else { return format!("{key} = {}", toml(value)) };
-    let mut pairs = must.to_vec();
+    let (mut pairs, entry) = (must.to_vec(), entry_in(key));
     match pairs.iter_mut().find(|(other, _)| *other == name) {
         Some(pair) => pair.1 = value,
         None => pairs.push((name, value)),
     }
     let lines: Vec<String> = pairs.iter().map(|(name, value)| format!("{name} = {}", toml(value))).collect();
     if let Some(list) = parent.strip_suffix("[]") {
-        return format!("[[{}]]\n{}", list.replace('*', ENTRY), lines.join("\n"));
+        return format!("[[{}]]\n{}", list.replace('*', entry), lines.join("\n"));
     }
     match parent.strip_suffix(".*") {
-        Some(table) => format!("[{table}]\n{ENTRY} = {{ {} }}", lines.join(", ")),
-        None if name == "*" => format!("[{parent}]\n{ENTRY} = {}", toml(value)),
+        Some(table) => format!("[{table}]\n{entry} = {{ {} }}", lines.join(", ")),
+        None if name == "*" => format!("[{parent}]\n{entry} = {}", toml(value)),
         // The other tables are in each file.
         None if parent.contains('.') => format!("[{parent}]\n{}", lines.join("\n")),
         None => format!("[{parent}]\n{name} = {}", toml(value)),

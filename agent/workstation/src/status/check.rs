@@ -2,6 +2,7 @@
 
 use super::evaluate::evaluate;
 use super::{ClusterStatus, collect, consistency, drift, node_reports};
+use crate::client::migration::Migration;
 use crate::client::node_api::{Fleet, health};
 use crate::client::{connector, kubernetes};
 use crate::project::cluster_file::Cluster;
@@ -30,7 +31,11 @@ pub fn check<'f>(
             }
         }
         status.findings.extend(fleet.and_then(|fleet| consistency::newest_snapshot(fleet, &reports)));
+        let adopted = fleet.filter(|it| it.cluster.adopted);
+        status.migration = adopted.map(|fleet| Migration::of(&fleet.cluster, &observed.nodes, &reports));
         node_reports::add(&mut status, &reports);
+        // The last step of a migration corrects all drift.
+        let fleet = fleet.filter(|it| !it.cluster.adopted);
         if let Some((fleet, ca)) = fleet.zip(model::role::types::Certificate::first_in(&config.ca)) {
             drift::add(&mut status, fleet, &ca, &observed.nodes, &reports);
         }

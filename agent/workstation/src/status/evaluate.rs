@@ -47,6 +47,7 @@ pub fn evaluate(observed: &Observations) -> ClusterStatus {
     let vip = evaluate.vip();
     ClusterStatus {
         drift: None,
+        migration: None,
         version: 1,
         server: observed.server.clone(),
         state: if evaluate.findings.is_empty() { Health::Healthy } else { Health::Unhealthy },

@@ -135,6 +135,9 @@ pub struct ClusterStatus {
     /// The differences from the cluster file. `None` without access to the node API.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drift: Option<crate::client::diff::Diff>,
+    /// Present while the cluster is being adopted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub migration: Option<crate::client::migration::Migration>,
     /// Remarks that are no faults, and what could not be checked from here.
     pub notes: Vec<String>,
 }

@@ -24,8 +24,13 @@ pub fn add(status: &mut ClusterStatus, reports: &[health::Health<'_>]) {
     if !status.findings.is_empty() {
         (status.state, status.well) = (Health::Unhealthy, false);
     }
-    let failed: Vec<String> =
-        reports.iter().filter(|(_, it)| it.is_err()).map(|(node, _)| node.name.to_string()).collect();
+    let is_left = |name: &String| status.migration.iter().flat_map(|it| &it.left).any(|it| it.name == *name);
+    let failed: Vec<String> = reports
+        .iter()
+        .filter(|(_, it)| it.is_err())
+        .map(|(node, _)| node.name.to_string())
+        .filter(|name| !is_left(name))
+        .collect();
     if !failed.is_empty() {
         status.notes.push(format!(
             "cannot query the node API of {}: run `kindling node status` for the cause",

@@ -52,6 +52,9 @@ impl fmt::Display for ClusterStatus {
         for note in &self.notes {
             writeln!(f, "note: {}", shown(note))?;
         }
+        if let Some(migration) = &self.migration {
+            writeln!(f, "\n{migration}")?;
+        }
         if let Some(diff) = &self.drift {
             if diff.differs() {
                 writeln!(f, "\ndrift from the cluster file, which `kindling apply` corrects:")?;

@@ -7,11 +7,14 @@ use std::path::Path;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::digest::sha256;
 use crate::paths::MOUNTS;
 use crate::role::types::FileName;
 use crate::text::input::Section;
 
 const LONGHORN: &str = "/var/lib/longhorn";
+/// Starts the UUID of every virtual disk on vSphere.
+const VMWARE_UUID: &str = "6000c29";
 
 /// A data disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -69,9 +72,17 @@ impl fmt::Display for Disk {
 impl Disk {
     /// Reads the key `disks`.
     pub fn read_all(node: &mut Section<'_, '_>) -> Vec<Self> {
-        let mut disks: Vec<Self> = Vec::new();
+        Self::read_all_with(node, |_| ()).into_iter().map(|(disk, ())| disk).collect()
+    }
+
+    /// Like [`Self::read_all`]. `more` reads the other keys of each table.
+    pub fn read_all_with<T>(
+        node: &mut Section<'_, '_>,
+        more: impl Fn(&mut Section<'_, '_>) -> T,
+    ) -> Vec<(Self, T)> {
+        let (mut disks, mut others): (Vec<Self>, Vec<T>) = Default::default();
         for mut s in node.sections("disks") {
-            let disk = Self::read(&mut s);
+            let (disk, other) = (Self::read(&mut s), more(&mut s));
             s.finish();
             let Some(disk) = disk else { continue };
             let is_within = |a: &Self, b: &Self| Path::new(&a.mount).starts_with(&b.mount);
@@ -90,8 +101,23 @@ impl Disk {
                 );
             }
             disks.push(disk);
+            others.push(other);
         }
-        disks
+        disks.into_iter().zip(others).collect()
+    }
+
+    /// Whether `reported`, the serial number of a block device, identifies this disk.
+    pub fn has_serial(&self, reported: &str) -> bool {
+        self.serial.as_deref().is_some_and(|serial| {
+            reported == serial
+                || (reported.starts_with(VMWARE_UUID) && reported.ends_with(&sha256(serial)[..12]))
+        })
+    }
+
+    /// Returns the disk's UUID on the vSphere VM `vm`, as 32 hexadecimal digits. A guest sees the UUID as the serial
+    /// number, so the last digits encode `serial` for [`Self::has_serial`].
+    pub fn vsphere_uuid(&self, vm: &str) -> Option<String> {
+        Some(format!("{VMWARE_UUID}{}{}", &sha256(vm)[..13], &sha256(self.serial.as_ref()?)[..12]))
     }
 
     fn read(s: &mut Section<'_, '_>) -> Option<Self> {

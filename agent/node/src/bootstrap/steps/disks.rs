@@ -14,10 +14,7 @@ pub struct Disks(pub Vec<Disk>);
 
 impl Reconcile for Disks {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        let missing = self
-            .0
-            .iter()
-            .filter(|disk| !data_disks::find(cx.host, disk).is_ok_and(|it| it.is_mounted_at(disk)));
+        let missing = self.0.iter().filter(|disk| !data_disks::is_mounted(cx.host, disk));
         Ok(CheckResult::differing(&Vec::from_iter(
             missing.map(|disk| format!("{} is not mounted", disk.mount)),
         )))

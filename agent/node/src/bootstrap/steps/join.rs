@@ -11,6 +11,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::bootstrap::adopted;
 use crate::bootstrap::etcd::stacked_member;
 use crate::bootstrap::etcd::stacked_member::JoinEtcd;
 use crate::bootstrap::kubeadm_phases::{JoinPhases, Part};
@@ -243,6 +244,11 @@ impl Reconcile for Join {
         }
         if before < Some(Stage::Prepared) {
             self.prepare(cx, before.is_some())?;
+            if let Some(etcd) =
+                self.control_plane.as_ref().and_then(|it| it.etcd.as_ref()).filter(|_| cx.spec.adopted)
+            {
+                adopted::write_static_pods(cx, &etcd.config)?;
+            }
             // kubeadm does not sync its files, and the later stages assume that they are complete.
             cx.host.sync();
             set_stage(cx.host, Stage::Prepared)?;

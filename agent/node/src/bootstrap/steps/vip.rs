@@ -168,7 +168,7 @@ mod tests {
 
     fn validate(owners: &[(Ipv4Addr, MacAddress)], adverts: &[Advert]) -> Result<(), StepError> {
         let step = VipFree { interface: "eth0".into(), vip: VIP, vrid: Vrid(66), peers: vec![PEER] };
-        step.validate(&Heard { owners: owners.to_vec(), adverts: adverts.to_vec() })
+        step.validate(&Heard { owners: owners.to_vec(), adverts: adverts.to_vec(), has_resigned: false })
     }
 
     fn advert(last: u8, vrid: u8) -> Advert {
@@ -184,7 +184,11 @@ mod tests {
     fn vip_owner_without_us_as_peer_is_detected() {
         let step = VipFree { interface: "eth0".into(), vip: VIP, vrid: Vrid(66), peers: vec![PEER] };
         let peer_status = |owners: &[(Ipv4Addr, MacAddress)], adverts: &[Advert]| {
-            step.peer_status(&Heard { owners: owners.to_vec(), adverts: adverts.to_vec() })
+            step.peer_status(&Heard {
+                owners: owners.to_vec(),
+                adverts: adverts.to_vec(),
+                has_resigned: false,
+            })
         };
         let held = [(VIP, PEERS_MAC), (PEER, PEERS_MAC)];
         assert_eq!(peer_status(&held, &[advert(108, 66)]), PeerStatus::Listed);

@@ -16,7 +16,7 @@ use host::api::flannel;
 use host::api::objects::{ConfigMap, Metadata, Patch};
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
-use host::api::setup_record::{self, ADDONS, ENCRYPTION_KEY};
+use host::api::setup_record::{self, ADDONS, ADOPTED, ENCRYPTION_KEY};
 use host::api::write::Writer;
 use host::error::StepError;
 use model::config::change::{Change, Class, Difference};
@@ -89,6 +89,11 @@ impl ClusterObjects<'_> {
         Ok(self.kubeadm()?.fields.iter().any(|field| field.ends_with("Volumes")))
     }
 
+    /// Whether kubeadm's ConfigMap still describes the nodes from before Kindling, although the last one has left.
+    pub fn ends_adoption(&self, record: &setup_record::Record) -> bool {
+        record.contains_key(ADOPTED) && !self.spec.adopted
+    }
+
     /// Compares what the coordinator updates besides kubeadm's ConfigMaps.
     fn setup(&self) -> Result<Vec<Change>, StepError> {
         let (setup, record) = (&self.role.setup, setup_record::read(self.client).map_err(api_error)?);
@@ -98,6 +103,10 @@ impl ClusterObjects<'_> {
         let is_missing = |name: &&String| installed.as_ref().is_some_and(|it| !it.contains(name));
         let found = [
             ("add-ons", addons.iter().filter(is_missing).cloned().collect()),
+            (
+                "the adopted cluster",
+                Vec::from_iter(self.ends_adoption(&record).then(|| "the end of the migration".to_owned())),
+            ),
             ("stored Secrets", Vec::from_iter(has_other_key.then(|| "the encryption key".to_owned()))),
             ("kube-proxy", KubeProxy::read(self.client, setup)?.differing_fields()?),
             ("applied manifests", manifests::pending(&record, &setup.manifests)?),
@@ -145,13 +154,19 @@ impl ClusterObjects<'_> {
         let wanted = render::document_of(render::cluster_configuration(self.spec, self.role, self.env));
         let wanted: Value = yaml::read(&wanted).expect("Kindling renders valid YAML");
         let mut fields = Vec::new();
+        let ends_adoption = self.ends_adoption(&setup_record::read(self.client).map_err(api_error)?);
+        if ends_adoption && stored["clusterName"] != wanted["clusterName"] {
+            stored["clusterName"] = wanted["clusterName"].clone();
+            fields.push("clusterName".into());
+        }
         for path in MANAGED_LISTS {
             let list = |config: &Value| {
                 path.split('.').fold(config, |value, key| &value[key]).as_array().cloned().unwrap_or_default()
             };
             let set = |entries: &[Value]| BTreeSet::from_iter(entries.iter().map(canonical));
-            let kept =
-                list(&stored).into_iter().filter(|it| path.ends_with("Volumes") && !is_managed_volume(it));
+            let kept = list(&stored)
+                .into_iter()
+                .filter(|it| path.ends_with("Volumes") && !is_managed_volume(it) && !ends_adoption);
             let entries = Vec::from_iter(kept.chain(list(&wanted)));
             if set(&list(&stored)) != set(&entries) {
                 let field = path.split('.').try_fold(&mut stored, |value, key| {

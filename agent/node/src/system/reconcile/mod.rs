@@ -22,7 +22,8 @@ use host::api::cluster_configuration;
 use host::api::lease::{self, Lock};
 use host::api::read::Reader;
 use host::api::setup_record::{
-    self, ADDONS, ENCRYPTION_KEY, ENCRYPTION_KEYS, GENERATION, PENDING, REWRITE, Record, is_rewrite_pending,
+    self, ADDONS, ADOPTED, ENCRYPTION_KEY, ENCRYPTION_KEYS, GENERATION, PENDING, REWRITE, Record,
+    is_rewrite_pending,
 };
 use host::api::upgrade;
 use host::error::StepError;
@@ -209,6 +210,9 @@ impl Update<'_> {
         {
             lock.keep()?;
             objects.update()?;
+            if objects.ends_adoption(record) {
+                self.set(ADOPTED, None)?;
+            }
         }
         if is_rewrite_pending(record) {
             self.rewrite_secrets(role, progress)?;

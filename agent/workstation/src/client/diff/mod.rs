@@ -12,6 +12,7 @@ use serde_json::json;
 
 use crate::client::connector;
 use crate::client::node_api::{Cause, Fleet, NodeError, old_agents};
+use crate::project::cluster_file::placement::OwnSize;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::seeds::node_config;
 use host::api::objects;
@@ -76,8 +77,20 @@ impl Diff {
             format!("[{table}] is not applied to existing VMs: change them in the hypervisor, after `kindling node shutdown NODE`")
         });
         let has_links = cluster.network.subnets.iter().any(|it| it.link.is_some() || it.vlan.is_some());
-        let notes = notes
-            .chain(has_links.then(|| "a subnet's `link` and `vlan` are not applied to existing VMs".into()));
+        let describes_vm = |node: &Node| {
+            node.size != OwnSize::default()
+                || node.cards.iter().any(|it| it.keys.link.is_some())
+                || node.disks.iter().any(|it| it.size_gb.is_some())
+        };
+        let others = [
+            (has_links, "a subnet's `link` and `vlan` are not applied to existing VMs"),
+            (
+                cluster.nodes.iter().any(describes_vm),
+                "sizes, NICs and data disks are created only with a new VM: change an existing VM in the hypervisor first",
+            ),
+        ];
+        let notes =
+            notes.chain(others.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.into()));
         Self { notes: notes.collect(), ..Self::default() }
     }
 

@@ -72,6 +72,8 @@ mod tests {
     ) -> (Value, Option<String>) {
         let node = Node {
             address6: None,
+            pool: None,
+            size: Default::default(),
             disks: Vec::new(),
             host: Default::default(),
             name: "cp1".parse().unwrap(),

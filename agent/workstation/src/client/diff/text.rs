@@ -39,7 +39,7 @@ impl fmt::Display for Diff {
         for name in self.missing_from_file.iter().map(|it| shown(&it.name)) {
             writeln!(
                 f,
-                "{name}: missing from the cluster file, and not removed. To remove the node, restore its line and run `kindling node remove {name}`"
+                "{name}: missing from the cluster file, and not removed. To remove the node, restore its line or its pool's count, and run `kindling node remove {name}`"
             )?;
         }
         self.notes.iter().try_for_each(|note| writeln!(f, "note: {}", shown(note)))

@@ -2,6 +2,8 @@
 
 mod admin_key;
 pub mod endpoint;
+pub mod json;
+pub mod local_data;
 pub mod token;
 
 use std::net::SocketAddr;

@@ -91,10 +91,10 @@ pub fn create(
     now: OffsetDateTime,
 ) -> Result<Created, TokenError> {
     let attempt = || create_once(cluster, secrets, node, access, now);
-    // If a replaced node has just been powered off, the first request can be lost in the failover. A cluster that deletes
-    // its tokens has no other token to fall back on.
+    // If a replaced node has just been powered off, the first request can be lost in the failover. An adopted cluster,
+    // or one that deletes its tokens, has no other token to fall back on.
     attempt().or_else(|error| match error {
-        TokenError::Silent { .. } if cluster.setup.delete_bootstrap_tokens => attempt(),
+        TokenError::Silent { .. } if cluster.setup.delete_bootstrap_tokens || cluster.adopted => attempt(),
         _ => Err(error),
     })
 }

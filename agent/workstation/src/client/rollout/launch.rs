@@ -9,11 +9,14 @@ use super::session::{Session, overtaken};
 use super::store::Base;
 use super::{RolloutOptions, seconds, unhealthy, watch};
 use crate::client::kubernetes::refused;
+use crate::client::migration::Migration;
 use crate::client::node_api::Fleet;
+use crate::client::node_api::health;
 use crate::console;
 use crate::project::cluster_file::Node;
 use host::api::objects::{self, Pod};
 use host::api::read::Reader;
+use host::api::setup_record::{self, ADOPTED};
 use host::api::upgrade::read;
 use host::error::StepError;
 use model::config::change::{Class, Outage};
@@ -48,7 +51,31 @@ impl<'a> Launch<'a> {
         skip.retain(|name| fleet.cluster.node(name).is_none_or(|node| node.role.runs_kubelet()));
         Overrides { skip, force_drain }.check(&nodes)?;
         let base = Base { is_running: false, ..Base::of(read(kube).map_err(refused)?.as_ref()) };
-        Ok(Self { session, fleet, options, overrides, nodes, base })
+        let launch = Self { session, fleet, options, overrides, nodes, base };
+        launch.check_migration()?;
+        Ok(launch)
+    }
+
+    /// The old nodes of an adopted cluster cannot take part in a rollout, and its first rollout ends the VIP's handover.
+    fn check_migration(&self) -> Result<(), CliError> {
+        let cluster = &self.fleet.cluster;
+        if !cluster.adopted && !setup_record::read(&self.session.kube).map_err(refused)?.contains_key(ADOPTED)
+        {
+            return Ok(());
+        }
+        let migration = Migration::of(cluster, &self.nodes, &health::collect(self.fleet, &self.included()));
+        let remedy = match (cluster.adopted, migration.can_finish) {
+            (false, true) => return Ok(()),
+            (false, false) => {
+                "set `adopted = true` in the cluster file again, and follow `kindling status`".into()
+            }
+            (true, _) => migration.next,
+        };
+        Err(CliError::new(
+            Exit::Config,
+            "the migration of the adopted cluster is unfinished; nothing was changed",
+            remedy,
+        ))
     }
 
     /// Returns the nodes of the cluster file, except those passed to `--skip`.

@@ -9,7 +9,7 @@ use crate::client::kubernetes::{AdminKey, refused};
 use crate::console::Console;
 use host::api::objects::Patch;
 use host::api::read::Reader;
-use host::api::setup_record::{self, ROTATION};
+use host::api::setup_record::{self, ADOPTED, ROTATION};
 use host::api::upgrade::{StoredPlan, UpgradeState, pause, read, read_last_upgrade, set_desired_state};
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
@@ -31,15 +31,24 @@ impl Session {
         swapped(store::patch(&self.kube, patch, &Base::of(Some(upgrade_state))))
     }
 
-    /// kubeadm keeps only one CA of a bundle, and an earlier image cannot read the files of an unfinished rotation.
-    pub fn check_no_rotation(&self) -> Result<(), StepError> {
-        if !setup_record::read(&self.kube).map_err(refused)?.contains_key(ROTATION) {
+    /// Fails during a key rotation or a migration. kubeadm keeps only one CA of a bundle, an earlier image cannot read the
+    /// files of an unfinished rotation, and kubeadm's ConfigMap has the flags of an adopted cluster's old nodes.
+    pub fn check_can_upgrade(&self) -> Result<(), StepError> {
+        let record = setup_record::read(&self.kube).map_err(refused)?;
+        let (work, remedy) = if record.contains_key(ROTATION) {
+            (
+                "a key rotation",
+                "run `kindling secrets rotate-identity` to finish it, or add --revert to that command",
+            )
+        } else if record.contains_key(ADOPTED) {
+            (
+                "the migration of the adopted cluster",
+                "follow the next step in `kindling status`; the last one is `kindling apply`",
+            )
+        } else {
             return Ok(());
-        }
-        Err(StepError::permanent(
-            "a key rotation is unfinished; nothing was changed",
-            "run `kindling secrets rotate-identity` to finish it, or add --revert to that command",
-        ))
+        };
+        Err(StepError::permanent(format!("{work} is unfinished; nothing was changed"), remedy))
     }
 
     pub fn upgrade_state(&self) -> Result<UpgradeState, StepError> {

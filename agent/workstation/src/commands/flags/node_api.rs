@@ -11,6 +11,8 @@ use crate::project::cluster_file::{Cluster, Node};
 use crate::project::files;
 use model::error::{CliError, Exit};
 use model::role::types::Secret;
+use model::text::suggest;
+use std::collections::BTreeSet;
 
 const CREDENTIAL_REMEDY: &str = "pass a credential from `kindling operator add` with --credential, or run `kindling render`, which writes seeds/admin.pem. If the secrets file predates the node API, first run `kindling secrets add-node-api`";
 
@@ -77,24 +79,33 @@ pub struct Selector {
     /// Select all nodes with this role; may be repeated
     #[arg(long, value_parser = ["control-plane", "worker", "load-balancer", "etcd"])]
     role: Vec<String>,
+    /// Select all workers of this pool; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pool: Vec<String>,
     /// Select all nodes, which is the default for a command that changes nothing
-    #[arg(long, conflicts_with_all = ["nodes", "role"])]
+    #[arg(long, conflicts_with_all = ["nodes", "role", "pool"])]
     pub all: bool,
 }
 
 impl Selector {
     pub fn is_given(&self) -> bool {
-        self.all || !self.nodes.is_empty() || !self.role.is_empty()
+        self.all || !self.nodes.is_empty() || !self.role.is_empty() || !self.pool.is_empty()
     }
 
     /// Returns the selected nodes in the order of the cluster file.
     pub fn select<'c>(&self, cluster: &'c Cluster) -> Result<Vec<&'c Node>, CliError> {
         self.nodes.iter().try_for_each(|name| cluster.named(name).map(drop))?;
+        let pools = BTreeSet::from_iter(cluster.nodes.iter().filter_map(|node| node.pool.as_deref()));
+        if let Some(name) = self.pool.iter().find(|name| !pools.contains(name.as_str())) {
+            let cause = format!("no node belongs to the pool `{name}`");
+            return Err(CliError::new(Exit::Usage, cause, suggest::choose(name, pools)));
+        }
         let is_selected = |node: &&Node| {
             self.all
                 || !self.is_given()
                 || self.nodes.contains(&node.name.to_string())
                 || self.role.contains(&node.role.to_string())
+                || node.pool.as_ref().is_some_and(|pool| self.pool.contains(pool))
         };
         let nodes: Vec<&Node> = cluster.nodes.iter().filter(is_selected).collect();
         if nodes.is_empty() {

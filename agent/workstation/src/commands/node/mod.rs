@@ -8,9 +8,11 @@ mod shutdown;
 
 use std::time::Duration;
 
+use super::flags::ClusterAccess;
 use crate::commands::flags::{Context, FleetAccess, Selector};
 use crate::commands::rolling::{Change, Confirmed};
 use crate::commands::snapshot::StoredFlags;
+use crate::lifecycle::adopted::Removal;
 use crate::lifecycle::{self, Drain, Power};
 use model::error::CliResult;
 use model::node_api::call::LogSource;
@@ -121,7 +123,7 @@ enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// Reset nodes and power them off, or remove dead nodes from the cluster
+    /// Reset nodes and power them off, remove dead nodes from the cluster, or drain the old nodes of an adopted cluster
     Remove {
         #[command(flatten)]
         confirmed: Confirmed,
@@ -235,6 +237,12 @@ impl Options {
             Command::Shutdown(flags) => shutdown::run(fleet, &flags.confirmed, &flags.get(), json),
             Command::Reset { confirmed, drain, force } => confirmed
                 .run(fleet, json, &|runner, node| lifecycle::reset(runner, node, &drain.get(), force)),
+            Command::Remove { confirmed, drain, gone } if fleet.cluster.adopted => {
+                let (session, _) =
+                    ClusterAccess { file: self.access.file, kubeconfig: None }.session(json)?;
+                let removal = Removal { kube: session.kube, drain: drain.get(), gone };
+                confirmed.run_without_nodes(fleet, json, &|runner, node| removal.run(runner, node))
+            }
             Command::Remove { confirmed, gone: true, .. } => {
                 confirmed.run_without_nodes(fleet, json, &lifecycle::remove_gone)
             }

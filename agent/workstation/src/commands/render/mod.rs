@@ -89,6 +89,14 @@ impl RenderOptions {
         }
         cluster.rescue = self.rescue.then(|| OffsetDateTime::now_utc().unix_timestamp().unsigned_abs());
         let node = self.node.as_deref().map(|name| cluster.named(name).cloned()).transpose()?;
+        if cluster.adopted && self.target.is_some() && node.is_none() {
+            let cause = "an adopted cluster gets one VM at a time, because its old machines still have the nodes' addresses";
+            return Err(CliError::new(
+                Exit::Usage,
+                cause,
+                "add --node with the node that `kindling status` suggests",
+            ));
+        }
         // Report an unusable --server or --kubeconfig even if no request needs it.
         token::address(&cluster, &access)?;
         self.check_expiry(&file, &cluster, &secrets)?;
@@ -120,9 +128,13 @@ impl RenderOptions {
             files: &files,
             token_expires: secrets
                 .token_expires(&cluster)
-                .filter(|_| node.is_none() || needs_token.is_some())
+                .filter(|_| (node.is_none() && !cluster.adopted) || needs_token.is_some())
                 .map(Timestamp),
-            nodes: if node.is_some() { 1 } else { cluster.nodes.len() },
+            nodes: cluster
+                .nodes
+                .iter()
+                .filter(|it| seeds::gets_seed(&cluster, it, self.node.as_deref()))
+                .count(),
             target: self.target,
             may_create_token: self.dry_run && needs_token.is_some(),
         };
@@ -140,7 +152,7 @@ impl RenderOptions {
         let now = OffsetDateTime::now_utc();
         let load = |expired| Secrets::load_with(file, Some(cluster), now, expired).map(drop);
         // The running cluster supplies a single node's token, and a rescue seed is for a node that has joined.
-        if self.node.is_some() || self.rescue {
+        if self.node.is_some() || self.rescue || cluster.adopted {
             return Ok(());
         }
         load(Expired::Refused).or_else(|report| {
@@ -335,7 +347,7 @@ fn token_for(
         ));
         return Ok(None);
     }
-    if *access != ApiAccess::Endpoint || matches!(error, TokenError::NoRoute(_)) {
+    if *access != ApiAccess::Endpoint || cluster.adopted || matches!(error, TokenError::NoRoute(_)) {
         return Err(error.into());
     }
     match secrets.token_expires(cluster) {

@@ -59,6 +59,10 @@ impl fmt::Display for Summary<'_> {
         let script = |name: &str| format!("run {}", self.directory.join(name).display());
         let boot = match self.target {
             _ if self.dry_run => return f.write_str(DRY_RUN),
+            _ if self.nodes == 0 => {
+                return f
+                    .write_str("next: an adopted cluster gets one seed at a time; follow `kindling status`");
+            }
             Some(Target::Vsphere) => script("vsphere/deploy.sh OVA"),
             Some(Target::Libvirt) => script("libvirt/define.sh QCOW2"),
             Some(Target::Proxmox) => script("proxmox/create.sh QCOW2 on a Proxmox host"),

@@ -1,8 +1,8 @@
 //! Builds the command lines of the nspawn driver. The functions are pure, so that tests can compare them exactly.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use crate::local::machine::Machine;
+use crate::local::machine::{Disk, Machine};
 use crate::local::plan::Network;
 use crate::local::tools::{self, text};
 
@@ -77,6 +77,13 @@ pub fn bridges<'n>(names: &Names, networks: impl Iterator<Item = &'n Network>) -
     lines
 }
 
+/// Creates a bridge without an address for each additional network.
+pub fn additional_bridges(names: &Names, count: usize) -> Vec<Line> {
+    let bridge =
+        |n| line(&["ip", "-n", names.bridge(), "link", "add", &format!("link{n}"), "up", "type", "bridge"]);
+    (0..count).map(bridge).collect()
+}
+
 /// Returns `None` if no node uses DHCP. The server writes its leases to `directory`.
 pub fn dhcp_server<'n>(
     names: &Names,
@@ -99,24 +106,47 @@ pub fn dhcp_server<'n>(
     (!ranges.is_empty()).then(|| [args, ranges].concat())
 }
 
-/// Creates a node's namespace, with a veth pair to the bridge. The node's end stays down and has no address, because
-/// the seed's network-config sets it up.
+/// Creates a node's namespace, with a veth pair for each interface. The node's end stays down and has no address,
+/// because the seed's network-config sets it up.
 pub fn plug_in(names: &Names, machine: &Machine) -> Vec<Line> {
     let (bridge, ns) = (names.bridge(), names.machine(&machine.name));
-    let (port, mac) = (port(machine), machine.mac.to_string());
-    let peer = ["peer", "name", &machine.interface, "address", &mac, "netns", &ns];
-    let mut veth = line(&["ip", "-n", bridge, "link", "add", &port, "type", "veth"]);
-    veth.extend(line(&peer));
-    vec![
-        line(&["ip", "netns", "add", &ns]),
-        veth,
-        line(&["ip", "-n", bridge, "link", "set", &port, "master", &format!("br{}", machine.network), "up"]),
-    ]
+    let ip = |args: &[&str]| line(&[&["ip", "-n", bridge, "link"], args].concat());
+    let primary = (machine.interface.clone(), machine.mac, format!("br{}", machine.network), None);
+    // A container has no udev, which would name an interface after its MAC address.
+    let others = machine
+        .nics
+        .iter()
+        .map(|it| (format!("enx{}", it.mac).replace(':', ""), it.mac, format!("link{}", it.network), it.mtu));
+    let mut lines = vec![line(&["ip", "netns", "add", &ns])];
+    for (port, (name, mac, master, mtu)) in ports(machine).zip([primary].into_iter().chain(others)) {
+        lines.push(ip(&[
+            "add",
+            &port,
+            "type",
+            "veth",
+            "peer",
+            "name",
+            &name,
+            "address",
+            &mac.to_string(),
+            "netns",
+            &ns,
+        ]));
+        lines.extend(mtu.map(|mtu: u16| ip(&["set", &port, "mtu", &mtu.to_string()])));
+        lines.push(ip(&["set", &port, "master", &master, "up"]));
+    }
+    lines
 }
 
-/// The bridge's end of a node's veth pair.
-pub fn port(machine: &Machine) -> String {
-    format!("n{}", machine.index)
+/// The bridges' ends of a node's veth pairs.
+pub fn ports(machine: &Machine) -> impl Iterator<Item = String> {
+    let others = machine.nics.iter().map(|nic| format!("n{}-{}", machine.index, nic.network));
+    [format!("n{}", machine.index)].into_iter().chain(others)
+}
+
+/// The directory that stands in for a data disk.
+pub fn data_directory(node: &Path, disk: &Disk) -> PathBuf {
+    node.join(format!("data-{}", disk.serial))
 }
 
 /// The paths of a node's files, and its requirements on this host.
@@ -168,12 +198,18 @@ pub fn launch(names: &Names, machine: &Machine, boot: &Boot<'_>) -> Line {
     args.push(format!("--bind={}:/etc", directory.join("root-etc").display()));
     args.push(format!("--bind={}:/var", directory.join("var").display()));
     args.push(format!("--bind={}:/boot", directory.join("boot").display()));
+    args.extend(
+        machine
+            .disks
+            .iter()
+            .map(|it| format!("--bind={}:{}", data_directory(directory, it).display(), it.mount)),
+    );
     if boot.has_kmsg {
         // The kubelet reads the kernel's log.
         args.push("--bind=/dev/kmsg".into());
     }
-    // runc wants a session keyring.
-    args.push("--system-call-filter=@keyring @privileged @raw-io bpf".into());
+    // runc needs a session keyring, and Cilium needs a perf ring buffer.
+    args.push("--system-call-filter=@keyring @privileged @raw-io bpf perf_event_open".into());
     args.extend(line(&["--resolv-conf=off", "--timezone=off", "--link-journal=no", "--console=read-only"]));
     if boot.legacy_cgroups {
         args.push("SYSTEMD_CGROUP_ENABLE_LEGACY_FORCE=1".into());
@@ -218,6 +254,9 @@ mod tests {
             interface: "host0".into(),
             cpus: 2,
             memory_mb: 2048,
+            disk_gb: None,
+            nics: Vec::new(),
+            disks: Vec::new(),
         }
     }
 
@@ -289,7 +328,7 @@ mod tests {
                 "--bind=/s/nodes/w1/var:/var",
                 "--bind=/s/nodes/w1/boot:/boot",
                 "--bind=/dev/kmsg",
-                "--system-call-filter=@keyring @privileged @raw-io bpf",
+                "--system-call-filter=@keyring @privileged @raw-io bpf perf_event_open",
                 "--resolv-conf=off",
                 "--timezone=off",
                 "--link-journal=no",

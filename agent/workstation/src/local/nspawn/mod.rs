@@ -20,6 +20,7 @@ use crate::local::UpError;
 use crate::local::driver::Driver;
 use crate::local::forward::{self, Forward};
 use crate::local::machine::Machine;
+use crate::local::machine::additional_networks;
 use crate::local::plan::SEED_FILES;
 use crate::local::process::{self, Daemon, Owner};
 use crate::local::state::{State, StateDirectory};
@@ -90,6 +91,10 @@ impl Machines {
         fs::set_permissions(&upper, fs::Permissions::from_mode(0o755)).map_err(failed)?;
         fs::set_permissions(directory.join("root"), fs::Permissions::from_mode(0o755)).map_err(failed)?;
 
+        for path in machine.disks.iter().map(|disk| args::data_directory(directory, disk)) {
+            self.state_directory.create_directory(&path)?;
+            fs::set_permissions(path, fs::Permissions::from_mode(0o755)).map_err(failed)?;
+        }
         let var = directory.join("var");
         let _ = fs::remove_dir_all(&var);
         slots::make(&directory.join("boot"), &self.state.plan.image).map_err(failed)?;
@@ -164,7 +169,9 @@ impl Driver for Machines {
         if !bridge.exists() || !whole.exists() {
             let _ = fs::remove_file(&whole);
             remove_namespace(self.names.bridge())?;
-            for line in args::bridges(&self.names, self.state.plan.networks()) {
+            let additional =
+                args::additional_bridges(&self.names, additional_networks(&self.state.plan.machines));
+            for line in args::bridges(&self.names, self.state.plan.networks()).into_iter().chain(additional) {
                 tools::run(&line, 20)?;
             }
             self.state_directory.write_file(&whole, b"")?;
@@ -229,7 +236,9 @@ impl Driver for Machines {
         let bridge = self.names.bridge();
         if Path::new(NETNS).join(bridge).exists() {
             // An interface that is not there is no error.
-            let _ = tools::run(&["ip", "-n", bridge, "link", "delete", &args::port(machine)], 20);
+            for port in args::ports(machine) {
+                let _ = tools::run(&["ip", "-n", bridge, "link", "delete", &port], 20);
+            }
         }
         remove_namespace(&self.group(machine))
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::client::connector::local::{GATEWAY_NETWORK, GATEWAY_SOCKET};
 use crate::local::UpError;
-use crate::local::machine::Machine;
+use crate::local::machine::{Disk, Machine, Nic};
 use crate::local::memory::{HOST_MB, TRANSLATED_MB};
 use crate::local::plan::UpPlan;
 use crate::local::tools::text;
@@ -113,6 +113,18 @@ pub fn machine(machine: &Machine, uuid: &str, accelerator: Accelerator, firmware
         format!("stream,id=net,server=off,addr.type=unix,addr.path=switch/{}.sock", machine.index),
     );
     args.add("-device", format!("virtio-net-pci,netdev=net,mac={}", machine.mac));
+    for Nic { mac, network, .. } in &machine.nics {
+        let socket = format!("{}/{}.sock", switch_directory(Some(*network)), machine.index);
+        args.add("-netdev", format!("stream,id=link{network},server=off,addr.type=unix,addr.path={socket}"));
+        args.add("-device", format!("virtio-net-pci,netdev=link{network},mac={mac}"));
+    }
+    for (n, disk) in machine.disks.iter().enumerate() {
+        args.add(
+            "-drive",
+            format!("if=none,id=data{n},format=qcow2,discard=unmap,file={}", data_file(machine, disk)),
+        );
+        args.add("-device", format!("virtio-blk-pci,drive=data{n},serial={}", disk.serial));
+    }
     args.add("-device", "virtio-rng-pci");
     args.add("-chardev", format!("file,id=console,append=on,path={directory}/console.log"));
     args.add("-serial", "chardev:console");
@@ -174,6 +186,29 @@ pub fn disk(backing: &Path, disk: &Path, size_gb: u32) -> Vec<String> {
     args.0
 }
 
+/// Creates a blank data disk in the state directory `root`.
+pub fn data_disk(root: &Path, machine: &Machine, disk: &Disk) -> Vec<String> {
+    let mut args = Args::new("qemu-img");
+    args.flags(&[
+        "create",
+        "-q",
+        "-f",
+        "qcow2",
+        &text(&root.join(data_file(machine, disk))),
+        &format!("{}G", disk.size_gb),
+    ]);
+    args.0
+}
+
+fn data_file(machine: &Machine, disk: &Disk) -> String {
+    format!("{}/data-{}.qcow2", directory(machine), disk.serial)
+}
+
+/// The directory with the sockets of an additional network or, with `None`, of the main network.
+pub fn switch_directory(network: Option<usize>) -> String {
+    network.map_or("switch".into(), |n| format!("switch-link{n}"))
+}
+
 struct Args(Vec<String>);
 
 impl Args {
@@ -211,6 +246,9 @@ mod tests {
             interface: "host0".into(),
             cpus: 2,
             memory_mb: 2048,
+            disk_gb: None,
+            nics: Vec::new(),
+            disks: Vec::new(),
         }
     }
 

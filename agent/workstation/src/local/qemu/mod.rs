@@ -15,7 +15,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use self::args::Accelerator;
 use crate::client::connector::local::GATEWAY_SOCKET;
 use crate::local::driver::Driver;
-use crate::local::machine::Machine;
+use crate::local::machine::{Machine, additional_networks};
 use crate::local::process::{self, Daemon, Owner};
 use crate::local::state::{State, StateDirectory};
 use crate::local::switch::Switch;
@@ -48,8 +48,8 @@ impl Qemu {
         process::start(&self.state_directory, owner, &daemon)
     }
 
-    fn start_switch(&self) -> Result<(), UpError> {
-        let directory = self.state_directory.root().join("switch");
+    fn start_switch(&self, network: Option<usize>) -> Result<(), UpError> {
+        let directory = self.state_directory.root().join(args::switch_directory(network));
         // A socket that a killed switch left would look like one that is served.
         let _ = fs::remove_dir_all(&directory);
         self.state_directory.create_directory(&directory)?;
@@ -75,9 +75,16 @@ impl Qemu {
         let plan = &self.state.plan;
         process::help(
             &self.state_directory,
-            &args::disk(&plan.image, &directory.join("disk.qcow2"), plan.disk_gb),
+            &args::disk(&plan.image, &directory.join("disk.qcow2"), machine.disk_gb.unwrap_or(plan.disk_gb)),
             120,
         )?;
+        for disk in &machine.disks {
+            process::help(
+                &self.state_directory,
+                &args::data_disk(self.state_directory.root(), machine, disk),
+                120,
+            )?;
+        }
         let firmware = host::firmware().ok_or_else(no_firmware)?;
         let seed = plan.seeds.join(&machine.name).join("seed.img");
         for (from, to) in [(Path::new(&firmware.vars), "vars.fd"), (&seed, "seed.img")] {
@@ -121,9 +128,14 @@ impl Driver for Qemu {
     fn network_up(&self) -> Result<(), UpError> {
         let listen = ([127, 0, 0, 1], self.state.port).into();
         // The gateway does not reconnect to a new switch.
-        if process::find(&self.state_directory, Owner::Switch).is_empty() {
+        let additional = additional_networks(&self.state.plan.machines);
+        if process::find(&self.state_directory, Owner::Switch).len() <= additional {
             process::kill_all(&self.state_directory, Owner::Forwarder)?;
-            self.start_switch()?;
+            process::kill_all(&self.state_directory, Owner::Switch)?;
+            [None]
+                .into_iter()
+                .chain((0..additional).map(Some))
+                .try_for_each(|network| self.start_switch(network))?;
         }
         // The gateway of an earlier release has no monitor.
         if !self.state_directory.root().join(GATEWAY_SOCKET).exists() {

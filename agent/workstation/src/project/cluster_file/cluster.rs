@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use super::derive::{default_mac, vmware_mac};
 use super::draft::Draft;
 use super::network::Network;
-use super::node::{self, DeriveMac, Node};
+use super::node::Node;
 use super::placement::{Libvirt, Proxmox, Vsphere};
 use model::error::{Diagnostic, Exit};
 use model::ports::{NODE_API, NODE_API_ALTERNATE};
@@ -24,6 +23,8 @@ use model::text::suggest;
 pub struct Cluster {
     pub name: ClusterName,
     pub kubernetes: KubernetesVersion,
+    /// Whether the cluster still has nodes or settings from before `kindling adopt`.
+    pub adopted: bool,
     pub runtime: RuntimeName,
     pub networking: Networking,
     pub images: Images,
@@ -48,7 +49,7 @@ pub struct Cluster {
     pub vsphere: Option<Vsphere>,
     pub libvirt: Option<Libvirt>,
     pub proxmox: Option<Proxmox>,
-    /// The nodes in the order of the file.
+    /// The nodes in the order of the file, followed by the workers of the pools.
     pub nodes: Vec<Node>,
     /// Not a key of the file: the time of `kindling render --rescue`, in seconds since the epoch.
     pub rescue: Option<u64>,
@@ -85,9 +86,7 @@ impl Cluster {
         let main = draft.main_subnet()?;
         let network = draft.network?.whole(main);
         let name = draft.name?;
-        // vCenter accepts static MAC addresses only from VMware's own block.
-        let derive: DeriveMac = if draft.vsphere.is_some() { vmware_mac } else { default_mac };
-        let nodes = node::whole(&name, draft.nodes?, derive, main)?;
+        let nodes = draft.nodes?.into_iter().map(|node| node.whole(main)).collect::<Option<Vec<_>>>()?;
         Some(Self {
             pod_security_exempt: Some(&draft.features.security)
                 .filter(|it| it.pod_security)
@@ -96,6 +95,7 @@ impl Cluster {
             setup: draft.features.into_setup(&nodes, &network),
             nodes,
             kubernetes: draft.kubernetes?,
+            adopted: draft.adopted,
             runtime: draft.runtime.unwrap_or(RuntimeName::Containerd),
             networking: draft.networking,
             images: draft.images,

@@ -16,6 +16,7 @@ use super::features::Features;
 use super::network::NetworkDraft;
 use super::node::{self, NodeDraft};
 use super::placement::{self, Libvirt, Proxmox, Vsphere};
+use super::pool::{self, Pool};
 use super::subnets::NodeSubnet;
 use model::role::shared::kubelet::{Scope, with_meanings};
 use model::role::shared::{
@@ -56,6 +57,12 @@ pub struct Draft {
         "x-source" = "https://kubernetes.io/docs/setup/production-environment/container-runtimes/"
     ))]
     pub runtime: Option<RuntimeName>,
+
+    /// Whether Kindling is still taking over an existing kubeadm cluster. `kindling adopt` sets this key. Seeds can then
+    /// only join, new nodes leave the VIP to the old keepalived, and no rollout starts. Remove the key when `kindling status`
+    /// shows that no old node is left.
+    #[schemars(default, example = true)]
+    pub adopted: bool,
 
     #[schemars(flatten)]
     pub networking: Networking,
@@ -119,6 +126,11 @@ pub struct Draft {
         "x-source" = "https://kubernetes.io/docs/concepts/overview/working-with-objects/names/"
     ))]
     pub nodes: Option<Vec<NodeDraft>>,
+
+    /// Pools of equal workers, keyed by name. Each pool expands into ordinary nodes.
+    #[schemars(with = "Option<BTreeMap<ClusterName, Pool>>")]
+    #[expect(dead_code, reason = "only the schema uses this field; the workers are part of `nodes`")]
+    pub pools: (),
 }
 
 impl Draft {
@@ -131,7 +143,9 @@ impl Draft {
             .required("kubernetes", "specify the Kubernetes version baked into the image, such as v1.37.2");
         let runtime = root.optional("runtime", "specify \"containerd\", \"docker\" or \"crio\"");
         let images = Images::read(root);
-        let draft = Self {
+        let mut draft = Self {
+            pools: (),
+            adopted: root.optional("adopted", "use true or false").unwrap_or_default(),
             version: file_version,
             kubernetes,
             runtime,
@@ -169,6 +183,10 @@ impl Draft {
             name,
             images,
         };
+        let workers = root.section("pools").map(|section| pool::read(section, kubernetes, reading));
+        if let Some((nodes, workers)) = draft.nodes.as_mut().zip(workers) {
+            nodes.extend(workers);
+        }
         match draft.version {
             Some(VERSION) | None => {}
             Some(version) if version > VERSION => root.error(

@@ -3,10 +3,12 @@
 //! A [`Cluster`] comes only from [`Cluster::parse`], so every one is valid. The seeds depend on the two files alone:
 //! the same inputs give the same bytes.
 
+mod cards;
 mod check;
 mod cluster;
 mod content;
 mod derive;
+mod disks;
 mod draft;
 mod features;
 mod hardening;
@@ -16,6 +18,8 @@ mod metallb;
 mod network;
 mod node;
 pub mod placement;
+mod pool;
+mod routes;
 pub mod schema;
 mod security;
 mod subnets;
@@ -24,12 +28,15 @@ use std::path::Path;
 
 use model::text::input::{Problem, Report, Source};
 
+pub use cards::Card;
+pub use check::files::{is_standard_file, paths_in_flag};
 pub use cluster::{Cluster, NoSuchNode};
 pub use content::MAX_FILES_BYTES;
-pub use derive::{default_mac, vmware_mac};
+pub use disks::DataDisk;
 pub(crate) use draft::Draft;
 pub use network::Network;
-pub use node::{Card, Node};
+pub use node::Node;
+pub use routes::Route;
 pub use subnets::NodeSubnet;
 
 /// Reads and validates a cluster file. The report holds the warnings, or on failure every mistake.
@@ -61,6 +68,9 @@ impl Cluster {
             let (mut draft, findings) =
                 (Draft::read(root, content::Reading { directory, lenient }), root.findings());
             draft.features.expand(&mut draft.arguments, &mut draft.kubelet);
+            if let Some((name, nodes)) = draft.name.as_ref().zip(draft.nodes.as_mut()) {
+                derive::assign_macs(name, nodes, draft.vsphere.is_some(), findings);
+            }
             findings.lenient_if(lenient, || check::settings(&draft, findings));
             check::cluster(&draft, findings);
             if root.findings().has_errors() { None } else { Cluster::of(draft) }

@@ -2,19 +2,18 @@
 //! a line in its reader.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
-use std::ops::RangeInclusive;
 
 use ipnet::Ipv4Net;
 use schemars::JsonSchema;
 
+use super::cards::read_mtu;
 use super::node::Node;
+use super::routes::Route;
 use super::subnets::{NodeSubnet, read_dhcp_range, read_gateway6};
 use model::role::shared::{Passwords, Site, Time, WebProxies};
 use model::role::types::{AddressRange, DnsName, Ipv4};
 use model::text::input::Section;
 
-/// IPv6's least (RFC 8200), and the greatest that is usual for Ethernet.
-const MTU: RangeInclusive<u16> = 1280..=9216;
 /// Kubernetes' bounds for a pod's resolv.conf (core/validation, MaxDNSSearchPaths and MaxDNSSearchListChars), less what the kubelet
 /// puts before these.
 const MOST_DOMAINS: usize = 29;
@@ -40,6 +39,11 @@ pub struct NetworkDraft {
     /// limited to it.
     #[schemars(example = &"10.0.0.150-10.0.0.199", extend("x-default" = "none"))]
     pub dhcp_range: Option<AddressRange>,
+
+    /// Static routes of the nodes in the main subnet, through their primary interface. Each has a destination network, `to`,
+    /// and a router in the subnet, `via`.
+    #[schemars(default, example = serde_json::json!([{ "to": "192.168.0.0/16", "via": "10.0.0.3" }]), extend("default" = []))]
+    pub routes: Vec<Route>,
 
     /// Additional node subnets. Add one `[[network.subnets]]` table for each. The nodes that can own the VIP must all be
     /// in one subnet.
@@ -103,9 +107,16 @@ impl NetworkDraft {
         );
         let (gateway6, dhcp_range) = (read_gateway6(&mut s), read_dhcp_range(&mut s));
         let subnets = s.sections("subnets").into_iter().map(NodeSubnet::read).collect();
-        let settings = NetworkSettings::read(&mut s);
+        let (settings, routes) = (NetworkSettings::read(&mut s), Route::read_all(&mut s));
         s.finish();
-        Self { gateway: gateway.map(|Ipv4(address)| address), gateway6, dhcp_range, subnets, settings }
+        Self {
+            gateway: gateway.map(|Ipv4(address)| address),
+            gateway6,
+            dhcp_range,
+            routes,
+            subnets,
+            settings,
+        }
     }
 
     /// Returns each valid subnet with the path of its table. `main` is the network of the main subnet.
@@ -114,7 +125,15 @@ impl NetworkDraft {
         let main = main.zip(self.gateway).map(|(cidr, gateway)| {
             (
                 "network".into(),
-                NodeSubnet { cidr: cidr.into(), gateway, gateway6, dhcp_range, link: None, vlan: None },
+                NodeSubnet {
+                    cidr: cidr.into(),
+                    gateway,
+                    gateway6,
+                    dhcp_range,
+                    link: None,
+                    vlan: None,
+                    routes: self.routes.clone(),
+                },
             )
         });
         let listed = self.subnets.iter().enumerate();
@@ -152,7 +171,7 @@ impl NetworkSettings {
             time: Time::read(s),
             proxies: WebProxies::read(s, Passwords::Elsewhere),
             site: Site::read(s),
-            mtu: s.optional("mtu", "specify the MTU in bytes, such as 9000"),
+            mtu: read_mtu(s),
             interface: s.optional("interface", "specify a network interface name, such as eth0"),
         };
         if let Some(link) = &settings.interface
@@ -164,13 +183,6 @@ impl NetworkSettings {
                 "interface",
                 format!("`{link}` is not a valid network interface name (at most 15 letters, digits, `.`, `_`, `-`)"),
                 "specify the kernel's name for the interface, such as eth0, or remove this key to select the interface by MAC address",
-            );
-        }
-        if settings.mtu.is_some_and(|mtu| !MTU.contains(&mtu)) {
-            s.error(
-                "mtu",
-                format!("the MTU must be between {} and {} bytes", MTU.start(), MTU.end()),
-                "specify an MTU that all NICs and the switches between them support, such as 9000",
             );
         }
         let letters: usize = settings.search.iter().map(|domain| domain.as_str().len() + 1).sum();

@@ -1,16 +1,17 @@
 //! `[nodes]`: the nodes, from their tables in the file to the validated [`Node`]. A key that only the workstation
 //! needs is described, read and given its default in this file.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ipnet::Ipv4Net;
 use schemars::{JsonSchema, Schema};
 use serde_json::json;
 
+use super::cards::{Card, CardDraft};
 use super::content::Reading;
+use super::disks::DataDisk;
 use super::host_keys::HostKeys;
+use super::placement::OwnSize;
+use model::role::shared::NodeSettings;
 use model::role::shared::kubelet::with_types;
-use model::role::shared::{Disk, NodeSettings};
 use model::role::types::*;
 use model::text::input::Section;
 
@@ -20,6 +21,9 @@ use model::text::input::Section;
 pub struct NodeDraft {
     #[schemars(skip)]
     pub name: DnsName,
+
+    #[schemars(skip)]
+    pub pool: Option<String>,
 
     /// The role of the node.
     #[schemars(required, example = &"control-plane", extend(
@@ -50,17 +54,19 @@ pub struct NodeDraft {
     ))]
     pub mac: Option<MacAddress>,
 
+    #[schemars(flatten)]
+    pub size: OwnSize,
+
     /// Additional network interfaces, for example for a storage network. The default route stays on the primary
-    /// interface. Add these interfaces to the VM yourself: `kindling up` and `render --target` create only one per node.
-    #[schemars(default, example = json!([{ "mac": "52:54:00:12:34:57", "address": "10.1.0.11/24" }]), extend(
+    /// interface.
+    #[schemars(default, example = json!([{ "link": "storage", "address": "10.1.0.11/24" }]), extend(
         "x-source" = "https://docs.cloud-init.io/en/latest/reference/network-config-format-v2.html"
     ))]
-    pub cards: Vec<Card>,
+    pub cards: Vec<CardDraft>,
 
-    /// Data disks, which are mounted before the kubelet starts. A disk is formatted only if it is blank. Attach the
-    /// disks to the VM yourself: `kindling up` and `render --target` create only the system disk.
-    #[schemars(default, example = json!([{ "serial": "data1", "mount": format!("{}/data", model::paths::MOUNTS) }]))]
-    pub disks: Vec<Disk>,
+    /// Data disks, which are mounted before the kubelet starts. A disk is formatted only if it is blank.
+    #[schemars(default, example = json!([{ "serial": "data1", "mount": format!("{}/data", model::paths::MOUNTS), "size_gb": 100 }]))]
+    pub disks: Vec<DataDisk>,
 
     #[schemars(flatten)]
     pub host: HostKeys,
@@ -69,40 +75,19 @@ pub struct NodeDraft {
     pub settings: NodeSettings,
 }
 
-/// A network interface in addition to the primary interface, which has the node address.
-#[derive(Debug, Clone, PartialEq, JsonSchema)]
-#[schemars(deny_unknown_fields)]
-pub struct Card {
-    /// The MAC address of the interface.
-    #[schemars(example = &"52:54:00:12:34:57")]
-    pub mac: MacAddress,
-
-    /// The IPv4 address of the interface, with the subnet prefix length. The subnet must not overlap that of any other
-    /// interface on the node.
-    #[schemars(example = &"10.1.0.11/24", extend("x-default" = "assigned by DHCP, ignoring DHCP routes and DNS servers"))]
-    pub address: Option<HostAddress>,
-}
-
-impl Card {
-    fn read(mut s: Section<'_, '_>) -> Option<Self> {
-        let mac = s.required("mac", "specify the MAC address of the interface, such as 52:54:00:12:34:57");
-        let address = s
-            .optional("address", "specify an address with its prefix length, or remove this key to use DHCP");
-        s.finish();
-        Some(Self { mac: mac?, address })
-    }
-}
-
 /// A validated node of the cluster file.
 #[derive(Debug, Clone)]
 pub struct Node {
     pub name: DnsName,
+    /// The pool that the node belongs to.
+    pub pool: Option<String>,
     pub role: RoleName,
+    pub size: OwnSize,
     pub address: NodeAddress,
     pub address6: Option<HostAddress6>,
     /// As in the file, or derived from the cluster's and the node's name.
     pub mac: MacAddress,
-    pub disks: Vec<Disk>,
+    pub disks: Vec<DataDisk>,
     pub host: HostKeys,
     pub cards: Vec<Card>,
     pub settings: NodeSettings,
@@ -133,12 +118,13 @@ impl NodeDraft {
 
     /// The dotted path of the node's table.
     pub fn path(&self) -> String {
-        format!("nodes.{}", self.name)
+        self.pool.as_ref().map_or_else(|| format!("nodes.{}", self.name), |pool| format!("pools.{pool}"))
     }
 
-    /// The dotted path of one of its keys.
+    /// The dotted path of one of its keys. A pool has `addresses` in place of `address`.
     pub fn key(&self, key: &str) -> String {
-        format!("nodes.{}.{key}", self.name)
+        let key = if self.pool.is_some() { &key.replace("address", "addresses") } else { key };
+        format!("{}.{key}", self.path())
     }
 
     fn read(
@@ -160,9 +146,10 @@ impl NodeDraft {
             "mac",
             "specify the MAC address of the VM's network interface, such as 52:54:00:12:34:56",
         );
-        let cards = s.sections("cards").into_iter().filter_map(Card::read).collect();
+        let cards = s.sections("cards").into_iter().map(CardDraft::read).collect();
+        let size = OwnSize::read(&mut s);
         let settings = NodeSettings::read(&mut s, name.as_ref(), role, version);
-        let (disks, host) = (Disk::read_all(&mut s), HostKeys::read(&mut s, reading));
+        let (disks, host) = (DataDisk::read_all(&mut s), HostKeys::read(&mut s, reading));
         // Release 0.1.0 had this key. It is read only if present, so errors never suggest it.
         if s.has("first") && s.optional::<bool>("first", "remove this key").is_some() {
             s.warning(
@@ -172,7 +159,21 @@ impl NodeDraft {
             );
         }
         s.finish();
-        Some(Self { name: name?, role, address, dhcp, subnet, address6, mac, cards, disks, host, settings })
+        Some(Self {
+            name: name?,
+            pool: None,
+            size,
+            role,
+            address,
+            dhcp,
+            subnet,
+            address6,
+            mac,
+            cards,
+            disks,
+            host,
+            settings,
+        })
     }
 }
 
@@ -208,55 +209,29 @@ pub fn read(
     nodes
 }
 
-/// Derives a MAC address from the cluster's and the node's name; each attempt gives another one.
-pub type DeriveMac = fn(&ClusterName, &DnsName, u32) -> MacAddress;
-
-/// Returns the nodes with their defaults. `None` only if a problem has been reported.
-pub fn whole(
-    cluster: &ClusterName,
-    drafts: Vec<NodeDraft>,
-    derive: DeriveMac,
-    main: Ipv4Net,
-) -> Option<Vec<Node>> {
-    let macs = macs(cluster, &drafts, derive);
-    drafts
-        .into_iter()
-        .map(|draft| {
-            Some(Node {
-                mac: macs[&draft.name],
-                role: draft.role?,
-                address: draft
-                    .address
-                    .map_or(NodeAddress::Dhcp(draft.subnet.unwrap_or(main.into())), NodeAddress::Static),
-                address6: draft.address6,
-                cards: draft.cards,
-                disks: draft.disks,
-                host: draft.host,
-                settings: draft.settings,
-                name: draft.name,
-            })
+impl NodeDraft {
+    /// Returns the node with its defaults. `None` only if a problem has been reported.
+    pub fn whole(self, main: Ipv4Net) -> Option<Node> {
+        let card = |it: CardDraft| Some(Card { mac: it.mac?, address: it.address, keys: it.keys });
+        Some(Node {
+            mac: self.mac?,
+            role: self.role?,
+            address: self
+                .address
+                .map_or(NodeAddress::Dhcp(self.subnet.unwrap_or(main.into())), NodeAddress::Static),
+            address6: self.address6,
+            size: self.size,
+            cards: self.cards.into_iter().map(card).collect::<Option<_>>()?,
+            disks: self.disks,
+            host: self.host,
+            settings: self.settings,
+            name: self.name,
+            pool: self.pool,
         })
-        .collect()
-}
-
-/// Assigns a MAC address to every node. Addresses from the file come first, and derived ones follow in the order of the
-/// names, so that moving a line in the file changes no address.
-fn macs(cluster: &ClusterName, drafts: &[NodeDraft], derive: DeriveMac) -> BTreeMap<DnsName, MacAddress> {
-    let mut macs: BTreeMap<DnsName, MacAddress> =
-        drafts.iter().filter_map(|n| Some((n.name.clone(), n.mac?))).collect();
-    let of_cards = drafts.iter().flat_map(|n| &n.cards).map(|card| card.mac);
-    let mut taken: BTreeSet<MacAddress> = macs.values().copied().chain(of_cards).collect();
-    let without: BTreeSet<&DnsName> = drafts.iter().filter(|n| n.mac.is_none()).map(|n| &n.name).collect();
-    for name in without {
-        let mac = (0..).map(|attempt| derive(cluster, name, attempt)).find(|mac| !taken.contains(mac));
-        let mac = mac.expect("there are fewer nodes than the 2^24 MAC addresses");
-        taken.insert(mac);
-        macs.insert(name.clone(), mac);
     }
-    macs
 }
 
-fn with_kubelet_types(schema: &mut Schema) {
+pub(super) fn with_kubelet_types(schema: &mut Schema) {
     let kubelet = schema.pointer_mut("/properties/kubelet").and_then(|kubelet| kubelet.try_into().ok());
     kubelet.into_iter().for_each(with_types);
 }

@@ -26,9 +26,23 @@ impl Default for Size {
     }
 }
 
+/// The size of one node's VM, if it differs from that in the hypervisor's table.
+#[derive(Debug, Clone, Copy, Default, PartialEq, JsonSchema)]
+pub struct OwnSize {
+    /// The number of vCPUs.
+    #[schemars(range(min = 2, max = MOST_CPUS), example = 8, extend("x-default" = "the value in the hypervisor's table"))]
+    pub cpus: Option<u32>,
+    /// The memory, in MiB.
+    #[schemars(range(min = LEAST_MEMORY_MB), example = 32768, extend("multipleOf" = 4, "x-default" = "the value in the hypervisor's table"))]
+    pub memory_mb: Option<u32>,
+    /// The size of the system disk, in GiB.
+    #[schemars(range(min = SMALLEST_DISK_GB, max = LARGEST_DISK_GB), example = 100, extend("x-default" = "the value in the hypervisor's table"))]
+    pub disk_gb: Option<u32>,
+}
+
 /// The image's virtual size: a disk can be grown, and never shrunk.
 pub const SMALLEST_DISK_GB: u32 = 20;
-const LARGEST_DISK_GB: u32 = 63_488;
+pub(super) const LARGEST_DISK_GB: u32 = 63_488;
 const MOST_CPUS: u32 = 768;
 /// The minimum memory of a VM: the kernel reserves a part, and kubeadm requires 1700 MB of the rest.
 const LEAST_MEMORY_MB: u32 = 2048;
@@ -215,7 +229,7 @@ pub fn read_libvirt(mut s: Section<'_, '_>) -> Libvirt {
     if network.is_some() && bridge.is_some() {
         s.error(
             "bridge",
-            "`network` and `bridge` are mutually exclusive, because each VM has only one network interface",
+            "`network` and `bridge` are mutually exclusive",
             "remove either `network` or `bridge`",
         );
     }
@@ -247,12 +261,30 @@ pub(super) fn name(s: &mut Section<'_, '_>, key: &str, remedy: &str) -> Option<S
 }
 
 fn read_size(s: &mut Section<'_, '_>) -> Size {
-    let default = Size::default();
-    let cpus = s.optional("cpus", "specify the number of vCPUs as an integer").unwrap_or(default.cpus);
-    let memory_mb =
-        s.optional("memory_mb", "specify the memory in MiB, such as 4096").unwrap_or(default.memory_mb);
-    let disk_gb =
-        s.optional("disk_gb", "specify the disk size in GiB, such as 40").unwrap_or(default.disk_gb);
+    OwnSize::read(s).or(Size::default())
+}
+
+impl OwnSize {
+    pub fn read(s: &mut Section<'_, '_>) -> Self {
+        let size = Self {
+            cpus: s.optional("cpus", "specify the number of vCPUs as an integer"),
+            memory_mb: s.optional("memory_mb", "specify the memory in MiB, such as 4096"),
+            disk_gb: s.optional("disk_gb", "specify the disk size in GiB, such as 40"),
+        };
+        check_size(s, size.or(Size::default()));
+        size
+    }
+
+    pub fn or(self, default: Size) -> Size {
+        Size {
+            cpus: self.cpus.unwrap_or(default.cpus),
+            memory_mb: self.memory_mb.unwrap_or(default.memory_mb),
+            disk_gb: self.disk_gb.unwrap_or(default.disk_gb),
+        }
+    }
+}
+
+fn check_size(s: &Section<'_, '_>, Size { cpus, memory_mb, disk_gb }: Size) {
     if !(2..=MOST_CPUS).contains(&cpus) {
         s.error(
             "cpus",
@@ -274,5 +306,4 @@ fn read_size(s: &mut Section<'_, '_>) -> Size {
             format!("specify the disk size in GiB, at least {SMALLEST_DISK_GB}"),
         );
     }
-    Size { cpus, memory_mb, disk_gb }
 }

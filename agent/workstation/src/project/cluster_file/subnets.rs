@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use schemars::JsonSchema;
 
 use super::placement::{self, NAME};
+use super::routes::Route;
 use model::role::types::{AddressRange, Ipv4, Subnet};
 use model::text::input::Section;
 
@@ -39,6 +40,10 @@ pub struct NodeSubnet {
     /// The VLAN tag of the subnet's VMs on Proxmox. For another hypervisor, select the VLAN with `link`.
     #[schemars(range(min = 1, max = 4094), example = 11, extend("x-default" = "untagged if `link` is set, otherwise `proxmox.vlan`"))]
     pub vlan: Option<u16>,
+
+    /// Static routes of the nodes in this subnet, as for `network.routes`.
+    #[schemars(default, example = serde_json::json!([{ "to": "192.168.0.0/16", "via": "10.0.1.3" }]), extend("default" = []))]
+    pub routes: Vec<Route>,
 }
 
 impl NodeSubnet {
@@ -47,9 +52,9 @@ impl NodeSubnet {
         let gateway: Option<Ipv4> = s.required("gateway", "specify the default gateway of this subnet");
         let (gateway6, dhcp_range) = (read_gateway6(&mut s), read_dhcp_range(&mut s));
         let link = placement::name(&mut s, "link", "specify a port group, a bridge or a libvirt network");
-        let vlan = placement::read_vlan(&mut s);
+        let (vlan, routes) = (placement::read_vlan(&mut s), Route::read_all(&mut s));
         s.finish();
-        Some(Self { cidr: cidr?, gateway: gateway?.0, gateway6, dhcp_range, link, vlan })
+        Some(Self { cidr: cidr?, gateway: gateway?.0, gateway6, dhcp_range, link, vlan, routes })
     }
 }
 

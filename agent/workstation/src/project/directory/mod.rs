@@ -19,6 +19,7 @@ pub const SEEDS: &str = "seeds";
 pub const KUBECONFIG: &str = "admin.conf";
 /// The administrator's node API credential in the seeds directory.
 pub const CREDENTIAL: &str = "admin.pem";
+pub const INVENTORY: &str = "inventory.json";
 /// The directory for what Kindling records on this workstation, such as the disks of a local cluster.
 pub const LOCAL_STATE: &str = ".kindling";
 const OPERATORS: &str = "operators";

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-use crate::project::directory::{CREDENTIAL, KUBECONFIG};
+use crate::project::directory::{CREDENTIAL, INVENTORY, KUBECONFIG};
 use crate::project::files::{self, FileError};
 use crate::project::secrets::Secrets;
 use host::api::kubeconfig::Kubeconfig;
@@ -30,7 +30,7 @@ const USER_DATA: &str = "user-data";
 const DISK: &str = "seed.img";
 const GUESTINFO: &str = "guestinfo.userdata";
 const VSPHERE: &str = "vsphere";
-const LIBVIRT: &str = "libvirt";
+const HYPERVISORS: [&str; 3] = [VSPHERE, "libvirt", "proxmox"];
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -183,10 +183,13 @@ pub fn move_to_backup(directory: &Path, now: OffsetDateTime) -> Result<PathBuf, 
     let failed = |path: &Path, source| FileError::Io { path: path.to_path_buf(), source };
     let mut entries = subdirectories(directory).map_err(|error| failed(directory, error))?;
     entries.retain(|path| {
-        seed_files(path).next().is_some() || path.ends_with(VSPHERE) || path.ends_with(LIBVIRT)
+        seed_files(path).next().is_some() || HYPERVISORS.iter().any(|name| path.ends_with(name))
     });
     entries.extend(
-        [KUBECONFIG, CREDENTIAL].into_iter().map(|name| directory.join(name)).filter(|path| may_exist(path)),
+        [KUBECONFIG, CREDENTIAL, INVENTORY]
+            .into_iter()
+            .map(|name| directory.join(name))
+            .filter(|path| may_exist(path)),
     );
     let time = now.format(format_description!("[year][month][day]T[hour][minute][second]Z"));
     // No node name has an underscore, so the backup is never mistaken for a seed.

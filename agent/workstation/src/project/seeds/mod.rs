@@ -10,11 +10,12 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-use crate::project::cluster_file::{Card, Cluster, NoSuchNode, Node};
+use crate::project::cluster_file::{Card, Cluster, NoSuchNode, Node, Route};
 use crate::project::directory::{CREDENTIAL, KUBECONFIG};
 use crate::project::files::FileError;
 use crate::project::secrets::Secrets;
 use crate::project::secrets::kubeconfig::kubeconfig;
+use model::config::network::CardSettings;
 use model::config::network::{DHCP, NodeNetwork};
 use model::config::{NodeConfig, UNKNOWN_PASSWORD};
 use model::error::{Diagnostic, Exit};
@@ -40,8 +41,8 @@ pub enum RenderError {
         "guestinfo.{key} for {node} is {length} bytes after compression, which exceeds the VMware Tools limit of 64 KiB"
     )]
     TooLong { node: DnsName, key: &'static str, length: usize },
-    #[error("cannot connect the VMs in {subnet}: {cause}")]
-    Link { subnet: Subnet, cause: &'static str },
+    #[error("cannot connect the VMs to {network}: {cause}")]
+    Link { network: String, cause: &'static str },
     #[error(transparent)]
     File(#[from] FileError),
     #[error(transparent)]
@@ -55,7 +56,7 @@ impl Diagnostic for RenderError {
             Self::TooLong { .. } => Some(
                 "a seed lists all nodes with a static address, and contains the files, registries and CA certificates. Remove some of these, or boot this node with its seed.img as a second disk".into(),
             ),
-            Self::Link { .. } => Some("set `link` in [[network.subnets]] to the name of that network in the hypervisor".into()),
+            Self::Link { .. } => Some("set `link` to the name of that network in the hypervisor".into()),
             Self::File(error) => error.remedy(),
             Self::Disk { .. } | Self::Pki(_) => None,
         }
@@ -99,15 +100,9 @@ pub fn for_each_output(
 ) -> Result<(), RenderError> {
     match only {
         Some(name) => _ = cluster.named(name)?,
-        None => {
-            let text = kubeconfig(cluster, secrets);
-            consume(Output { path: KUBECONFIG.into(), bytes: text.expose().as_bytes().to_vec() })?;
-            if let Some(text) = node_api::admin_credential(secrets)? {
-                consume(Output { path: CREDENTIAL.into(), bytes: text.expose().as_bytes().to_vec() })?;
-            }
-        }
+        None => access_files(cluster, secrets)?.into_iter().try_for_each(&mut consume)?,
     }
-    for node in cluster.nodes.iter().filter(|n| only.is_none_or(|name| n.name.as_str() == name)) {
+    for node in cluster.nodes.iter().filter(|node| gets_seed(cluster, node, only)) {
         let seed = seed_of(cluster, secrets, node)?;
         let directory = PathBuf::from(node.name.as_str());
         let disk = seed.disk().map_err(|source| RenderError::Disk { node: node.name.clone(), source })?;
@@ -159,7 +154,7 @@ pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::Rol
         *password = secrets.stats_password.clone();
     }
     if let Some(control_plane) = &mut file.control_plane {
-        control_plane.joins = secrets.is_token_of_cluster();
+        control_plane.joins = secrets.is_token_of_cluster() || cluster.adopted;
     }
     file.with_lowest_version()
 }
@@ -168,6 +163,10 @@ pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::Rol
 pub fn node_config(cluster: &Cluster, node: &Node, role: file::RoleFile) -> NodeConfig {
     let (settings, subnet) = (&cluster.network.settings, cluster.network.subnet_of(node));
     let address = |card: &Card| card.address.map_or(DHCP.into(), |address| address.to_string());
+    let routes = |routes: &[Route]| routes.iter().map(|it| (it.to.to_string(), it.via.to_string())).collect();
+    let card_settings = |card: &Card| {
+        (card.mac.to_string(), CardSettings { mtu: card.keys.mtu, routes: routes(&card.keys.routes) })
+    };
     let network = NodeNetwork {
         interface: settings.interface.clone(),
         mac: settings.interface.is_none().then(|| node.mac.to_string()),
@@ -177,6 +176,13 @@ pub fn node_config(cluster: &Cluster, node: &Node, role: file::RoleFile) -> Node
         search: settings.search.iter().map(ToString::to_string).collect(),
         mtu: settings.mtu,
         cards: node.cards.iter().map(|card| (card.mac.to_string(), address(card))).collect(),
+        routes: routes(&subnet.routes),
+        card_settings: node
+            .cards
+            .iter()
+            .map(card_settings)
+            .filter(|(_, it)| *it != CardSettings::default())
+            .collect(),
     };
     NodeConfig::new(role, network)
 }
@@ -195,6 +201,7 @@ pub fn role_file_without_secrets(cluster: &Cluster, ca: &Certificate, node: &Nod
         cluster: cluster.name.clone(),
         name: node.name.clone(),
         role: node.role,
+        adopted: cluster.adopted && matches!(node.role, RoleName::ControlPlane | RoleName::LoadBalancer),
         scrubbed: true,
         kubernetes: cluster.kubernetes,
         runtime: cluster.runtime,
@@ -216,7 +223,10 @@ pub fn role_file_without_secrets(cluster: &Cluster, ca: &Certificate, node: &Nod
         kubelet: if runs_kubelet { cluster.kubelet.clone() } else { KubeletSettings::default() },
         node: node.settings.clone(),
         host: if runs_kubelet {
-            node.host.add_to(HostSettings { disks: node.disks.clone(), ..cluster.host.clone() })
+            node.host.add_to(HostSettings {
+                disks: node.disks.iter().map(|it| it.disk.clone()).collect(),
+                ..cluster.host.clone()
+            })
         } else {
             HostSettings::default()
         },
@@ -337,4 +347,24 @@ fn pki(secrets: &Secrets, role: RoleName) -> file::Pki {
             sa_public: sa_public.filter(|_| control_plane),
         },
     }
+}
+
+/// Renders the administrator's kubeconfig and the credential for the node API.
+pub fn access_files(cluster: &Cluster, secrets: &Secrets) -> Result<Vec<Output>, RenderError> {
+    let texts = [
+        (KUBECONFIG, Some(kubeconfig(cluster, secrets))),
+        (CREDENTIAL, node_api::admin_credential(secrets)?),
+    ];
+    Ok(texts
+        .into_iter()
+        .filter_map(|(path, text)| {
+            Some(Output { path: path.into(), bytes: text?.expose().as_bytes().to_vec() })
+        })
+        .collect())
+}
+
+/// Whether a render for all nodes, or for the node `only`, includes this one. An adopted cluster gets one seed at a time,
+/// because a new VM must not boot while its old machine has the same address.
+pub fn gets_seed(cluster: &Cluster, node: &Node, only: Option<&str>) -> bool {
+    only.map_or(!cluster.adopted, |name| node.name.as_str() == name)
 }

@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fatfs::{Date, DateTime, FileSystem, FormatVolumeOptions, FsOptions, Time, TimeProvider};
 
-use crate::project::cluster_file::{Card, Cluster, Node};
+use crate::project::cluster_file::{Card, Cluster, Node, Route};
 use model::config::RESCUE_MARKER;
 use model::node_api::config::Config;
 use model::paths::{NODE_API_FILE, ROLE_FILE};
@@ -121,11 +121,12 @@ pub fn network_config(cluster: &Cluster, node: &Node) -> String {
         .address6
         .zip(subnet.gateway6)
         .map(|(address, via)| (address.to_string(), "::/0", via.to_string()));
-    let (addresses, routes): (Vec<_>, Vec<_>) = ipv4
+    let (addresses, mut routes): (Vec<_>, Vec<_>) = ipv4
         .into_iter()
         .chain(ipv6)
         .map(|(address, to, via)| (address, Map::new().with("to", to).with("via", via)))
         .unzip();
+    routes.extend(subnet.routes.iter().map(route));
     let card = card
         .with("dhcp4", node.address.is_dhcp())
         .with("dhcp6", false)
@@ -155,12 +156,21 @@ fn further(card: &Card) -> (String, Map) {
         .with("match", Map::new().with("macaddress", card.mac.to_string()))
         .with("optional", true)
         .with("dhcp6", false)
-        .with("dhcp4", card.address.is_none());
+        .with("dhcp4", card.address.is_none())
+        .with_some("mtu", card.keys.mtu.map(u64::from))
+        .with_some(
+            "routes",
+            Some(Vec::from_iter(card.keys.routes.iter().map(route))).filter(|it| !it.is_empty()),
+        );
     let card = match card.address {
         Some(address) => same.with("addresses", vec![address.to_string()]),
         None => same.with("dhcp4-overrides", Map::new().with("use-routes", false).with("use-dns", false)),
     };
     (name, card)
+}
+
+fn route(route: &Route) -> Map {
+    Map::new().with("to", route.to.to_string()).with("via", route.via.to_string())
 }
 
 /// The texts of a list that is not empty.

@@ -12,7 +12,7 @@ use crate::project::secrets::Secrets;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Writes the files of [`super::outputs`], and those for a hypervisor, below `directory`. Other files there stay. Nothing is
+/// Writes the files of [`super::outputs`], the inventory and the files for a hypervisor, below `directory`. Other files there stay. Nothing is
 /// written unless everything can be rendered.
 pub fn write(
     cluster: &Cluster,
@@ -31,6 +31,7 @@ pub fn write(
         Ok(batch.add(&output.path, &output.bytes, output.mode())?)
     };
     for_each_output(cluster, secrets, only, &mut add)?;
+    add(hypervisor::inventory(cluster, target))?;
     if let Some(target) = target {
         hypervisor::for_each_output(cluster, secrets, only, target, add)?;
     }

@@ -1,11 +1,10 @@
 //! Warns about the operator's manual changes that an upgrade would undo or cannot migrate.
 
 mod managed_fields;
-mod static_pod_fields;
-mod static_pods;
 
 use serde_json::Value;
 
+use crate::client::static_pods;
 use crate::upgrade::plan::ClusterState;
 use crate::upgrade::warning::{Reason, Warning};
 use host::api::dns;
@@ -85,7 +84,7 @@ pub fn lost_to_kubeadm(
             let Some(object) = kube.find(&paths::object::<Pod>(Some(KUBE_SYSTEM), pod.name()))? else {
                 continue;
             };
-            let fields = static_pod_fields::edited(&object, component, config);
+            let fields = static_pods::fields::edited(&object, component, config);
             if !fields.is_empty() {
                 found.push(Reason::ManifestEditLost.because(format!(
                     "kubeadm will rewrite the manifest of {}, and undo the manual changes to these fields: {}. To keep a volume or an environment variable, set it under `extraVolumes` or `extraEnvs` in the ConfigMap {KUBE_SYSTEM}/kubeadm-config",

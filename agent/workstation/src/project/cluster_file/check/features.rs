@@ -1,11 +1,10 @@
 //! Checks the add-ons, the runtime, the disks and other optional settings against the rest of the cluster file.
 
+use crate::project::cluster_file::disks::MAX_SERIAL_BYTES;
 use crate::project::cluster_file::draft::Draft;
 use crate::project::cluster_file::metallb::{Metallb, show};
 use model::role::types::{NEWEST_MINOR_WITH_DOCKER, RuntimeName};
 use model::text::input::Findings;
-
-const MAX_SERIAL_BYTES: usize = 20;
 
 pub fn features(draft: &Draft, findings: &Findings) {
     let features = &draft.features;
@@ -87,8 +86,12 @@ fn check_docker_version(draft: &Draft, findings: &Findings) {
 /// vSphere derives a longer serial number from the disk's UUID.
 fn check_serial_numbers(draft: &Draft, findings: &Findings) {
     for node in draft.nodes.iter().flatten().filter(|_| draft.vsphere.is_none()) {
-        for serial in
-            node.disks.iter().filter_map(|it| it.serial.as_ref()).filter(|it| it.len() > MAX_SERIAL_BYTES)
+        for serial in node
+            .disks
+            .iter()
+            .filter(|it| it.size_gb.is_none())
+            .filter_map(|it| it.disk.serial.as_ref())
+            .filter(|it| it.len() > MAX_SERIAL_BYTES)
         {
             findings.warning(
                 &node.key("disks"),

@@ -23,7 +23,7 @@ const KINDS: [(&str, &str); 8] = [
 ];
 
 /// Whether kubeadm or the distribution provides the file on every control plane node.
-fn is_standard(path: &str) -> bool {
+pub fn is_standard_file(path: &str) -> bool {
     const PAIRS: [&str; 6] = [
         "ca",
         "apiserver",
@@ -40,7 +40,7 @@ fn is_standard(path: &str) -> bool {
 }
 
 /// Returns the files that a flag makes its component read.
-fn paths<'v>(flag: &str, value: &'v str) -> Vec<&'v str> {
+pub fn paths_in_flag<'v>(flag: &str, value: &'v str) -> Vec<&'v str> {
     match flag {
         "tls-sni-cert-key" => value.split(':').take(1).flat_map(|pair| pair.split(',')).collect(),
         "runtime-config" => Vec::new(),
@@ -65,7 +65,7 @@ pub fn files(flags: &Flags<'_>, features: &Features) {
     for (flag, path) in flags
         .values
         .iter()
-        .flat_map(|(flag, value)| paths(flag, value).into_iter().map(move |path| (flag, path)))
+        .flat_map(|(flag, value)| paths_in_flag(flag, value).into_iter().map(move |path| (flag, path)))
     {
         let is_etcd = flags.component == Component::Etcd;
         let is_in_image =
@@ -77,7 +77,7 @@ pub fn files(flags: &Flags<'_>, features: &Features) {
                 Ok(_) => {}
                 Err((what, remedy)) => flags.error(flag, format!("{} {what}", file.name), remedy),
             },
-            None if is_in_image || (is_standard(path) && !is_etcd) => {}
+            None if is_in_image || (is_standard_file(path) && !is_etcd) => {}
             None => {
                 let add = if is_etcd {
                     "remove this flag".into()

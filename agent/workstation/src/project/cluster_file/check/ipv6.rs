@@ -126,6 +126,7 @@ pub fn explain_unsupported(mut report: Report) -> Report {
             continue;
         }
         problem.remedy = match problem.key.rsplit('.').next().unwrap_or_default() {
+            "to" | "via" => "use IPv4 in static routes".into(),
             "address" if problem.key.contains(".cards[") => "use IPv4 on additional interfaces".into(),
             key @ ("pods" | "services" | "address" | "gateway") => format!(
                 "specify only the IPv4 value here, and the IPv6 value in `{key}6`. IPv6-only clusters are not supported"

@@ -3,12 +3,13 @@
 mod addresses;
 mod endpoint;
 mod features;
-mod files;
+pub mod files;
 mod flags;
+mod interfaces;
 pub mod ipv6;
 mod subnets;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
@@ -40,7 +41,7 @@ pub fn cluster(draft: &Draft, findings: &Findings) {
         check_nodes(nodes, findings);
         check_roles(nodes, findings);
     }
-    check_cards(draft, subnet, findings);
+    interfaces::interfaces(draft, subnet, findings);
     check_kubelets(draft, findings);
     subnets::subnets(draft, subnet, findings);
     ipv6::dual_stack(draft, subnet, findings);
@@ -80,45 +81,6 @@ fn check_docker_images(draft: &Draft, findings: &Findings) {
             "set image_repository to a registry that the nodes can reach (\"registry.k8s.io\" with internet access), \
              and make the add-ons' images available too; or choose runtime = \"containerd\"",
         );
-    }
-}
-
-/// Two interfaces in one subnet reply to each other's ARP requests, and an overlapping subnet captures pod traffic.
-fn check_cards(draft: &Draft, main: Option<Ipv4Net>, findings: &Findings) {
-    let Networking { pods, services, .. } = &draft.networking;
-    let mut addresses: BTreeMap<Ipv4Addr, &DnsName> = BTreeMap::new();
-    for node in draft.nodes.iter().flatten() {
-        let mut own: Vec<Ipv4Net> = node.cidr(main).into_iter().collect();
-        for (n, address) in node.cards.iter().enumerate().filter_map(|(n, card)| Some((n, card.address?))) {
-            let key = node.key(&format!("cards[{n}].address"));
-            let subnet = Subnet::from(address.subnet());
-            if let Some(taken) = own.iter().find(|net| subnet.overlaps(**net)) {
-                findings.error(
-                    &key,
-                    format!(
-                        "{address} overlaps {taken}, the subnet of another network interface on {}",
-                        node.name
-                    ),
-                    "use a separate subnet for each network interface",
-                );
-            }
-            if let Some(taken) = [pods, services].into_iter().find(|net| net.overlaps(address.subnet())) {
-                findings.error(
-                    &key,
-                    format!("the subnet of {address} overlaps the pod or service CIDR {taken}"),
-                    "choose an unused subnet, or change the `pods` or `services` CIDR",
-                );
-            }
-            if let Some(other) = addresses.insert(address.ip(), &node.name).or(draft.holder_of(address.ip()))
-            {
-                findings.error(
-                    &key,
-                    format!("{} is already assigned to {other}", address.ip()),
-                    "assign a unique address to each network interface",
-                );
-            }
-            own.push(address.subnet());
-        }
     }
 }
 
@@ -236,7 +198,7 @@ fn too_many_pods(draft: &Draft, node: &NodeDraft) -> Option<Conflict> {
 
 fn check_nodes(nodes: &[NodeDraft], findings: &Findings) {
     let mut addresses: BTreeMap<Ipv4Addr, &DnsName> = BTreeMap::new();
-    let mut macs: BTreeMap<MacAddress, &DnsName> = BTreeMap::new();
+    let mut names = BTreeSet::new();
     for node in nodes {
         if let Some(address) = node.address {
             let ip = address.ip();
@@ -248,15 +210,12 @@ fn check_nodes(nodes: &[NodeDraft], findings: &Findings) {
                 );
             }
         }
-        let cards = node.cards.iter().enumerate().map(|(n, card)| (format!("cards[{n}].mac"), card.mac));
-        for (key, mac) in node.mac.map(|mac| ("mac".to_owned(), mac)).into_iter().chain(cards) {
-            if let Some(other) = macs.insert(mac, &node.name) {
-                findings.error(
-                    &node.key(&key),
-                    format!("MAC address {mac} is already assigned to {other}"),
-                    "assign a unique MAC address to each network interface; omit a node's `mac` to derive its primary MAC address from the node name",
-                );
-            }
+        if !names.insert(&node.name) {
+            findings.error(
+                &node.path(),
+                format!("[nodes] already has a node named {}", node.name),
+                "rename that node, or add its number to the pool's `omit`",
+            );
         }
     }
 }

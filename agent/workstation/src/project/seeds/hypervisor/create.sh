@@ -5,7 +5,7 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-cluster='' storage='' cpu_type='' cpus='' memory_mb='' disk_gb='' nodes=''
+cluster='' storage='' cpu_type='' nodes=''
 # shellcheck source=/dev/null
 . "$here/settings"
 
@@ -25,10 +25,10 @@ for program in qm pvesh pvesm; do
     command -v "$program" >/dev/null || die "$program not found; run this script as root on a Proxmox VE host"
 done
 
-declare -A vm_of=() net_of=() id_of=()
+declare -A vm_of=() disk_of=() options_of=() id_of=()
 all=() selected=() pending=() problems=()
-while read -r node vm net; do
-    all+=("$node") vm_of[$node]=$vm net_of[$node]=$net
+while read -r node vm disk_gb options; do
+    all+=("$node") vm_of[$node]=$vm disk_of[$node]=$disk_gb options_of[$node]=$options
 done <<<"$nodes"
 for word in "$@"; do
     if [[ $word == --no-start ]]; then
@@ -56,7 +56,8 @@ setting() { sed -n "/^\[/q; s/^$1: //p" "$2"; } # KEY FILE
 
 # Adds NODE to `pending` or to `problems`, or skips it.
 plan() { # NODE
-    local vm=${vm_of[$1]} mac=${net_of[$1]%%,*} bridge=${net_of[$1]#*bridge=} name id host file
+    local vm=${vm_of[$1]} mac=${options_of[$1]#*--net0 } bridge name id host file
+    mac=${mac%%,*}
     while read -r name id host; do
         [[ $name == "$vm" ]] || continue
         file=/etc/pve/nodes/$host/qemu-server/$id.conf
@@ -72,24 +73,29 @@ plan() { # NODE
         return 0
     done <<<"$existing"
     [[ -r $seeds/$1/seed.img ]] || problems+=("$seeds/$1/seed.img is missing; copy the whole seeds directory")
-    ip link show dev "${bridge%%,*}" >/dev/null 2>&1 ||
-        problems+=("$vm needs the bridge ${bridge%%,*}; create it, or correct the cluster file and render again")
+    while IFS='=' read -r _ bridge; do
+        ip link show dev "$bridge" >/dev/null 2>&1 ||
+            problems+=("$vm needs the bridge $bridge; create it, or correct the cluster file and render again")
+    done < <(grep -o 'bridge=[^, ]*' <<<"${options_of[$1]}")
     pending+=("$1")
 }
 
 # The kernel is unsigned by default, so the firmware gets no Secure Boot keys. The kubelet assumes a fixed amount of memory,
 # so there is no balloon. Proxmox removes the VM and its disks if this call fails.
 create() { # NODE ID
+    local options
+    read -r -a options <<<"${options_of[$1]}"
     qm create "$2" --name "${vm_of[$1]}" --description "Kindling node $1 of cluster $cluster" --tags "$UNFINISHED" \
         --ostype l26 --machine q35 --bios ovmf --efidisk0 "$storage:1,efitype=4m,pre-enrolled-keys=0" \
-        --cpu "$cpu_type" --cores "$cpus" --memory "$memory_mb" --balloon 0 \
+        --cpu "$cpu_type" --balloon 0 \
         --virtio0 "$storage:0,import-from=$image,discard=on,iothread=1" \
         --virtio1 "$storage:0,import-from=$seeds/$1/seed.img" --boot order=virtio0 \
-        --net0 "${net_of[$1]}" --serial0 socket --rng0 source=/dev/urandom --agent enabled=1 --onboot 1
+        "${options[@]}" --serial0 socket --rng0 source=/dev/urandom --agent enabled=1 --onboot 1
 }
 
 # `qm disk resize` exits with 0 even if its task fails, so check the result.
-grow_disk() { # ID
+grow_disk() { # ID GIB
+    local disk_gb=$2
     qm disk resize "$1" virtio0 "${disk_gb}G"
     [[ $(setting virtio0 "/etc/pve/qemu-server/$1.conf") =~ ,size=([0-9]+[KMGT]?) && $(numfmt --from=iec "${BASH_REMATCH[1]}") -ge $((disk_gb << 30)) ]] ||
         die "cannot grow the disk of VM $1 to $disk_gb GiB; fix the error above, then run this script again"
@@ -108,7 +114,7 @@ for node in "${pending[@]}"; do
         echo "${vm_of[$node]}: creating VM ${id_of[$node]}"
         create "$node" "${id_of[$node]}"
     fi
-    grow_disk "${id_of[$node]}"
+    grow_disk "${id_of[$node]}" "${disk_of[$node]}"
 done
 # `qm start` does not wait for the guest, so the nodes boot at the same time.
 for node in "${pending[@]}"; do

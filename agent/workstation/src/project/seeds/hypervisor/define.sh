@@ -6,7 +6,7 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-folder='' disk_gb='' nodes=''
+folder='' nodes=''
 # shellcheck source=/dev/null
 . "$here/settings"
 
@@ -33,17 +33,25 @@ done
 virsh uri >/dev/null || die "cannot connect to libvirt; see the error above"
 
 # Creates the disk atomically, because the script may be interrupted.
-disk() { # NAME
+disk() { # NAME GIB
     local path=$folder/$1.qcow2
     [[ ! -e $path ]] || return 0
     qemu-img convert -O qcow2 "$image" "$path.new"
-    qemu-img resize -q "$path.new" "${disk_gb}G"
+    qemu-img resize -q "$path.new" "$2G"
+    mv "$path.new" "$path"
+}
+
+# An existing data disk is kept, so that a replacement node gets the data.
+data_disk() { # NAME GIB
+    local path=$folder/$1.qcow2
+    [[ ! -e $path ]] || return 0
+    qemu-img create -q -f qcow2 "$path.new" "$2G"
     mv "$path.new" "$path"
 }
 
 made=() others=()
-define() { # NODE DOMAIN
-    local node=$1 domain=$2 seed="$folder/$2-seed.img"
+define() { # NODE DOMAIN GIB [SERIAL:GIB...]
+    local node=$1 domain=$2 data seed="$folder/$2-seed.img"
     if virsh domstate "$domain" >/dev/null 2>&1; then
         say "$domain: already exists, skipping"
         return
@@ -55,7 +63,8 @@ define() { # NODE DOMAIN
     fi
     say "$domain: creating disks"
     : >"$folder/.$domain.begun"
-    disk "$domain"
+    disk "$domain" "$3"
+    for data in "${@:4}"; do data_disk "${domain}_${data%:*}" "${data#*:}"; done
     # The seed contains secrets. libvirt changes its owner to the QEMU user.
     install -m 0600 "$here/../$node/seed.img" "$seed"
     virsh -q define --validate "$here/$node.xml"
@@ -64,7 +73,7 @@ define() { # NODE DOMAIN
 }
 
 mkdir -p "$folder"
-while read -r node domain <&3; do define "$node" "$domain"; done 3<<<"$nodes"
+while read -r -a row <&3; do define "${row[@]}"; done 3<<<"$nodes"
 
 # Start all VMs in parallel; the nodes discover each other.
 if [[ -n $start && ${#made[@]} -gt 0 ]]; then

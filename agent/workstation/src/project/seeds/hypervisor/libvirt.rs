@@ -1,46 +1,65 @@
 //! Domain XML (<https://libvirt.org/formatdomain.html>) for each node, to be used with the image's qcow2.
 
-use std::fmt::Write as _;
-
-use super::shared::{machine, quoted, text};
+use super::shared::{is_listed, quoted, table, text};
+use super::vm::{Nic, Target, Vm, VmDisk};
 use crate::project::cluster_file::placement::Link;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::seeds::Output;
 
 pub fn outputs(cluster: &Cluster, only: Option<&str>) -> Vec<Output> {
-    let placement = cluster.libvirt.clone().unwrap_or_default();
-    let mut settings = String::from("# Written by `kindling render --target libvirt`, read by define.sh.\n");
-    let mut list = String::new();
-    let mut outputs = vec![text("libvirt/define.sh", include_str!("define.sh"))];
-    for node in &cluster.nodes {
-        writeln!(list, "{} {}", node.name, machine(cluster, &node.name))
-            .expect("writing to a String cannot fail");
+    let (mut outputs, mut rows) = (vec![text("libvirt/define.sh", include_str!("define.sh"))], Vec::new());
+    for node in cluster.nodes.iter().filter(|node| is_listed(cluster, node, only)) {
+        let vm = Vm::of(cluster, node, Some(Target::Libvirt));
+        let disks = String::from_iter(vm.disks.iter().map(|it| format!(" {}:{}", it.serial, it.size_gb)));
+        rows.push(format!("{} {} {}{disks}", node.name, vm.name, vm.size.disk_gb));
         if only.is_none_or(|name| node.name.as_str() == name) {
-            outputs.push(text(format!("libvirt/{}.xml", node.name), domain(cluster, node)));
+            outputs.push(text(format!("libvirt/{}.xml", node.name), domain(cluster, node, &vm)));
         }
     }
-    write!(
-        settings,
-        "folder={}\ndisk_gb={}\n# node, domain\nnodes={}\n",
-        quoted(&placement.folder),
-        placement.size.disk_gb,
-        quoted(list.trim_end())
-    )
-    .expect("writing to a String cannot fail");
+    let settings = format!(
+        "# Written by `kindling render --target libvirt`, read by define.sh.\nfolder={}\n{}",
+        quoted(&cluster.libvirt.clone().unwrap_or_default().folder),
+        table("nodes", "node, domain, GiB of the system disk, SERIAL:GIB of each data disk", rows)
+    );
     outputs.push(text("libvirt/settings", settings));
     outputs
 }
 
+/// `kind` is `network` or `bridge`.
+fn interface(kind: &str, nic: &Nic) -> String {
+    let mtu = nic.mtu.map(|mtu| format!("      <mtu size='{mtu}'/>\n")).unwrap_or_default();
+    format!(
+        "    <interface type='{kind}'>
+      <mac address='{}'/>
+      <source {kind}='{}'/>
+      <model type='virtio'/>
+{mtu}    </interface>
+",
+        nic.mac,
+        escaped(nic.link.as_deref().unwrap_or_default())
+    )
+}
+
+/// `stem` is the path of the VM's disks without their suffixes. No node name has an underscore.
+fn data_disk(stem: &str, letter: char, VmDisk { serial, .. }: &VmDisk) -> String {
+    format!(
+        "    <disk type='file' device='disk'>
+      <driver name='qemu' type='qcow2' discard='unmap'/>
+      <source file='{stem}_{serial}.qcow2'/>
+      <target dev='vd{letter}' bus='virtio'/>
+      <serial>{serial}</serial>
+    </disk>
+"
+    )
+}
+
 /// The XML of one node's VM: UEFI without Secure Boot, because the image's kernel is not signed, and virtio devices.
-fn domain(cluster: &Cluster, node: &Node) -> String {
-    let placement = cluster.libvirt.clone().unwrap_or_default();
-    let name = machine(cluster, &node.name);
+fn domain(cluster: &Cluster, node: &Node, vm: &Vm) -> String {
+    let (placement, name) = (cluster.libvirt.clone().unwrap_or_default(), &vm.name);
     let disk = escaped(&format!("{}/{name}", placement.folder));
-    let link = cluster.network.subnet_of(node).link.as_ref();
-    let (kind, source) = match &placement.link {
-        Link::Network(name) => ("network", format!("network='{}'", escaped(link.unwrap_or(name)))),
-        Link::Bridge(name) => ("bridge", format!("bridge='{}'", escaped(link.unwrap_or(name)))),
-    };
+    let kind = if matches!(placement.link, Link::Bridge(_)) { "bridge" } else { "network" };
+    let data_disks = ('c'..='z').zip(&vm.disks).map(|(letter, it)| data_disk(&disk, letter, it));
+    let devices = String::from_iter(data_disks.chain(vm.nics.iter().map(|nic| interface(kind, nic))));
     format!(
         "<!-- Written by `kindling render`: {role} {node} of cluster {cluster}. -->
 <domain type='kvm'>
@@ -74,12 +93,7 @@ fn domain(cluster: &Cluster, node: &Node) -> String {
       <target dev='vdb' bus='virtio'/>
       <readonly/>
     </disk>
-    <interface type='{kind}'>
-      <mac address='{mac}'/>
-      <source {source}/>
-      <model type='virtio'/>
-    </interface>
-    <serial type='pty'>
+{devices}    <serial type='pty'>
       <target port='0'/>
     </serial>
     <console type='pty'>
@@ -98,9 +112,8 @@ fn domain(cluster: &Cluster, node: &Node) -> String {
         role = node.role,
         node = node.name,
         cluster = cluster.name,
-        memory = placement.size.memory_mb,
-        cpus = placement.size.cpus,
-        mac = node.mac,
+        memory = vm.size.memory_mb,
+        cpus = vm.size.cpus,
     )
 }
 

@@ -1,23 +1,21 @@
 //! Renders the files that a hypervisor needs in addition to the seeds, and a script that creates the VMs.
 
+mod inventory;
 mod libvirt;
 mod proxmox;
 mod shared;
+mod vm;
 mod vsphere;
 
 use super::{Output, RenderError};
 use crate::project::cluster_file::Cluster;
 use crate::project::secrets::Secrets;
+pub use inventory::inventory;
 pub(crate) use shared::quoted;
+pub use vm::Target;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Target {
-    Vsphere,
-    Libvirt,
-    Proxmox,
-}
-
-/// Renders the hypervisor's files in memory. With `only`, the settings and the script still cover all nodes.
+/// Renders the hypervisor's files in memory. With `only`, the settings and the script still cover all nodes,
+/// unless the cluster is adopted.
 pub fn outputs(
     cluster: &Cluster,
     secrets: &Secrets,
@@ -40,13 +38,14 @@ pub fn for_each_output(
     target: Target,
     consume: impl FnMut(Output) -> Result<(), RenderError>,
 ) -> Result<(), RenderError> {
-    if target != Target::Proxmox
-        && let Some(subnet) = cluster.network.subnets.iter().find(|it| it.vlan.is_some() && it.link.is_none())
-    {
-        return Err(RenderError::Link { subnet: subnet.cidr, cause: "`vlan` applies only to Proxmox" });
+    let subnets = cluster.network.subnets.iter().filter(|it| it.vlan.is_some() && it.link.is_none());
+    let cards = cluster.nodes.iter().flat_map(|it| &it.cards).filter(|it| it.keys.vlan.is_some());
+    let mut tagged = subnets.map(|it| it.cidr.to_string()).chain(cards.filter_map(|it| it.keys.network()));
+    if let Some(network) = tagged.next().filter(|_| target != Target::Proxmox) {
+        return Err(RenderError::Link { network, cause: "`vlan` applies only to Proxmox" });
     }
     match target {
-        Target::Proxmox => proxmox::outputs(cluster)?.into_iter().try_for_each(consume),
+        Target::Proxmox => proxmox::outputs(cluster, only)?.into_iter().try_for_each(consume),
         Target::Vsphere => vsphere::for_each_output(cluster, secrets, only, consume),
         Target::Libvirt => libvirt::outputs(cluster, only).into_iter().try_for_each(consume),
     }

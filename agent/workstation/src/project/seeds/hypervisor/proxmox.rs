@@ -1,48 +1,49 @@
 //! Renders the settings of `create.sh`, which creates the VMs with `qm` on a Proxmox VE host.
 
-use super::shared::{machine, quoted, text};
-use crate::project::cluster_file::placement::{Proxmox, is_proxmox_id};
-use crate::project::cluster_file::{Cluster, Node};
+use super::shared::{is_listed, table, text};
+use super::vm::{Nic, Target, Vm};
+use crate::project::cluster_file::Cluster;
+use crate::project::cluster_file::placement::{Proxmox, Size, is_proxmox_id};
 use crate::project::seeds::{Output, RenderError};
 
-pub fn outputs(cluster: &Cluster) -> Result<Vec<Output>, RenderError> {
-    let placement = cluster.proxmox.clone().unwrap_or_default();
-    let line = |node: &Node| {
-        Ok(format!(
-            "{} {} {}",
-            node.name,
-            machine(cluster, &node.name),
-            interface(cluster, &placement, node)?
-        ))
-    };
-    let nodes = cluster.nodes.iter().map(line).collect::<Result<Vec<_>, RenderError>>()?;
-    let Proxmox { storage, cpu_type, size, .. } = &placement;
+pub fn outputs(cluster: &Cluster, only: Option<&str>) -> Result<Vec<Output>, RenderError> {
+    let mut rows = Vec::new();
+    let Proxmox { storage, cpu_type, .. } = cluster.proxmox.clone().unwrap_or_default();
+    for node in cluster.nodes.iter().filter(|node| is_listed(cluster, node, only)) {
+        let Vm { name, size: Size { cpus, memory_mb, disk_gb }, nics, disks, .. } =
+            Vm::of(cluster, node, Some(Target::Proxmox));
+        let mut row = format!("{} {name} {disk_gb} --cores {cpus} --memory {memory_mb}", node.name);
+        for (n, nic) in nics.iter().enumerate() {
+            row += &format!(" --net{n} {}", interface(nic)?);
+        }
+        // The system disk and the seed are the first two.
+        for (n, disk) in (2..).zip(disks) {
+            row += &format!(
+                " --virtio{n} {storage}:{},serial={},discard=on,iothread=1",
+                disk.size_gb, disk.serial
+            );
+        }
+        rows.push(row);
+    }
     let settings = format!(
-        "# Written by `kindling render --target proxmox`, read by create.sh.\n\
-         cluster={}\nstorage={storage}\ncpu_type={cpu_type}\ncpus={}\nmemory_mb={}\ndisk_gb={}\n# node, VM, net0\nnodes={}\n",
+        "# Written by `kindling render --target proxmox`, read by create.sh.\ncluster={}\nstorage={storage}\ncpu_type={cpu_type}\n{}",
         cluster.name,
-        size.cpus,
-        size.memory_mb,
-        size.disk_gb,
-        quoted(&nodes.join("\n"))
+        table("nodes", "node, VM, GiB of the system disk, options of qm", rows)
     );
     Ok(vec![text("proxmox/create.sh", include_str!("create.sh")), text("proxmox/settings", settings)])
 }
 
-/// Returns the value of `--net0`.
-fn interface(cluster: &Cluster, placement: &Proxmox, node: &Node) -> Result<String, RenderError> {
-    let subnet = cluster.network.subnet_of(node);
-    let bridge = subnet.link.as_ref().unwrap_or(&placement.bridge);
+/// Returns the value of an option such as `--net0`.
+fn interface(nic: &Nic) -> Result<String, RenderError> {
+    let bridge = nic.link.as_deref().unwrap_or_default();
     if !is_proxmox_id(bridge) {
         return Err(RenderError::Link {
-            subnet: subnet.cidr,
+            network: bridge.into(),
             cause: "`link` is not a valid name of a Proxmox bridge",
         });
     }
-    let mut value = format!("virtio={},bridge={bridge}", node.mac);
-    value.extend(
-        subnet.vlan.or(placement.vlan.filter(|_| subnet.link.is_none())).map(|id| format!(",tag={id}")),
-    );
-    value.extend(cluster.network.settings.mtu.map(|mtu| format!(",mtu={mtu}")));
+    let mut value = format!("virtio={},bridge={bridge}", nic.mac);
+    value.extend(nic.vlan.map(|id| format!(",tag={id}")));
+    value.extend(nic.mtu.map(|mtu| format!(",mtu={mtu}")));
     Ok(value)
 }

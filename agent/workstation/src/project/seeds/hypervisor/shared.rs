@@ -1,16 +1,9 @@
-//! The parts that all hypervisors share: the names of the VMs, and shell quoting.
+//! The parts that the scripts of all hypervisors share.
 
 use std::path::PathBuf;
 
-use crate::project::cluster_file::Cluster;
-use crate::project::seeds::Output;
-use model::role::types::DnsName;
-
-/// The name of a VM: the cluster's name and the node's, because two clusters on one hypervisor may have nodes of the
-/// same name.
-pub fn machine(cluster: &Cluster, node: &DnsName) -> String {
-    format!("{}-{node}", cluster.name)
-}
+use crate::project::cluster_file::{Cluster, Node};
+use crate::project::seeds::{Output, gets_seed};
 
 pub fn text(path: impl Into<PathBuf>, text: impl Into<String>) -> Output {
     Output { path: path.into(), bytes: text.into().into_bytes() }
@@ -19,6 +12,16 @@ pub fn text(path: impl Into<PathBuf>, text: impl Into<String>) -> Output {
 /// Quotes a word, so that a POSIX shell takes it as it is.
 pub fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+/// Returns a shell variable with one row on each line, after a comment that lists the columns.
+pub fn table(name: &str, columns: &str, rows: impl IntoIterator<Item = String>) -> String {
+    format!("# {columns}\n{name}={}\n", quoted(&Vec::from_iter(rows).join("\n")))
+}
+
+/// Whether the script creates the node's VM if that is missing.
+pub fn is_listed(cluster: &Cluster, node: &Node, only: Option<&str>) -> bool {
+    !cluster.adopted || gets_seed(cluster, node, only)
 }
 
 #[cfg(test)]

@@ -7,8 +7,10 @@ use std::fmt::Write as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::shared::{machine, quoted, text};
+use super::shared::{is_listed, quoted, table, text};
+use super::vm::{Target, Vm};
 use crate::console;
+use crate::project::cluster_file::placement::Size;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::secrets::Secrets;
 use crate::project::seeds::seed::Seed;
@@ -25,20 +27,10 @@ pub fn for_each_output(
     mut consume: impl FnMut(Output) -> Result<(), RenderError>,
 ) -> Result<(), RenderError> {
     consume(text("vsphere/deploy.sh", include_str!("deploy.sh")))?;
-    let mut list = String::new();
-    for node in &cluster.nodes {
+    let mut vms = Vec::new();
+    for node in cluster.nodes.iter().filter(|node| is_listed(cluster, node, only)) {
         let (seed, lacks_manifests) = fitting_seed(cluster, secrets, node)?;
-        let link =
-            cluster.network.subnet_of(node).link.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
-        writeln!(
-            list,
-            "{} {} {} {}{link}",
-            node.name,
-            machine(cluster, &node.name),
-            node.mac,
-            seed.instance_id
-        )
-        .expect("writing to a String cannot fail");
+        vms.push((node, Vm::of(cluster, node, Some(Target::Vsphere)), seed.instance_id.clone()));
         if only.is_some_and(|name| node.name.as_str() != name) {
             continue;
         }
@@ -59,7 +51,7 @@ pub fn for_each_output(
             consume(text(path, value))?;
         }
     }
-    consume(text("vsphere/settings", settings(cluster, &list)))
+    consume(text("vsphere/settings", settings(cluster, &vms)))
 }
 
 /// Returns the name of the encoding, and the encoded text. It is compressed only if necessary, so that it is easy to inspect.
@@ -95,8 +87,8 @@ fn metadata(seed: &Seed) -> String {
     text
 }
 
-/// The settings that `deploy.sh` reads, without secrets.
-fn settings(cluster: &Cluster, nodes: &str) -> String {
+/// The settings that `deploy.sh` reads, without secrets. Each VM comes with the instance ID of its seed.
+fn settings(cluster: &Cluster, vms: &[(&Node, Vm, String)]) -> String {
     let mut text = String::from("# Written by `kindling render --target vsphere`, read by deploy.sh.\n");
     let placement = cluster.vsphere.clone().unwrap_or_default();
     let mut line = |key: &str, value: &str| {
@@ -114,9 +106,24 @@ fn settings(cluster: &Cluster, nodes: &str) -> String {
             line(&format!("export {variable}"), &quoted(value));
         }
     }
-    line("cpus", &placement.size.cpus.to_string());
-    line("memory_mb", &placement.size.memory_mb.to_string());
-    line("disk_gb", &placement.size.disk_gb.to_string());
-    line("# node, VM, MAC address, instance-id, optional port group\nnodes", &quoted(nodes.trim_end()));
-    text
+    let (mut nodes, mut nics, mut disks) = (Vec::new(), Vec::new(), Vec::new());
+    for (Node { name: node, .. }, vm, instance) in vms {
+        let Size { cpus, memory_mb, disk_gb } = vm.size;
+        nodes.push(format!("{node} {} {instance} {cpus} {memory_mb} {disk_gb}", vm.name));
+        nics.extend(vm.nics.iter().map(|it| {
+            format!("{node} {} {}", it.mac, it.link.as_deref().unwrap_or_default()).trim_end().into()
+        }));
+        disks.extend(
+            vm.disks.iter().map(|it| format!("{node} {} {} {}", it.serial, it.size_gb, it.vsphere_uuid)),
+        );
+    }
+    let groups = cluster
+        .nodes
+        .iter()
+        .map(|node| Vm::of(cluster, node, None))
+        .filter_map(|vm| Some(format!("{} {}", vm.anti_affinity_group?, vm.name)));
+    text + &table("nodes", "node, VM, instance-id, vCPUs, MiB of memory, GiB of the system disk", nodes)
+        + &table("nics", "node, MAC address, optional port group", nics)
+        + &table("disks", "node, serial number, GiB, UUID", disks)
+        + &table("groups", "anti-affinity rule, VM", groups)
 }

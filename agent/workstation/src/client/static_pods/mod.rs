@@ -1,5 +1,7 @@
 //! Finds the flags in a control plane static pod that kubeadm would not generate from the cluster's configuration.
 
+pub mod fields;
+
 use std::collections::BTreeMap;
 
 use host::api::cluster_configuration::ClusterConfiguration;
@@ -44,13 +46,17 @@ fn defaults(component: Component) -> &'static str {
     }
 }
 
+/// Returns kubeadm's default flags, each with its value if that is constant.
+pub fn default_flags(component: Component) -> BTreeMap<&'static str, Option<&'static str>> {
+    defaults(component).split_whitespace().map(split).collect()
+}
+
 /// Returns the names of the flags that were added to, changed in or removed from `pod` by hand. Returns `None` if there
 /// are none, or if `pod` is not a control plane static pod. Values are omitted, because they may be secret.
 pub fn edited_flags(pod: &Pod, config: &ClusterConfiguration) -> Option<Vec<String>> {
     let component = component_of(pod)?;
     let configured = config.flags(component);
-    let mut expected: BTreeMap<&str, Option<&str>> =
-        defaults(component).split_whitespace().map(split).collect();
+    let mut expected: BTreeMap<&str, Option<&str>> = default_flags(component);
     expected.extend(configured.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))));
     let flags = pod.spec.containers.first()?.command.iter().filter_map(|word| word.strip_prefix("--"));
     let actual: BTreeMap<&str, Option<&str>> = flags.map(split).collect();

@@ -1,0 +1,159 @@
+//! Describes a running kubeadm cluster in a new cluster directory. It only reads from the cluster.
+//!
+//! [`observed`] reads the cluster, and [`checks`] finds what cannot be migrated. [`flags`], [`kubelet`] and [`topology`]
+//! translate the settings. The cluster file's own validation then decides which of them Kindling supports ([`document`]).
+
+mod checks;
+mod document;
+mod files;
+mod flags;
+mod kubelet;
+mod notes;
+mod observed;
+mod site;
+mod topology;
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+use time::OffsetDateTime;
+
+use crate::client::kubernetes::local_data::{self, LocalData};
+use crate::client::kubernetes::refused;
+use crate::console;
+use crate::project::cluster_file::{Cluster, schema};
+use crate::project::directory::{
+    CLUSTER_FILE, CREDENTIAL, KUBECONFIG, SEALED_SECRETS_FILE, SECRETS_FILE, SEEDS,
+};
+use crate::project::files::{FileError, create_private_directory, write, write_new};
+use crate::project::{recover, seeds};
+use files::{FILES, Files};
+use host::api::read::Reader;
+use model::error::CliError;
+use model::text::output::DRY_RUN;
+use notes::{Note, Notes};
+use observed::Observed;
+pub use site::Site;
+
+const EXISTS_REMEDY: &str = "choose another directory; `kindling adopt` never overwrites a file";
+
+pub struct Adoption {
+    cluster: Cluster,
+    text: String,
+    files: Files,
+    pki: PathBuf,
+    not_carried_over: Vec<Note>,
+    local_data: Vec<LocalData>,
+}
+
+#[derive(Serialize)]
+pub struct Summary {
+    version: u32,
+    dry_run: bool,
+    files: Vec<PathBuf>,
+    not_carried_over: Vec<Note>,
+    local_data: Vec<LocalData>,
+}
+
+pub fn check_unused(directory: &Path) -> Result<(), FileError> {
+    let mut paths = [CLUSTER_FILE, SECRETS_FILE, SEALED_SECRETS_FILE, SEEDS, FILES]
+        .into_iter()
+        .map(|name| directory.join(name));
+    paths
+        .find(|path| path.symlink_metadata().is_ok())
+        .map_or(Ok(()), |path| Err(FileError::Exists { path, remedy: EXISTS_REMEDY.into() }))
+}
+
+/// Fails with all reasons why the cluster cannot be migrated safely.
+pub fn prepare(kube: &impl Reader, site: &Site) -> Result<Adoption, CliError> {
+    console::progress("reading the cluster's configuration");
+    let (observed, mut notes) = (Observed::read(kube)?, Notes::default());
+    checks::cluster(&observed, site, &mut notes);
+    checks::keys(&observed, &site.copy.join("pki"), &mut notes);
+
+    let (mut table, mut files) = (topology::describe(&observed, site, &mut notes), Files::new(&site.copy));
+    flags::carry(&observed, &mut table, &mut files, &mut notes);
+    kubelet::carry(&observed, &mut table, &mut notes);
+    let cluster = document::validate(&mut table, &files, &mut notes)?;
+    let not_carried_over = notes.into_result()?;
+    Ok(Adoption {
+        cluster: cluster.expect("an invalid cluster file has been refused"),
+        text: format!(
+            "#:schema ./{}\n{}{}",
+            schema::FILE,
+            document::comment(&not_carried_over),
+            document::text(&table)
+        ),
+        files,
+        pki: site.copy.join("pki"),
+        not_carried_over,
+        local_data: local_data::list(kube).map_err(refused)?,
+    })
+}
+
+impl Adoption {
+    pub fn write(
+        self,
+        directory: &Path,
+        recipients: Vec<String>,
+        dry_run: bool,
+    ) -> Result<Summary, CliError> {
+        let (now, secrets_path, mut access) =
+            (OffsetDateTime::now_utc(), directory.join(SECRETS_FILE), Ok(Vec::new()));
+        let mut recover = |dry_run| {
+            recover::recover_with(&self.pki, &secrets_path, recipients.clone(), now, dry_run, |secrets| {
+                secrets.components.files = self.files.secrets();
+                access = seeds::access_files(&self.cluster, secrets);
+                Ok(())
+            })
+        };
+        let mut paths = vec![directory.join(CLUSTER_FILE), recover(true)?, directory.join(schema::FILE)];
+        paths.extend(self.files.public().map(|(path, _)| directory.join(path)));
+        paths.extend([KUBECONFIG, CREDENTIAL].map(|name| directory.join(SEEDS).join(name)));
+        if !dry_run {
+            create_private_directory(&directory.join(SEEDS))?;
+            recover(false)?;
+            for output in access? {
+                write_new(&directory.join(SEEDS).join(&output.path), &output.bytes, 0o600, EXISTS_REMEDY)?;
+            }
+            self.files.write_public(directory)?;
+            write(&directory.join(schema::FILE), schema::cluster_text().as_bytes(), 0o644)?;
+            // The cluster file comes last, because it would make an incomplete directory look complete.
+            write_new(&paths[0], self.text.as_bytes(), 0o644, EXISTS_REMEDY)?;
+        }
+        Ok(Summary {
+            version: 1,
+            dry_run,
+            files: paths,
+            not_carried_over: self.not_carried_over,
+            local_data: self.local_data,
+        })
+    }
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let verb = if self.dry_run { "would write" } else { "wrote" };
+        self.files.iter().try_for_each(|path| writeln!(f, "{verb} {}", path.display()))?;
+        writeln!(f, "\nnot carried over:")?;
+        self.not_carried_over.iter().try_for_each(|note| writeln!(f, "{note}"))?;
+        writeln!(
+            f,
+            "\nlocal data, which a replacement node will not have:{}",
+            if self.local_data.is_empty() { " none" } else { "" }
+        )?;
+        self.local_data.iter().try_for_each(|data| writeln!(f, "  {data}"))?;
+        if self.dry_run {
+            return write!(f, "\n{DRY_RUN}");
+        }
+        write!(
+            f,
+            "\nthe cluster is unchanged\nnext:\n  \
+             1. back up the secrets file, and take an etcd snapshot\n  \
+             2. add to cluster.toml what you need of the list above, and run `kindling check`\n  \
+             3. bake the node image as root with `kindling image build`\n  \
+             4. follow the next step in `kindling status`"
+        )
+    }
+}

@@ -1,0 +1,198 @@
+//! Describes the cluster's networks, its endpoint and its nodes in the keys of the cluster file.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::IpNet;
+use serde_json::{Value, json};
+
+use super::notes::Notes;
+use super::observed::Observed;
+use super::site::Site;
+use crate::client::kubernetes::json::{entries, text};
+use host::api::objects::Node;
+use model::ports::API_SERVER;
+
+const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
+/// The kubelet or kubeadm sets these labels again.
+const AUTOMATIC_LABELS: [&str; 7] = [
+    "kubernetes.io/arch",
+    "kubernetes.io/hostname",
+    "kubernetes.io/os",
+    "beta.kubernetes.io/arch",
+    "beta.kubernetes.io/os",
+    CONTROL_PLANE,
+    "node.kubernetes.io/exclude-from-external-load-balancers",
+];
+
+/// Returns the cluster file without the flags and the kubelet settings. A null stands for a missing key.
+pub fn describe(observed: &Observed, site: &Site, notes: &mut Notes) -> Value {
+    let (config, networking) = (&observed.config, &observed.config["networking"]);
+    let cidr = |field: &str, is_ipv6: bool| {
+        text(&networking[field]).split(',').find(|it| !it.is_empty() && it.contains(':') == is_ipv6)
+    };
+    if text(&networking["serviceSubnet"]).split(',').next().is_some_and(|it| it.contains(':')) {
+        notes.refuse(
+            "networking.serviceSubnet",
+            "IPv6 is the cluster's primary address family, and Kindling requires IPv4",
+            "create a new cluster, and move the workloads",
+        );
+    }
+    let mut table = json!({
+        "version": 1,
+        "name": site.name.as_ref().map_or(text(&config["clusterName"]), |it| it.as_str()),
+        "kubernetes": config["kubernetesVersion"],
+        "adopted": true,
+        "runtime": runtime(observed, notes),
+        "pods": cidr("podSubnet", false),
+        "services": cidr("serviceSubnet", false),
+        "pods6": cidr("podSubnet", true),
+        "services6": cidr("serviceSubnet", true),
+        "dns_domain": networking["dnsDomain"].as_str().filter(|it| *it != "cluster.local"),
+        "image_repository": config["imageRepository"].as_str().filter(|it| *it != "registry.k8s.io"),
+        "addons": [],
+        "cert_sans": Some(entries(&config["apiServer"]["certSANs"])).filter(|it| !it.is_empty()),
+        "endpoint": endpoint(observed, site),
+        "network": network(site),
+    });
+    match &observed.kube_proxy {
+        None => table["kube_proxy"]["enabled"] = false.into(),
+        Some(proxy) => {
+            table["kube_proxy"]["mode"] = json!(proxy["mode"].as_str().filter(|it| !it.is_empty()));
+            table["kube_proxy"]["strict_arp"] = json!(proxy["ipvs"]["strictARP"].as_bool().filter(|it| *it));
+            table["metrics"]["kube_proxy"] =
+                json!(text(&proxy["metricsBindAddress"]).starts_with("0.0.0.0").then_some("0.0.0.0"));
+        }
+    }
+    for node in &observed.nodes {
+        table["nodes"][node.name()] = describe_node(node, site, cidr("podSubnet", true).is_some(), notes);
+    }
+    for (name, address) in &site.load_balancers {
+        table["nodes"][name.as_str()] = json!({ "role": "load-balancer", "address": with_prefix(name.as_str(), Some(*address), site, notes) });
+    }
+    omit_the_rest(observed, site, notes);
+    table
+}
+
+fn runtime(observed: &Observed, notes: &mut Notes) -> Option<&'static str> {
+    let names = BTreeSet::from_iter(
+        observed
+            .nodes
+            .iter()
+            .filter_map(|it| Some(it.status.node_info.container_runtime_version.split_once(':')?.0)),
+    );
+    match Vec::from_iter(names)[..] {
+        ["containerd"] => None,
+        ["docker"] => Some("docker"),
+        ["cri-o"] => Some("crio"),
+        ref names => {
+            notes.omit(
+                "runtime",
+                &format!("the nodes use {}, and all new nodes will use containerd", names.join(" and ")),
+                "to choose another one, set `runtime`",
+            );
+            None
+        }
+    }
+}
+
+fn endpoint(observed: &Observed, site: &Site) -> Value {
+    // The missing endpoint has been reported. A placeholder lets the other settings be checked.
+    let (host, port) = observed.endpoint().unwrap_or(("kubeapi.invalid", API_SERVER));
+    let by = match site.vip {
+        None => "external",
+        Some(_) if site.load_balancers.is_empty() => "stacked",
+        Some(_) => "load-balancer",
+    };
+    json!({ "by": by, "host": host, "port": port, "vip": site.vip, "proxy": (by == "stacked" && port != API_SERVER).then_some("haproxy") })
+}
+
+/// The first gateway of each family belongs to the main subnet, the second one to the next subnet, and so on.
+fn network(site: &Site) -> Value {
+    let (ipv4, ipv6): (Vec<&IpNet>, Vec<&IpNet>) = site.gateways.iter().partition(|it| it.addr().is_ipv4());
+    let gateway = |list: &[&IpNet], n: usize| list.get(n).map(|it| it.addr());
+    let subnet = |n: usize| json!({ "cidr": ipv4[n].trunc().to_string(), "gateway": gateway(&ipv4, n), "gateway6": gateway(&ipv6, n) });
+    let subnets = Vec::from_iter((1..ipv4.len()).map(subnet));
+    json!({
+        "gateway": gateway(&ipv4, 0),
+        "gateway6": gateway(&ipv6, 0),
+        "dns": Some(&site.dns).filter(|it| !it.is_empty()),
+        "subnets": Some(subnets).filter(|it| !it.is_empty()),
+    })
+}
+
+fn with_prefix(name: &str, address: Option<Ipv4Addr>, site: &Site, notes: &mut Notes) -> Option<String> {
+    let found = address.and_then(|ip| {
+        Some(format!("{ip}/{}", site.gateways.iter().find(|it| it.contains(&IpAddr::V4(ip)))?.prefix_len()))
+    });
+    if found.is_none() {
+        let cause = address.map_or("the Node has no internal IPv4 address".into(), |ip| {
+            format!("{ip} is not in the subnet of any gateway")
+        });
+        notes.refuse(
+            &format!("nodes.{name}.address"),
+            &cause,
+            "pass the gateway of the node's subnet with --gateway ADDRESS/PREFIX",
+        );
+    }
+    found
+}
+
+fn describe_node(node: &Node, site: &Site, is_dual_stack: bool, notes: &mut Notes) -> Value {
+    let internal =
+        || node.status.addresses.iter().filter(|it| it.kind == "InternalIP").map(|it| it.address.as_str());
+    let prefix6 = site.gateways.iter().find(|it| it.addr().is_ipv6()).map_or(64, IpNet::prefix_len);
+    let labels = node.metadata.labels.iter().filter(|(key, _)| !AUTOMATIC_LABELS.contains(&key.as_str()));
+    // Controllers set the other taints to report a condition.
+    let taints = node.spec.taints.iter().filter(|it| {
+        !it.key.starts_with("node.kubernetes.io/") && !it.key.starts_with("node.cloudprovider.")
+    });
+    let taints = Vec::from_iter(taints.map(|it| {
+        let value = it.value.iter().filter(|it| !it.is_empty()).map(|it| format!("={it}"));
+        format!("{}{}:{}", it.key, String::from_iter(value), it.effect)
+    }));
+    let default = Vec::from_iter(node.is_control_plane().then(|| format!("{CONTROL_PLANE}:NoSchedule")));
+    json!({
+        "role": if node.is_control_plane() { "control-plane" } else { "worker" },
+        "address": with_prefix(node.name(), internal().find_map(|it| it.parse().ok()), site, notes),
+        "address6": internal().find(|it| is_dual_stack && it.contains(':')).map(|it| format!("{it}/{prefix6}")),
+        "labels": Value::from_iter(labels.map(|(key, value)| (key.clone(), value.clone()))),
+        "taints": (taints != default).then_some(taints),
+    })
+}
+
+fn omit_the_rest(observed: &Observed, site: &Site, notes: &mut Notes) {
+    notes.omit(
+        "operating system",
+        "the API does not show a node's registry settings, NTP servers, proxies, sysctls, packages, mounts, other NICs or VM size",
+        "compare an old node with the keys in `kindling explain`",
+    );
+    if site.dns.is_empty() {
+        notes.omit(
+            "network.dns",
+            "the new nodes have no DNS server, so CoreDNS would exit on them",
+            "set `dns` in [network]",
+        );
+    }
+    if site.vip.is_some() {
+        notes.omit(
+            "keepalived and HAProxy",
+            "the new nodes serve only the Kubernetes API on the VIP",
+            "move other VIPs and ports, such as those of an ingress, to other hosts first",
+        );
+    }
+    if observed.has_provider_ids {
+        notes.omit(
+            "cloud_provider",
+            "the Nodes have provider IDs",
+            "if a cloud controller manager initializes the Nodes, set cloud_provider = \"external\"",
+        );
+    }
+    if observed.config["featureGates"].as_object().is_some_and(|it| !it.is_empty()) {
+        notes.omit(
+            "kubeadm's featureGates",
+            "they stay in kubeadm-config, and Kindling is not tested with them",
+            "remove them with `kubectl -n kube-system edit configmap kubeadm-config`",
+        );
+    }
+}
