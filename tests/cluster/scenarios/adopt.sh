@@ -89,6 +89,7 @@ replace_old_node() { # NODE
     if [[ $1 == node1 ]]; then follow_manual adopt "3. Replace the nodes" 2; else expect "$1 is taken out" 0 node remove "$1" --yes; fi
     [[ $1 != ha* ]] || inside "$1" systemctl disable --now keepalived
     [[ $1 != master1 ]] || eventually "a second control plane node cannot leave" 1 fails_with 'master1 is cordoned' kindling node remove master2 --yes
+    [[ $1 != master* ]] || inside "$1" sh -c 'systemctl stop kubelet && pkill kube-apiserver && sleep 5'
     shut_down "$1"
     rm -rf "$work/old-$1"
     mv "$work/state/nodes/$1" "$work/old-$1"
