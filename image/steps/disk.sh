@@ -185,7 +185,11 @@ update_folder() {
     fi
     images_for_update
     etcd_for_update "$new"
-    ((${#IMAGE_ARCHIVES[@]} == 0)) || update_images | gzip -n >"$new/kindling_$VERSION.images.tar.gz"
+    if ((${#IMAGE_ARCHIVES[@]})); then
+        update_images | gzip -n >"$new/kindling_$VERSION.images.tar.gz"
+        # A node that has all of these images skips the bundle.
+        printf '{"version": 1, "images": %s}\n' "$(<"$OUT/tree/usr/share/kindling/images.json")" >"$new/kindling_$VERSION.images.json"
+    fi
     (cd "$new" && sha256sum -- * >SHA256SUMS)
     mv "$new" "$OUT/update"
 }

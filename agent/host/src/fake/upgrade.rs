@@ -29,7 +29,7 @@ impl Fake {
     pub(super) fn slot(&self, args: &[String], half: bool) -> Result<String, String> {
         let words: Vec<&str> = args.iter().map(String::as_str).collect();
         match words[..] {
-            ["stage", directory] => {
+            ["stage", directory, "--verified"] => {
                 let names = self.list(directory.as_ref()).unwrap_or_default();
                 let kernel =
                     names.iter().find(|name| name.ends_with(".efi")).ok_or("the update has no kernel")?;

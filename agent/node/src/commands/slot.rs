@@ -71,6 +71,9 @@ struct SourceArg {
     /// The path or URL of the `update` directory that `kindling image build --update` creates
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     from: String,
+    /// Skip the check of a directory, because the agent has verified each file during its download
+    #[arg(long, hide = true)]
+    verified: bool,
 }
 
 #[derive(clap::Args)]
@@ -120,12 +123,12 @@ fn run(host: &dyn Host, command: Command) -> Result<(), Error> {
                 serde_json::to_string_pretty(&status).expect("the slot status should serialize to JSON")
             );
         }
-        Command::Update(SourceArg { from }) => {
-            if stage(host, &from)? == Outcome::Staged {
+        Command::Update(source) => {
+            if stage(host, &source)? == Outcome::Staged {
                 slots::arm(host, platform()?)?;
             }
         }
-        Command::Stage(SourceArg { from }) => _ = stage(host, &from)?,
+        Command::Stage(source) => _ = stage(host, &source)?,
         Command::Arm => slots::arm(host, platform()?)?,
         Command::Has(VersionArg { version }) => slots::check_available(host, platform()?, &version)?,
         Command::Back(VersionArg { version }) => slots::roll_back(host, platform()?, &version)?,
@@ -138,8 +141,11 @@ fn run(host: &dyn Host, command: Command) -> Result<(), Error> {
     Ok(())
 }
 
-fn stage(host: &dyn Host, from: &str) -> Result<Outcome, Error> {
+fn stage(host: &dyn Host, SourceArg { from, verified }: &SourceArg) -> Result<Outcome, Error> {
     let source = Source::new(host, from, &env::var_os("SIGNED").unwrap_or_default().to_string_lossy())?;
+    if !verified {
+        source.verify(host)?;
+    }
     let report = |message: &str| println!("{NAME}: {message}");
     let outcome = slots::stage(host, Platform::detect(host)?, &source, &report)?;
     if let Outcome::AlreadyRunning(version) = &outcome {

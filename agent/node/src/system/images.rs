@@ -87,14 +87,26 @@ fn record_imported(host: &dyn Host, names: &str) -> Result<(), StepError> {
     host.write(path, names.as_bytes(), 0o644).map_err(|e| StepError::file("write", path, &e))
 }
 
+/// An entry in the bake's list of container images.
+#[derive(serde::Deserialize)]
+pub struct Listed {
+    name: String,
+    #[serde(default)]
+    digest: String,
+}
+
+/// Whether the store has each of `images` with the same content, and protects it from garbage collection.
+pub fn are_pinned(host: &dyn Host, images: &[Listed]) -> Result<bool, StepError> {
+    let stored = stored(host)?;
+    Ok(images
+        .iter()
+        .all(|image| stored.iter().any(|it| it.pinned && it.name == image.name && it.digest == image.digest)))
+}
+
 /// Returns the names of the container images that are baked into the node image.
 pub fn preloaded(host: &dyn Host) -> Vec<String> {
-    #[derive(serde::Deserialize)]
-    struct Image {
-        name: String,
-    }
-    let list =
-        readable_text(host, PRELOADED_IMAGES).and_then(|text| serde_json::from_str::<Vec<Image>>(&text).ok());
+    let list = readable_text(host, PRELOADED_IMAGES)
+        .and_then(|text| serde_json::from_str::<Vec<Listed>>(&text).ok());
     list.into_iter().flatten().map(|image| image.name).collect()
 }
 

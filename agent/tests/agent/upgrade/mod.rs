@@ -1,5 +1,6 @@
 //! What a node does of an upgrade, on a host in memory: also when the power is cut at any instant.
 
+mod downloads;
 mod rollback;
 
 use std::any::Any;
@@ -194,7 +195,7 @@ fn an_update_without_the_patch_that_an_external_etcd_needs_is_not_staged() {
 fn an_external_etcd_that_does_not_come_with_its_patch_runs_the_images_program_again() {
     let (host, mut upgrade_spec) = (node("etcd1"), upgrade_spec());
     host.etcd_version.replace("3.6.8".into());
-    add_file(&host, &mut upgrade_spec, "etcd_3.6.11");
+    add_file(&host, &mut upgrade_spec, "etcd_3.6.11", "more");
     machine_follows(&host, "etcd1", upgrade_spec, Task::Etcd);
     let report = host.text(UPGRADE_REPORT).expect("a report");
     assert!(report.contains("--unit etcd"), "{report}");
@@ -202,10 +203,11 @@ fn an_external_etcd_that_does_not_come_with_its_patch_runs_the_images_program_ag
     assert!(host.run(&Command::query("systemctl", ["is-active", "etcd.service"])).is_ok());
 }
 
-fn add_file(host: &Fake, upgrade_spec: &mut UpgradeSpec, name: &str) {
-    let list = format!("{}{}  {name}\n", list(), sha256(b"more"));
-    host.put(&format!("/fake/web/{URL}/SHA256SUMS"), &list);
-    host.put(&format!("/fake/web/{URL}/{name}"), "more");
+fn add_file(host: &Fake, upgrade_spec: &mut UpgradeSpec, name: &str, content: &str) {
+    let path = format!("/fake/web/{URL}/SHA256SUMS");
+    let list = format!("{}{}  {name}\n", host.text(&path).unwrap(), sha256(content.as_bytes()));
+    host.put(&path, &list);
+    host.put(&format!("/fake/web/{URL}/{name}"), content);
     upgrade_spec.plan.source.sums = sha256(list.as_bytes());
 }
 
@@ -300,7 +302,7 @@ fn nothing_begins_that_would_fill_the_disk() {
 #[test]
 fn an_image_that_turns_out_too_large_is_removed_again() {
     let (host, mut upgrade_spec) = (node("w1"), upgrade_spec());
-    add_file(&host, &mut upgrade_spec, &format!("kindling_{NEW}.images.tar.gz"));
+    add_file(&host, &mut upgrade_spec, &format!("kindling_{NEW}.images.tar.gz"), "more");
     host.put(&format!("{ARCHIVES}/operators.tar"), "theirs");
     give(&host, Task::Stage);
     follow(&host, "w1", &upgrade_spec);

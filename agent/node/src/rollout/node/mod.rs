@@ -23,6 +23,7 @@ mod reboot;
 pub mod rollback;
 pub mod stage;
 pub mod traffic;
+mod update_files;
 
 use std::any::Any;
 use std::time::Duration;
@@ -113,7 +114,7 @@ impl NodeUpgrader<'_> {
             } else if matches!(self.spec.role, Role::Worker(_)) {
                 state::wait_for_node_change(self.host, self.spec, node.as_ref());
             } else {
-                self.host.sleep(POLL_INTERVAL.mul_f64(0.5 + self.host.random()));
+                self.host.sleep((POLL_INTERVAL / 2).mul_f64(0.5 + self.host.random()));
             }
         }
     }

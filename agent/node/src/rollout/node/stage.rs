@@ -11,6 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::etcd_service;
+use super::update_files::{self, IMAGE_LIST_SUFFIX};
 use crate::system::api::log_wait;
 use crate::system::disk_space::{EVICTION_FREE_PERCENT, Space};
 use crate::system::runtime::uses_containerd_store;
@@ -49,7 +50,7 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
         images::unpin_previous(host)?;
     }
     Space::of_var(host)?.require_free("the image", STAGING_BYTES, EVICTION_FREE_PERCENT)?;
-    let staged = fetch_all(host, plan)
+    let staged = fetch_needed(host, spec, plan)
         .and_then(|()| etcd_service::stage(host, spec, plan))
         .and_then(|()| unpack(host));
     // A retry needs the upload again.
@@ -71,7 +72,8 @@ fn clear(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
 /// Checking the free space only in advance is not enough. The operator may have added container images to the OS image,
 /// and their size is not known until they are unpacked.
 fn unpack(host: &dyn Host) -> Result<(), StepError> {
-    let command = Command::new("kindling-slot", ["stage", FETCHED]).timeout(Duration::from_secs(3600));
+    let command =
+        Command::new("kindling-slot", ["stage", FETCHED, "--verified"]).timeout(Duration::from_secs(3600));
     let mut space_check = Ok(());
     let every = if host::emulated::here() { EMULATED_SYNC_INTERVAL } else { SYNC_INTERVAL };
     let ran = host.run_watched(&command, every, &mut || {
@@ -86,10 +88,10 @@ fn unpack(host: &dyn Host) -> Result<(), StepError> {
     Ok(())
 }
 
-/// Downloads SHA256SUMS and every file that it lists, and verifies each digest.
+/// Downloads SHA256SUMS and those of its files that this node needs, and verifies each digest.
 ///
 /// The publisher's signature is verified first, because an external etcd node runs a binary from the update.
-fn fetch_all(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
+fn fetch_needed(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     let (directory, source) = (Path::new(FETCHED), &plan.source);
     let list = directory.join(SUMS);
     fetch_file(host, source, SUMS, &source.sums)?;
@@ -99,7 +101,10 @@ fn fetch_all(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
     }
     publisher::verify(host, directory)
         .map_err(|error| StepError::permanent(error.to_string(), error.remedy()))?;
-    for line in read_text(host, &list)?.unwrap_or_default().lines() {
+    let text = read_text(host, &list)?.unwrap_or_default();
+    let mut lines = Vec::from_iter(text.lines());
+    lines.sort_by_key(|line| !line.ends_with(IMAGE_LIST_SUFFIX));
+    for line in lines {
         let (digest, name) = line.split_once("  ").unwrap_or_default();
         // Reject names that could point outside the download directory.
         if name.is_empty() || name.contains('/') {
@@ -111,7 +116,11 @@ fn fetch_all(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
                 "run `kindling image build --update`, then use the resulting `update` directory as the upgrade source",
             ));
         }
-        fetch_file(host, source, name, digest)?;
+        if update_files::is_needed(host, spec, plan, name)? {
+            fetch_file(host, source, name, digest)?;
+        } else {
+            log::info!("skipping {name}, which this node does not need");
+        }
     }
     Ok(())
 }

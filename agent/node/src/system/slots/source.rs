@@ -67,7 +67,7 @@ impl Source {
 
     /// Verifies the signature and the checksums of an update in a local directory. Does nothing for a URL, because
     /// systemd-sysupdate verifies both during the download.
-    pub(super) fn verify(&self, host: &dyn Host) -> Result<()> {
+    pub fn verify(&self, host: &dyn Host) -> Result<()> {
         match self {
             Self::Directory(path) => {
                 publisher::verify(host, Path::new(path))?;

@@ -22,13 +22,12 @@ pub enum Outcome {
 }
 
 /// Writes the newest image version available from `source` to the inactive slot, without creating a boot loader
-/// entry. `report` receives progress messages.
+/// entry. The caller must have verified the source ([`Source::verify`]). `report` receives progress messages.
 pub fn stage(host: &dyn Host, platform: Platform, source: &Source, report: &dyn Fn(&str)) -> Result<Outcome> {
     if platform.is_counting_boots(host)? {
         return Err(Error::BootNotConfirmed);
     }
     let running = version::running(host)?;
-    source.verify(host)?;
     let system = Definitions::system(host, platform.templates(), source)?;
     let images = Definitions::images(host, source)?;
     let offered =

@@ -1,0 +1,49 @@
+//! A node downloads only those files of an update that it needs.
+
+use serde_json::json;
+
+use super::*;
+use model::upgrade::Done;
+
+/// Stages an update whose server lacks the file `absent`. Returns whether the node tried to download that file.
+fn needs(host: &Fake, mut upgrade_spec: UpgradeSpec, absent: &str, image_list: Option<&str>) -> bool {
+    let host = &host.clone();
+    add_file(host, &mut upgrade_spec, absent, "");
+    host.remove(format!("/fake/web/{URL}/{absent}").as_ref()).unwrap();
+    if let Some(text) = image_list {
+        add_file(host, &mut upgrade_spec, &format!("kindling_{NEW}.images.json"), text);
+    }
+    give(host, Task::Stage);
+    follow(host, "w1", &upgrade_spec);
+    let Report { done, failed, .. } = report(host);
+    assert_eq!(done == Done::Staged, failed.is_none());
+    failed.inspect(|why| assert!(why.contains(absent), "{why}")).is_some()
+}
+
+#[test]
+fn container_images_are_downloaded_unless_all_are_present_and_pinned() {
+    const NAME: &str = "registry.test/pause:1";
+    let (host, with_etcd_patch) = (node("w1"), upgrade_spec());
+    let plain = UpgradeSpec { plan: Plan { etcd: None, ..upgrade_spec().plan }, ..upgrade_spec() };
+    let bundle = &format!("kindling_{NEW}.images.tar.gz");
+    // On the fake host, an image's digest is its name.
+    let list = |version: u32, digest: &str| {
+        json!({ "version": version, "images": [{ "name": NAME, "digest": digest }] }).to_string()
+    };
+    let current = Some(list(1, NAME));
+    assert!(needs(&host, plain.clone(), bundle, current.as_deref()), "the image is missing");
+    host.disk.borrow_mut().images.insert(NAME.into(), Default::default());
+    assert!(needs(&host, plain.clone(), bundle, current.as_deref()), "the kubelet may delete the image");
+    host.disk.borrow_mut().images.insert(NAME.into(), [node::system::images::PIN.into()].into());
+    assert!(!needs(&host, plain.clone(), bundle, current.as_deref()));
+
+    assert!(needs(&host, with_etcd_patch, bundle, current.as_deref()));
+    for other in [Some(list(1, "sha256:other")), Some(list(2, NAME)), Some("{".into()), None] {
+        assert!(needs(&host, plain.clone(), bundle, other.as_deref()), "{other:?}");
+    }
+}
+
+#[test]
+fn etcd_binary_is_not_downloaded_by_a_worker() {
+    assert!(!needs(&node("w1"), upgrade_spec(), "etcd_3.6.11", None));
+}
