@@ -82,6 +82,16 @@ fn what_serves_other_pods_leaves_after_them() {
 }
 
 #[test]
+fn proxies_leave_a_control_plane_node_while_its_pods_terminate() {
+    let host = draining(&[pod("web", "ReplicaSet", 0)], &[]);
+    let changes_endpoints = |line: &String| line.contains("kube-public/configmaps");
+    let effects = step(&host, None);
+    assert!(effects.iter().any(changes_endpoints) && !effects.contains(&BOOT.to_owned()), "{effects:?}");
+    let effects = step(&host, None);
+    assert!(!effects.iter().any(changes_endpoints), "the mark stays: {effects:?}");
+}
+
+#[test]
 fn the_last_pod_of_cluster_dns_stays_while_another_one_is_on_its_way() {
     let of_dns = |name: &str, kind: &str, status: &str| {
         let mut pod = pod(name, "ReplicaSet", 0);

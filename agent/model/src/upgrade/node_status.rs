@@ -93,9 +93,12 @@ impl NodeStatus {
             && !self.runs_target_image(plan)
     }
 
-    /// Whether this is a control plane node whose assigned task stops its API server.
+    /// Whether this is a control plane node whose assigned task stops its API server, or whose drain leads to such a task.
     pub fn stops_api_server(&self, plan: &Plan) -> bool {
-        let stops = |assignment: &Assignment| plan.outage(&self.name, assignment.task) != Outage::None;
+        let stops = |assignment: &Assignment| {
+            let task = if assignment.task == Task::Drain { plan.main_task() } else { assignment.task };
+            plan.outage(&self.name, task) != Outage::None
+        };
         self.role == RoleName::ControlPlane && self.assignment(plan).is_some_and(stops)
     }
 

@@ -51,7 +51,10 @@ fn list_containers(
 /// Stops the control plane containers in reverse dependency order, with etcd last. A running kubelet then restarts the
 /// containers.
 pub fn stop_control_plane(host: &dyn Host) -> Result<(), StepError> {
-    COMPONENTS.iter().rev().try_for_each(|component| stop_component(host, component, GRACE_PERIOD))
+    COMPONENTS.iter().rev().try_for_each(|component| {
+        let is_api_server = *component == Component::ApiServer.name();
+        stop_component(host, component, if is_api_server { API_GRACE } else { GRACE_PERIOD })
+    })
 }
 
 /// Stops a control plane component if it is running.

@@ -174,10 +174,7 @@ impl Coordinator<'_> {
         baseline: Option<Baseline>,
     ) -> Result<(), StepError> {
         let UpgradeSpec { plan, attempt, .. } = &view.upgrade_state.upgrade_spec;
-        match plan.outage(name, task) {
-            Outage::None => {}
-            outage => self.shift_traffic_from(view, name, outage)?,
-        }
+        self.shift_traffic_from(view, name, task)?;
         let unsigned = Assignment::new(&plan.id, *attempt, task, self.host.wall_clock());
         let mut assignment = Assignment { cordoned_before, baseline, ..unsigned };
         if plan.version > 1 {
@@ -188,14 +185,13 @@ impl Coordinator<'_> {
         view.patch(name, cordon, Some(&assignment))
     }
 
-    /// Tells the API server proxies to stop routing new connections to the node `name`. If that node runs the etcd
-    /// leader, also transfers leadership to another member.
-    fn shift_traffic_from(
-        &self,
-        view: &ClusterView<'_>,
-        name: &str,
-        outage: Outage,
-    ) -> Result<(), StepError> {
+    /// If `task` stops the API server of the node `name`, tells the proxies to stop routing new connections to it. If
+    /// `task` stops the etcd leader, also transfers leadership to another member. A repeated call does not wait again.
+    fn shift_traffic_from(&self, view: &ClusterView<'_>, name: &str, task: Task) -> Result<(), StepError> {
+        let outage = view.upgrade_state.upgrade_spec.plan.outage(name, task);
+        if outage == Outage::None {
+            return Ok(());
+        }
         let is_control_plane = view.member(name).role == RoleName::ControlPlane;
         let leaves = is_control_plane && set_leaving(view.client, Some(name)).map_err(retryable)?;
         let transfer = match view.etcd_of(name, self.role).filter(|_| outage == Outage::Etcd) {
@@ -240,6 +236,8 @@ impl Coordinator<'_> {
             drain.advance(view.client.host(), view.client, node, options).map_err(retryable)?
         };
         let (timeout_summary, why) = if !remaining.is_empty() {
+            // The announcement's delay passes while the pods terminate.
+            self.shift_traffic_from(view, name, plan.main_task())?;
             // Keep the status short, because every node polls it.
             ("drain timed out", short_list(&remaining))
         } else if node.is_control_plane()

@@ -89,8 +89,8 @@ pub fn stop_for_reboot(host: &dyn Host, spec: &NodeSpec) {
     // Move traffic away first, while this node's services still respond.
     traffic::leave(host, spec);
     if spec.kubernetes().is_some() {
-        // Stop the control plane in order: the API server exits at once if etcd is still up, but otherwise
-        // takes up to 90 seconds. The reboot kills anything that fails to stop here.
+        // Stop the control plane in order: the API server can finish its requests only while etcd is
+        // still up. The reboot kills anything that fails to stop here.
         let stopped = host.run(&systemd::command(Action::Stop, unit::KUBELET));
         let stopped = stopped.map_err(StepError::from).and_then(|_| stop_control_plane(host));
         if let Err(error) = stopped.and_then(|()| containers::stop_all(host)) {
