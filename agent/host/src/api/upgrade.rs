@@ -33,7 +33,7 @@ use model::ledger::history::Origin;
 use model::order::{Invalid, Kind, Signature, Signer, UnusableKey, Verifier};
 use model::role::types::{KubernetesVersion, RoleName};
 use model::upgrade::{
-    ASSIGNMENT, Assignment, DesiredState, NodeStatus, Phase, Plan, REPORT, ROTATION_PLAN_VERSION, State,
+    ASSIGNMENT, Assignment, DesiredState, NEWEST_PLAN_VERSION, NodeStatus, Phase, Plan, REPORT, State,
     UpgradeSpec,
 };
 
@@ -60,7 +60,7 @@ const MACHINE: &str = "machine.";
 
 /// Returns how long to wait between two listings of all Nodes during an upgrade. Larger clusters are listed less often.
 pub fn list_interval(nodes: usize) -> Duration {
-    Duration::from_secs((nodes as u64 / 100).clamp(2, 10))
+    Duration::from_secs((nodes as u64 / 100).clamp(1, 10))
 }
 
 /// A plan as the ConfigMap stores it. The signature covers the exact text, including keys that this release ignores.
@@ -144,7 +144,7 @@ pub fn read_last_upgrade(api: &impl Reader) -> Result<Option<UpgradeState>, Kube
 fn read_in(api: &impl Reader, namespace: &str, name: &str) -> Result<Option<UpgradeState>, KubeError> {
     let Some(ConfigMap { data, metadata }) = api.find_config_map(namespace, name)? else { return Ok(None) };
     let plan: Plan = parse(&data, PLAN)?;
-    if plan.version > ROTATION_PLAN_VERSION {
+    if plan.version > NEWEST_PLAN_VERSION {
         let reason = format!("the plan has format version {}, which needs a newer Kindling", plan.version);
         return Err(KubeError::Answer { path: super::paths::UPGRADE_STATE.to_owned(), reason });
     }

@@ -114,6 +114,20 @@ pub struct Comparison {
     /// The objects, mounts and files that the change would remove.
     #[serde(default)]
     pub removals: Vec<String>,
+    /// Whether all nodes may take this change at the same time; see [`crate::upgrade::Plan::concurrent`]. An agent that
+    /// cannot read such a plan omits the field.
+    #[serde(default)]
+    pub concurrent: bool,
+}
+
+impl Comparison {
+    /// Whether the change only stores manifests or encryption keys on the node. Neither can harm a node: the coordinator
+    /// applies the manifests, and [`Pass`] lets API servers with the previous and with the new keys work together.
+    pub fn only_stores_data(&self) -> bool {
+        let is_data =
+            |change: &Change| ["manifests.", "encryption."].iter().any(|it| change.key.starts_with(it));
+        self.class == Class::Reload && self.actions.is_empty() && self.changes.iter().all(is_data)
+    }
 }
 
 /// Returns the entries that differ between two maps, as (key, old value, new value).

@@ -63,6 +63,8 @@ pub const FIFO: &str = "/run/kindling/watcher/states";
 pub const OPERATIONS: &str = "/run/kindling/operations";
 /// The phase of the cluster's upgrade, as this node last read it.
 pub const UPGRADE_PHASE: &str = "/run/kindling/upgrade-phase";
+/// Exists if an operator has started a rollout, and the waiting rollout agent has not read the cluster since.
+pub const ROLLOUT_WAKE: &str = "/run/kindling/rollout-wake";
 
 /// The last valid [`NODE_API_FILE`] of this cluster, with all credentials that have been revoked since.
 pub const NODE_API_STATE: &str = "/var/lib/kindling/node-api.toml";
@@ -101,6 +103,8 @@ pub const CONFIG_VERDICT: &str = "/run/kindling/config-verdict.json";
 pub const COMPARISONS: &str = "/run/kindling/comparisons";
 /// The temporary output of kubeadm's dry runs.
 pub const KUBEADM_PREVIEWS: &str = "/run/kindling/previews";
+/// The results of those dry runs, named by the digest of their inputs.
+pub const KUBEADM_PREVIEW_CACHE: &str = "/run/kindling/preview-cache";
 pub const STATUS_FILE: &str = "/var/lib/kindling/status.json";
 /// A copy of the last role file that was applied, scrubbed. cloud-init replaces [`ROLE_FILE`] before the agent can
 /// refuse a seed, and the CA key of an external etcd is in no other file.

@@ -42,8 +42,8 @@ pub const REPORT: &str = "kindling/upgrade";
 pub const PLAN_VERSION: u32 = 2;
 /// The format version of the plans for any other [`Work`].
 pub const WORK_PLAN_VERSION: u32 = 3;
-/// The format version of a plan with [`Plan::rotation`], and the newest one that this release reads.
-pub const ROTATION_PLAN_VERSION: u32 = 4;
+/// The format version of a plan with [`Plan::rotation`] or [`Plan::concurrent`], and the newest one that this release reads.
+pub const NEWEST_PLAN_VERSION: u32 = 4;
 /// The default of [`Plan::health_timeout`].
 pub const HEALTH_TIMEOUT_MINUTES: u64 = 10;
 /// Replaces the list of nodes in [`Plan::unhealthy`] if a DaemonSet is unhealthy on too many nodes to list.
@@ -124,6 +124,10 @@ pub struct Plan {
     /// The phase of a key rotation. Such a change leaves the settings as they are, and confirms no generation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotation: Option<String>,
+    /// Whether all targets change at the same time. An API server reloads its encryption keys only once a minute, so
+    /// waiting for each in turn would take minutes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub concurrent: bool,
 }
 
 fn first_version() -> u32 {
@@ -248,6 +252,7 @@ impl Plan {
             targets: Targets::new(),
             follow_up: None,
             rotation: None,
+            concurrent: false,
         }
     }
 

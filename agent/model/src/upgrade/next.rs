@@ -115,7 +115,10 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
     if !plan.is_open(now) {
         return Next::Actions(actions);
     }
-    if let Some((name, task)) = next_serial_task(plan, members, coordinator) {
+    if plan.concurrent && !behind.iter().any(|member| member.has_failed_before(plan)) {
+        let waiting = behind.iter().filter(|member| member.assignment.is_none());
+        actions.extend(waiting.map(|member| Action::Assign(member.name.clone(), Task::Apply)));
+    } else if let Some((name, task)) = next_serial_task(plan, members, coordinator) {
         // Serial tasks run one at a time, and never while a worker has a task.
         if at_work == 0 {
             actions.push(Action::Assign(name, task));

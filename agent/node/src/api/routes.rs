@@ -19,12 +19,13 @@ use crate::system::{status_record, vip_state};
 use host::Host;
 use host::error::StepError;
 use host::linux::Linux;
+use model::file_spec::FileSpec;
 use model::node_api::Id;
 use model::node_api::call::{Call, View};
 use model::node_api::config::Config;
 use model::node_api::operator::Operator;
 use model::node_api::views::NodeStatus;
-use model::paths::{UPLOADED_UPDATE, unit};
+use model::paths::{ROLLOUT_WAKE, UPLOADED_UPDATE, unit};
 use model::status::Status;
 
 pub struct ThisNode;
@@ -67,6 +68,7 @@ impl Backend for ThisNode {
             Call::Stage(staged) => trial::stage(host, &staged).map(accepted),
             Call::Confirm(revision) => trial::decide(host, &revision, Verdict::Confirmed).map(accepted),
             Call::Wake => {
+                files::write(host, &FileSpec::public(ROLLOUT_WAKE, ""))?;
                 Ok(accepted(host.run(&systemd::command(Action::QueueStart, unit::UPGRADE)).map(drop)?))
             }
         }

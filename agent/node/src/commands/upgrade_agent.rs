@@ -7,7 +7,7 @@ use super::restore::recover_after_restore;
 use super::support::{load_spec, lock};
 use crate::rollout::coordinator::Coordinator;
 use crate::rollout::node::{NodeUpgrader, host_report};
-use crate::rollout::state::{POLL_INTERVAL, upgrade_state, wait_for_start};
+use crate::rollout::state::{POLL_INTERVAL, sleep_until_woken, upgrade_state, wait_for_start};
 use crate::system::control_planes;
 use crate::system::dhcp;
 use crate::system::facts::{Facts, facts_error};
@@ -107,14 +107,13 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
             ),
         ).into());
     }
-    if spec.control_plane().is_some() {
-        std::thread::spawn(coordinate);
-    }
+    let coordinator = spec.control_plane().map(|_| std::thread::spawn(coordinate));
     let try_node_lock = || {
         let lock = lock("upgrade").inspect_err(|error| eprintln!("kindling: {}", error.with_remedy()));
         lock.ok().map(|lock| -> Box<dyn std::any::Any> { Box::new(lock) })
     };
     loop {
+        coordinator.iter().for_each(|it| it.thread().unpark());
         // The previous rollout may have changed the role file.
         let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
         let facts = Facts::gather(&spec, &host).map_err(facts_error)?;
@@ -130,7 +129,7 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
         // case: no pods would be evicted until the timer restarts this command, but the drain timeout would keep
         // running.
         let is_running = |_| {
-            host.sleep(POLL_INTERVAL);
+            sleep_until_woken(&host, POLL_INTERVAL);
             read_and_record_phase(&host, &spec).is_some_and(|state| state.phase == Phase::Running)
         };
         if !(0..SHUTDOWN_DELAY.as_secs() / POLL_INTERVAL.as_secs()).any(is_running) {
@@ -193,6 +192,6 @@ fn coordinate() {
                 .for_each(|role| Coordinator { host: &host, spec, role }.run()),
             Err(error) => log::warn!("{}", error.cause()),
         }
-        host.sleep(POLL_INTERVAL);
+        std::thread::park_timeout(POLL_INTERVAL);
     }
 }

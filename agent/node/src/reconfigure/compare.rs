@@ -193,6 +193,7 @@ pub(super) fn plan_change(
     comparison.class = comparison.class.max(highest(&comparison.changes));
     transition.reboot = comparison.class == Class::Reboot;
     (comparison.outage, comparison.actions) = (transition.outage(&current.spec), transition.describe());
+    comparison.concurrent = comparison.only_stores_data();
     Ok(Planned { comparison, transition })
 }
 

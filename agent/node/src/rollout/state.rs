@@ -6,8 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use crate::system::api::kubelet;
-use crate::system::control_planes;
-use host::Host;
+use crate::system::{control_planes, files};
 use host::api::admin_client::AdminClient;
 use host::api::endpoint::endpoint_servers;
 use host::api::objects::Node;
@@ -15,6 +14,8 @@ use host::api::paths;
 use host::api::upgrade::{UpgradeState, read_as_node, read_public};
 use host::kube::{Credentials, KubeError, Server};
 use host::retry::Reason;
+use host::{Host, exists};
+use model::paths::ROLLOUT_WAKE;
 use model::ports::API_SERVER;
 use model::role::NodeSpec;
 use model::upgrade::Phase;
@@ -28,6 +29,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// How long an idle node polls for a new upgrade. This is the period of kindling-upgrade.timer.
 const START_WAIT: Duration = Duration::from_secs(60);
 const START_POLL_INTERVAL: Duration = Duration::from_secs(5);
+const WAKE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns an API client with the kubelet's credentials, or an anonymous client on a host without a kubelet.
 ///
@@ -60,11 +62,22 @@ fn read(api: &AdminClient<'_>, spec: &NodeSpec) -> Result<Option<UpgradeState>, 
     if spec.kubernetes().is_some() { read_as_node(api) } else { read_public(api) }
 }
 
+/// Sleeps for `duration`, or until the node API reports that an operator has started a rollout.
+pub fn sleep_until_woken(host: &dyn Host, duration: Duration) {
+    let deadline = host.now() + duration;
+    while host.now() < deadline {
+        if exists(host, ROLLOUT_WAKE).unwrap_or(false) && files::remove(host, ROLLOUT_WAKE).is_ok() {
+            return;
+        }
+        host.sleep(WAKE_CHECK_INTERVAL);
+    }
+}
+
 /// Waits for an upgrade to start or resume. Returns `false` after [`START_WAIT`], or as soon as a request fails.
 pub fn wait_for_start(host: &dyn Host, spec: &NodeSpec) -> bool {
     let (Ok(api), deadline) = (client(host, spec), host.now() + START_WAIT) else { return false };
     while host.now() < deadline {
-        host.sleep(START_POLL_INTERVAL);
+        sleep_until_woken(host, START_POLL_INTERVAL);
         match read(&api, spec) {
             Ok(Some(UpgradeState { phase: Phase::Running, .. })) => return true,
             Ok(_) => {}

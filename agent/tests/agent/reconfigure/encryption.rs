@@ -50,6 +50,25 @@ fn nodes_before_and_after_each_rollout_work_together() {
 }
 
 #[test]
+fn nodes_change_concurrently_only_if_no_service_is_affected() {
+    let Some(node) = Running::new("cp1", ON) else { return };
+    let ((role, config), new) = (node.render(""), Key::generate().unwrap());
+    let is_concurrent = |role: &RoleFile| {
+        let config = NodeConfig::new(
+            with_keys(role.clone(), &[&role.setup.encryption.keys[0], &new]),
+            config.network.clone(),
+        );
+        let comparison = compare(&node.host, &node.facts(), &config, Scope::default()).unwrap().comparison;
+        assert!(comparison.changes.iter().any(|it| it.key == "encryption.keys"), "{comparison:?}");
+        comparison.concurrent
+    };
+    assert!(is_concurrent(&role));
+    for edit in ["api_server_args.v = '2'", "snapshots.keep = 9"] {
+        assert!(!is_concurrent(&node.render(edit).0), "{edit}");
+    }
+}
+
+#[test]
 fn neither_a_seed_nor_a_direct_change_activates_or_removes_a_key() {
     let Some(node) = Running::new("cp1", ON) else { return };
     let ((role, config), new) = (node.render(""), Key::generate().unwrap());

@@ -8,6 +8,7 @@ mod formats;
 mod keys;
 #[path = "../../files/keys/networks.rs"]
 mod networks;
+mod previews;
 mod reconcile;
 mod seeds;
 

@@ -31,7 +31,7 @@ use host::api::upgrade::read;
 use host::error::StepError;
 use model::error::{CliError, CliResult, Exit};
 use model::text::output::DRY_RUN;
-use model::upgrade::{Command, UpgradeSpec};
+use model::upgrade::Command;
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -147,7 +147,9 @@ impl Options {
         let options = RolloutOptions { drain: self.drain_minutes(), ..self.pace.options() };
         let mut upgrade_spec = upgrade_spec(&before, &image, url, options, OffsetDateTime::now_utc());
         upgrade_spec.plan.unhealthy = unhealthy::find(&pods);
-        store_and_watch(session, &upgrade_spec, &Base::of(last.as_ref()), has_snapshot)
+        session.store(&upgrade_spec, &ledger::origin(), &Base::of(last.as_ref()))?;
+        delivery.announce(&recipients);
+        resume::watch_to_the_end(session, &upgrade_spec.plan.id, has_snapshot)
     }
 
     fn drain_minutes(&self) -> u64 {
@@ -212,15 +214,6 @@ fn roll_back(session: &Session, overrides: &Overrides, yes: bool, dry_run: bool)
     if !confirm_rollout(yes, session.console) {
         return Ok(Exit::Usage);
     }
-    store_and_watch(session, &upgrade_spec, &base, false)
-}
-
-fn store_and_watch(
-    session: &Session,
-    spec: &UpgradeSpec,
-    base: &Base,
-    has_snapshot: bool,
-) -> Result<Exit, StepError> {
-    session.store(spec, &ledger::origin(), base)?;
-    resume::watch_to_the_end(session, &spec.plan.id, has_snapshot)
+    session.store(&upgrade_spec, &ledger::origin(), &base)?;
+    resume::watch_to_the_end(session, &upgrade_spec.plan.id, false)
 }

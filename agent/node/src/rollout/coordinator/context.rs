@@ -22,8 +22,8 @@ pub struct Progress {
     pub(super) checks: BTreeMap<(String, Option<u64>), NodeChecks>,
     /// The number of Nodes at the last poll.
     pub(super) nodes: usize,
-    /// Whether the last poll completed an action, after which the next action may be due at once.
-    pub(super) has_advanced: bool,
+    /// The number of polls that follow each other quickly, because an action has completed and the next may soon be due.
+    pub(super) quick_polls: u8,
 }
 
 /// The reason why this node stops acting as the upgrade coordinator.

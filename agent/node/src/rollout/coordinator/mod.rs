@@ -43,6 +43,8 @@ pub use context::{Coordinator, End, Progress};
 const LEASE_WAIT_SECS: u64 = 60;
 /// How long an abort retries to remove task assignments before it finishes without removing them.
 const ABORT_RETRY_SECS: u64 = 60;
+/// The number of quick polls after each action. They cover a task that restarts nothing.
+const QUICK_POLLS: u8 = 8;
 
 impl Coordinator<'_> {
     /// Competes for the coordinator Lease, and coordinates the upgrade while this node holds the Lease.
@@ -113,11 +115,8 @@ impl Coordinator<'_> {
             let interval = list_interval(progress.nodes);
             // In a large cluster, some action completes at almost every poll, and each listing is expensive.
             let is_small = interval == list_interval(0);
-            self.host.sleep(if std::mem::take(&mut progress.has_advanced) && is_small {
-                interval / 8
-            } else {
-                interval
-            });
+            self.host.sleep(if progress.quick_polls > 0 && is_small { interval / 4 } else { interval });
+            progress.quick_polls = progress.quick_polls.saturating_sub(1);
         };
         lock.release();
         record();
@@ -226,7 +225,7 @@ impl Coordinator<'_> {
                 continue;
             }
             match self.perform(view, action, progress)? {
-                Step::Done => progress.has_advanced = true,
+                Step::Done => progress.quick_polls = QUICK_POLLS,
                 Step::Waiting(why) => waits.push(why),
                 Step::Blocked(why) => blocker = Some(why),
                 Step::HandOver => return Ok(Some(End::HandOver)),

@@ -1,6 +1,9 @@
 //! Generates the static pod manifests and the kubelet's configuration with dry runs of kubeadm.
 //!
 //! The result is what `kubeadm upgrade` and `kubeadm join` would write, whatever the Kubernetes version.
+//!
+//! Each `kindling apply` needs the same result up to three times, and kubeadm takes seconds. Results are therefore cached
+//! in /run: kubeadm changes only with a reboot.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,18 +11,21 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::{Value, json};
 
+use super::read_json;
 use crate::system::files;
 use crate::system::kubeadm::describe_failure;
 use host::error::StepError;
 use host::{Command, Host, read_text};
 use model::config::change::differing;
 use model::config::keys::flatten;
+use model::digest::sha256;
 use model::file_spec::FileSpec;
-use model::paths::{KUBEADM_PREVIEWS, KUBELET_PATCH, PATCHES, PKI};
+use model::paths::{KUBEADM_PREVIEW_CACHE, KUBEADM_PREVIEWS, KUBELET_PATCH, PATCHES, PKI};
 use model::render::{self, Environment};
 use model::role::{Kubernetes, NodeSpec};
 use model::text::yaml;
 
+const MAX_CACHED_PREVIEWS: usize = 16;
 const REMEDY: &str =
     "if an upgrade is unfinished, finish it or roll it back. Otherwise, fix the cause that kubeadm reports";
 
@@ -34,10 +40,27 @@ impl Preview {
         env: &Environment,
     ) -> Result<Self, StepError> {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
+        let patches = patches(host, kubernetes)?;
+        let inputs = json!([render::kubeadm_preview(spec, kubernetes, env, "", ""), patches]);
+        let cached = format!("{KUBEADM_PREVIEW_CACHE}/{}.json", sha256(inputs.to_string()));
+        if let Ok(Some(found)) = read_json(host, &cached) {
+            return Ok(Self(found));
+        }
         let directory =
             format!("{KUBEADM_PREVIEWS}/{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let result = Self::generate_in(host, spec, kubernetes, env, &directory);
-        files::remove(host, &directory).and(result)
+        let result = Self::generate_in(host, spec, kubernetes, env, &patches, &directory);
+        let preview = files::remove(host, &directory).and(result)?;
+        if let Err(error) = preview.store(host, &cached) {
+            log::debug!("cannot cache the dry run of kubeadm: {error}");
+        }
+        Ok(preview)
+    }
+
+    fn store(&self, host: &dyn Host, path: &str) -> Result<(), StepError> {
+        if list(host, KUBEADM_PREVIEW_CACHE.as_ref())?.len() >= MAX_CACHED_PREVIEWS {
+            files::remove(host, KUBEADM_PREVIEW_CACHE)?;
+        }
+        files::write(host, &FileSpec::secret(path, json!(self.0).to_string())).map(drop)
     }
 
     fn generate_in(
@@ -45,13 +68,17 @@ impl Preview {
         spec: &NodeSpec,
         kubernetes: &Kubernetes,
         env: &Environment,
+        patch_files: &BTreeMap<String, String>,
         directory: &str,
     ) -> Result<Self, StepError> {
         let [config, patches, certificates, output] =
             ["kubeadm.yaml", "patches", "pki", "output"].map(|name| format!("{directory}/{name}"));
         let text = render::kubeadm_preview(spec, kubernetes, env, &patches, &certificates);
         files::write(host, &FileSpec::secret(&config, text))?;
-        copy_patches(host, kubernetes, &patches)?;
+        let copies = patch_files
+            .iter()
+            .map(|(path, text)| FileSpec::secret(path.replacen(PATCHES, &patches, 1), text));
+        files::write_all(host, &Vec::from_iter(copies))?;
         // Older versions of kubeadm need the directory to exist.
         files::write(host, &FileSpec::secret(format!("{output}/.keep"), ""))?;
         let phases = [
@@ -95,17 +122,14 @@ fn list(host: &dyn Host, directory: &Path) -> Result<Vec<String>, StepError> {
     host.list(directory).map_err(|error| StepError::file("read", directory, &error))
 }
 
-/// Copies this node's kubeadm patches, and replaces the patch of the kubelet settings.
-fn copy_patches(host: &dyn Host, kubernetes: &Kubernetes, to: &str) -> Result<(), StepError> {
+/// Returns this node's kubeadm patches by path, with the patch of the kubelet settings replaced.
+fn patches(host: &dyn Host, kubernetes: &Kubernetes) -> Result<BTreeMap<String, String>, StepError> {
     let mut patches = BTreeMap::new();
     for path in list(host, PATCHES.as_ref())?.iter().map(|name| format!("{PATCHES}/{name}")) {
         patches.insert(path.clone(), read_text(host, &path)?);
     }
     patches.insert(KUBELET_PATCH.into(), render::kubelet_patch(kubernetes));
-    let copies = patches
-        .into_iter()
-        .filter_map(|(path, text)| Some(FileSpec::secret(path.replacen(PATCHES, to, 1), text?)));
-    files::write_all(host, &Vec::from_iter(copies))
+    Ok(patches.into_iter().filter_map(|(path, text)| Some((path, text?))).collect())
 }
 
 /// Older versions of kubeadm write each run into a new subdirectory.

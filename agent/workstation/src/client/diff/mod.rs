@@ -44,6 +44,9 @@ pub struct Diff {
     pub removals: BTreeSet<String>,
     /// The rollouts that precede the one with the complete configuration.
     pub passes: BTreeSet<Pass>,
+    /// Whether any node needs the nodes to change one after another.
+    #[serde(skip)]
+    pub is_serial: bool,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -103,12 +106,23 @@ impl Diff {
     }
 
     pub fn add(&mut self, node: &Node, comparison: Comparison, live: Option<&objects::Node>) {
-        let Comparison { mut changes, class, outage, actions, notes, cluster, passes, removals, joined: _ } =
-            comparison;
+        let Comparison {
+            mut changes,
+            class,
+            outage,
+            actions,
+            notes,
+            cluster,
+            passes,
+            removals,
+            concurrent,
+            joined: _,
+        } = comparison;
         self.passes.extend(passes);
         self.removals.extend(removals);
         let (edit, drift) = live.map(|live| node_edit::plan(node, live, &changes)).unwrap_or_default();
         let class = drift.iter().fold(class, |class, drift| class.max(drift.class));
+        self.is_serial |= !concurrent || drift.is_some();
         changes.extend(drift);
         self.cluster.extend(cluster);
         self.notes.extend(notes.iter().map(|note| format!("{}: {note}", node.name)));

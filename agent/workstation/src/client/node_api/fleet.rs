@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use reqwest::blocking::{Client, Response};
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::locator::Locator;
 use super::probe::Probe;
@@ -72,6 +72,11 @@ impl Fleet {
 
     pub fn etcd_nodes(&self) -> Vec<&Node> {
         self.cluster.with_role(self.cluster.etcd_role()).collect()
+    }
+
+    /// Tells the nodes that a rollout has started. A node that misses this call finds the rollout within 80 seconds.
+    pub fn wake(&self, nodes: &[&Node]) {
+        self.each(nodes, |node| self.call::<IgnoredAny>(node, &Call::Wake));
     }
 
     /// Runs `work` for the nodes concurrently, and returns the results in the order of `nodes`.

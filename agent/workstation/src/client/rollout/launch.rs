@@ -1,6 +1,5 @@
 //! Plans, checks and starts a configuration change or a rolling reboot. The upgrade coordinator carries out both.
 
-use serde::de::IgnoredAny;
 use time::OffsetDateTime;
 
 use super::overrides::Overrides;
@@ -23,7 +22,6 @@ use model::config::change::{Class, Outage};
 use model::error::{CliError, Exit};
 use model::ledger::history::Origin;
 use model::node_api::Id;
-use model::node_api::call::Call;
 use model::role::types::RoleName;
 use model::upgrade::{DesiredState, Machine, Phase, Plan, State, Targets, UpgradeSpec, Work};
 
@@ -183,10 +181,8 @@ impl<'a> Launch<'a> {
         Ok(())
     }
 
-    /// A node that misses this call finds the rollout within 80 seconds.
     fn wake(&self, is_needed: impl Fn(&&Node) -> bool) {
-        let nodes = Vec::from_iter(self.included().into_iter().filter(is_needed));
-        self.fleet.each(&nodes, |node| self.fleet.call::<IgnoredAny>(node, &Call::Wake));
+        self.fleet.wake(&Vec::from_iter(self.included().into_iter().filter(is_needed)));
     }
 
     /// Starts the rollout, and watches it. Returns the exit code if the rollout has stopped or was aborted.

@@ -55,6 +55,18 @@ fn workers_reload_together_after_one_has_succeeded() {
 }
 
 #[test]
+fn concurrent_change_starts_on_all_targets_unless_one_has_failed() {
+    let mut spec = rollout(Work::Apply, &["cp1", "cp2", "cp3"].map(|name| (name, Class::Reload)));
+    assert_eq!(batches(&spec, cluster()), ["cp2 Apply", "cp3 Apply", "cp1 Apply"]);
+    spec.plan.concurrent = true;
+    assert_eq!(batches(&spec, cluster()), ["cp1 Apply, cp2 Apply, cp3 Apply"]);
+    let mut members = cluster();
+    members[2].report =
+        Some(Report { plan: "a".into(), attempt: 1, done: Done::Nothing, failed: Some("disk full".into()) });
+    assert_eq!(batches(&UpgradeSpec { attempt: 2, ..spec }, members), ["cp3 Apply", "cp1 Apply, cp2 Apply"]);
+}
+
+#[test]
 fn next_node_waits_until_the_change_is_verified_and_committed() {
     let spec = rollout(Work::Apply, &[("cp2", Class::Restart), ("cp3", Class::Restart)]);
     for (task, done, ready, expected) in [
