@@ -180,7 +180,7 @@ fuzz: ## Fuzz every parser for one minute: READERS="cluster pem" SECONDS_EACH=60
 	tests/fuzz/run $(READERS)
 
 .PHONY: bench
-bench: build test-image ## Run the benchmarks, compared with a plain kubeadm script: WHAT="demo image simulation node_api apply formation hardening vip" RUNS=3
+bench: build test-image ## Run the benchmarks, compared with a plain kubeadm script: WHAT="demo image simulation node_api apply day_two formation hardening vip" RUNS=3
 	tools/bench
 
 .PHONY: lint
