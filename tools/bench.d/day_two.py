@@ -20,10 +20,10 @@ OPERATIONS = {
 
 
 def measure(count: int) -> dict[str, Any]:
-    """The upgrade runs once, because each further run would need another image."""
+    """Only the manifest change is repeated, because the other operations take minutes."""
     built = subprocess.run(["tests/kubernetes/build"], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
     version = pathlib.Path(built, "VERSION").read_text().strip()
-    scenarios = ["form", *["time_manifest", "time_key_rotation"] * count, "time_image_upgrade"]
+    scenarios = ["form", *["time_manifest"] * count, "time_key_rotation", "time_image_upgrade"]
     with LOG.open("w") as log:
         command = ["tests/cluster/upgrade", "stacked", *scenarios]
         if subprocess.run(command, stdout=log, stderr=log, env=os.environ | {"FROM": version}, check=False).returncode:

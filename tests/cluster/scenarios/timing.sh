@@ -25,6 +25,7 @@ time_key_rotation() {
     timed key_rotation apply --cluster --yes
     stop_secret_writer
     eventually "etcd holds every Secret under the new key" 1 secrets_are_stored_with "$(newest_key)"
+    delete_secrets
     expect_no_difference
 }
 
