@@ -232,12 +232,19 @@ impl Coordinator<'_> {
         let remaining = if plan.is_rollback && (!node.is_ready() || view.member(name).has_failing_server) {
             Vec::new()
         } else {
-            let drain = progress.drains.entry((name.to_owned(), assignment.since)).or_default();
-            drain.advance(view.client.host(), view.client, node, options).map_err(retryable)?
+            let key = (name.to_owned(), assignment.since);
+            let is_first_poll = !progress.drains.contains_key(&key);
+            let drain = progress.drains.entry(key).or_default();
+            let remaining =
+                drain.advance(view.client.host(), view.client, node, options).map_err(retryable)?;
+            // The announcement's delay passes while the pods terminate. Try only once: each attempt to transfer etcd's
+            // leadership pauses the API servers.
+            if is_first_poll && !remaining.is_empty() {
+                self.shift_traffic_from(view, name, plan.main_task())?;
+            }
+            remaining
         };
         let (timeout_summary, why) = if !remaining.is_empty() {
-            // The announcement's delay passes while the pods terminate.
-            self.shift_traffic_from(view, name, plan.main_task())?;
             // Keep the status short, because every node polls it.
             ("drain timed out", short_list(&remaining))
         } else if node.is_control_plane()
