@@ -2,7 +2,7 @@
 
 use super::*;
 use host::fake::{Cut, Unsynced};
-use model::paths::{HOSTS, unit};
+use model::paths::{HOSTS, KUBEADM_PREVIEW_CACHE, unit};
 use node::system::config::trial::Verdict;
 
 /// Together, the three changes have every kind of effect.
@@ -66,6 +66,8 @@ fn assert_all_or_nothing(start: &Running, edit: &str, confirms: bool, min_effect
     let first = |node: &Running| node.request(&staged).and_then(|()| node.run_service(confirms));
     let after_boot = |node: &Running| recover_at_boot(&node.host).and_then(|()| node.run_service(confirms));
     let node = start.clone();
+    // Without the cached result, the faults also hit the dry run of kubeadm and the write to its cache.
+    node::system::files::remove(&node.host, KUBEADM_PREVIEW_CACHE).unwrap();
     let mut effects = interrupt_each_effect(&node, &first, &check);
     first(&node).unwrap();
     while node.trial().unwrap().is_open() {
