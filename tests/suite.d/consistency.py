@@ -1,4 +1,4 @@
-"""Checks that the table lists every test, and that the Makefile and the docs match it. BLESS=1 rewrites tests/SUITES.md."""
+"""Checks that the table lists every test, and that the Makefile and the docs match it. BLESS=1 regenerates the docs."""
 
 import os
 import re
@@ -7,7 +7,6 @@ from pathlib import Path
 from table import BENCH, TIERS, Invalid
 
 PAGE = Path("tests/SUITES.md")
-STATUS_PAGE = Path("docs/test-status.md")
 TOPOLOGIES = Path("tests/cluster/topologies")
 # Executables in tests/ that other tests call.
 HELPERS = re.compile(
@@ -61,10 +60,6 @@ def reference_problems(suites):
     for group in sorted({group for suite in suites for group in suite.groups}):
         if f"\n{group}:" not in users and f"--group {group}" not in users:
             yield f"the group {group} is not a make target, and no workflow selects it"
-    rows = STATUS_PAGE.read_text().partition("| suite |\n")[2].partition("\n\n")[0].splitlines()
-    named = {name for row in rows for name in re.findall(r"`([^`]+)`", row.split("|")[-2])}
-    for name in sorted(named - {suite.name for suite in suites}):
-        yield f"{STATUS_PAGE} names the unknown suite {name}"
 
 
 def page(suites):
@@ -82,10 +77,11 @@ def page(suites):
     return "\n".join(lines) + "\n"
 
 
-def check(suites):
+def check(suites, status):
     if os.environ.get("BLESS"):
         PAGE.write_text(page(suites))
-    errors = [*scenario_problems(suites), *file_problems(suites), *reference_problems(suites)]
+        status.page.write_text(status.generated())
+    errors = [*scenario_problems(suites), *file_problems(suites), *reference_problems(suites), *status.problems()]
     if not PAGE.exists() or PAGE.read_text() != page(suites):
         errors.append(f"{PAGE} is outdated; run BLESS=1 tests/suite --check")
     if errors:

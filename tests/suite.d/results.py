@@ -5,6 +5,7 @@ import json
 import os
 import re
 import subprocess
+import time
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from xml.etree import ElementTree
@@ -37,12 +38,23 @@ def source_digest():
     return digest.hexdigest()
 
 
-def has_passed(directory, suite, source):
+def clean_commit():
+    """Returns the commit that is checked out, or None if a file differs from it."""
+    if subprocess.check_output(["git", "status", "--porcelain"]):
+        return None
+    return subprocess.check_output(["git", "rev-parse", "--short=12", "HEAD"], text=True).strip()
+
+
+def read(directory, name):
     try:
-        stored = json.loads((directory / f"{suite.name}.json").read_text())
+        return json.loads((directory / f"{name}.json").read_text())
     except (OSError, ValueError):
-        return False
-    return (stored["status"], stored["source"], stored["command"]) == ("passed", source, suite.command_line())
+        return None
+
+
+def has_passed(directory, suite, source):
+    stored = read(directory, suite.name)
+    return bool(stored) and (stored["status"], stored["source"], stored["command"]) == ("passed", source, suite.command_line())
 
 
 def remove(directory, suite):
@@ -50,8 +62,15 @@ def remove(directory, suite):
         (directory / f"{suite.name}.{extension}").unlink(missing_ok=True)
 
 
-def store(directory, suite, source, cases):
-    result = {"status": status_of(cases), "source": source, "command": suite.command_line(), "cases": [asdict(case) for case in cases]}
+def store(directory, suite, source, commit, cases):
+    result = {
+        "status": status_of(cases),
+        "source": source,
+        "commit": commit,
+        "finished": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
+        "command": suite.command_line(),
+        "cases": [asdict(case) for case in cases],
+    }
     (directory / f"{suite.name}.json").write_text(json.dumps(result, indent=2) + "\n")
     log = (directory / f"{suite.name}.log").read_text(errors="replace")
     junit(suite, cases, log).write(directory / f"{suite.name}.xml", encoding="utf-8", xml_declaration=True)

@@ -15,6 +15,7 @@ class Schedule:
         self.directory = directory
         self.keep_going = keep_going
         self.source = results.source_digest()
+        self.commit = results.clean_commit()
         self.resumed = {suite.name for suite in suites if resume and results.has_passed(directory, suite, self.source)}
         self.finished = {suite.name: threading.Event() for suite in suites}
         self.cancelled = threading.Event()
@@ -30,7 +31,7 @@ class Schedule:
         for suite in self.suites:
             if suite.name not in self.resumed:
                 results.remove(self.directory, suite)
-        with ThreadPoolExecutor(len(self.lanes)) as pool:
+        with ThreadPoolExecutor(len(self.lanes) or 1) as pool:
             list(pool.map(self.run_lane, self.lanes))
         return self.summarize()
 
@@ -52,7 +53,9 @@ class Schedule:
         self.say(f"{suite.name}{'' if streamed else ', in the background'}: {suite.command_line()}")
         execution = Execution(suite, self.directory, streamed)
         cases = self.cases[suite.name] = execution.run(self.cancelled)
-        results.store(self.directory, suite, self.source, cases)
+        # A file that is edited during the run may have been used by the suite.
+        commit = self.commit if results.clean_commit() == self.commit else None
+        results.store(self.directory, suite, self.source, commit, cases)
         status = results.status_of(cases)
         if status == "failed" and not streamed:
             print(execution.log.read_text(errors="replace"), flush=True)

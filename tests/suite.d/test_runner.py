@@ -31,6 +31,7 @@ class Runner(unittest.TestCase):
         self.work = Path(self.enterContext(tempfile.TemporaryDirectory()))
         (self.work / "scenarios").write_text(SCENARIOS)
         self.command = [ROOT / "tests/suite", "--table", self.work / "table", "--results", self.work]
+        self.command += ["--record-file", self.work / "record", "--status-page", self.work / "page"]
 
     def add(self, name, command, tier="quick", more=""):
         with (self.work / "table").open("a") as table:
@@ -47,6 +48,21 @@ class Runner(unittest.TestCase):
 
     def lines(self):
         return (self.work / "ran").read_text().split()
+
+    def write_page(self, *suites):
+        rows = "".join(f"| area | {names} | passed | |\n" for names in suites)
+        (self.work / "page").write_text(f"before\n\n| area | suites | result | limits |\n|---|---|---|---|\n{rows}\nafter\n")
+
+    def edit_result(self, suite, **values):
+        stored = self.work / f"{suite}.json"
+        stored.write_text(json.dumps(json.loads(stored.read_text()) | values))
+
+    def record(self):
+        """Returns the page's result column."""
+        self.assertEqual(self.run_suites("--record").returncode, 0)
+        text = (self.work / "page").read_text()
+        self.assertTrue(text.startswith("before\n") and text.endswith("|\n\nafter\n"), text)
+        return [line.split("|")[3].strip() for line in text.splitlines() if line.startswith("| area")][1:]
 
     def test_each_scenario_has_a_result_and_a_junit_case(self):
         self.add_scenarios("good = 5, bad = 5, later = 5")
@@ -89,8 +105,7 @@ class Runner(unittest.TestCase):
             self.assertEqual(process.wait(60), 1)
         self.assertEqual(self.run_suites("--tier", "quick", "--resume").returncode, 0)
         self.assertEqual(self.lines(), ["first", "second"])
-        stored = self.work / "first.json"
-        stored.write_text(json.dumps(json.loads(stored.read_text()) | {"source": "another checkout"}))
+        self.edit_result("first", source="another checkout")
         self.run_suites("--tier", "quick", "--resume")
         self.assertEqual(self.lines(), ["first", "second", "first"])
 
@@ -110,9 +125,41 @@ class Runner(unittest.TestCase):
 
     def test_check_names_scenarios_and_tests_that_no_suite_runs(self):
         self.add("only", "true")
+        self.write_page("`other`", "")
         errors = self.run_suites("--check").stderr
         self.assertIn("no suite runs the scenario holder", errors)
         self.assertIn("tests/disk/update: no suite runs this test", errors)
+        for problem in ("unknown suite other", "no row for the suite only", "give the reason", "does not match"):
+            self.assertIn(problem, errors)
+
+    def test_status_shows_recorded_results_and_pending_omits_the_passed_suites(self):
+        for name, command in (("good", "true"), ("bad", "exit 3"), ("optional", "echo skipped: no hardware"), ("new", "true")):
+            self.add(name, f"echo {name} >>ran; {command}")
+        self.write_page("`good`", "`good`, `bad`, `new`", "`optional`", "`new`", "")
+        self.run_suites("--keep-going", "good", "bad", "optional")
+        for name in self.lines():
+            self.edit_result(name, commit="abc")
+        failed, skipped = "**failed**: `bad` (bad: exited with 3); pending: `new`", "**untested**: `optional` (no hardware)"
+        self.assertEqual(self.record(), ["passed", failed, skipped, "pending", "**untested**"])
+        self.run_suites("--tier", "quick", "--pending", "--keep-going")
+        self.assertEqual(self.lines()[3:], ["bad", "optional", "new"])
+        self.assertEqual(self.run_suites("--pending", "good").returncode, 0)
+
+    def test_status_accepts_only_a_complete_run_of_a_commit_and_of_the_current_command(self):
+        self.add("only", "true")
+        self.write_page("`only`")
+        self.run_suites("only")
+        for values, shown in (
+            ({"commit": None}, "pending"),
+            ({"commit": "abc", "status": "interrupted"}, "pending"),
+            ({"status": "passed"}, "passed"),
+            ({"status": "failed", "finished": "2000-01-01T00:00:00Z"}, "passed"),
+        ):
+            self.edit_result("only", **values)
+            self.assertEqual(self.record(), [shown], values)
+        (self.work / "table").unlink()
+        self.add("only", "true; true")
+        self.assertEqual(self.record(), ["pending"])
 
 
 unittest.main()

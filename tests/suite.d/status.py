@@ -1,0 +1,124 @@
+"""Keeps the recorded result of each suite, and generates the result column of the test status from it."""
+
+import json
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import results
+from table import BENCH, Invalid, Suite
+
+HEADER = "| area | suites | result | limits |\n|---|---|---|---|\n"
+
+
+@dataclass
+class Row:
+    area: str
+    suites: str
+    result: str
+    limits: str
+
+    def names(self) -> list[str]:
+        return re.findall(r"`([^`]+)`", self.suites)
+
+    def is_heading(self) -> bool:
+        return self.area.startswith("**")
+
+    def line(self) -> str:
+        return "|" + "".join(f" {cell} |" if cell else " |" for cell in (self.area, self.suites, self.result, self.limits))
+
+
+class Status:
+    def __init__(self, suites: list[Suite], record: Path, page: Path) -> None:
+        self.suites = {suite.name: suite for suite in suites if suite.tier != BENCH}
+        self.record, self.page = record, page
+        try:
+            stored = json.loads(record.read_text()) if record.exists() else {}
+        except ValueError as error:
+            raise Invalid(f"{record}: {error}") from error
+        # The result of another command says nothing about the suite.
+        self.entries = {name: entry for name, entry in stored.items() if self.describes_suite(name, entry)}
+
+    def describes_suite(self, name: str, result: dict[str, Any]) -> bool:
+        return name in self.suites and result["command"] == self.suites[name].command_line()
+
+    def has_passed(self, name: str) -> bool:
+        return name in self.entries and self.entries[name]["status"] == "passed"
+
+    def add_results(self, directory: Path) -> Iterator[str]:
+        """Records the results in `directory`, rewrites the page, and yields a line for each result."""
+        for name in self.suites:
+            result = results.read(directory, name)
+            if not result:
+                continue
+            if reason := self.refusal(name, result):
+                yield f"{name}: not recorded, because {reason}"
+                continue
+            self.entries[name] = entry_of(result)
+            yield f"{name}: {result['status']}"
+        lines = [f"  {json.dumps(name)}: {json.dumps(self.entries[name])}" for name in self.suites if name in self.entries]
+        self.record.write_text("{\n" + ",\n".join(lines) + "\n}\n")
+        self.page.write_text(self.generated())
+
+    def refusal(self, name: str, result: dict[str, Any]) -> str:
+        if not self.describes_suite(name, result):
+            return "its command has changed"
+        if result["status"] == "interrupted":
+            return "it was interrupted"
+        if not result.get("commit"):
+            return "it ran with uncommitted changes"
+        if result["finished"] < self.entries.get(name, result)["finished"]:
+            return "the record has a later result"
+        return ""
+
+    def split_page(self) -> tuple[str, list[Row], str]:
+        before, _, rest = self.page.read_text().partition(HEADER)
+        table = re.match(r"(\|.*\n)*", rest)
+        cells = [[cell.strip() for cell in line.split("|")[1:-1]] for line in (table[0] if table else "").splitlines()]
+        if not table or not cells or any(len(row) != len(Row.__annotations__) for row in cells):
+            raise Invalid(f"{self.page} needs a table whose rows all have these columns: {HEADER.splitlines()[0]}")
+        return before, [Row(*row) for row in cells], rest[table.end() :]
+
+    def generated(self) -> str:
+        before, rows, after = self.split_page()
+        for row in rows:
+            row.result = "" if row.is_heading() else self.result_of(row.names())
+        return before + HEADER + "".join(f"{row.line()}\n" for row in rows) + after
+
+    def result_of(self, names: list[str]) -> str:
+        if not names:
+            return "**untested**"
+        groups: dict[str, list[str]] = {"**failed**": [], "**untested**": [], "pending": []}
+        for name in names:
+            entry = self.entries.get(name)
+            if not entry:
+                groups["pending"].append(f"`{name}`")
+            elif entry["status"] != "passed":
+                reason = entry["reason"].replace("|", "&#124;")
+                groups["**untested**" if entry["status"] == "skipped" else "**failed**"].append(f"`{name}` ({reason})")
+        if len(groups["pending"]) == len(names):
+            return "pending"
+        return "; ".join(f"{title}: {', '.join(items)}" for title, items in groups.items() if items) or "passed"
+
+    def problems(self) -> Iterator[str]:
+        rows = self.split_page()[1]
+        named = {name for row in rows for name in row.names()}
+        for name in sorted(named - self.suites.keys()):
+            yield f"{self.page} names the unknown suite {name}"
+        for name in sorted(self.suites.keys() - named):
+            yield f"{self.page} has no row for the suite {name}; add it to one"
+        for row in rows:
+            if not (row.is_heading() or row.names() or row.limits):
+                yield f'{self.page}: the row "{row.area}" has no suite; give the reason in its limits'
+        if self.page.read_text() != self.generated():
+            yield f"{self.page} does not match {self.record}; run BLESS=1 tests/suite --check"
+
+
+def entry_of(result: dict[str, Any]) -> dict[str, Any]:
+    entry = {key: result[key] for key in ("status", "commit", "finished", "command")}
+    entry["seconds"] = round(sum(case["seconds"] for case in result["cases"]))
+    if case := next((case for case in result["cases"] if case["status"] != "passed"), None):
+        entry["reason"] = case["message"] if case["status"] == "skipped" else f"{case['name']}: {case['message']}"
+    return entry
