@@ -28,7 +28,7 @@ const MAX_DRAIN_STALL: Duration = Duration::from_secs(60);
 pub struct Removal {
     pub kube: Kube,
     pub drain: Drain,
-    /// Whether the node is powered off for good.
+    /// Whether the node is powered off permanently.
     pub gone: bool,
 }
 
