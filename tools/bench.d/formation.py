@@ -19,7 +19,7 @@ import threading
 
 import lecture
 from report import cell, spread, table, trust
-from run import KINDLING, Cluster, need_tools, rendered, sandbox
+from run import KINDLING, Cluster, busy_seconds, need_tools, rendered, sandbox
 
 # One that has not ended by then will not: even on a busy machine it takes two minutes.
 PATIENCE = 600
@@ -29,7 +29,9 @@ TITLES = {"kindling": "Kindling", "in-turn": "kubeadm, one after the other", "at
 SHARE = os.cpu_count() / 4
 # The most that three control planes may take, as a multiple of the time of one.
 MOST = 1.25
-SUMS = {"cluster_ready": "all Ready", "all_done": "and every agent or script done"}
+# The most that Kindling may take, as a multiple of the time of a kubeadm script.
+MAX_SCRIPT_RATIO = 0.40
+SUMS = {"cluster_ready": "all Ready", "all_done": "and every agent or script done", "cpu_seconds": "CPU time until then"}
 FILE = """version = 1
 name = "formation"
 kubernetes = "{version}"
@@ -101,7 +103,9 @@ class Formation(Cluster):
         self.log = self.folder / f"up-{number}.log"
         figures = {"way": self.name, "run": number, "failed": None} | self.begin()
         try:
+            begun = busy_seconds()
             done = self.start("--timeout", str(PATIENCE))
+            figures["cpu_seconds"] = round(busy_seconds() - begun, 1)
             if not done.stdout:
                 # The machines could not be started: that says nothing about any way.
                 raise SystemExit(f"bench: {self.name} cannot be started; see {self.log}\n"
@@ -116,6 +120,8 @@ class Formation(Cluster):
                 figures["cluster_ready"] = max(figures["nodes"].values())
                 # A control plane's Node may be Ready before its etcd member is there.
                 figures["all_done"] = outcome["seconds"]
+                # `kindling report` draws a run from these logs.
+                self.keep(f"consoles-{number}")
         finally:
             self.down()
         return figures
@@ -166,11 +172,12 @@ def text(result):
         rows.append([SUMS.get(key, f"{key} Ready"), *(cell(ways[way].get(key), 1) for way in ways)])
     lines = [f"Three control planes and a worker, seconds from power-on, median (worst) of {count} runs each, in turn",
              *table(rows), f"Never ended: not within {result['patience']} s. Its times are not in the medians."]
-    if "at-once" in ways:
-        ours, theirs = ways["kindling"], ways["at-once"]
-        medians = [way["cluster_ready"]["median"] if way["cluster_ready"] else math.inf for way in (ours, theirs)]
-        met = not ours["failures"] and medians[0] <= medians[1]
-        lines.append(f"Aim, never fails and no slower than all at once: {'met' if met else 'MISSED'}")
+    for script in (way for way in ("in-turn", "at-once") if ways.get(way, {}).get("cluster_ready")):
+        ours = ways["kindling"]
+        ratio = ours["cluster_ready"]["median"] / ways[script]["cluster_ready"]["median"] if ours["cluster_ready"] else math.inf
+        met = not ours["failures"] and ratio <= MAX_SCRIPT_RATIO
+        lines.append(f"Aim, no failure and within {MAX_SCRIPT_RATIO:.2f} times the time of {TITLES[script]}: "
+                     f"{'met' if met else 'MISSED'}, {ratio:.2f}")
     for how, pair in [("all processors shared", ("kindling", "single")), (f"{SHARE:g} processors each", ("shares", "single-shares"))]:
         three, one = (ways.get(way, {}).get("cluster_ready") for way in pair)
         if three and one:

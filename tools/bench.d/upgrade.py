@@ -16,7 +16,7 @@ WORK = pathlib.Path("build/ha-lecture-two-workers")
 # What is aimed at, in the whole upgrade.
 SILENCE_S = 1.0
 LOST = 3
-TIMES_PLAIN = 1.5
+TIMES_PLAIN = 1.3
 API = ("reads", "writes")
 
 
