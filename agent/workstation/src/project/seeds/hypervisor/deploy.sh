@@ -83,12 +83,16 @@ template() { # OVA
     import_ova "kindling-$version" '"MarkAsTemplate": true'
 }
 
+has_mac() { grep -qiF "$2" <<<"$(govc device.info -vm "$1" 'ethernet-*')"; } # PATH MAC
+
 # The seed finds its network interface by MAC address. The vSphere API does not promise that a clone request sets the address.
 set_mac_address() { # PATH MAC
     local adapter actual
     # govc derives the name from the unit number, so the first adapter is not always ethernet-0.
     adapter=$(govc device.ls -vm "$1" | sort -V | awk '/^ethernet-/ && !seen++ { print $1 }')
     [[ -n $adapter ]] || die "$1 has no network adapter: add one to it and to its template, then run deploy.sh again"
+    # After an interrupted run the VM may have more adapters, and their names do not tell which one is the first.
+    ! has_mac "$1" "$2" || return 0
     govc vm.network.change -vm "$1" -net "$GOVC_NETWORK" -net.address "$2" "$adapter"
     actual=$(govc device.info -vm "$1" "$adapter" | sed -n 's/^ *MAC Address: *//p')
     [[ ${actual,,} == "${2,,}" ]] ||
@@ -97,7 +101,6 @@ Set the address of its first network adapter in the vSphere client, then run dep
 }
 
 add_adapter() { # PATH MAC PORT-GROUP
-    has_mac() { grep -qiF "$2" <<<"$(govc device.info -vm "$1" 'ethernet-*')"; }
     has_mac "$1" "$2" || govc vm.network.add -vm "$1" -net "$3" -net.adapter vmxnet3 -net.address "$2"
     has_mac "$1" "$2" || die "$1 has no network adapter with the MAC address $2; no VM was powered on.
 Set the address of its adapter on $3 in the vSphere client, then run deploy.sh again"
