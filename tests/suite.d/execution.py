@@ -14,6 +14,8 @@ CLEANUP_SECONDS = 180
 POLL_SECONDS = 0.2
 # A new session has its own scheduling group, which ignores the priorities of its processes.
 WITH_PRIORITY = 'echo "$1" 2>/dev/null >/proc/self/autogroup; exec nice -n "$1" bash -eo pipefail -c "$2"'
+# The tests' addresses may exist outside their network namespaces, so `kindling render` must not probe them by default.
+ENVIRONMENT = {"KINDLING_NO_ENDPOINT_CHECK": "1"}
 
 
 class Execution:
@@ -32,7 +34,7 @@ class Execution:
     def run(self, cancelled):
         """Returns a result for each step. `cancelled` is an event that stops the suite."""
         steps = self.suite.steps()
-        environment = os.environ | ({"RESULTS": str(self.progress.resolve())} if self.suite.scenarios else {})
+        environment = os.environ | ENVIRONMENT | ({"RESULTS": str(self.progress.resolve())} if self.suite.scenarios else {})
         command = ["bash", "-c", WITH_PRIORITY, "-", str(self.suite.nice), self.suite.command_line()]
         with self.log.open("wb") as log:
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment, start_new_session=True)

@@ -87,6 +87,11 @@ class Runner(unittest.TestCase):
             self.assertEqual(self.run_suites("--resume", "optional").returncode, 0)
         self.assertEqual((self.statuses("optional"), self.lines()), ({"optional": "skipped"}, ["optional"] * 2))
 
+    def test_suite_never_probes_the_endpoint(self):
+        self.add("only", "echo $KINDLING_NO_ENDPOINT_CHECK >ran")
+        self.command = ["env", "-u", "KINDLING_NO_ENDPOINT_CHECK", *self.command]
+        self.assertEqual((self.run_suites("only").returncode, self.lines()), (0, ["1"]))
+
     def test_failure_stops_the_run_unless_it_keeps_going(self):
         self.add("first", "false")
         self.add("second", "echo second >>ran")
