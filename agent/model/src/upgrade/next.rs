@@ -17,8 +17,8 @@ const READY_ROLLBACK_REPORT_SECS: u64 = 900;
 /// How long a rollback waits for a node to finish a task of the upgrade that the rollback replaced. An abort waits
 /// equally long for a node that is not ready.
 const INTERRUPTED_TASK_SECS: u64 = 300;
-/// The maximum number of workers and load balancers that download the image at the same time, unless
-/// [`Plan::workers`] is higher. More downloads would only compete for the image server's bandwidth.
+/// The maximum number of workers that download the image at the same time, unless [`Plan::workers`] is higher. More
+/// downloads would only compete for the image server's bandwidth.
 const MAX_PARALLEL_DOWNLOADS: usize = 16;
 /// The maximum number of workers that apply a change of the class [`Class::Reload`] at the same time, unless
 /// [`Plan::workers`] is higher. One worker must have succeeded first.
@@ -197,18 +197,18 @@ pub fn before_stop(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], now: u64)
 /// Selects the next nodes to stage the image, and returns their assignments. To stage an image is to download it to the
 /// inactive A/B slot.
 ///
-/// Staging competes with etcd for disk I/O, so control plane nodes and external etcd nodes stage one at a time. While
-/// one of them is staging, no other node stages. Workers and load balancers stage in parallel.
+/// Staging competes with etcd for disk I/O, and with the API servers' health checks for CPU time. Therefore only
+/// workers stage in parallel, and each other node stages alone.
 fn staging_actions(plan: &Plan, behind: &[&NodeStatus], at_work: usize) -> Vec<Action> {
     // Skip hosts that have not reported yet: they would not receive the assignment either.
     let waiting = behind.iter().filter(|member| {
         member.done(plan) < Done::Staged && member.assignment(plan).is_none() && member.image.is_some()
     });
     let (mut needed, others): (Vec<&NodeStatus>, Vec<&NodeStatus>) =
-        waiting.copied().partition(|it| it.is_critical());
+        waiting.copied().partition(|it| it.role != RoleName::Worker);
     // External etcd nodes go first, because they check that the update contains the etcd binary they need.
     needed.sort_by_key(|member| member.role != RoleName::Etcd);
-    let is_alone = behind.iter().any(|member| member.assignment(plan).is_some() && member.is_critical());
+    let is_alone = behind.iter().any(|it| it.assignment(plan).is_some() && it.role != RoleName::Worker);
     let free = match needed.len() {
         _ if is_alone || behind.iter().any(|it| it.role == RoleName::Etcd && it.image.is_none()) => 0,
         0 => plan.workers.max(MAX_PARALLEL_DOWNLOADS).saturating_sub(at_work),

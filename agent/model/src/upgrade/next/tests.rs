@@ -139,6 +139,14 @@ fn no_other_node_stages_while_a_control_plane_node_does() {
     assert_eq!(action_count(&members), 2);
 }
 
+#[test]
+fn each_load_balancer_stages_alone() {
+    let mut members: Vec<_> = ["cp1", "w1", "w2", "ha1", "ha2"].map(member).into();
+    // `play` checks that no other node has a task at the same time.
+    let assigned = play(&upgrade_spec(), &mut members, "cp1").join(", ");
+    assert!(assigned.starts_with("cp1 Stage, ha1 Stage, ha2 Stage, w1 Stage, w2 Stage"), "{assigned}");
+}
+
 /// The upgrade stopped during the kubeadm pass. The control plane nodes are reverted, and no node reboots.
 #[test]
 fn kubernetes_downgrade_starts_with_the_control_plane_nodes() {
