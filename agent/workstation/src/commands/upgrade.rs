@@ -90,7 +90,7 @@ impl Options {
             Some(Subcommand::Control(control)) => control.run(&self.common),
             Some(Subcommand::Rollback { yes, overrides, mode }) => {
                 let (session, _) = &self.common.access.session(self.common.json)?;
-                Ok(roll_back(session, &overrides.get(), *yes, mode.dry_run)?)
+                Ok(roll_back(session, &self.common, &overrides.get(), *yes, mode.dry_run)?)
             }
         }
     }
@@ -148,7 +148,7 @@ impl Options {
         let mut upgrade_spec = upgrade_spec(&before, &image, url, options, OffsetDateTime::now_utc());
         upgrade_spec.plan.unhealthy = unhealthy::find(&pods);
         session.store(&upgrade_spec, &ledger::origin(), &Base::of(last.as_ref()))?;
-        delivery.announce(&recipients);
+        self.common.wake(&recipients);
         resume::watch_to_the_end(session, &upgrade_spec.plan.id, has_snapshot)
     }
 
@@ -192,7 +192,13 @@ impl Options {
     }
 }
 
-fn roll_back(session: &Session, overrides: &Overrides, yes: bool, dry_run: bool) -> Result<Exit, StepError> {
+fn roll_back(
+    session: &Session,
+    common: &Common,
+    overrides: &Overrides,
+    yes: bool,
+    dry_run: bool,
+) -> Result<Exit, StepError> {
     let base = Base::of(Some(&session.upgrade_state()?));
     session.check_can_upgrade()?;
     let upgrade_state = session.prepare(Command::Rollback, overrides)?;
@@ -215,5 +221,6 @@ fn roll_back(session: &Session, overrides: &Overrides, yes: bool, dry_run: bool)
         return Ok(Exit::Usage);
     }
     session.store(&upgrade_spec, &ledger::origin(), &base)?;
+    common.wake(members.iter().filter(|it| !it.is_skipped(&upgrade_spec.plan)).map(|it| &it.name));
     resume::watch_to_the_end(session, &upgrade_spec.plan.id, false)
 }

@@ -68,13 +68,6 @@ impl Delivery {
         Ok(url)
     }
 
-    /// Tells the `recipients` to fetch the image now. Without the node API, they start within 80 seconds.
-    pub fn announce(&self, recipients: &[String]) {
-        if let Ok(fleet) = &self.fleet {
-            fleet.wake(&Vec::from_iter(recipients.iter().filter_map(|name| fleet.cluster.node(name))));
-        }
-    }
-
     fn uploads(&self) -> bool {
         self.listen.is_none() && connector::on_cluster_network(|| ()).is_none()
     }

@@ -35,6 +35,15 @@ pub(super) struct Common {
     credential: CredentialFlag,
 }
 
+impl Common {
+    /// Tells the named nodes that a rollout has started. Without the node API, they find it within 80 seconds.
+    pub fn wake<'a>(&self, names: impl IntoIterator<Item = &'a String>) {
+        if let Ok(fleet) = self.credential.connect(&self.access.file) {
+            fleet.wake(&Vec::from_iter(names.into_iter().filter_map(|name| fleet.cluster.node(name))));
+        }
+    }
+}
+
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     #[command(flatten)]
