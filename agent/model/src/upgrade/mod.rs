@@ -42,8 +42,10 @@ pub const REPORT: &str = "kindling/upgrade";
 pub const PLAN_VERSION: u32 = 2;
 /// The format version of the plans for any other [`Work`].
 pub const WORK_PLAN_VERSION: u32 = 3;
-/// The format version of a plan with [`Plan::rotation`] or [`Plan::concurrent`], and the newest one that this release reads.
-pub const NEWEST_PLAN_VERSION: u32 = 4;
+/// The format version of a plan with [`Plan::rotation`] or [`Plan::concurrent`].
+pub const EXTENDED_WORK_PLAN_VERSION: u32 = 4;
+/// The newest format version that this release reads.
+pub const NEWEST_PLAN_VERSION: u32 = EXTENDED_WORK_PLAN_VERSION;
 /// The default of [`Plan::health_timeout`].
 pub const HEALTH_TIMEOUT_MINUTES: u64 = 10;
 /// Replaces the list of nodes in [`Plan::unhealthy`] if a DaemonSet is unhealthy on too many nodes to list.

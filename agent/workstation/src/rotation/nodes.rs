@@ -26,7 +26,7 @@ use model::error::{CliError, Exit};
 use model::ledger::history::Origin;
 use model::node_api::call::View;
 use model::text::output::short_list;
-use model::upgrade::{NEWEST_PLAN_VERSION, Phase, Plan, Target, Work};
+use model::upgrade::{EXTENDED_WORK_PLAN_VERSION, Phase, Plan, Target, Work};
 
 /// A rollout is repeated after a power cut, or if a kubelet has obtained a certificate from the other CA meanwhile.
 const MAX_ROLLOUTS: usize = 5;
@@ -121,7 +121,7 @@ impl Rotator<'_> {
         let target = |it: &NodeDiff| Target { class: it.class, outage: it.outage, edit: Default::default() };
         let targets = diff.nodes.iter().map(|it| (it.name.clone(), target(it))).collect();
         let plan = Plan {
-            version: NEWEST_PLAN_VERSION,
+            version: EXTENDED_WORK_PLAN_VERSION,
             rotation: phase(secrets).map(|phase| phase.to_string()),
             ..launch.plan(Work::Apply, targets, &diff.new_nodes)?
         };
