@@ -2,9 +2,11 @@
 
 import os
 import re
+import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
-from table import BENCH, TIERS, Invalid
+from table import BENCH, TIERS, Invalid, Suite
 
 PAGE = Path("tests/SUITES.md")
 TOPOLOGIES = Path("tests/cluster/topologies")
@@ -55,6 +57,18 @@ def file_problems(suites):
             yield f"[{suite.name}] has the unknown topology {suite.topology}"
 
 
+def matrix_problems(suites: list[Suite]) -> Iterator[str]:
+    # The docker rows are listed only if CRI_DOCKERD= has a value.
+    environment = os.environ | {"ROWS": "", "CRI_DOCKERD": "any"}
+    rows = set(subprocess.check_output(["tests/cluster/matrix", "--list"], env=environment, text=True).split())
+    values = [value for suite in suites for value in re.findall(r'ROWS=("[^"]*"|\S+)', suite.command_line())]
+    selected = {row for value in values for row in value.strip('"').split()}
+    for row in sorted(rows - selected):
+        yield f"no suite runs the matrix row {row}; add one"
+    for row in sorted(selected - rows):
+        yield f"a suite selects the unknown matrix row {row}"
+
+
 def reference_problems(suites):
     users = Path("Makefile").read_text() + "".join(path.read_text() for path in Path(".github/workflows").glob("*.yml"))
     for group in sorted({group for suite in suites for group in suite.groups}):
@@ -81,7 +95,8 @@ def check(suites, status):
     if os.environ.get("BLESS"):
         PAGE.write_text(page(suites))
         status.page.write_text(status.generated())
-    errors = [*scenario_problems(suites), *file_problems(suites), *reference_problems(suites), *status.problems()]
+    checks = (scenario_problems, file_problems, matrix_problems, reference_problems)
+    errors = [*(error for problems in checks for error in problems(suites)), *status.problems()]
     if not PAGE.exists() or PAGE.read_text() != page(suites):
         errors.append(f"{PAGE} is outdated; run BLESS=1 tests/suite --check")
     if errors:

@@ -129,11 +129,13 @@ class Runner(unittest.TestCase):
         self.assertEqual((result.returncode, len(result.stderr.splitlines())), (2, 3), result.stderr)
 
     def test_check_names_scenarios_and_tests_that_no_suite_runs(self):
-        self.add("only", "true")
+        self.add("only", "ROWS=v1.0.0 true")
         self.write_page("`other`", "")
         errors = self.run_suites("--check").stderr
         self.assertIn("no suite runs the scenario holder", errors)
         self.assertIn("tests/disk/update: no suite runs this test", errors)
+        self.assertIn("no suite runs the matrix row lecture", errors)
+        self.assertIn("unknown matrix row v1.0.0", errors)
         for problem in ("unknown suite other", "no row for the suite only", "give the reason", "does not match"):
             self.assertIn(problem, errors)
 
