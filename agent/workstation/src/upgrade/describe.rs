@@ -64,7 +64,7 @@ pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize
     let mut steps = vec![Step {
         action: Action::Download,
         nodes: all.iter().map(|(name, _)| name.clone()).collect(),
-        message: "download the image on every node (one at a time on nodes that run etcd); this step changes nothing else"
+        message: "download the image on every node (one at a time, except on workers); this step changes nothing else"
             .into(),
     }];
     let mut add = |action, nodes: &[String], what: &str| {
