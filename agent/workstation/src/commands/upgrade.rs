@@ -148,7 +148,9 @@ impl Options {
         let mut upgrade_spec = upgrade_spec(&before, &image, url, options, OffsetDateTime::now_utc());
         upgrade_spec.plan.unhealthy = unhealthy::find(&pods);
         session.store(&upgrade_spec, &ledger::origin(), &Base::of(last.as_ref()))?;
-        self.common.wake(&recipients);
+        if let Ok(fleet) = &delivery.fleet {
+            fleet.wake(|node| recipients.iter().any(|name| name == node.name.as_str()));
+        }
         resume::watch_to_the_end(session, &upgrade_spec.plan.id, has_snapshot)
     }
 
@@ -221,6 +223,10 @@ fn roll_back(
         return Ok(Exit::Usage);
     }
     session.store(&upgrade_spec, &ledger::origin(), &base)?;
-    common.wake(members.iter().filter(|it| !it.is_skipped(&upgrade_spec.plan)).map(|it| &it.name));
+    if let Ok(fleet) = common.fleet() {
+        fleet.wake(|node| {
+            members.iter().any(|it| it.name == node.name.as_str() && !it.is_skipped(&upgrade_spec.plan))
+        });
+    }
     resume::watch_to_the_end(session, &upgrade_spec.plan.id, false)
 }

@@ -75,8 +75,9 @@ impl Fleet {
     }
 
     /// Tells the nodes that a rollout has started. A node that misses this call finds the rollout within 80 seconds.
-    pub fn wake(&self, nodes: &[&Node]) {
-        self.each(nodes, |node| self.call::<IgnoredAny>(node, &Call::Wake));
+    pub fn wake(&self, is_needed: impl Fn(&Node) -> bool) {
+        let nodes = Vec::from_iter(self.cluster.nodes.iter().filter(|node| is_needed(node)));
+        self.each(&nodes, |node| self.call::<IgnoredAny>(node, &Call::Wake));
     }
 
     /// Runs `work` for the nodes concurrently, and returns the results in the order of `nodes`.

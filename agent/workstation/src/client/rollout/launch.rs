@@ -181,8 +181,9 @@ impl<'a> Launch<'a> {
         Ok(())
     }
 
-    fn wake(&self, is_needed: impl Fn(&&Node) -> bool) {
-        self.fleet.wake(&Vec::from_iter(self.included().into_iter().filter(is_needed)));
+    fn wake(&self, is_needed: impl Fn(&Node) -> bool) {
+        let included = self.included();
+        self.fleet.wake(|node| is_needed(node) && included.iter().any(|it| it.name == node.name));
     }
 
     /// Starts the rollout, and watches it. Returns the exit code if the rollout has stopped or was aborted.

@@ -5,6 +5,7 @@ mod history;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use crate::client::node_api::Fleet;
 use crate::client::rollout::missing_tools;
 use crate::client::rollout::overrides::Overrides;
 use crate::commands::flags::rollout::OverrideFlags;
@@ -36,11 +37,9 @@ pub(super) struct Common {
 }
 
 impl Common {
-    /// Tells the named nodes that a rollout has started. Without the node API, they find it within 80 seconds.
-    pub fn wake<'a>(&self, names: impl IntoIterator<Item = &'a String>) {
-        if let Ok(fleet) = self.credential.connect(&self.access.file) {
-            fleet.wake(&Vec::from_iter(names.into_iter().filter_map(|name| fleet.cluster.node(name))));
-        }
+    /// Returns the client of the node API, or why there is none. An upgrade works without it.
+    pub fn fleet(&self) -> Result<Fleet, String> {
+        self.credential.connect(&self.access.file).map_err(|error| error.cause())
     }
 }
 
@@ -96,7 +95,7 @@ pub(super) struct SourceFlags {
 impl SourceFlags {
     pub fn delivery(&self, common: &Common, overrides: &Overrides) -> Delivery {
         Delivery {
-            fleet: common.credential.connect(&common.access.file).map_err(|error| error.cause()),
+            fleet: common.fleet(),
             skip: overrides.skip.clone(),
             console: Console { json: common.json },
             listen: self.listen,
