@@ -10,6 +10,7 @@ status_mentions() { upgrade_status ".message | test(\"$1\")"; } # PATTERN
 node_ready_is() { kubectl wait "node/$1" "--for=condition=Ready=$2" --timeout=1s; } # NODE STATUS
 node_changes_are_rejected() { ! kubectl label node node1 --dry-run=server example.test/any=1; }
 scheduler_has_flag() { [[ $(kubectl -n kube-system get pod kube-scheduler-master1 -o yaml) == *"$1"* ]]; }
+upgrade_agent_runs() { (($(inside "$1" systemctl show --property MainPID --value kindling-upgrade.service) > 0)); } # NODE
 runs_image() { inside "$1" grep "$2" /usr/lib/os-release; } # NODE VERSION
 
 # flannel reads its configuration only when it starts, so the fault appears at each node's next boot.
@@ -34,8 +35,11 @@ harmed_node() {
 # Scenario: After `harmed_node`, the upgrade is resumed, and an upgraded worker that fails holds it. Needs two workers.
 failed_worker() {
     local watcher
+    inside node2 systemctl stop kindling-upgrade.timer kindling-upgrade.service
     beside=yes upgrade_command resume "$UPDATE_FROM" >"$work/upgrade" &
     watcher=$!
+    within "the command wakes a worker whose timer is stopped" 60 upgrade_agent_runs node2
+    inside node2 systemctl start kindling-upgrade.timer
     within "the first worker reboots" 900 grep -qE 'node1: (rebooting|retrying|running the new)' "$work/upgrade"
     upgrade_command pause
     within "the first worker is upgraded" 300 node_is node1 upgraded

@@ -224,9 +224,7 @@ fn roll_back(
     }
     session.store(&upgrade_spec, &ledger::origin(), &base)?;
     if let Ok(fleet) = common.fleet() {
-        fleet.wake(|node| {
-            members.iter().any(|it| it.name == node.name.as_str() && !it.is_skipped(&upgrade_spec.plan))
-        });
+        resume::wake_members(&fleet, &members, &upgrade_spec.plan);
     }
     resume::watch_to_the_end(session, &upgrade_spec.plan.id, false)
 }

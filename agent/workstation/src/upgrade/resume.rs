@@ -6,6 +6,7 @@ use super::plan::nodes_needing_download;
 use super::prechecks::{PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY};
 use super::source::inspect;
 use crate::client::kubernetes::refused;
+use crate::client::node_api::Fleet;
 use crate::client::rollout::overrides::Overrides;
 use crate::client::rollout::session::Session;
 use crate::client::rollout::{missing_tools, unhealthy, watch};
@@ -16,7 +17,7 @@ use host::download::FILE_SCHEME;
 use host::error::StepError;
 use model::error::Exit;
 use model::role::types::RoleName;
-use model::upgrade::{Command, State};
+use model::upgrade::{Command, NodeStatus, Plan, State};
 
 /// Resumes a paused or stopped rollout.
 ///
@@ -24,7 +25,8 @@ use model::upgrade::{Command, State};
 /// because it may be serving the image to the nodes.
 pub fn resume(
     session: &Session,
-    source: Option<(&str, &Delivery)>,
+    source: Option<&str>,
+    delivery: &Delivery,
     overrides: &Overrides,
     has_snapshot: bool,
     dry_run: bool,
@@ -34,7 +36,7 @@ pub fn resume(
     let sums = Some(upgrade_state.upgrade_spec.plan.source.sums.as_str());
     let members = watch::members(&session.kube, &upgrade_state).map_err(refused)?;
     let recipients = nodes_needing_download(&upgrade_state, &members);
-    if let Some((source, delivery)) = source {
+    if let Some(source) = source {
         let image = inspect(source, sums)?;
         if image.location.has_credentials() && !plan.machines.is_empty() {
             return Err(StepError::permanent(PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY));
@@ -65,9 +67,19 @@ pub fn resume(
         return session.report_dry_run(&format!("resume the {}", plan.title()));
     }
     cri_socket::annotate_nodes(&session.kube).map_err(refused)?;
-    let id = plan.id.clone();
-    session.run_again(&upgrade_state, plan)?;
-    if source.is_some() { watch_to_the_end(session, &id, has_snapshot) } else { session.accepted() }
+    session.run_again(&upgrade_state, plan.clone())?;
+    if let Ok(fleet) = &delivery.fleet {
+        wake_members(fleet, &members, &plan);
+    }
+    if source.is_some() { watch_to_the_end(session, &plan.id, has_snapshot) } else { session.accepted() }
+}
+
+/// Notifies the nodes of `plan` that it is running. A skipped worker is omitted, because it may not respond.
+pub fn wake_members(fleet: &Fleet, members: &[NodeStatus], plan: &Plan) {
+    fleet.wake(|node| {
+        members.iter().any(|it| it.name == node.name.as_str() && !it.is_skipped(plan))
+            && (node.role != RoleName::Worker || plan.includes(node.name.as_str()))
+    });
 }
 
 /// `has_snapshot` is set if the operator has a snapshot that may replace those of the nodes; see [`missing_tools`].

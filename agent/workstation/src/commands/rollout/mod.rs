@@ -128,7 +128,7 @@ impl Control {
             Self::Resume { source, source_flags, overrides, mode } => {
                 let (overrides, has_snapshot) = (&overrides.get(), source_flags.has_snapshot()?);
                 let delivery = source_flags.delivery(common, overrides);
-                resume(session, source.as_deref().zip(Some(&delivery)), overrides, has_snapshot, mode.dry_run)
+                resume(session, source.as_deref(), &delivery, overrides, has_snapshot, mode.dry_run)
             }
         }?)
     }
