@@ -164,6 +164,7 @@ tell_why() {
         [[ -d $logs ]] || continue
         console=${logs%/var/log/journal}
         console=${console##*/}
+        cp -a "${logs%/journal}" "$work/failed/$console" || true
         journalctl --directory "$logs" --unit kubelet --no-pager --output cat --lines 200 2>/dev/null |
             grep -E '^[EF][0-9]{4} ' | tail -n 3 | cut -c 1-400 | sed "s/^/$console: /" || true
     done
@@ -172,7 +173,7 @@ tell_why() {
         echo "--- ${logs##*/}"
         tail -qn 3 "$logs"/*/*.log | cut -c 1-600 || true
     done
-    echo "whole consoles: $work/failed; the last line of each machine:"
+    echo "the consoles, journals and pod logs are in $work/failed; the last line of each node:"
     for console in "$work"/state/nodes/*/console.log; do
         echo "$(basename "$(dirname "$console")"): $(grep -a 'kindling\[' "$console" | tail -n 1)"
     done
