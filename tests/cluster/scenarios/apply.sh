@@ -175,9 +175,9 @@ apply_faults() {
 # Scenario: Manual edits show as drift and are corrected. A rescue seed overrides an applied change once.
 apply_drift() {
     inside node1 sh -c 'echo "10.9.9.9 manual" >>/etc/hosts; echo "registryBurst: 3" >>/var/lib/kubelet/config.yaml'
-    inside master1 sed -i 's/^\( *\)- "\?kube-scheduler"\?$/&\n\1- --profiling=false/' /etc/kubernetes/manifests/kube-scheduler.yaml
+    inside master1 sed -i 's/^\( *\)- "\?kube-scheduler"\?$/&\n\1- --v=2/' /etc/kubernetes/manifests/kube-scheduler.yaml
     within "the cluster is healthy" 120 exits_with 0 status --cluster
-    output_has '/etc/hosts: differs' 'config.yaml: differs in registryBurst' 'kube-scheduler.yaml: differs in --profiling$'
+    output_has '/etc/hosts: differs' 'config.yaml: differs in registryBurst' 'kube-scheduler.yaml: differs in --v$'
     show_and_apply '^node1: restart'
 
     set_in_table network dns '["10.0.0.54"]'
