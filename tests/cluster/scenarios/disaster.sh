@@ -62,6 +62,7 @@ disaster() {
     say "the cluster grows: $spare"
     for node in $spare; do
         render_for "$node" on_the_bridge
+        attach_seed "$node"
         power on "$node"
         within "$node joins" 400 node_ready_is "$node" True
     done
