@@ -19,6 +19,17 @@ annotate_as_flannel() { # NODE KEY VALUE
 flannel_is_denied() { ! annotate_as_flannel "$@" >"$work/refused" && grep kindling-node-metadata "$work/refused"; }
 has_no_task() { [[ -z $(kubectl get node "$1" -o 'jsonpath={.metadata.annotations.kindling/turn}') ]]; }
 
+# Prints TASK with the administrator's signature. The coordinator removes an edited task that still has its original signature.
+sign_task() { # NODE TASK
+    local certificate text value
+    certificate=$(admin_pem certificate | openssl x509 -outform DER | base64 -w 0)
+    text=$(jq -c --arg node "$1" \
+        '[$node, .plan, .attempt, .task, .since, .cordoned_before, (.baseline | if . then [.image, .daemon_sets, .network] else . end)]' <<<"$2")
+    value=$(printf 'kindling order 1\nassignment\n%s' "$text" | openssl dgst -sha256 -sign <(admin_pem key) | base64 -w 0)
+    jq -c --arg certificate "$certificate" --arg value "$value" '.signature = {certificates: [$certificate], $value}' <<<"$2"
+}
+admin_pem() { yaml_value "client-$1-data" <"$work/seeds/admin.conf" | base64 -d; } # certificate|key
+
 # The maintenance window is closed, so the upgrade keeps running after the nodes have staged the image.
 # Scenario: flannel's token and a writer of the plan's ConfigMap cannot make a node act. Needs `single`.
 forged_orders() {

@@ -188,8 +188,8 @@ never_back() {
     within "$node stays off, and another one conducts" 180 another_conducts "$node"
     sleep 30
     eventually "no other one gets a turn" 1 test "$(turns)" = "$node $turn"
-    eventually "etcd takes a write: that turn is two hours old" 5 \
-        kubectl annotate --overwrite node "$node" "kindling/turn=$(jq -c '.since -= 7200' <<<"$turn")"
+    turn=$(sign_task "$node" "$(jq -c '.since -= 7200' <<<"$turn")")
+    eventually "the task is backdated by two hours" 5 kubectl annotate --overwrite node "$node" "kindling/turn=$turn"
     ends_with 1 "stopped: $node: timed out after 120 minutes" watch
     power on "$node"
     resumes
