@@ -91,7 +91,7 @@ rejected_writes() {
 # Scenario: The upgraded API server and etcd member crash and their node reboots. A rollback repairs them. Needs three control plane nodes.
 crashed_rollback() {
     local watcher sick runs etcd_stays
-    beside=yes upgrade_command "$UPDATE_FROM" --yes >"$work/upgrade" &
+    beside=yes upgrade_command "$UPDATE_FROM" --yes &>"$work/upgrade" &
     watcher=$!
     within "kubeadm upgrades the first control plane node" 1200 some_node_is upgrading-control-plane
     upgrade_command pause
@@ -104,7 +104,7 @@ crashed_rollback() {
     within "$sick reboots, and its agent waits for its API server" 120 agent_ran_since "$sick" "$runs"
     within "$sick is not Ready" 120 node_ready_is "$sick" Unknown
     ends_with 0 '^done$' rollback --yes
-    wait "$watcher" || fail "the first watcher exited with $?"
+    watcher_reports_replacement "$watcher"
     eventually "$sick was rolled back first" 1 test "$(grep -m 1 -o '[a-z0-9]*: rolling back' "$work/said")" = "$sick: rolling back"
     eventually "each API server runs $version" 30 api_servers_are "$version"
     eventually "kubeadm's configuration has that version" 1 kubeadm_keeps "$version"

@@ -308,14 +308,14 @@ turn_back() {
     local update=${UPDATE_FROM:?the folder update of the next image} before watching
     before=$(<"$image/version")
     kubectl create configmap written-before
-    beside=yes upgrade_command "$update" --yes >"$work/upgrade" &
+    beside=yes upgrade_command "$update" --yes &>"$work/upgrade" &
     watching=$!
     within "the first control plane is upgraded" 1200 some_node_is waiting-to-drain
     upgrade_command pause
     kubectl create configmap written-meanwhile
     within "the cluster goes back" 900 upgrade_command rollback --yes
-    wait "$watching" || fail "who watched the upgrade did not see its end"
-    cat "$work/upgrade"
+    cat "$work/last"
+    watcher_reports_replacement "$watching"
     eventually "each API server is of $version" 1 api_servers_are "$version"
     eventually "so is what kubeadm keeps" 1 kubeadm_keeps "$version"
     eventually "each machine still runs $before" 1 images_are "$before"
@@ -327,6 +327,16 @@ turn_back() {
     etcd_stays=''
     kubectl delete configmap written-before
 }
+
+# The command that started an upgrade must not report the rollback's success as its own.
+watcher_reports_replacement() { # PID
+    local code=0
+    wait "$1" || code=$?
+    cat "$work/upgrade"
+    eventually "the upgrade command exits with 1" 1 test "$code" = 1
+    eventually "it reports that its rollout was replaced" 1 grep -q 'another rollout has replaced this one' "$work/upgrade"
+}
+
 # A released binary needs a route to the nodes.
 upgrade_command() {
     local network=isolated
