@@ -105,6 +105,7 @@ crashed_rollback() {
     within "$sick is not Ready" 120 node_ready_is "$sick" Unknown
     ends_with 0 '^done$' rollback --yes
     watcher_reports_replacement "$watcher"
+    eventually "$sick is reported as rolled back" 1 grep -q "$sick: rolled back$" "$work/said"
     eventually "$sick was rolled back first" 1 test "$(grep -m 1 -o '[a-z0-9]*: rolling back' "$work/said")" = "$sick: rolling back"
     eventually "each API server runs $version" 30 api_servers_are "$version"
     eventually "kubeadm's configuration has that version" 1 kubeadm_keeps "$version"

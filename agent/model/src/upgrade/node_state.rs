@@ -112,7 +112,9 @@ impl NodeStatus {
                 "control plane rolled back, waiting to drain and reboot"
             }
             NodeState::Rebooting if is_rollback => "rebooting into the previous image",
+            NodeState::RetryingReboot if is_rollback => "retrying the reboot into the previous image",
             NodeState::WaitingForReady if is_rollback => "running the previous image, not Ready yet",
+            NodeState::Upgraded if is_rollback => "rolled back",
             NodeState::WaitingForAgent => "waiting for the agent to report",
             NodeState::CheckingPreviousImage => "checking that the previous image is still on disk",
             NodeState::WaitingToDownload => "waiting to download the image",
