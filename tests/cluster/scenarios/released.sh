@@ -31,9 +31,18 @@ supply_flannel() {
     done
 }
 
+# Release faf0e18 keeps the kubelet's default eviction threshold, 15%, in nspawn containers, which share the host's file system.
+require_space_for_default_eviction() {
+    local size free needed node_disks=5
+    read -r size free < <(df --output=size,avail --block-size=1G "$work" | tail -n 1)
+    needed=$((size * 15 / 100 + node_disks))
+    ((free >= needed)) || fail "the kubelets of release $RELEASE would evict all pods: $work has $free GiB free; free up $((needed - free)) GiB more"
+}
+
 # Scenario: The cluster bootstraps with a release's image and seeds. Run by tests/released/upgrade.
 released_bootstrap() {
     say "bootstrap with the image and seeds of release $RELEASE"
+    [[ $RELEASE != faf0e18 ]] || require_space_for_default_eviction
     up --prepare
     supply_flannel
     bring_up
