@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Site, kubernetes};
 use model::config::change::{Change, Class, Difference};
+use model::config::trial::Phase;
 use model::pki::Pair;
 
 const WITHOUT_TWO_WORKERS: [&str; 6] = ["master1", "master2", "master3", "node1", "ha1", "ha2"];
@@ -65,6 +66,21 @@ fn dry_run_tells_no_difference_from_a_difference_and_from_an_unknown_state() {
     assert_eq!(dry_run(5, "differs")["missing_from_file"], missing);
     site.expect("apply --cluster --yes", 78, "ha2 is still part of the cluster");
     assert_eq!(site.take_performed(), [""; 0]);
+}
+
+#[test]
+fn direct_change_is_confirmed_after_a_reboot_has_erased_its_operation() {
+    let Some(site) = Site::with_nodes(&WITHOUT_TWO_WORKERS) else { return };
+    let script = || site.script.lock().unwrap();
+    script().changes = vec![Change::drift("/etc/hosts", Class::Reboot, Vec::new())];
+    script().reboots_at_once = true;
+    site.expect("apply --direct node1 --yes", 0, "node1: applied");
+    assert_eq!(script().trial.as_ref().unwrap().phase, Phase::Committed);
+
+    // The trial of that change must not hide the failure of the next one.
+    script().reboots_at_once = false;
+    script().failing = "node1 apply".into();
+    site.expect("apply --direct node1 --yes", 1, "staged failure");
 }
 
 #[test]

@@ -25,13 +25,14 @@ use serde_json::json;
 use crate::support::{Scratch, here};
 use host::error::StepError;
 use model::config::change::{Change, Comparison};
+use model::config::trial::{Phase, Trial};
 use model::ledger::Ledger;
 use model::ledger::sealed::Sealed;
 use model::ledger::summary::KeyUse;
 use model::node_api::Problem;
 use model::node_api::call::{Call, LogEvent, View};
 use model::node_api::config::Config;
-use model::node_api::operation::{Outcome, Progress};
+use model::node_api::operation::{Operation, OperationRequest, Outcome, Progress};
 use model::node_api::operator::Operator;
 use model::node_api::views::NodeStatus;
 use model::role::types::{PrivateKey, Secret};
@@ -49,6 +50,9 @@ struct Script {
     /// The operation that fails, in the same form.
     failing: String,
     outcomes: BTreeMap<String, Outcome>,
+    /// Whether a node reboots into a configuration change before it has reported the operation's result.
+    reboots_at_once: bool,
+    trial: Option<Trial>,
     /// What every node logs.
     log: Vec<String>,
     /// The content of each uploaded file, by its name.
@@ -87,6 +91,17 @@ impl Backend for SimulatedNode {
                     })
                 })));
             }
+            Call::Start(_, OperationRequest { operation: Operation::Apply { revision, .. }, .. })
+                if script.reboots_at_once =>
+            {
+                script.trial = Some(Trial { phase: Phase::Healthy, ..Trial::new(&revision, 1, 60) });
+                json!({})
+            }
+            Call::Get(View::Trial) => json!(script.trial),
+            Call::Confirm(_) => {
+                script.trial.as_mut().unwrap().phase = Phase::Committed;
+                json!({})
+            }
             Call::Start(id, request) => {
                 let name =
                     format!("{} {}", self.0, json!(request.operation).to_string().split('"').nth(1).unwrap());
@@ -99,7 +114,10 @@ impl Backend for SimulatedNode {
                 json!({})
             }
             Call::Progress(id) => {
-                json!(Progress { outcome: script.outcomes[&id.to_string()].clone(), lines: Vec::new() })
+                let outcome = script.outcomes.get(&id.to_string()).cloned();
+                let outcome =
+                    outcome.ok_or_else(|| StepError::permanent("unknown operation", "repeat it"))?;
+                json!(Progress { outcome, lines: Vec::new() })
             }
             Call::Upload { file, offset, bytes, .. } => {
                 let content = script.uploaded.entry(file.to_string()).or_default();

@@ -55,16 +55,22 @@ pub fn apply(
 ) -> Result<(), NodeError> {
     let timeout_secs = health_timeout.as_secs().try_into().unwrap_or(u32::MAX);
     let operation = Operation::Apply { revision: revision.into(), timeout_secs, force };
-    Runner::new(previous.unwrap_or(runner.fleet), false, false).run(node, operation)?;
-    // The node may wait for its health, for the confirmation, and for its health after a revert.
-    let (fleet, timeout, start, mut last) =
-        (runner.fleet, health_timeout * 3 + REBOOT_TIME, Instant::now(), String::new());
-    while start.elapsed() < timeout {
-        let progress = match fleet
+    let fleet = runner.fleet;
+    let read_trial = || {
+        fleet
             .get::<Option<Trial>>(node, View::Trial)
             .or_else(|error| previous.map_or(Err(error), |it| it.get(node, View::Trial)))
             .map(|it| it.filter(|trial| trial.revision == revision))
-        {
+    };
+    if let Err(error) = Runner::new(previous.unwrap_or(fleet), false, false).run(node, operation) {
+        // The node may reboot into the change before it has reported the operation's result. Only the trial survives that.
+        let Ok(Some(_)) = read_trial() else { return Err(error) };
+        runner.report(node, &format!("{}; the change has started", error.cause));
+    }
+    // The node may wait for its health, for the confirmation, and for its health after a revert.
+    let (timeout, start, mut last) = (health_timeout * 3 + REBOOT_TIME, Instant::now(), String::new());
+    while start.elapsed() < timeout {
+        let progress = match read_trial() {
             Err(error) if matches!(error.reason, Cause::Unreachable | Cause::Busy) || previous.is_some() => {
                 "not responding".into()
             }
