@@ -1,5 +1,6 @@
 //! `kindling apply` on the fake host. kubeadm's dry runs use the real kubeadm.
 
+mod direct;
 mod encryption;
 mod faults;
 #[path = "../../files/keys/features.rs"]

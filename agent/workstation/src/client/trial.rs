@@ -63,9 +63,9 @@ pub fn apply(
             .map(|it| it.filter(|trial| trial.revision == revision))
     };
     if let Err(error) = Runner::new(previous.unwrap_or(fleet), false, false).run(node, operation) {
-        // The node may reboot into the change before it has reported the operation's result. Only the trial survives that.
+        // A node of release 0.3.0 may reboot before it has reported the operation's result. Only the trial survives that.
         let Ok(Some(_)) = read_trial() else { return Err(error) };
-        runner.report(node, &format!("{}; the change has started", error.cause));
+        runner.report(node, "the change has started");
     }
     // The node may wait for its health, for the confirmation, and for its health after a revert.
     let (timeout, start, mut last) = (health_timeout * 3 + REBOOT_TIME, Instant::now(), String::new());
@@ -79,7 +79,7 @@ pub fn apply(
             Ok(None) => {
                 return Err(NodeError::failed(
                     node,
-                    "another change has replaced this one",
+                    "the change did not start, or another change has replaced it",
                     "repeat the command",
                 ));
             }

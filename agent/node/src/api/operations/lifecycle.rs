@@ -57,7 +57,9 @@ impl Run<'_> {
             _ => self.check_no_upgrade()?,
         }
         self.change("try the staged configuration", || {
-            trial::request(self.host, &Trial::new(revision, 1, timeout_secs.into()))
+            trial::open(self.host, &Trial::new(revision, 1, timeout_secs.into()))?;
+            self.finally.set(Some(Box::new(trial::start)));
+            Ok(())
         })
     }
 
@@ -150,7 +152,7 @@ impl Run<'_> {
             }
             // Keep the lock until this process exits, so that nothing starts the services again.
             std::mem::forget(lock);
-            self.finally.set(Some(command));
+            self.run_finally(command);
             Ok(())
         })
     }

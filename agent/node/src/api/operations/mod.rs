@@ -22,8 +22,10 @@ use model::node_api::operation::{Operation, OperationRequest, Outcome};
 use model::node_api::{Id, Problem};
 use model::role::NodeSpec;
 
-/// The time for the client to read the result before the node reboots or powers off.
+/// The time for the client to read the result before the node becomes unreachable.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
+
+type FinalStep = Box<dyn FnOnce(&dyn Host) -> Result<(), StepError>>;
 
 struct Run<'a> {
     host: &'a dyn Host,
@@ -33,8 +35,8 @@ struct Run<'a> {
     operator: &'a str,
     dry_run: bool,
     report: &'a dyn Fn(&str),
-    /// The command to run after the result has been saved.
-    finally: Cell<Option<Command>>,
+    /// Runs after the client has read the result, because it may make the node unreachable.
+    finally: Cell<Option<FinalStep>>,
 }
 
 /// Runs the operation `id`, and saves its result.
@@ -63,9 +65,9 @@ pub fn run(host: &dyn Host, id: &Id) -> Result<(), StepError> {
     };
     log::info!(KINDLING_OPERATOR = operator.as_str(); "operation {id} of {operator} has finished: {}", serde_json::json!(outcome));
     let saved = store::finish(host, id, &outcome);
-    if let Some(command) = run.finally.take() {
+    if let Some(step) = run.finally.take() {
         store::wait_for_delivery(host, id, DELIVERY_TIMEOUT);
-        host.run(&command)?;
+        step(host)?;
     }
     saved
 }
@@ -123,6 +125,10 @@ impl Run<'_> {
             return Ok(());
         }
         work()
+    }
+
+    fn run_finally(&self, command: Command) {
+        self.finally.set(Some(Box::new(move |host| Ok(host.run(&command).map(drop)?))));
     }
 
     /// Reports `message`, and records it as an Event of this node.

@@ -132,7 +132,7 @@ impl Run<'_> {
                 remedy,
             )? {
                 self.announce("Rebooting", "rebooting, because the restore changed the pod CIDR");
-                self.finally.set(Some(systemd::reboot()));
+                self.run_finally(systemd::reboot());
                 // The node must not appear to be ready before the reboot.
                 host.run(&systemd::command(Action::Stop, unit::AGENT))?;
             }

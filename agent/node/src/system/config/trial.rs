@@ -83,10 +83,20 @@ pub fn staged(host: &dyn Host, revision: &str) -> Result<Staged, StepError> {
 
 /// Starts a trial, and returns without waiting for it.
 pub fn request(host: &dyn Host, trial: &Trial) -> Result<(), StepError> {
+    open(host, trial)?;
+    start(host)
+}
+
+/// Saves the request for a trial, which excludes other trials. Nothing changes until [`start`] is called.
+pub fn open(host: &dyn Host, trial: &Trial) -> Result<(), StepError> {
     check_none_open(host)?;
     staged(host, &trial.revision)?;
     files::remove(host, CONFIG_VERDICT)?;
-    write_json(host, CONFIG_TRIAL, trial)?;
+    write_json(host, CONFIG_TRIAL, trial)
+}
+
+/// Starts the trial that [`open`] has saved. If that fails, removes the trial.
+pub fn start(host: &dyn Host) -> Result<(), StepError> {
     // The process of the previous trial may not have exited yet.
     if let Err(error) = host.run(&systemd::command(Action::QueueRestart, unit::TRIAL)) {
         files::remove(host, CONFIG_TRIAL)?;
