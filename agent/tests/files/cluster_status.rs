@@ -34,6 +34,7 @@ fn answers() -> Observations {
         now,
         server: "10.0.0.10:6443".into(),
         endpoint_error: None,
+        moved_vip: None,
         version: recorded::<Version>("version.json").git_version,
         nodes: nodes("nodes.json"),
         dns_slices: of(json!([{ "endpoints": endpoints }])),

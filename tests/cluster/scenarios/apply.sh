@@ -219,6 +219,8 @@ apply_vip() {
     expect "a rollout is refused" 78 apply --cluster --yes
     for node in "${vip_holders[@]}" "${machines[@]}"; do expect "$node is changed" 0 apply --cluster --direct "$node" --yes --force; done
     vip=10.0.0.20
+    expect "the status fails with the old admin.conf" 1 status --cluster
+    output_has "kubeconfig does not use the cluster file's VIP"
     expect "admin.conf is rendered again" 0 render
     eventually "it has the new VIP" 1 grep "server: https://$vip:" "$work/seeds/admin.conf"
     expect "kubeadm's ConfigMap follows" 0 apply --cluster --yes

@@ -38,6 +38,9 @@ pub fn observe(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Observa
         now: OffsetDateTime::now_utc(),
         server,
         endpoint_error,
+        moved_vip: here
+            .and_then(|cluster| cluster.endpoint.vip)
+            .filter(|vip| config.host.parse().is_ok_and(|host: Ipv4Addr| host != *vip)),
         version: kube.version()?,
         kubeadm: cluster_configuration::find(&kube)?,
         coredns: dns::deployment(&kube)?,

@@ -90,11 +90,18 @@ impl<'a> Evaluator<'a> {
 
     fn endpoint(&mut self) {
         if let Some(error) = &self.observed.endpoint_error {
+            let remedy = match self.observed.moved_vip {
+                Some(vip) => format!("the kubeconfig does not use the cluster file's VIP: run `kindling render` for a new seeds/admin.conf, or set the kubeconfig's `server` to {vip}"),
+                None => "run `kindling node network` to find the node that owns the VIP, then `kindling node services NODE` to check keepalived, the proxy and kindling-watcher".into(),
+            };
             self.find(
                 Reason::EndpointUnreachable,
                 "endpoint",
-                format!("the endpoint is not responding, but the API server at {} is: {error}", self.observed.server),
-                "run `kindling node network` to find the node that owns the VIP, then `kindling node services NODE` to check keepalived, the proxy and kindling-watcher",
+                format!(
+                    "the endpoint is not responding, but the API server at {} is: {error}",
+                    self.observed.server
+                ),
+                remedy,
             );
         }
         match &self.observed.readyz {

@@ -20,6 +20,8 @@ mod versions;
 mod vip;
 mod writes;
 
+use std::net::Ipv4Addr;
+
 use serde::{Serialize, Serializer};
 use time::OffsetDateTime;
 
@@ -39,6 +41,8 @@ pub struct Observations {
     pub server: String,
     /// The error of the endpoint, if a control plane node was queried instead.
     pub endpoint_error: Option<String>,
+    /// The cluster file's VIP, if the kubeconfig has another IP address.
+    pub moved_vip: Option<Ipv4Addr>,
     /// The API server's version.
     pub version: String,
     pub nodes: Vec<Node>,
