@@ -91,8 +91,8 @@ impl<'a> Evaluator<'a> {
     fn endpoint(&mut self) {
         if let Some(error) = &self.observed.endpoint_error {
             let remedy = match self.observed.moved_vip {
-                Some(vip) => format!("the kubeconfig does not use the cluster file's VIP: run `kindling render` for a new seeds/admin.conf, or set the kubeconfig's `server` to {vip}"),
-                None => "run `kindling node network` to find the node that owns the VIP, then `kindling node services NODE` to check keepalived, the proxy and kindling-watcher".into(),
+                Some(vip) => format!("the kubeconfig does not use the cluster file's VIP: run `kindling render` for a new seeds/admin.conf, or change the address in the kubeconfig's `server` to {vip}"),
+                None => "run `kindling node network` to find the node that owns the VIP, then `kindling node services NODE` to check keepalived, the proxy and kindling-watcher. If another operator has moved the VIP, get the current cluster file instead".into(),
             };
             self.find(
                 Reason::EndpointUnreachable,
