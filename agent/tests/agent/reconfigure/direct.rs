@@ -46,9 +46,12 @@ fn trial_starts_after_the_client_has_had_time_to_read_the_result() {
 }
 
 #[test]
-fn trial_that_cannot_start_does_not_block_the_next_change() {
+fn trial_that_cannot_start_reports_the_cause_and_allows_the_next_change() {
     let Some(node) = Running::new("w1", "") else { return };
     node.host.put(START_FAILS, "");
     assert!(run_operation(&node).unwrap_err().cause.contains("no bus"));
-    assert!(node.trial().is_none());
+    let failed = node.trial().unwrap();
+    assert_eq!(failed.phase, Phase::Failed);
+    assert!(failed.message.contains("no bus"), "{}", failed.message);
+    trial::check_none_open(&node.host).unwrap();
 }

@@ -79,7 +79,7 @@ pub fn apply(
             Ok(None) => {
                 return Err(NodeError::failed(
                     node,
-                    "the change did not start, or another change has replaced it",
+                    "another change has replaced this one",
                     "repeat the command",
                 ));
             }

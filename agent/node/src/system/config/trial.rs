@@ -95,12 +95,16 @@ pub fn open(host: &dyn Host, trial: &Trial) -> Result<(), StepError> {
     write_json(host, CONFIG_TRIAL, trial)
 }
 
-/// Starts the trial that [`open`] has saved. If that fails, removes the trial.
+/// Starts the trial that [`open`] has saved. If that fails, ends the trial, so that its client reads the cause.
 pub fn start(host: &dyn Host) -> Result<(), StepError> {
     // The process of the previous trial may not have exited yet.
     if let Err(error) = host.run(&systemd::command(Action::QueueRestart, unit::TRIAL)) {
-        files::remove(host, CONFIG_TRIAL)?;
-        return Err(error.into());
+        let error = StepError::from(error);
+        if let Some(trial) = read(host)?.filter(|trial| trial.phase == Phase::Requested) {
+            let message = format!("cannot start the change: {}", error.cause);
+            write_json(host, CONFIG_TRIAL, &Trial { phase: Phase::Failed, message, ..trial })?;
+        }
+        return Err(error);
     }
     Ok(())
 }
