@@ -15,6 +15,12 @@ need_packages() {
     apt_install "${missing[@]}" >&2
 }
 
+need_image() { # DIRECTORY
+    [[ ! -d $1/tree ]] || return 0
+    echo "$1 contains no image; bake it with: TEST_IMAGE=$1 tools/test-image" >&2
+    return 1
+}
+
 # Installs the packages that `kindling up --driver $1` needs.
 need_driver() {
     case $1 in
