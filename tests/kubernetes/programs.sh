@@ -76,12 +76,12 @@ program_key() {
 	)
 }
 
-# module_folder PATH VERSION: where its source lies.
+# module_folder PATH VERSION: prints the module's source directory. With -json, Go reports errors only on stdout.
 module_folder() {
 	local toolchain
 	toolchain=$(toolchain_of "${1##*/}-$2")
 	(cd "$here" && GOTOOLCHAIN=${toolchain:-${GOTOOLCHAIN-}} go_here mod download -modcacherw -json "$1@$(module_version "${1##*/}-$2")" |
-		sed -n 's/^\t"Dir": "\(.*\)",\?$/\1/p')
+		awk -F '"' '$2 == "Dir" { print $4 } $2 == "Error" { print | "cat >&2" }')
 }
 
 # compile NAME-VERSION FOLDER: its programs. Those of an earlier run are taken, if their inputs were the same.
