@@ -21,6 +21,12 @@ need_image() { # DIRECTORY
     return 1
 }
 
+need_disk() { # DIRECTORY
+    [[ ! -s $1/kindling.qcow2 ]] || return 0
+    echo "$1 contains no disk; bake it without TREE_ONLY: TEST_IMAGE=$1 tools/test-image" >&2
+    return 1
+}
+
 # Installs the packages that `kindling up --driver $1` needs.
 need_driver() {
     case $1 in

@@ -8,7 +8,7 @@ vm_options=()
 # A VM that has run before keeps its disk.
 boot_as_vm() { # NODE
     local vm=$work/vm-$1 mac accel=(-accel 'tcg,thread=multi' -cpu max)
-    [[ -s $image/kindling.qcow2 ]] || fail "$image has no disk: bake it without TREE_ONLY=1"
+    need_disk "$image"
     need_driver qemu
     if kvm_works; then accel=(-accel kvm -cpu host); fi
     mac=$(grep -oE -m 1 '([0-9a-f]{2}:){5}[0-9a-f]{2}' "$work/seeds/$1/network-config")
