@@ -145,10 +145,10 @@ pub fn check(url: &str, expected: &str, found: &str) -> Result<(), StepError> {
     }
     Err(StepError::permanent(
         format!(
-            "checksum mismatch: {url} has changed since the upgrade started: its SHA-256 is {found}, expected {}",
+            "checksum mismatch: {url} has changed since the upgrade started, or is damaged: its SHA-256 is {found}, expected {}",
             shown(expected)
         ),
-        "start a new upgrade with `kindling upgrade`, which reads the current files",
+        "on the host that has the `update` directory, run `sha256sum --check SHA256SUMS` in that directory. If a file fails that check, copy the file again and run `kindling rollout resume SOURCE`. Otherwise, run `kindling upgrade SOURCE`, which reads the current files",
     ))
 }
 

@@ -1,4 +1,4 @@
-//! A node downloads only those files of an update that it needs.
+//! A node downloads only those files of an update that it needs, and verifies them.
 
 use serde_json::json;
 
@@ -46,4 +46,22 @@ fn container_images_are_downloaded_unless_all_are_present_and_pinned() {
 #[test]
 fn etcd_binary_is_not_downloaded_by_a_worker() {
     assert!(!needs(&node("w1"), upgrade_spec(), "etcd_3.6.11", None));
+}
+
+#[test]
+fn damaged_file_is_refused_until_it_is_copied_again() {
+    let (host, kernel) = (node("w1"), format!("/fake/web/{URL}/kindling_{NEW}.efi"));
+    let intact = host.text(&kernel).unwrap();
+    host.put(&kernel, "another kernel");
+    give(&host, Task::Stage);
+    assert!(!follow(&host, "w1", &upgrade_spec()));
+    let failed = report(&host).failed.expect("the file should be refused");
+    assert!(failed.contains("has changed since the upgrade started, or is damaged"), "{failed}");
+    assert!(failed.contains("copy the file again and run `kindling rollout resume SOURCE`"), "{failed}");
+    assert!(host.list(STAGED.as_ref()).unwrap().is_empty());
+
+    host.put(&kernel, &intact);
+    assert!(!follow(&host, "w1", &UpgradeSpec { attempt: 2, ..upgrade_spec() }));
+    let Report { done, failed, .. } = report(&host);
+    assert_eq!((done, failed), (Done::Staged, None));
 }

@@ -250,17 +250,6 @@ fn a_power_cut_anywhere_is_gone_over() {
 }
 
 #[test]
-fn another_image_than_the_operator_saw_is_refused_and_leaves_nothing() {
-    let (host, upgrade_spec) = (node("w1"), upgrade_spec());
-    host.put(&format!("/fake/web/{URL}/kindling_{NEW}.efi"), "another kernel");
-    give(&host, Task::Stage);
-    assert!(!follow(&host, "w1", &upgrade_spec));
-    let failed = report(&host).failed.expect("it is refused");
-    assert!(failed.contains("has changed since the upgrade started"), "{failed}");
-    assert!(host.list(STAGED.as_ref()).expect("no folder").is_empty());
-}
-
-#[test]
 fn kubeadm_is_retried_only_after_a_failed_health_check_or_a_lost_connection() {
     let unwell = "error execution phase preflight: [ERROR CreateJob]: Job did not complete in 1m0s";
     let reset =
