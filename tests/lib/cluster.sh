@@ -230,6 +230,7 @@ power() { "$kindling" power --state "$work/state" "$@"; }
 # An empty folder for the cluster, and its machines removed however this ends.
 begin() {
     need_image "$image"
+    [[ $driver != qemu ]] || need_disk "$image"
     mkdir -p "$work"
     # Without their folder, machines that an earlier run left could not be removed any more.
     [[ ! -d $work/state ]] || "$kindling" down --cluster "$work/cluster.toml" --state "$work/state" >/dev/null
