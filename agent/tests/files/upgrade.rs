@@ -110,15 +110,14 @@ impl Api {
         Self { scratch, writes, stored }
     }
 
-    fn run(&self, line: &str) -> Output {
+    fn command(&self, line: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kindling"));
+        command.arg("upgrade").args(line.split(' ')).current_dir(&self.scratch.0);
         command
-            .arg("upgrade")
-            .args(line.split(' '))
-            .arg("--json")
-            .current_dir(&self.scratch.0)
-            .output()
-            .unwrap()
+    }
+
+    fn run(&self, line: &str) -> Output {
+        self.command(line).arg("--json").output().unwrap()
     }
 
     /// Runs `kindling upgrade LINE --json`, and returns the exit code and the output.
@@ -131,6 +130,12 @@ impl Api {
     /// Stores `value` under `key` in the upgrade's ConfigMap.
     fn set(&self, key: &str, value: Value) {
         self.stored.lock().unwrap()["data"][key] = value.to_string().into();
+    }
+
+    /// Stops the upgrade as the coordinator does.
+    fn stop(&self, message: &str) {
+        self.set("phase", "stopped".into());
+        self.stored.lock().unwrap()["data"]["said"] = message.into();
     }
 
     fn plan(&self) -> Value {
@@ -254,6 +259,33 @@ fn resume_stores_valid_overrides_and_lists_all_invalid_ones() {
         (&api.plan()["skip"], &api.plan()["forceDrain"]),
         (&Value::Null, &json!(["master1", "node1"]))
     );
+}
+
+#[test]
+fn resume_and_abort_clear_the_cause_of_the_stop() {
+    let api = Api::start();
+    api.store_rollback();
+    for (command, state) in [("resume", "running"), ("abort", "aborting")] {
+        api.stop("node1: the drain timed out");
+        let (_, status) = api.upgrade(command);
+        assert_eq!((&status["state"], &status["message"]), (&json!(state), &json!("")));
+    }
+}
+
+#[test]
+fn stopped_upgrade_suggests_a_retry_unless_its_remedy_includes_one() {
+    let api = Api::start();
+    let retry = "; run `kindling rollout resume` to retry";
+    for (message, addition) in [
+        ("node1: the drain timed out", retry),
+        ("node1 is not Ready; to continue without it, run `kindling rollout resume --skip node1`", retry),
+        ("node1: no upload; run `kindling rollout resume SOURCE`, which uploads it", ""),
+        ("node1: the task has expired; check the clocks, then run `kindling rollout resume`", ""),
+    ] {
+        api.stop(message);
+        let text = String::from_utf8(api.command("status").output().unwrap().stdout).unwrap();
+        assert!(text.contains(&format!(": stopped: {message}{addition}\n")), "{text}");
+    }
 }
 
 #[test]

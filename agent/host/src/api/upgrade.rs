@@ -283,13 +283,15 @@ pub fn pause() -> Patch {
     change([(DESIRED_STATE, text(&DesiredState::Pause))])
 }
 
-/// Builds the patch that resumes or aborts the upgrade. It sets the phase to `Running`, so that a coordinator starts.
+/// Builds the patch that resumes or aborts the upgrade. It sets the phase to `Running`, so that a coordinator starts, and
+/// clears the cause of a previous stop.
 pub fn set_desired_state(upgrade_spec: &UpgradeSpec) -> Patch {
     change([
         (DESIRED_STATE, text(&upgrade_spec.desired_state)),
         (ATTEMPT, text(&upgrade_spec.attempt)),
         (SINCE, text(&upgrade_spec.since)),
         (PHASE, text(&Phase::Running)),
+        (MESSAGE, String::new()),
     ])
 }
 

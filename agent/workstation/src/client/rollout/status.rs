@@ -119,6 +119,7 @@ impl Status {
             State::Aborted => format!("aborted{remark}"),
             State::Stopped => match &self.way_forward {
                 Some(text) => format!("stopped: {}", plain(text)),
+                None if explains_how_to_resume(&self.message) => format!("stopped: {}", plain(&self.message)),
                 None => format!("stopped: {}; run `kindling rollout resume` to retry", plain(&self.message)),
             },
             State::Done => format!("done{remark}"),
@@ -141,4 +142,11 @@ impl Status {
             Phase::Done => Exit::Done,
         }
     }
+}
+
+/// Whether the remedy in `message` already includes the retry. `resume --skip` does not count, because it retries nothing.
+fn explains_how_to_resume(message: &str) -> bool {
+    ["`kindling rollout resume`", "`kindling rollout resume SOURCE`"]
+        .iter()
+        .any(|command| message.contains(command))
 }
