@@ -4,8 +4,13 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
+use aws_lc_rs::digest::{Context, SHA256};
+
+use model::digest::hex;
+
 /// The most bytes of a file that a person or `kindling render` writes: a hundred times what a cluster of a thousand machines has.
 pub const WRITTEN: u64 = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// The content of a file. One of more than `most` bytes is an error, and so is a device that never ends.
 pub fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
@@ -36,4 +41,32 @@ pub fn read_text_within(path: &Path, max_bytes: u64) -> io::Result<String> {
         };
         io::Error::new(ErrorKind::InvalidData, message)
     })
+}
+
+/// Returns the SHA-256 checksum of a file, in hex. Reads in chunks, because a root image may not fit into memory.
+pub fn sha256(path: &Path) -> io::Result<String> {
+    let (mut file, mut context, mut chunk) = (File::open(path)?, Context::new(&SHA256), vec![0; CHUNK_BYTES]);
+    loop {
+        match file.read(&mut chunk) {
+            Ok(0) => return Ok(hex(context.finish().as_ref())),
+            Ok(length) => context.update(&chunk[..length]),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_larger_than_a_chunk_is_hashed_completely() {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let path = temporary.path().join("file");
+        let content = vec![7; 2 * CHUNK_BYTES + 1];
+        std::fs::write(&path, &content).unwrap();
+        let actual = sha256(&path);
+        assert_eq!(actual.unwrap(), model::digest::sha256(&content));
+    }
 }

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::json::root;
 use crate::support::Scratch;
 use crate::token::{folder, tls};
+use model::digest::sha256;
 
 /// The mock server's clock, as a header and in seconds since the epoch.
 const DATE: &str = "Sun, 09 Sep 2001 01:46:40 GMT";
@@ -259,6 +260,42 @@ fn resume_stores_valid_overrides_and_lists_all_invalid_ones() {
         (&api.plan()["skip"], &api.plan()["forceDrain"]),
         (&Value::Null, &json!(["master1", "node1"]))
     );
+}
+
+#[test]
+fn damaged_update_is_refused_until_its_files_are_copied_again() {
+    let api = Api::start();
+    let names = ["kindling_1.33.4-261226.2327-4ec3b52.efi", "missing.gz", "endless.gz", "intact.gz"];
+    let path = |name: &str| format!("update/{name}");
+    let list: String = names.iter().map(|name| format!("{}  {name}\n", sha256(name))).collect();
+    std::fs::create_dir(api.scratch.path("update")).unwrap();
+    api.scratch.write("update/SHA256SUMS", &list);
+    api.scratch.write(&path(names[0]), "damaged");
+    std::os::unix::fs::symlink("/dev/zero", api.scratch.path(&path(names[2]))).unwrap();
+    api.scratch.write(&path(names[3]), names[3]);
+    let mut plan = api.plan();
+    plan["source"]["sums"] = sha256(&list).into();
+    api.set("plan", plan);
+
+    let resume = "resume update --listen 127.0.0.1:0";
+    for line in [format!("{resume} --dry-run"), resume.to_owned()] {
+        let (code, result) = api.upgrade(&line);
+        let cause = result["error"]["cause"].as_str().unwrap();
+        assert_eq!(code, 78, "{result}");
+        for problem in
+            [".efi does not match its checksum", "missing.gz is missing", "endless.gz is not a regular file"]
+        {
+            assert!(cause.contains(problem), "{cause}");
+        }
+        assert!(!cause.contains("intact.gz"), "{cause}");
+    }
+    assert_eq!(*api.writes.lock().unwrap(), [""; 0]);
+
+    std::fs::remove_file(api.scratch.path(&path(names[2]))).unwrap();
+    for name in names {
+        api.scratch.write(&path(name), name);
+    }
+    assert_eq!(api.upgrade(&format!("{resume} --dry-run")).0, 0);
 }
 
 #[test]

@@ -10,7 +10,7 @@ troubles() {
     power off node2
     kubectl delete node node2
     refused_versions
-    damaged_file
+    damaged_update
     disk_too_small
     kubectl cordon node1
     inside node1 sh -ec "$(failing_kubelet)"
@@ -45,17 +45,25 @@ refused_versions() {
     ends_with 78 'no rollout found' status
 }
 
-damaged_file() {
-    local kernel
+# Scenario: The workstation refuses a directory with a damaged file. If a web server has that directory, a node refuses the file.
+damaged_update() {
+    local kernel before
+    before=$(stored_plan)
     cp -rs "$(realpath "$UPDATE_FROM")" "$work/damaged"
     kernel=$(echo "$work"/damaged/*.efi)
     rm "$kernel"
     echo another >"$kernel"
-    ends_with 1 'stopped: master1: .*efi has changed since the upgrade started' "$work/damaged" --yes
+    ends_with 78 'efi does not match its checksum' "$work/damaged" --dry-run
+    ends_with 78 'efi does not match its checksum' "$work/damaged" --yes
+    eventually "no upgrade has started" 1 test "$(stored_plan)" = "$before"
+    upgrade_from_server_stops 'stopped: master1: .*efi has changed since the upgrade started' "$work/damaged"
     eventually "nothing of it is on the machine" 1 nothing_staged master1
     upgrade_command abort
     ends_with 0 aborted watch
+    cp "$UPDATE_FROM/${kernel##*/}" "$kernel"
+    ends_with 0 'dry run' "$work/damaged" --dry-run
 }
+stored_plan() { kubectl -n kube-system get configmap kindling-upgrade --ignore-not-found -o 'jsonpath={.data.plan}'; }
 nothing_staged() { [[ -z $(inside "$1" find /var/lib/kindling/{fetched,update,slot} /boot/roots -type f 2>/dev/null) ]]; }
 
 disk_too_small() {

@@ -93,7 +93,7 @@ next_update_unpins() {
     mkdir "$work/later"
     echo another >"$work/later/$kernel"
     echo "0  $kernel" >"$work/later/SHA256SUMS"
-    ends_with 1 'stopped: master1' "$work/later" --yes
+    upgrade_from_server_stops 'stopped: master1' "$work/later"
     eventually "only the running version's images are pinned then" 1 pinned_are master1 "$version"
 }
 pinned_are() { # MACHINE VERSION...
@@ -380,6 +380,17 @@ ends_with() { # CODE PATTERN ARGUMENT...
     upgrade_command "${@:3}" 2>&1 | tee "$work/said" || code=$?
     eventually "it ends with $1" 1 test "$code" = "$1"
     eventually "and says: $2" 1 grep -q "$2" "$work/said"
+}
+
+# Starts an upgrade from a web server at the gateway's address, so that only the nodes verify the files.
+upgrade_from_server_stops() { # PATTERN DIRECTORY
+    local host=10.0.0.2 port=8080 server
+    beside=yes on_the_bridge python3 -m http.server --bind "$host" --directory "$2" "$port" &>"$work/update-server.log" &
+    server=$!
+    helpers+=("$server")
+    within "the update server responds" 30 on_the_bridge curl -fsS --noproxy '*' --max-time 5 "http://$host:$port/SHA256SUMS"
+    ends_with 1 "$1" "http://$host:$port" --sums "$(sha256sum <"$2/SHA256SUMS" | cut -d ' ' -f 1)" --yes
+    kill "$server"
 }
 
 # A script for a machine: its kubelet does not start while the loader counts tries, until that has given a version up. Each try is

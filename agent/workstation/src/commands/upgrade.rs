@@ -126,15 +126,18 @@ impl Options {
             cluster: cluster.filter(|_| !self.nodes_only),
             overrides,
         };
-        // A refused upgrade needs no warnings, and the cluster may be unable to list its pods.
-        let is_refused = !refusals(&before, &image).is_empty();
-        let pods = if is_refused { Vec::new() } else { kube.list::<Pod>(None).map_err(refused)? };
+        let (delivery, recipients) =
+            (self.source_flags.delivery(&self.common, overrides), recipients(&before, &image));
+        // A refused upgrade needs no image and no warnings, and the cluster may be unable to list its pods.
+        let pods = if refusals(&before, &image).is_empty() {
+            delivery.check(&image, &recipients)?;
+            kube.list::<Pod>(None).map_err(refused)?
+        } else {
+            Vec::new()
+        };
         if !self.show(session, &before, &pods, &image)? {
             return Ok(Exit::Config);
         }
-        let (delivery, recipients) =
-            (self.source_flags.delivery(&self.common, overrides), recipients(&before, &image));
-        delivery.check(&image, &recipients)?;
         if self.dry_run {
             session.console.print(DRY_RUN);
             return Ok(Exit::Done);

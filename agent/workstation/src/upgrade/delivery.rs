@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 
 use serde::de::IgnoredAny;
 
-use super::source::{Image, ImageLocation};
+use super::source::{Image, ImageLocation, verify_files};
 use super::{serve, upload};
 use crate::client::connector;
 use crate::client::node_api::Fleet;
@@ -31,12 +31,15 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Fails if [`Self::offer`] would be refused. `recipients` are the names of the nodes that need the image.
+    /// Fails if [`Self::offer`] would be refused, or if the nodes would refuse a local file. `recipients` are the names
+    /// of the nodes that need the image.
     pub fn check(&self, image: &Image, recipients: &[String]) -> Result<(), StepError> {
-        match image.location {
-            ImageLocation::Folder { .. } if self.uploads() => upload::check(self.fleet()?, recipients),
-            _ => Ok(()),
+        let ImageLocation::Folder { path, checksums } = &image.location else { return Ok(()) };
+        if !recipients.is_empty() {
+            console::progress(format!("verifying the checksums in {}", path.display()));
+            verify_files(path, checksums)?;
         }
+        if self.uploads() { upload::check(self.fleet()?, recipients) } else { Ok(()) }
     }
 
     /// Returns the URL for the plan. A server for a directory runs until the process exits.
@@ -48,10 +51,10 @@ impl Delivery {
                 }
                 return Ok(self.send_password(url, nodes));
             }
-            ImageLocation::Folder { path, files } => (path, files),
+            ImageLocation::Folder { path, checksums } => (path, Vec::from_iter(checksums.keys().cloned())),
         };
         if self.uploads() {
-            return upload::send(self.fleet()?, recipients, path, files, &|text| self.console.print(text));
+            return upload::send(self.fleet()?, recipients, path, &files, &|text| self.console.print(text));
         }
         let node = nodes.iter().find_map(Node::address).ok_or_else(|| {
             StepError::permanent(

@@ -1,5 +1,6 @@
 //! Inspects the source of an upgrade: the local or remote `update` directory that `kindling image build --update` writes.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -10,8 +11,11 @@ use base64::engine::general_purpose::STANDARD;
 
 use host::download::{self};
 use host::error::StepError;
+use host::input_file;
 use model::digest::sha256;
 use model::role::types::KubernetesVersion;
+use model::text::hidden::shown;
+use model::text::output::short_list;
 
 const SUMS: &str = "SHA256SUMS";
 /// The file with the publisher's detached OpenPGP signature of SHA256SUMS.
@@ -36,8 +40,9 @@ pub struct Image {
 pub enum ImageLocation {
     /// A URL from which the nodes download the image directly.
     Url(String),
-    /// A local directory that this workstation serves to the nodes.
-    Folder { path: PathBuf, files: Vec<String> },
+    /// A local directory that this workstation serves to the nodes. `checksums` has the expected SHA-256 of each file,
+    /// by name.
+    Folder { path: PathBuf, checksums: BTreeMap<String, String> },
 }
 
 impl ImageLocation {
@@ -62,7 +67,7 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
         download::read(&format!("{}/{SUMS}", source.trim_end_matches('/')), sums.is_some(), TIMEOUT)?
     } else {
         let path = Path::new(source).join(SUMS);
-        host::input_file::read_text(&path).map_err(|error| {
+        input_file::read_text(&path).map_err(|error| {
             StepError::permanent(
                 format!("cannot read {}: {error}", path.display()),
                 "pass the path or URL of the `update` directory that `kindling image build --update` wrote",
@@ -76,9 +81,8 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
             "check that the source is the `update` directory of the image that you baked",
         ));
     }
-    let files: Vec<String> =
-        list.lines().filter_map(|line| Some(line.split_once("  ")?.1.to_owned())).collect();
-    let version = version(&files).ok_or_else(|| {
+    let entries = list.lines().filter_map(|line| line.split_once("  "));
+    let version = entries.clone().find_map(|(_, name)| version(name)).ok_or_else(|| {
         StepError::permanent(
             format!("{source} contains no kindling_VERSION.efi file"),
             "pass the path or URL of the `update` directory that `kindling image build --update` wrote",
@@ -97,9 +101,40 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     } else {
         let path = std::fs::canonicalize(source)
             .map_err(|error| StepError::file("open", Path::new(source), &error))?;
-        ImageLocation::Folder { path, files }
+        let checksums = entries.map(|(digest, name)| (name.to_owned(), digest.to_owned())).collect();
+        ImageLocation::Folder { path, checksums }
     };
     Ok(Image { version, kubernetes, sums: found, signature: signature(&location)?, location })
+}
+
+/// Fails if a file in `directory` is missing or damaged. The error lists all such files.
+pub fn verify_files(directory: &Path, checksums: &BTreeMap<String, String>) -> Result<(), StepError> {
+    let problem = |(name, expected): (&String, &String)| {
+        let path = directory.join(name);
+        // Reading a device or a pipe might never finish.
+        let digest =
+            path.metadata().and_then(|it| it.is_file().then(|| input_file::sha256(&path)).transpose());
+        let cause = match digest {
+            Ok(Some(found)) if found == *expected => return None,
+            Ok(Some(_)) => format!("does not match its checksum in {SUMS}"),
+            Ok(None) => "is not a regular file".to_owned(),
+            Err(error) if error.kind() == ErrorKind::NotFound => "is missing".to_owned(),
+            Err(error) => format!("cannot be read ({error})"),
+        };
+        Some(format!("{} {cause}", shown(name)))
+    };
+    let problems: Vec<String> = checksums.iter().filter_map(problem).collect();
+    if problems.is_empty() {
+        return Ok(());
+    }
+    Err(StepError::permanent(
+        format!(
+            "cannot verify the update in {}: {}; nothing was changed",
+            directory.display(),
+            short_list(&problems)
+        ),
+        "copy these files again from the `update` directory that `kindling image build --update` wrote, then repeat the command",
+    ))
 }
 
 fn signature(location: &ImageLocation) -> Result<Option<String>, StepError> {
@@ -121,6 +156,6 @@ fn signature(location: &ImageLocation) -> Result<Option<String>, StepError> {
     Ok(bytes.filter(|bytes| bytes.len() <= MAX_SIGNATURE_BYTES).map(|bytes| STANDARD.encode(bytes)))
 }
 
-fn version(files: &[String]) -> Option<String> {
-    files.iter().find_map(|name| Some(name.strip_prefix("kindling_")?.strip_suffix(".efi")?.to_owned()))
+fn version(file_name: &str) -> Option<String> {
+    Some(file_name.strip_prefix("kindling_")?.strip_suffix(".efi")?.to_owned())
 }

@@ -1,19 +1,14 @@
 //! Verifies the files in a local update directory against its SHA256SUMS file. systemd-sysupdate verifies checksums
 //! only for updates that it downloads from a URL.
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-
-use aws_lc_rs::digest::{Context, SHA256};
 
 use super::error::{Error, Result};
 use super::{files, version};
 use host::Host;
-use model::digest::hex;
+use host::input_file::sha256;
 
 pub const FILE_NAME: &str = "SHA256SUMS";
-const CHUNK_BYTES: usize = 1 << 20;
 
 /// Verifies each listed file. If `is_signed`, also fails if the directory has an image file that the list omits.
 pub fn verify(host: &dyn Host, directory: &Path, is_signed: bool) -> Result<()> {
@@ -56,19 +51,6 @@ fn parse<'a>(path: &Path, text: &'a str) -> Result<Vec<(&'a str, &'a str)>> {
         .collect()
 }
 
-/// Returns the SHA-256 checksum of a file, in hex. Reads in chunks, because a root image may not fit into memory.
-fn sha256(path: &Path) -> io::Result<String> {
-    let (mut file, mut context, mut chunk) = (File::open(path)?, Context::new(&SHA256), vec![0; CHUNK_BYTES]);
-    loop {
-        match file.read(&mut chunk) {
-            Ok(0) => return Ok(hex(context.finish().as_ref())),
-            Ok(length) => context.update(&chunk[..length]),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -88,15 +70,5 @@ mod tests {
             let error = parse(Path::new(FILE_NAME), &format!("{sum}  good\n{line}\n")).unwrap_err();
             assert!(matches!(error, Error::InvalidChecksums { line: 2, .. }), "{line}");
         }
-    }
-
-    #[test]
-    fn file_larger_than_a_chunk_is_hashed_completely() {
-        let temporary = tempfile::tempdir().expect("a temporary directory");
-        let path = temporary.path().join("file");
-        let content = vec![7; 2 * CHUNK_BYTES + 1];
-        std::fs::write(&path, &content).unwrap();
-        let actual = sha256(&path);
-        assert_eq!(actual.unwrap(), model::digest::sha256(&content));
     }
 }
