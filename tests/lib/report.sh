@@ -97,7 +97,7 @@ if [[ -e /etc/kubernetes/admin.conf ]]; then
     kubectl expose pod web --port 80 >/dev/null 2>&1
     kubectl wait --for=condition=Ready pod/web --timeout=900s >/dev/null
     for _ in {1..60}; do
-        answer=$(timeout 60 kubectl exec web -- wget -T 20 -qO- http://web/) && break
+        answer=$(timeout 60 kubectl exec web -- timeout 20 wget -qO- http://web/) && break
         sleep 5
     done
     say name "$answer"
