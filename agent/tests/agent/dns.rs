@@ -27,7 +27,7 @@ fn evictions(host: &Fake) -> usize {
 }
 
 /// A machine that knows no DNS server, as its own resolver says it.
-fn without_upstream(node: &str) -> Fake {
+pub fn without_upstream(node: &str) -> Fake {
     let host = machine(node);
     host.put("/etc/resolv.conf", "nameserver 127.0.0.53\n");
     host.put("/run/systemd/resolve/resolv.conf", "# No DNS servers known.\nsearch .\n");

@@ -3,8 +3,10 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use crate::dns::without_upstream;
 use crate::support::{machine, run, run_told, spec};
 use host::Host;
+use host::api::lease::FORMATION;
 use host::fake::{Cut, Fake, Peer, control_plane};
 use model::formation::{Ballot, Formation, Participant, Vote, Voter};
 use model::role::Role;
@@ -408,4 +410,42 @@ fn add_ons_are_not_applied_again_by_one_that_lost_the_lease_over_it() {
     let status = run(&spec("cp1"), &host);
     assert!(format!("{status:?}").contains("lost the Lease kindling-formation"), "{status:?}");
     assert_eq!(host.log.borrow().iter().filter(applies).count(), 1);
+}
+
+/// After a long pause, a late write could replace the name of a rotated encryption key, or an edited Corefile.
+#[test]
+fn setup_paused_beyond_its_lease_changes_nothing_in_the_cluster() {
+    let is_change = |line: &&String| {
+        let prefixes = ["Post ", "Put ", "Patch ", "Delete ", "run kubeadm", "run kubectl"];
+        prefixes.iter().any(|prefix| line.starts_with(prefix)) && !line.contains("/leases")
+    };
+    let mut spec = spec("cp1");
+    let Role::ControlPlane(role) = &mut spec.role else { panic!("cp1 is a control plane node") };
+    // Only a setting that differs from the default is recorded.
+    role.setup.kube_proxy.enabled = false;
+    let mut paused_in = Vec::new();
+    for effect in 1.. {
+        let host = without_upstream("cp1");
+        host.frozen_at.set(Some(effect));
+        let status = run(&spec, &host);
+        let log = host.log.borrow().clone();
+        let at = log.iter().position(|line| line == "frozen").expect("the loop stops after the setup");
+        if host.cluster.borrow().lease_holder(FORMATION) != Some("cp9") {
+            continue;
+        }
+        let why = format!("effect {effect}, {}: {:?}", log[at - 1], status.failure);
+        if host.cluster.borrow().made_by.is_some() {
+            assert!(log[at - 1].ends_with("/kube-system/configmaps"), "not the setup's last write: {why}");
+            break;
+        }
+        assert_eq!(log[at..].iter().find(is_change), None, "{why}");
+        let failure = status.failure.expect(&why);
+        assert!(failure.retry && failure.cause.contains("lost the Lease kindling-formation"), "{why}");
+        assert!(host.now() < Duration::from_secs(spec.deadlines.ready), "retried without the Lease: {why}");
+        assert_eq!(run(&spec, &host).state, State::Done, "{why}");
+        paused_in.push(log[at - 1].clone());
+    }
+    for write in ["/configmaps/kindling-setup", "/configmaps/coredns"] {
+        assert!(paused_in.iter().any(|line| line.ends_with(write)), "{write}: {paused_in:#?}");
+    }
 }

@@ -1,9 +1,12 @@
 //! Helps bootstrap steps on a control plane node send Kubernetes API requests once the cluster exists.
 
 use super::reconcile::Context;
+use crate::system::api::API_SERVER_DOWN_REMEDY;
 use host::api::admin_client::AdminClient;
+use host::api::lease::Lock;
 use host::error::StepError;
-use host::retry::{Reason, RetryPolicy, wait};
+use host::kube::KubeError;
+use host::retry::{Attempt, Reason, RetryPolicy, wait};
 
 /// Returns a Kubernetes admin client that connects through the control plane endpoint or directly to any control plane
 /// node.
@@ -23,4 +26,21 @@ pub fn retry_api<T, E: Into<Reason>>(
     request: impl Fn() -> Result<T, E>,
 ) -> Result<T, StepError> {
     wait(cx.host, RetryPolicy::seconds(cx.spec.deadlines.ready), cx.waiting, || request().into(), remedy)
+}
+
+/// Like [`retry_api`], for writes that only the holder of `lock` may send.
+///
+/// `request` receives a fenced client. The retries stop as soon as the Lease is lost.
+pub fn retry_under_lease<T>(
+    cx: &mut Context<'_>,
+    client: &AdminClient<'_>,
+    lock: &Lock<'_>,
+    request: impl Fn(&AdminClient<'_>) -> Result<T, KubeError>,
+) -> Result<T, StepError> {
+    let check = || lock.check();
+    let attempt = || match request(&client.fenced(&check)) {
+        Ok(value) => Attempt::Ready(value),
+        Err(error) => check().map_or_else(Attempt::Never, |()| Attempt::not_yet(error)),
+    };
+    wait(cx.host, RetryPolicy::seconds(cx.spec.deadlines.ready), cx.waiting, attempt, API_SERVER_DOWN_REMEDY)
 }

@@ -8,7 +8,7 @@ use super::{dns, init};
 use crate::bootstrap::addons::Addons;
 use crate::bootstrap::kubeadm_phases;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::bootstrap::requests::retry_api;
+use crate::bootstrap::requests::{retry_api, retry_under_lease};
 use crate::system::api::API_SERVER_DOWN_REMEDY;
 use crate::system::config::kube_proxy;
 use crate::system::{encryption, files};
@@ -45,17 +45,16 @@ impl Cluster {
         for (name, value) in
             [(ENCRYPTION_KEY, key), (KUBE_PROXY, proxy)].into_iter().filter(|it| it.1.is_some())
         {
-            retry_api(cx, API_SERVER_DOWN_REMEDY, || setup_record::set(client, name, value.clone()))?;
+            retry_under_lease(cx, client, lock, |client| setup_record::set(client, name, value.clone()))?;
         }
         files::write(cx.host, &self.config)?;
         lock.fence(|meanwhile| {
             kubeadm_phases::run_part(cx, "init", &kubeadm_phases::cluster_wide_init_phases(), meanwhile)
         })??;
-        let remark = dns::disable_forwarding_if_no_upstream(cx, client)?;
+        let remark = dns::disable_forwarding_if_no_upstream(cx, client, lock)?;
         self.addons.apply(cx, Some(lock))?;
-        lock.check()?;
         let name = &cx.spec.name;
-        retry_api(cx, API_SERVER_DOWN_REMEDY, || note_made(client, name, formation))?;
+        retry_under_lease(cx, client, lock, |client| note_made(client, name, formation))?;
         Ok(remark)
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::init;
 use super::ready::{boot_time, renewed_since_boot, runs_since};
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
-use crate::bootstrap::requests::retry_api;
+use crate::bootstrap::requests::retry_under_lease;
 use crate::system::api::API_SERVER_DOWN_REMEDY;
 use crate::system::cluster_dns::{
     MAX_POLL_INTERVAL, RESYNC_PERIOD, evaluate_spread, resync_pods, spread_pods,
@@ -13,6 +13,7 @@ use crate::system::cluster_dns::{
 use host::api::admin_client::AdminClient;
 use host::api::dns;
 use host::api::dns::{Answers, Spread, has_upstream, without_upstream};
+use host::api::lease::Lock;
 use host::api::objects::{ConfigMap, MetadataPatch, Patch, Pod};
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
@@ -108,6 +109,7 @@ fn resolv_conf(host: &dyn Host) -> Result<String, StepError> {
 pub fn disable_forwarding_if_no_upstream(
     cx: &mut Context<'_>,
     client: &AdminClient<'_>,
+    lock: &Lock<'_>,
 ) -> Result<Option<String>, StepError> {
     let path = resolv_conf(cx.host)?;
     let text =
@@ -116,7 +118,7 @@ pub fn disable_forwarding_if_no_upstream(
     if text.is_none_or(|text| has_upstream(&String::from_utf8_lossy(&text))) {
         return Ok(None);
     }
-    let changed = retry_api(cx, API_SERVER_DOWN_REMEDY, || {
+    let changed = retry_under_lease(cx, client, lock, |client| {
         let Some(config_map) = client.find_config_map(KUBE_SYSTEM, dns::NAME)? else { return Ok(false) };
         let Some(text) = corefile(&config_map).and_then(without_upstream) else { return Ok(false) };
         // Send the resourceVersion, so that a concurrent change causes a 409 instead of being overwritten.
@@ -127,7 +129,7 @@ pub fn disable_forwarding_if_no_upstream(
             ..Patch::default()
         };
         client.patch_config_map(KUBE_SYSTEM, dns::NAME, &patch)?;
-        Ok::<_, KubeError>(true)
+        Ok(true)
     })?;
     Ok(changed.then(|| {
         format!(
