@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use super::facts::IN_CONTAINER;
 use host::{Command, Host, date, may_exist};
 use model::paths::CLOCK_CONFIRMED;
 use time::OffsetDateTime;
 
 /// A certificate that becomes valid within this time is left alone. Its issuer's clock may be slightly ahead.
 const MAX_SKEW: time::Duration = time::Duration::minutes(10);
-/// systemd creates this file in a container, which uses its host's clock.
-const IN_CONTAINER: &str = "/run/systemd/container";
 
 pub fn is_synchronized(host: &dyn Host) -> bool {
     // The last field of the report is the leap status (chronyc(1)).
@@ -27,6 +26,7 @@ pub fn is_ahead(host: &dyn Host, start: OffsetDateTime) -> bool {
 ///
 /// A certificate from the future counts only if the clock is known to be right, because a slow clock looks the same.
 pub fn is_invalid(host: &dyn Host, (start, end): (OffsetDateTime, OffsetDateTime)) -> bool {
+    // A container uses its host's clock.
     let is_trusted =
         || may_exist(host, IN_CONTAINER) || may_exist(host, CLOCK_CONFIRMED) || is_synchronized(host);
     end <= date(host) || (is_ahead(host, start) && is_trusted())

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use super::facts::IN_CONTAINER;
 use super::files;
 use host::error::StepError;
 use host::{Command, CommandError, Host, exists, read_text, readable_text};
@@ -37,7 +38,7 @@ impl Device {
 /// Whether the host of this system container has mounted a directory in place of the disk, as `kindling up` does.
 fn is_provided(host: &dyn Host, disk: &Disk) -> bool {
     let is_listed = |mounts: String| mounts.lines().any(|line| line.split(' ').nth(4) == Some(&disk.mount));
-    readable_text(host, "/run/systemd/container").is_some()
+    readable_text(host, IN_CONTAINER).is_some()
         && readable_text(host, "/proc/1/mountinfo").is_some_and(is_listed)
 }
 

@@ -1,6 +1,7 @@
 //! Checks the free disk space in /var. That file system holds etcd's data, the kubelet's data and local changes to
 //! /etc.
 
+use super::facts::IN_CONTAINER;
 use host::error::StepError;
 use host::{Command, Host};
 use model::paths::SPACE_RESERVE;
@@ -12,6 +13,9 @@ pub const EVICTION_FREE_PERCENT: u64 = 10;
 
 pub const FULL_REMEDY: &str = "run `kindling node disk NODE --usage` to see what uses the space, and `kindling node prune NODE` to free some. To grow /var, give the node a larger disk, then reboot the node";
 const RESERVE_BYTES: u64 = 32 << 20;
+/// In a system container, /var is on the host's disk, so percentages refer to at most this size.
+/// [`EVICTION_FREE_PERCENT`] of it is 1 GiB, which is the kubelet's threshold in such a container.
+const CONTAINER_DISK_BYTES: u64 = 10 << 30;
 
 /// The total size and the free space of /var, in bytes.
 pub struct Space {
@@ -23,6 +27,7 @@ impl Space {
     pub fn of_var(host: &dyn Host) -> Result<Self, StepError> {
         let [all, free] =
             numbers(host, &Command::query("df", ["--block-size=1", "--output=size,avail", "/var"]))?;
+        let all = if host::exists(host, IN_CONTAINER)? { all.min(CONTAINER_DISK_BYTES) } else { all };
         Ok(Self { all, free })
     }
 

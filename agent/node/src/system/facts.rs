@@ -26,6 +26,9 @@ use model::role::etcd_version::EtcdVersion;
 use model::role::types::{KubernetesVersion, MacAddress, RuntimeName};
 use model::status::{Status, step_id};
 
+/// systemd creates this file in a system container.
+pub const IN_CONTAINER: &str = "/run/systemd/container";
+
 #[derive(Debug, Clone, PartialEq, Serialize, Default)]
 pub struct Facts {
     pub interfaces: Vec<Interface>,
@@ -202,7 +205,7 @@ impl Facts {
                 .collect(),
             baked_images: images::preloaded(host),
             has_archives: host.list(Path::new(ARCHIVES)).is_ok_and(|names| !names.is_empty()),
-            container: readable_text(host, "/run/systemd/container").map(|t| t.trim().to_owned()),
+            container: readable_text(host, IN_CONTAINER).map(|t| t.trim().to_owned()),
             kubeadm_began: [ADMIN_CONF, KUBELET_CONF, BOOTSTRAP_CONF, ETCD_MEMBER]
                 .iter()
                 .any(|p| may_exist(host, p))

@@ -65,3 +65,20 @@ fn damaged_file_is_refused_until_it_is_copied_again() {
     let Report { done, failed, .. } = report(&host);
     assert_eq!((done, failed), (Done::Staged, None));
 }
+
+#[test]
+fn reserve_of_a_system_container_does_not_depend_on_the_size_of_the_hosts_disk() {
+    // The fake host's disk has 100 GB.
+    for (is_container, free_gib, fits) in [(false, 5, false), (true, 5, true), (true, 3, false)] {
+        let host = node("w1");
+        if is_container {
+            host.put(node::system::facts::IN_CONTAINER, "systemd-nspawn\n");
+        }
+        host.free.set(free_gib << 30);
+        give(&host, Task::Stage);
+        follow(&host, "w1", &upgrade_spec());
+        let Report { done, failed, .. } = report(&host);
+        assert_eq!(done == Done::Staged, fits, "{is_container}, {free_gib} GiB: {failed:?}");
+        assert_eq!(failed.is_some_and(|why| why.starts_with("not enough disk space")), !fits);
+    }
+}
