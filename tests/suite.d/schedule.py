@@ -8,6 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 import results
 from execution import Execution
 
+REPEATED_LINES = 15
+
 
 class Schedule:
     def __init__(self, suites, directory, keep_going, resume):
@@ -78,4 +80,13 @@ class Schedule:
                 name = f"{suite.name}/{case.name}" if suite.scenarios else suite.name
                 print(f"{case.status:12}{case.seconds:6.0f} s  {name}{': ' * bool(case.message)}{case.message}")
             complete &= results.status_of(self.cases[suite.name]) in ("passed", "skipped")
+        self.repeat_failures()
         return 0 if complete else 1
+
+    def repeat_failures(self) -> None:
+        """Prints the end of each failed suite's log, because a CI system may keep only the last lines of a run."""
+        for name, cases in self.cases.items():
+            if results.status_of(cases) == "failed":
+                log = self.directory / f"{name}.log"
+                self.say(f"the end of {log}")
+                print(*log.read_text(errors="replace").splitlines()[-REPEATED_LINES:], sep="\n")

@@ -90,17 +90,20 @@ class Status:
     def result_of(self, names: list[str]) -> str:
         if not names:
             return "**untested**"
-        groups: dict[str, list[str]] = {"**failed**": [], "**untested**": [], "pending": []}
+        groups: dict[str, list[str]] = {"**failed**": [], "**untested**": [], "pending": [], "passed": []}
         for name in names:
             entry = self.entries.get(name)
             if not entry:
                 groups["pending"].append(f"`{name}`")
-            elif entry["status"] != "passed":
+            elif entry["status"] == "passed":
+                groups["passed"].append(f"`{name}`")
+            else:
                 reason = entry["reason"].replace("|", "&#124;")
                 groups["**untested**" if entry["status"] == "skipped" else "**failed**"].append(f"`{name}` ({reason})")
-        if len(groups["pending"]) == len(names):
-            return "pending"
-        return "; ".join(f"{title}: {', '.join(items)}" for title, items in groups.items() if items) or "passed"
+        for title in ("pending", "passed"):
+            if len(groups[title]) == len(names):
+                return title
+        return "; ".join(f"{title}: {', '.join(items)}" for title, items in groups.items() if items)
 
     def problems(self) -> Iterator[str]:
         rows = self.split_page()[1]

@@ -72,6 +72,11 @@ class Runner(unittest.TestCase):
         self.assertEqual([junit.get(key) for key in ("tests", "failures", "skipped")], ["4", "1", "1"])
         self.assertIn("cause", junit.find("testcase[@name='bad']/failure").text)
 
+    def test_summary_ends_with_the_last_output_of_a_failed_suite(self):
+        self.add("first", "seq 100; echo the cause; false")
+        self.add("second", "echo unrelated")
+        self.assertTrue(self.run_suites("--tier", "quick", "--keep-going").stdout.endswith("100\nthe cause\n"))
+
     def test_scenario_is_stopped_at_its_limit_and_cleans_up(self):
         self.add_scenarios("good = 5, hangs = 0.02")
         self.assertIn("cluster/hangs: exceeded its limit of 0.02 minutes", self.run_suites("cluster").stdout)
@@ -146,7 +151,7 @@ class Runner(unittest.TestCase):
         self.run_suites("--keep-going", "good", "bad", "optional")
         for name in self.lines():
             self.edit_result(name, commit="abc")
-        failed, skipped = "**failed**: `bad` (bad: exited with 3); pending: `new`", "**untested**: `optional` (no hardware)"
+        failed, skipped = "**failed**: `bad` (bad: exited with 3); pending: `new`; passed: `good`", "**untested**: `optional` (no hardware)"
         self.assertEqual(self.record(), ["passed", failed, skipped, "pending", "**untested**"])
         self.run_suites("--tier", "quick", "--pending", "--keep-going")
         self.assertEqual(self.lines()[3:], ["bad", "optional", "new"])

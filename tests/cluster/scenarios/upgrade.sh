@@ -378,9 +378,10 @@ all_take_pods() { [[ -z $(cordoned | tee /dev/stderr) ]]; }
 ends_with() { # CODE PATTERN ARGUMENT...
     local code=0
     upgrade_command "${@:3}" 2>&1 | tee "$work/said" || code=$?
-    eventually "it ends with $1" 1 test "$code" = "$1"
-    eventually "and says: $2" 1 grep -q "$2" "$work/said"
+    eventually "it ends with $1" 1 or_show_output test "$code" = "$1"
+    eventually "and says: $2" 1 or_show_output grep -q "$2" "$work/said"
 }
+or_show_output() { "$@" || { tail -n 5 "$work/said" && return 1; }; } # CHECK...
 
 # Starts an upgrade from a web server at the gateway's address, so that only the nodes verify the files.
 upgrade_from_server_stops() { # PATTERN DIRECTORY
