@@ -35,7 +35,7 @@ emulated_parameter=nolapic_timer
 if kvm_works; then emulated_parameter=; fi
 
 power_on() { # DISK SEED CONSOLE [QEMU ARGUMENTS...]
-    local disk=$1 seed=$2 console=$3 code=/usr/share/OVMF/OVMF_CODE_4M.fd machine=q35 accel='tcg,thread=multi' cpu=max
+    local disk=$1 seed=$2 console=$3 code=/usr/share/OVMF/OVMF_CODE_4M.fd machine=q35
     shift 3
     local more=() output=(-serial chardev:console)
     local network="user,restrict=on,ipv6=off${FORWARD:+,net=10.0.0.0/24,hostfwd=$FORWARD}"
@@ -49,13 +49,9 @@ power_on() { # DISK SEED CONSOLE [QEMU ARGUMENTS...]
         output=(-device 'isa-serial,index=1,chardev=console' -device 'VGA,addr=0x10' -qmp "unix:$SCREEN.qmp,server=on,wait=off")
         : >"$SCREEN"
     fi
-    if kvm_works; then
-        accel=kvm cpu=host
-    else
-        more+=(-smbios "type=11,value=io.systemd.stub.kernel-cmdline-extra=$emulated_parameter")
-    fi
+    kvm_works || more+=(-smbios "type=11,value=io.systemd.stub.kernel-cmdline-extra=$emulated_parameter")
     : >"$console"
-    qemu-system-x86_64 -no-user-config -nodefaults -machine "$machine" -accel "$accel" -cpu "$cpu" -smp 2 -m "${MEMORY:-1536}" \
+    qemu-system-x86_64 -no-user-config -nodefaults -machine "$machine" "${qemu_processor[@]}" -smp 2 -m "${MEMORY:-1536}" \
         -display none "${more[@]}" -drive "if=pflash,unit=0,format=raw,readonly=on,file=$code" \
         -drive "if=pflash,unit=1,format=raw,file=${VARS:-$work/vars.fd}" \
         -drive "if=virtio,format=qcow2,discard=unmap,file=$disk" -drive "if=virtio,format=raw,readonly=on,file=$seed" \

@@ -7,10 +7,9 @@ vm_options=()
 
 # A VM that has run before keeps its disk.
 boot_as_vm() { # NODE
-    local vm=$work/vm-$1 mac accel=(-accel 'tcg,thread=multi' -cpu max)
+    local vm=$work/vm-$1 mac
     need_disk "$image"
     need_driver qemu
-    if kvm_works; then accel=(-accel kvm -cpu host); fi
     mac=$(grep -oE -m 1 '([0-9a-f]{2}:){5}[0-9a-f]{2}' "$work/seeds/$1/network-config")
     if is_vm "$1"; then
         wait "$vm_pid" || true
@@ -21,7 +20,7 @@ boot_as_vm() { # NODE
         on_the_bridge ip tuntap add "vm-$1" mode tap
         on_the_bridge ip link set "vm-$1" master br0 up
     fi
-    beside=yes on_the_bridge qemu-system-x86_64 -no-user-config -nodefaults -machine q35 "${accel[@]}" -smp 2 -m 2048 -display none \
+    beside=yes on_the_bridge qemu-system-x86_64 -no-user-config -nodefaults -machine q35 "${qemu_processor[@]}" -smp 2 -m 2048 -display none \
         -drive if=pflash,unit=0,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE_4M.fd \
         -drive "if=pflash,unit=1,format=raw,file=$vm/vars.fd" -drive "if=virtio,format=qcow2,file=$vm/disk.qcow2" \
         -drive "if=virtio,format=raw,readonly=on,file=$work/seeds/$1/seed.img" \
