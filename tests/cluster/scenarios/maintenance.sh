@@ -73,6 +73,10 @@ vm_has_more_than() { # MOUNT MIB
     on_workstation kindling node disk node1 --json | jq -e --arg mount "$1" ".nodes[0].result[] | select(.mount == \$mount) | debug | .bytes > $2 * 1048576"
 }
 uses_less_than() { (($(du -m "$work/$1" | cut -f 1 | tee /dev/stderr) < $2)); } # FILE MIB
+no_service_has_restarted() {
+    on_workstation kindling node services node1 --json |
+        jq -e '[.nodes[0].result[] | select(.unit | test("kubelet|containerd|kindling-api")) | {unit, restarts}] | debug | map(.restarts) | add == 0'
+}
 vm_disks() {
     vm_options=(-drive "if=none,id=xfs,format=raw,discard=unmap,file=$work/xfs.raw" -device 'virtio-blk-pci,drive=xfs,serial=xfs'
         -device virtio-scsi-pci -drive "if=none,id=ext4,format=raw,discard=unmap,file=$work/ext4.raw" -device 'scsi-hd,drive=ext4,serial=ext4')
@@ -107,11 +111,15 @@ hypervisor_changes() {
     eventually "both have their files" 1 on_vm 'grep kept /var/mnt/xfs/kept && grep kept /var/mnt/ext4/kept'
 
     eventually "the kubelet has a checkpoint of two CPUs" 1 on_vm 'grep 0-1 /var/lib/kubelet/cpu_manager_state'
+    # A slow check of the ext4 disk makes the agent and the kubelet's start check mount it at the same time.
+    on_vm 'printf "[Service]\nExecStartPre=sleep 15\n" >/run/slow.conf
+        install -Dm 0644 /run/slow.conf /etc/systemd/system/systemd-fsck@dev-sda.service.d/slow.conf; sync'
     vm_monitor node1 quit
     vm_options+=(-smp 3 -m 2304)
     boot_as_vm node1
     within "the kubelet reports three CPUs" 400 node_has node1 '.status.capacity.cpu == "3"'
     within "its pod runs again" 200 on_vm true
+    eventually "the kubelet has waited for the disks without a failed start" 1 no_service_has_restarted
 }
 
 was_killed_for_memory() { kubectl get pod hog -o json | jq -e '.status | debug | .reason == "Evicted" or .containerStatuses[0].state.terminated.reason == "OOMKilled"'; }
@@ -127,7 +135,7 @@ starved_node() {
         --command -- dd if=/dev/zero of=/dev/null bs=1900M
     within "the pod is killed or evicted" 200 responds_until was_killed_for_memory
     eventually "the node API has responded all the time" 1 diff /dev/null "$work/silences"
-    eventually "no service was killed" 1 eval "on_workstation kindling node services node1 --json | jq -e '[.nodes[0].result[] | select(.unit | test(\"kubelet|containerd|kindling-api\")) | .restarts] | debug | add == 0'"
+    eventually "no service was killed" 1 no_service_has_restarted
 
     # The kubelet is stopped, because it would evict the pod and remove the image itself.
     another_image "$folder/images/tools-1.tar" "$work/unused.tar"

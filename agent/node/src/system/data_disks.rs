@@ -148,7 +148,9 @@ pub fn mount(host: &dyn Host, disk: &Disk, may_format: bool) -> Result<(), StepE
     }
     let command =
         Command::new("systemd-mount", ["--collect", &format!("--type={wanted}"), &device.path, &disk.mount]);
-    match host.run(&command.timeout(TIMEOUT)) {
+    // systemd-mount fails at once if another process has created the unit. Starting that unit waits for its mount.
+    let join = Command::new("systemctl", ["start", &disk.mount]).timeout(TIMEOUT);
+    match host.run(&command.timeout(TIMEOUT)).inspect_err(|_| drop(host.run(&join))) {
         Err(error) if !find(host, disk)?.is_mounted_at(disk) => Err(StepError::transient(
             format!("cannot mount {disk}: {error}"),
             "run `kindling node dmesg NODE` for the cause",
