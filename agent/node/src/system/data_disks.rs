@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use super::facts::IN_CONTAINER;
 use super::files;
+use super::systemd::{self, Action};
 use host::error::StepError;
 use host::{Command, CommandError, Host, exists, read_text, readable_text};
 use model::file_spec::FileSpec;
@@ -148,9 +149,12 @@ pub fn mount(host: &dyn Host, disk: &Disk, may_format: bool) -> Result<(), StepE
     }
     let command =
         Command::new("systemd-mount", ["--collect", &format!("--type={wanted}"), &device.path, &disk.mount]);
+    let result = host.run(&command.timeout(TIMEOUT));
     // systemd-mount fails at once if another process has created the unit. Starting that unit waits for its mount.
-    let join = Command::new("systemctl", ["start", &disk.mount]).timeout(TIMEOUT);
-    match host.run(&command.timeout(TIMEOUT)).inspect_err(|_| drop(host.run(&join))) {
+    if matches!(result, Err(CommandError::Failed { .. })) {
+        drop(host.run(&systemd::command(Action::Start, &disk.mount).timeout(TIMEOUT)));
+    }
+    match result {
         Err(error) if !find(host, disk)?.is_mounted_at(disk) => Err(StepError::transient(
             format!("cannot mount {disk}: {error}"),
             "run `kindling node dmesg NODE` for the cause",
