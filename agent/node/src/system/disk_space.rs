@@ -44,9 +44,10 @@ impl Space {
             return Ok(());
         }
         let [free, needed, taken] = [self.free, needed, bytes].map(|bytes| bytes >> 20);
+        let reserve = needed - taken;
         Err(StepError::transient(
             format!(
-                "not enough disk space: /var has {free} MiB free but needs {needed} MiB ({taken} MiB for {what}, plus a {percent}% reserve)"
+                "not enough disk space: /var has {free} MiB free but needs {needed} MiB ({taken} MiB for {what}, plus a reserve of {reserve} MiB)"
             ),
             FULL_REMEDY,
         ))
