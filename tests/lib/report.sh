@@ -96,9 +96,10 @@ create_once() { # OBJECT KUBECTL_ARGUMENT...
     kubectl get "$1" -o name 2>/dev/null || { shift && kubectl "$@"; }
 }
 attach() { timeout 60 kubectl attach web 2>/dev/null | head -n 1; }
+# kubectl chooses the port, because a fixed one may belong to a pod on the host network.
 forward() {
-    kubectl port-forward pod/web 8081:80 >/dev/null 2>&1 &
-    curl -sS --retry 20 --retry-delay 3 --retry-connrefused --max-time 60 http://127.0.0.1:8081/
+    local address
+    { read -r -t 90 _ _ address _ && curl -fsS --max-time 60 "http://$address/"; } < <(exec kubectl port-forward --address 127.0.0.1 pod/web :80)
     kill $!
 }
 
