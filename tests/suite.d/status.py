@@ -58,6 +58,20 @@ class Status:
                 continue
             self.entries[name] = entry_of(result)
             yield f"{name}: {result['status']}"
+        self.write()
+
+    def add_untested(self, names: list[str], reason: str) -> None:
+        """Records why the suites cannot run. This never replaces a pass or a failure, and any run replaces it."""
+        reason = " ".join(reason.split())
+        if not (reason and names and self.suites.keys() >= set(names)):
+            raise Invalid("--untested needs a reason and the names of suites in the test status")
+        if ran := [name for name in names if name in self.entries and self.entries[name]["status"] != "skipped"]:
+            raise Invalid(f"{self.record} has a result for {', '.join(ran)}; to replace it, run the suite and use --record")
+        for name in names:
+            self.entries[name] = {"status": "skipped", "command": self.suites[name].command_line(), "reason": reason}
+        self.write()
+
+    def write(self) -> None:
         lines = [f"  {json.dumps(name)}: {json.dumps(self.entries[name])}" for name in self.suites if name in self.entries]
         self.record.write_text("{\n" + ",\n".join(lines) + "\n}\n")
         self.page.write_text(self.generated())
@@ -69,7 +83,7 @@ class Status:
             return "it was interrupted"
         if not result.get("commit"):
             return "it ran with uncommitted changes"
-        if result["finished"] < self.entries.get(name, result)["finished"]:
+        if result["finished"] < self.entries.get(name, {}).get("finished", ""):
             return "the record has a later result"
         return ""
 

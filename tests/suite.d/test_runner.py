@@ -173,5 +173,17 @@ class Runner(unittest.TestCase):
         self.add("only", "true; true")
         self.assertEqual(self.record(), ["pending"])
 
+    def test_untested_suite_still_runs_and_its_failure_cannot_be_hidden(self):
+        self.add("large", "exit 3")
+        self.write_page("`large`")
+        self.assertEqual(self.run_suites("--untested", " ", "large").returncode, 2)
+        self.assertEqual(self.run_suites("--untested", "too few CPUs", "large").returncode, 0)
+        self.assertEqual(self.record(), ["**untested**: `large` (too few CPUs)"])
+        self.assertEqual(self.run_suites("--tier", "quick", "--pending").returncode, 1)
+        self.edit_result("large", commit="abc")
+        self.assertEqual(self.record(), ["**failed**: `large` (large: exited with 3)"])
+        self.assertIn("has a result for large", self.run_suites("--untested", "too few CPUs", "large").stderr)
+        self.assertIn("**failed**", (self.work / "page").read_text())
+
 
 unittest.main()
