@@ -81,8 +81,10 @@ pub enum KubeError {
     /// A server responds, but not with a certificate of this cluster's CA.
     #[error("{address} does not belong to this cluster: {reason}")]
     Untrusted { address: Target, reason: String },
-    /// The server's certificate has expired.
-    #[error("the certificate of {address} expired on {on}")]
+    /// The server's certificate has expired, or this host's clock is ahead. A client cannot tell which.
+    #[error(
+        "the certificate of {address} is not valid according to this host's clock: either it expired on {on}, or the clock is ahead"
+    )]
     Ended { address: Target, on: Date },
     /// The server cannot be verified: its certificate is not valid yet at this machine's time, or the whole cluster's
     /// life is over by it.
@@ -129,7 +131,7 @@ impl KubeError {
                 "boot all nodes with seeds from the same `kindling render`, or choose a different endpoint. After a key rotation, use the new files",
             ),
             Self::Ended { .. } => Some(
-                "run `kindling node restart kindling NODE` for that node, or reboot that node, to renew its expired certificates",
+                "compare the clocks with `kindling node status`. If they are correct, run `kindling node restart kindling NODE` for that node, or reboot it, to renew its certificates",
             ),
             Self::Clock { .. } => Some(
                 "set NTP servers in [network] ntp, or give the VMs the hypervisor's clock in UTC; to check for clock skew, run `kindling node status`",

@@ -37,7 +37,7 @@ fn asked(ca: &Pair, address: SocketAddr, name: Option<&str>) -> KubeError {
 }
 
 #[test]
-fn a_clock_that_is_years_wrong_is_no_other_cluster_and_an_ended_certificate_no_wrong_clock() {
+fn tells_a_wrong_clock_an_expired_certificate_and_another_cluster_apart() {
     let now = OffsetDateTime::now_utc();
     let (ca, other) = (authority("kubernetes", now).unwrap(), authority("kubernetes", now).unwrap());
     for name in [Some(NAME), None] {
@@ -45,7 +45,10 @@ fn a_clock_that_is_years_wrong_is_no_other_cluster_and_an_ended_certificate_no_w
         assert!(matches!(error, KubeError::Clock { .. }), "{name:?}, made in a year: {error}");
         let made = now - 3 * YEAR;
         let address = server(&ca, made);
-        let ended = format!("the certificate of {address} expired on {}", (made + YEAR).date());
+        let ended = format!(
+            "the certificate of {address} is not valid according to this host's clock: either it expired on {}, or the clock is ahead",
+            (made + YEAR).date()
+        );
         assert_eq!(asked(&ca, address, name).to_string(), ended);
         // Such a clock is after the end of the cluster's CA, too.
         let old = authority("kubernetes", now - 12 * YEAR).unwrap();

@@ -242,10 +242,6 @@ fn explain(error: KubeError, endpoint: &str) -> Reason {
                 "the server at {endpoint} does not belong to this cluster: its certificate is signed by a different CA"
             )
         }
-        // A node whose clock is ahead cannot tell that from an expired certificate.
-        KubeError::Ended { on, .. } => format!(
-            "the certificate of the API server at {endpoint} is not valid at this node's current time: either it expired on {on}, or this node's clock is ahead"
-        ),
         KubeError::Clock { .. } => format!(
             "the certificate of the API server at {endpoint} is not valid at this node's current time: the clock is wrong on this node or on the server"
         ),
@@ -255,7 +251,7 @@ fn explain(error: KubeError, endpoint: &str) -> Reason {
             )
         }
         KubeError::Status { status, .. } => format!("the API server at {endpoint} returned HTTP {status}"),
-        error @ (KubeError::Answer { .. } | KubeError::NoRoute(_) | KubeError::Client(_)) => {
+        KubeError::Ended { .. } | KubeError::Answer { .. } | KubeError::NoRoute(_) | KubeError::Client(_) => {
             error.to_string()
         }
     };
