@@ -33,6 +33,9 @@ use model::status::Clock;
 /// The least that a command gets where the processor is emulated: `systemctl enable` was seen to take more than a minute on a
 /// host that did other things too.
 const EMULATED: Duration = Duration::from_secs(300);
+/// The minimum timeout of an API request on an emulated CPU, where a healthy etcd can need seconds for a TLS handshake.
+/// It equals the time that the holder of a Lease allows for a write.
+const EMULATED_REQUEST: Duration = Duration::from_secs(10);
 /// The time in which a killed program, or the children of one that has ended, must end.
 const GRACE: Duration = Duration::from_secs(1);
 /// The first pause between two checks whether a program still runs.
@@ -66,6 +69,7 @@ impl Linux {
         timeout: Duration,
         send: impl FnOnce(&Kube) -> Result<T, KubeError>,
     ) -> Result<T, KubeError> {
+        let timeout = if crate::emulated::here() { timeout.max(EMULATED_REQUEST) } else { timeout };
         match &self.clients {
             Some(clients) => clients.with((server.clone(), credentials.clone(), timeout), send),
             None => send(&Kube::new(server.clone(), credentials.clone(), timeout)?),

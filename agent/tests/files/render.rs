@@ -75,9 +75,10 @@ fn a_short_name_stands_in_hosts_only_where_one_machine_has_it() {
 #[test]
 fn containerds_configuration_goes_by_its_version() {
     let spec = spec("behind-load-balancer");
-    let config = |minor, keeps_oom_scores| {
+    let config = |minor, is_container| {
         let version = containerd::ContainerdVersion { major: 2, minor };
-        containerd::config(spec.kubernetes().unwrap(), version, PAUSE, keeps_oom_scores)
+        let machine = containerd::Machine { is_container, is_emulated: false };
+        containerd::config(spec.kubernetes().unwrap(), version, PAUSE, machine)
     };
     has(
         &config(0, true),
@@ -94,10 +95,23 @@ fn containerds_configuration_goes_by_its_version() {
     );
     has(&config(1, false), &["\n  restrict_oom_score_adj = false\n", "\n  bin_dirs = [\"/opt/cni/bin\"]\n"]);
     let version = containerd::ContainerdVersion { major: 1, minor: 7 };
-    let text = containerd::config(spec.kubernetes().unwrap(), version, PAUSE, false);
+    let text = containerd::config(spec.kubernetes().unwrap(), version, PAUSE, containerd::Machine::default());
     let (_, cri) = text.split_once("\n[plugins.\"io.containerd.grpc.v1.cri\"]\n").expect("its own table");
     let (cri, _) = cri.split_once("\n[").expect("the next one");
     has(cri, &["  image_pull_with_sync_fs = true\n"]);
+}
+
+#[test]
+fn containerd_collects_metrics_less_often_on_an_emulated_cpu() {
+    let spec = spec("behind-load-balancer");
+    for (minor, is_emulated, expected) in [(3, true, Some("30s")), (3, false, None), (2, true, None)] {
+        let version = containerd::ContainerdVersion { major: 2, minor };
+        let machine = containerd::Machine { is_container: false, is_emulated };
+        let text = containerd::config(spec.kubernetes().unwrap(), version, PAUSE, machine);
+        let config: toml::Table = toml::from_str(&text).unwrap();
+        let period = config["plugins"]["io.containerd.cri.v1.runtime"].get("stats_collect_period");
+        assert_eq!(period.and_then(toml::Value::as_str), expected, "2.{minor}, {machine:?}");
+    }
 }
 
 #[test]

@@ -28,12 +28,20 @@ pub fn drop_ins() -> Vec<FileSpec> {
 /// The failure threshold that [`patient_probes`] sets.
 pub const LIVENESS_FAILURES: u64 = 90;
 
+/// The period of the readiness probes that [`patient_probes`] sets. kubeadm's is one second, and each probe opens a new
+/// connection.
+pub const READINESS_PERIOD_SECS: u64 = 10;
+
 /// kubeadm's patches by which a component of the control plane may fail its liveness probe for 15 minutes, not for 80 s. One that is
 /// only short of a processor needs minutes of it to start again, and is then ended once more.
 pub fn patient_probes() -> Vec<FileSpec> {
     let patch = |name: &str| {
         let probe = Map::new().with("failureThreshold", LIVENESS_FAILURES);
-        let container = Map::new().with("name", name).with("livenessProbe", probe);
+        // The controller manager has no readiness probe, and a probe without a handler is invalid.
+        let readiness = (name != "kube-controller-manager")
+            .then(|| Map::new().with("periodSeconds", READINESS_PERIOD_SECS));
+        let container =
+            Map::new().with("name", name).with("livenessProbe", probe).with_some("readinessProbe", readiness);
         let pod = Map::new().with("spec", Map::new().with("containers", vec![container]));
         FileSpec::public(format!("{PATCHES}/{name}0+strategic.yaml"), documents([pod]))
     };

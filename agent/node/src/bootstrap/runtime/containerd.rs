@@ -21,7 +21,8 @@ use model::role::{Kubernetes, Registry};
 pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, shared: Vec<FileSpec>) -> Vec<Step> {
     let (major, minor) = facts.containerd.unwrap_or((1, 7));
     let version = ContainerdVersion { major, minor };
-    let text = config(kubernetes, version, pause, facts.container.is_some());
+    let machine = Machine { is_container: facts.container.is_some(), is_emulated: facts.emulated };
+    let text = config(kubernetes, version, pause, machine);
     let text = containerd_fragments::merged(text, &kubernetes.host.containerd, major);
     let has_credentials = kubernetes.registries.iter().any(|registry| registry.login().is_some());
     let config = if has_credentials { FileSpec::secret } else { FileSpec::public };
@@ -72,6 +73,18 @@ pub struct ContainerdVersion {
     pub minor: u32,
 }
 
+/// The properties of a node that affect config.toml.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Machine {
+    /// A system container is not allowed to lower a process's OOM score.
+    pub is_container: bool,
+    pub is_emulated: bool,
+}
+
+/// By default, containerd 2.3 and later request the metrics of every container each second
+/// (internal/cri/server/stats_collector.go). That costs an emulated control plane node about a fifth of its CPU time.
+const EMULATED_STATS_PERIOD: &str = "stats_collect_period = \"30s\"";
+
 /// The first containerd version that is expected to drop support for registry credentials (`registry.configs`) in
 /// config.toml.
 ///
@@ -96,14 +109,13 @@ fn server_of(host: &str) -> &str {
 ///
 /// The file contains the registry passwords, each scoped to one registry host. containerd has no other source for the
 /// passwords, because neither the kubelet nor kubeadm passes them to containerd.
-///
-/// Set `restrict_oom_score_adj` if the node is a system container that is not allowed to lower a process's OOM score.
 pub fn config(
     kubernetes: &Kubernetes,
     version: ContainerdVersion,
     sandbox_image: &str,
-    restrict_oom_score_adj: bool,
+    machine: Machine,
 ) -> String {
+    let restrict_oom_score_adj = machine.is_container;
     let (format, runtime, images) = if version.major < 2 {
         (2, "io.containerd.grpc.v1.cri", "io.containerd.grpc.v1.cri")
     } else {
@@ -140,6 +152,9 @@ pub fn config(
   restrict_oom_score_adj = {restrict_oom_score_adj}
 "
         );
+    }
+    if machine.is_emulated && at_least(2, 3) {
+        let _ = writeln!(text, "  {EMULATED_STATS_PERIOD}");
     }
     let _ = write!(
         text,

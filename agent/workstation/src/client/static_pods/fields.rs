@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use host::api::cluster_configuration::ClusterConfiguration;
-use model::render::emulated::LIVENESS_FAILURES;
+use model::render::emulated::{LIVENESS_FAILURES, READINESS_PERIOD_SECS};
 use model::role::components::Component;
 
 /// The fields that kubeadm leaves unset, and for which the API server has no default.
@@ -42,7 +42,12 @@ pub fn edited(pod: &Value, component: Component, config: &ClusterConfiguration) 
         ),
         ("resources", container["resources"] == resources(component)),
         ("livenessProbe", has_timing(&container["livenessProbe"], 10, 10, &[8, LIVENESS_FAILURES])),
-        ("readinessProbe", container.get("readinessProbe").is_none_or(|probe| has_timing(probe, 0, 1, &[3]))),
+        (
+            "readinessProbe",
+            container.get("readinessProbe").is_none_or(|probe| {
+                [1, READINESS_PERIOD_SECS].into_iter().any(|period| has_timing(probe, 0, period, &[3]))
+            }),
+        ),
         // The failure threshold depends on kubeadm's timeouts.
         ("startupProbe", has_timing(&container["startupProbe"], 10, 10, &[])),
     ];
@@ -114,6 +119,11 @@ mod tests {
             }],
         } });
         assert_eq!(edited(&pod, Component::Scheduler, &config), [""; 0]);
+        for (period, expected) in [(5, "readinessProbe"), (READINESS_PERIOD_SECS, ""), (1, "")] {
+            pod["spec"]["containers"][0]["readinessProbe"] =
+                json!({ "periodSeconds": period, "timeoutSeconds": 15, "failureThreshold": 3 });
+            assert_eq!(edited(&pod, Component::Scheduler, &config).concat(), expected);
+        }
 
         pod["metadata"]["annotations"]["prometheus.io/scrape"] = "true".into();
         pod["spec"]["hostAliases"] = json!([{}]);
