@@ -82,7 +82,8 @@ pub struct Machine {
 }
 
 /// By default, containerd 2.3 and later request the metrics of every container each second
-/// (internal/cri/server/stats_collector.go). That costs an emulated control plane node about a fifth of its CPU time.
+/// (internal/cri/server/stats_collector.go). With that, containerd and its shims take about a quarter of the CPU time of
+/// an emulated control plane node.
 const EMULATED_STATS_PERIOD: &str = "stats_collect_period = \"30s\"";
 
 /// The first containerd version that is expected to drop support for registry credentials (`registry.configs`) in
