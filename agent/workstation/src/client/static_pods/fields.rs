@@ -30,6 +30,8 @@ pub fn edited(pod: &Value, component: Component, config: &ClusterConfiguration) 
     let set_in_pod = UNSET_POD_FIELDS.into_iter().filter(|field| !spec[field].is_null());
     let set_in_container = UNSET_CONTAINER_FIELDS.into_iter().filter(|field| !container[field].is_null());
     let image = container["image"].as_str().unwrap_or_default();
+    // One patch changes both probes of an emulated node. Earlier releases changed only the liveness probe.
+    let is_emulated = container["livenessProbe"]["failureThreshold"] == LIVENESS_FAILURES;
     let compared = [
         ("dnsPolicy", spec["dnsPolicy"] == "ClusterFirst"),
         // The tag differs between the nodes of a partly upgraded cluster.
@@ -45,7 +47,8 @@ pub fn edited(pod: &Value, component: Component, config: &ClusterConfiguration) 
         (
             "readinessProbe",
             container.get("readinessProbe").is_none_or(|probe| {
-                [1, READINESS_PERIOD_SECS].into_iter().any(|period| has_timing(probe, 0, period, &[3]))
+                has_timing(probe, 0, 1, &[3])
+                    || (is_emulated && has_timing(probe, 0, READINESS_PERIOD_SECS, &[3]))
             }),
         ),
         // The failure threshold depends on kubeadm's timeouts.
@@ -119,7 +122,14 @@ mod tests {
             }],
         } });
         assert_eq!(edited(&pod, Component::Scheduler, &config), [""; 0]);
-        for (period, expected) in [(5, "readinessProbe"), (READINESS_PERIOD_SECS, ""), (1, "")] {
+        for (failures, period, expected) in [
+            (LIVENESS_FAILURES, 5, "readinessProbe"),
+            (LIVENESS_FAILURES, READINESS_PERIOD_SECS, ""),
+            (LIVENESS_FAILURES, 1, ""),
+            (8, READINESS_PERIOD_SECS, "readinessProbe"),
+            (8, 1, ""),
+        ] {
+            pod["spec"]["containers"][0]["livenessProbe"]["failureThreshold"] = failures.into();
             pod["spec"]["containers"][0]["readinessProbe"] =
                 json!({ "periodSeconds": period, "timeoutSeconds": 15, "failureThreshold": 3 });
             assert_eq!(edited(&pod, Component::Scheduler, &config).concat(), expected);
