@@ -6,11 +6,15 @@ const SIGNATURE: &[u8; 12] = b"TCGTCGTCGTCG";
 /// Whether this machine's processor is emulated. Only x86 shows it: elsewhere the firmware's tables are the same with KVM.
 #[cfg(target_arch = "x86_64")]
 pub fn here() -> bool {
-    // The intrinsic is safe in later versions of Rust than the oldest that builds this.
-    #[allow(unused_unsafe)]
-    // SAFETY: every x86-64 processor has the instruction.
-    let leaf = unsafe { std::arch::x86_64::__cpuid(0x4000_0000) };
-    is_translator([leaf.ebx, leaf.ecx, leaf.edx])
+    // In a VM, each CPUID instruction exits to the hypervisor.
+    static IS_EMULATED: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
+        // The intrinsic is safe in later versions of Rust than the oldest that builds this.
+        #[allow(unused_unsafe)]
+        // SAFETY: every x86-64 processor has the instruction.
+        let leaf = unsafe { std::arch::x86_64::__cpuid(0x4000_0000) };
+        is_translator([leaf.ebx, leaf.ecx, leaf.edx])
+    });
+    *IS_EMULATED
 }
 
 #[cfg(not(target_arch = "x86_64"))]
