@@ -131,7 +131,7 @@ impl KubeError {
                 "boot all nodes with seeds from the same `kindling render`, or choose a different endpoint. After a key rotation, use the new files",
             ),
             Self::Ended { .. } => Some(
-                "compare the clocks with `kindling node status`. If they are correct, run `kindling node restart kindling NODE` for that node, or reboot it, to renew its certificates",
+                "compare the clocks with `kindling node status`. If they are correct, run `kindling node restart kindling NODE` for the server's node, or reboot it, to renew its certificates",
             ),
             Self::Clock { .. } => Some(
                 "set NTP servers in [network] ntp, or give the VMs the hypervisor's clock in UTC; to check for clock skew, run `kindling node status`",
