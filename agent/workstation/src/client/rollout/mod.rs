@@ -6,6 +6,7 @@ pub mod launch;
 pub mod missing_tools;
 mod node_policy;
 pub mod overrides;
+mod progress;
 pub mod refusal;
 pub mod session;
 mod stall;

@@ -1,7 +1,8 @@
-//! Watches an upgrade and prints a line whenever a node's state changes.
+//! Watches an upgrade and prints its progress.
 
 use std::time::{Duration, Instant};
 
+use super::progress::Progress;
 use super::status::Status;
 use crate::client::kubernetes::refused;
 use crate::console::{self, Console};
@@ -11,7 +12,6 @@ use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
 use model::text::output::plain;
-use model::upgrade::CLUSTER_STEP;
 use model::upgrade::{NodeStatus, State};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,6 +40,7 @@ pub fn watch(kube: &Kube, console: Console, id: Option<&str>) -> Result<Status, 
     let mut last_response = Instant::now();
     let mut has_warned = false;
     let mut printed: Option<Status> = None;
+    let mut progress = Progress::default();
     loop {
         let state = read(kube);
         if let (Ok(state), Some(id)) = (&state, &id)
@@ -68,24 +69,11 @@ pub fn watch(kube: &Kube, console: Console, id: Option<&str>) -> Result<Status, 
             Ok(status) => {
                 (last_response, has_warned) = (Instant::now(), false);
                 if !console.json {
-                    let before = |name: &String| printed.as_ref()?.nodes.get(name);
-                    for (name, state) in
-                        status.nodes.iter().filter(|(name, state)| before(name) != Some(*state))
-                    {
-                        console.print(format!(
-                            "[{:5} s] {name}: {}",
-                            begun.elapsed().as_secs(),
-                            plain(state)
-                        ));
-                    }
-                    if status.message.starts_with(CLUSTER_STEP)
-                        && printed.as_ref().is_none_or(|it| it.message != status.message)
-                    {
-                        console.print(format!(
-                            "[{:5} s] {}",
-                            begun.elapsed().as_secs(),
-                            plain(&status.message)
-                        ));
+                    let elapsed = begun.elapsed();
+                    // The final message is part of the summary.
+                    let message = if status.exit() == Exit::Running { &status.message } else { "" };
+                    for line in progress.lines(&status.nodes, message, elapsed) {
+                        console.print(format!("[{:5} s] {}", elapsed.as_secs(), plain(&line)));
                     }
                 } else if printed.as_ref() != Some(&status) {
                     console.event(&status);
