@@ -29,6 +29,15 @@ boot_as_vm() { # NODE
     vm_pid=$!
     helpers+=("$vm_pid")
 }
+power_on_with_vm() { # NODE
+    local machine
+    # shellcheck disable=SC2034  # read in cluster.sh
+    kvm_works || slow=5
+    up --prepare
+    for machine in "${machines[@]}"; do
+        if [[ $machine == "$1" ]]; then boot_as_vm "$machine"; else power on "$machine"; fi
+    done
+}
 vm_monitor() { # NODE COMMAND...
     need_packages socat:socat
     printf '%s\n' "${@:2}" | socat -t 5 - "unix:$work/vm-$1/monitor.sock" >>"$work/vm-$1/monitor.log"

@@ -124,12 +124,7 @@ addon_metallb_subnets() {
 
 # Scenario: Bootstraps with the last worker in QEMU, for addon_policies on a host whose kernel lacks nft_queue. Needs the disk.
 form_with_vm() {
-    local machine
-    kvm_works || slow=5
-    up --prepare
-    for machine in "${machines[@]}"; do
-        if [[ $machine == "${nodes[-1]}" ]]; then boot_as_vm "$machine"; else power on "$machine"; fi
-    done
+    power_on_with_vm "${nodes[-1]}"
     within "all nodes are Ready" 400 nodes_ready
 }
 

@@ -2,6 +2,9 @@
 # shellcheck disable=SC2154,SC2034  # shared with tests/cluster/ha
 # Scenarios that bootstrap a cluster.
 
+# shellcheck source=tests/lib/boot-faults.sh
+. tests/lib/boot-faults.sh
+
 # Scenario: All nodes boot at once and bootstrap the cluster.
 form() {
     say "power on, all at the same moment: ${machines[*]}"
@@ -54,4 +57,24 @@ form_blank() {
     power on master1
     form
     eventually "the empty etcd data was removed" 1 console_has master1 'removed incomplete files: .*the etcd write-ahead log was empty'
+}
+
+# Scenario: The last worker is a VM whose first boot has a full disk and a wrong clock. It reports each, and joins once they are fixed.
+form_with_faulty_vm() {
+    local node=${nodes[-1]}
+    local console=$work/vm-$node/console.log
+    need_driver qemu
+    # A later scenario might boot a container from this seed.
+    printf '! systemd-detect-virt --container || exit\n(\n%s\n) &\n%s\nwait\n' "$(wrong_clock)" "$(full_disk)" | at_first_boot "$node"
+    power_on_with_vm "$node"
+    within "the VM reports its full disk" 120 grep -a 'FAILED.*No space left on device' "$console"
+    within "it waits while its clock is in 2020" 180 grep -a 'clock: waiting: this node.s clock is wrong: 2020-01-01 is before' "$console"
+    within "it reports a clock in the future" 120 grep -aE 'is not valid (at this node.s current time|according to this host.s clock)' "$console"
+    vm_monitor "$node" quit
+    boot_as_vm "$node"
+    within "after a power cut has reset the clock, all nodes are Ready" 400 nodes_ready
+    workload
+    eventually "a test pod runs on each node" 90 workload_runs "${nodes[@]}"
+    within "Service names resolve across nodes" 180 names_lead_elsewhere "${nodes[@]}"
+    eventually "each kubelet streams exec, attach, logs and port-forward" 15 kubelets_stream "${nodes[@]}"
 }
