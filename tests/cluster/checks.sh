@@ -13,7 +13,9 @@ inside() {
     shift
     while read -r pid; do
         grep -qE '^NSpid:\s+[0-9]+\s+1$' "/proc/$pid/status" 2>/dev/null || continue
-        nsenter -t "$pid" -m -u -i -n -p -- "$@"
+        # nsenter must not be the command's parent: it stops itself forever if its child is stopped, and systemd briefly
+        # stops all processes during a shutdown. Only the child of `timeout` is in the node's PID namespace.
+        nsenter -t "$pid" -m -u -i -n -p --no-fork -- timeout --foreground 30m "$@"
         return
     done < <(find /sys/fs/cgroup -path "*/kindling-$(id)-$machine*" -name cgroup.procs -exec cat {} + 2>/dev/null | sort -un)
     echo "no machine $machine" >&2
