@@ -41,7 +41,9 @@ pub fn send(
     };
     let total_bytes = names.iter().map(size).sum::<Result<u64, _>>()?;
     let nodes = nodes(fleet, recipients)?;
-    print(&format!("uploading the image ({} MiB) to {} node(s)", total_bytes >> 20, nodes.len()));
+    if !nodes.is_empty() {
+        print(&format!("uploading the image ({} MiB) to {} node(s)", total_bytes >> 20, nodes.len()));
+    }
     let upload = Upload { fleet, directory, names, total_bytes, print };
     for batch in nodes.chunks(MAX_PARALLEL_UPLOADS) {
         fleet.each(batch, |node| upload.to(node)).into_iter().try_for_each(|(_, result)| result)?;
