@@ -250,14 +250,23 @@ fn a_power_cut_anywhere_is_gone_over() {
 }
 
 #[test]
-fn kubeadm_is_retried_only_after_a_failed_health_check_or_a_lost_connection() {
+fn kubeadm_is_retried_only_after_a_failed_health_check_or_a_failed_request() {
     let unwell = "error execution phase preflight: [ERROR CreateJob]: Job did not complete in 1m0s";
     let reset =
         "error execution phase kubelet-config: error patching Node: read tcp: read: connection reset by peer";
+    let request =
+        r#"[upgrade] FATAL: failed to get component configs: Get "https://api:6443/api/v1?timeout=10s""#;
+    let slow =
+        format!("{request}: net/http: request canceled (Client.Timeout exceeded while awaiting headers)");
+    let expired = format!("{request}: context deadline exceeded");
     for (message, version) in [
         (unwell, "\"v1.37.2\""),
         (reset, "\"v1.37.2\""),
+        (&slow, "\"v1.37.2\""),
+        (&expired, "\"v1.37.2\""),
+        ("error execution phase upload-config: etcdserver: leader changed", "\"v1.37.2\""),
         ("error execution phase control-plane", "\"v1.36.3\""),
+        ("error execution phase control-plane: context deadline exceeded", "\"v1.36.3\""),
     ] {
         let host = node("cp1");
         host.kubeadm_fails.borrow_mut().insert("upgrade".into(), format!("error: {message}"));

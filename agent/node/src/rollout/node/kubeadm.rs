@@ -26,9 +26,20 @@ use model::upgrade::Plan;
 /// the node restarts, because the controller manager and the scheduler are still waiting for their leader election
 /// Leases.
 const HEALTH_CHECKS: [&str; 2] = ["[ERROR CreateJob]", "[ERROR ControlPlaneNodesReady]"];
-/// The errors that kubeadm prints if its connection to the API server breaks, for example when the VIP moves to another
-/// node. kubeadm does not retry every request, so Kindling runs kubeadm again after one of these errors.
-const LOST_CONNECTION: [&str; 2] = ["connection reset by peer", "http2: client connection lost"];
+/// The errors that kubeadm prints if a single API request fails, for example because the VIP moves to another node, the
+/// API server is overloaded, or etcd elects a leader. kubeadm does not retry every request, so Kindling runs kubeadm
+/// again after one of these errors.
+const FAILED_REQUEST: [&str; 8] = [
+    "connection reset by peer",
+    "http2: client connection lost",
+    "TLS handshake timeout",
+    "Client.Timeout exceeded",
+    // The quotation mark ends the request's URL. Without it, the text also matches a component that never starts.
+    "\": context deadline exceeded",
+    "unable to return a response in the time allotted",
+    "etcdserver: request timed out",
+    "etcdserver: leader changed",
+];
 
 /// Runs the new image's `kubeadm upgrade` on this node, and records the new Kubernetes version in the role file. Safe
 /// to repeat.
@@ -61,7 +72,7 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
         let attempt = || match upgrade.run(subcommand, skip_phases) {
             Ok(()) => Attempt::Ready(()),
             Err(error)
-                if HEALTH_CHECKS.iter().chain(&LOST_CONNECTION).any(|text| error.cause.contains(text)) =>
+                if HEALTH_CHECKS.iter().chain(&FAILED_REQUEST).any(|text| error.cause.contains(text)) =>
             {
                 Attempt::not_yet(error.cause)
             }
