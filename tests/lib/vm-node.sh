@@ -29,10 +29,11 @@ boot_as_vm() { # NODE
     vm_pid=$!
     helpers+=("$vm_pid")
 }
+# shellcheck disable=SC2034  # read in cluster.sh
+allow_for_emulation() { kvm_works || slow=5; }
 power_on_with_vm() { # NODE
     local machine
-    # shellcheck disable=SC2034  # read in cluster.sh
-    kvm_works || slow=5
+    allow_for_emulation
     up --prepare
     for machine in "${machines[@]}"; do
         if [[ $machine == "$1" ]]; then boot_as_vm "$machine"; else power on "$machine"; fi
