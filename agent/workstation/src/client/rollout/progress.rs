@@ -6,7 +6,7 @@ use std::time::Duration;
 use model::upgrade::CLUSTER_STEP;
 
 /// How long the output must be silent before it shows what the coordinator is waiting for. Shorter waits are routine.
-const SILENCE: Duration = Duration::from_secs(60);
+pub(super) const SILENCE: Duration = Duration::from_secs(60);
 
 /// What has been printed so far.
 #[derive(Default)]

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::progress::Progress;
+use super::progress::{Progress, SILENCE};
 use super::status::Status;
 use crate::client::kubernetes::refused;
 use crate::console::{self, Console};
@@ -89,7 +89,13 @@ pub fn watch(kube: &Kube, console: Console, id: Option<&str>) -> Result<Status, 
             {
                 console::warn(format!("{error}; the rollout continues, and this command keeps trying"));
             }
-            Err(error) => log::debug!("cannot read the upgrade status: {error}"),
+            Err(error) => {
+                log::debug!("cannot read the upgrade status: {error}");
+                if last_response.elapsed() >= SILENCE && !std::mem::replace(&mut has_warned, true) {
+                    let minutes = MAX_API_OUTAGE.as_secs() / 60;
+                    console::warn(format!("waiting up to {minutes} minutes for the Kubernetes API: {error}"));
+                }
+            }
         }
         std::thread::sleep(list_interval(printed.as_ref().map_or(0, |status| status.nodes.len())));
     }
