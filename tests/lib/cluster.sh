@@ -108,6 +108,12 @@ names_lead_elsewhere() {
     done
 }
 
+expect_pods_and_dns() {
+    eventually "the test workload is created" 15 workload
+    eventually "a test pod runs on each node" 90 workload_runs "${nodes[@]}"
+    within "a pod on each node reaches a Service by its name" 120 names_lead_elsewhere "${nodes[@]}"
+}
+
 # Why a pod does not do what it should.
 tell_of() { # POD
     kubectl get "$1" -o jsonpath='{range .status.containerStatuses[*]}{.name} is {.state}, was {.lastState}{"\n"}{end}'

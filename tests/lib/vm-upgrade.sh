@@ -39,9 +39,3 @@ expect_working_cluster() {
     eventually "an object from before the upgrade still exists" 1 kubectl get configmap written-before -o name
     expect_pods_and_dns
 }
-
-expect_pods_and_dns() {
-    eventually "the test workload is created" 15 workload
-    eventually "a test pod runs on each node" 90 workload_runs "${nodes[@]}"
-    within "a pod on each node reaches a Service by its name" 120 names_lead_elsewhere "${nodes[@]}"
-}

@@ -34,6 +34,7 @@ mod scratch;
 mod scrub;
 mod service;
 mod snapshots;
+mod stopped_rollout;
 mod support;
 mod trust;
 mod upgrade;

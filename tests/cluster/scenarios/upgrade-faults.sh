@@ -184,3 +184,18 @@ webhook_rollback() {
     eventually "kube-proxy and kubeadm's configuration have that version" 1 has_own_version
     within "kube-proxy runs on every node" 120 kubectl -n kube-system rollout status daemonset/kube-proxy --timeout=10s
 }
+
+# Scenario: A one-node cluster bootstraps, rolls back automatically, and is upgraded after a resume. Needs `demo-single`.
+only_node_fails() {
+    alone=yes
+    up --timeout 600
+    inside cp1 sh -ec "$(failing_kubelet)"
+    ends_with 1 'stopped: cp1: this node did not become Ready in three boots' "$UPDATE_FROM" --yes
+    eventually "the command explained the API outage" 1 grep 'waiting up to 15 minutes for the Kubernetes API' "$work/said"
+    eventually "the node is not cordoned" 1 all_take_pods
+    expect_pods_and_dns
+    ends_with 0 '^done' resume "$UPDATE_FROM"
+    eventually "the node was drained again" 1 grep 'cp1: draining' "$work/said"
+    eventually "it runs the new image" 1 images_are "$(<"$UPDATE_FROM/../version")"
+    expect_pods_and_dns
+}

@@ -122,9 +122,7 @@ impl NodeChecks {
         let now = view.client.host().now();
         let mut faults = self.check_daemon_sets(view, node, baseline)?;
         if baseline.network {
-            if node.spec.unschedulable && assignment.has_cordoned() && dns_needs_a_node(view)? {
-                view.client.patch_node(node.name(), &Patch::default().with_unschedulable(Some(false)))?;
-            }
+            uncordon_for_dns(view, node)?;
             if let Outcome::Pending(why) = self.probe.advance(view.client, node, kubernetes)? {
                 faults.push(format!("a new pod has not reached cluster DNS and a Service: {why}"));
             }
@@ -199,8 +197,16 @@ fn not_ready(daemon_set: &str, pod: &Pod) -> String {
     format!("the pod of DaemonSet {daemon_set} is not ready ({why})")
 }
 
-/// Whether cluster DNS is down because its pods cannot be scheduled, as in a cluster whose only node is cordoned.
-fn dns_needs_a_node(view: &ClusterView<'_>) -> Result<bool, KubeError> {
+/// Uncordons `node` if the rollout cordoned it, and cluster DNS is down because its pods cannot be scheduled. That
+/// happens if `node` is the cluster's only node. The node keeps its assignment.
+pub fn uncordon_for_dns(view: &ClusterView<'_>, node: &Node) -> Result<(), KubeError> {
+    let has_cordoned = || view.member(node.name()).assignment.as_ref().is_some_and(Assignment::has_cordoned);
+    if !(node.spec.unschedulable && has_cordoned()) {
+        return Ok(());
+    }
     let pods = dns::pods(view.client)?;
-    Ok(!pods.iter().any(Pod::is_available) && pods.iter().any(Pod::has_no_place))
+    if !pods.iter().any(Pod::is_available) && pods.iter().any(Pod::has_no_place) {
+        view.client.patch_node(node.name(), &Patch::default().with_unschedulable(Some(false)))?;
+    }
+    Ok(())
 }

@@ -17,7 +17,7 @@ use host::retry::Reason;
 use model::config::change::{Class, Outage};
 use model::role::types::RoleName;
 use model::text::output::short_list;
-use model::upgrade::{Action, Assignment, Baseline, Task, UpgradeSpec, Work};
+use model::upgrade::{Action, Assignment, Baseline, Done, Task, UpgradeSpec, Work};
 
 /// The delay between announcing an API server shutdown or an etcd leadership transfer and carrying it out.
 ///
@@ -53,10 +53,7 @@ impl Coordinator<'_> {
     ) -> Result<Step, StepError> {
         match action {
             Action::Assign(name, task) => self.assign(view, &name, task, progress),
-            Action::Renew(name) => {
-                let assignment = view.assignment_of(&name);
-                self.continue_with(view, &name, assignment.task, assignment.has_cordoned().then_some(true))
-            }
+            Action::Renew(name) => self.renew(view, &name),
             Action::Retry(name) => self.continue_with(
                 view,
                 &name,
@@ -144,6 +141,20 @@ impl Coordinator<'_> {
             progress.checks.remove(&key);
         }
         Ok(baseline)
+    }
+
+    /// Assigns the node's task again after a resume. If the node was uncordoned before its change, it may have new pods,
+    /// so it is drained again first.
+    fn renew(&self, view: &ClusterView<'_>, name: &str) -> Result<Step, StepError> {
+        let plan = &view.upgrade_state.upgrade_spec.plan;
+        let (member, assignment) = (view.member(name), view.assignment_of(name));
+        let is_change_pending = assignment.task == plan.main_task()
+            && !member.has_changed(plan)
+            && member.done(plan) != Done::Applied;
+        let was_uncordoned =
+            assignment.has_cordoned() && view.node(name).is_some_and(|node| !node.spec.unschedulable);
+        let task = if is_change_pending && was_uncordoned { Task::Drain } else { assignment.task };
+        self.continue_with(view, name, task, assignment.has_cordoned().then_some(true))
     }
 
     /// Replaces the node's current task with `task`, and keeps the other details of the assignment.
