@@ -10,6 +10,8 @@ form_for_vm_upgrade() {
     power_on_with_vm node1
     within "all nodes are Ready" 400 nodes_ready
     eventually "the worker runs the image from its dm-verity slot" 60 runs_from_slot node1 "$image"
+    # The health checks of an upgrade ignore a pod that was not ready before it.
+    within "flannel is ready on both nodes" 120 kubectl -n kube-flannel wait pods --all --for=condition=Ready --timeout=5s
     kubectl create configmap written-before
     within "the cluster can be upgraded" 120 upgrade_command "$UPDATE_FROM" --dry-run
 }
