@@ -17,11 +17,11 @@ mount_node() { # ROOT [DIRECTORY]
     cp -r "$source/usr/lib/kindling/sysupdate" "$layer/usr/lib/kindling/"
     sed -i 's|^Path=auto$|Path=/var/disk.raw|' "$layer"/usr/lib/kindling/sysupdate/system/*.conf
     printf '#!/bin/bash\n[[ -e /run/is-container ]]\n' >"$layer/usr/bin/systemd-detect-virt"
+    # Reports no labels: on a node they come from udev and can be outdated, so kindling-slot must read the GPT.
     cat >"$layer/usr/bin/lsblk" <<'END'
 #!/bin/bash
 case $* in
     '--json '*' /dev/mapper/root') echo '{"blockdevices": [{"path": "/dev/mapper/root", "type": "crypt"}, {"path": "/var/disk.raw", "type": "disk"}]}' ;;
-    '--json '*' /var/disk.raw') cat /run/partitions ;;
     *) exit 1 ;;
 esac
 END
@@ -116,8 +116,6 @@ create_root() { # VERSION FILE
 wrapper=()
 # shellcheck disable=SC2034
 slot() { # ARGUMENT...
-    partition_table | jq '{blockdevices: map({partlabel: .name, partuuid: (.uuid | ascii_downcase), path: (.node | sub(".*/"; "/var/")),
-        parttype: (.type | ascii_downcase)})}' >"$node/run/partitions"
     status=0
     output=$(timeout 120 "${wrapper[@]}" env -i PATH=/usr/bin:/usr/sbin SYSTEMD_ESP_PATH=/boot SYSTEMD_RELAX_ESP_CHECKS=1 \
         "$(command -v chroot)" "$node" kindling-slot "$@" 2>&1) || status=$?

@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{query, unparsable};
-use crate::system::slots::{Platform, Status};
+use crate::system::slots::{BootState, Platform};
 use host::error::StepError;
 use host::{Host, readable_text};
 use model::paths::ISCSI_INITIATOR;
@@ -19,8 +19,8 @@ pub struct Slot {
 }
 
 pub fn slots(host: &dyn Host) -> Result<Vec<Slot>, StepError> {
-    let status = Platform::detect(host).and_then(|platform| Status::read(host, platform));
-    let Status { running, counting_boots, staged, entries, .. } =
+    let status = Platform::detect(host).and_then(|platform| BootState::read(host, platform));
+    let BootState { running, counting_boots, staged, entries } =
         status.map_err(|error| StepError::transient(error.to_string(), error.remedy()))?;
     let mut images: Vec<&String> =
         entries.iter().map(|it| &it.version).chain([&running]).chain(&staged).collect();

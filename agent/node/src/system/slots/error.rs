@@ -82,6 +82,8 @@ pub enum Error {
     NoRootPartitions,
     #[error("cannot parse the output of lsblk: {0}")]
     InvalidLsblkOutput(#[source] serde_json::Error),
+    #[error("cannot parse the output of partx: {0:?}")]
+    InvalidPartxOutput(String),
     #[error("{0} contains no systemd-sysupdate transfer definitions")]
     NoDefinitions(PathBuf),
     #[error("the inactive slot of an nspawn container cannot stay mounted")]
@@ -143,6 +145,7 @@ impl Error {
             Self::NoRunningVersion
             | Self::NoRootPartitions
             | Self::InvalidLsblkOutput(_)
+            | Self::InvalidPartxOutput(_)
             | Self::NoDefinitions(_)
             | Self::Command(CommandError::Start { .. }) => {
                 "run this command on a node that runs an image built with `kindling image build`"

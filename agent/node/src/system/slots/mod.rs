@@ -30,4 +30,4 @@ pub use platform::Platform;
 pub use rollback::{check_available, roll_back};
 pub use source::Source;
 pub use staging::{Outcome, arm, stage};
-pub use status::{Status, list};
+pub use status::{BootState, Status, list};

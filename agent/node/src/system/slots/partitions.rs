@@ -1,4 +1,4 @@
-//! Uses lsblk to find the root partitions and dm-verity partitions on the boot disk.
+//! Finds the root partitions and dm-verity partitions on the boot disk.
 
 use serde::Deserialize;
 
@@ -43,56 +43,63 @@ pub struct VerityVolume<'a> {
     pub root_hash: String,
 }
 
-/// A row of `lsblk --json --list`. A column is null if it does not apply to the device.
-#[derive(Deserialize)]
-struct Device {
-    path: String,
-    #[serde(rename = "type")]
-    kind: Option<String>,
-    partlabel: Option<String>,
-    partuuid: Option<String>,
-    parttype: Option<String>,
-}
-
-fn parse(json: &str) -> Result<Vec<Device>> {
+/// Returns the device path of the disk that holds the running root file system.
+fn boot_disk(host: &dyn Host) -> Result<String> {
+    #[derive(Deserialize)]
+    struct Device {
+        path: String,
+        #[serde(rename = "type")]
+        kind: Option<String>,
+    }
     #[derive(Deserialize)]
     struct Listing {
         blockdevices: Vec<Device>,
     }
-    Ok(serde_json::from_str::<Listing>(json).map_err(Error::InvalidLsblkOutput)?.blockdevices)
-}
-
-fn lsblk(host: &dyn Host, args: &[&str]) -> Result<Vec<Device>> {
-    let command = Command::query("lsblk", ["--json", "--list"].iter().chain(args).copied());
-    parse(&host.run(&command)?.stdout)
+    let lsblk =
+        Command::query("lsblk", ["--json", "--list", "--inverse", "--output=PATH,TYPE", "/dev/mapper/root"]);
+    let listing: Listing =
+        serde_json::from_str(&host.run(&lsblk)?.stdout).map_err(Error::InvalidLsblkOutput)?;
+    let disk = listing.blockdevices.into_iter().find(|device| device.kind.as_deref() == Some("disk"));
+    Ok(disk.ok_or(Error::NoRootPartitions)?.path)
 }
 
 impl Partitions {
     /// Lists the partitions of both A/B slots on the disk that holds the running root file system. Other disks are
     /// ignored, so that their root or dm-verity partitions are not mistaken for this node's slots.
     pub fn of_boot_disk(host: &dyn Host) -> Result<Self> {
-        let below_root = lsblk(host, &["--inverse", "--output=PATH,TYPE", "/dev/mapper/root"])?;
-        let disk = below_root.iter().find(|device| device.kind.as_deref() == Some("disk"));
-        let disk = disk.ok_or(Error::NoRootPartitions)?;
-        Self::among(&lsblk(host, &["--output=PARTLABEL,PARTUUID,PATH,PARTTYPE", &disk.path])?)
+        let disk = boot_disk(host)?;
+        // partx reads the GPT itself. lsblk reports udev's copy of the labels and UUIDs, which can be outdated after
+        // systemd-sysupdate has changed them.
+        let partx =
+            Command::query("partx", ["--raw", "--noheadings", "--output=NR,TYPE,UUID,NAME", "-", &disk]);
+        Self::parse(&disk, &host.run(&partx)?.stdout)
     }
 
-    fn among(devices: &[Device]) -> Result<Self> {
-        let of_type = |wanted: &str| -> Vec<Partition> {
-            let matching = devices.iter().filter(|device| device.parttype.as_deref() == Some(wanted));
-            matching
-                .map(|device| Partition {
-                    label: device.partlabel.clone().unwrap_or_default(),
-                    uuid: device.partuuid.clone().unwrap_or_default(),
-                    device: device.path.clone(),
-                })
-                .collect()
-        };
-        let roots = of_type(ROOT_TYPE);
+    fn parse(disk: &str, table: &str) -> Result<Self> {
+        // The kernel names partitions vda1, but nvme0n1p1.
+        let separator = if disk.ends_with(|c: char| c.is_ascii_digit()) { "p" } else { "" };
+        let (mut roots, mut verities) = (Vec::new(), Vec::new());
+        for row in table.lines() {
+            let mut columns = row.split(' ');
+            let (Some(number), Some(kind), Some(uuid)) = (columns.next(), columns.next(), columns.next())
+            else {
+                return Err(Error::InvalidPartxOutput(row.into()));
+            };
+            let partition = Partition {
+                label: columns.next().unwrap_or_default().into(),
+                uuid: uuid.into(),
+                device: format!("{disk}{separator}{number}"),
+            };
+            match kind {
+                ROOT_TYPE => roots.push(partition),
+                VERITY_TYPE => verities.push(partition),
+                _ => {}
+            }
+        }
         if roots.is_empty() {
             return Err(Error::NoRootPartitions);
         }
-        Ok(Self { roots, verities: of_type(VERITY_TYPE) })
+        Ok(Self { roots, verities })
     }
 
     /// Returns the dm-verity parameters of the inactive slot. The inactive slot is the slot whose image version differs
@@ -114,16 +121,20 @@ mod tests {
 
     /// Returns the partitions of a disk with version 1 in slot A, and the given labels in slot B.
     fn disk(verity_label: &str, root_label: &str) -> Partitions {
-        let json = format!(
-            r#"{{"blockdevices": [
-                {{"partlabel": null, "partuuid": null, "path": "/dev/vda", "parttype": null}},
-                {{"partlabel": "kindling_1", "partuuid": "a-a", "path": "/dev/vda2", "parttype": "{VERITY_TYPE}"}},
-                {{"partlabel": "kindling_1", "partuuid": "b-b", "path": "/dev/vda3", "parttype": "{ROOT_TYPE}"}},
-                {{"partlabel": "{verity_label}", "partuuid": "c-c", "path": "/dev/vda4", "parttype": "{VERITY_TYPE}"}},
-                {{"partlabel": "{root_label}", "partuuid": "d-d", "path": "/dev/vda5", "parttype": "{ROOT_TYPE}"}}
-            ]}}"#
+        let table = format!(
+            "1 other e-e \n\
+             2 {VERITY_TYPE} a-a kindling_1\n\
+             3 {ROOT_TYPE} b-b kindling_1\n\
+             4 {VERITY_TYPE} c-c {verity_label}\n\
+             5 {ROOT_TYPE} d-d {root_label}\n"
         );
-        Partitions::among(&parse(&json).unwrap()).unwrap()
+        Partitions::parse("/dev/vda", &table).unwrap()
+    }
+
+    #[test]
+    fn partition_number_is_separated_from_a_disk_number() {
+        let disk = Partitions::parse("/dev/nvme0n1", &format!("3 {ROOT_TYPE} a-a kindling_1\n")).unwrap();
+        assert_eq!(disk.roots[0].device, "/dev/nvme0n1p3");
     }
 
     #[test]
@@ -146,8 +157,8 @@ mod tests {
     }
 
     #[test]
-    fn unexpected_lsblk_output_is_an_error() {
-        assert!(matches!(parse(""), Err(Error::InvalidLsblkOutput(_))));
-        assert!(matches!(Partitions::among(&[]), Err(Error::NoRootPartitions)));
+    fn unexpected_partx_output_is_an_error() {
+        assert!(matches!(Partitions::parse("/dev/vda", "1\n"), Err(Error::InvalidPartxOutput(_))));
+        assert!(matches!(Partitions::parse("/dev/vda", ""), Err(Error::NoRootPartitions)));
     }
 }

@@ -19,6 +19,14 @@ pub struct Status {
     /// The version of this JSON schema. It increases if a field is removed or changes its meaning.
     schema_version: u32,
     platform: Platform,
+    #[serde(flatten)]
+    boot: BootState,
+    roots: Vec<Root>,
+}
+
+/// The part of the status that can be read without opening the disk, as the sandboxed node API must.
+#[derive(Debug, Serialize)]
+pub struct BootState {
     pub running: String,
     /// Whether boot attempts are still being counted for an automatic rollback. Counting stops when a boot of the
     /// running version is marked as good. No update can be staged until then.
@@ -26,7 +34,6 @@ pub struct Status {
     /// The version that has been written to the inactive slot and is waiting for `kindling-slot arm` to create its
     /// boot loader entry.
     pub staged: Option<String>,
-    roots: Vec<Root>,
     pub entries: Vec<Entry>,
 }
 
@@ -35,10 +42,18 @@ impl Status {
         Ok(Self {
             schema_version: 1,
             platform,
+            boot: BootState::read(host, platform)?,
+            roots: platform.roots(host)?,
+        })
+    }
+}
+
+impl BootState {
+    pub fn read(host: &dyn Host, platform: Platform) -> Result<Self> {
+        Ok(Self {
             running: version::running(host)?,
             counting_boots: platform.is_counting_boots(host)?,
             staged: staging::staged_version(host)?,
-            roots: platform.roots(host)?,
             entries: entries::list(&platform.entries_directory(host)?)?,
         })
     }
