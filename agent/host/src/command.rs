@@ -14,6 +14,8 @@ pub struct Command {
     pub timeout: Duration,
     /// Whether it changes nothing. The fake host counts and refuses effects, not queries.
     pub query: bool,
+    /// If set, [`crate::Host::run_watched`] pauses the command during each call of its callback, for at most this long.
+    pub max_pause: Option<Duration>,
 }
 
 impl Command {
@@ -23,6 +25,7 @@ impl Command {
             args: args.into_iter().map(Into::into).collect(),
             timeout: Duration::from_secs(60),
             query: false,
+            max_pause: None,
         }
     }
 
@@ -32,6 +35,11 @@ impl Command {
 
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
+        self
+    }
+
+    pub fn max_pause(mut self, limit: Duration) -> Self {
+        self.max_pause = Some(limit);
         self
     }
 }

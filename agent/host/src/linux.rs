@@ -26,6 +26,7 @@ use crate::error::StepError;
 use crate::etcd_database::{Database, Visitor};
 use crate::kube::{Credentials, Kube, KubeError, Request, Server};
 use crate::link::Question;
+use crate::pause::with_group_paused;
 use crate::{Command, CommandError, Host, Output, atomic};
 use model::role::S3;
 use model::status::Clock;
@@ -219,9 +220,13 @@ impl Host for Linux {
                 break false;
             }
             if now >= next {
-                ended = meanwhile().is_break();
+                let flow = match command.max_pause {
+                    Some(limit) => with_group_paused(group, limit, &mut *meanwhile),
+                    None => meanwhile(),
+                };
+                ended = flow.is_break();
                 next = Instant::now() + every;
-            } else if printed.read(pause) {
+            } else if printed.read(pause.min(next - now).max(SHORTEST)) {
                 pause = SHORTEST;
             } else {
                 pause = (pause * 2).min(Duration::from_millis(100));

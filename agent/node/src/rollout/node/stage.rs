@@ -36,7 +36,10 @@ const STAGING_BYTES: u64 = 3 << 30;
 const MARGIN_BYTES: u64 = 512 << 20;
 /// The interval between disk syncs while the OS image is unpacked. Without regular syncs, dirty pages could fill up to
 /// 10% of memory. etcd fsyncs every write, and would stall until the kernel had flushed those pages.
-const SYNC_INTERVAL: Duration = Duration::from_millis(100);
+const SYNC_INTERVAL: Duration = Duration::from_millis(50);
+/// Unpacking pauses during each sync. It is faster than most disks, so each sync would otherwise have more to flush
+/// than the previous one. The pause is limited, because a sync also waits for the writes of all pods.
+const MAX_SYNC_PAUSE: Duration = Duration::from_millis(500);
 /// Replaces [`SYNC_INTERVAL`] on a node with an emulated CPU. Such a node writes slowly, and frequent disk syncs and
 /// disk space checks would take CPU time from the node's control plane components.
 const EMULATED_SYNC_INTERVAL: Duration = Duration::from_secs(5);
@@ -72,8 +75,9 @@ fn clear(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
 /// Checking the free space only in advance is not enough. The operator may have added container images to the OS image,
 /// and their size is not known until they are unpacked.
 fn unpack(host: &dyn Host) -> Result<(), StepError> {
-    let command =
-        Command::new("kindling-slot", ["stage", FETCHED, "--verified"]).timeout(Duration::from_secs(3600));
+    let command = Command::new("kindling-slot", ["stage", FETCHED, "--verified"])
+        .timeout(Duration::from_secs(3600))
+        .max_pause(MAX_SYNC_PAUSE);
     let mut space_check = Ok(());
     let every = if host::emulated::here() { EMULATED_SYNC_INTERVAL } else { SYNC_INTERVAL };
     let ran = host.run_watched(&command, every, &mut || {
