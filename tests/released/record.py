@@ -19,9 +19,12 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 HERE = Path(__file__).resolve().parent
 HIDDEN_COMMANDS = ["import-images", "may-start", "take-turns", "watch", "watch-endpoint", "serve-api", "run-trial", "run-controller"]
+HIDDEN_COMMANDS += ["forward-journal", "certs", "reset"]
 # An option without a list of values gets the first of these that the release accepts.
 SAMPLE_VALUES = ["1", "x", "auto", "02:00-04:00", "https://api.example:6443", "0" * 64, "1m", "127.0.0.1:1", "0" * 10]
+SAMPLE_VALUES += ["10.0.0.2", "10.0.0.2/24", "x=10.0.0.2"]
 REGISTRY_SECRET = '\n[registries."harbor.example.org"]\npassword = "fixture"\n'
+PROXY_SECRET = '\n[proxy]\npassword = "fixture"\n'
 S3_SECRET = '\n[s3]\nsecret_key = "fixture"\n'
 
 
@@ -95,7 +98,7 @@ def record_interface(release: Release, out: Path) -> None:
     source = release.directory / "src"
     targets = re.findall(r"^([a-z][\w-]*):", (source / "Makefile").read_text(), re.MULTILINE)
     (out / "make-targets.txt").write_text("".join(f"{target}\n" for target in sorted(set(targets))))
-    options = re.findall(r"^  ([A-Z_0-9]+)=", (source / "image/bake").read_text(), re.MULTILINE)
+    options = re.findall(r"^  ([A-Z_0-9]+)=", subprocess.check_output([source / "image/bake", "--help"], text=True), re.MULTILINE)
     (out / "bake-options.txt").write_text("".join(f"{option}\n" for option in options))
 
 
@@ -137,6 +140,8 @@ def record_files(release: Release, commit: str, out: Path, scratch: Path) -> Non
         secrets = out / "secrets.toml"
         if name == "optional-keys":
             extended = secrets.read_text() + REGISTRY_SECRET + (S3_SECRET if "[snapshots.s3]" in path.read_text() else "")
+            if "proxy_username" in path.read_text():
+                extended = re.sub(r"^version = \d+", "version = 4", extended, count=1, flags=re.MULTILINE) + PROXY_SECRET
             secrets = directory / "secrets.toml"
             secrets.write_text(extended)
         secrets.chmod(0o600)

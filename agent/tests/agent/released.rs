@@ -24,7 +24,7 @@ fn parsed(text: &str) -> Value {
     serde_json::from_str(text).unwrap()
 }
 
-const RELEASES: [&str; 3] = ["faf0e18", "121c2fb", "e6286544"];
+const RELEASES: [&str; 4] = ["faf0e18", "121c2fb", "e6286544", "21dc7198"];
 
 /// The recorded nodes, each with the node of the same role in the test cluster.
 const NODES: [(&str, &str); 5] =
@@ -94,8 +94,10 @@ fn released_snapshot_metadata_is_read_whole() {
     }
 }
 
-/// The API server's responses during an upgrade that release 121c2fb coordinates.
-struct RecordedUpgrade;
+/// The API server's responses during an upgrade that this release coordinates.
+struct RecordedUpgrade(&'static str);
+
+const FIRST_UPGRADE: RecordedUpgrade = RecordedUpgrade("121c2fb");
 
 impl Reader for RecordedUpgrade {
     fn text(&self, path: &str) -> Result<String, KubeError> {
@@ -105,7 +107,7 @@ impl Reader for RecordedUpgrade {
             "/api/v1/namespaces/kube-public/configmaps/kindling-upgrade" => "kube-public",
             _ => panic!("the release stored nothing at {path}"),
         };
-        let mut response = parsed(&fixture(&format!("121c2fb/upgrade/{name}.json")));
+        let mut response = parsed(&fixture(&format!("{}/upgrade/{name}.json", self.0)));
         // The recorded Nodes omit the UID, which the API server always returns.
         for node in response.get_mut("items").and_then(Value::as_array_mut).into_iter().flatten() {
             node["metadata"]["uid"] = node["metadata"]["name"].clone();
@@ -117,8 +119,8 @@ impl Reader for RecordedUpgrade {
 /// Nodes of both releases take part in one upgrade, so today's agent must also write what it has read.
 #[test]
 fn released_upgrade_state_is_read_whole_and_written_unchanged() {
-    let state = upgrade::read(&RecordedUpgrade).unwrap().unwrap();
-    let public = upgrade::read_public(&RecordedUpgrade).unwrap().unwrap();
+    let state = upgrade::read(&FIRST_UPGRADE).unwrap().unwrap();
+    let public = upgrade::read_public(&FIRST_UPGRADE).unwrap().unwrap();
     assert_eq!(public.upgrade_spec, state.upgrade_spec);
 
     let stored = &parsed(&fixture("121c2fb/upgrade/kube-system.json"))["data"];
@@ -138,7 +140,7 @@ fn released_upgrade_state_is_read_whole_and_written_unchanged() {
     }
 
     let mut compared = Vec::new();
-    for node in RecordedUpgrade.read::<List<Node>>("/api/v1/nodes").unwrap().items {
+    for node in FIRST_UPGRADE.read::<List<Node>>("/api/v1/nodes").unwrap().items {
         let member = upgrade::node_status(&node);
         for (key, value) in [(ASSIGNMENT, json!(member.assignment)), (REPORT, json!(member.report))] {
             if let Some(stored) = node.metadata.annotations.get(key) {
@@ -151,9 +153,18 @@ fn released_upgrade_state_is_read_whole_and_written_unchanged() {
 }
 
 #[test]
+fn upgrade_plans_of_later_releases_are_read_whole() {
+    for release in &RELEASES[2..] {
+        let state = upgrade::read(&RecordedUpgrade(release)).unwrap().unwrap();
+        let stored = &parsed(&fixture(&format!("{release}/upgrade/kube-system.json")))["data"];
+        assert_eq!(json!(state.upgrade_spec.plan), parsed(stored["plan"].as_str().unwrap()), "{release}");
+    }
+}
+
+#[test]
 fn upgrade_status_keeps_its_released_json_keys() {
-    let state = upgrade::read(&RecordedUpgrade).unwrap().unwrap();
-    let members: Vec<_> = RecordedUpgrade.nodes().unwrap().iter().map(upgrade::node_status).collect();
+    let state = upgrade::read(&FIRST_UPGRADE).unwrap().unwrap();
+    let members: Vec<_> = FIRST_UPGRADE.nodes().unwrap().iter().map(upgrade::node_status).collect();
     let today = json!(workstation::client::rollout::status::Status::new(&state, &members));
     let released = parsed(&fixture("121c2fb/upgrade/status.json"));
     for key in ["version", "image", "wish", "phase"] {
@@ -163,8 +174,8 @@ fn upgrade_status_keeps_its_released_json_keys() {
     assert!(released["nodes"]["master1"].is_string() && today["nodes"]["master1"].is_string());
 }
 
-/// The API server's responses after release e6286544 has applied a change, rotated the key and added an operator.
-struct RecordedChanges;
+/// The API server's responses after this release has applied a change, rotated the key and added an operator.
+struct RecordedChanges(&'static str);
 
 impl Reader for RecordedChanges {
     fn text(&self, path: &str) -> Result<String, KubeError> {
@@ -172,24 +183,30 @@ impl Reader for RecordedChanges {
             Some("clusterrolebindings") => "bindings",
             name => name.expect("a path has a last segment"),
         };
-        Ok(fixture(&format!("e6286544/applied/{name}.json")))
+        Ok(fixture(&format!("{}/applied/{name}.json", self.0)))
     }
 }
 
 #[test]
 fn what_a_release_has_applied_is_read_whole() {
-    let stored = |name: &str| parsed(&RecordedChanges.text(name).unwrap())["data"].clone();
-    let record = setup_record::read(&RecordedChanges).unwrap();
-    assert!(record.contains_key(setup_record::ENCRYPTION_KEY));
-    assert_eq!(json!(record), stored("kindling-setup"));
+    for release in &RELEASES[2..] {
+        let api = RecordedChanges(release);
+        let stored = |name: &str| parsed(&api.text(name).unwrap())["data"].clone();
+        let record = setup_record::read(&api).unwrap();
+        assert!(record.contains_key(setup_record::ENCRYPTION_KEY));
+        assert_eq!(json!(record), stored("kindling-setup"));
 
-    let state = upgrade::read(&RecordedChanges).unwrap().unwrap();
-    assert_eq!(state.state(), model::upgrade::State::Done);
-    assert_eq!(json!(state.upgrade_spec.plan), parsed(stored("kindling-upgrade")["plan"].as_str().unwrap()));
+        let state = upgrade::read(&api).unwrap().unwrap();
+        assert_eq!(state.state(), model::upgrade::State::Done);
+        assert_eq!(
+            json!(state.upgrade_spec.plan),
+            parsed(stored("kindling-upgrade")["plan"].as_str().unwrap())
+        );
 
-    let bindings = operators::bindings(&RecordedChanges).unwrap();
-    let [binding] = &bindings[..] else { panic!("the release added one operator") };
-    let cluster_role = binding.record.grant.as_ref().and_then(|it| it.cluster_role.as_deref());
-    assert_eq!((binding.record.name.as_str(), cluster_role), ("colleague", Some("cluster-admin")));
-    assert!(!binding.is_derived);
+        let bindings = operators::bindings(&api).unwrap();
+        let [binding] = &bindings[..] else { panic!("the release added one operator") };
+        let cluster_role = binding.record.grant.as_ref().and_then(|it| it.cluster_role.as_deref());
+        assert_eq!((binding.record.name.as_str(), cluster_role), ("colleague", Some("cluster-admin")));
+        assert!(!binding.is_derived);
+    }
 }

@@ -22,7 +22,7 @@ use workstation::project::seeds;
 use crate::json::root;
 use crate::support::{Scratch, cluster, here};
 
-const RELEASES: [&str; 3] = ["faf0e18", "121c2fb", "e6286544"];
+const RELEASES: [&str; 4] = ["faf0e18", "121c2fb", "e6286544", "21dc7198"];
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     root().join("agent/tests/data/released").join(release).join(name)
@@ -86,7 +86,9 @@ fn released_role_files_mean_the_same_as_those_rendered_today() {
                 {
                     today.endpoint.proxy = ProxyKind::Haproxy;
                 }
-                remove_metallb_selectors(&mut today);
+                if release == "e6286544" {
+                    remove_metallb_selectors(&mut today);
+                }
                 assert_eq!(released, today, "{}", path.display());
             }
         }

@@ -104,7 +104,7 @@ secrets_are_intact() {
     secrets_are_stored_with "$(newest_key)"
 }
 
-# Scenario: The e6286544 commands apply a change, rotate the encryption key and add an operator.
+# Scenario: The release's commands apply a change, rotate the encryption key and add an operator.
 released_changes() {
     kubectl create secret generic of-the-release --from-literal password=intact
     eventually "a snapshot is downloaded" 1 released snapshot fetch of-the-release.db
@@ -113,16 +113,24 @@ released_changes() {
     eventually "both changes are applied" 1 released apply --cluster --yes
     eventually "an operator is added" 1 released operator add colleague --role admin
     eventually "every API server reads the Secret, which has the new key" 1 secrets_are_intact
+    if [[ $RELEASE != e6286544 ]]; then
+        released rollout history | tr -s ' ' | sort >"$work/released-history"
+        eventually "the release's history has the change" 1 grep -E ' [0-9]+ done' "$work/released-history"
+    fi
     [[ -z ${RECORD-} ]] || record_changes
 }
 
-# Scenario: After `released_upgrade`, today's agents continue from what e6286544 has applied.
+# Scenario: After `released_upgrade`, today's agents continue from what the release has applied.
 released_state() {
     local key
     eventually "every API server reads the Secret" 1 secrets_are_intact
     expect_no_difference
     within "the history has the release's change, and the upgrade" 120 prints 'upgrade .* done' kindling rollout history
-    eventually "that change is generation 1" 1 grep -E 'imported +1 +done' "$work/printed"
+    if [[ $RELEASE == e6286544 ]]; then
+        eventually "that change is generation 1" 1 grep -E 'imported +1 +done' "$work/printed"
+    else
+        eventually "the release's history is kept" 1 diff /dev/null <(tr -s ' ' <"$work/printed" | sort | comm -13 - "$work/released-history")
+    fi
     key=$(newest_key)
     rm "$work/secrets.toml"
     expect "the secrets file is recovered" 0 secrets recover
@@ -133,7 +141,7 @@ released_state() {
     show_and_apply 'remove: file .*audit'
 }
 
-# Scenario: After the rollback, the e6286544 commands find the cluster as today's commands have left it.
+# Scenario: After the rollback, the release's commands find the cluster as today's commands have left it.
 released_after_rollback() {
     eventually "every API server reads the Secret" 1 secrets_are_intact
     eventually "the release's dry run finds no difference" 1 released apply --cluster --dry-run
@@ -145,13 +153,14 @@ record_changes() {
     local out=$fixtures/$RELEASE/applied
     mkdir -p "$out"
     inside master1 cat /var/lib/kindling/config/applied.json >"$out/applied.json"
+    [[ $RELEASE == e6286544 ]] || inside master1 cat /var/lib/kindling/config/ledger.json >"$out/ledger.json"
     kubectl -n kube-system get configmap kindling-setup -o json >"$out/kindling-setup.json"
     kubectl -n kube-system get configmap kindling-upgrade -o json >"$out/kindling-upgrade.json"
     kubectl get clusterrolebindings -o json | jq '.items |= map(select(.metadata.name | startswith("kindling:operator:")))' >"$out/bindings.json"
 }
 
 # The released workstation command and the released coordinator start the upgrade; today's agents finish it.
-# Scenario: A 121c2fb or e6286544 cluster is upgraded to today's image.
+# Scenario: A cluster of 121c2fb or a later release is upgraded to today's image.
 released_upgrade() {
     local watcher
     kindling=$RELEASED_KINDLING upgrade_command "$UPDATE_FROM" --yes >"$work/upgrade" &

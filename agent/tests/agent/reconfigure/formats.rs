@@ -28,7 +28,9 @@ fn stored_formats_are_read_whole_and_a_newer_version_is_refused() {
     assert_lossless::<Undo>("undo-1");
     assert_lossless::<Applied>("applied-1");
     assert_lossless::<Applied>("../released/e6286544/applied/applied");
+    assert_lossless::<Applied>("../released/21dc7198/applied/applied");
     assert_lossless::<node::system::ledger::store::Stored>("ledger-1");
+    assert_lossless::<node::system::ledger::store::Stored>("../released/21dc7198/applied/ledger");
     assert_lossless::<node::system::snapshots::contents::Check>("check-1");
     assert_lossless::<workstation::project::directory::seen::Seen>("seen-1");
     let mut trial = assert_lossless::<Trial>("trial-1");
