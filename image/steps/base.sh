@@ -1,6 +1,10 @@
 # shellcheck shell=bash
 # The steps that mkosi builds: the base root file system (packages and settings) and the initrd. Sourced by `image/bake`.
 
+# mkosi's SOURCE_DATE_EPOCH, 2026-12-01. It is fixed, so that these steps depend on the content of their inputs and not on commits.
+# `settle-times` later sets the image's own time.
+EPOCH_BASE=1796083200
+
 clear_folder() {
     rm -rf "$1"
     mkdir -p "$1"
@@ -97,7 +101,7 @@ initrd() {
     sandbox_tree "$DISTRO" "$CACHE/sandbox-$DISTRO"
     clear_folder "$work"
     # A kept installation would bear the times of its own day.
-    run_mkosi_for_node "$IMAGE/initrd" --output-directory "$work" --source-date-epoch "$EPOCH_INITRD" --incremental no
+    run_mkosi_for_node "$IMAGE/initrd" --output-directory "$work" --source-date-epoch "$EPOCH_BASE" --incremental no
     mv "$work" "${INITRD%/*}"
     touch "${INITRD%/*}"
     prune initrd

@@ -127,8 +127,6 @@ keys() {
         "$(digest -L "${manifests[@]}")" "$ARCHITECTURE")
     local common
     common=$(digest "$IMAGE/release" "$IMAGE/tools" "$IMAGE/steps/base.sh")
-    # Those of a step that is kept must not follow commits that have nothing to do with it.
-    local common_inputs=(image/release image/tools image/steps/base.sh)
     EPOCH=${SOURCE_DATE_EPOCH:-$(epoch image docs/image.md agent Cargo.toml Cargo.lock)}
     # Of the last bake with REFRESH=1: all that follows goes by it, too.
     local refreshed mirror
@@ -137,11 +135,9 @@ keys() {
     # The one thing about mirrors that changes what is in the image.
     mirror=$(given_debian_mirror) WITHOUT_SECURITY=
     [[ $DISTRO != debian || -z $mirror || $mirror == */debian || -n ${SECURITY_MIRROR-} ]] || WITHOUT_SECURITY=yes
-    EPOCH_BASE=$(epoch image/mkosi.{conf,conf.d,extra,profiles,postinst.chroot,finalize} "${common_inputs[@]}")
-    EPOCH_INITRD=$(epoch image/initrd "${common_inputs[@]}")
-    KEY_BASE=$(combine "$EPOCH_BASE" "$KIND" "${EXTRA_PACKAGES[*]}" "$KUBERNETES" "$KUBERNETES_VERSION" "$debs" "$common" "$refreshed" "$WITHOUT_SECURITY" \
+    KEY_BASE=$(combine "$KIND" "${EXTRA_PACKAGES[*]}" "$KUBERNETES" "$KUBERNETES_VERSION" "$debs" "$common" "$refreshed" "$WITHOUT_SECURITY" \
         "$(containerd_key)" "$(digest "$IMAGE"/mkosi.{conf,conf.d,extra,profiles,postinst.chroot,finalize})")
-    KEY_INITRD=$(combine "$EPOCH_INITRD" "$KIND" "$common" "$refreshed" "$WITHOUT_SECURITY" "$(digest "$IMAGE/initrd")")
+    KEY_INITRD=$(combine "$KIND" "$common" "$refreshed" "$WITHOUT_SECURITY" "$(digest "$IMAGE/initrd")")
     KEY_IMAGES=$(combine "$images" "$(digest "$IMAGE"/steps/{store.sh,images.sh,image-names,image-file,fill-store,settle-store})")
     KEY_TREE=$(combine "$EPOCH" "$KEY_BASE" "$KEY_IMAGES" "$kubernetes" "$(digest "$AGENT")" "$(cri_dockerd_key)" \
         "$(digest -L ${EXTRA_CA:+"$EXTRA_CA"} ${SSH_KEY:+"$SSH_KEY"} ${PUBLISHER_KEY:+"$PUBLISHER_KEY"})" \
