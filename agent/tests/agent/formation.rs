@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::random::Random;
 use crate::support::{machine, run, spec};
+use crate::sweep;
 use host::fake::{Cut, Fake, Peer, control_plane};
 use model::formation::{Formation, Voter, majority};
 use model::paths::{FORMATION, JOINING, KUBEADM_TRACES, VOTES};
@@ -122,8 +123,8 @@ impl World {
 #[test]
 fn whatever_fails_no_two_clusters_live_at_once() {
     let mut formed = 0;
-    for seed in 1..=200 {
-        let (mut random, mut world) = (Random::new(seed), World::new());
+    for seed in sweep::points("seeds").take_while(|seed| *seed <= 200) {
+        let (mut random, mut world) = (Random::new(seed as u64), World::new());
         for step in 0..10 {
             let n = random.below(3);
             if random.below(6) == 0 {
@@ -144,5 +145,5 @@ fn whatever_fails_no_two_clusters_live_at_once() {
         }
         formed += world.live().len();
     }
-    assert!(formed > 150, "{formed} of 200 came to a cluster");
+    assert!(formed > if sweep::is_sampled() { 0 } else { 150 }, "only {formed} seeds ended with a cluster");
 }

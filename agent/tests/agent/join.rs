@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::support::{machine, run, run_told, spec};
+use crate::sweep;
 use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::lease::{self, ETCD_JOIN};
@@ -113,7 +114,7 @@ fn a_holder_that_was_frozen_for_longer_than_its_lease_changes_no_member() {
     };
     let spec = spec("cp2");
     let mut lost = 0;
-    for n in 1.. {
+    for n in sweep::points("frozen") {
         let host = machine("cp2");
         host.dies_before_promotion.set(true);
         for (name, peer) in [("cp2", "https://10.0.0.12:2380"), ("cp3", "https://10.0.0.13:2380")] {
@@ -134,7 +135,7 @@ fn a_holder_that_was_frozen_for_longer_than_its_lease_changes_no_member() {
         assert_eq!(run(&spec, &host).state, State::Done, "{why}");
         assert_eq!(host.cluster.borrow().learner, None, "{why}");
     }
-    assert!(lost > 4, "only {lost} effects were under the lease");
+    assert!(lost > 4 || sweep::is_sampled(), "only {lost} effects were under the lease");
 }
 
 /// The API is silent for a moment when etcd gets a member.
@@ -462,7 +463,7 @@ fn node_of_an_adopted_cluster_writes_its_own_static_pods_despite_a_power_cut() {
     };
     let uncut = with_record();
     assert_eq!(run(&spec, &uncut).state, State::Done);
-    for effect in 0..uncut.effects() {
+    for effect in sweep::points("adopted").map(|point| point - 1).take_while(|it| *it < uncut.effects()) {
         let host = with_record();
         host.cut_power_at(effect, Cut::After);
         let mut lines = run_told(&spec, &host).1.0;

@@ -36,5 +36,6 @@ mod service;
 mod snapshots;
 mod stopped_rollout;
 mod support;
+mod sweep;
 mod trust;
 mod upgrade;

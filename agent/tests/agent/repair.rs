@@ -2,6 +2,7 @@
 //! of its certificate write without a sync.
 
 use crate::support::{cloud_init, machine, run, spec};
+use crate::sweep;
 use host::fake::{Cut, Fake, Unsynced};
 use model::role::NodeSpec;
 use model::status::State;
@@ -60,7 +61,7 @@ fn a_repair_that_a_power_cut_ends_is_completed() {
     written(&undisturbed).iter().for_each(|path| torn.put(path, ""));
     torn.boot();
     for cut in [Cut::Before, Cut::Half, Cut::After] {
-        for n in 1.. {
+        for n in sweep::points(cut) {
             let dead = torn.clone();
             dead.cut_power_at(n, cut);
             let first = run(&spec, &dead);

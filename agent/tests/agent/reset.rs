@@ -7,6 +7,7 @@ use crate::scrub::leaks;
 use crate::support::{
     Told, cloud_init, facts, kubernetes, machine, registry_with_login, run, spec, spec_with, with_runtime,
 };
+use crate::sweep;
 use host::Host;
 use host::api::connection::Connection;
 use host::fake::{Cut, Fake, FakePod};
@@ -287,7 +288,7 @@ fn kubeadm_error_is_reported_first() {
 fn interrupted_reset_is_completed_by_the_next_reset() {
     let spec = spec("cp2");
     for cut in [Cut::Before, Cut::Half, Cut::After] {
-        for n in 1.. {
+        for n in sweep::points(cut) {
             let host = member();
             host.cut_power_at(n, cut);
             let _ = reset(false).run(&spec, &host, &mut |_| {});

@@ -358,7 +358,8 @@ fn the_agent_ends_a_restore_that_a_power_cut_interrupted() {
         restore(&host, &snapshot.directory).expect("it is whole");
         host.effects() - before
     };
-    for (n, cut) in (1..=total).flat_map(|n| [(n, Cut::Before), (n, Cut::Half), (n, Cut::After)]) {
+    let points = crate::sweep::points("restore").take_while(|n| *n <= total);
+    for (n, cut) in points.flat_map(|n| [(n, Cut::Before), (n, Cut::Half), (n, Cut::After)]) {
         let host = first.clone();
         host.unsynced.set(Unsynced::Mixed);
         host.cut_power_at(n, cut);

@@ -26,7 +26,7 @@ fn a_new_disk_of_a_known_etcd_member_becomes_a_new_member() {
     let undisturbed = machine("etcd1");
     run(&spec, &undisturbed);
     for cut in [Cut::Before, Cut::Half, Cut::After] {
-        for n in 1.. {
+        for n in sweep::points(cut) {
             let host = machine("etcd1");
             host.etcd_is_up.set(true);
             etcd_members(&host, "etcd1", true);

@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use crate::support::{Told, facts, machine, run, run_told, spec, spec_with};
+use crate::sweep;
 use host::Host;
 use host::fake::{Cut, Fake, Unsynced};
 use model::role::emulated;
@@ -93,7 +94,7 @@ fn recovers(nodes: &[&str], cut: Cut, ends: &[Unsynced]) {
         let spec = spec(node);
         let undisturbed = machine(node);
         run(&spec, &undisturbed);
-        for n in 1.. {
+        for n in sweep::points((node, cut)) {
             let dead = machine(node);
             dead.cut_power_at(n, cut);
             let status = run(&spec, &dead);
@@ -141,7 +142,7 @@ fn survives(cuts: &[Cut]) {
         let spec = spec(node);
         let undisturbed = machine(node);
         run(&spec, &undisturbed);
-        for n in 1.. {
+        for n in sweep::points(node) {
             let (host, cut) = (machine(node), cuts[n % cuts.len()]);
             host.fail_at(n, cut);
             let first = run(&spec, &host);
@@ -184,7 +185,7 @@ fn a_query_that_fails_once_leads_to_no_wrong_act() {
         let spec = spec(node);
         let undisturbed = machine(node);
         run(&spec, &undisturbed);
-        for n in 1.. {
+        for n in sweep::points(node) {
             let host = machine(node);
             host.fail_query_at(n);
             let first = run(&spec, &host);
@@ -418,7 +419,7 @@ fn on_an_emulated_machine_the_runtime_and_the_kubelet_run_with_their_drop_ins() 
     };
     let drop_in = |unit: &str| vec![format!("/etc/systemd/system/{unit}.d/50-kindling-emulated.conf").into()];
     for cut in [Cut::Before, Cut::Half, Cut::After] {
-        for n in 1.. {
+        for n in sweep::points(cut) {
             let host = machine("w1");
             host.disk.borrow_mut().enabled.insert(runtime.into());
             host.boot();

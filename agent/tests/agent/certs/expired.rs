@@ -105,7 +105,7 @@ fn a_member_of_an_external_etcd_that_slept_a_year_issues_its_certificates_again(
 fn a_power_cut_or_an_error_in_the_renewal_at_boot_is_recovered_from() {
     let (spec, machine) = (spec("cp1"), slept("cp1"));
     for cut in [Cut::Before, Cut::Half, Cut::After] {
-        for n in 1.. {
+        for n in sweep::points(cut) {
             let dead = machine.clone();
             dead.cut_power_at(n, cut);
             let status = run(&spec, &dead);
@@ -178,7 +178,7 @@ fn worker_with_an_expired_certificate_names_the_remedy_and_also_joins_with_a_fre
     cloud_init(&host, "w1");
     let spec = spec_here(&host);
     for cut in [Cut::Before, Cut::Half, Cut::After] {
-        for n in 1.. {
+        for n in sweep::points(cut) {
             let dead = host.clone();
             dead.cut_power_at(n, cut);
             let status = run(&spec, &dead);

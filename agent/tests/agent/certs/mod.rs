@@ -6,6 +6,7 @@ mod expired;
 use std::net::Ipv4Addr;
 
 use crate::support::{cloud_init, machine, run, run_told, secrets, spec};
+use crate::sweep;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use host::api::lease;
@@ -195,7 +196,7 @@ fn kubeadms_own_error_comes_first() {
 fn a_power_cut_at_any_effect_is_recovered_from() {
     let machine = control_plane(Duration::days(300));
     for cut in [Cut::Before, Cut::Half, Cut::After] {
-        for n in 1.. {
+        for n in sweep::points(cut) {
             let dead = again(&machine);
             dead.cut_power_at(n, cut);
             let first = renew(&dead);
@@ -280,7 +281,7 @@ fn a_machine_that_was_frozen_for_longer_than_its_lease_restarts_nothing() {
 fn an_effect_that_fails_once_leaves_a_control_plane_that_works_and_is_renewed() {
     let machine = control_plane(Duration::days(300));
     for cut in [Cut::Before, Cut::Half, Cut::After] {
-        for n in 1.. {
+        for n in sweep::points(cut) {
             let host = again(&machine);
             host.fail_at(n, cut);
             let first = renew(&host);
@@ -301,7 +302,7 @@ fn an_effect_that_fails_once_leaves_a_control_plane_that_works_and_is_renewed() 
 #[test]
 fn a_query_that_fails_once_passes_no_component_over() {
     let machine = control_plane(Duration::days(300));
-    for n in 1.. {
+    for n in sweep::points("queries") {
         let host = again(&machine);
         host.fail_query_at(n);
         let first = renew(&host);

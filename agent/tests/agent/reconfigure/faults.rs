@@ -29,7 +29,7 @@ fn interrupt_each_effect(
     let undisturbed = start.clone();
     work(&undisturbed).unwrap();
     let effects = undisturbed.host.effects() - start.host.effects();
-    for at in 1..=effects {
+    for at in crate::sweep::points(effects).take_while(|at| *at <= effects) {
         for (cut, by_power) in
             [(Cut::Before, true), (Cut::Half, true), (Cut::After, true), (Cut::Before, false)]
         {
