@@ -1,12 +1,15 @@
 //! What this machine has of what a test wants.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 /// Says why a test cannot run here. With `CI` set nothing may be missing: a test that never runs shows nothing.
 pub fn skip(why: &str) {
     assert!(std::env::var_os("CI").is_none_or(|ci| ci.is_empty()), "skipped, with CI set: {why}");
-    eprintln!("skipped: {why}");
+    // Unlike `eprintln!`, this is also shown if the test passes.
+    let line = format!("\nskipped: {}: {why}\n", std::thread::current().name().unwrap_or("a test"));
+    std::io::stderr().write_all(line.as_bytes()).unwrap();
 }
 
 /// The kubeadm of each version that `tests/kubernetes/build` made here, the newest last, or the one that is named.
