@@ -18,11 +18,6 @@ command -v go >/dev/null || [ ! -x /usr/local/go/bin/go ] || export PATH=$PATH:/
 shared_programs=(cri-tools-v1.37.0 flannel-v0.28.10 flannel-cni-v0.9.1 kube-log-runner-v0.37.2)
 [ -z "${CRIO-}" ] || shared_programs+=("crio-$CRIO")
 
-# An upgrade to these minor versions changes etcd's minor version, so it first needs an intermediate etcd patch release (see
-# etcd_before in image/steps/images.sh). Each entry has the image tag that the upgrade requests, then the later patch release
-# that the test image contains.
-declare -A intermediate_etcd=([v1.34]='3.5.26-0 v3.5.37' [v1.37]='3.6.11-0 v3.6.17')
-
 # The user's own settings say where modules come from; everything that could change the bytes is fixed here.
 go_here() {
 	https_proxy=${PROXY:-${https_proxy-}} http_proxy=${PROXY:-${http_proxy-}} \
@@ -44,10 +39,9 @@ source_key() {
 
 # The cache key inputs of compile_companions and copy_node_programs.
 companions_key() {
-	local program intermediate=${intermediate_etcd[${version%.*}]-}
+	local program
 	declare -f compile_companions copy_node_programs
-	echo "$intermediate"
-	for program in "${shared_programs[@]}" ${intermediate:+"etcd-${intermediate#* }"}; do program_key "$program"; done
+	for program in "${shared_programs[@]}"; do program_key "$program"; done
 }
 
 check_go() {
@@ -181,17 +175,13 @@ fetch_source() {
 
 # compile_companions DIRECTORY ETCD COREDNS: compiles everything but Kubernetes itself. ETCD and COREDNS are names in modules/.
 compile_companions() {
-	local name tag intermediate
+	local name
 	for name in "$2" "$3" "${shared_programs[@]}"; do compile "$name" "$1"; done
 	# The bake takes etcdutl from this image.
 	if [ "$2" = etcd-v3.6.4 ]; then
 		mkdir -p "$1/update/etcd-3.6.5-0"
 		compile etcd-v3.6.5 "$1/update/etcd-3.6.5-0"
 	fi
-	read -r tag intermediate <<<"${intermediate_etcd[${version%.*}]-}"
-	[ -n "$tag" ] || return 0
-	mkdir -p "$1/update/etcd-$tag"
-	compile "etcd-$intermediate" "$1/update/etcd-$tag"
 }
 
 # copy_node_programs WORK OUT: copies what a node installs from WORK/programs to OUT.
