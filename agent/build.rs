@@ -16,9 +16,16 @@ fn main() -> io::Result<()> {
     let mut version = env!("CARGO_PKG_VERSION").to_owned();
     if env::var_os("CARGO_FEATURE_WORKSTATION").is_some() {
         env::set_current_dir("..")?;
-        watch_inputs();
+        // image/build passes the last commit of the sources, so that other commits cause no new link.
+        println!("cargo::rerun-if-env-changed=KINDLING_COMMIT");
+        let revision = env::var("KINDLING_COMMIT").ok().filter(|commit| !commit.is_empty());
+        watch(SOURCES.into_iter().chain(CRATES));
+        if revision.is_none() {
+            watch_head();
+        }
         let is_modified = git(&[&["status", "--porcelain", "--"][..], &SOURCES, &CRATES].concat()).is_some();
-        let commit = git(&["rev-parse", "--short=12", "HEAD"]).unwrap_or("unknown commit".into());
+        let commit = git(&["rev-parse", "--short=12", revision.as_deref().unwrap_or("HEAD")]);
+        let commit = commit.unwrap_or("unknown commit".into());
         version += &format!(" ({commit}{})", if is_modified { "-dirty" } else { "" });
         write_archive(
             &PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR")).join("sources.tar"),
@@ -28,10 +35,13 @@ fn main() -> io::Result<()> {
     Ok(())
 }
 
-fn watch_inputs() {
+fn watch_head() {
     let branch = git(&["symbolic-ref", "HEAD"]).unwrap_or("HEAD".into());
     let of_git = ["HEAD", "logs/HEAD", &branch].map(|name| git(&["rev-parse", "--git-path", name]));
-    let paths = SOURCES.into_iter().chain(CRATES).chain(of_git.iter().flatten().map(String::as_str));
+    watch(of_git.iter().flatten().map(String::as_str));
+}
+
+fn watch<'a>(paths: impl Iterator<Item = &'a str>) {
     // A missing path would make cargo run this script in every build.
     for path in paths.filter(|path| Path::new(path).exists()) {
         println!("cargo::rerun-if-changed={}", Path::new("..").join(path).display());
@@ -74,10 +84,10 @@ fn write_archive(path: &Path) -> io::Result<()> {
 /// Returns a line `PATH TIME COMMIT` for each path that `last_commit` in image/steps/inputs.sh is called with.
 fn last_commits() -> io::Result<String> {
     let without_git = fs::metadata("Cargo.lock")?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let named = SOURCES.into_iter().chain(["agent", "Cargo.toml", "image/steps/base.sh"]).map(PathBuf::from);
+    let named = SOURCES.into_iter().chain(["agent", "Cargo.toml"]).map(PathBuf::from);
     let line = |path: PathBuf| {
         let commit = git(&["log", "-1", "--format=%ct %H", "--", &path.to_string_lossy()]);
         format!("{} {}\n", path.display(), commit.unwrap_or(without_git.as_secs().to_string()))
     };
-    Ok(named.chain(children("image".as_ref())?).map(line).collect())
+    Ok(named.map(line).collect())
 }

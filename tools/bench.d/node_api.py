@@ -14,14 +14,14 @@ STATUS_AIM_SECONDS = 10
 
 def simulate(unresponsive: int, what: str = "status") -> float:
     with tempfile.TemporaryDirectory() as directory:
-        command = ["target/debug/examples/thousand_nodes", KINDLING, directory, str(unresponsive), what]
+        command = ["target/release/examples/thousand_nodes", KINDLING, directory, str(unresponsive), what]
         output = subprocess.run(command, check=True, stdout=subprocess.PIPE, timeout=300).stdout
     return float(json.loads(output)["seconds"])
 
 
 def build_simulator() -> None:
     # The simulator is not what is measured, so a debug build is enough.
-    subprocess.run(["image/cargo", "build", "--locked", "--workspace", "--example", "thousand_nodes"], check=True)
+    subprocess.run(["image/cargo", "build", "--locked", "--release", "--features=simulations", "--example=thousand_nodes"], check=True)
 
 
 def measure(count: int) -> dict[str, Any]:

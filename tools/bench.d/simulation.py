@@ -21,7 +21,7 @@ UPGRADE_AIM = 100
 
 
 def measure(_count):
-    subprocess.run(["image/cargo", "build", "--release", "--locked", "--quiet", "--example", NAME], check=True)
+    subprocess.run(["image/cargo", "build", "--release", "--locked", "--quiet", "--features=simulations", "--example", NAME], check=True)
     ways = []
     for name, options in WAYS:
         command = [f"target/release/examples/{NAME}", *options]
