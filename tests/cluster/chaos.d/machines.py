@@ -14,7 +14,7 @@ import time
 
 from lanes import pause
 
-KINDLING = os.environ.get("KINDLING", "target/release/kindling")
+KINDLING = os.environ.get("KINDLING", "target/debug/kindling")
 IMAGE = os.environ.get("TEST_IMAGE", "build/image/test")
 CGROUP = pathlib.Path("/sys/fs/cgroup")
 # Kilobytes that are free on a disk of its own at first: a node writes 500 MB in its first minutes.
