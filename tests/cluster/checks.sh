@@ -129,18 +129,18 @@ PY
 }
 
 all_asserted() {
-    eventually "all nodes Ready, under their own addresses ($1)" 120 nodes_ready
-    eventually "each runs $version on the runtime of this test ($1)" 1 versions_are_right
-    eventually "etcd's members are those that should be ($1)" 60 members_are_right
-    eventually "each runs the etcd that this Kubernetes asks for ($1)" 5 etcd_is_right
-    eventually "one cluster through each API server ($1)" 30 one_uid
-    eventually "one machine holds the VIP ($1)" 15 one_holder
-    eventually "the API answers through the VIP ($1)" 10 vip_answers
-    eventually "the pods of the test are wanted ($1)" 15 workload
+    eventually "all Nodes are Ready, and have their configured addresses ($1)" 120 nodes_ready
+    eventually "each node runs $version on the selected runtime ($1)" 1 versions_are_right
+    eventually "etcd has the expected members ($1)" 60 members_are_right
+    eventually "each etcd member runs the version that kubeadm specifies ($1)" 5 etcd_is_right
+    eventually "all API servers belong to one cluster ($1)" 30 one_uid
+    eventually "one node owns the VIP ($1)" 15 one_holder
+    eventually "the API responds through the VIP ($1)" 10 vip_answers
+    eventually "the test workload is created ($1)" 15 workload
     eventually "a test pod runs on each node ($1)" 60 workload_runs "${nodes[@]}"
-    within "from each node a Service's name leads to a pod of another one ($1)" 120 names_lead_elsewhere "${nodes[@]}"
+    within "from each node, a Service name resolves to a pod on another node ($1)" 120 names_lead_elsewhere "${nodes[@]}"
     eventually "each kubelet streams exec, attach, logs and port-forward ($1)" 15 kubelets_stream "${nodes[@]}"
-    eventually "cluster DNS is on two nodes ($1)" 60 names_are_spread
+    eventually "cluster DNS runs on two nodes ($1)" 60 names_are_spread
 }
 
 # All that are there, but none that comes later.

@@ -6,8 +6,8 @@
 . tests/lib/boot-faults.sh
 
 # Scenario: All nodes boot at once and bootstrap the cluster.
-form() {
-    say "power on, all at the same moment: ${machines[*]}"
+bootstrap() {
+    say "powering on all nodes at once: ${machines[*]}"
     [[ -z $spare && ${RUNTIME-} != crio ]] || up --prepare
     if [[ ${RUNTIME-} == crio ]]; then
         serve_registry
@@ -18,19 +18,22 @@ form() {
     if [[ -n $operators_registry ]]; then
         [[ ${RUNTIME:-containerd} != containerd ]] || take_archive
         [[ ${RUNTIME-} == crio ]] || serve_registry
-        within "images are pulled from the operator's registry, with its login and CA, and through it as a mirror" 60 private_images_are_pulled
-        eventually "the HTTP proxy was asked for what is outside, and for nothing of the cluster" 1 proxy_is_asked_right
+        within "images are pulled from the private registry with its credentials and CA, and through it as a mirror" 60 private_images_are_pulled
+        eventually "the HTTP proxy received the external requests, and no internal ones" 1 proxy_is_asked_right
     fi
-    eventually "a second run changes nothing" 1 clean_second_run
+    eventually "a second run of the agent changes nothing" 1 clean_second_run
 }
 
-# An archive that an operator puts on a machine is imported by the agent's next run; its layers lie there unpacked alone.
+# Scenario: The old spelling of `bootstrap`.
+form() { bootstrap; }
+
+# The agent's next run imports an archive that was added to a node, and keeps only the unpacked layers.
 take_archive() {
     local archives=$work/state/nodes/master1/var/lib/kindling/images
     mkdir -p "$archives"
     skopeo copy --quiet "docker-archive:$folder/images/tools-1.tar" "docker-archive:$archives/later.tar:kindling.test/later:1"
     inside master1 systemctl restart kindling.service
-    within "an archive that came later is imported and pinned, its layers unpacked alone" 60 archive_is_imported
+    within "an added archive is imported and pinned, and only its unpacked layers are kept" 60 archive_is_imported
 }
 archive_is_imported() {
     local packed
@@ -41,7 +44,7 @@ archive_is_imported() {
     [[ -z $packed ]]
 }
 
-# Scenario: The same, but a control plane node loses power before etcd has recorded anything.
+# Scenario: Like `bootstrap`, but a control plane node loses power before etcd has recorded anything.
 form_blank() {
     local first
     beside=yes up --timeout 300 >"$work/first-up" 2>&1 &

@@ -3,25 +3,25 @@
 # Scenarios in which nodes lose power or their disks.
 
 # Scenario: The VIP owner loses power while a client writes through the VIP.
-holder() {
-    local holder n acknowledged=0
-    holder=$(holders)
+vip_failover() {
+    local owner n acknowledged=0
+    owner=$(holders)
     : >"$work/acknowledged"
     for ((n = 0; n < 60; n++)); do
         if api_at "$vip:$port" create configmap "write-$n" --from-literal "n=$n" >/dev/null 2>"$work/write.err"; then
             echo "configmap/write-$n" >>"$work/acknowledged"
         fi
-        ((n != 15)) || { say "power cut of $holder, which holds the VIP" && power off "$holder"; }
+        ((n != 15)) || { say "cutting the power of the VIP owner $owner" && power off "$owner"; }
     done
     acknowledged=$(wc -l <"$work/acknowledged")
     say "$acknowledged of 60 writes were acknowledged"
-    power on "$holder"
-    all_asserted "after the holder's power cut"
+    power on "$owner"
+    all_asserted "after the VIP failover"
     kubectl get configmaps -o name | grep write- | sort >"$work/found"
     if ! sort "$work/acknowledged" | comm -23 - "$work/found" | diff - /dev/null; then
         fail "acknowledged writes are lost"
     fi
-    eventually "writes went on without the holder" 1 test "$acknowledged" -ge 30
+    eventually "writes continued after the VIP failover" 1 test "$acknowledged" -ge 30
 }
 
 # Scenario: All nodes lose power, then boot in another order.
