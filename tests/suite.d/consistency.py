@@ -6,7 +6,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from table import BENCH, TIERS, Invalid, Suite
+from table import BENCH, BUDGET_MINUTES, TIERS, Invalid, Suite, expected_minutes, included_tiers, select
 
 PAGE = Path("tests/SUITES.md")
 TOPOLOGIES = Path("tests/cluster/topologies")
@@ -76,18 +76,30 @@ def reference_problems(suites):
             yield f"the group {group} is not a make target, and no workflow selects it"
 
 
+def budget_problems(suites: list[Suite]) -> Iterator[str]:
+    for tier, budget in BUDGET_MINUTES.items():
+        minutes = expected_minutes(select(suites, tiers=included_tiers(tier)))
+        if minutes > budget:
+            yield f"the tier {tier} is expected to take {minutes} minutes, but its budget is {budget}; move a suite to a later tier"
+
+
 def page(suites):
     lines = [
         "# Suites",
         "",
         "`BLESS=1 tests/suite --check` generates this page from [suites.toml](suites.toml). `make suite SUITES=NAME` runs one suite,",
-        "and `tests/suite --list` prints each suite's command. [Tests](README.md) explains the tiers.",
+        "and `tests/suite --list` prints each suite's command. [Tests](README.md) explains the tiers,",
+        "and where the expected durations come from.",
     ]
     for tier in (*TIERS, BENCH):
-        lines += ["", f"## Tier `{tier}`", "", "| suite | proves | topology and scenarios | groups |", "|---|---|---|---|"]
+        total = f"Expected: {expected_minutes(select(suites, tiers=included_tiers(tier)))} minutes"
+        if tier in BUDGET_MINUTES:
+            total += f" of a budget of {BUDGET_MINUTES[tier]}{', including the tiers above' if tier != TIERS[0] else ''}"
+        lines += ["", f"## Tier `{tier}`", "", f"{total}.", ""]
+        lines += ["| suite | seconds | proves | topology and scenarios | groups |", "|---|---|---|---|---|"]
         for suite in (suite for suite in suites if suite.tier == tier):
             scenarios = ": ".join(f"`{part}`" for part in (suite.topology, " ".join(suite.scenarios)) if part)
-            lines.append(f"| `{suite.name}` | {suite.proves} | {scenarios} | {', '.join(suite.groups)} |")
+            lines.append(f"| `{suite.name}` | {suite.expected_seconds} | {suite.proves} | {scenarios} | {', '.join(suite.groups)} |")
     return "\n".join(lines) + "\n"
 
 
@@ -95,7 +107,7 @@ def check(suites, status):
     if os.environ.get("BLESS"):
         PAGE.write_text(page(suites))
         status.page.write_text(status.generated())
-    checks = (scenario_problems, file_problems, matrix_problems, reference_problems)
+    checks = (scenario_problems, file_problems, matrix_problems, reference_problems, budget_problems)
     errors = [*(error for problems in checks for error in problems(suites)), *status.problems()]
     if not PAGE.exists() or PAGE.read_text() != page(suites):
         errors.append(f"{PAGE} is outdated; run BLESS=1 tests/suite --check")

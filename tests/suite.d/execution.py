@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -12,17 +13,15 @@ from results import Case
 # How long a stopped test may take to remove its cluster.
 CLEANUP_SECONDS = 180
 POLL_SECONDS = 0.2
-# A new session has its own scheduling group, which ignores the priorities of its processes.
-WITH_PRIORITY = 'echo "$1" 2>/dev/null >/proc/self/autogroup; exec nice -n "$1" bash -eo pipefail -c "$2"'
+LAST_LINE_BYTES = 1000
 # The tests' addresses may exist outside their network namespaces, so `kindling render` must not probe them by default.
 ENVIRONMENT = {"KINDLING_NO_ENDPOINT_CHECK": "1"}
 
 
 class Execution:
-    def __init__(self, suite, directory, streamed):
+    def __init__(self, suite, directory):
         self.suite = suite
         self.cases = []
-        self.streamed = streamed
         self.stop_reason = ""
         self.log = directory / f"{suite.name}.log"
         # tests/lib/scenarios.sh appends a line for each step that has passed.
@@ -31,15 +30,16 @@ class Execution:
         self.printed = 0
         self.step_started = time.monotonic()
 
-    def run(self, cancelled):
+    def run(self, cancelled, show_progress):
         """Returns a result for each step. `cancelled` is an event that stops the suite."""
         steps = self.suite.steps()
         environment = os.environ | ENVIRONMENT | ({"RESULTS": str(self.progress.resolve())} if self.suite.scenarios else {})
-        command = ["bash", "-c", WITH_PRIORITY, "-", str(self.suite.nice), self.suite.command_line()]
+        command = ["bash", "-eo", "pipefail", "-c", self.suite.command_line()]
         with self.log.open("wb") as log:
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment, start_new_session=True)
         while process.poll() is None:
             self.follow(steps)
+            show_progress()
             minutes = steps[min(len(self.cases), len(steps) - 1)][1]
             if cancelled.is_set():
                 self.stop(process, "interrupted")
@@ -48,22 +48,27 @@ class Execution:
             time.sleep(POLL_SECONDS)
         if not self.stop_reason:
             self.follow(steps)
-        self.print_new_output()
+        show_progress()
         self.progress.unlink()
         return self.finish(steps, process.returncode)
 
     def follow(self, steps):
-        self.print_new_output()
         for name, _ in steps[len(self.cases) : self.progress.read_text().count("\n")]:
             self.record(name, "passed")
 
     def print_new_output(self):
-        if not self.streamed:
-            return
         with self.log.open("rb") as log:
             log.seek(self.printed)
             self.printed += sys.stdout.buffer.write(log.read())
         sys.stdout.flush()
+
+    def print_last_line(self, title: str) -> None:
+        """Replaces the terminal's current line."""
+        with self.log.open("rb") as log:
+            log.seek(max(0, self.log.stat().st_size - LAST_LINE_BYTES))
+            line = log.read().decode(errors="replace").strip().rpartition("\n")[2]
+        text = title + "".join(filter(str.isprintable, line))
+        print(f"\r\x1b[K{text[: shutil.get_terminal_size().columns - 1]}", end="", flush=True)
 
     def record(self, name, status, message=""):
         now = time.monotonic()

@@ -12,6 +12,8 @@ from xml.etree import ElementTree
 
 # The lines of the log that a JUnit failure includes.
 LOG_LINES = 100
+# Recording a release check changes these files, which must not make its results outdated.
+RECORDS = {b"tests/results.json", b"docs/test-status.md"}
 NOT_XML = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 
 
@@ -31,7 +33,7 @@ def source_digest():
     """Identifies the content of the checkout. A commit does not change it."""
     listed = subprocess.check_output(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"])
     digest = hashlib.sha256()
-    for name in sorted(set(listed.split(b"\0"))):
+    for name in sorted(set(listed.split(b"\0")) - RECORDS):
         path = Path(os.fsdecode(name))
         if path.is_file():
             digest.update(name + hashlib.sha256(path.read_bytes()).digest())
@@ -40,7 +42,7 @@ def source_digest():
 
 def clean_commit():
     """Returns the commit that is checked out, or None if a file differs from it."""
-    if subprocess.check_output(["git", "status", "--porcelain"]):
+    if subprocess.check_output([b"git", b"status", b"--porcelain", b"--", *(b":!" + name for name in RECORDS)]):
         return None
     return subprocess.check_output(["git", "rev-parse", "--short=12", "HEAD"], text=True).strip()
 
@@ -62,11 +64,19 @@ def remove(directory, suite):
         (directory / f"{suite.name}.{extension}").unlink(missing_ok=True)
 
 
-def store(directory, suite, source, commit, cases):
+def notes(directory, suite):
+    """Returns the text for the line of a suite that has passed: its log's `summary: ` lines, and how many tests were skipped."""
+    log = (directory / f"{suite.name}.log").read_text(errors="replace")
+    skipped = len(set(re.findall(r"^skipped: .*", log, re.MULTILINE)))
+    return re.findall(r"^summary: (.*)", log, re.MULTILINE) + [f"{skipped} skipped; the log has the reasons"] * bool(skipped)
+
+
+def store(directory, suite, source, cases):
+    """`source` is None if a file changed during the run."""
     result = {
         "status": status_of(cases),
         "source": source,
-        "commit": commit,
+        "commit": clean_commit() if source else None,
         "finished": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
         "command": suite.command_line(),
         "cases": [asdict(case) for case in cases],

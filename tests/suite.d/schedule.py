@@ -1,92 +1,84 @@
-"""Runs the lanes in parallel, and the suites of each lane in order."""
+"""Runs suites one at a time, and prints one line for each."""
 
 import signal
+import sys
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from collections import Counter
+from pathlib import Path
 
 import results
 from execution import Execution
+from results import Case
+from table import Suite
 
-REPEATED_LINES = 15
+FAILED_LOG_LINES = 40
+
+
+def duration(seconds: float) -> str:
+    minutes, seconds = divmod(round(seconds), 60)
+    return f"{minutes} min {seconds:02} s" if minutes else f"{seconds} s"
 
 
 class Schedule:
-    def __init__(self, suites, directory, keep_going, resume):
+    def __init__(self, suites: list[Suite], directory: Path, keep_going: bool, resume: bool, verbose: bool) -> None:
         self.suites = suites
         self.directory = directory
         self.keep_going = keep_going
+        self.verbose = verbose
         self.source = results.source_digest()
-        self.commit = results.clean_commit()
         self.resumed = {suite.name for suite in suites if resume and results.has_passed(directory, suite, self.source)}
-        self.finished = {suite.name: threading.Event() for suite in suites}
         self.cancelled = threading.Event()
-        self.cases = {}
-        self.started = time.monotonic()
-        self.lanes = {suite.lane for suite in suites}
+        self.statuses: dict[str, str] = {}
 
-    def run(self):
-        """Returns the exit code."""
+    def run(self, elapsed: int) -> int:
+        """Returns the exit code. `elapsed` is the number of seconds that the total includes for earlier steps."""
+        started = time.monotonic() - elapsed
         self.directory.mkdir(parents=True, exist_ok=True)
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             signal.signal(number, lambda *_: self.cancelled.set())
-        for suite in self.suites:
-            if suite.name not in self.resumed:
-                results.remove(self.directory, suite)
-        with ThreadPoolExecutor(len(self.lanes) or 1) as pool:
-            list(pool.map(self.run_lane, self.lanes))
-        return self.summarize()
+        due = [suite for suite in self.suites if suite.name not in self.resumed]
+        for suite in due:
+            results.remove(self.directory, suite)
+        if self.resumed:
+            print(f"Resuming: {len(self.resumed)} of {len(self.suites)} suites have passed with the same source files.")
+        for number, suite in enumerate(due, 1):
+            if not self.cancelled.is_set():
+                self.run_suite(suite, f"[{number:{len(str(len(due)))}}/{len(due)}] {suite.name:26}")
+        return self.summarize(time.monotonic() - started)
 
-    def run_lane(self, lane):
-        for suite in (suite for suite in self.suites if suite.lane == lane):
-            try:
-                for name in self.finished.keys() & suite.after:
-                    self.finished[name].wait()
-                if suite.name not in self.resumed and not self.cancelled.is_set():
-                    self.run_suite(suite)
-            except OSError as error:
-                self.say(f"{suite.name}: cannot run: {error}")
-                self.cancelled.set()
-            finally:
-                self.finished[suite.name].set()
-
-    def run_suite(self, suite):
-        streamed = suite.lane == "main" or len(self.lanes) == 1
-        self.say(f"{suite.name}{'' if streamed else ', in the background'}: {suite.command_line()}")
-        execution = Execution(suite, self.directory, streamed)
-        cases = self.cases[suite.name] = execution.run(self.cancelled)
+    def run_suite(self, suite: Suite, title: str) -> None:
+        execution = Execution(suite, self.directory)
+        is_terminal = sys.stdout.isatty()
+        if self.verbose:
+            print(f"{title}{suite.command_line()}", flush=True)
+            cases = execution.run(self.cancelled, execution.print_new_output)
+            print(title, end="")
+        else:
+            print(title, end="", flush=True)
+            cases = execution.run(self.cancelled, lambda: execution.print_last_line(title) if is_terminal else None)
+            print(f"\r\x1b[K{title}" if is_terminal else "", end="")
         # A file that is edited during the run may have been used by the suite.
-        commit = self.commit if results.clean_commit() == self.commit else None
-        results.store(self.directory, suite, self.source, commit, cases)
-        status = results.status_of(cases)
-        if status == "failed" and not streamed:
-            print(execution.log.read_text(errors="replace"), flush=True)
-        self.say(f"{suite.name}: {status} after {sum(case.seconds for case in cases):.0f} s")
+        source = self.source if results.source_digest() == self.source else None
+        results.store(self.directory, suite, source, cases)
+        status = self.statuses[suite.name] = results.status_of(cases)
+        print(f"{status:8}{duration(sum(case.seconds for case in cases)):>12}  {self.reason(suite, cases)}".rstrip(), flush=True)
         if status == "failed" and not self.keep_going:
             self.cancelled.set()
 
-    def say(self, text):
-        print(f"\n[{time.monotonic() - self.started:4.0f}s] == {text}", flush=True)
+    def reason(self, suite: Suite, cases: list[Case]) -> str:
+        case = next((case for case in cases if case.status != "passed"), None)
+        if case:
+            return f"{suite.name}/{case.name}: {case.message}" if suite.scenarios else case.message
+        return "; ".join(results.notes(self.directory, suite))
 
-    def summarize(self):
-        self.say(f"results, with logs and JUnit files in {self.directory}")
-        complete = True
-        for suite in self.suites:
-            if suite.name not in self.cases:
-                print(f"{'passed earlier' if suite.name in self.resumed else 'not run':22}{suite.name}")
-                complete &= suite.name in self.resumed
-                continue
-            for case in self.cases[suite.name]:
-                name = f"{suite.name}/{case.name}" if suite.scenarios else suite.name
-                print(f"{case.status:12}{case.seconds:6.0f} s  {name}{': ' * bool(case.message)}{case.message}")
-            complete &= results.status_of(self.cases[suite.name]) in ("passed", "skipped")
-        self.repeat_failures()
-        return 0 if complete else 1
-
-    def repeat_failures(self) -> None:
-        """Prints the end of each failed suite's log, because a CI system may keep only the last lines of a run."""
-        for name, cases in self.cases.items():
-            if results.status_of(cases) == "failed":
-                log = self.directory / f"{name}.log"
-                self.say(f"the end of {log}")
-                print(*log.read_text(errors="replace").splitlines()[-REPEATED_LINES:], sep="\n")
+    def summarize(self, seconds: float) -> int:
+        # The logs follow all suites, because a CI system may keep only the last lines of a run.
+        for name in (name for name, status in self.statuses.items() if status == "failed"):
+            log = self.directory / f"{name}.log"
+            print(f"\n== the end of {log}", *log.read_text(errors="replace").splitlines()[-FAILED_LOG_LINES:], sep="\n")
+        counts = Counter([*self.statuses.values(), *("passed" for _ in self.resumed)])
+        unfinished = len(self.suites) - counts["passed"] - counts["failed"] - counts["skipped"]
+        print(f"\nTotal: {duration(seconds)}{f'; {unfinished} suites did not finish' if unfinished else ''}. Logs: {self.directory}")
+        print(f"{counts['passed']} passed, {counts['failed']} failed, {counts['skipped']} skipped")
+        return 1 if counts["failed"] or unfinished else 0

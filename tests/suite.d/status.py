@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import results
-from table import BENCH, Invalid, Suite
+from table import BENCH, BUDGET_MINUTES, Invalid, Suite
 
 HEADER = "| area | suites | result | limits |\n|---|---|---|---|\n"
 
@@ -47,42 +47,50 @@ class Status:
     def has_passed(self, name: str) -> bool:
         return name in self.entries and self.entries[name]["status"] == "passed"
 
-    def add_results(self, directory: Path) -> Iterator[str]:
-        """Records the results in `directory`, rewrites the page, and yields a line for each result."""
-        for name in self.suites:
+    def add_results(self, directory: Path) -> None:
+        """Records the results in `directory` and rewrites the page, but only if each suite of the release tier has a result."""
+        source, commit = results.source_digest(), results.clean_commit()
+        missing = []
+        for name, suite in self.suites.items():
             result = results.read(directory, name)
-            if not result:
-                continue
-            if reason := self.refusal(name, result):
-                yield f"{name}: not recorded, because {reason}"
-                continue
-            self.entries[name] = entry_of(result)
-            yield f"{name}: {result['status']}"
+            # The files may have been committed after the run.
+            if result and result["source"] == source:
+                result["commit"] = result["commit"] or commit
+            if not (reason := self.refusal(name, result)):
+                self.entries[name] = entry_of(result)
+            elif suite.tier in BUDGET_MINUTES:
+                missing.append(f"{name}: {reason}")
+        if missing:
+            remedy = f"Nothing was recorded, because the release check in {directory} is incomplete. Run `make test-release` to resume it."
+            raise Invalid("\n".join([*missing, remedy]))
         self.write()
 
-    def add_untested(self, names: list[str], reason: str) -> None:
-        """Records why the suites cannot run. This never replaces a pass or a failure, and any run replaces it."""
+    def add_untested(self, names: list[str], reason: str, directory: Path) -> None:
+        """Stores why the suites cannot run as their result. This never replaces a pass or a failure, and any run replaces it."""
         reason = " ".join(reason.split())
         if not (reason and names and self.suites.keys() >= set(names)):
             raise Invalid("--untested needs a reason and the names of suites in the test status")
-        if ran := [name for name in names if name in self.entries and self.entries[name]["status"] != "skipped"]:
-            raise Invalid(f"{self.record} has a result for {', '.join(ran)}; to replace it, run the suite and use --record")
+        if ran := [name for name in names if (results.read(directory, name) or {}).get("status") in ("passed", "failed")]:
+            raise Invalid(f"{directory} has a result for {', '.join(ran)}; to replace it, run the suite again")
+        directory.mkdir(parents=True, exist_ok=True)
         for name in names:
-            self.entries[name] = {"status": "skipped", "command": self.suites[name].command_line(), "reason": reason}
-        self.write()
+            (directory / f"{name}.log").write_text(f"skipped: {reason}\n")
+            results.store(directory, self.suites[name], results.source_digest(), [results.Case(name, "skipped", 0, reason)])
 
     def write(self) -> None:
         lines = [f"  {json.dumps(name)}: {json.dumps(self.entries[name])}" for name in self.suites if name in self.entries]
         self.record.write_text("{\n" + ",\n".join(lines) + "\n}\n")
         self.page.write_text(self.generated())
 
-    def refusal(self, name: str, result: dict[str, Any]) -> str:
+    def refusal(self, name: str, result: dict[str, Any] | None) -> str:
+        if not result:
+            return "it has not run"
         if not self.describes_suite(name, result):
             return "its command has changed"
         if result["status"] == "interrupted":
             return "it was interrupted"
         if not result.get("commit"):
-            return "it ran with uncommitted changes"
+            return "it ran with uncommitted changes, or a file changed during the run"
         if result["finished"] < self.entries.get(name, {}).get("finished", ""):
             return "the record has a later result"
         return ""

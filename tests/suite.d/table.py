@@ -1,11 +1,14 @@
 """Reads tests/suites.toml, whose header describes the format."""
 
+import math
 import shlex
-import subprocess
 import tomllib
 from dataclasses import dataclass, field
 
-TIERS = ("quick", "test", "release")
+# Each of these tiers includes the ones before it. The values limit the sum of `expected_seconds`.
+BUDGET_MINUTES = {"test": 10, "ci": 20, "release": 240}
+SOAK = "soak"
+TIERS = (*BUDGET_MINUTES, SOAK)
 # Only `make bench` runs these.
 BENCH = "bench"
 CLUSTER_COMMAND = "tests/cluster/ha"
@@ -20,16 +23,14 @@ class Suite:
     name: str
     tier: str
     proves: str
+    expected_seconds: int
     minutes: float = 120
     command: str = CLUSTER_COMMAND
     topology: str = ""
     scenarios: dict = field(default_factory=dict)
     env: dict = field(default_factory=dict)
     groups: list = field(default_factory=list)
-    tier_with_kvm: str = ""
-    lane: str = "main"
-    nice: int = 0
-    after: list = field(default_factory=list)
+    replaces: list = field(default_factory=list)
 
     def command_line(self):
         # Double quotes, so that a value may use the shell's substitutions.
@@ -41,7 +42,7 @@ class Suite:
         return [("setup", self.minutes), *self.scenarios.items()] if self.scenarios else [(self.name, self.minutes)]
 
     def summary(self):
-        fields = {key: getattr(self, key) for key in ("name", "tier", "groups", "topology", "proves")}
+        fields = {key: getattr(self, key) for key in ("name", "tier", "groups", "topology", "proves", "expected_seconds")}
         return fields | {"command": self.command_line(), "minutes": dict(self.steps())}
 
 
@@ -57,36 +58,38 @@ def load(path):
         except TypeError as error:
             errors.append(f"{path}: [{name}]: {str(error).removeprefix('Suite.__init__() ')}")
             continue
-        errors += [f"{path}: [{name}]: {problem}" for problem in problems(suite, suites)]
+        errors += [f"{path}: [{name}]: {problem}" for problem in problems(suite)]
         suites.append(suite)
     if errors:
         raise Invalid("\n".join(errors))
     return suites
 
 
-def problems(suite, earlier):
-    if suite.tier not in (*TIERS, BENCH) or suite.tier_with_kvm not in (*TIERS, ""):
+def problems(suite):
+    if suite.tier not in (*TIERS, BENCH):
         yield f"unknown tier; use {', '.join(TIERS)} or {BENCH}"
     if suite.command == CLUSTER_COMMAND and not (suite.topology and suite.scenarios):
         yield "add a command, or a topology and scenarios"
-    # This order rules out lanes that wait for each other.
-    for name in set(suite.after) - {other.name for other in earlier}:
-        yield f"`after` names {name}, which is not above this suite"
+    if type(suite.expected_seconds) is not int or suite.expected_seconds < 1:
+        yield "expected_seconds must be a positive integer"
 
 
-def kvm_works():
-    return subprocess.run(["bash", "-c", ". tests/lib/kvm.sh && kvm_works"], check=False).returncode == 0
+def included_tiers(tier: str) -> tuple[str, ...]:
+    return TIERS[: TIERS.index(tier) + 1] if tier in BUDGET_MINUTES else (tier,)
 
 
-def select(suites, names, tier, group):
+def expected_minutes(suites: list[Suite]) -> int:
+    return math.ceil(sum(suite.expected_seconds for suite in suites) / 60)
+
+
+def select(suites, names=(), tiers=(), group=None):
     """Returns the suites that match any of the arguments, or all if there is none, in the order of the table."""
-    if unknown := set(names) - {suite.name for suite in suites}:
+    if unknown := set(names) - {name for suite in suites for name in (suite.name, *suite.replaces)}:
         raise Invalid(f"unknown suite {', '.join(sorted(unknown))}; tests/suite --list prints the names")
     if group and not any(group in suite.groups for suite in suites):
         raise Invalid(f"no suite is in the group {group}")
-    tiers = TIERS[: TIERS.index(tier) + 1] if tier else ()
 
     def matches(suite):
-        return suite.name in names or group in suite.groups or suite.tier in tiers or (suite.tier_with_kvm in tiers and kvm_works())
+        return {suite.name, *suite.replaces} & set(names) or group in suite.groups or suite.tier in tiers
 
-    return [suite for suite in suites if matches(suite) or not (names or tier or group)]
+    return [suite for suite in suites if matches(suite) or not (names or tiers or group)]

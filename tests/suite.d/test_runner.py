@@ -33,9 +33,10 @@ class Runner(unittest.TestCase):
         self.command = [ROOT / "tests/suite", "--table", self.work / "table", "--results", self.work]
         self.command += ["--record-file", self.work / "record", "--status-page", self.work / "page"]
 
-    def add(self, name, command, tier="quick", more=""):
+    def add(self, name, command, tier="test", more="", seconds=1):
         with (self.work / "table").open("a") as table:
-            table.write(f"[{name}]\ntier = '{tier}'\nproves = ''\ncommand = 'cd {self.work}; {command}'\n{more}\n")
+            table.write(f"[{name}]\ntier = '{tier}'\nproves = ''\nexpected_seconds = {seconds}\n")
+            table.write(f"command = 'cd {self.work}; {command}'\n{more}\n")
 
     def add_scenarios(self, scenarios):
         self.add("cluster", f"cd {ROOT}; bash {self.work}/scenarios", more=f"scenarios = {{ {scenarios} }}")
@@ -72,10 +73,15 @@ class Runner(unittest.TestCase):
         self.assertEqual([junit.get(key) for key in ("tests", "failures", "skipped")], ["4", "1", "1"])
         self.assertIn("cause", junit.find("testcase[@name='bad']/failure").text)
 
-    def test_summary_ends_with_the_last_output_of_a_failed_suite(self):
+    def test_output_has_one_line_for_each_suite_then_the_end_of_the_failed_log_and_a_total(self):
         self.add("first", "seq 100; echo the cause; false")
-        self.add("second", "echo unrelated")
-        self.assertTrue(self.run_suites("--tier", "quick", "--keep-going").stdout.endswith("100\nthe cause\n"))
+        self.add("second", "echo skipped: no root; echo summary: seed 7; echo unrelated")
+        lines = self.run_suites("--tier", "test", "--keep-going").stdout.splitlines()
+        self.assertRegex(lines[0], r"^\[1/2\] first +failed +\d+ s  exited with 1$")
+        self.assertRegex(lines[1], r"^\[2/2\] second +passed +\d+ s  seed 7; 1 skipped; the log has the reasons$")
+        self.assertEqual((lines[-5:-3], lines[-1]), (["100", "the cause"], "1 passed, 1 failed, 0 skipped"))
+        self.assertFalse({"1", "unrelated"} & set(lines))
+        self.assertIn("\nunrelated\n", self.run_suites("--verbose", "second").stdout)
 
     def test_scenario_is_stopped_at_its_limit_and_cleans_up(self):
         self.add_scenarios("good = 5, hangs = 0.02")
@@ -100,36 +106,52 @@ class Runner(unittest.TestCase):
     def test_failure_stops_the_run_unless_it_keeps_going(self):
         self.add("first", "false")
         self.add("second", "echo second >>ran")
-        self.assertEqual(self.run_suites("--tier", "quick").returncode, 1)
+        self.assertEqual(self.run_suites("--tier", "test").returncode, 1)
         self.assertFalse((self.work / "ran").exists())
-        self.assertEqual(self.run_suites("--tier", "quick", "--keep-going").returncode, 1)
+        self.assertEqual(self.run_suites("--tier", "test", "--keep-going").returncode, 1)
         self.assertEqual(self.lines(), ["second"])
 
     def test_interrupted_run_resumes_unless_the_source_has_changed(self):
         self.add("first", "echo first >>ran")
         self.add("second", "[[ -e started ]] || { touch started; sleep 600; }; echo second >>ran")
-        with subprocess.Popen([*self.command, "--tier", "quick", "--resume"], stdout=subprocess.DEVNULL) as process:
+        with subprocess.Popen([*self.command, "--tier", "test", "--resume"], stdout=subprocess.DEVNULL) as process:
             while not (self.work / "started").exists() and process.poll() is None:
                 time.sleep(0.1)
             process.send_signal(signal.SIGINT)
             self.assertEqual(process.wait(60), 1)
-        self.assertEqual(self.run_suites("--tier", "quick", "--resume").returncode, 0)
+        self.assertEqual(self.run_suites("--tier", "test", "--resume").returncode, 0)
         self.assertEqual(self.lines(), ["first", "second"])
         self.edit_result("first", source="another checkout")
-        self.run_suites("--tier", "quick", "--resume")
+        self.run_suites("--tier", "test", "--resume")
         self.assertEqual(self.lines(), ["first", "second", "first"])
 
-    def test_tier_includes_the_faster_ones_and_lanes_keep_their_order(self):
-        self.add("bake", "sleep 1; echo bake >>ran", more="lane = 'background'")
-        self.add("boot", "echo boot >>ran", "test", "after = ['bake']")
-        self.add("slow", "echo slow >>ran", "release")
-        self.assertEqual(self.run_suites("--tier", "test").returncode, 0)
-        self.assertEqual(self.lines(), ["bake", "boot"])
+    def test_tier_includes_the_faster_ones_but_never_soak(self):
+        for tier in ("test", "ci", "release", "soak"):
+            self.add(tier, f"echo {tier} >>ran", tier)
+        for arguments, ran in (("ci", "test ci"), ("ci --only", "ci"), ("release", "test ci release"), ("soak", "soak")):
+            self.assertEqual(self.run_suites("--tier", *arguments.split()).returncode, 0)
+            self.assertEqual(self.lines(), ran.split())
+            (self.work / "ran").unlink()
+
+    def test_former_names_still_select_suites(self):
+        self.add("merged", "echo merged >>ran", more="replaces = ['former']")
+        self.add("lint", "echo lint >>ran", "ci", "groups = ['test-quick']")
+        self.run_suites("former")
+        self.run_suites("--tier", "quick")
+        self.assertEqual(self.lines(), ["merged", "lint"])
+
+    def test_check_fails_if_a_tier_with_the_faster_ones_exceeds_its_budget(self):
+        self.add("first", "true", seconds=600)
+        self.add("second", "true", "ci", seconds=601)
+        self.add("third", "true", "soak", seconds=100_000)
+        self.write_page("`first`")
+        errors = [line for line in self.run_suites("--check").stderr.splitlines() if "budget" in line]
+        self.assertEqual(errors, ["the tier ci is expected to take 21 minutes, but its budget is 20; move a suite to a later tier"])
 
     def test_all_errors_of_a_table_are_reported(self):
         self.add("first", "true", "nightly")
         self.add("second", "true", more="timeout = 5")
-        self.add("third", "true", more="after = ['fourth']")
+        self.add("third", "true", seconds=0)
         result = self.run_suites("--list")
         self.assertEqual((result.returncode, len(result.stderr.splitlines())), (2, 3), result.stderr)
 
@@ -137,7 +159,7 @@ class Runner(unittest.TestCase):
         self.add("only", "ROWS=v1.0.0 true")
         self.write_page("`other`", "")
         errors = self.run_suites("--check").stderr
-        self.assertIn("no suite runs the scenario holder", errors)
+        self.assertIn("no suite runs the scenario vip_failover", errors)
         self.assertIn("tests/disk/update: no suite runs this test", errors)
         self.assertIn("no suite runs the matrix row lecture", errors)
         self.assertIn("unknown matrix row v1.0.0", errors)
@@ -146,40 +168,60 @@ class Runner(unittest.TestCase):
 
     def test_status_shows_recorded_results_and_pending_omits_the_passed_suites(self):
         for name, command in (("good", "true"), ("bad", "exit 3"), ("optional", "echo skipped: no hardware"), ("new", "true")):
-            self.add(name, f"echo {name} >>ran; {command}")
+            self.add(name, f"echo {name} >>ran; {command}", "soak" if name == "new" else "release")
         self.write_page("`good`", "`good`, `bad`, `new`", "`optional`", "`new`", "")
         self.run_suites("--keep-going", "good", "bad", "optional")
         for name in self.lines():
             self.edit_result(name, commit="abc")
         failed, skipped = "**failed**: `bad` (bad: exited with 3); pending: `new`; passed: `good`", "**untested**: `optional` (no hardware)"
         self.assertEqual(self.record(), ["passed", failed, skipped, "pending", "**untested**"])
-        self.run_suites("--tier", "quick", "--pending", "--keep-going")
+        self.run_suites("--tier", "release", "new", "--pending", "--keep-going")
         self.assertEqual(self.lines()[3:], ["bad", "optional", "new"])
         self.assertEqual(self.run_suites("--pending", "good").returncode, 0)
+
+    def assert_not_recorded(self, reason):
+        files = [self.work / "page", self.work / "record"]
+        before = [file.exists() and file.read_text() for file in files]
+        result = self.run_suites("--record")
+        self.assertEqual((result.returncode, [file.exists() and file.read_text() for file in files]), (2, before))
+        self.assertIn(reason, result.stderr)
+
+    def test_nothing_is_recorded_until_the_release_check_has_ended(self):
+        self.add("first", "true")
+        self.add("last", "true", "release")
+        self.write_page("`first`", "`last`")
+        self.run_suites("first")
+        self.edit_result("first", commit="abc")
+        self.assert_not_recorded("last: it has not run")
+        self.run_suites("--tier", "release", "--resume")
+        self.edit_result("last", commit="abc")
+        self.assertEqual(self.record(), ["passed", "passed"])
 
     def test_status_accepts_only_a_complete_run_of_a_commit_and_of_the_current_command(self):
         self.add("only", "true")
         self.write_page("`only`")
         self.run_suites("only")
-        for values, shown in (
-            ({"commit": None}, "pending"),
-            ({"commit": "abc", "status": "interrupted"}, "pending"),
-            ({"status": "passed"}, "passed"),
-            ({"status": "failed", "finished": "2000-01-01T00:00:00Z"}, "passed"),
-        ):
-            self.edit_result("only", **values)
-            self.assertEqual(self.record(), [shown], values)
+        self.edit_result("only", commit=None, source="another checkout")
+        self.assert_not_recorded("uncommitted changes")
+        self.edit_result("only", commit="abc", status="interrupted")
+        self.assert_not_recorded("interrupted")
+        self.edit_result("only", status="passed")
+        self.assertEqual(self.record(), ["passed"])
+        self.edit_result("only", status="failed", finished="2000-01-01T00:00:00Z")
+        self.assert_not_recorded("a later result")
         (self.work / "table").unlink()
         self.add("only", "true; true")
-        self.assertEqual(self.record(), ["pending"])
+        self.assert_not_recorded("its command has changed")
+        self.assertEqual(self.run_suites("--list", "--pending").stdout.split()[0], "only")
 
     def test_untested_suite_still_runs_and_its_failure_cannot_be_hidden(self):
         self.add("large", "exit 3")
         self.write_page("`large`")
         self.assertEqual(self.run_suites("--untested", " ", "large").returncode, 2)
         self.assertEqual(self.run_suites("--untested", "too few CPUs", "large").returncode, 0)
+        self.edit_result("large", commit="abc")
         self.assertEqual(self.record(), ["**untested**: `large` (too few CPUs)"])
-        self.assertEqual(self.run_suites("--tier", "quick", "--pending").returncode, 1)
+        self.assertEqual(self.run_suites("--tier", "test", "--pending").returncode, 1)
         self.edit_result("large", commit="abc")
         self.assertEqual(self.record(), ["**failed**: `large` (large: exited with 3)"])
         self.assertIn("has a result for large", self.run_suites("--untested", "too few CPUs", "large").stderr)
