@@ -15,8 +15,13 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// The content of a file. One of more than `most` bytes is an error, and so is a device that never ends.
 pub fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let read = File::open(path)?.take(most + 1).read_to_end(&mut bytes)?;
-    if read as u64 > most {
+    File::open(path)?.take(most + 1).read_to_end(&mut bytes)?;
+    within(bytes, most)
+}
+
+/// Fails if a file's content exceeds `most` bytes.
+pub fn within(bytes: Vec<u8>, most: u64) -> io::Result<Vec<u8>> {
+    if bytes.len() as u64 > most {
         let message = format!("the file is larger than {} MiB", most >> 20);
         return Err(io::Error::new(ErrorKind::FileTooLarge, message));
     }
@@ -30,7 +35,12 @@ pub fn read_text(path: &Path) -> io::Result<String> {
 
 /// Like [`read_text`], with another size limit.
 pub fn read_text_within(path: &Path, max_bytes: u64) -> io::Result<String> {
-    String::from_utf8(read(path, max_bytes)?).map_err(|error| {
+    text(read(path, max_bytes)?)
+}
+
+/// Decodes a file's content as UTF-8. The error says where the content is invalid.
+pub fn text(bytes: Vec<u8>) -> io::Result<String> {
+    String::from_utf8(bytes).map_err(|error| {
         let message = match model::text::syntax::utf16_error(error.as_bytes()) {
             Some(utf16) => utf16.cause,
             None => {

@@ -1,36 +1,37 @@
 //! The role file on a machine's disk, with its keys.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use model::paths::PKI;
+use model::role::file::MAX_ROLE_BYTES;
 use model::role::{NodeSpec, Role};
 use model::text::input::{Findings, Report, Source};
 
 use crate::{Host, input_file, read_text};
 
 /// Reads, parses and validates a role file. The report holds warnings on success and every mistake on failure.
-pub fn load(path: &Path) -> Result<(NodeSpec, Report), Report> {
+pub fn load(path: &Path, host: &dyn Host) -> Result<(NodeSpec, Report), Report> {
     let unreadable = |message: String, remedy: &str| {
         let findings = Findings::default();
         findings.error("", message, remedy);
         findings.into_report(Source::new(path, ""))
     };
-    let metadata = std::fs::metadata(path).map_err(|error| match error.kind() {
-        std::io::ErrorKind::NotFound => unreadable(
+    let missing = || {
+        unreadable(
             "the role file does not exist, so this node cannot be configured".into(),
             "boot the node with a seed from `kindling render`; check in the hypervisor that the seed is attached to the VM",
-        ),
-        _ => unreadable(format!("cannot read the role file: {error}"), "run as root"),
-    })?;
-    let text = input_file::read_text_within(path, model::role::file::MAX_ROLE_BYTES).map_err(|error| {
-        unreadable(
-            format!("cannot read the role file: {error}"),
-            "run as root, and pass the path of a role file",
         )
-    })?;
+    };
+    let failed = |remedy| move |error| unreadable(format!("cannot read the role file: {error}"), remedy);
+    let mode = host.mode(path).map_err(failed("run as root"))?.ok_or_else(missing)?;
+    let text = host
+        .read_start(path, MAX_ROLE_BYTES as usize + 1)
+        .and_then(|bytes| {
+            bytes.map(|it| input_file::within(it, MAX_ROLE_BYTES).and_then(input_file::text)).transpose()
+        })
+        .map_err(failed("run as root, and pass the path of a role file"))?
+        .ok_or_else(missing)?;
     let parsed = NodeSpec::parse(Source::new(path, text));
-    let mode = metadata.permissions().mode() & 0o7777;
     if mode & 0o077 == 0 {
         return parsed;
     }
@@ -79,7 +80,7 @@ pub fn restore_keys(spec: &mut NodeSpec, host: &dyn Host) -> Vec<String> {
 
 /// Loads the role file of a node that may have joined, with its keys from kubeadm's files.
 pub fn load_here(path: &Path, host: &dyn Host) -> Result<(NodeSpec, Report), Report> {
-    let (mut spec, report) = load(path)?;
+    let (mut spec, report) = load(path, host)?;
     let missing = complete(&mut spec, host);
     if missing.is_empty() {
         return Ok((spec, report));

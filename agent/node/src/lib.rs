@@ -2,7 +2,7 @@
 //! it:
 //!
 //! 1. [`commands`] parses options, prints output, and returns exit codes.
-//! 2. [`api`] serves the node API.
+//! 2. [`boot`] runs the boot sequence, and [`api`] serves the node API.
 //! 3. [`reconfigure`] changes a running node, using the bootstrap plan.
 //! 4. [`bootstrap`], [`rollout`], [`backup`], [`certs`], [`controller`], [`syslog`], [`vip`] and [`reset`] are the
 //!    features. None imports another.
@@ -15,6 +15,7 @@ extern crate model;
 
 pub mod api;
 pub mod backup;
+pub mod boot;
 pub mod bootstrap;
 pub mod certs;
 pub mod commands;

@@ -1,5 +1,6 @@
 //! Cluster DNS on hosts in memory: it works without an upstream, it is waited for, and it does not stay on one machine.
 
+use crate::boot::start_agent;
 use crate::support::{machine, run, run_told, spec};
 use host::Host;
 use host::fake::{Cut, Fake, FakeDns};
@@ -64,14 +65,14 @@ fn what_an_operator_writes_into_the_corefile_later_stays() {
     let theirs = dns(&host).corefile.replace("    cache 30", "    forward . 10.0.0.53\n    cache 30");
     change_dns(&host, |dns| dns.corefile = theirs.clone());
     host.boot();
-    run(&spec, &host);
+    start_agent(&host);
     assert_eq!(dns(&host).corefile, theirs);
     // Even where it is kubeadm's own once more, whose pods end.
     let made = FakeDns::on("cp1").corefile;
     change_dns(&host, |dns| dns.corefile = made.clone());
     host.boot();
     host.put("/run/systemd/resolve/resolv.conf", "");
-    let status = run(&spec, &host);
+    let status = start_agent(&host);
     assert_eq!(dns(&host).corefile, made);
     let said = record(&status, "dns").detail.expect("a warning");
     assert!(said.starts_with("warning: cluster DNS is not available: CrashLoopBackOff"), "{said}");
@@ -110,7 +111,7 @@ fn a_power_cut_while_the_corefile_is_changed_leaves_one_that_works() {
             assert!(host.was_cut());
             host.boot();
             host.put("/run/systemd/resolve/resolv.conf", "");
-            let status = run(&spec, &host);
+            let status = start_agent(&host);
             assert_eq!(status.state, State::Done, "{cut:?} effect {n}: {:?}", status.failure);
             assert!(!dns(&host).corefile.contains("forward"), "{cut:?} effect {n}");
         }
@@ -154,7 +155,7 @@ fn coredns_pods_are_not_resynced_if_ready_or_after_bootstrap() {
     assert_eq!(resyncs(&host), 0);
     change_dns(&host, |dns| dns.trouble = Some("ContainerCreating".into()));
     host.boot();
-    run(&spec, &host);
+    start_agent(&host);
     assert_eq!(resyncs(&host), 0);
 }
 
@@ -302,7 +303,7 @@ fn pods_of_machines_that_did_not_come_back_resolve_no_names() {
         dns.pods = vec![("coredns-1".into(), "cp2".into()), ("coredns-2".into(), "w1".into())];
         dns.dark = ["cp2", "w1"].map(str::to_owned).into();
     });
-    let status = run(&spec, &host);
+    let status = start_agent(&host);
     let said = record(&status, "dns").detail.expect("a warning");
     assert!(
         said.contains("the status of the CoreDNS pods has not been updated since their nodes booted"),
@@ -310,5 +311,5 @@ fn pods_of_machines_that_did_not_come_back_resolve_no_names() {
     );
     change_dns(&host, |dns| dns.dark.clear());
     host.boot();
-    assert_eq!(record(&run(&spec, &host), "dns").state, StepState::Unchanged);
+    assert_eq!(record(&start_agent(&host), "dns").state, StepState::Unchanged);
 }

@@ -1,8 +1,9 @@
 //! What a node tells its vCenter: a run on a machine of VMware's, and on one that is none.
 
+use crate::boot::start_agent;
 use crate::support::*;
 use host::fake::Fake;
-use model::status::{Failure, State, Status};
+use model::status::{Failure, State};
 use node::bootstrap::guestinfo;
 
 const USER_DATA: &str = "guestinfo.userdata";
@@ -30,21 +31,13 @@ fn status_told(host: &Fake) -> String {
     told(host, "guestinfo.kindling.status").unwrap_or_default()
 }
 
-/// As `node::commands::apply::run` does.
-fn run_and_tell(node: &str, host: &Fake) -> Status {
-    guestinfo::running(host);
-    assert_eq!(status_told(host), "running");
-    let status = run(&spec(node), host);
-    guestinfo::finished(host, &status);
-    status
-}
-
 #[test]
 fn a_node_that_joined_says_so_and_redacts_its_seed() {
     for node in ["cp1", "w1"] {
         let host = on_vmware(node);
-        let status = run_and_tell(node, &host);
+        let status = start_agent(&host);
         assert_eq!(status.state, State::Done, "{:?}", status.failure);
+        assert!(host.log.borrow().iter().any(|line| line.contains("guestinfo.kindling.status running")));
         assert!(status_told(&host).starts_with("done in "), "{}", status_told(&host));
         // As cloud-init redacts it, so that its next boot reads an empty value.
         assert_eq!(told(&host, USER_DATA).as_deref(), Some("---"));
@@ -76,7 +69,7 @@ fn power_that_is_cut_while_the_seed_is_redacted_leaves_no_secret_to_the_next_boo
 fn a_failed_step_is_told_with_cause_and_remedy_and_the_seed_stays() {
     let host = on_vmware("w1");
     host.cluster_is_up.set(false);
-    let status = run_and_tell("w1", &host);
+    let status = start_agent(&host);
     assert_eq!(status.state, State::Failed);
     let text = status_told(&host);
     let failure = status.failure.unwrap();
@@ -120,9 +113,6 @@ fn a_vcenter_that_takes_no_report_fails_no_run() {
 fn other_machines_are_not_asked() {
     let host = machine("w1");
     host.put("/sys/class/dmi/id/sys_vendor", "QEMU\n");
-    guestinfo::running(&host);
-    let status = run(&spec("w1"), &host);
-    guestinfo::finished(&host, &status);
-    assert_eq!(status.state, State::Done);
+    assert_eq!(start_agent(&host).state, State::Done);
     assert!(!host.log.borrow().iter().any(|line| line.contains("vmware-rpctool")));
 }

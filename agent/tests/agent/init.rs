@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use crate::boot::start_agent_told;
 use crate::dns::without_upstream;
 use crate::support::{machine, run, run_told, spec};
 use host::Host;
@@ -364,7 +365,7 @@ fn with_blank_log() -> Fake {
 #[test]
 fn an_etcd_that_recorded_nothing_before_the_power_cut_begins_anew() {
     let host = with_blank_log();
-    let (status, told) = run_told(&spec("cp1"), &host);
+    let (status, told) = start_agent_told(&host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     let said = "rerunning an interrupted kubeadm init; removed incomplete files: ";
     let line = told.0.iter().find(|line| line.contains(said)).expect("it says so");

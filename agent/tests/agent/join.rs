@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::boot::{start_agent, start_agent_told};
 use crate::support::{machine, run, run_told, spec};
 use crate::sweep;
 use host::Host;
@@ -81,7 +82,7 @@ fn a_member_that_an_interrupted_run_left_is_taken_out_under_the_lease_too() {
             continue;
         }
         let begun = host.log.borrow().len();
-        run(&spec, &host);
+        start_agent(&host);
         let log = host.log.borrow()[begun..].to_vec();
         let Some(at) = log.iter().position(|line| line.ends_with("/member/remove")) else { continue };
         removals += 1;
@@ -239,7 +240,7 @@ fn a_kubelet_that_was_started_again_before_its_certificate_was_signed_gets_its_t
         assert_eq!(host.text("/etc/kubernetes/bootstrap-kubelet.conf"), None);
         host.boot();
         host.unsigned.set(0);
-        let (status, told) = run_told(&spec, &host);
+        let (status, told) = start_agent_told(&host);
         assert_eq!(status.state, State::Done, "{name}: {:?}", status.failure);
         assert!(
             told.0.iter().any(|line| line.contains("restoring the kubelet's bootstrap kubeconfig")),
@@ -443,7 +444,7 @@ fn a_worker_whose_endpoint_is_silent_is_told_to_look_there() {
     assert_eq!(run(&spec, &host).state, State::Done);
     host.boot();
     host.cluster_is_up.set(false);
-    let failure = run(&spec, &host).failure.expect("it must fail");
+    let failure = start_agent(&host).failure.expect("it must fail");
     assert!(failure.cause.starts_with("the API server at 10.0.0.10:8443 is unreachable"), "{failure:?}");
     assert!(
         failure.remedy.contains("check that this node can reach the control plane endpoint"),

@@ -1,6 +1,7 @@
 //! The agent on hosts in memory: whole bring-ups, resets and renewals, with the power cut and errors at each effect.
 
 mod apply;
+mod boot;
 mod certs;
 mod client;
 mod control_plane_upgrade;

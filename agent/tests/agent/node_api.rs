@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 
+use crate::boot::reboot_and_recover;
 use crate::support::{cluster, machine, run, secrets, spec};
 use host::fake::{Cut, Fake};
 use model::node_api::Id;
@@ -62,8 +63,7 @@ fn left_behind() -> Fake {
 #[test]
 fn fence_survives_a_reboot_and_is_not_lifted_after_the_restore() {
     let host = left_behind();
-    host.boot();
-    assert!(fence::check(&host).is_err());
+    assert!(reboot_and_recover(&host).unwrap_err().cause().starts_with("this node is fenced"));
     assert!(fence::check_can_lift(&host, &spec("cp2")).unwrap_err().cause.contains("stale etcd data"));
 }
 
@@ -98,11 +98,12 @@ fn rejoin_survives_a_power_cut_at_each_effect() {
         if !host.was_cut() {
             return assert!(result.is_ok() && effect > 8, "{why}: {result:?}");
         }
-        host.boot();
         // The operator repeats the command for a fenced node. Any other node finishes at its boot.
-        let resumed = match fence::check(&host) {
-            Err(_) => rejoin::run(&host, &spec, PEER, &mut |_| {}),
-            Ok(()) => rejoin::finish(&host, &spec, &mut |_| {}),
+        let resumed = match reboot_and_recover(&host).map_err(|error| error.cause()) {
+            Err(cause) if cause.starts_with("this node is fenced") => {
+                rejoin::run(&host, &spec, PEER, &mut |_| {}).map_err(|error| error.cause)
+            }
+            result => result,
         };
         assert_eq!(resumed, Ok(()), "{why}");
         assert_eq!(

@@ -68,7 +68,7 @@ fn a_node_of_a_release_does_not_join_again_and_can_roll_back() {
             for _ in 0..2 {
                 host.boot();
                 host.log.take();
-                let status = run(&spec, &host);
+                let status = crate::boot::start_agent(&host);
                 assert_eq!(status.state, State::Done, "{release} {node}: {:?}", status.failure);
                 let log = host.log.take();
                 assert!(

@@ -1,6 +1,7 @@
 //! Files of kubeadm and the kubelet that a power cut left empty after the join: `kubeadm upgrade` and the kubelet's renewal
 //! of its certificate write without a sync.
 
+use crate::boot::{reboot, start_agent};
 use crate::support::{cloud_init, machine, run, spec};
 use crate::sweep;
 use host::fake::{Cut, Fake, Unsynced};
@@ -44,8 +45,7 @@ fn a_control_plane_writes_again_what_was_left_empty() {
         for path in &paths {
             let host = undisturbed.clone();
             host.put(path, "");
-            host.boot();
-            let status = run(&spec, &host);
+            let status = reboot(&host);
             assert_eq!(status.state, State::Done, "{node}, {path}: {:?}", status.failure);
             assert!(host.text(path).is_some_and(|text| !text.is_empty()), "{node}, {path}");
             assert_eq!(differences(&host, &undisturbed), Vec::<String>::new(), "{node}, {path}");
@@ -78,7 +78,7 @@ fn a_repair_that_a_power_cut_ends_is_completed() {
                     "{cut:?} {n}, {end:?}: {}",
                     host.log.borrow().last().cloned().unwrap_or_default()
                 );
-                let status = run(&spec, &host);
+                let status = start_agent(&host);
                 assert_eq!(status.state, State::Done, "{why}: {:?}", status.failure);
                 assert_eq!(differences(&host, &undisturbed), Vec::<String>::new(), "{why}");
             }
@@ -94,7 +94,7 @@ fn an_etcd_manifest_that_is_written_again_makes_no_cluster() {
     let manifest = "/etc/kubernetes/manifests/etcd.yaml";
     host.put(manifest, "");
     host.boot();
-    assert_eq!(run(&spec, &host).state, State::Done);
+    assert_eq!(start_agent(&host).state, State::Done);
     let text = host.text(manifest).expect("it is there again");
     assert!(text.contains("--initial-cluster-state=existing"), "{text}");
 }
@@ -107,7 +107,7 @@ fn an_etcd_manifest_is_not_written_again_where_the_members_data_is_gone() {
     host.put("/etc/kubernetes/manifests/etcd.yaml", "");
     host.disk.borrow_mut().files.retain(|path, _| !path.starts_with("/var/lib/etcd"));
     host.boot();
-    let failure = run(&spec, &host).failure.expect("it must not go on");
+    let failure = start_agent(&host).failure.expect("it must not go on");
     assert!(!failure.retry && failure.cause.contains("this etcd member's data is missing"), "{failure:?}");
     assert_eq!(host.text("/etc/kubernetes/manifests/etcd.yaml").as_deref(), Some(""));
 }
@@ -124,7 +124,7 @@ fn a_worker_asks_for_the_seed_that_it_needs_and_joins_again_with_it() {
             let text = host.text("/etc/kindling/role.toml").expect("the role file");
             NodeSpec::parse(Source::new("role.toml", text)).unwrap_or_else(|e| panic!("{e}")).0
         };
-        let failure = run(&here(&host), &host).failure.unwrap_or_else(|| panic!("{path}"));
+        let failure = start_agent(&host).failure.unwrap_or_else(|| panic!("{path}"));
         assert!(failure.cause.starts_with(&format!("{path} is missing or truncated")), "{failure:?}");
         assert!(
             !failure.retry && failure.remedy.starts_with("run `kindling render --node w1`"),

@@ -16,7 +16,7 @@ use model::role::{NodeSpec, S3};
 use model::status::State;
 use node::backup::copy::copy;
 use node::backup::post_restore::PendingRestore;
-use node::backup::restore::{Restore, finish};
+use node::backup::restore::Restore;
 use node::system::snapshots::list::{Snapshot, all};
 use node::system::snapshots::retention::pin;
 use node::system::snapshots::take::Snapshotter;
@@ -367,7 +367,7 @@ fn the_agent_ends_a_restore_that_a_power_cut_interrupted() {
         host.boot();
         let why = format!("effect {n}, {cut:?}");
         let began = host.text(RESTORING).is_some() || host.text(ETCD_BEFORE).is_some();
-        finish(&host, &spec("cp1"), &mut |_| {}).unwrap_or_else(|error| panic!("{why}: {error}"));
+        crate::boot::reboot_and_recover(&host).unwrap_or_else(|error| panic!("{why}: {}", error.cause()));
         if began {
             assert_restored(&host, &why);
         } else {

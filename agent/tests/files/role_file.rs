@@ -27,7 +27,9 @@ fn report(name: &str, text: Option<&str>, mode: u32) -> String {
         fs::write(&path, text).expect("the target folder can be written");
         fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("it is ours");
     }
-    let report = host::role_file::load(&path).expect_err("it must be refused").to_string();
+    let report = host::role_file::load(&path, &host::linux::Linux::default())
+        .expect_err("it must be refused")
+        .to_string();
     report.replace(&folder.display().to_string(), "DIR")
 }
 

@@ -228,9 +228,10 @@ impl Fake {
         fake
     }
 
-    /// Puts a file on the disk, synced.
-    pub fn put(&self, path: &str, text: &str) {
-        self.disk.borrow_mut().files.insert(path.into(), (text.into(), 0o644));
+    /// Puts a file on the disk, synced. The role file gets the mode that its seed specifies.
+    pub fn put(&self, path: &str, content: &(impl AsRef<[u8]> + ?Sized)) {
+        let mode = if path == model::paths::ROLE_FILE { 0o600 } else { 0o644 };
+        self.disk.borrow_mut().files.insert(path.into(), (content.as_ref().into(), mode));
         self.before.borrow_mut().reach(Path::new(path));
     }
 

@@ -22,13 +22,14 @@ use model::role::{Mask, NodeSpec, emulated};
 
 /// Loads the node's configuration. If the seed's role file is invalid, uses the last one that was applied.
 fn load_spec(host: &dyn Host) -> Result<NodeSpec, StepError> {
-    let (mut spec, _) =
-        load(ROLE_FILE.as_ref()).or_else(|_| load(ACCEPTED_ROLE_FILE.as_ref())).map_err(|_| {
-            StepError::permanent(
-                "this node has no valid role file",
-                "run `kindling render --node NODE`, and boot the node with the new seed",
-            )
-        })?;
+    let (mut spec, _) = load(ROLE_FILE.as_ref(), host)
+        .or_else(|_| load(ACCEPTED_ROLE_FILE.as_ref(), host))
+        .map_err(|_| {
+        StepError::permanent(
+            "this node has no valid role file",
+            "run `kindling render --node NODE`, and boot the node with the new seed",
+        )
+    })?;
     // A missing key fails only the calls that need it.
     complete(&mut spec, host);
     Ok(emulated::suit(identity::accepted(host, spec)?, host::emulated::here()))

@@ -1,46 +1,25 @@
-//! Keeps this node and the cluster in line with the ledger, after each boot and once a minute.
+//! Keeps this node and the cluster in line with the ledger, once a minute.
 //!
-//! A failure is only logged. It must not fail a boot, and the next check repeats the work.
+//! A failure is only logged, because the next check repeats the work.
 
 use super::support::lock;
 use crate::backup::pod_network;
+use crate::boot::ledger::{update_cluster, warn};
 use crate::reconfigure::catch_up::{self, CaughtUp, is_behind};
-use crate::rollout::state::client;
 use crate::system::api::{api_error, as_kubelet};
 use crate::system::certificates::list::{Entry, invalid};
 use crate::system::cluster_dns;
 use crate::system::facts::{Facts, facts_error};
 use crate::system::image;
-use crate::system::ledger::{revoked, rollouts, store};
-use crate::system::reconcile::{Cause, reconcile};
+use crate::system::ledger::{rollouts, store};
 use crate::system::systemd::{self, Action};
-use host::api::admin_client::AdminClient;
 use host::api::read::Reader;
-use host::api::revocations;
 use host::api::upgrade::UpgradeState;
 use host::error::StepError;
 use host::{Host, exists};
 use model::image::VERSION_LABEL;
 use model::paths::{FENCED, RESTORING, unit};
 use model::role::NodeSpec;
-
-fn warn(action: &str, result: Result<(), StepError>) {
-    if let Err(error) = result {
-        log::warn!("cannot {action}: {error}");
-    }
-}
-
-/// Runs after the agent has configured the node.
-pub fn after_boot(host: &dyn Host, spec: &NodeSpec) {
-    let Some(role) = spec.control_plane() else {
-        return warn("read the revoked credentials", learn_revocations(host, spec));
-    };
-    let client = AdminClient::own_first(host, spec, role);
-    warn(
-        "reconcile the cluster's objects",
-        client.and_then(|it| reconcile(&it, spec, Cause::Check, &mut |_| Ok(()))),
-    );
-}
 
 /// Runs while no rollout is in progress. `last` is the most recent one.
 pub fn while_idle(host: &dyn Host, spec: &NodeSpec, last: Option<&UpgradeState>) {
@@ -57,23 +36,12 @@ pub fn while_idle(host: &dyn Host, spec: &NodeSpec, last: Option<&UpgradeState>)
     if let Some(last) = last.filter(|_| spec.control_plane().is_some()) {
         warn("record the rollout in the ledger", rollouts::record(host, last));
     }
-    after_boot(host, spec);
+    update_cluster(host, spec);
     if spec.control_plane().is_some() {
         warn("adopt the applied configuration", catch_up_if_behind(host, spec));
     }
     warn("restore the Node's labels", label_again(host, spec));
     warn("spread the CoreDNS pods", cluster_dns::spread_after_bootstrap(host, spec));
-}
-
-fn learn_revocations(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
-    if revoked::api_settings(host)?.is_none() {
-        return Ok(());
-    }
-    // A load balancer or an etcd node is ready before the cluster is.
-    match client(host, spec).ok().and_then(|api| revocations::read(&api).ok()) {
-        Some(ids) => revoked::add(host, &ids),
-        None => Ok(()),
-    }
 }
 
 fn catch_up_if_behind(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {

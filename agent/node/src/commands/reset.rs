@@ -50,7 +50,7 @@ impl Options {
                 );
             }
         }
-        let (spec, _) = load(&reset.role_file)?;
+        let (spec, _) = load(&reset.role_file, &host)?;
         let spec = match identity::accepted(&host, spec.clone()) {
             // A forced reset contacts no cluster, so it needs no matching keys.
             Err(_) if reset.force => spec,

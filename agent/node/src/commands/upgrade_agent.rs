@@ -96,7 +96,7 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
     }
     // Do not upgrade while another cluster's seed is attached. After the reboot, the agent would reject that seed, and
     // the node would be rolled back automatically.
-    if let Ok((seed, _)) = host::role_file::load(ROLE_FILE.as_ref()) {
+    if let Ok((seed, _)) = host::role_file::load(ROLE_FILE.as_ref(), &host) {
         identity::check(&host, &seed)?;
     }
     if !is_node && let Err(error) = host_report::serve(&spec) {

@@ -34,8 +34,7 @@ fn a_new_disk_of_a_known_etcd_member_becomes_a_new_member() {
             run(&spec, &host);
             let was_cut = host.was_cut();
             if was_cut {
-                host.boot();
-                let status = run(&spec, &host);
+                let status = crate::boot::reboot(&host);
                 assert_eq!(status.state, State::Done, "{cut:?} effect {n}: {:?}", status.failure);
             }
             let what = format!("{cut:?} effect {n}: {}", host.log.borrow().join("\n"));

@@ -5,10 +5,12 @@ mod external_etcd;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use crate::boot::{Agent, reboot, start_agent};
 use crate::support::{Told, facts, machine, run, run_told, spec, spec_with};
 use crate::sweep;
 use host::Host;
 use host::fake::{Cut, Fake, Unsynced};
+use model::error::Exit;
 use model::role::emulated;
 use model::status::{State, StepState};
 use node::bootstrap::apply::apply;
@@ -62,8 +64,7 @@ fn a_reboot_repeats_no_step() {
             !matches!(node, "ha1" | "etcd1"),
             "{node}: a kubelet that is not enabled is not there after a reboot"
         );
-        host.boot();
-        let status = run(&spec, &host);
+        let status = reboot(&host);
         assert_eq!(status.state, State::Done, "{node}: {:?}", status.failure);
         for step in status.steps.iter().filter(|s| !matches!(s.id.as_str(), "kernel")) {
             assert_eq!((step.state, step.changed <= 1), (StepState::Unchanged, true), "{node}: {}", step.id);
@@ -78,9 +79,9 @@ fn an_updated_control_plane_is_good_when_its_scheduler_runs_too() {
     host.boot();
     let manifest = Path::new("/etc/kubernetes/manifests/kube-scheduler.yaml");
     host.disk.borrow_mut().files.remove(manifest);
-    assert_eq!(run(&spec, &host).state, State::Done, "the way back is gone: it has what it has");
+    assert_eq!(start_agent(&host).state, State::Done, "the way back is gone: it has what it has");
     host.put("/sys/firmware/efi/efivars/LoaderBootCountPath-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f", "");
-    let status = run(&spec, &host);
+    let status = start_agent(&host);
     let failure = format!("{:?}", status.failure);
     assert!(status.state == State::Failed && failure.contains("kube-scheduler"), "{failure}");
     host.put(manifest.to_str().unwrap(), "pod\n");
@@ -91,23 +92,21 @@ fn an_updated_control_plane_is_good_when_its_scheduler_runs_too() {
 /// completes, and the machine is what an undisturbed run makes of it.
 fn recovers(nodes: &[&str], cut: Cut, ends: &[Unsynced]) {
     for node in nodes {
-        let spec = spec(node);
         let undisturbed = machine(node);
-        run(&spec, &undisturbed);
+        start_agent(&undisturbed);
         for n in sweep::points((node, cut)) {
             let dead = machine(node);
             dead.cut_power_at(n, cut);
-            let status = run(&spec, &dead);
+            let exit = Agent::on(&dead).run().ok();
             if !dead.was_cut() {
-                assert_eq!(status.state, State::Done, "{node}");
+                assert_eq!(exit, Some(Exit::Done), "{node}");
                 assert!(n > 20, "{node}: only {n} effects");
                 break;
             }
             for end in ends {
                 let host = dead.clone();
                 host.unsynced.set(*end);
-                host.boot();
-                let status = run(&spec, &host);
+                let status = reboot(&host);
                 let what = format!("{node}, {cut:?} effect {n}, {end:?}");
                 let log = host.log.borrow().join("\n");
                 assert_eq!(status.state, State::Done, "{what}: {:?}\n{log}", status.failure);
@@ -396,7 +395,7 @@ fn a_containerd_without_its_cri_plugin_is_restarted() {
     run(&spec, &host);
     host.boot();
     host.cri_restarts.set(2);
-    let status = run(&spec, &host);
+    let status = start_agent(&host);
     let failure = status.failure.expect("one restart is not enough");
     assert_eq!(failure.step, "containerd");
     assert!(

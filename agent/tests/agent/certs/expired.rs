@@ -1,6 +1,7 @@
 //! Certificates that expired while a node was off.
 
 use super::*;
+use crate::boot::{reboot, start_agent, start_agent_told};
 
 /// A machine that has booted after 400 days, with certificates that lived a year.
 fn slept(node: &str) -> Fake {
@@ -96,7 +97,7 @@ fn a_member_of_an_external_etcd_that_slept_a_year_issues_its_certificates_again(
         before.len() == 3 && before.iter().all(|line| line.contains(" expired on 2031-03-")),
         "{before:?}"
     );
-    let status = run(&spec, &host);
+    let status = start_agent(&host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert!(invalid(&host).is_empty());
 }
@@ -117,11 +118,9 @@ fn a_power_cut_or_an_error_in_the_renewal_at_boot_is_recovered_from() {
             for end in [Unsynced::Kept, Unsynced::Lost, Unsynced::Empty, Unsynced::Mixed] {
                 let host = dead.clone();
                 host.unsynced.set(end);
-                host.boot();
                 let last = host.log.borrow().last().cloned().unwrap_or_default();
                 let why = format!("{cut:?} {n}, {end:?}: {last}");
-                restore_certs(&host).unwrap_or_else(|e| panic!("{why}: {e}"));
-                let status = run(&spec, &host);
+                let status = reboot(&host);
                 assert_eq!(status.state, State::Done, "{why}: {:?}", status.failure);
                 assert_awake(&host, &why);
             }
@@ -155,7 +154,7 @@ fn no_certificate_is_renewed_by_a_clock_that_is_set_right_soon() {
     let in_two_years = 1_900_000_000 + 2 * 365 * 86_400;
     host.wrong_clock.set(Some((in_two_years, host.now() + std::time::Duration::from_secs(20))));
     assert!(!invalid(&host).is_empty());
-    let status = run(&spec("cp1"), &host);
+    let status = start_agent(&host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert!(!host.log.borrow().iter().any(|line| line.contains("certs renew")));
 }
@@ -191,7 +190,7 @@ fn worker_with_an_expired_certificate_names_the_remedy_and_also_joins_with_a_fre
                 if was_cut {
                     host.unsynced.set(end);
                     host.boot();
-                    status = run(&spec, &host);
+                    status = start_agent(&host);
                 }
                 assert_eq!(status.state, State::Done, "{why}, {end:?}: {:?}", status.failure);
                 assert!(
@@ -223,7 +222,7 @@ fn corrected_clock() -> Fake {
 #[test]
 fn certificates_from_the_future_are_renewed_once_the_clock_is_confirmed() {
     let host = corrected_clock();
-    let (status, told) = run_told(&spec("cp1"), &host);
+    let (status, told) = start_agent_told(&host);
     assert_eq!(status.state, State::Done, "{:?}", status.failure);
     assert!(told.0.iter().any(|line| line.contains(" is not valid before ")), "{:?}", told.0);
     assert_awake(&host, "with a time server");

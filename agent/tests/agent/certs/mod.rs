@@ -20,7 +20,6 @@ use model::status::State;
 use model::text::input::Source;
 use node::certs::renew::{Renewal, due};
 use node::system::certificates::list::{Renewer, entries, invalid};
-use node::system::certificates::renewal::restore_certs;
 use time::Duration;
 
 const PAIRS: &[&str] = &[
@@ -214,8 +213,7 @@ fn a_power_cut_at_any_effect_is_recovered_from() {
                 let why = format!("{cut:?} {n}, {end:?}: {last}");
                 // Until the next renewal it is a control plane like any other.
                 let up = host.clone();
-                restore_certs(&up).unwrap_or_else(|e| panic!("{why}: {e}"));
-                let status = run(&spec("cp1"), &up);
+                let status = crate::boot::start_agent(&up);
                 assert_eq!(status.state, State::Done, "{why}: {:?}", status.failure);
                 renew(&host).unwrap_or_else(|e| panic!("{why}: {e}"));
                 assert_ended(&host, &why);

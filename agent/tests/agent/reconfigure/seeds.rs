@@ -1,19 +1,20 @@
 //! How a seed and an applied configuration combine at boot.
 
 use super::*;
+use crate::boot::Agent;
+use model::error::Exit;
 use model::paths::SEED_ID;
-use node::system::config::applied::override_seed;
 
 const CHANGE: &str = "network.dns = ['10.0.0.53']\nnetwork.http_proxy = 'http://proxy.test'";
 
-/// Writes the role file as cloud-init does, and runs the agent. Returns whether the agent would reboot first.
+/// Writes the role file as cloud-init does, and runs the agent. Returns whether the agent reboots the node first.
 fn boot_with_seed(node: &Running, edit: &str, id: &str) -> bool {
     node.host.put(ROLE_FILE, &node.render(edit).0.to_toml());
     node.host.put(SEED_ID, id);
     node.boot();
-    let reboots = override_seed(&node.host).unwrap();
+    let reboots = Agent::on(&node.host).run_until("load-role-file").unwrap() == Exit::Running;
     assert!(current_role(&node.host).unwrap().token.is_some(), "the seed's token must be kept");
-    assert_eq!(run(&node.spec(), &node.host).state, State::Done);
+    assert_eq!(crate::boot::start_agent(&node.host).state, State::Done);
     reboots
 }
 

@@ -22,9 +22,9 @@ use model::upgrade::{
 };
 use node::rollout::node::NodeUpgrader;
 use node::rollout::node::fallback::restore_slot;
-use node::rollout::node::manifests::restore_manifests;
 use node::rollout::state::upgrade_state;
 
+use crate::boot::reboot_and_recover;
 use crate::support::{facts, machine, run, secrets, spec};
 
 pub const NEW: &str = "1.37.2-1";
@@ -230,9 +230,7 @@ fn a_power_cut_anywhere_is_gone_over() {
             follow(&host, name, &upgrade_spec);
             assert!(host.was_cut(), "{name}: effect {n} of {total}");
             assert!(host.armed().is_none() || kubernetes(&host).as_deref() == Some("\"v1.37.2\""));
-            host.boot();
-            // As the agent does at each start.
-            restore_manifests(&host).expect("the disk can be read");
+            reboot_and_recover(&host).unwrap();
             if host.armed().is_some() {
                 continue;
             }
@@ -337,15 +335,14 @@ fn a_slot_that_runs_again_has_what_it_worked_with_also_when_the_power_is_cut() {
     first.put(KUBEADM_FLAGS, "KUBELET_KUBEADM_ARGS=\"--of-the-new-version\"\n");
     first.put(CHECKPOINT, "of the new version");
     boot(NEW);
-    restore_slot(&first).expect("the disk can be read");
+    reboot_and_recover(&first).unwrap();
     assert!(first.text(CHECKPOINT).is_some() && kubernetes(&first).as_deref() == Some("\"v1.37.2\""));
     boot("1.36.3-1");
     for (n, cut) in (1..).flat_map(|n| [(n, Cut::Before), (n, Cut::Half), (n, Cut::After)]) {
         let host = first.clone();
         host.cut_power_at(n, cut);
         let is_past_the_end = restore_slot(&host).is_ok();
-        host.boot();
-        restore_slot(&host).expect("the disk can be written");
+        reboot_and_recover(&host).unwrap();
         assert_eq!((&host.text(KUBEADM_FLAGS), host.text(CHECKPOINT)), (&flags, None), "{cut:?} effect {n}");
         assert_eq!(kubernetes(&host).as_deref(), Some("\"v1.36.3\""), "{cut:?} effect {n}");
         if is_past_the_end {

@@ -50,8 +50,7 @@ fn a_control_plane_goes_back_over_kubeadm_also_when_the_power_is_cut() {
         if let Some(cut) = cut {
             host.cut_power_at(n, cut);
             follow(&host, "cp1", &back);
-            host.boot();
-            restore_manifests(&host).expect("the disk can be read");
+            reboot_and_recover(&host).unwrap();
         }
         assert!(!follow(&host, "cp1", &back), "it needs no other image");
         let report = report(&host);

@@ -9,6 +9,7 @@ use crate::console;
 use crate::project::cluster_file;
 use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Expired, Secrets};
+use host::linux::Linux;
 use model::error::Exit;
 use model::role::RoleFile;
 use model::text::input::Report;
@@ -48,7 +49,9 @@ fn check(files: &[PathBuf], secrets: Option<&SecretsFile>, json: bool) -> Exit {
     let mut last = None;
     for file in files {
         if is_role_file(file) {
-            reports.push(host::role_file::load(file).map_or_else(|e| e, |(_, report)| report));
+            reports.push(
+                host::role_file::load(file, &Linux::default()).map_or_else(|e| e, |(_, report)| report),
+            );
             continue;
         }
         match cluster_file::load(file) {

@@ -1,0 +1,64 @@
+//! The boot phases that follow the ledger.
+
+use super::{Boot, Next, PhaseResult};
+use crate::reconfigure::catch_up::{self, CaughtUp};
+use crate::rollout::state::client;
+use crate::system::identity;
+use crate::system::ledger::revoked;
+use crate::system::reconcile::{Cause, reconcile};
+use host::Host;
+use host::api::admin_client::AdminClient;
+use host::api::revocations;
+use host::error::StepError;
+use host::role_file::load_here;
+use model::role::{NodeSpec, emulated};
+
+pub(super) fn catch_up(boot: &mut Boot<'_>) -> PhaseResult {
+    if boot.uses_seed() && identity::check(boot.host, boot.spec()).is_ok() {
+        let spec = emulated::suit(boot.spec().clone(), boot.facts().emulated);
+        boot.caught_up = catch_up::run(boot.host, &spec, boot.facts()).map_err(|error| StepError {
+            cause: format!("cannot adopt the applied configuration: {error}"),
+            ..error
+        })?;
+    }
+    Ok(Next::Continue)
+}
+
+pub(super) fn reload_settings(boot: &mut Boot<'_>) -> PhaseResult {
+    match boot.caught_up {
+        CaughtUp::Unchanged => {}
+        CaughtUp::Changed => boot.spec = Some(load_here(boot.role_file, boot.host)?.0),
+        CaughtUp::NeedsReboot => return boot.reboot_to_use("the applied configuration"),
+    }
+    Ok(Next::Continue)
+}
+
+pub fn warn(action: &str, result: Result<(), StepError>) {
+    if let Err(error) = result {
+        log::warn!("cannot {action}: {error}");
+    }
+}
+
+/// Brings the cluster's objects, or this node's list of revoked credentials, in line with the ledger. A failure is only
+/// logged, because the upgrade agent repeats this once a minute.
+pub fn update_cluster(host: &dyn Host, spec: &NodeSpec) {
+    let Some(role) = spec.control_plane() else {
+        return warn("read the revoked credentials", learn_revocations(host, spec));
+    };
+    let client = AdminClient::own_first(host, spec, role);
+    warn(
+        "reconcile the cluster's objects",
+        client.and_then(|it| reconcile(&it, spec, Cause::Check, &mut |_| Ok(()))),
+    );
+}
+
+fn learn_revocations(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+    if revoked::api_settings(host)?.is_none() {
+        return Ok(());
+    }
+    // A load balancer or an etcd node is ready before the cluster is.
+    match client(host, spec).ok().and_then(|api| revocations::read(&api).ok()) {
+        Some(ids) => revoked::add(host, &ids),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,146 @@
+//! Runs the agent's boot sequence. [`PHASES`] lists its phases in order, and which failures stop the boot.
+
+mod bootstrap;
+pub mod ledger;
+mod network;
+mod recovery;
+mod role_file;
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+use crate::reconfigure::catch_up::CaughtUp;
+use crate::system::console::Observer;
+use crate::system::facts::Facts;
+use crate::system::systemd;
+use OnFailure::{Stop, Warn};
+use host::Host;
+use host::error::StepError;
+use model::error::{CliError, CliResult, Exit};
+use model::paths::ROLE_FILE;
+use model::role::NodeSpec;
+
+/// The boot sequence. The agent runs it at each boot, and again after a failure that a retry may fix.
+pub const PHASES: &[Phase] = &[
+    // These phases change the role file, or must run even if it is refused: the operator can then still boot the node
+    // with a previous seed.
+    Phase::new("restore-previous-slot", Warn, recovery::restore_previous_slot),
+    Phase::new("forget-previous-seeds", Warn, role_file::forget_previous_seeds),
+    Phase::new("keep-rotated-keys", Stop, role_file::keep_rotated_keys),
+    Phase::new("keep-applied-settings", Stop, role_file::keep_applied_settings),
+    Phase::new("load-role-file", Stop, role_file::load),
+    Phase::new("sync-seed", Warn, role_file::sync_seed),
+    Phase::new("delay-retry", Warn, recovery::delay_retry),
+    Phase::new("identify-cluster", Warn, role_file::identify_cluster),
+    // Other nodes wait for the peer server, so it starts before any phase that waits for them.
+    Phase::new("start-peer-server", Warn, network::start_peer_server),
+    // These phases finish interrupted operations. A restore comes before anything else that starts etcd, and before the
+    // fence check, because it lifts this node's fence.
+    Phase::new("restore-certificates", Warn, recovery::restore_certificates),
+    Phase::new("restore-manifests", Warn, recovery::restore_manifests),
+    Phase::new("finish-restore", Stop, recovery::finish_restore),
+    Phase::new("check-fence", Stop, recovery::check_fence),
+    Phase::new("finish-rejoin", Stop, recovery::finish_rejoin),
+    // These phases need the network.
+    Phase::new("wait-for-dhcp", Warn, network::wait_for_dhcp),
+    Phase::new("gather-facts", Stop, network::gather_facts),
+    Phase::new("catch-up", Warn, ledger::catch_up),
+    Phase::new("reload-settings", Stop, ledger::reload_settings),
+    Phase::new("bootstrap", Stop, bootstrap::run),
+];
+
+pub struct Phase {
+    pub name: &'static str,
+    pub on_failure: OnFailure,
+    run: fn(&mut Boot<'_>) -> PhaseResult,
+}
+
+impl Phase {
+    const fn new(name: &'static str, on_failure: OnFailure, run: fn(&mut Boot<'_>) -> PhaseResult) -> Self {
+        Self { name, on_failure, run }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnFailure {
+    /// The error is logged, and the next phase runs.
+    Warn,
+    /// The agent exits with the error. systemd restarts the agent if the error is transient.
+    Stop,
+}
+
+/// What follows a phase that has not failed.
+enum Next {
+    Continue,
+    Exit(Exit),
+}
+
+type PhaseResult = Result<Next, CliError>;
+
+/// The effects of the boot sequence that [`Host`] does not have, because they use netlink, threads or the console.
+pub trait Environment: Observer {
+    fn gather_facts(&self, spec: &NodeSpec) -> io::Result<Facts>;
+    fn start_peer_server(&mut self, spec: &NodeSpec) -> io::Result<()>;
+    /// Starts [`Host::ask_link`] in the background.
+    fn start_link_probe(&self, interface: &str, addresses: Vec<Ipv4Addr>);
+    /// Prints a line on the node's console.
+    fn print(&mut self, text: &str);
+    /// Whether systemd has started the agent, rather than an operator.
+    fn is_service(&self) -> bool;
+}
+
+/// The state that the phases pass on.
+struct Boot<'a> {
+    host: &'a dyn Host,
+    environment: &'a mut dyn Environment,
+    role_file: &'a Path,
+    spec: Option<NodeSpec>,
+    /// The settings of the cluster that this node belongs to. They differ from `spec` if the seed is another cluster's.
+    /// Preflight reports such a seed, and no earlier phase may act on it.
+    accepted: Option<NodeSpec>,
+    facts: Option<Facts>,
+    caught_up: CaughtUp,
+}
+
+impl Boot<'_> {
+    fn spec(&self) -> &NodeSpec {
+        self.spec.as_ref().expect("load-role-file precedes this phase")
+    }
+
+    fn facts(&self) -> &Facts {
+        self.facts.as_ref().expect("gather-facts precedes this phase")
+    }
+
+    /// Whether the role file is the seed's, rather than one that an operator has passed.
+    fn uses_seed(&self) -> bool {
+        self.role_file == Path::new(ROLE_FILE)
+    }
+
+    fn reboot_to_use(&mut self, what: &str) -> PhaseResult {
+        self.environment.print(&format!("kindling: rebooting to use {what}"));
+        self.host.run(&systemd::reboot()).map_err(StepError::from)?;
+        Ok(Next::Exit(Exit::Running))
+    }
+}
+
+/// Runs `phases`, which are [`PHASES`] or a prefix of it. The caller must hold the node lock.
+pub fn run(
+    phases: &[Phase],
+    host: &dyn Host,
+    environment: &mut dyn Environment,
+    role_file: &Path,
+) -> CliResult {
+    let caught_up = CaughtUp::Unchanged;
+    let mut boot = Boot { host, environment, role_file, spec: None, accepted: None, facts: None, caught_up };
+    for phase in phases {
+        log::debug!("boot phase {}", phase.name);
+        match ((phase.run)(&mut boot), phase.on_failure) {
+            (Ok(Next::Continue), _) => {}
+            (Ok(Next::Exit(exit)), _) => return Ok(exit),
+            (Err(error), Warn) => log::warn!("{}", error.cause()),
+            (Err(error), Stop) => return Err(error),
+        }
+    }
+    Ok(Exit::Done)
+}
