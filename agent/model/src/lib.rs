@@ -5,6 +5,7 @@
 //! - [`render`]: from a node spec to the text of a file, one file a format.
 //! - [`status`]: what the agent records and prints; [`pki`]: certificates and keys; [`upgrade`]: who changes next.
 //! - [`config`]: the differences between the cluster file and a running node.
+//! - [`user_data`]: the parts of cloud-init's user-data.
 //! - [`paths`], [`ports`]: where everything lies and listens on a node.
 
 #[macro_use]
@@ -29,4 +30,5 @@ pub mod role;
 pub mod serving_request;
 pub mod status;
 pub mod upgrade;
+pub mod user_data;
 pub mod window;

@@ -107,7 +107,7 @@ fn joined(node: &str) -> Fake {
 fn unreadable_state_stops_the_boot_only_if_the_node_could_lose_data_or_settings() {
     for (path, stops) in [
         (SLOT_KEPT, false),
-        ("/var/lib/cloud/data/instance-id", false),
+        ("/var/lib/cloud/instance/user-data.txt.i", false),
         (KEY_HISTORY, true),
         (CONFIG_APPLIED, true),
         (RESTORING, true),

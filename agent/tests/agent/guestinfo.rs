@@ -52,6 +52,14 @@ fn a_node_that_joined_says_so_and_redacts_its_seed() {
 }
 
 #[test]
+fn user_data_without_an_encoding_is_redacted() {
+    let host = on_vmware("w1");
+    host.guestinfo.borrow_mut().remove("guestinfo.userdata.encoding");
+    assert_eq!(start_agent(&host).state, State::Done);
+    assert_eq!(told(&host, USER_DATA).as_deref(), Some("---"));
+}
+
+#[test]
 fn power_that_is_cut_while_the_seed_is_redacted_leaves_no_secret_to_the_next_boot() {
     let status = run(&spec("w1"), &machine("w1"));
     let host = on_vmware("w1");

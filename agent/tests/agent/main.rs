@@ -40,3 +40,4 @@ mod support;
 mod sweep;
 mod trust;
 mod upgrade;
+mod user_data;

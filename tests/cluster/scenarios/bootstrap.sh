@@ -24,6 +24,38 @@ bootstrap() {
     eventually "a second run of the agent changes nothing" 1 clean_second_run
 }
 
+# Scenario: Like `bootstrap`, but three seeds are gzipped MIME parts: alone, after a site's part, and before it.
+bootstrap_with_user_data() {
+    local node
+    need_packages cloud-init:cloud-init
+    printf '#cloud-config\nwrite_files:\n- {path: /etc/site.conf, content: site}\n' >"$work/site"
+    wrap_user_data "${nodes[0]}" user-data
+    wrap_user_data "${nodes[1]}" ../../site user-data
+    wrap_user_data "${nodes[2]}" user-data ../../site
+    bootstrap
+    for node in "${nodes[@]:1:2}"; do
+        eventually "$node has the site's file" 1 inside "$node" grep -qx site /etc/site.conf
+    done
+    for node in "${nodes[@]}"; do
+        eventually "$node serves the node API" 10 inside "$node" systemctl is-active --quiet kindling-api.service
+        eventually "cloud-init's files and logs on $node have no secret" 1 cloud_init_has_no_secret "$node"
+    done
+}
+wrap_user_data() { # NODE PART...
+    local directory=$work/seeds/$1 part options=()
+    for part in "${@:2}"; do options+=(--attach "$directory/$part:cloud-config"); done
+    cloud-init devel make-mime "${options[@]}" | gzip >"$directory/wrapped"
+    mv "$directory/wrapped" "$directory/user-data"
+    "$kindling" check "$directory/user-data"
+}
+cloud_init_has_no_secret() { # NODE
+    local found
+    # The node API's key stays on the node. It shows that the search works.
+    found=$(inside "$1" python3 -c "$(<tests/lib/find-secrets)" /etc/kindling/node-api.toml /var/lib/cloud /run/cloud-init /var/log/cloud-init.log) || return 1
+    echo "$found"
+    [[ $found == /etc/kindling/node-api.toml ]]
+}
+
 # Scenario: The old spelling of `bootstrap`.
 form() { bootstrap; }
 

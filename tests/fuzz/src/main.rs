@@ -14,6 +14,7 @@ use model::role::NodeSpec;
 use model::role::types::{Certificate, Certificates, PrivateKey, PublicKey};
 use model::status::ConsoleLine;
 use model::text::input::{Report, Source};
+use model::user_data::UserData;
 use node::bootstrap::assumed_facts::assumed;
 use node::bootstrap::plan::plan;
 use time::macros::datetime;
@@ -122,6 +123,10 @@ fuzz_target!(|bytes: &[u8]| {
         }
         "request" => request(&text),
         "pem" => pem(&text),
+        "user-data" => {
+            drop(UserData::parse(bytes).map(|it| it.file(model::paths::ROLE_FILE)));
+            assert!(node::system::redact::redact(bytes).is_none_or(|it| it.len() == bytes.len()));
+        }
         other => panic!("no reader is called {other}"),
     }
 });

@@ -37,6 +37,12 @@ pub enum Reason {
     MissingKey,
     /// A value is wrong, or conflicts with another value.
     InvalidValue,
+    /// The node would get this part of the user-data.
+    Applied,
+    /// The node would not get this part of the user-data.
+    Ignored,
+    /// The effect of this part of the user-data is known only on the node.
+    Unchecked,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -44,6 +50,7 @@ pub enum Reason {
 pub enum Severity {
     Error,
     Warning,
+    Note,
 }
 
 /// A file's text with its name, to turn byte offsets into lines and columns.
@@ -134,6 +141,7 @@ impl fmt::Display for Report {
             let word = match r.severity {
                 Severity::Error => "error",
                 Severity::Warning => "warning",
+                Severity::Note => "note",
             };
             write!(f, "{}:{}:{}: {word}: ", r.file.display(), r.line, r.column)?;
             if !r.key.is_empty() {
@@ -263,7 +271,7 @@ impl Findings {
         self.record(Problem { key: key.to_owned(), span, message, remedy, severity, reason });
     }
 
-    fn record(&self, problem: Problem) {
+    pub fn record(&self, problem: Problem) {
         let mut problems = self.problems.borrow_mut();
         if problems.len() >= KEPT {
             self.surplus.set(self.surplus.get() + 1);
@@ -299,7 +307,7 @@ impl Findings {
         problems.sort_by_key(|p| p.span.start);
         let surplus = problems.len().saturating_sub(TOLD) + self.surplus.get();
         if surplus > 0 {
-            problems.sort_by_key(|p| p.severity == Severity::Warning);
+            problems.sort_by_key(|p| p.severity as u8);
             let severity = problems[0].severity;
             problems.truncate(TOLD);
             problems.sort_by_key(|p| p.span.start);

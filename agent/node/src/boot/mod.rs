@@ -27,6 +27,7 @@ pub const PHASES: &[Phase] = &[
     // with a previous seed.
     Phase::new("restore-previous-slot", Warn, recovery::restore_previous_slot),
     Phase::new("forget-previous-seeds", Warn, role_file::forget_previous_seeds),
+    Phase::new("complete-seed", Warn, role_file::complete_seed),
     Phase::new("keep-rotated-keys", Stop, role_file::keep_rotated_keys),
     Phase::new("keep-applied-settings", Stop, role_file::keep_applied_settings),
     Phase::new("load-role-file", Stop, role_file::load),

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{Boot, Next, PhaseResult};
-use crate::bootstrap::{banner, guestinfo, previous_seeds};
+use crate::bootstrap::{banner, guestinfo, previous_seeds, user_data};
 use crate::system::config::{applied, key_history};
 use crate::system::{identity, image, status_record};
 use host::error::StepError;
@@ -16,6 +16,16 @@ use model::text::input::Report;
 
 pub(super) fn forget_previous_seeds(boot: &mut Boot<'_>) -> PhaseResult {
     previous_seeds::forget(boot.host)?;
+    Ok(Next::Continue)
+}
+
+pub(super) fn complete_seed(boot: &mut Boot<'_>) -> PhaseResult {
+    if boot.uses_seed() {
+        for warning in user_data::complete(boot.host)? {
+            log::warn!("{warning}");
+            boot.environment.print(&format!("kindling: warning: {warning}"));
+        }
+    }
     Ok(Next::Continue)
 }
 
@@ -42,7 +52,11 @@ pub(super) fn load(boot: &mut Boot<'_>) -> PhaseResult {
             boot.spec = Some(spec);
             Ok(Next::Continue)
         }
-        Err(report) => Ok(Next::Exit(refuse(boot, &report))),
+        Err(report) => {
+            let explained =
+                boot.uses_seed().then(|| user_data::explain_missing_role_file(boot.host)).flatten();
+            Ok(Next::Exit(refuse(boot, &explained.unwrap_or(report))))
+        }
     }
 }
 

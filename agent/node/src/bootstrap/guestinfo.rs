@@ -20,6 +20,7 @@ use model::text::hidden::shown;
 const STATUS: &str = "guestinfo.kindling.status";
 const USER_DATA: &str = "guestinfo.userdata";
 const USER_DATA_ENCODING: &str = "guestinfo.userdata.encoding";
+const REDACTED: &str = "---";
 
 /// The maximum length of the status text in guestinfo. VMware accepts 64 KiB, but the status should be short enough to
 /// read at a glance.
@@ -99,12 +100,15 @@ fn summary(status: &Status) -> String {
 /// Like cloud-init, this function overwrites `guestinfo.userdata` before `guestinfo.userdata.encoding`. If power fails
 /// between the two writes, the secrets are already gone.
 fn redact(host: &dyn Host) -> Result<(), CommandError> {
-    let query = Command { query: true, ..rpctool(format!("info-get {USER_DATA_ENCODING}")) };
-    // Without an encoding there is nothing to redact, because `kindling render` never writes plain-text user data.
     // vmware-rpctool fails if the key is missing.
-    if !host.run(&query).is_ok_and(|output| !output.stdout.trim().is_empty()) {
+    let is_set = |key: &str| {
+        let output = host.run(&Command { query: true, ..rpctool(format!("info-get {key}")) });
+        output.is_ok_and(|output| !["", REDACTED].contains(&output.stdout.trim()))
+    };
+    // A site's user data may have no encoding.
+    if !is_set(USER_DATA_ENCODING) && !is_set(USER_DATA) {
         return Ok(());
     }
-    set(host, USER_DATA, "---")?;
+    set(host, USER_DATA, REDACTED)?;
     set(host, USER_DATA_ENCODING, " ")
 }

@@ -25,3 +25,4 @@ pub mod requests;
 pub mod runtime;
 pub mod steps;
 mod token_access;
+pub mod user_data;

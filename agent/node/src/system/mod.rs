@@ -37,6 +37,7 @@ pub mod manifests;
 pub mod output_lines;
 pub mod quorum;
 pub mod reconcile;
+pub mod redact;
 pub mod runtime;
 pub mod seed_copies;
 pub mod slots;

@@ -6,17 +6,17 @@ use time::OffsetDateTime;
 
 use super::flags::{AgeIdentity, ClusterFile, Context};
 use crate::console;
-use crate::project::cluster_file;
 use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Expired, Secrets};
+use crate::project::{cluster_file, user_data};
 use host::linux::Linux;
 use model::error::Exit;
 use model::role::RoleFile;
-use model::text::input::Report;
+use model::text::input::{Report, Severity};
 
 #[derive(clap::Args)]
 pub struct CheckOptions {
-    /// Cluster files or role files to check, instead of the default cluster file
+    /// Cluster files, role files or user-data to check, instead of the default cluster file
     files: Vec<PathBuf>,
     #[command(flatten)]
     cluster_file: ClusterFile,
@@ -48,13 +48,19 @@ fn check(files: &[PathBuf], secrets: Option<&SecretsFile>, json: bool) -> Exit {
     let mut reports = Vec::new();
     let mut last = None;
     for file in files {
-        if is_role_file(file) {
-            reports.push(
-                host::role_file::load(file, &Linux::default()).map_or_else(|e| e, |(_, report)| report),
-            );
-            continue;
-        }
-        match cluster_file::load(file) {
+        let loaded = match kind_of(file) {
+            Kind::Cluster => cluster_file::load(file),
+            Kind::Role => {
+                let loaded = host::role_file::load(file, &Linux::default());
+                reports.push(loaded.map_or_else(|e| e, |(_, report)| report));
+                continue;
+            }
+            Kind::UserData => {
+                reports.extend(user_data::check(file));
+                continue;
+            }
+        };
+        match loaded {
             Ok((cluster, report)) => {
                 if !json && !model::text::input::top_keys(&report.source.text).contains("security") {
                     console::note(format!(
@@ -79,20 +85,33 @@ fn check(files: &[PathBuf], secrets: Option<&SecretsFile>, json: bool) -> Exit {
         println!("{}", serde_json::to_string_pretty(&records).expect("records serialize to JSON"));
     } else {
         for report in &reports {
-            if report.problems.is_empty() {
-                println!("{}: ok", report.source.path.display());
-            } else {
+            if !report.problems.is_empty() {
                 println!("{report}");
+            }
+            if report.problems.iter().all(|problem| problem.severity == Severity::Note) {
+                println!("{}: ok", report.source.path.display());
             }
         }
     }
     if reports.iter().any(Report::has_errors) { Exit::Config } else { Exit::Done }
 }
 
-/// Whether a file is read as a role file: by its keys or, if they are ambiguous, by its name.
-fn is_role_file(path: &Path) -> bool {
+enum Kind {
+    Cluster,
+    Role,
+    UserData,
+}
+
+/// Recognises a file by its content or, if that is ambiguous, by its name.
+fn kind_of(path: &Path) -> Kind {
     // A pipe can be read only once.
     let text = path.is_file().then(|| host::input_file::read_text(path).ok()).flatten();
-    let known = text.and_then(|text| RoleFile::is_in(&text));
-    known.unwrap_or_else(|| path.file_name().is_some_and(|name| name == "role.toml"))
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    match text.and_then(|text| RoleFile::is_in(&text)) {
+        Some(true) => Kind::Role,
+        Some(false) => Kind::Cluster,
+        None if name == "role.toml" => Kind::Role,
+        None if name.starts_with("user-data") || user_data::is_in(path) => Kind::UserData,
+        None => Kind::Cluster,
+    }
 }

@@ -83,8 +83,10 @@ pub enum Command {
     /// Print the version of this binary and, in a cluster directory, the image of each node
     #[command(after_help = "Examples:\n  kindling version\n  kindling version --client --json")]
     Version(version::Options),
-    /// Report every error in a cluster file or role file
-    #[command(after_help = "Examples:\n  kindling check\n  kindling check --secrets secrets.toml --json")]
+    /// Report every error in a cluster file, a role file or user-data
+    #[command(
+        after_help = "Examples:\n  kindling check\n  kindling check --secrets secrets.toml --json\n  kindling check seeds/cp1/user-data"
+    )]
     Check(check::CheckOptions),
     /// Start the rendered cluster on this host, in VMs or containers
     #[command(

@@ -8,3 +8,4 @@ pub mod new;
 pub mod recover;
 pub mod secrets;
 pub mod seeds;
+pub mod user_data;

@@ -6,10 +6,6 @@ use std::fs;
 use std::io::{self, Cursor, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use flate2::read::GzDecoder;
-use serde::Deserialize;
 use time::OffsetDateTime;
 use time::macros::format_description;
 
@@ -24,6 +20,7 @@ use model::paths::{NODE_API_FILE, ROLE_FILE};
 use model::role::encryption::{Encryption, Key};
 use model::role::types::DnsName;
 use model::text::yaml;
+use model::user_data::{UserData, decode_base64};
 
 const ROLE: &str = "role.toml";
 const USER_DATA: &str = "user-data";
@@ -163,9 +160,7 @@ pub fn read(path: &Path) -> Result<Rendered, ExistingError> {
         }
         Some(USER_DATA) => role_in_user_data(&bytes),
         Some(DISK) => user_data_on_disk(bytes).ok().and_then(|bytes| role_in_user_data(&bytes)),
-        Some(GUESTINFO) => {
-            STANDARD.decode(bytes.trim_ascii()).ok().and_then(|bytes| role_in_user_data(&decompressed(bytes)))
-        }
+        Some(GUESTINFO) => decode_base64(&bytes).and_then(|bytes| role_in_user_data(&bytes)),
         _ => String::from_utf8(bytes).ok(),
     };
     let role: toml::Table = text.and_then(|text| text.parse().ok()).ok_or_else(damaged)?;
@@ -244,15 +239,6 @@ fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }
 
-fn decompressed(bytes: Vec<u8>) -> Vec<u8> {
-    let mut plain = Vec::new();
-    if GzDecoder::new(&bytes[..]).take(MAX_FILE_BYTES).read_to_end(&mut plain).is_ok() {
-        plain
-    } else {
-        bytes
-    }
-}
-
 fn user_data_on_disk(disk: Vec<u8>) -> io::Result<Vec<u8>> {
     let volume = fatfs::FileSystem::new(Cursor::new(disk), fatfs::FsOptions::new())?;
     let mut bytes = Vec::new();
@@ -261,24 +247,7 @@ fn user_data_on_disk(disk: Vec<u8>) -> io::Result<Vec<u8>> {
 }
 
 fn role_in_user_data(bytes: &[u8]) -> Option<String> {
-    #[derive(Deserialize)]
-    struct UserData {
-        write_files: Vec<File>,
-    }
-    #[derive(Deserialize)]
-    struct File {
-        path: String,
-        encoding: Option<String>,
-        #[serde(default)]
-        content: String,
-    }
-    let user_data: UserData = yaml::read(str::from_utf8(bytes).ok()?).ok()?;
-    let content = |path: &str| {
-        let file = user_data.write_files.iter().find(|file| file.path == path)?;
-        match file.encoding {
-            Some(_) => String::from_utf8(STANDARD.decode(&file.content).ok()?).ok(),
-            None => Some(file.content.clone()),
-        }
-    };
+    let user_data = UserData::parse(bytes).ok()?;
+    let content = |path: &str| String::from_utf8(user_data.file(path)?).ok();
     Some(format!("{}\n[node_api]\n{}", content(ROLE_FILE)?, content(NODE_API_FILE).unwrap_or_default()))
 }

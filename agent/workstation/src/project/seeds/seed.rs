@@ -18,6 +18,7 @@ use model::paths::{NODE_API_FILE, ROLE_FILE};
 use model::render::{Map, document_of};
 use model::role::file::RoleFile;
 use model::role::types::Secret;
+use model::user_data::MERGE_BEFORE;
 
 /// The texts of one node's seed. The role file and the user-data hold secrets.
 #[derive(Debug, Clone)]
@@ -35,7 +36,10 @@ impl Seed {
         let role = Secret::new(role.to_toml());
         let user_data = user_data(node, &role, node_api);
         let network_config = network_config(cluster, node);
-        let instance_id = instance_id(cluster, node, &[user_data.expose(), &network_config]);
+        // The merge rule changes nothing on a running node, so a seed from a release without it keeps its ID.
+        let settings =
+            user_data.expose().strip_suffix(&merge_rule()).expect("the user-data ends with this rule");
+        let instance_id = instance_id(cluster, node, &[settings, &network_config]);
         let meta_data = document_of(
             Map::new().with("instance-id", instance_id.as_str()).with("local-hostname", node.name.as_str()),
         );
@@ -86,8 +90,15 @@ pub fn user_data(node: &Node, role: &Secret, node_api: Option<&Config>) -> Secre
             .with("write_files", files),
     );
     Secret::new(format!(
-        "#cloud-config\n# Written by `kindling render`. It holds secrets: keep it 0600.\n{text}"
+        "#cloud-config\n# Written by `kindling render`. It holds secrets: keep it 0600.\n{text}{}",
+        merge_rule()
     ))
+}
+
+/// Keeps the files and users of a site's earlier parts. The seed's files come first, because cloud-init stops at the
+/// first file that it cannot write.
+fn merge_rule() -> String {
+    document_of(Map::new().with("merge_how", MERGE_BEFORE))
 }
 
 /// The id of a seed whose other texts are `texts`.

@@ -1,0 +1,29 @@
+//! Reads the `write_files` entries of a cloud-config, as cloud-init's `cc_write_files.py` does.
+
+use super::{decode_base64, gunzip};
+use crate::text::yaml::tree::Node;
+
+pub const KEY: &str = "write_files";
+
+/// Returns the entries of every `write_files` key. cloud-init reads only the last one if the key is repeated.
+pub fn entries(config: &Node) -> impl Iterator<Item = &Node> {
+    let lists = config.entries().filter(|(key, _)| key.text() == Some(KEY));
+    lists.flat_map(|(_, list)| list.items()).map(|entry| &**entry)
+}
+
+pub fn path(entry: &Node) -> Option<&str> {
+    entry.at(&["path"])
+}
+
+/// Returns `None` if the content cannot be decoded.
+pub fn content(entry: &Node) -> Option<Vec<u8>> {
+    let text = entry.at(&["content"]).unwrap_or_default().as_bytes();
+    match entry.at(&["encoding"]).unwrap_or_default().trim().to_lowercase().as_str() {
+        "b64" | "base64" => decode_base64(text),
+        // Without `+b64`, the content is YAML's `!!binary`, which is base64 too.
+        "gz" | "gzip" | "gz+b64" | "gzip+b64" | "gz+base64" | "gzip+base64" => {
+            gunzip(&decode_base64(text)?).ok()
+        }
+        _ => Some(text.to_vec()),
+    }
+}
