@@ -2,7 +2,8 @@
 """A small API server for the namespace tests: api.py NAME CERTIFICATE KEY
 
 TLS on 6443. `list NAME=ADDRESS...` makes it name the cluster's control planes; `list` alone takes the list away. /readyz answers with the status that standard input sets (200 at first), every other path with
-200, and all with the server's name. `slow SECONDS` delays every answer. The end of standard input is its end."""
+200, and all with the server's name. `slow SECONDS` delays every answer. From `stall` to `resume`, every request fails after 2 s, as
+without etcd. The end of standard input is its end."""
 import http.server
 import json
 import ssl
@@ -13,6 +14,7 @@ import time
 name, certificate, key = sys.argv[1:]
 ready = 200
 slow = 0
+stalled = False
 named = None
 LIST = "/api/v1/namespaces/kube-public/configmaps/kindling-endpoints"
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -27,7 +29,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
         body = name.encode()
         status = 200
         time.sleep(slow)
-        if self.path == "/readyz":
+        if stalled:
+            time.sleep(2)
+            status = 500
+        elif self.path == "/readyz":
             status = ready
         elif self.path == LIST and named is None:
             status = 404
@@ -60,6 +65,8 @@ threading.Thread(target=Server(("", 6443), Handler).serve_forever, daemon=True).
 for line in sys.stdin:
     if line.startswith("slow "):
         slow = float(line.split()[1])
+    elif line.strip() in ("stall", "resume"):
+        stalled = line.strip() == "stall"
     elif line.startswith("list"):
         named = dict(word.split("=") for word in line.split()[1:]) or None
     else:

@@ -4,6 +4,7 @@ mod disk;
 mod endpoint;
 mod etcd;
 mod learn;
+mod stall;
 mod traffic;
 mod tries;
 mod vip;

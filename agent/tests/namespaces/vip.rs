@@ -9,7 +9,7 @@ use crate::traffic::Traffic;
 use crate::world::{BALANCED, Certificate, World};
 use nix::sys::signal::Signal;
 
-const STACKED: &str = r#"
+pub const STACKED: &str = r#"
 version = 1
 name = "stacked"
 kubernetes = "v1.37.2"
@@ -35,13 +35,13 @@ const MOVE: usize = 150;
 const HANG: usize = 15;
 
 /// A network with a client, two machines that may hold the VIP, and API servers.
-struct Scene {
-    world: World,
+pub struct Scene {
+    pub world: World,
     machines: [&'static str; 2],
 }
 
 impl Scene {
-    fn balanced(cluster: &str) -> Self {
+    pub fn balanced(cluster: &str) -> Self {
         let mut world = World::with_servers(cluster, &["api1", "api2", "api3"]);
         let machines = ["lb1", "lb2"];
         for name in machines {
@@ -51,7 +51,7 @@ impl Scene {
         Self { world, machines }
     }
 
-    fn stacked(cluster: &str) -> Self {
+    pub fn stacked(cluster: &str) -> Self {
         let mut world = World::new(cluster);
         world.plug("client", "10.77.0.99/24");
         let machines = ["cp1", "cp2"];
@@ -64,7 +64,7 @@ impl Scene {
     }
 
     /// The machine that holds the VIP, and the other, when both are healthy and have been for a while.
-    fn settled(&self) -> (&'static str, &'static str) {
+    pub fn settled(&self) -> (&'static str, &'static str) {
         self.world.wait_for("one holds the VIP and answers", || {
             self.world.holders().len() == 1 && self.world.ask("client").is_ok()
         });

@@ -18,9 +18,15 @@ pub const HAPROXY_BACKEND: &str = "control-planes";
 pub fn haproxy_checks() -> [String; 2] {
     [
         format!("check check-ssl verify required ca-file {CA_FILE}"),
-        "inter 500ms fastinter 250ms fall 3 rise 2 on-marked-down shutdown-sessions".into(),
+        format!("inter 500ms fastinter 250ms fall {FALL} rise {RISE}"),
     ]
 }
+
+/// The numbers of consecutive checks that mark a server as down, and as up.
+const FALL: u32 = 3;
+const RISE: u32 = 2;
+/// The highest value of HAProxy's counter of a server's checks.
+pub const HAPROXY_FULL_HEALTH: u32 = RISE + FALL - 1;
 
 /// The most connections to the API, and of them the most from one address: an office behind a router has many administrators.
 const API_CONNECTIONS: u32 = 8000;
@@ -103,6 +109,7 @@ backend {HAPROXY_BACKEND}
     option httpchk
     http-check send meth GET uri /readyz ver HTTP/1.1 hdr Host kubernetes hdr Connection close
     http-check expect status 200
+    # Kindling's watcher closes the connections to a server that is down, if another server is healthier.
     default-server {how}
     default-server {how_often}
 ",

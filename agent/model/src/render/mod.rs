@@ -26,7 +26,7 @@ pub use addons::substitute;
 pub use chrony::chrony;
 pub use discovery::{bootstrap_kubeconfig, discovery_kubeconfig, kubelet_kubeconfig};
 pub use etcd::{ClusterState, ETCD_QUOTA, client_url, etcd, peer_url};
-pub use haproxy::{HAPROXY_BACKEND, HEALTH_PATH, haproxy, haproxy_checks};
+pub use haproxy::{HAPROXY_BACKEND, HAPROXY_FULL_HEALTH, HEALTH_PATH, haproxy, haproxy_checks};
 pub use hosts::hosts;
 pub use keepalived::{PENALTY, keepalived};
 pub use kernel::{modules, modules_conf, sysctl_conf, sysctls};

@@ -5,7 +5,7 @@
 //! - An API server that left the cluster is put into maintenance mode.
 //! - An API server that is about to stop is drained: it gets no new connections, and closes its existing connections
 //!   between requests. HAProxy's health check for that server is disabled during the drain. Otherwise, `/readyz` would
-//!   fail as soon as the shutdown begins, and HAProxy would abort the requests in flight.
+//!   fail as soon as the shutdown begins, and [`super::sessions`] would abort the requests in flight.
 //!
 //! See <https://docs.haproxy.org/2.6/management.html>, section 9.3.
 
@@ -19,19 +19,31 @@ use std::time::Duration;
 use super::config::ApiServers;
 use model::paths::HAPROXY_SOCKET;
 use model::ports::API_SERVER;
-use model::render::{HAPROXY_BACKEND as BACKEND, haproxy_checks};
+use model::render::{HAPROXY_BACKEND as BACKEND, HAPROXY_FULL_HEALTH, haproxy_checks};
 use model::role::types::DnsName;
 
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A backend server's state as HAProxy reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct ServerState {
-    address: Option<Ipv4Addr>,
+pub(super) struct ServerState {
+    pub address: Option<Ipv4Addr>,
     mode: Mode,
     /// Whether the server passes its health checks.
-    is_up: bool,
+    pub is_up: bool,
+    /// HAProxy's counter, which each failed check lowers.
+    check_health: u32,
 }
+
+impl ServerState {
+    /// Whether the server takes new connections, and none of its latest checks has failed.
+    pub fn passes_checks(&self) -> bool {
+        self.is_up && self.mode == Mode::Ready && self.check_health >= HAPROXY_FULL_HEALTH
+    }
+}
+
+/// The backend's servers, by name.
+pub(super) type Backend = BTreeMap<String, ServerState>;
 
 /// A backend server's administrative state, as set through HAProxy's runtime API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,8 +58,7 @@ enum Mode {
 /// HAProxy loses these changes when it restarts. The next call to this function reapplies them, because every call
 /// compares `servers` with HAProxy's current state.
 pub fn update_backend(servers: &ApiServers, leaving: Option<&DnsName>) -> io::Result<()> {
-    let state = send_commands(&format!("show servers state {BACKEND}"))?;
-    let current = current(&state);
+    let current = backend()?;
     for commands in changes(&current, servers, draining(&current, leaving)) {
         log::info!("sending commands to HAProxy: {commands}");
         let response = send_commands(&commands)?;
@@ -58,6 +69,14 @@ pub fn update_backend(servers: &ApiServers, leaving: Option<&DnsName>) -> io::Re
         }
     }
     Ok(())
+}
+
+pub(super) fn backend() -> io::Result<Backend> {
+    Ok(current(&send_commands(&format!("show servers state {BACKEND}"))?))
+}
+
+pub(super) fn close_connections(server: &str) -> io::Result<()> {
+    send_commands(&format!("shutdown sessions server {BACKEND}/{server}")).map(drop)
 }
 
 fn send_commands(commands: &str) -> io::Result<String> {
@@ -72,8 +91,9 @@ fn send_commands(commands: &str) -> io::Result<String> {
 
 /// Parses the output of HAProxy's `show servers state` into the state of each backend server, keyed by name.
 ///
-/// Columns 4 to 7 are the server's name, address, operational state and administrative state.
-fn current(state: &str) -> BTreeMap<String, ServerState> {
+/// Columns 4 to 7 are the server's name, address, operational state and administrative state. Column 13 is
+/// the counter of its checks.
+fn current(state: &str) -> Backend {
     /// This bit of HAProxy's `srv_admin_state` is set if a runtime API command put the server into maintenance mode.
     const FORCED_MAINTENANCE: u32 = 1;
     /// This bit of HAProxy's `srv_admin_state` is set if a runtime API command put the server into drain mode.
@@ -90,6 +110,7 @@ fn current(state: &str) -> BTreeMap<String, ServerState> {
                 () => Mode::Ready,
             },
             is_up: columns[5] == RUNNING,
+            check_health: columns.get(12)?.parse().ok()?,
         };
         (columns.get(1) == Some(&BACKEND)).then(|| (columns[3].to_owned(), current))
     };
@@ -99,10 +120,7 @@ fn current(state: &str) -> BTreeMap<String, ServerState> {
 /// Decides whether to drain `leaving`, the API server that is about to stop. Returns `leaving` if another backend
 /// server is healthy and accepts new connections. Otherwise returns `None`, because draining the last usable server
 /// would leave clients with no API server.
-fn draining<'a>(
-    current: &BTreeMap<String, ServerState>,
-    leaving: Option<&'a DnsName>,
-) -> Option<&'a DnsName> {
+fn draining<'a>(current: &Backend, leaving: Option<&'a DnsName>) -> Option<&'a DnsName> {
     leaving.filter(|leaving| {
         current.iter().any(|(name, other)| {
             name.as_str() != leaving.as_str() && other.is_up && other.mode == Mode::Ready
@@ -112,11 +130,7 @@ fn draining<'a>(
 
 /// Returns the HAProxy runtime API commands that make the `current` backend match `servers` and drain the `leaving`
 /// server. Each string holds the commands for one server.
-fn changes(
-    current: &BTreeMap<String, ServerState>,
-    servers: &ApiServers,
-    leaving: Option<&DnsName>,
-) -> Vec<String> {
+fn changes(current: &Backend, servers: &ApiServers, leaving: Option<&DnsName>) -> Vec<String> {
     let mut commands = Vec::new();
     for (name, address) in servers {
         let server = format!("{BACKEND}/{name}");

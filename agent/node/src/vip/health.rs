@@ -54,9 +54,7 @@ impl Rules {
 
     pub fn of(check: Check) -> Self {
         match check {
-            // The proxy responds within a millisecond, without contacting a backend. It must report "no backend
-            // available" for half a second before the node is unhealthy, so that both load balancers see a backend
-            // outage before either reacts.
+            // The proxy responds within a millisecond, without contacting a backend.
             Check::Proxy => Self {
                 interval: Duration::from_millis(50),
                 timeout: Duration::from_millis(240),

@@ -129,7 +129,7 @@ pub fn run(given: &Servers, ca: &str) {
     }
 }
 
-fn fetch_control_planes(
+pub(super) fn fetch_control_planes(
     clients: &mut BTreeMap<Ipv4Addr, Kube>,
     ca: &str,
     address: Ipv4Addr,

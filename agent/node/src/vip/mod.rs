@@ -5,15 +5,16 @@
 //! seconds whenever the API server proxy (HAProxy or nginx) on the VIP owner crashes or hangs. The watcher replaces the
 //! scripts, and works in three steps:
 //!
-//! 1. [`health`] decides from the check results whether the node is healthy. It does no I/O.
+//! 1. [`health`] decides from the check results whether the node is healthy, and [`stall`] allows for a failure of all
+//!    API servers. They do no I/O.
 //! 2. [`weight`] computes the weight, a number that keepalived adds to the node's VRRP priority. It does no I/O either.
 //! 3. The watcher writes the weight to a file that keepalived monitors with inotify (`track_file` in
 //!    keepalived.conf(5)).
 //!
 //! keepalived reports its VRRP state to the watcher through a FIFO.
 //!
-//! The watcher also adds newly joined API servers to the proxy's backends ([`learn`]), and takes over the VIP of an
-//! adopted cluster ([`handover`]).
+//! The watcher also adds newly joined API servers to the proxy's backends ([`learn`]), closes the connections to a
+//! failed one ([`sessions`]), and takes over the VIP of an adopted cluster ([`handover`]).
 
 pub mod config;
 pub mod handover;
@@ -22,5 +23,7 @@ pub mod health;
 pub mod learn;
 pub mod nginx;
 pub mod probe;
+pub mod sessions;
+pub mod stall;
 pub mod watch;
 pub mod weight;

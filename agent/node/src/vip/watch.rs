@@ -10,7 +10,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -21,15 +21,17 @@ use sd_notify::NotifyState;
 use super::config::Config;
 use super::handover::{self, STANDBY_WEIGHT};
 use super::health::{Health, Outcome, Rules};
-use super::learn;
 use super::probe::Probe;
+use super::stall::Stall;
 use super::weight::weight;
+use super::{learn, sessions};
 use crate::system::console;
 use crate::system::vip_state::State;
 use host::Host;
 use host::link::Link;
 use host::linux::Linux;
 use model::paths::{FIFO, VIP_LEAVES, WATCHER_FILE, WATCHER_FOLDER, WEIGHT_FILE};
+use model::role::types::ProxyKind;
 use model::status::{VipMove, vip_line};
 
 /// The maximum number of VIP moves (to or from this node) that are recorded in the saved [`State`].
@@ -70,6 +72,10 @@ pub fn run(ca_file: &Path) -> io::Result<()> {
         ensure_weight(weight(false, None))?;
     }
     if let Some(servers) = config.servers {
+        if servers.proxy == ProxyKind::Haproxy {
+            let ca = ca.clone();
+            thread::spawn(move || sessions::run(&ca));
+        }
         let ca = ca.clone();
         thread::spawn(move || learn::run(&servers, &ca));
     }
@@ -87,7 +93,7 @@ pub fn run(ca_file: &Path) -> io::Result<()> {
         });
     }
     thread::spawn(move || check(&mut probe, &send));
-    decide(&receive, rules, stands_by)
+    decide(&receive, rules, Stall::new(check_what), stands_by)
 }
 
 /// Sends systemd watchdog notifications forever, and runs no health checks.
@@ -156,7 +162,7 @@ fn becomes_master(line: &str) -> Option<bool> {
     }
 }
 
-fn decide(receive: &Receiver<Event>, rules: Rules, mut stands_by: bool) -> io::Result<()> {
+fn decide(receive: &Receiver<Event>, rules: Rules, mut stall: Stall, mut stands_by: bool) -> io::Result<()> {
     let mut state = State::load();
     let mut health = Health::new(rules, state.healthy);
     let mut checked = now();
@@ -167,7 +173,8 @@ fn decide(receive: &Receiver<Event>, rules: Rules, mut stands_by: bool) -> io::R
         // bonus, a previous MASTER that resumes from a pause can take the VIP back.
         let master = state.master_since.map(|since| Duration::from_secs_f64((now() - since).max(0.0)));
         let leaves = Path::new(VIP_LEAVES).exists();
-        let weight = weight(health.healthy && !leaves, master.filter(|_| !leaves));
+        let is_eligible = stall.is_eligible(health.healthy, master.is_some(), Instant::now());
+        let weight = weight(is_eligible && !leaves, master.filter(|_| !leaves));
         ensure_weight(if stands_by { STANDBY_WEIGHT } else { weight })?;
         if state != before {
             state.log_changes_since(&before);
@@ -177,6 +184,7 @@ fn decide(receive: &Receiver<Event>, rules: Rules, mut stands_by: bool) -> io::R
         match receive.recv_timeout(Duration::from_millis(250)) {
             Ok(Event::Checked(outcome)) => {
                 checked = now();
+                stall.record(outcome, Instant::now());
                 if health.record(outcome) {
                     state.healthy = Some(health.healthy);
                 }
