@@ -29,8 +29,8 @@ def clusters(driver):
     if not (inputs / "secrets.toml").exists():
         subprocess.run([KINDLING, "new", inputs, "--example", "demo"], check=True, stdout=subprocess.DEVNULL)
     file = inputs / "cluster.toml"
-    # The script creates a stock cluster. hardening.py measures the cost of the profile.
-    file.write_text(file.read_text().replace('\nprofile = "hardened"', "\n"))
+    # The script creates a stock cluster without a proxy. hardening.py measures the cost of the profile.
+    file.write_text(file.read_text().replace('\nprofile = "hardened"', "\n").replace('\nproxy = "haproxy"', ""))
     if "\ndns = " not in file.read_text():
         # Somebody to be asked: without that a plain kubeadm's CoreDNS ends, and its cluster never has names.
         file.write_text(file.read_text().replace("\n[network]\n", '\n[network]\ndns = ["10.0.0.2"]\n'))

@@ -22,7 +22,7 @@ fn new_and_render_end_with_the_next_step_and_the_kubeconfig_needs_no_dns_record(
     let config = Kubeconfig::read(&here.0.path("seeds/admin.conf")).unwrap();
     assert_eq!(
         (config.server().to_string(), config.name),
-        ("10.0.0.10:6443".into(), Some("kubeapi.example.org".into()))
+        ("10.0.0.10:8443".into(), Some("kubeapi.example.org".into()))
     );
     let again: Value = serde_json::from_str(&here.expect("render --json", 0, "")).unwrap();
     assert!(

@@ -3,16 +3,19 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use model::text::input::Source;
 use workstation::project::cluster_file::Cluster;
 use workstation::project::secrets::Secrets;
 use workstation::project::seeds;
 
-const CLUSTER: &str = include_str!("../../../examples/demo.toml");
+static CLUSTER: LazyLock<String> =
+    LazyLock::new(|| include_str!("../../../examples/demo.toml").replace("proxy = \"haproxy\"\n", ""));
 
 fn role_file(node: &str) -> String {
-    let (cluster, _) = Cluster::parse(Source::new("cluster.toml", CLUSTER)).unwrap_or_else(|e| panic!("{e}"));
+    let (cluster, _) =
+        Cluster::parse(Source::new("cluster.toml", &*CLUSTER)).unwrap_or_else(|e| panic!("{e}"));
     let secrets = Secrets::generate(time::OffsetDateTime::now_utc()).expect("keys can be made");
     seeds::role_file(&cluster, &secrets, cluster.node(node).expect("the demo has it")).to_toml()
 }
@@ -226,7 +229,7 @@ fn an_endpoint_is_refused_in_both_files_by_the_same_words() {
     }
     for vip in ["10.0.1.10", "10.0.0.255", "10.0.0.21"] {
         let moved = |text: &str| text.replace("vip = \"10.0.0.10\"", &format!("vip = \"{vip}\""));
-        assert_same_words(moved(&role), moved(CLUSTER), "endpoint.vip");
+        assert_same_words(moved(&role), moved(&CLUSTER), "endpoint.vip");
     }
 }
 

@@ -23,7 +23,8 @@ w1  = { role = \"worker\", address = \"10.0.0.21/24\" }
 ";
 
 /// Keys that a cluster can do without, and this one has.
-const CHOSEN: [&str; 4] = ["security.profile", "endpoint.host", "endpoint.vip", "network.dns"];
+const CHOSEN: [&str; 5] =
+    ["security.profile", "endpoint.host", "endpoint.proxy", "endpoint.vip", "network.dns"];
 
 /// The text of agent/workstation/src/project/cluster_file/template.toml.
 pub fn template() -> String {
