@@ -134,3 +134,25 @@ fn without_a_cluster_each_command_gives_the_root_cause_and_json() {
         assert!(value["exit_code"] == code && value.pointer(path).is_some(), "{value}");
     }
 }
+
+#[test]
+fn new_clusters_are_named_after_their_directories() {
+    let Some(here) = Workstation::empty() else { return };
+    let long = "a".repeat(70);
+    let mut macs = std::collections::BTreeSet::new();
+    for (arguments, start) in [
+        ("prod", "prod"),
+        ("site/staging/ --example template", "staging"),
+        ("Prod_EU.1 --example stacked", "prod-eu-1"),
+        ("生产", "cluster-"),
+        ("测试", "cluster-"),
+        (&format!("{long}1"), "aaaa"),
+        (&format!("{long}2"), "aaaa"),
+    ] {
+        here.expect(&format!("new {arguments}"), 0, "");
+        let path = here.0.path(arguments.split(' ').next().unwrap()).join("cluster.toml");
+        let cluster = workstation::project::cluster_file::load(&path).unwrap().0;
+        assert!(cluster.name.as_str().starts_with(start), "{arguments}: {}", cluster.name);
+        assert!(macs.insert(cluster.nodes[0].mac), "{arguments}");
+    }
+}

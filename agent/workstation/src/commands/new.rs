@@ -52,7 +52,7 @@ impl Options {
         println!(
             "\ncreated a cluster with new keys and the hardened profile\nnext{cd}:\n  \
              1. back up the secrets file, and keep it private\n  \
-             2. set the addresses in cluster.toml, and run `kindling check`\n  \
+             2. in cluster.toml, set the addresses and a `name` that no other cluster has, and run `kindling check`\n  \
              3. bake the node image as root with `kindling image build`\n  \
              4. write the seeds with `kindling render`"
         );

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use time::OffsetDateTime;
 
-use super::cluster_file::schema;
+use super::cluster_file::{edit, schema};
 use super::directory::{CLUSTER_FILE, SEALED_SECRETS_FILE, SECRETS_FILE, SEEDS};
 use super::files::{self, FileError};
 use super::secrets::Secrets;
@@ -55,6 +55,11 @@ pub const EXAMPLES: [(&str, &str); 7] = [
     ("external-etcd", include_str!("../../../../examples/external-etcd.toml")),
     ("default", include_str!("cluster_file/default.toml")),
 ];
+
+/// These examples keep their cluster name, because they reproduce one particular cluster.
+const FIXED_EXAMPLES: [&str; 2] = ["lecture", "demo"];
+/// Leaves space for the node's name in the name of a VM, which some hypervisors limit to 63 characters.
+const MAX_DERIVED_NAME_CHARS: usize = 32;
 
 pub fn names() -> impl Iterator<Item = &'static str> {
     EXAMPLES.iter().map(|(name, _)| *name)
@@ -108,9 +113,28 @@ pub fn create_for(
     // The schema is stored next to the file, so that editors download nothing
     // (https://taplo.tamasfe.dev/configuration/directives.html#the-schema-directive).
     files::write(&schema, schema::cluster_text().as_bytes(), 0o644)?;
-    let text = format!("#:schema ./{}\n{}", schema::FILE, with_defaults(text));
+    let mut text = format!("#:schema ./{}\n{}", schema::FILE, with_defaults(text));
+    if !FIXED_EXAMPLES.contains(&name) {
+        text = edit::set_string(&text, "name", &name_of(directory)).expect("every example has a name");
+    }
     files::write_new(&cluster, text.as_bytes(), 0o644, remedy)?;
     Ok(vec![cluster, secrets, schema])
+}
+
+/// Derives a cluster name from an existing directory's name. The default MAC addresses, VRID and VM names depend on it.
+fn name_of(directory: &Path) -> String {
+    let path = directory.canonicalize().unwrap_or_else(|_| directory.into());
+    let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    let words = name.split(|it: char| !it.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let mut label = Vec::from_iter(words).join("-");
+    if label.is_empty() || label.len() > MAX_DERIVED_NAME_CHARS || !name.is_ascii() {
+        // The digest tells apart two names that differ only in the dropped characters.
+        let digest = &model::digest::sha256(name.as_bytes())[..6];
+        label.truncate(MAX_DERIVED_NAME_CHARS - digest.len() - 1);
+        label =
+            format!("{}-{digest}", if label.is_empty() { "cluster" } else { label.trim_end_matches('-') });
+    }
+    label
 }
 
 /// Adds the tables that every new cluster gets to an example, before its `[nodes]` table and that table's comment.

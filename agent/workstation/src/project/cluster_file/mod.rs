@@ -10,6 +10,7 @@ mod content;
 mod derive;
 mod disks;
 mod draft;
+pub mod edit;
 mod features;
 mod hardening;
 mod host_keys;
