@@ -156,3 +156,36 @@ fn new_clusters_are_named_after_their_directories() {
         assert!(macs.insert(cluster.nodes[0].mac), "{arguments}");
     }
 }
+
+#[test]
+fn git_adds_no_key_from_a_cluster_directory() {
+    let Some(here) = Workstation::empty() else { return };
+    let added = || {
+        let script = "git init --quiet && git add --all --dry-run | sort";
+        let output =
+            std::process::Command::new("sh").args(["-c", script]).current_dir(&here.0.0).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    here.expect("new", 0, "wrote ./.gitignore");
+    let public = added();
+    assert_eq!(public, "add '.gitignore'\nadd 'cluster.schema.json'\nadd 'cluster.toml'\n");
+    // The directory of an earlier release, with the operator's own file.
+    here.0.write(".gitignore", "/notes");
+    here.0.write("notes", "");
+    fs::copy(here.0.path("secrets.toml"), here.0.path("secrets.toml.bak")).unwrap();
+    for command in ["render", "render --out other[1]", "kubeconfig --out mine.conf", "secrets renew"] {
+        here.expect(command, 0, "");
+        assert_eq!(added(), public, "{command}");
+    }
+    assert!(
+        here.command("kubeconfig")
+            .stdout(File::create(here.0.path("printed")).unwrap())
+            .status()
+            .unwrap()
+            .success()
+    );
+    assert_eq!(added(), public);
+    let before = fs::read(here.0.path(".gitignore")).unwrap();
+    here.expect("render", 0, "");
+    assert_eq!(fs::read(here.0.path(".gitignore")).unwrap(), before);
+}

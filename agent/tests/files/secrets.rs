@@ -210,7 +210,7 @@ fn new_writes_its_files_and_overwrites_none() {
         let scratch = Scratch::new();
         let folder = scratch.path("cluster");
         let written = new::create(&folder, Some(name), NOW).unwrap();
-        let names = ["cluster.toml", "secrets.toml", "cluster.schema.json"];
+        let names = ["cluster.toml", "secrets.toml", "cluster.schema.json", ".gitignore"];
         assert_eq!(written, names.map(|name| folder.join(name)));
         let text = fs::read_to_string(&written[0]).unwrap();
         assert!(text.starts_with("#:schema ./cluster.schema.json\n"), "editors find the schema by it");

@@ -100,6 +100,7 @@ fn restrict_standard_output() -> Result<(), FileError> {
     if !path.is_file() {
         return Ok(());
     }
+    path.canonicalize().iter().for_each(|file| crate::project::gitignore::add(file));
     std::fs::set_permissions(path, Permissions::from_mode(0o600))
         .map_err(|source| FileError::Io { path: path.into(), source })
 }

@@ -97,6 +97,7 @@ impl StateDirectory {
             fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o700)).map_err(failed)?;
             fs::write(path.join(MARK), "").map_err(failed)?;
         }
+        crate::project::gitignore::add(path);
         let state_directory = Self::open(path)?.ok_or_else(|| failed(ErrorKind::NotFound.into()))?;
         // QEMU's drive options, mount's overlay options and nspawn's bind mounts have no common way to quote these.
         let text = state_directory.root.to_string_lossy();

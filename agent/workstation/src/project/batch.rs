@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 use super::files::{self, FileError, failed};
+use super::gitignore;
 use host::atomic::directory_of;
 
 /// No node name has an underscore, so a staging directory is never mistaken for a seed.
@@ -67,6 +68,9 @@ impl Batch {
     }
 
     pub fn commit(mut self) -> Result<Vec<Written>, FileError> {
+        if self.staging.is_some() {
+            gitignore::add(&self.directory);
+        }
         let changed = self.files.iter().enumerate().filter(|(_, file)| file.changed);
         let moves =
             Vec::from_iter(changed.filter_map(|(index, file)| Some((self.staged(index)?, &file.path))));

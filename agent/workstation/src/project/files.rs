@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use super::gitignore;
 use host::{atomic, input_file};
 use model::error::{Diagnostic, Exit};
 use model::text::input::{Findings, Report, Source};
@@ -129,6 +130,7 @@ pub fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<bool, FileError> {
     let path = &if is_link { path.canonicalize().map_err(failed(path))? } else { path.to_path_buf() };
     if mode & 0o077 == 0 {
         check_directory(path)?;
+        gitignore::add(path);
     }
     if holds(path, bytes, mode) {
         return Ok(false);
@@ -151,6 +153,7 @@ pub fn write_new_by(
 ) -> Result<(), FileError> {
     if mode & 0o077 == 0 {
         check_directory(path)?;
+        gitignore::add(path);
     }
     atomic::write_new_by(path, mode, fill).map_err(|source| match source.kind() {
         ErrorKind::AlreadyExists => FileError::Exists { path: path.to_path_buf(), remedy: remedy.to_owned() },

@@ -4,6 +4,7 @@ pub mod batch;
 pub mod cluster_file;
 pub mod directory;
 pub mod files;
+pub mod gitignore;
 pub mod new;
 pub mod recover;
 pub mod secrets;

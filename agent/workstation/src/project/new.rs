@@ -7,6 +7,7 @@ use time::OffsetDateTime;
 use super::cluster_file::{edit, schema};
 use super::directory::{CLUSTER_FILE, SEALED_SECRETS_FILE, SECRETS_FILE, SEEDS};
 use super::files::{self, FileError};
+use super::gitignore;
 use super::secrets::Secrets;
 use super::seeds::existing;
 use model::error::{Diagnostic, Exit};
@@ -65,7 +66,7 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     EXAMPLES.iter().map(|(name, _)| *name)
 }
 
-/// Writes `cluster.toml`, its schema for editors, and `secrets.toml` (0600) into `directory`. Refuses if either file
+/// Writes `cluster.toml`, its schema for editors, a `.gitignore`, and `secrets.toml` (0600) into `directory`. Refuses if either file
 /// exists: without its secrets a running cluster cannot be reached.
 pub fn create(
     directory: &Path,
@@ -104,8 +105,9 @@ pub fn create_for(
     let secrets = if recipients.is_empty() { plain } else { sealed };
     let generated = Secrets { recipients, ..Secrets::generate(now)? }.to_file(&secrets)?;
     let schema = directory.join(schema::FILE);
+    let paths = vec![cluster.clone(), secrets.clone(), schema.clone(), directory.join(gitignore::FILE)];
     if dry_run {
-        return Ok(vec![cluster, secrets, schema]);
+        return Ok(paths);
     }
     files::create_private_directory(directory)?;
     // The secrets come first: a cluster file alone would look complete.
@@ -118,7 +120,7 @@ pub fn create_for(
         text = edit::set_string(&text, "name", &name_of(directory)).expect("every example has a name");
     }
     files::write_new(&cluster, text.as_bytes(), 0o644, remedy)?;
-    Ok(vec![cluster, secrets, schema])
+    Ok(paths)
 }
 
 /// Derives a cluster name from an existing directory's name. The default MAC addresses, VRID and VM names depend on it.
