@@ -219,3 +219,31 @@ fn routes_survive_the_files_of_networkd() {
     let files = network.render(node.address, None);
     assert_eq!(NodeNetwork::parse(files.values().map(String::as_str), node.address), network);
 }
+
+/// Each seed lists all nodes, so a command that kept every seed in memory would need over 30 MB more here.
+#[test]
+fn reading_the_seeds_takes_no_more_memory_than_writing_them() {
+    const PEAK_MIB: &str = "import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True, stdout=sys.stderr); \
+                            print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss >> 10)";
+    let Some(here) = crate::cli::Workstation::empty() else { return };
+    here.expect("new", 0, "");
+    let file = std::fs::read_to_string(here.0.path("cluster.toml")).unwrap();
+    here.0.write(
+        "cluster.toml",
+        &format!("{file}[pools.many]\ncount = 220\naddresses = '10.0.0.30-10.0.0.250/24'\n"),
+    );
+    let peak = |line: &str| -> u32 {
+        let (inner, mut command) = (here.command(line), std::process::Command::new("python3"));
+        command.args(["-c", PEAK_MIB]).arg(inner.get_program()).args(inner.get_args()).current_dir(&here.0.0);
+        let output = command.output().unwrap();
+        String::from_utf8_lossy(&output.stdout)
+            .trim()
+            .parse()
+            .unwrap_or_else(|_| panic!("{line}: {output:?}"))
+    };
+    let first = peak("render");
+    for line in ["render", "secrets fetch --offline", "secrets recover --secrets recovered.toml"] {
+        let peak = peak(line);
+        assert!(peak < first + 10, "{line}: {peak} MiB, after {first} MiB");
+    }
+}

@@ -1,6 +1,6 @@
 //! Implements `kindling apply` on a workstation.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap_complete::ArgValueCompleter;
 use serde_json::json;
@@ -131,7 +131,11 @@ impl Flags {
         }
         generation.record_seen(fleet, base.id.as_deref().filter(|_| has_changes));
         let _lock = Lock::acquire(self.secrets.file_in(cx, &file.directory()).path())?;
-        diff.new_nodes.iter().try_for_each(|name| self.write_seed(&fleet.cluster, &secrets, name))?;
+        let out = self.out.clone().unwrap_or_else(|| file.directory().seeds());
+        if !diff.new_nodes.is_empty() {
+            existing::check(&out, &secrets)?;
+        }
+        diff.new_nodes.iter().try_for_each(|name| self.write_seed(&fleet.cluster, &secrets, &out, name))?;
         Ok(Exit::Done)
     }
 
@@ -272,12 +276,16 @@ impl Flags {
         }
     }
 
-    fn write_seed(&self, cluster: &Cluster, secrets: &Secrets, name: &str) -> Result<(), CliError> {
+    fn write_seed(
+        &self,
+        cluster: &Cluster,
+        secrets: &Secrets,
+        out: &Path,
+        name: &str,
+    ) -> Result<(), CliError> {
         let access = &self.launch.access;
-        let out = self.out.clone().unwrap_or_else(|| access.file.directory().seeds());
-        existing::check(&out, secrets)?;
         let (node, seen) = (cluster.named(name)?, Seen::read(&access.file.directory(), &cluster.name));
-        existing::check_keys(&out, [&node.name].into_iter(), |key| {
+        existing::check_keys(out, [&node.name].into_iter(), |key| {
             secrets.components.encryption_keys.contains(key) || seen.retired.contains(&key.name())
         })?;
         let mut secrets = secrets.clone();
@@ -287,7 +295,7 @@ impl Flags {
                 token::create(cluster, &secrets, cluster.named(name)?, &api, OffsetDateTime::now_utc())?;
             secrets = secrets.with_token(created.token, created.expires);
         }
-        seeds::write(cluster, &secrets, &out, Some(name), self.target, false)?;
+        seeds::write(cluster, &secrets, out, Some(name), self.target, false)?;
         self.launch.console().print(format!(
             "{name}: wrote its seed to {}; boot the node with that seed",
             out.join(name).display()

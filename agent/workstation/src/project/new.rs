@@ -94,7 +94,7 @@ pub fn create_for(
     let remedy = "choose another directory; to renew only the bootstrap token and the admin certificate, run `kindling secrets renew`";
     let seeds = directory.join(SEEDS);
     let has_secrets = plain.exists() || sealed.exists();
-    if !has_secrets && !existing::read_all(&seeds).is_ok_and(|files| files.is_empty()) {
+    if !has_secrets && !existing::read_all(&seeds).is_ok_and(|mut files| files.next().is_none()) {
         return Err(NewError::ExistingSeeds { path: seeds });
     }
     for path in [&cluster, &plain, &sealed] {

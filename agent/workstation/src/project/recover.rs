@@ -109,22 +109,38 @@ fn role_files(from: &Path) -> Result<Vec<Table>, RecoverError> {
     if from.join(Part::Ca.files()[0]).exists() {
         return Ok(vec![pki_directory(from)]);
     }
-    let found: Vec<Rendered> = if from.is_dir() {
+    let found: Box<dyn Iterator<Item = Rendered>> = if from.is_dir() {
         // A damaged file does no harm if another file has the keys.
-        existing::read_node(from).into_iter().chain(existing::read_all(from)?).flatten().collect()
+        Box::new(existing::read_node(from).into_iter().chain(existing::read_all(from)?).flatten())
     } else {
-        vec![existing::read(from)?]
+        Box::new([existing::read(from)?].into_iter())
     };
-    let mut seen: Vec<(&Identity, &PathBuf)> = Vec::new();
-    for file in &found {
-        if let Some((_, other)) = seen.iter().find(|(known, _)| known.mismatch(&file.identity).is_some()) {
-            return Err(RecoverError::Mixed((*other).clone(), file.path.clone()));
+    let (mut seen, mut roles) = (Vec::<(Identity, PathBuf)>::new(), Vec::new());
+    for Rendered { path, identity, role } in found {
+        if let Some((_, other)) = seen.iter().find(|(known, _)| known.mismatch(&identity).is_some()) {
+            return Err(RecoverError::Mixed(other.clone(), path));
         }
-        if !seen.iter().any(|(known, _)| **known == file.identity) {
-            seen.push((&file.identity, &file.path));
+        if !seen.iter().any(|(known, _)| *known == identity) {
+            seen.push((identity, path));
+        }
+        let role = shared_secrets(role);
+        if !roles.contains(&role) {
+            roles.push(role);
         }
     }
-    Ok(found.into_iter().map(|file| file.role).collect())
+    Ok(roles)
+}
+
+/// Keeps only what [`secrets_in`] reads. The rest differs between nodes, and would have to be kept for each.
+fn shared_secrets(mut role: Table) -> Table {
+    role.retain(|key, value| match (key, value) {
+        ("network" | "node_api", Value::Table(table)) => {
+            table.retain(|key, _| ["proxy_password", "ca", "revoked"].contains(&key));
+            true
+        }
+        _ => ["pki", "vrrp", "proxy", "setup", "registries", "snapshots"].contains(&key),
+    });
+    role
 }
 
 /// The readable files of kubeadm's PKI directory, in the shape of a role file.

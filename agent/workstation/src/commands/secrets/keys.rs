@@ -65,7 +65,7 @@ impl FetchOptions {
             (load(cx, &self.inputs)?, self.inputs.cluster_file.directory());
         let mut fetched = if self.offline { Fetched::default() } else { Fetched::from(&cluster, &secrets)? };
         let (seen, identity) = (Seen::read(&directory, &cluster.name), secrets.identity());
-        let seeds = existing::read_all(&directory.seeds())?.into_iter().flatten().filter(|it| {
+        let seeds = existing::read_all(&directory.seeds())?.flatten().filter(|it| {
             identity.mismatch(&it.identity.clone().without(&secrets.other_fingerprints())).is_none()
         });
         let mut in_seeds = Vec::from_iter(seeds.flat_map(|it| it.encryption_keys()));

@@ -124,14 +124,14 @@ pub fn check(directory: &Path, secrets: &Secrets) -> Result<(), ExistingError> {
 
 /// Reads every file with an identity in the output directory of `render`, including those of nodes that the cluster
 /// file no longer lists.
-pub fn read_all(directory: &Path) -> Result<Vec<Result<Rendered, ExistingError>>, ExistingError> {
-    let mut all = Vec::new();
-    for node in [nodes(directory)?, nodes(&directory.join(VSPHERE))?].concat() {
-        all.extend(read_node(&node));
-    }
-    let kubeconfig = directory.join(KUBECONFIG);
-    all.extend(may_exist(&kubeconfig).then(|| read(&kubeconfig)));
-    Ok(all)
+///
+/// The files are read one node at a time, because each seed lists all nodes: together they need quadratic memory.
+pub fn read_all(
+    directory: &Path,
+) -> Result<impl Iterator<Item = Result<Rendered, ExistingError>> + use<>, ExistingError> {
+    let nodes = [nodes(directory)?, nodes(&directory.join(VSPHERE))?].concat();
+    let kubeconfig = Some(directory.join(KUBECONFIG)).filter(|path| may_exist(path));
+    Ok(nodes.into_iter().flat_map(|node| read_node(&node)).chain(kubeconfig.map(|path| read(&path))))
 }
 
 /// Reads the files of one node's seed.
