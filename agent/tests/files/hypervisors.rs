@@ -247,3 +247,22 @@ fn scripts_refuse_unknown_arguments_before_they_run_anything() {
         }
     }
 }
+
+/// An XML comment must not contain two hyphens.
+#[test]
+fn domain_is_well_formed_if_a_name_has_two_hyphens() {
+    let (scratch, text) =
+        (Scratch::new(), workstation::project::new::EXAMPLES[1].1.replace("node1  ", "gpu--a100"));
+    seeds::write(
+        &cluster(&text),
+        &dummies(),
+        &scratch.path("seeds"),
+        Some("gpu--a100"),
+        Some(Target::Libvirt),
+        false,
+    )
+    .unwrap();
+    let path = scratch.path("seeds/libvirt/gpu--a100.xml");
+    let Some((is_valid, output)) = run("xmllint", &["--noout", path.to_str().unwrap()]) else { return };
+    assert!(is_valid, "{output}");
+}

@@ -1,4 +1,4 @@
-<!-- Written by `kindling render`: worker node1 of cluster kang. -->
+<!-- Written by `kindling render`. -->
 <domain type='kvm'>
   <name>kang-node1</name>
   <title>worker node1 of cluster kang</title>

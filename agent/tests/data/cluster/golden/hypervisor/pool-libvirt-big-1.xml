@@ -1,4 +1,4 @@
-<!-- Written by `kindling render`: worker big-1 of cluster base. -->
+<!-- Written by `kindling render`. -->
 <domain type='kvm'>
   <name>base-big-1</name>
   <title>worker big-1 of cluster base</title>

@@ -61,7 +61,7 @@ fn domain(cluster: &Cluster, node: &Node, vm: &Vm) -> String {
     let data_disks = ('c'..='z').zip(&vm.disks).map(|(letter, it)| data_disk(&disk, letter, it));
     let devices = String::from_iter(data_disks.chain(vm.nics.iter().map(|nic| interface(kind, nic))));
     format!(
-        "<!-- Written by `kindling render`: {role} {node} of cluster {cluster}. -->
+        "<!-- Written by `kindling render`. -->
 <domain type='kvm'>
   <name>{name}</name>
   <title>{role} {node} of cluster {cluster}</title>
