@@ -204,7 +204,8 @@ keep_apart() { # RULE
     if ! grep -qxF "$1" <<<"$(govc cluster.rule.ls -cluster "$owner")"; then
         govc cluster.rule.create -cluster "$owner" -name "$1" -enable -anti-affinity "${names[@]}"
     elif [[ $(govc cluster.rule.ls -cluster "$owner" -name "$1" | sort) != "$(printf '%s\n' "${names[@]}" | sort)" ]]; then
-        govc cluster.rule.change -cluster "$owner" -name "$1" "${names[@]}"
+        # govc replaces the whole rule, and vCenter's default is a disabled one.
+        govc cluster.rule.change -cluster "$owner" -name "$1" -enable "${names[@]}"
     fi
 }
 
