@@ -147,3 +147,41 @@ fn unsupported_ipv6_value_is_reported_as_such() {
     .filter(|(_, report)| !report.contains("IPv6 is not supported"));
     assert_eq!(Vec::from_iter(missed), []);
 }
+
+#[test]
+fn route_of_an_additional_interface_must_not_capture_the_clusters_traffic() {
+    const BASE: &str = r#"
+        version = 1
+        name = "test"
+        kubernetes = "v1.37.2"
+        endpoint = { by = "stacked", vip = "10.0.0.10" }
+        network = { gateway = "10.0.0.2", dns = ["192.168.0.53"], subnets = [{ cidr = "10.0.1.0/24", gateway = "10.0.1.1" }] }
+        nodes.cp1 = { role = "control-plane", address = "10.0.0.11/24" }
+        nodes.w2 = { role = "worker", address = "10.0.1.21/24" }"#;
+    let check = |to: &str, via: &str, edit: &str| {
+        let node = format!(
+            "nodes.w1 = {{ role = 'worker', address = '10.0.0.21/24', cards = [{{ link = 'b', address = '10.8.0.21/24' }},\
+             {{ link = 'a', address = '10.7.0.21/24', routes = [{{ to = '{to}', via = '{via}' }}] }}] }}"
+        );
+        let source = model::text::input::Source::new(
+            "cluster.toml",
+            crate::support::cluster_file(&[BASE, &node, edit]),
+        );
+        let (Ok((_, report)) | Err(report)) = workstation::project::cluster_file::Cluster::parse(source);
+        String::from_iter(report.to_string().lines().filter(|line| line.contains(".routes[")))
+    };
+    for (to, via, severity, cause) in [
+        ("10.0.0.0/16", "10.7.0.1", "error", "includes the node subnet 10.0.1.0/24"),
+        ("10.8.0.128/25", "10.7.0.1", "error", "is inside 10.8.0.0/24"),
+        ("10.9.0.0/16", "10.7.0.21", "error", "own address"),
+        ("192.168.0.0/16", "10.7.0.1", "warning", "includes the DNS server 192.168.0.53"),
+    ] {
+        let text = check(to, via, "");
+        assert!(text.contains(severity) && text.contains(cause), "{to}: {text}");
+    }
+    assert_eq!(
+        check("10.0.0.0/16", "10.7.0.1", "network.routes = [{ to = '10.0.1.0/24', via = '10.0.0.2' }]"),
+        ""
+    );
+    assert_eq!(check("10.9.0.0/16", "10.7.0.1", ""), "");
+}

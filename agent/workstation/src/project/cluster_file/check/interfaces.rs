@@ -8,7 +8,7 @@ use ipnet::Ipv4Net;
 use crate::project::cluster_file::draft::Draft;
 use crate::project::cluster_file::routes::Route;
 use model::role::shared::{Networking, is_host_of};
-use model::role::types::{DnsName, Subnet};
+use model::role::types::{DnsName, HostOrAddress, Subnet};
 use model::text::input::Findings;
 
 pub fn interfaces(draft: &Draft, main: Option<Ipv4Net>, findings: &Findings) {
@@ -22,12 +22,29 @@ pub fn interfaces(draft: &Draft, main: Option<Ipv4Net>, findings: &Findings) {
     let node_subnets = Vec::from_iter(subnets.iter().map(|(_, it)| it.cidr.net()));
     for node in draft.nodes.iter().flatten() {
         let primary = subnets.iter().filter(|(_, it)| Some(it.cidr.net()) == node.cidr(main));
-        let mut destinations = primary.flat_map(|(_, it)| &it.routes).map(|route| route.to.net()).collect();
+        let primary_routes =
+            Vec::from_iter(primary.flat_map(|(_, it)| &it.routes).map(|route| route.to.net()));
+        let mut destinations = primary_routes.iter().copied().collect();
+        let card_subnets = Vec::from_iter(node.cards.iter().filter_map(|card| Some(card.address?.subnet())));
+        let uncaptured =
+            Vec::from_iter(primary_routes.into_iter().chain(node.cidr(main)).chain(card_subnets.clone()));
         let mut networks = BTreeSet::new();
         for (n, card) in node.cards.iter().enumerate() {
             let (path, own) = (node.key(&format!("cards[{n}]")), card.address.map(|it| it.subnet()));
-            let reserved = Vec::from_iter(node_subnets.iter().copied().chain(own));
+            let reserved = Vec::from_iter(node_subnets.iter().chain(&card_subnets).copied());
             check_routes(draft, &path, &card.keys.routes, own, &reserved, &mut destinations, findings);
+            for (n, route) in card.keys.routes.iter().enumerate() {
+                let path = format!("{path}.routes[{n}]");
+                check_capture(draft, &path, route, &node_subnets, &uncaptured, findings);
+                if card.address.is_some_and(|address| address.ip() == route.via) {
+                    let message = format!("{} is this interface's own address", route.via);
+                    findings.error(
+                        &format!("{path}.via"),
+                        message,
+                        "specify a router in the interface's subnet",
+                    );
+                }
+            }
             if let Some(network) = card.keys.network().filter(|it| !networks.insert(it.clone())) {
                 findings.error(
                     &format!("{path}.link"),
@@ -74,6 +91,53 @@ fn check_routes(
                 "specify a router in the interface's subnet",
             );
         }
+    }
+}
+
+/// Reports the cluster's traffic that a route of an additional interface would take from the primary one. `others` are
+/// the node's other routes, which win if they are more specific.
+fn check_capture(
+    draft: &Draft,
+    path: &str,
+    route: &Route,
+    node_subnets: &[Ipv4Net],
+    others: &[Ipv4Net],
+    findings: &Findings,
+) {
+    let (key, to) = (format!("{path}.to"), route.to.net());
+    let captures = |net: &Ipv4Net| {
+        to.contains(net) && !others.iter().any(|it| it.contains(net) && it.prefix_len() > to.prefix_len())
+    };
+    let remedy = |net: Ipv4Net| {
+        format!(
+            "specify a smaller network, or add a route to {net} through the gateway to the `routes` of this node's subnet"
+        )
+    };
+    if findings.has_error_at(&key) {
+        return;
+    }
+    let endpoint = draft.endpoint.as_ref().and_then(|endpoint| match endpoint.host {
+        Some(HostOrAddress::Address(address)) => Some(("the API endpoint", address.into())),
+        _ => None,
+    });
+    let dns = draft.network.iter().flat_map(|network| &network.settings.dns);
+    if let Some((what, net)) = node_subnets
+        .iter()
+        .map(|net| ("the node subnet", *net))
+        .chain(endpoint)
+        .find(|(_, net)| captures(net))
+    {
+        findings.error(
+            &key,
+            format!("{to} includes {what} {net}, whose traffic must use the primary interface"),
+            remedy(net),
+        );
+    } else if let Some(server) = dns.map(|it| Ipv4Net::from(*it)).find(captures) {
+        findings.warning(
+            &key,
+            format!("{to} includes the DNS server {}, so DNS queries use this interface", server.addr()),
+            remedy(server),
+        );
     }
 }
 
