@@ -10,7 +10,7 @@ use crate::role::types::RuntimeName;
 
 const NEW_CLUSTER: &str = "create a new cluster with this value, and move the workloads to it";
 pub const UPGRADE: &str =
-    "run `kindling upgrade SOURCE`, or set the key to the version that the cluster runs";
+    "set the key to the version that the cluster runs; to change that version, run `kindling upgrade SOURCE`";
 pub const REPLACE_NODE: &str = "restore the previous value, run `kindling node remove NODE`, then add the node again with the new value and a new disk";
 
 /// Returns the class of a change to `key`, with a note or an empty text. Returns `None` for an unknown key.

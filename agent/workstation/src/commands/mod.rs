@@ -29,6 +29,7 @@ pub mod status;
 mod support;
 mod up;
 mod upgrade;
+mod upgraded_version;
 mod version;
 
 use std::path::PathBuf;

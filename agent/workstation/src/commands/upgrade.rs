@@ -89,8 +89,10 @@ impl Options {
             None => self.start(),
             Some(Subcommand::Control(control)) => control.run(&self.common),
             Some(Subcommand::Rollback { yes, overrides, mode }) => {
-                let (session, _) = &self.common.access.session(self.common.json)?;
-                Ok(roll_back(session, &self.common, &overrides.get(), *yes, mode.dry_run)?)
+                let roll_back = |session: &Session, _: Option<&Cluster>| {
+                    roll_back(session, &self.common, &overrides.get(), *yes, mode.dry_run)
+                };
+                self.common.in_session(!mode.dry_run, roll_back)
             }
         }
     }
@@ -103,9 +105,10 @@ impl Options {
                 "run `kindling upgrade SOURCE`, where SOURCE is the path or URL of the new image's `update` directory. For details, run `kindling upgrade --help`",
             ));
         };
-        let (session, cluster) = &self.common.access.session(self.common.json)?;
-        session.key.check()?;
-        Ok(self.begin(session, source, cluster.as_ref())?)
+        self.common.in_session(!self.dry_run, |session, cluster| {
+            session.key.check()?;
+            self.begin(session, source, cluster)
+        })
     }
 
     fn begin(&self, session: &Session, source: &str, cluster: Option<&Cluster>) -> Result<Exit, StepError> {

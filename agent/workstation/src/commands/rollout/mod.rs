@@ -8,13 +8,16 @@ use std::path::PathBuf;
 use crate::client::node_api::Fleet;
 use crate::client::rollout::missing_tools;
 use crate::client::rollout::overrides::Overrides;
+use crate::client::rollout::session::Session;
 use crate::commands::flags::rollout::OverrideFlags;
 use crate::commands::flags::{ClusterAccess, CredentialFlag};
+use crate::commands::upgraded_version;
 use crate::console::Console;
+use crate::project::cluster_file::Cluster;
 use crate::upgrade::delivery::Delivery;
 use crate::upgrade::resume::resume;
 use host::error::StepError;
-use model::error::CliResult;
+use model::error::{CliResult, Exit};
 
 #[derive(Debug, clap::Args)]
 #[group(id = "rollout-options")]
@@ -37,6 +40,20 @@ pub(super) struct Common {
 }
 
 impl Common {
+    /// Runs `command`. If it succeeds and an upgrade has finished, updates the cluster file, or says how to.
+    pub fn in_session(
+        &self,
+        may_edit: bool,
+        command: impl FnOnce(&Session, Option<&Cluster>) -> Result<Exit, StepError>,
+    ) -> CliResult {
+        let (session, cluster) = &self.access.session(self.json)?;
+        let exit = command(session, cluster.as_ref())?;
+        if exit == Exit::Done {
+            upgraded_version::record(session, &self.access, cluster.as_ref(), may_edit);
+        }
+        Ok(exit)
+    }
+
     /// Returns the client of the node API, or why there is none. An upgrade works without it.
     pub fn fleet(&self) -> Result<Fleet, String> {
         self.credential.connect(&self.access.file).map_err(|error| error.cause())
@@ -119,8 +136,8 @@ impl Options {
 
 impl Control {
     pub fn run(&self, common: &Common) -> CliResult {
-        let (session, _) = &common.access.session(common.json)?;
-        Ok(match self {
+        let may_edit = matches!(self, Self::Resume { mode: DryRun { dry_run: false }, .. });
+        common.in_session(may_edit, |session, _| match self {
             Self::Status => session.status(),
             Self::Watch => session.watch_to_the_end(None),
             Self::Pause(mode) => session.pause(mode.dry_run),
@@ -130,6 +147,6 @@ impl Control {
                 let delivery = source_flags.delivery(common, overrides);
                 resume(session, source.as_deref(), &delivery, overrides, has_snapshot, mode.dry_run)
             }
-        }?)
+        })
     }
 }
