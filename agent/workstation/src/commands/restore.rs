@@ -11,7 +11,9 @@ use crate::restore::plan::{Plan, names};
 use crate::restore::source::Source;
 use crate::restore::undo::{self, Undo};
 use crate::restore::{READY_TIMEOUT, execute, health_after_bootstrap};
+use crate::status::{self, Finding, Reason};
 use clap_complete::ArgValueCompleter;
+use host::api::kubeconfig::Kubeconfig;
 use model::error::{CliError, CliResult, Exit};
 use model::node_api::Id;
 use model::node_api::call::{Call, View};
@@ -21,9 +23,12 @@ use model::text::output::DRY_RUN;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 /// The metric by which a node reports a rollout, also while the Kubernetes API is down.
 const ROLLOUT_IS_RUNNING: &str = "kindling_upgrade_phase{phase=\"running\"} 1";
+/// The time that pods, Services and Leases get to recover after the nodes are ready.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(clap::Args)]
 #[group(id = "restore-flags")]
@@ -161,6 +166,40 @@ impl Flags {
         Ok(Exit::Done)
     }
 
+    /// Reports the restored cluster as `kindling status` sees it. Returns `None` if that needs a missing kubeconfig.
+    fn check_cluster(&self, runner: &Runner<'_>, plan: &Plan<'_>, start: Instant) -> Option<Vec<Finding>> {
+        let (fleet, path) = (runner.fleet, self.access.file.directory().kubeconfig());
+        // The findings about a node that is off cannot clear.
+        let is_complete = plan.lost_members.is_empty() && plan.other_unreachable.is_empty();
+        let timeout = if is_complete { SETTLE_TIMEOUT } else { Duration::ZERO };
+        let findings = Kubeconfig::read(&path).ok().map(|config| {
+            let check = || match status::check(&config, Some(&fleet.cluster), Some(fleet)).0 {
+                Ok(status) => status.findings,
+                Err(error) => vec![Finding {
+                    reason: Reason::ApiUnavailable,
+                    about: "API".into(),
+                    what: error.to_string(),
+                    remedy: "run `kindling status`".into(),
+                }],
+            };
+            status::settle(timeout, check, |it| runner.print(&format!("waiting: {}: {}", it.about, it.what)))
+        });
+        let result = match findings.as_deref() {
+            Some([]) => "and its reachable nodes are ready".into(),
+            Some(findings) => format!("but `kindling status` still has {} finding(s)", findings.len()),
+            None => format!("but is unchecked: cannot read {}", path.display()),
+        };
+        runner.print(&format!(
+            "cluster {} is restored after {} s, {result}",
+            fleet.cluster.name,
+            start.elapsed().as_secs()
+        ));
+        for Finding { about, what, remedy, .. } in findings.iter().flatten() {
+            runner.print(&format!("  {about}: {what}\n    remedy: {remedy}"));
+        }
+        findings
+    }
+
     /// Prints the steps, asks for confirmation, and calls `run`.
     fn review_and_run(
         &self,
@@ -177,10 +216,13 @@ impl Flags {
         if fleet.text(plan.first, &Call::Metrics).is_ok_and(|text| text.contains(ROLLOUT_IS_RUNNING)) {
             preview.print("warning: the restore ends the rollout that is in progress; the nodes that have finished keep their change");
         }
+        let mut findings = None;
         if request.dry_run {
             preview.print(DRY_RUN);
         } else if request.yes || confirm() {
-            run(&Runner::new(fleet, false, self.json))?;
+            let (runner, start) = (Runner::new(fleet, false, self.json), Instant::now());
+            run(&runner)?;
+            findings = self.check_cluster(&runner, plan, start);
         } else {
             return Ok(Exit::Usage);
         }
@@ -192,6 +234,7 @@ impl Flags {
                 "rejoined": names(&plan.members),
                 "lost_members": names(&plan.lost_members),
                 "unreachable": names(&plan.other_unreachable),
+                "findings": findings,
             });
             println!("{result:#}");
         }

@@ -9,7 +9,7 @@ pub mod plan;
 pub mod source;
 pub mod undo;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::client::node_api::health::{self, Health};
 use crate::client::node_api::results::successes;
@@ -47,7 +47,7 @@ pub fn health_after_bootstrap<'f>(runner: &Runner<'f>) -> Result<Vec<Health<'f>>
 }
 
 pub fn execute(runner: &Runner<'_>, plan: &Plan<'_>, restore: Operation) -> Result<(), CliError> {
-    let (fleet, start) = (runner.fleet, Instant::now());
+    let fleet = runner.fleet;
     let fenced = fleet.each(&plan.members, |node| {
         runner.run(node, Operation::Fence).map(|()| runner.report(node, "fenced"))
     });
@@ -64,13 +64,6 @@ pub fn execute(runner: &Runner<'_>, plan: &Plan<'_>, restore: Operation) -> Resu
     // From here on, one node's failure must not keep the others from recovering.
     let errors = recover_nodes(runner, plan);
     errors.iter().for_each(console::error);
-    if errors.is_empty() {
-        runner.print(&format!(
-            "cluster {} is restored, and its reachable nodes are ready after {} s",
-            fleet.cluster.name,
-            start.elapsed().as_secs()
-        ));
-    }
     for name in names(&plan.lost_members) {
         runner.print(&format!(
             "next: boot {name} with a new disk and a seed from `kindling render --node {name}`; if it still has its disk, boot it and run `kindling node rejoin {name}`"

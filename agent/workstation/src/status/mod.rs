@@ -13,6 +13,7 @@ mod finding;
 mod kubelets;
 pub mod node_reports;
 mod pod_network;
+mod settle;
 mod snapshots;
 mod text;
 mod tls;
@@ -31,6 +32,7 @@ pub use finding::{Finding, Reason};
 use host::api::dns::Dns;
 use host::api::objects::{ConfigMap, Deployment, EndpointSlice, Lease, Node, Pod};
 use model::role::shared::Snapshots;
+pub use settle::settle;
 pub use tls::{Certificate, Refusal};
 
 /// The raw results of all queries.
