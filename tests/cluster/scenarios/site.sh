@@ -62,8 +62,14 @@ site_settings() {
     log_on_nodes 'during the outage'
     sleep 12
     eventually "the outage does not make a node unhealthy" 1 on_workstation kindling node status
+    inside node1 journalctl --sync
+    power off node1
+    power on node1
+    eventually "the rebooted node is ready" 120 on_workstation kindling node status
     start_rsyslog
-    within "the entries from the outage arrive afterwards" 60 was_forwarded imptcp 'during the outage'
+    within "the entries from the outage arrive afterwards, also from before a reboot" 60 was_forwarded imptcp 'during the outage'
+    inside node1 logger --size 100000 -t canary -p user.err "$(printf 'long\e[0m%090000d' 0)"
+    within "a long entry arrives truncated" 30 grep -q '^imptcp node1 canary err long' "$work/site/log"
 
     set_in_table network syslog '"tls://logs.site.test"'
     set_in_table network https_proxy "\"http://$proxy\""

@@ -10,6 +10,9 @@ use model::node_api::call::{LogEvent, LogRequest, LogSource};
 use model::paths::{AUDIT_LOG, KUBEADM_LOG};
 use model::role::Mask;
 
+/// Longer lines are truncated.
+const MAX_LINE_BYTES: u64 = 64 << 10;
+
 pub fn stream(host: &dyn Host, request: &LogRequest, mask: Mask) -> Result<Reply, StepError> {
     Ok(Reply::Logs(masked_output(command(host, request)?, request.follow, mask)))
 }
@@ -18,7 +21,7 @@ fn masked_output(command: Command, follow: bool, mask: Mask) -> LogProducer {
     Box::new(move |send| {
         let mut forward =
             |line: Option<&str>| send(line.map_or(LogEvent::Idle, |it| LogEvent::Line(mask.hide(it))));
-        output_lines::read(&command, follow, &mut forward).or_else(|error| {
+        output_lines::read(&command, follow, MAX_LINE_BYTES, &mut forward).or_else(|error| {
             let remedy = "see any message above, and run `kindling node status NODE`".to_owned();
             send(LogEvent::Failed(Problem { cause: format!("cannot read the log: {error}"), remedy }))
         })

@@ -4,10 +4,30 @@ use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use crate::system::output_lines::TRUNCATED;
+
 /// The facility `daemon` and the severity `info`.
 const DEFAULTS: [u8; 2] = [3, 6];
 const MAX_APP_NAME_BYTES: usize = 48;
 const MAX_PROCESS_ID_BYTES: usize = 128;
+
+/// The fields that [`format()`] reads, besides those that journalctl always prints.
+pub const FIELDS: &str = "MESSAGE,PRIORITY,SYSLOG_FACILITY,SYSLOG_IDENTIFIER,_COMM,_PID";
+/// The longest part of a JSON escape sequence or surrogate pair at which a line can be cut.
+const MAX_ESCAPE_BYTES: usize = 12;
+
+/// Parses a line of `journalctl --output=json`. A truncated line is closed, and keeps the start of its message.
+pub fn parse(line: &str) -> Option<Value> {
+    let Some(start) = line.strip_suffix(TRUNCATED) else { return serde_json::from_str(line).ok() };
+    let message_end = |cut: usize| start.get(..start.len().checked_sub(cut)?);
+    let candidates = (0..=MAX_ESCAPE_BYTES)
+        .filter_map(message_end)
+        .flat_map(|it| ["\"}", "]}"].map(|end| format!("{it}{end}")));
+    let closed = candidates.into_iter().find_map(|text| serde_json::from_str(&text).ok());
+    Some(
+        closed.unwrap_or_else(|| serde_json::json!({ "MESSAGE": "a journal entry was too long to forward" })),
+    )
+}
 
 /// `entry` is a line of `journalctl --output=json`.
 pub fn format(entry: &Value, node: &str) -> String {
@@ -45,7 +65,22 @@ fn header(text: Option<&str>, max_bytes: usize) -> String {
 mod tests {
     use serde_json::json;
 
-    use super::format;
+    use super::{TRUNCATED, format, parse};
+
+    #[test]
+    fn truncated_entry_keeps_the_start_of_its_message() {
+        let text = "start \"ä\u{1b}[0m".repeat(20);
+        for message in [json!(text), json!(text.as_bytes())] {
+            let line = format!(r#"{{"PRIORITY":"3","MESSAGE":{message}}}"#);
+            for end in 100..130 {
+                let cut = String::from_utf8_lossy(&line.as_bytes()[..end]).into_owned() + TRUNCATED;
+                assert!(
+                    format(&parse(&cut).unwrap(), "w1").starts_with("<27>1 - w1 - - - - start \"ä"),
+                    "{cut}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn entry_keeps_its_priority_time_and_source() {

@@ -9,8 +9,6 @@ mod message;
 use std::io;
 use std::time::Duration;
 
-use serde_json::Value;
-
 use crate::system::config::{current_role, spec_of};
 use crate::system::{files, output_lines};
 use connection::Connection;
@@ -22,6 +20,8 @@ use model::role::{Mask, NodeSpec};
 
 /// The interval between retries, and between checks of the connection and the role file.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// A service's longest line (journald's `LineMax`, 48 KiB) fits, even as a JSON list of bytes.
+const MAX_ENTRY_BYTES: u64 = 256 << 10;
 
 /// Returns when the node has no syslog server any more. An unreachable server is only logged, because it must not make
 /// the node unhealthy.
@@ -57,18 +57,24 @@ fn forward(
 ) -> io::Result<()> {
     let modified = || std::fs::metadata(ROLE_FILE).and_then(|it| it.modified()).ok();
     let (role_time, mask, mut connection) = (modified(), Mask::of(spec), Connection::open(host, url)?);
-    let start = readable_text(host, SYSLOG_CURSOR)
-        .map_or("--boot".into(), |cursor| format!("--after-cursor={cursor}"));
-    let journal =
-        Command::query("journalctl", ["--follow", "--no-tail", "--all", "--quiet", "--output=json", &start]);
-    // A position is saved one interval later, when the server's host has had time to reject the entries.
-    let (mut sent, mut unconfirmed, mut next_check) = (None, None, host.now() + INTERVAL);
+    let start = match readable_text(host, SYSLOG_CURSOR) {
+        // Without --merge, --follow skips the rest of the previous boot.
+        Some(cursor) => vec!["--merge".into(), format!("--after-cursor={cursor}")],
+        None => vec!["--boot".into()],
+    };
+    let options =
+        ["--follow", "--no-tail", "--all", "--quiet", "--output=json", "--output-fields", message::FIELDS];
+    let journal = Command::query("journalctl", options.into_iter().map(str::to_owned).chain(start));
+    // A position is saved at least one interval later, when the server's host has had time to reject the entries.
+    let (mut sent, mut unconfirmed, mut next_check) = (None, None::<(String, u64)>, host.now() + INTERVAL);
     let (mut has_changed, mut has_started) = (false, false);
-    let result = output_lines::read(&journal, true, &mut |line| {
-        if let Some(entry) = line.and_then(|line| serde_json::from_str::<Value>(line).ok()) {
+    let result = output_lines::read(&journal, true, MAX_ENTRY_BYTES, &mut |line| {
+        if let Some(entry) = line.and_then(message::parse) {
             has_started = true;
             connection.send(&mask.hide(&message::format(&entry, spec.name.as_str())))?;
-            sent = entry["__CURSOR"].as_str().map(str::to_owned);
+            if let Some(cursor) = entry["__CURSOR"].as_str() {
+                sent = Some((cursor.to_owned(), connection.position()));
+            }
         }
         has_started |= line.is_none();
         if host.now() < next_check {
@@ -76,7 +82,9 @@ fn forward(
         }
         next_check = host.now() + INTERVAL;
         connection.check()?;
-        if let Some(cursor) = std::mem::replace(&mut unconfirmed, sent.take()) {
+        let is_delivered =
+            unconfirmed.as_ref().map_or(Ok(true), |(_, position)| connection.has_delivered(*position))?;
+        if is_delivered && let Some((cursor, _)) = std::mem::replace(&mut unconfirmed, sent.take()) {
             on_success();
             // A full disk must not stop the forwarding.
             let _ = files::write(host, &FileSpec::public(SYSLOG_CURSOR, cursor));

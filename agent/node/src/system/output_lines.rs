@@ -10,8 +10,8 @@ use host::Command;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Without `follow`, the stream fails after this many consecutive heartbeats.
 const MAX_IDLE_HEARTBEATS: u32 = 60;
-/// Longer lines are truncated.
-const MAX_LINE_BYTES: u64 = 64 << 10;
+/// The end of a line that was longer than the limit.
+pub const TRUNCATED: &str = " [truncated]";
 
 struct KillOnDrop(Child);
 
@@ -27,6 +27,7 @@ impl Drop for KillOnDrop {
 pub fn read(
     command: &Command,
     follow: bool,
+    max_line_bytes: u64,
     send: &mut dyn FnMut(Option<&str>) -> io::Result<()>,
 ) -> io::Result<()> {
     // One pipe keeps the order of a container's standard output and standard error.
@@ -41,7 +42,9 @@ pub fn read(
     let (sender, lines) = mpsc::sync_channel(16);
     std::thread::Builder::new().spawn(move || {
         let mut reader = BufReader::new(reader);
-        while read_line(&mut reader).transpose().is_some_and(|line| sender.send(line).is_ok()) {}
+        while read_line(&mut reader, max_line_bytes).transpose().is_some_and(|line| sender.send(line).is_ok())
+        {
+        }
     })?;
     let mut idle = 0;
     while follow || idle < MAX_IDLE_HEARTBEATS {
@@ -67,13 +70,13 @@ pub fn read(
     Err(io::ErrorKind::TimedOut.into())
 }
 
-fn read_line(reader: &mut impl BufRead) -> io::Result<Option<String>> {
+fn read_line(reader: &mut impl BufRead, max_bytes: u64) -> io::Result<Option<String>> {
     let mut line = Vec::new();
-    if reader.take(MAX_LINE_BYTES).read_until(b'\n', &mut line)? == 0 {
+    if reader.take(max_bytes).read_until(b'\n', &mut line)? == 0 {
         return Ok(None);
     }
     if line.pop_if(|last| *last == b'\n').is_none() && reader.skip_until(b'\n')? > 0 {
-        line.extend(b" [truncated]");
+        line.extend(TRUNCATED.as_bytes());
     }
     Ok(Some(String::from_utf8_lossy(&line).into_owned()))
 }
@@ -86,7 +89,7 @@ mod tests {
     fn output_is_truncated_and_a_failure_is_reported() {
         let mut lines = Vec::new();
         let command = Command::query("sh", ["-c", "echo first >&2; printf '%070000d\\nlast' 0; exit 3"]);
-        let result = read(&command, false, &mut |line| {
+        let result = read(&command, false, 64 << 10, &mut |line| {
             lines.extend(line.map(str::to_owned));
             Ok(())
         });
@@ -96,8 +99,9 @@ mod tests {
 
     #[test]
     fn quiet_stream_stops_when_the_client_is_gone() {
-        let result =
-            read(&Command::query("sleep", ["3600"]), true, &mut |_| Err(io::ErrorKind::BrokenPipe.into()));
+        let result = read(&Command::query("sleep", ["3600"]), true, 100, &mut |_| {
+            Err(io::ErrorKind::BrokenPipe.into())
+        });
         assert_eq!(result.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
     }
 }
