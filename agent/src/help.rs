@@ -89,3 +89,12 @@ pub fn grouped(command: Command) -> Command {
     };
     command.help_template(template).after_help(after)
 }
+
+/// Suggests `image build` for the manual's word for it, which clap finds no similar command for.
+pub fn suggest_command(error: &mut clap::Error) {
+    use clap::error::{ContextKind, ContextValue};
+    let is_bake = matches!(error.get(ContextKind::InvalidSubcommand), Some(ContextValue::String(word)) if word == "bake");
+    if is_bake && cfg!(feature = "workstation") {
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::String("image build".into()));
+    }
+}

@@ -307,7 +307,8 @@ fn run_on_node(command: Command) -> CliResult {
 
 fn parse_and_run() -> CliResult {
     let cli = command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)).unwrap_or_else(
-        |error| {
+        |mut error| {
+            help::suggest_command(&mut error);
             if error.use_stderr() {
                 json_failure::of_usage(&error);
             }

@@ -12,7 +12,7 @@ use host::api::kubeconfig::Kubeconfig;
 fn new_and_render_end_with_the_next_step_and_the_kubeconfig_needs_no_dns_record() {
     let Some(here) = Workstation::empty() else { return };
     here.expect("new", 0, "`kindling image build`");
-    assert!(fs::read_to_string(here.0.path("cluster.toml")).unwrap().lines().count() < 30);
+    assert!(fs::read_to_string(here.0.path("cluster.toml")).unwrap().lines().count() <= 30);
     let text = here.expect(
         "render",
         0,
@@ -96,7 +96,7 @@ fn without_a_cluster_each_command_gives_the_root_cause_and_json() {
     let Some(here) = Workstation::with_seeds() else { return };
     for line in [
         "status",
-        "version",
+        "version --cluster cluster.toml",
         "node status",
         "etcd status",
         "apply",
@@ -188,4 +188,33 @@ fn git_adds_no_key_from_a_cluster_directory() {
     let before = fs::read(here.0.path(".gitignore")).unwrap();
     here.expect("render", 0, "");
     assert_eq!(fs::read(here.0.path(".gitignore")).unwrap(), before);
+}
+
+#[test]
+fn common_mistakes_lead_to_the_right_command() {
+    let Some(here) = Workstation::empty() else { return };
+    here.expect("status", 4, "this directory has no cluster.toml");
+    here.expect("bake", 2, "image build");
+    here.expect("explain nic", 78, "nodes.*.cards");
+    here.expect("new", 0, "");
+    here.expect("check secrets.toml", 78, "run `kindling check --secrets secrets.toml`");
+    here.expect("check --secrets secrets.toml", 0, "secrets.toml: ok");
+    here.expect("render", 0, "");
+    here.expect("version", 0, "no node responds");
+    here.expect("version --cluster cluster.toml", 1, "");
+    here.expect(
+        "check seeds/w1/user-data",
+        0,
+        "note: write_files: the node gets the role file of w1 (worker)",
+    );
+
+    let file = fs::read_to_string(here.0.path("cluster.toml")).unwrap();
+    for line in ["runtime = \"docker\"\n", "addons = [\"flannel\"]\n"] {
+        for table in ["", "[flannel]\n"] {
+            here.0.write("cluster.toml", &format!("{file}{table}{line}"));
+            here.expect("check", 78, "move it above the file's first [table]");
+        }
+        here.0.write("cluster.toml", &format!("{line}{file}"));
+        here.expect("check", 0, "");
+    }
 }

@@ -45,10 +45,27 @@ pub fn read<T>(
     let mut root = Section::new(String::new(), 0..0, table.get_ref(), &findings);
     let value = read(&mut root);
     root.finish();
+    let absent = Vec::from_iter(root.asked.iter().filter(|key| !findings.has(key)).cloned());
     match value {
         Some(value) if !findings.has_errors() => Ok((value, findings.into_report(source))),
-        _ => Err(findings.into_report(source)),
+        _ => Err(explain_misplaced(findings.into_report(source), &absent)),
     }
+}
+
+const NOT_A_TABLE: &str = "must be a table";
+
+/// In TOML, a key that is appended to a file belongs to its last table. `absent` are the unused top-level keys.
+fn explain_misplaced(mut report: Report, absent: &[String]) -> Report {
+    for problem in &mut report.problems {
+        let is_unexpected = problem.reason == Reason::UnknownKey || problem.message.starts_with(NOT_A_TABLE);
+        if let Some((_, key)) =
+            problem.key.rsplit_once('.').filter(|(_, key)| is_unexpected && absent.iter().any(|it| it == key))
+            && !problem.remedy.starts_with("did you mean")
+        {
+            problem.remedy = format!("`{key}` is a top-level key: move it above the file's first [table]");
+        }
+    }
+    report
 }
 
 /// Refuses keys with hidden characters. They end up in other files as values do, and an error that quotes one would mislead.
@@ -281,7 +298,7 @@ impl<'a, 'i> Section<'a, 'i> {
                 self.findings.malformed_at(
                     &path,
                     value.span(),
-                    format!("must be a table, not {}", other.type_str()),
+                    format!("{NOT_A_TABLE}, not {}", other.type_str()),
                     format!("write [{path}]"),
                 );
                 None

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use crate::system::status_record;
 use crate::system::vip_state;
-use host::Host;
 use host::linux::Linux;
+use host::{Host, may_exist};
 use model::error::{CliError, CliResult, Exit};
-use model::paths::STATUS_FILE;
+use model::paths::{PRELOADED_IMAGES, ROLE_FILE, STATUS_FILE};
 use model::status::State;
 
 /// Prints the agent's status on this node.
@@ -37,11 +37,18 @@ pub fn status(json: bool, wait: Option<Duration>) -> CliResult {
                 }
                 return Ok(status.exit_code());
             }
+            None if wait.is_none() && !may_exist(&host, PRELOADED_IMAGES) && !may_exist(&host, ROLE_FILE) => {
+                return Err(CliError::new(
+                    Exit::NeverRan,
+                    "this directory has no cluster.toml, and this host is not a Kindling node",
+                    "run the command in the cluster directory, or pass --cluster",
+                ));
+            }
             None if timed_out => {
                 return Err(CliError::new(
                     Exit::NeverRan,
                     format!("{STATUS_FILE} does not exist: the agent has not run on this host"),
-                    "if this host is a node, read its console to find the cause. On a workstation, run the command in the cluster directory, or pass --cluster",
+                    "read the node's console to find the cause",
                 ));
             }
             _ => host.sleep(Duration::from_millis(500)),

@@ -8,11 +8,11 @@ use super::flags::{AgeIdentity, ClusterFile, Context};
 use crate::console;
 use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Expired, Secrets};
-use crate::project::{cluster_file, user_data};
+use crate::project::{cluster_file, files, user_data};
 use host::linux::Linux;
 use model::error::Exit;
 use model::role::RoleFile;
-use model::text::input::{Report, Severity};
+use model::text::input::{Report, Severity, top_keys};
 
 #[derive(clap::Args)]
 pub struct CheckOptions {
@@ -55,6 +55,15 @@ fn check(files: &[PathBuf], secrets: Option<&SecretsFile>, json: bool) -> Exit {
                 reports.push(loaded.map_or_else(|e| e, |(_, report)| report));
                 continue;
             }
+            Kind::Secrets => {
+                let remedy = format!("run `kindling check --secrets {}`", file.display());
+                reports.push(files::problem(
+                    file,
+                    "this is a secrets file, which is checked against its cluster file",
+                    &remedy,
+                ));
+                continue;
+            }
             Kind::UserData => {
                 reports.extend(user_data::check(file));
                 continue;
@@ -62,7 +71,7 @@ fn check(files: &[PathBuf], secrets: Option<&SecretsFile>, json: bool) -> Exit {
         };
         match loaded {
             Ok((cluster, report)) => {
-                if !json && !model::text::input::top_keys(&report.source.text).contains("security") {
+                if !json && !top_keys(&report.source.text).contains("security") {
                     console::note(format!(
                         "{} uses kubeadm's security defaults; `kindling explain security` describes the hardened profile",
                         file.display()
@@ -99,6 +108,7 @@ fn check(files: &[PathBuf], secrets: Option<&SecretsFile>, json: bool) -> Exit {
 enum Kind {
     Cluster,
     Role,
+    Secrets,
     UserData,
 }
 
@@ -107,7 +117,10 @@ fn kind_of(path: &Path) -> Kind {
     // A pipe can be read only once.
     let text = path.is_file().then(|| host::input_file::read_text(path).ok()).flatten();
     let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let keys = text.as_deref().map(top_keys).unwrap_or_default();
+    let is_secrets = keys.contains("pki") && keys.contains("stats") && !keys.contains("role");
     match text.and_then(|text| RoleFile::is_in(&text)) {
+        _ if is_secrets || name.ends_with(".age") => Kind::Secrets,
         Some(true) => Kind::Role,
         Some(false) => Kind::Cluster,
         None if name == "role.toml" => Kind::Role,

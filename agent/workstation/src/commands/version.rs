@@ -4,8 +4,9 @@ use serde_json::json;
 
 use super::flags::{Context, FleetAccess};
 use super::output::print_results;
+use crate::client::node_api::NodeError;
 use crate::client::node_api::results::{entry, row, successes};
-use crate::console::print_json;
+use crate::console::{self, print_json};
 use model::error::{CliResult, Exit};
 use model::node_api::call::View;
 use model::node_api::views::NodeStatus;
@@ -39,12 +40,23 @@ impl Options {
                 fleet.get(node, View::Status).map(|it: NodeStatus| json!({ "image": it.image }))
             })
         }));
+        // The binary's version is the whole answer in the directory of a cluster that is not running.
+        let is_off = !self.access.is_given()
+            && images.iter().all(|(_, it)| it.as_ref().is_err_and(NodeError::is_unreachable));
         if self.json {
             let nodes = Vec::from_iter(images.iter().map(entry));
             print_json(
                 &json!({ "version": 1, "kindling": version, "kubernetes": { "oldest": oldest, "newest": newest }, "nodes": nodes }),
             );
-            return Ok(if successes(&images).count() == images.len() { Exit::Done } else { Exit::Failed });
+            return Ok(if is_off || successes(&images).count() == images.len() {
+                Exit::Done
+            } else {
+                Exit::Failed
+            });
+        }
+        if is_off && has_cluster {
+            console::note("no node responds, so the versions of their images are unknown");
+            return Ok(Exit::Done);
         }
         let mut rows = vec![row(["NODE", "IMAGE"])];
         rows.extend(

@@ -43,8 +43,16 @@ pub fn find<'k>(all: &'k [Key], name: &str) -> Result<Vec<&'k Key>, UnknownKey> 
     let known = all.iter().map(|key| key.key.as_str()).chain(all.iter().map(Key::name));
     let partial =
         all.iter().filter(|key| name.len() > 2 && key.name().contains(name)).map(|key| key.key.clone());
+    let is_word = |word: &str| word.trim_end_matches('s').eq_ignore_ascii_case(name.trim_end_matches('s'));
+    let described = all
+        .iter()
+        .filter(|key| name.len() > 2 && key.summary().split(|it: char| !it.is_alphanumeric()).any(is_word));
+    let described = Vec::from_iter(described.map(|key| key.key.clone()));
     let hint = match Vec::from_iter(partial) {
-        partial if partial.is_empty() => suggest::hint(name, known),
+        partial if partial.is_empty() && described.is_empty() => suggest::hint(name, known),
+        partial if partial.is_empty() => {
+            format!("these keys are about `{name}`: {}; ", model::text::output::short_list(&described))
+        }
         partial => format!("these keys contain `{name}`: {}; ", model::text::output::short_list(&partial)),
     };
     let remedy = format!("{hint}run `kindling explain` to list all keys");

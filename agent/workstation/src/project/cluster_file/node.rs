@@ -57,7 +57,7 @@ pub struct NodeDraft {
     #[schemars(flatten)]
     pub size: OwnSize,
 
-    /// Additional network interfaces, for example for a storage network. The default route stays on the primary
+    /// Additional network interfaces (NICs), for example for a storage network. The default route stays on the primary
     /// interface.
     #[schemars(default, example = json!([{ "link": "storage", "address": "10.1.0.11/24" }]), extend(
         "x-source" = "https://docs.cloud-init.io/en/latest/reference/network-config-format-v2.html"
