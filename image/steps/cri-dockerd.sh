@@ -141,6 +141,14 @@ lay_cri_dockerd() {
         return 0
     fi
     cri_dockerd_version "$TREE" >/dev/null
+    warn_if_docker_misreads_images "$(chroot "$TREE" dockerd --version 2>&1 || true)"
+}
+
+# The agent refuses the same versions: see agent/node/src/bootstrap/runtime/docker.rs.
+warn_if_docker_misreads_images() { # OUTPUT-OF-DOCKERD
+    [[ $1 =~ \ (28\.[0-9]+\.[0-9]+|29\.0\.[0-9]+|29\.1\.[01])[^0-9] ]] || return 0
+    say "warning: Docker ${BASH_REMATCH[1]} misreads preloaded container images, so nodes will reject runtime = \"docker\".
+        Bake with a package repository that has Docker 29.1.2 or later. containerd and CRI-O are not affected."
 }
 
 cri_dockerd_version() { # TREE

@@ -156,6 +156,15 @@ fn cgroup_v1_is_the_hosts_in_a_system_container_and_refused_elsewhere() {
 #[test]
 fn a_runtime_that_this_image_cannot_run_is_refused_with_the_reason() {
     let host = machine("w1");
+    let docker = |version| Facts {
+        docker: true,
+        cri_dockerd: true,
+        docker_version: Some(version),
+        ..Facts::default()
+    };
+    for version in [(26, 1, 5), (27, 5, 1), (29, 1, 2)] {
+        assert_eq!(node::bootstrap::runtime::docker::unmet_requirement(&docker(version)), None);
+    }
     for (runtime, have, says) in [
         (RuntimeName::Docker, Facts::default(), "Docker is missing from the node image"),
         (
@@ -163,10 +172,17 @@ fn a_runtime_that_this_image_cannot_run_is_refused_with_the_reason() {
             Facts { docker: true, ..Facts::default() },
             "cri-dockerd is missing from the node image",
         ),
+        (RuntimeName::Docker, docker((28, 0, 0)), "misreads preloaded container images"),
+        (RuntimeName::Docker, docker((29, 1, 1)), "misreads preloaded container images"),
         (RuntimeName::Crio, Facts::default(), "CRI-O is missing from the node image"),
     ] {
         let spec = with_runtime("w1", runtime);
-        let facts = Facts { docker: have.docker, cri_dockerd: have.cri_dockerd, ..facts(&spec, &host) };
+        let facts = Facts {
+            docker: have.docker,
+            cri_dockerd: have.cri_dockerd,
+            docker_version: have.docker_version,
+            ..facts(&spec, &host)
+        };
         let status = apply(&spec, &facts, &plan(&spec, &facts), &host, &mut Told::default());
         let failure = status.failure.expect("it must fail");
         assert!(failure.step == "preflight" && failure.cause.contains(says), "{}", failure.cause);

@@ -68,6 +68,8 @@ pub struct Facts {
     pub has_archives: bool,
     /// Whether dockerd is installed in the node image.
     pub docker: bool,
+    /// dockerd's version, gathered only if the node uses Docker.
+    pub docker_version: Option<(u32, u32, u32)>,
     /// Whether cri-dockerd is installed in the node image.
     pub cri_dockerd: bool,
     /// Whether CRI-O is installed in the node image.
@@ -234,11 +236,14 @@ impl Facts {
             .run(&Command::query("kubeadm", ["version", "-o", "short"]))
             .ok()
             .and_then(|o| KubernetesVersion::of_program(&o.stdout));
-        if kubernetes.runtime == RuntimeName::Containerd {
-            self.containerd = host
-                .run(&Command::query("containerd", ["--version"]))
-                .ok()
-                .and_then(|o| containerd_version(&o.stdout));
+        let version =
+            |program| runtime_version(&host.run(&Command::query(program, ["--version"])).ok()?.stdout);
+        match kubernetes.runtime {
+            RuntimeName::Containerd => {
+                self.containerd = version("containerd").map(|(major, minor, _)| (major, minor))
+            }
+            RuntimeName::Docker => self.docker_version = version("dockerd"),
+            RuntimeName::Crio => {}
         }
         // Pass the version, so that kubeadm does not look it up on the network.
         let mut args = vec![
@@ -275,14 +280,14 @@ fn listening_port(line: &str) -> Option<u16> {
     u16::from_str_radix(local.rsplit(':').next()?, 16).ok()
 }
 
-/// Parses the major and minor version from the output of `containerd --version`. For example,
-/// `containerd github.com/containerd/containerd v1.7.24 ...` gives `(1, 7)`.
-fn containerd_version(text: &str) -> Option<(u32, u32)> {
+/// Parses the output of a runtime's `--version`, such as `Docker version 26.1.5+dfsg1, build 411e817`.
+fn runtime_version(text: &str) -> Option<(u32, u32, u32)> {
     let word = text
         .split_whitespace()
         .find(|w| w.trim_start_matches('v').starts_with(|c: char| c.is_ascii_digit()))?;
-    let mut parts = word.trim_start_matches('v').split('.');
-    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+    let mut parts =
+        word.trim_start_matches('v').split(|c: char| !c.is_ascii_digit()).map(|it| it.parse().ok());
+    Some((parts.next()??, parts.next()??, parts.next().flatten().unwrap_or(0)))
 }
 
 /// Returns the active firewalls that deny traffic by default: firewalld, ufw, and nftables input chains with
@@ -424,16 +429,16 @@ mod tests {
     }
 
     #[test]
-    fn containerd_versions_of_debian_and_upstream_are_read() {
-        assert_eq!(
-            containerd_version("containerd github.com/containerd/containerd 1.7.24~ds1 1.7.24~ds1-6"),
-            Some((1, 7))
-        );
-        assert_eq!(
-            containerd_version("containerd github.com/containerd/containerd/v2 v2.1.0 abc"),
-            Some((2, 1))
-        );
-        assert_eq!(containerd_version("nothing"), None);
+    fn runtime_versions_of_debian_and_upstream_are_read() {
+        for (text, version) in [
+            ("containerd github.com/containerd/containerd 1.7.24~ds1 1.7.24~ds1-6", Some((1, 7, 24))),
+            ("containerd github.com/containerd/containerd/v2 v2.1.0 abc", Some((2, 1, 0))),
+            ("Docker version 26.1.5+dfsg1, build 411e817", Some((26, 1, 5))),
+            ("Docker version 29.1.1, build 9a84135", Some((29, 1, 1))),
+            ("nothing", None),
+        ] {
+            assert_eq!(runtime_version(text), version, "{text}");
+        }
     }
 
     #[test]

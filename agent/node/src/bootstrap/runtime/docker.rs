@@ -6,6 +6,7 @@
 //! image are therefore stored once, and both Docker and containerd can use them.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use serde_json::json;
@@ -27,6 +28,9 @@ use model::role::types::KubernetesVersion;
 use model::role::{Kubernetes, NodeSpec, Registry};
 
 const CERTS_D: containerd::CertsDir = containerd::CertsDir(DOCKER_REGISTRIES);
+/// These Docker versions return no configuration for an image without packed layers (moby's daemon/containerd/image_list.go).
+const MISREADS_PRELOADED_IMAGES: Range<(u32, u32, u32)> = (28, 0, 0)..(29, 1, 2);
+
 pub fn steps(kubernetes: &Kubernetes, facts: &Facts, pause: &str, shared: Vec<FileSpec>) -> Vec<Step> {
     let containerd_service =
         Service::new(unit::CONTAINERD, vec![FileSpec::public(CONTAINERD_CONFIG, containerd_no_cri())])
@@ -79,6 +83,12 @@ pub fn unmet_requirement(facts: &Facts) -> Option<(&'static str, &'static str)> 
         return Some((
             "Docker is missing from the node image",
             "if you do not need Docker, set `runtime = \"containerd\"` in cluster.toml. Otherwise, bake Docker into the node image",
+        ));
+    }
+    if facts.docker_version.is_some_and(|version| MISREADS_PRELOADED_IMAGES.contains(&version)) {
+        return Some((
+            "the node image has a Docker version from 28.0 to 29.1.1, which misreads preloaded container images: their pods would fail, or run as root",
+            "if you do not need Docker, set `runtime = \"containerd\"` in cluster.toml. Otherwise, run `kindling image build` with a package repository that has Docker 29.1.2 or later",
         ));
     }
     (!facts.cri_dockerd).then_some((
