@@ -11,7 +11,7 @@ use node::bootstrap::apply::apply;
 use node::bootstrap::banner;
 use node::bootstrap::plan::plan;
 use node::system::facts::Facts;
-use node::system::images::{import, unpin_previous};
+use node::system::images::{forgotten_by_docker, import, unpin_previous};
 
 fn run(spec: &NodeSpec, host: &Fake, version: &str, root: Option<&str>) -> Status {
     let image = Some(Image { version: version.into(), root_hash: root.map(str::to_owned) });
@@ -160,4 +160,8 @@ fn an_update_leaves_pinned_what_runs_what_comes_and_the_operators_own() {
     assert_eq!(update("baked", "kindling_2"), ["baked", "kindling_2", "own"], "the same one again");
     assert_eq!(update("kindling_2", "kindling_3"), ["kindling_2", "kindling_3", "own"]);
     assert_eq!(update("kindling_2", "kindling_4"), ["kindling_2", "kindling_4", "own"], "one was given up");
+
+    assert_eq!(forgotten_by_docker(&host).unwrap(), ["baked", "kindling_3"]);
+    host.real.set(Some(|_, command| (command.program == "docker").then(|| Ok("baked\n".into()))));
+    assert_eq!(forgotten_by_docker(&host).unwrap(), ["kindling_3"], "a container uses the other one");
 }

@@ -82,6 +82,28 @@ pub fn unpin_previous(host: &dyn Host) -> Result<(), StepError> {
     Ok(())
 }
 
+/// Returns the names of the container images of previous node images that no Docker container uses.
+///
+/// Docker 26 does not list an image without packed layers, so the kubelet never collects these images.
+pub fn forgotten_by_docker(host: &dyn Host) -> Result<Vec<String>, StepError> {
+    let (stored, wanted) = (stored(host)?, preloaded(host));
+    let used =
+        host.run(&Command::query("docker", ["ps", "--all", "--no-trunc", "--format={{.Image}}"]))?.stdout;
+    let is_used =
+        |it: &Stored| used.lines().any(|line| line.ends_with(&it.digest) || it.name.ends_with(line));
+    let is_forgotten = |image: &&Stored| {
+        let mut names = stored.iter().filter(|other| other.digest == image.digest);
+        names.clone().any(|it| it.is_system)
+            && !names.any(|it| it.pinned || wanted.contains(&it.name) || is_used(it))
+    };
+    Ok(stored.iter().filter(is_forgotten).map(|it| it.name.clone()).collect())
+}
+
+/// Removes an image reference, and waits until containerd has freed the layers that nothing else uses.
+pub fn remove(host: &dyn Host, name: &str) -> Result<(), StepError> {
+    Ok(host.run(&Command::new("ctr", ctr(["remove", "--sync", name]))).map(drop)?)
+}
+
 fn record_imported(host: &dyn Host, names: &str) -> Result<(), StepError> {
     let path = Path::new(IMPORTED_ARCHIVES);
     host.write(path, names.as_bytes(), 0o644).map_err(|e| StepError::file("write", path, &e))

@@ -15,6 +15,7 @@ use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, exists};
 use model::paths::{AUDIT_LOGS, FENCED, RESTORING, SPACE_RESERVE, unit};
+use model::role::types::RuntimeName;
 
 /// Each directory with the pattern of its rotated files, which no process writes.
 const ROTATED_LOGS: [(&str, &str); 4] = [
@@ -134,6 +135,15 @@ impl Run<'_> {
             let remove = Command::new("crictl", ["--timeout=50s", "rmi", &image.id]);
             let name = image.names().next().unwrap_or(&image.id);
             self.remove(&format!("the image {name}"), || Ok(self.host.run(&remove).map(drop)?))
+        })?;
+        if kubernetes.runtime != RuntimeName::Docker {
+            return Ok(());
+        }
+        // A dry run has already warned if Docker does not respond.
+        let forgotten = images::forgotten_by_docker(self.host)
+            .or_else(|error| self.dry_run.then(Vec::new).ok_or(error))?;
+        forgotten.iter().try_for_each(|name| {
+            self.remove(&format!("the image {name}"), || images::remove(self.host, name))
         })
     }
 

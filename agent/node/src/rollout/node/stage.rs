@@ -23,6 +23,7 @@ use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, exists, read_text};
 use model::paths::{ARCHIVES, FETCHED, UNPACKED, UPLOADED_UPDATE};
 use model::role::NodeSpec;
+use model::role::types::RuntimeName;
 use model::upgrade::{Plan, Source};
 
 const SUMS: &str = "SHA256SUMS";
@@ -51,6 +52,9 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     clear(host, plan)?;
     if spec.kubernetes().is_some_and(|it| uses_containerd_store(it.runtime)) {
         images::unpin_previous(host)?;
+    }
+    if spec.kubernetes().is_some_and(|it| it.runtime == RuntimeName::Docker) {
+        images::forgotten_by_docker(host)?.iter().try_for_each(|name| images::remove(host, name))?;
     }
     Space::of_var(host)?.require_free("the image", STAGING_BYTES, EVICTION_FREE_PERCENT)?;
     let staged = fetch_needed(host, spec, plan)
