@@ -24,6 +24,35 @@ vip_failover() {
     eventually "writes continued after the VIP failover" 1 test "$acknowledged" -ge 30
 }
 
+# Scenario: All API servers and etcd members pause for 15 s, as on a shared datastore. A watch and the VIP's owner stay.
+common_stall() {
+    local owner watcher
+    owner=$(holders)
+    beside=yes on_the_bridge "$bin/kubectl" --kubeconfig "$work/seeds/admin.conf" --server "https://$vip:$port" \
+        get configmaps --watch --output name >"$work/watch" 2>&1 &
+    watcher=$!
+    helpers+=("$watcher")
+    eventually "the watch has started" 10 grep -q kube-root-ca "$work/watch"
+    signal_control_plane STOP
+    sleep 15
+    signal_control_plane CONT
+    within "the API accepts a write" 60 kubectl create configmap after-the-stall
+    # The watcher's last decision about the stall comes 10 s after it.
+    sleep 12
+    eventually "the watch has received the write" 1 grep -q after-the-stall "$work/watch"
+    eventually "the watch is still open" 1 kill -0 "$watcher"
+    eventually "$owner still owns the VIP" 1 test "$(holders)" = "$owner"
+    all_asserted "after the stall"
+}
+signal_control_plane() { # SIGNAL
+    local node senders=()
+    for node in "${control_planes[@]}"; do
+        inside "$node" pkill "-$1" --exact 'kube-apiserver|etcd' &
+        senders+=($!)
+    done
+    for node in "${senders[@]}"; do wait "$node"; done
+}
+
 # Scenario: All nodes lose power, then boot in another order.
 cold() {
     local machine
