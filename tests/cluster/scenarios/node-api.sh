@@ -31,7 +31,9 @@ live_restore() {
     within "a fenced member stays fenced after a power cut" 120 fails_with "^$last .* failed " kindling node status "$last"
     eventually "its etcd is off" 1 etcd_is_off "$last"
     eventually "it cannot return to the old cluster" 1 fails_with 'stale etcd data' kindling node unfence "$last"
-    on_workstation kindling restore live.db --yes
+    on_workstation kindling restore live.db --yes | tee "$work/restored"
+    eventually "the restore ends without findings" 1 grep -q 'and its reachable nodes are ready$' "$work/restored"
+    eventually "kindling status agrees at once" 1 status_is_well
     eventually "the cluster has the snapshot's data" 15 has_only before-the-snapshot after-the-snapshot
     all_asserted "after the restore"
 }
