@@ -10,10 +10,13 @@ declare -A CRI_DOCKERD_SHA256_OF=(
 )
 WITHOUT_CRI_DOCKERD='nodes will reject runtime = "docker"; containerd and CRI-O are not affected'
 
+pinned_cri_dockerd() { echo "$CRI_DOCKERD_RELEASES/v$CRI_DOCKERD_VERSION/cri-dockerd-$CRI_DOCKERD_VERSION.$ARCHITECTURE.tgz"; }
+
 # Sets CRI_DOCKERD_FROM, a file, a URL or nothing, CRI_DOCKERD_SUM, which may be empty for a file, and CRI_DOCKERD_LEFT_OUT.
 # Fetches nothing.
 check_cri_dockerd() {
-    local given default=$CRI_DOCKERD_RELEASES/v$CRI_DOCKERD_VERSION/cri-dockerd-$CRI_DOCKERD_VERSION.$ARCHITECTURE.tgz
+    local given default
+    default=$(pinned_cri_dockerd)
     CRI_DOCKERD_FROM=${CRI_DOCKERD-} CRI_DOCKERD_SUM=${CRI_DOCKERD_SHA256-} CRI_DOCKERD_LEFT_OUT=''
     CRI_DOCKERD_SUM=${CRI_DOCKERD_SUM,,}
     [[ -z $CRI_DOCKERD_SUM || $CRI_DOCKERD_SUM =~ ^[0-9a-f]{64}$ ]] ||

@@ -98,7 +98,13 @@ next_update_unpins() {
 }
 pinned_are() { # MACHINE VERSION...
     local got
-    got=$(inside "$1" crictl images -o json | jq -r '.images[] | select(.pinned) | .repoTags[]' | sed -n 's,.*/kube-proxy:,,p' | sort -V)
+    if [[ ${RUNTIME-} == docker ]]; then
+        # Docker does not report containerd's pins.
+        got=$(inside "$1" ctr --namespace k8s.io images ls --quiet 'labels."io.cri-containerd.pinned"==pinned')
+    else
+        got=$(inside "$1" crictl images -o json | jq -r '.images[] | select(.pinned) | .repoTags[]')
+    fi
+    got=$(sed -n 's,.*/kube-proxy:,,p' <<<"$got" | sort -V)
     echo "$got"
     [[ ${got//$'\n'/ } == "${*:2}" ]]
 }
@@ -122,6 +128,7 @@ upgrade_under_clients() { # [NODEPORT]
         fail "the upgrade ended with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
     cat "$work/upgrade"
     is_upgraded
+    [[ $kindling == "${RELEASED_KINDLING-}" ]] || eventually "the cluster file has the new version" 1 grep -qx "kubernetes = \"$version\"" "$work/cluster.toml"
 }
 
 start_clients() { # [NODEPORT]
