@@ -12,7 +12,7 @@ PAGE = Path("tests/SUITES.md")
 TOPOLOGIES = Path("tests/cluster/topologies")
 # Executables in tests/ that other tests call.
 HELPERS = re.compile(
-    r"tests/(run|suite|lib/.*|.*\.d/.*|kubernetes/(?!check-).*|.*/(build|build-vcsim|pin|proxmox-mock|boot-release)|disk/upgrade)"
+    r"tests/(run|suite|ubuntu/archive|lib/.*|.*\.d/.*|kubernetes/(?!check-).*|.*/(build|build-vcsim|pin|proxmox-mock|boot-release)|disk/upgrade)"
 )
 
 
