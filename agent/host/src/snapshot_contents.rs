@@ -56,7 +56,7 @@ impl Keyring {
     }
 
     pub fn names(&self) -> BTreeSet<String> {
-        self.0.keys().cloned().collect()
+        self.0.keys().map(|name| shown(name)).collect()
     }
 
     /// Reads the snapshot file `path`, and tries to decrypt each live value.
@@ -72,20 +72,48 @@ impl Keyring {
             contents.has_plain_secrets |= path.starts_with(SECRETS_PREFIX);
             return;
         };
-        let parts = Vec::from_iter(rest.splitn(4, |byte| *byte == b':'));
-        let [provider, _, name, data] = parts[..] else { return contents.add_damaged(path) };
-        let name = shown(&format!("{}/{}", String::from_utf8_lossy(provider), String::from_utf8_lossy(name)));
-        match self.0.get(&name) {
-            None if contents.missing.len() < MAX_KEYS => _ = contents.missing.insert(name.clone()),
-            None => return,
-            Some(_) if provider == b"kms" => contents.unverified += 1,
-            Some(keys) if keys.iter().any(|key| decrypts(provider, key, path, data).is_some()) => {
-                contents.decrypted += 1
+        let parts = Vec::from_iter(rest.splitn(3, |byte| *byte == b':'));
+        let [provider, _, named] = parts[..] else { return contents.add_damaged(path) };
+        // A key's name may contain colons, so match the configured names as the API server does.
+        let text = [provider, b"/", named].concat();
+        let matching = Vec::from_iter(self.0.iter().filter_map(|(name, keys)| {
+            Some((name, keys, text.strip_prefix(name.as_bytes())?.strip_prefix(b":")?))
+        }));
+        let decrypting = matching
+            .iter()
+            .find(|(_, keys, data)| keys.iter().any(|key| decrypts(provider, key, path, data).is_some()));
+        let name = match (decrypting, matching.last()) {
+            (Some((name, ..)), _) => {
+                contents.decrypted += 1;
+                shown(name)
             }
-            Some(_) => contents.add_damaged(path),
-        }
+            (None, Some((name, ..))) => {
+                if provider == b"kms" {
+                    contents.unverified += 1
+                } else {
+                    contents.add_damaged(path)
+                }
+                shown(name)
+            }
+            (None, None) => {
+                let Some(end) = text.iter().position(|byte| *byte == b':') else {
+                    return contents.add_damaged(path);
+                };
+                if contents.missing.len() >= MAX_KEYS {
+                    return;
+                }
+                let name = shown(&String::from_utf8_lossy(&text[..end]));
+                contents.missing.insert(name.clone());
+                name
+            }
+        };
         contents.keys.insert(name);
     }
+}
+
+/// Whether `name` is the key that [`Contents::keys`] lists as `listed`. The name of a missing key ends at its first colon.
+pub fn is_listed_as(name: &str, listed: &str) -> bool {
+    name.strip_prefix(listed).is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
 }
 
 fn decrypts(provider: &[u8], key: &[u8], path: &[u8], data: &[u8]) -> Option<()> {
@@ -170,5 +198,32 @@ impl Contents {
             text += &format!("; {} need the KMS plugin, and were not checked", self.unverified);
         }
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_is_found_whatever_its_name() {
+        let (key, nonce) = ([7; 32], [1; 24]);
+        let sealed = XSalsa20Poly1305::new(&key.into()).encrypt(&nonce.into(), &b"k8s\0"[..]).unwrap();
+        for name in ["key1", "key-2026-12-01T10:00:00Z", "a:", ":", "a:b", "a/b", "schlüssel 1", "a\tb"] {
+            let value = [format!("k8s:enc:secretbox:v1:{name}:").as_bytes(), &nonce, &sealed].concat();
+            let check = |keyring: &Keyring| {
+                let mut contents = Contents::default();
+                keyring.check_value(b"/registry/secrets/a/b", &value, &mut contents);
+                contents
+            };
+            let mut keyring = Keyring::default();
+            let missing = check(&keyring).missing.pop_first().unwrap();
+            assert!(is_listed_as(&shown(&format!("secretbox/{name}")), &missing), "{name}: {missing}");
+            keyring.add("secretbox", "a", &STANDARD.encode([8; 32]));
+            keyring.add("secretbox", name, &STANDARD.encode(key));
+            let found = check(&keyring);
+            assert!(found.decrypted == 1 && found.missing.is_empty() && found.damage().is_none(), "{name}");
+            assert!(found.keys.is_subset(&keyring.names()), "{name}");
+        }
     }
 }

@@ -14,6 +14,7 @@ use crate::project::cluster_file::Cluster;
 use host::api::objects::{Node, Time};
 use host::api::read::Reader;
 use host::kube::Kube;
+use host::snapshot_contents::is_listed_as;
 use model::node_api::call::View;
 use model::node_api::views::StoredSnapshot;
 use model::role::types::RoleName;
@@ -88,7 +89,8 @@ pub fn newest_snapshot(fleet: &Fleet, reports: &[Health<'_>]) -> Option<Finding>
         let ledger = ledger::combine(
             &fleet.each(&reachable(RoleName::ControlPlane), |node| fleet.get(node, View::Ledger)),
         )?;
-        let missing = Vec::from_iter(needed.difference(&ledger.api_server.restorable).cloned());
+        let is_missing = |key: &&String| !ledger.api_server.restorable.iter().any(|it| is_listed_as(it, key));
+        let missing = Vec::from_iter(needed.iter().filter(is_missing).cloned());
         (!missing.is_empty()).then(|| format!("the API servers do not have {}", missing.join(", ")))
     };
     let why = snapshot.damage.clone().or_else(missing)?;
