@@ -16,7 +16,13 @@ pub enum Tunnel {
     Stalled,
     /// The bastion forwards nothing.
     Prohibited,
+    /// The proxy reports success for every target, and then closes the connection.
+    Closing,
+    /// Like Tailscale's proxy, this one works, and sends reply 1 for a target that it cannot reach.
+    GeneralFailure,
 }
+
+const SUCCEEDED: [u8; 10] = [5, 0, 0, 1, 0, 0, 0, 0, 0, 0];
 
 /// Returns the proxy's URL, and the targets that it has been asked for.
 pub fn ssh_d(tunnel: Tunnel) -> (String, Arc<Mutex<Vec<Ipv4Addr>>>) {
@@ -30,12 +36,17 @@ pub fn ssh_d(tunnel: Tunnel) -> (String, Arc<Mutex<Vec<Ipv4Addr>>>) {
         let [.., a, b, c, d, high, low] = request;
         targets.lock().unwrap().push([a, b, c, d].into());
         match tunnel {
-            Tunnel::Working => {}
+            Tunnel::Working | Tunnel::GeneralFailure => {}
+            Tunnel::Closing => return client.write_all(&SUCCEEDED),
             Tunnel::Stalled => return client.read_exact(&mut [0]),
             Tunnel::Prohibited => return Ok(()),
         }
-        let server = &TcpStream::connect((Ipv4Addr::new(a, b, c, d), u16::from_be_bytes([high, low])))?;
-        client.write_all(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0])?;
+        let server = TcpStream::connect((Ipv4Addr::new(a, b, c, d), u16::from_be_bytes([high, low])));
+        if server.is_err() && tunnel == Tunnel::GeneralFailure {
+            return client.write_all(&[5, 1, 0, 1, 0, 0, 0, 0, 0, 0]);
+        }
+        let server = &server?;
+        client.write_all(&SUCCEEDED)?;
         std::thread::scope(|scope| {
             for (mut from, mut to) in [(client, server), (server, client)] {
                 scope.spawn(move || io::copy(&mut from, &mut to).and(to.shutdown(std::net::Shutdown::Both)));
@@ -69,8 +80,10 @@ fn node_is_unreachable_only_while_the_proxy_works() {
     assert!(targets.lock().unwrap().contains(&site.address("master1").0));
     // No call succeeds here, so another node must prove the proxy.
     assert_eq!(reasons(&site, &format!("node status node1 --json --proxy {working}")), ["unreachable"]);
+    let general = ssh_d(Tunnel::GeneralFailure).0;
+    assert_eq!(reasons(&site, &format!("node status node1 --json --proxy {general}")), ["unreachable"]);
     let dead = "socks5://127.0.0.1:9".to_owned();
-    for proxy in [dead, ssh_d(Tunnel::Stalled).0, ssh_d(Tunnel::Prohibited).0] {
+    for proxy in [dead, ssh_d(Tunnel::Stalled).0, ssh_d(Tunnel::Prohibited).0, ssh_d(Tunnel::Closing).0] {
         assert_eq!(
             reasons(&site, &format!("node status master1 node1 --json --proxy {proxy}")),
             ["no-route"; 2]

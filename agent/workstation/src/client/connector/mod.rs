@@ -17,17 +17,17 @@ mod proxy;
 mod relay;
 mod tunnel;
 
-use std::io::{self, Read};
+use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use reqwest::Url;
 
 use crate::project::cluster_file::Cluster;
 use crate::project::directory::ClusterDirectory;
-use dial::{DialError, dial_directly, lock};
+use dial::{DialError, dial_directly, lock, speaks_tls};
 use host::route::{self, Failure, NoRoute, Route, Target};
 use local::LocalNetwork;
 use model::error::{CliError, Exit};
@@ -171,19 +171,12 @@ pub fn accepts_early() -> bool {
 /// Checks that a TLS server listens at `address`.
 pub fn check_listening(address: SocketAddr, timeout: Duration) -> Result<(), Failure> {
     let target = &address.into();
-    let mut stream = connect(target, timeout)?;
-    if !accepts_early() {
+    let stream = connect(target, timeout)?;
+    let is_proof = !accepts_early() && !matches!(CONNECTOR.path(), NetworkPath::Proxy(_));
+    if is_proof || speaks_tls(stream, timeout) {
         return Ok(());
     }
-    let mut exchange = || {
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let config =
-            rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-        let config = config.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
-        rustls::ClientConnection::new(Arc::new(config), address.ip().into())?.write_tls(&mut stream)?;
-        Ok::<_, Box<dyn std::error::Error>>(stream.read_exact(&mut [0])?)
-    };
-    exchange().map_err(|_| route::diagnose(target, "no response to a TLS handshake".into()))
+    Err(route::diagnose(target, "no response to a TLS handshake".into()))
 }
 
 /// Runs `work` where this host has an address that the nodes can route to. `None` if it has no such address.

@@ -158,7 +158,8 @@ impl Proxy {
             3 => "the proxy has no route to that network",
             HOST_UNREACHABLE => "the proxy has no route to that host",
             5 => "connection refused",
-            6 => return Err(DialError::TimedOut),
+            // Tailscale's server sends "general failure" for every target that it cannot reach.
+            1 | 6 => return Err(DialError::TimedOut),
             _ => {
                 return Err(DialError::Route(
                     self.fault(format_args!("fails with SOCKS error {reply}"), ALLOW_REMEDY),
