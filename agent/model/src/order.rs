@@ -1,4 +1,4 @@
-//! Signs and verifies orders: upgrade plans, task assignments and snapshot requests.
+//! Signs and verifies orders: upgrade plans, task assignments, snapshot requests and revocations.
 //!
 //! Orders reach the nodes in ConfigMaps and Node annotations, which clients other than administrators may be able to
 //! write. Each node therefore verifies an order before it acts. An order is valid if the key of an administrator's client
@@ -29,6 +29,7 @@ pub enum Kind {
     Plan,
     Assignment,
     SnapshotRequest,
+    Revocations,
 }
 
 impl Kind {
@@ -38,6 +39,7 @@ impl Kind {
             Self::Plan => "plan",
             Self::Assignment => "assignment",
             Self::SnapshotRequest => "snapshot-request",
+            Self::Revocations => "revocations",
         };
         format!("kindling order 1\n{kind}\n{text}")
     }

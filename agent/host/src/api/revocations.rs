@@ -1,8 +1,12 @@
 //! The ConfigMap `kube-public/kindling-revocations`, from which a node learns the revocations that it has missed.
 //!
-//! Its keys are the IDs of the revoked credentials. They are not secret, so hosts without a kubelet read them anonymously.
+//! Write access to kube-public must not revoke a credential, so a node accepts only the list that an administrator has
+//! signed. The IDs are not secret, and hosts without a kubelet read them anonymously.
 
 use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::admin_client::AdminClient;
 use super::objects::{ConfigMap, Metadata, Reference, readers};
@@ -11,20 +15,42 @@ use super::public;
 use super::read::Reader;
 use super::write::Writer;
 use crate::kube::KubeError;
+use model::config::FirstVersion;
 use model::node_api::Id;
+use model::order::{Kind, Signature, Signer, Verifier};
 
 const NAME: &str = "kindling-revocations";
 
-pub fn read(api: &impl Reader) -> Result<BTreeSet<Id>, KubeError> {
+/// The key of the [`SignedList`]. Each other key is an ID, for the nodes of release 0.4.0.
+const LIST: &str = "list.json";
+
+#[derive(Serialize, Deserialize)]
+pub struct SignedList {
+    version: FirstVersion,
+    ids: BTreeSet<Id>,
+    signature: Signature,
+}
+
+/// Returns the IDs that an administrator of the cluster with the CA bundle `ca` has signed.
+pub fn read(api: &impl Reader, ca: &str) -> Result<BTreeSet<Id>, KubeError> {
     let found = match api.find_config_map(KUBE_PUBLIC, NAME) {
         // The rule that lets nodes read the ConfigMap is created with the first revocation.
         Err(error) if error.status() == Some(403) => None,
         found => found?,
     };
-    Ok(found.iter().flat_map(|it| it.data.keys()).filter_map(|id| id.parse().ok()).collect())
+    let list = found.and_then(|it| serde_json::from_str::<SignedList>(it.data.get(LIST)?).ok());
+    // A revocation is permanent, so it outlasts the signer's certificate.
+    let is_signed = |it: &SignedList| {
+        Verifier { ca, now: None }.verify(Kind::Revocations, &json!(it.ids).to_string(), Some(&it.signature))
+    };
+    Ok(list.filter(|it| is_signed(it).is_ok()).map(|it| it.ids).unwrap_or_default())
 }
 
-pub fn add(api: &AdminClient<'_>, ids: &BTreeSet<Id>) -> Result<(), KubeError> {
+/// `ids` must include those that [`read`] returns.
+pub fn publish(api: &AdminClient<'_>, ids: &BTreeSet<Id>, signer: &Signer) -> Result<(), KubeError> {
+    let signature = signer.sign(Kind::Revocations, &json!(ids).to_string());
+    let signature = signature.map_err(|error| KubeError::Client(error.to_string()))?;
+    let list = json!(SignedList { version: FirstVersion, ids: ids.clone(), signature }).to_string();
     let subjects = vec![Reference::to("Group", "system:nodes"), Reference::to("User", "system:anonymous")];
     let (role, binding) = readers(KUBE_PUBLIC, NAME, subjects);
     api.create_if_absent(&role)?;
@@ -33,5 +59,6 @@ pub fn add(api: &AdminClient<'_>, ids: &BTreeSet<Id>) -> Result<(), KubeError> {
         metadata: Metadata::new(Some(KUBE_PUBLIC), NAME),
         data: Default::default(),
     })?;
-    public::change(api, NAME, ids.iter().map(|id| (id.to_string(), Some(String::new()))).collect())
+    let entries = ids.iter().map(|id| (id.to_string(), Some(String::new())));
+    public::change(api, NAME, entries.chain([(LIST.into(), Some(list))]).collect())
 }

@@ -57,7 +57,7 @@ fn learn_revocations(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> 
         return Ok(());
     }
     // A load balancer or an etcd node is ready before the cluster is.
-    match client(host, spec).ok().and_then(|api| revocations::read(&api).ok()) {
+    match client(host, spec).ok().and_then(|api| revocations::read(&api, &spec.ca).ok()) {
         Some(ids) => revoked::add(host, &ids),
         None => Ok(()),
     }

@@ -6,6 +6,7 @@ use super::*;
 use crate::ledger::{id, key};
 use crate::random::Random;
 use host::api::admin_client::AdminClient;
+use host::api::read::Reader;
 use host::api::{operators, revocations, setup_record};
 use model::config::change::{CONTROL_PLANE_LABEL, Class, NodeEdit};
 use model::ledger::generation::Generation;
@@ -101,7 +102,7 @@ fn objects_follow_the_ledger_after_any_sequence_of_changes_and_restores() {
                 active.filter_map(|(id, it)| Some((id.clone(), role(it)?))).collect(),
                 "{context}"
             );
-            assert_eq!(revocations::read(client).unwrap(), ledger.revoked, "{context}");
+            assert_eq!(revocations::read(client, &spec.ca).unwrap(), ledger.revoked, "{context}");
             assert_eq!(
                 (node.label("step"), node.label(CONTROL_PLANE_LABEL)),
                 (label.clone(), Some(String::new())),
@@ -119,6 +120,26 @@ fn objects_follow_the_ledger_after_any_sequence_of_changes_and_restores() {
             assert_eq!(host.effects(), effects, "{context}: a second run has changed something");
             snapshots.push(host.cluster.borrow().clone());
         }
+    }
+}
+
+#[test]
+fn writer_of_kube_public_revokes_no_credential() {
+    let Some(node) = Running::new("cp1", "addons = []\nkube_proxy.enabled = false") else { return };
+    node.host.cluster.borrow_mut().derived = Some(BTreeMap::new());
+    let (host, spec) = (&node.host, &node.spec());
+    let client = &AdminClient::own_first(host, spec, spec.control_plane().unwrap()).unwrap();
+    change_ledger(&node, |ledger| _ = ledger.revoked.insert(id(1)));
+    reconcile(client, spec, Cause::Check, &mut |_| Ok(())).unwrap();
+    let list = client.config_map("kube-public", "kindling-revocations").unwrap().data["list.json"].clone();
+    let admin = id(0).to_string();
+    for (key, value) in [(&*admin, String::new()), ("list.json", list.replace(&id(1).to_string(), &admin))] {
+        let patch = Patch { data: [(key.into(), Some(value))].into(), ..Patch::default() };
+        client.patch_config_map("kube-public", "kindling-revocations", &patch).unwrap();
+        assert!(!revocations::read(client, &spec.ca).unwrap().contains(&id(0)));
+        reconcile(client, spec, Cause::Check, &mut |_| Ok(())).unwrap();
+        assert_eq!(store::load(host).unwrap().ledger.revoked, [id(1)].into());
+        assert_eq!(revocations::read(client, &spec.ca).unwrap(), [id(1)].into());
     }
 }
 

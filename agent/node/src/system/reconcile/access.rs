@@ -2,15 +2,18 @@
 
 use crate::system::api::api_error;
 use crate::system::ledger::store;
-use host::api::admin_client::AdminClient;
+use host::api::admin_client::{AdminClient, administrator_pair};
 use host::api::operators;
 use host::api::revocations;
 use host::error::StepError;
 use model::ledger::Ledger;
+use model::role::NodeSpec;
 
-pub fn reconcile(client: &AdminClient<'_>, ledger: &Ledger) -> Result<(), StepError> {
-    let (bindings, published) =
-        (operators::bindings(client).map_err(api_error)?, revocations::read(client).map_err(api_error)?);
+pub fn reconcile(client: &AdminClient<'_>, spec: &NodeSpec, ledger: &Ledger) -> Result<(), StepError> {
+    let (bindings, published) = (
+        operators::bindings(client).map_err(api_error)?,
+        revocations::read(client, &spec.ca).map_err(api_error)?,
+    );
     // etcd may have what the ledger lacks: after an upgrade from a release without a ledger, or a restore on new disks.
     let import = |ledger: &mut Ledger| {
         ledger.revoked.extend(published.iter().cloned());
@@ -28,7 +31,8 @@ pub fn reconcile(client: &AdminClient<'_>, ledger: &Ledger) -> Result<(), StepEr
         for name in operators::unbind(client, &|id| revoked.contains(id)).map_err(api_error)? {
             log::info!("removed a revoked user from {name}");
         }
-        revocations::add(client, revoked).map_err(api_error)?;
+        let signer = administrator_pair(client.host(), spec, super::control_plane(spec))?.into();
+        revocations::publish(client, revoked, &signer).map_err(api_error)?;
     }
     for change in operators::restore_bindings(client, &merged, &bindings).map_err(api_error)? {
         log::info!("{change}");

@@ -80,7 +80,7 @@ pub fn reconcile(
         _ => Ok(()),
     };
     let identities =
-        deleted.and(nodes::mark_control_plane(client, own)).and(access::reconcile(client, ledger));
+        deleted.and(nodes::mark_control_plane(client, own)).and(access::reconcile(client, own, ledger));
     let recreated = recreate_kubeadm_config(client, ledger);
     update_settings(client, ledger, cause, progress).and(identities).and(recreated)
 }
