@@ -47,9 +47,11 @@ impl Mask {
         stats.into_iter().for_each(|password| mask.add(password.expose()));
         if let Some(setup) = spec.control_plane().map(|role| &role.setup) {
             setup.encryption.keys.iter().for_each(|key| mask.add(key.encoded.expose()));
-            let texts = setup.files.iter().filter(|file| file.secret).map(|file| file.encoded.expose());
-            let words = texts.flat_map(|text| text.split([' ', '\r', '\n', ',', '"', '\'']));
-            words.filter(|word| word.len() >= MIN_FILE_SECRET_BYTES).for_each(|word| mask.add(word));
+            setup
+                .files
+                .iter()
+                .filter(|file| file.secret)
+                .for_each(|file| mask.add_file(file.encoded.expose()));
         }
         let control_plane = spec.control_plane().map(|role| &role.pki).into_iter();
         let keys = control_plane.flat_map(|pki| {
@@ -58,6 +60,12 @@ impl Mask {
         let lines = keys.chain(spec.etcd().map(|role| role.ca_key.expose())).flat_map(str::lines);
         lines.filter(|line| !line.starts_with('-')).for_each(|line| mask.add(line));
         mask
+    }
+
+    /// Adds each long word of a secret file.
+    pub fn add_file(&mut self, text: &str) {
+        let words = text.split([' ', '\t', '\r', '\n', ',', '"', '\'', '{', '}', '[', ']']);
+        words.filter(|word| word.len() >= MIN_FILE_SECRET_BYTES).for_each(|word| self.add(word));
     }
 
     pub fn add(&mut self, secret: &str) {

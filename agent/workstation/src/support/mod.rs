@@ -147,15 +147,39 @@ pub fn mask_of(secrets: &Secrets) -> Mask {
         .chain(&secrets.proxy_password);
     passwords
         .chain(secrets.node_api.as_ref().map(|it| &it.key))
+        .chain(secrets.other_node_api_keys())
+        .chain(secrets.components.encryption_keys.iter().map(|it| &it.encoded))
         .for_each(|password| mask.add(password.expose()));
-    for key in [
+    secrets.components.files.values().for_each(|text| mask.add_file(text.expose()));
+    let rotating = secrets.rotation.iter().flat_map(|rotation| {
+        rotation.cas.values().map(|it| &it.key).chain(rotation.service_account.iter().map(|it| &it.key))
+    });
+    let own = [
         &secrets.ca.key,
         &secrets.front_proxy_ca.key,
         &secrets.etcd_ca.key,
         &secrets.service_account.key,
         &secrets.admin.key,
-    ] {
+    ];
+    for key in own.into_iter().chain(rotating) {
         key.expose().lines().filter(|line| !line.starts_with('-')).for_each(|line| mask.add(line));
     }
     mask
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::role::types::Secret;
+
+    #[test]
+    fn secret_files_and_encryption_keys_are_masked() {
+        let mut secrets = Secrets::generate(time::OffsetDateTime::now_utc()).unwrap();
+        let files =
+            [("a.csv", "first-canary-token,robot,1"), ("b.json", r#"{"token":"second-canary-token"}"#)];
+        secrets.components.files.extend(files.map(|(name, text)| (name.into(), Secret::new(text))));
+        let key = secrets.components.encryption_keys[0].encoded.expose();
+        let text = format!("robot first-canary-token second-canary-token {key}");
+        assert_eq!(mask_of(&secrets).hide(&text), "robot *** *** ***");
+    }
 }
