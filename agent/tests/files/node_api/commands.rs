@@ -126,3 +126,29 @@ fn snapshot_commands_and_direct_reboots_use_the_node_api() {
     site.expect("reboot node1 --direct --no-drain --yes", 1, "staged failure");
     assert_eq!(site.take_performed(), ["node1 reboot"]);
 }
+
+#[test]
+fn undo_after_a_restore_that_changed_nothing_keeps_the_earlier_restore() {
+    let Some(site) = Site::with_nodes(&["master1", "master2", "master3"]) else { return };
+    let set_aside = |name: &str| {
+        let data = serde_json::json!({ "revision": 7, "written": "2026-12-01T10:00:00Z", "snapshot": name });
+        site.script.lock().unwrap().previous_data = Some(data);
+    };
+    set_aside("weeks-ago");
+    site.expect("restore --undo --dry-run", 0, "revision 7");
+    site.directory.write("a.db", "a snapshot");
+    site.script.lock().unwrap().failing = "master1 restore".into();
+    site.expect("restore a.db --yes", 1, "staged failure");
+    site.take_performed();
+    site.expect("restore --undo --yes", 78, "delete .kindling/kang.restore.json");
+    assert_eq!(site.take_performed(), [""; 0]);
+
+    // A restore that fails later has set the current data aside.
+    set_aside("today");
+    site.expect("restore a.db --yes", 1, "staged failure");
+    site.expect("restore --undo --dry-run", 0, "revision 7");
+
+    set_aside("weeks-ago");
+    std::fs::remove_file(site.directory.path(".kindling/kang.restore.json")).unwrap();
+    site.expect("restore --undo --dry-run", 0, "revision 7");
+}

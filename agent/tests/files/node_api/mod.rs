@@ -63,6 +63,7 @@ struct Script {
     ledger: Ledger,
     api_server: KeyUse,
     snapshots: Vec<serde_json::Value>,
+    previous_data: Option<serde_json::Value>,
     ca_key: Option<PrivateKey>,
 }
 
@@ -130,6 +131,7 @@ impl Backend for SimulatedNode {
             }
             Call::Get(View::Ledger) => json!(script.ledger.summary(script.api_server.clone())),
             Call::Get(View::Snapshots) => json!(script.snapshots),
+            Call::Get(View::PreviousData) => json!(script.previous_data),
             Call::MergeLedger(other) => {
                 let key = &script.ca_key.clone().unwrap();
                 script.ledger.merge(other.open(key).unwrap());

@@ -73,11 +73,10 @@ impl Flags {
                 "remove --node",
             ));
         }
-        let plan = Plan::new(
-            &health_after_bootstrap(&Runner::new(fleet, true, self.json))?,
-            fleet.cluster.etcd_role(),
-            owner.or(chosen),
-        )?;
+        let health = health_after_bootstrap(&Runner::new(fleet, true, self.json))?;
+        let attempt = self.access.file.directory().restore_attempt(&fleet.cluster.name);
+        let is_first_attempt = !request.dry_run && attempt.begin(undo::earlier_data(fleet, &health));
+        let plan = Plan::new(&health, fleet.cluster.etcd_role(), owner.or(chosen))?;
         let keys = Keys::find(fleet, keys::optional_secrets(&file, self.secrets.is_given())?);
         source.supply(&keys.only_in_file());
         let upload = Id::random()?;
@@ -87,6 +86,10 @@ impl Flags {
         let result = self.restore(fleet, request, &source, &plan, &keys, &upload);
         if let Err(error) = discard() {
             console::warn(format!("cannot delete the uploaded snapshot: {error}"));
+        }
+        let is_declined = matches!(result, Ok(Exit::Usage));
+        if result.is_ok() && !request.dry_run && (is_first_attempt || !is_declined) {
+            attempt.end();
         }
         result
     }
@@ -128,6 +131,8 @@ impl Flags {
             Undo::Restore(node, data) => (node, data),
             Undo::Unfence(nodes) => return self.unfence(&preview, request, &nodes),
         };
+        let attempt = self.access.file.directory().restore_attempt(&fleet.cluster.name);
+        attempt.check_undo(&data)?;
         let plan = Plan::new(&health, fleet.cluster.etcd_role(), Some(node))?;
         preview.report(
             node,
@@ -142,7 +147,7 @@ impl Flags {
             runner.run(node, Operation::SavePreviousData)?;
             let restore = plan.operation(Source::stored(node, data.snapshot).on_the_node(&Id::random()?));
             runner.check(node, restore.clone())?;
-            execute(runner, &plan, restore)
+            execute(runner, &plan, restore).map(|()| attempt.end())
         })
     }
 

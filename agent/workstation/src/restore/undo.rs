@@ -1,8 +1,10 @@
 //! Decides how `kindling restore --undo` returns to the etcd data from before the last restore.
 
-use crate::client::node_api::Runner;
+use std::collections::BTreeSet;
+
 use crate::client::node_api::health::Health;
 use crate::client::node_api::results::successes;
+use crate::client::node_api::{Fleet, Runner};
 use crate::project::cluster_file::Node;
 use model::error::{CliError, Exit};
 use model::node_api::call::View;
@@ -14,6 +16,18 @@ pub enum Undo<'n> {
     Unfence(Vec<&'n Node>),
     /// This member has the newest copy of the previous data.
     Restore(&'n Node, PreviousData),
+}
+
+/// Lists the data that finished restores have set aside. The list is empty while a restore is unfinished.
+pub fn earlier_data(fleet: &Fleet, health: &[Health<'_>]) -> BTreeSet<String> {
+    let members = || successes(health).filter(|(node, _)| node.role == fleet.cluster.etcd_role());
+    if members().any(|(_, status)| status.fenced || status.restoring) {
+        return BTreeSet::new();
+    }
+    let results = fleet.each(&Vec::from_iter(members().map(|(node, _)| node)), |node| {
+        fleet.get::<Option<PreviousData>>(node, View::PreviousData)
+    });
+    successes(&results).filter_map(|(_, data)| Some(data.as_ref()?.snapshot.clone())).collect()
 }
 
 pub fn plan<'n>(runner: &Runner<'_>, health: &[Health<'n>]) -> Result<Undo<'n>, CliError> {

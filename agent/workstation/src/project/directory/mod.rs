@@ -4,12 +4,14 @@
 //! directory provides them.
 
 mod lock;
+pub mod restore_attempt;
 pub mod seen;
 
 use std::path::{Path, PathBuf};
 
 pub use lock::Lock;
 use model::role::types::ClusterName;
+use restore_attempt::RestoreAttempt;
 
 pub const CLUSTER_FILE: &str = "cluster.toml";
 pub const SECRETS_FILE: &str = "secrets.toml";
@@ -81,6 +83,10 @@ impl ClusterDirectory {
     /// Returns the file that records what this directory has seen of the cluster.
     fn seen(&self, cluster: &ClusterName) -> PathBuf {
         self.own.join(LOCAL_STATE).join(format!("{cluster}.seen.json"))
+    }
+
+    pub fn restore_attempt(&self, cluster: &ClusterName) -> RestoreAttempt {
+        RestoreAttempt(self.own.join(LOCAL_STATE).join(format!("{cluster}.restore.json")))
     }
 
     /// Returns the symbolic link to a local cluster's state directory, which `kindling up` creates for `--state`.
