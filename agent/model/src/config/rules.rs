@@ -153,6 +153,13 @@ pub fn stale_keys(current: &Encryption, wanted: &Encryption, ledger: &Ledger) ->
             "the first key in the secrets file has been destroyed. Run `kindling secrets fetch`, which updates the file from the cluster",
         );
     }
+    // A key stays listed as retired if encryption is turned off and on again.
+    let is_applied = ledger.applied.as_ref().is_some_and(|it| it.write_key.as_ref() == Some(&first));
+    if ledger.retired.contains(&first) && !is_applied && current.write_key().is_some_and(|it| it != first) {
+        return Some(
+            "the first key in the secrets file has been retired. Run `kindling secrets fetch`, which lists the cluster's key first",
+        );
+    }
     let is_known = ledger.keys.contains_key(&first) || current.has(&first);
     (is_known && current.write_key().is_some_and(|name| !wanted.has(&name))).then_some(
         "the secrets file lacks the cluster's current encryption key. Run `kindling secrets fetch`, which adds the key to the file",

@@ -228,6 +228,10 @@ fn stale_secrets_file_is_refused_even_after_its_key_was_retired() {
         refused.class == Class::NotPossible
             && refused.changes[0].note.as_ref().unwrap().contains("kindling secrets fetch")
     );
+    let refused = compare_with(vec![key(1), secrets().components.encryption_keys[0].clone()]);
+    assert!(
+        refused.class == Class::NotPossible && refused.changes[0].note.as_ref().unwrap().contains("retired")
+    );
     // After that remedy the file has both keys, and the retired one stays out of the API server.
     assert_eq!(compare_with(vec![secrets().components.encryption_keys[0].clone(), key(1)]).changes, []);
 }

@@ -71,6 +71,51 @@ fn recovered_and_outdated_files_get_the_clusters_keys_and_operators() {
 }
 
 #[test]
+fn offline_fetch_takes_the_order_of_the_keys_from_the_seeds() {
+    for is_retired in [false, true] {
+        let Some(site) = Site::with_nodes(&["master1"]) else { return };
+        let outdated = site.read("secrets.toml");
+        site.expect("secrets rotate-encryption-key", 0, "added");
+        let keys =
+            || Vec::from_iter(site.read("secrets.toml").split(", # ").skip(1).map(|it| it[..12].to_owned()));
+        let current = keys();
+        if is_retired {
+            let text = site.read("secrets.toml");
+            let kept = text.lines().filter(|line| !line.ends_with(&current[1]));
+            site.directory.write("secrets.toml", &String::from_iter(kept.map(|line| format!("{line}\n"))));
+            fs::create_dir_all(site.directory.path(".kindling")).unwrap();
+            let seen = json!({ "version": 1, "retired": [current[1]] });
+            site.directory.write(".kindling/kang.seen.json", &seen.to_string());
+        }
+        site.expect("render", 0, "wrote");
+        site.directory.write("secrets.toml", &outdated);
+        site.expect("secrets fetch --offline", 0, &format!("list {} first", current[0]));
+        assert_eq!(keys(), current);
+    }
+}
+
+#[test]
+fn fetch_names_the_passwords_that_an_apply_would_replace() {
+    let Some(site) = Site::with_nodes(&["master1"]) else { return };
+    let registry = "\n[[registries]]\nhost = 'r.test'\nusername = 'robot'\n";
+    site.directory.write("cluster.toml", &(site.read("cluster.toml") + registry));
+    let cluster = workstation::project::cluster_file::load(&site.directory.path("cluster.toml")).unwrap().0;
+    let mut site = Site { cluster, ..site };
+    site.secrets.registries.insert("r.test".into(), model::role::types::Secret::new("canary-leaked"));
+    site.directory.write("secrets.toml", site.secrets.to_toml().expose());
+    let outdated = site.read("secrets.toml");
+    site.secrets.registries.insert("r.test".into(), model::role::types::Secret::new("canary-current"));
+    site.colleague_applies(&site.secrets.components.encryption_keys[0], "");
+    let output = site.expect("secrets fetch --json", 0, "the password of r.test");
+    assert!(
+        output.contains("differing") && !output.contains("canary") && site.read("secrets.toml") == outdated
+    );
+    fs::remove_file(site.directory.path("secrets.toml")).unwrap();
+    site.expect("secrets recover", 0, "wrote");
+    assert!(site.read("secrets.toml").contains("canary-current"));
+}
+
+#[test]
 fn colleagues_credential_cannot_fetch_keys() {
     let Some(site) = Site::with_nodes(&["master1"]) else { return };
     let call = Call::MergeLedger(Sealed::new(&Ledger::default(), &site.secrets.ca.key).unwrap());
@@ -134,7 +179,9 @@ fn preview_warns_of_a_generation_that_the_cluster_file_may_lack() {
     assert_eq!(warnings(), "[]");
 
     site.colleague_applies(key, &file);
-    assert_eq!(warnings(), "[]");
+    assert!(
+        warnings().contains("has not seen generation 2") && warnings().contains("the secrets file lacks")
+    );
     site.colleague_applies(key, "a later file");
     assert!(
         warnings().contains("this is the cluster file of generation 2, so applying it undoes generation 3")

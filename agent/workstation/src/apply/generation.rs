@@ -41,6 +41,9 @@ impl Generation {
             Staleness::Unseen => format!(
                 "this directory has not seen {current}. If the cluster file lacks that change, applying the file undoes it"
             ),
+            Staleness::UnseenSecrets => format!(
+                "this directory has not seen {current}, which had the same cluster file. If the secrets file lacks that change, applying the file undoes it"
+            ),
         })
     }
 

@@ -20,9 +20,10 @@ pub fn keys(keys: &mut Vec<Key>, ledger: &Ledger, write_key: Option<&str>) -> Ve
     keys.retain(|key| !ledger.destroyed.contains(&key.name()));
     // A first key that the cluster has never had belongs to a rotation that has not been applied yet.
     let keeps_first = keys.first().map(Key::name).is_some_and(|first| {
-        let is_current = write_key.is_none_or(|name| before.iter().any(|it| it == name))
-            && !ledger.retired.contains(&first);
-        before.first() == Some(&first) && (is_current || !ledger.keys.contains_key(&first))
+        let has_write_key = write_key.is_none_or(|name| before.iter().any(|it| it == name));
+        before.first() == Some(&first)
+            && !ledger.retired.contains(&first)
+            && (has_write_key || !ledger.keys.contains_key(&first))
     });
     keys.extend(ledger.keys.iter().filter(|(name, _)| !before.contains(name)).map(|(_, key)| key.clone()));
     if !keeps_first {
@@ -80,7 +81,7 @@ pub fn ledger_of(api: &NodeApiSecrets) -> Ledger {
     }
 }
 
-/// Copies the applied passwords and secret files that `cluster` declares, and describes each change. A value that
+/// Copies the applied passwords and secret files that `cluster` declares, and names each. A value that
 /// `secrets` already has is replaced only with `replace`.
 pub fn passwords(secrets: &mut Secrets, cluster: &Cluster, ledger: &Ledger, replace: bool) -> Vec<String> {
     let (Some(role), mut changes) = (applied_role(ledger), Vec::new()) else { return Vec::new() };
@@ -90,7 +91,7 @@ pub fn passwords(secrets: &mut Secrets, cluster: &Cluster, ledger: &Ledger, repl
         let own = secrets.registries.get(&registry.host);
         if let Some(password) = applied.filter(|it| own.is_none_or(|own| replace && own != *it)) {
             secrets.registries.insert(registry.host.clone(), password.clone());
-            changes.push(format!("add the password of {}", registry.host));
+            changes.push(format!("the password of {}", registry.host));
         }
     }
     for file in role.setup.files.iter().filter(|it| it.secret) {
@@ -103,13 +104,13 @@ pub fn passwords(secrets: &mut Secrets, cluster: &Cluster, ledger: &Ledger, repl
                 .is_none_or(|own| replace && *own != file.encoded.0)
         {
             secrets.components.files.insert(file.name.to_string(), file.encoded.0.clone());
-            changes.push(format!("add the secret file {}", file.name));
+            changes.push(format!("the secret file {}", file.name));
         }
     }
     let s3_key = role.snapshots.s3.and_then(|it| it.secret_key).filter(|_| cluster.snapshots.s3.is_some());
     if s3_key.is_some() && s3_key != secrets.s3_key && (replace || secrets.s3_key.is_none()) {
         secrets.s3_key = s3_key;
-        changes.push("add the S3 secret key".into());
+        changes.push("the S3 secret key".into());
     }
     let proxy = role
         .network
@@ -118,13 +119,13 @@ pub fn passwords(secrets: &mut Secrets, cluster: &Cluster, ledger: &Ledger, repl
         .filter(|_| cluster.network.settings.proxies.proxy_username.is_some());
     if proxy.is_some() && proxy != secrets.proxy_password && (replace || secrets.proxy_password.is_none()) {
         secrets.proxy_password = proxy;
-        changes.push("add the proxy password".into());
+        changes.push("the proxy password".into());
     }
     if let Some(password) =
         role.proxy.and_then(|it| it.stats_password).filter(|it| replace && *it != secrets.stats_password)
     {
         secrets.stats_password = password;
-        changes.push("add the HAProxy stats password".into());
+        changes.push("the HAProxy stats password".into());
     }
     changes
 }

@@ -1,11 +1,14 @@
 //! Reads what the control plane nodes have and a secrets file may lack.
 
+use std::collections::BTreeSet;
+
 use super::{Owner, adopt, summary};
 use crate::project::cluster_file::Cluster;
 use crate::project::secrets::Secrets;
 use model::error::CliError;
 use model::ledger::Ledger;
 use model::pki::PkiError;
+use model::role::encryption::{Encryption, Key};
 
 #[derive(Default)]
 pub struct Fetched {
@@ -33,7 +36,28 @@ impl Fetched {
         if let Some(api) = &mut secrets.node_api {
             changes.extend(adopt::operators(api, &self.ledger)?);
         }
-        changes.extend(adopt::passwords(secrets, cluster, &self.ledger, replace));
+        let passwords = adopt::passwords(secrets, cluster, &self.ledger, replace);
+        changes.extend(passwords.iter().map(|name| format!("add {name}")));
         Ok(changes)
+    }
+
+    /// Adds the keys of seeds that the ledger has not `retired`. Without a cluster, the seeds also decide the write key.
+    pub fn add_seeds(&mut self, seeds: &[Encryption], retired: &BTreeSet<String>, own: &[Key]) {
+        let keys = seeds.iter().flat_map(|it| &it.keys).filter(|key| !retired.contains(&key.name()));
+        self.ledger.add_keys(keys.cloned());
+        if self.write_key.is_none() {
+            self.ledger.retired.extend(retired.iter().cloned());
+            let candidates =
+                seeds.iter().filter_map(Encryption::write_key).filter(|it| !retired.contains(it));
+            // A seed with a key that the file lacks is newer than the other seeds.
+            self.write_key = candidates.min_by_key(|name| own.iter().any(|key| key.name() == *name));
+        }
+    }
+
+    /// Names the passwords and secret files that both `secrets` and the cluster have, with different values.
+    pub fn differing(&self, secrets: &Secrets, cluster: &Cluster) -> Vec<String> {
+        let mut secrets = secrets.clone();
+        adopt::passwords(&mut secrets, cluster, &self.ledger, false);
+        adopt::passwords(&mut secrets, cluster, &self.ledger, true)
     }
 }

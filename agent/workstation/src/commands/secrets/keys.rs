@@ -7,6 +7,7 @@ use crate::client::ledger::{self, Fetched, Owner};
 use crate::client::node_api::results::successes;
 use crate::commands::flags::{Context, Inputs};
 use crate::commands::prompt::confirm;
+use crate::console;
 use crate::project::cluster_file::Cluster;
 use crate::project::directory::seen::Seen;
 use crate::project::secrets::sealed::SecretsFile;
@@ -68,9 +69,9 @@ impl FetchOptions {
         let seeds = existing::read_all(&directory.seeds())?.flatten().filter(|it| {
             identity.mismatch(&it.identity.clone().without(&secrets.other_fingerprints())).is_none()
         });
-        let mut in_seeds = Vec::from_iter(seeds.flat_map(|it| it.encryption_keys()));
-        in_seeds.retain(|key| !seen.retired.contains(&key.name()));
-        fetched.ledger.add_keys(in_seeds);
+        let in_seeds = Vec::from_iter(seeds.map(|it| it.encryption()));
+        fetched.add_seeds(&in_seeds, &seen.retired, &secrets.components.encryption_keys);
+        let differing = fetched.differing(&secrets, &cluster);
         let mut changes = fetched.add_to(&mut secrets.clone(), &cluster, false)?;
         if !changes.is_empty() {
             change::change(&file, OffsetDateTime::now_utc(), self.dry_run, |mut secrets| {
@@ -82,8 +83,17 @@ impl FetchOptions {
             seen.record_retired(fetched.ledger.retired.union(&fetched.ledger.destroyed));
         }
         let path = file.path().display();
+        if !differing.is_empty() {
+            console::warn(format!(
+                "the next apply would replace the cluster's values by those in {path}: {}\n  remedy: unless you have changed them, get the current secrets file, or move this one elsewhere and run `kindling secrets recover`",
+                differing.join(", ")
+            ));
+        }
         if self.json {
-            println!("{:#}", json!({ "version": 1, "dry_run": self.dry_run, "changes": changes }));
+            println!(
+                "{:#}",
+                json!({ "version": 1, "dry_run": self.dry_run, "changes": changes, "differing": differing })
+            );
         } else if changes.is_empty() {
             println!("{path} lacks nothing");
         } else if self.dry_run {

@@ -31,6 +31,8 @@ pub enum Staleness<'s> {
     /// The file is the one from which this earlier generation was applied.
     Superseded(&'s Rollout),
     Unseen,
+    /// The cluster file is current, but the secrets file may not be.
+    UnseenSecrets,
 }
 
 /// Returns the SHA-256 of a cluster file. A pipe cannot be read twice, and has none.
@@ -55,17 +57,17 @@ impl Seen {
     pub fn staleness<'s>(&self, ledger: &'s Summary, digest: Option<&str>) -> Option<Staleness<'s>> {
         let current = ledger.current()?;
         let is_from_file = |it: &&Rollout| digest.is_some() && it.origin.file.as_deref() == digest;
+        let is_unseen = self.generation.as_ref() != Some(&current.id);
         if is_from_file(&current) {
-            return None;
+            return is_unseen.then_some(Staleness::UnseenSecrets);
         }
         let earlier = ledger.history.iter().filter(|it| it.generation.is_some()).rfind(is_from_file);
-        let is_unseen = self.generation.as_ref() != Some(&current.id);
         earlier.map(Staleness::Superseded).or(is_unseen.then_some(Staleness::Unseen))
     }
 
     /// Whether the cluster file is known to be outdated. Any directory may have applied an imported generation.
     pub fn is_outdated(&self, ledger: &Summary, digest: Option<&str>) -> bool {
-        self.staleness(ledger, digest).is_some()
+        matches!(self.staleness(ledger, digest), Some(Staleness::Superseded(_) | Staleness::Unseen))
             && ledger.current().is_some_and(|it| it.kind != Kind::Imported)
     }
 

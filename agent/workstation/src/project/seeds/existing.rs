@@ -81,9 +81,9 @@ pub struct Rendered {
 }
 
 impl Rendered {
-    pub fn encryption_keys(&self) -> Vec<Key> {
+    pub fn encryption(&self) -> Encryption {
         let table = self.role.get("setup").and_then(|it| it.get("encryption")).cloned();
-        table.and_then(|it| it.try_into::<Encryption>().ok()).unwrap_or_default().keys
+        table.and_then(|it| it.try_into::<Encryption>().ok()).unwrap_or_default()
     }
 }
 
@@ -96,7 +96,7 @@ pub fn check_keys<'n>(
     let seeds =
         nodes.flat_map(|name| [directory.join(name.as_str()), directory.join(VSPHERE).join(name.as_str())]);
     for file in seeds.flat_map(|seed| read_node(&seed)).flatten() {
-        if let Some(key) = file.encryption_keys().iter().find(|key| !is_known(key)) {
+        if let Some(key) = file.encryption().keys.iter().find(|key| !is_known(key)) {
             return Err(ExistingError::UnknownKey { path: file.path, key: key.name() });
         }
     }
