@@ -28,7 +28,9 @@ impl Fake {
             }
             _ => request.path.to_owned(),
         };
-        NAMES.iter().find(|name| path.contains(*name))?;
+        if !objects.contains_key(&path) && !NAMES.iter().any(|name| path.contains(name)) {
+            return None;
+        }
         let object = match (request.method, objects.get_mut(&path)) {
             (Method::Post, Some(_)) => return Some(Err(Refusal::Status(409))),
             (Method::Post, None) => {

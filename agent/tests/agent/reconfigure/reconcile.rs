@@ -6,7 +6,9 @@ use super::*;
 use crate::ledger::{id, key};
 use crate::random::Random;
 use host::api::admin_client::AdminClient;
+use host::api::objects::Patch;
 use host::api::read::Reader;
+use host::api::write::Writer;
 use host::api::{operators, revocations, setup_record};
 use model::config::change::{CONTROL_PLANE_LABEL, Class, NodeEdit};
 use model::ledger::generation::Generation;
@@ -121,6 +123,24 @@ fn objects_follow_the_ledger_after_any_sequence_of_changes_and_restores() {
             snapshots.push(host.cluster.borrow().clone());
         }
     }
+}
+
+#[test]
+fn restore_removes_the_flag_of_a_finished_rotation() {
+    let Some(node) = Running::new("cp1", "addons = []\nkube_proxy.enabled = false") else { return };
+    let (host, spec) = (&node.host, &node.spec());
+    let client = &AdminClient::own_first(host, spec, spec.control_plane().unwrap()).unwrap();
+    let stored =
+        || client.config_map("kube-system", "kubeadm-config").unwrap().data["ClusterConfiguration"].clone();
+    let mut config: serde_json::Value = model::text::yaml::read(&stored()).unwrap();
+    config["controllerManager"]["extraArgs"] =
+        json!([{ "name": "cluster-signing-cert-file", "value": model::paths::SIGNING_CA }]);
+    let restored = json!({ "metadata": { "name": "kubeadm-config", "uid": "1" }, "data": { "ClusterConfiguration": config.to_string() } });
+    let path = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
+    host.cluster.borrow_mut().derived = Some([(path.into(), restored)].into());
+    assert!(stored().contains("ca-signer"));
+    reconcile(client, spec, Cause::Restore, &mut |_| Ok(())).unwrap();
+    assert!(!stored().contains("ca-signer"));
 }
 
 #[test]

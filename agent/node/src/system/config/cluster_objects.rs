@@ -21,6 +21,7 @@ use host::api::write::Writer;
 use host::error::StepError;
 use model::config::change::{Change, Class, Difference};
 use model::config::rules;
+use model::paths::{CA_WITH_CHAIN, SIGNING_CA};
 use model::render::{self, Environment};
 use model::role::shared::FlannelBackend;
 use model::role::types::KubernetesVersion;
@@ -84,9 +85,14 @@ impl ClusterObjects<'_> {
         manifests::deletions(&setup_record::read(self.client).map_err(api_error)?, &self.role.setup.manifests)
     }
 
-    /// Whether kubeadm's ConfigMap mounts other directories into the control plane components than the settings do.
-    pub fn has_other_volumes(&self) -> Result<bool, StepError> {
-        Ok(self.kubeadm()?.fields.iter().any(|field| field.ends_with("Volumes")))
+    /// Whether kubeadm's ConfigMap gives the control plane components other directories or CA files than the settings
+    /// and the keys do. A rotation changes the CA files without a new generation.
+    pub fn refers_to_other_files(&self) -> Result<bool, StepError> {
+        let (stored, wanted) = (self.read(KUBEADM_CONFIG.0, KUBEADM_CONFIG.1)?, self.kubeadm()?);
+        Ok(wanted.fields.iter().any(|field| field.ends_with("Volumes"))
+            || [SIGNING_CA, CA_WITH_CHAIN]
+                .iter()
+                .any(|path| stored.contains(path) != wanted.text.contains(path)))
     }
 
     /// Whether kubeadm's ConfigMap still describes the nodes from before Kindling, although the last one has left.

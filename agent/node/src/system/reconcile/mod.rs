@@ -203,10 +203,10 @@ impl Update<'_> {
         let env = &environment(spec, &role.kubernetes, &facts);
         let objects = ClusterObjects { client, spec, role, env };
         let has_changed = missed.as_ref().is_none_or(|it| !it.is_empty());
-        // With other volumes, a joining node would refer to files that it does not have.
+        // A joining or upgraded node must not refer to files that it does not have.
         if has_changed
             || matches!(cause, Cause::Apply(..) | Cause::Rollback)
-            || objects.has_other_volumes()?
+            || objects.refers_to_other_files()?
         {
             lock.keep()?;
             objects.update()?;
