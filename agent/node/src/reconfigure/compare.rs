@@ -188,6 +188,7 @@ pub(super) fn plan_change(
         planner.comparison.cluster =
             objects.compare_version(version)?.into_iter().chain(objects.compare()?).collect();
         planner.comparison.removals.extend(objects.removals()?);
+        planner.comparison.cluster.extend(planner.unconfirmed()?);
     }
     let Planner { mut comparison, mut transition, current, .. } = planner;
     comparison.class = comparison.class.max(highest(&comparison.changes));
@@ -313,6 +314,29 @@ impl Planner<'_> {
             problems.extend(unknown.map(|key| format!("`sysctls`: the kernel has no {key}")));
         }
         problems
+    }
+
+    /// Lists the cluster-wide settings that this node has, and that the applied generation lacks. After `--direct`, no
+    /// node may differ from the file, but a node with a new disk would still adopt the previous values.
+    fn unconfirmed(&self) -> Result<Option<Change>, StepError> {
+        let ledger = store::load(self.host)?.ledger;
+        let Some(applied) = &ledger.applied else { return Ok(None) };
+        let wanted = &self.wanted.settings;
+        let mut confirmed = wanted.clone();
+        confirmed.role =
+            confirmed.role.with_cluster_settings_of(&applied.role(&ledger.all_keys()).map_err(rejected)?);
+        confirmed.network.dns.clone_from(&applied.config.network.dns);
+        confirmed.network.search.clone_from(&applied.config.network.search);
+        // A joining node takes the encryption keys from the cluster, and the list of kubelets depends on the node.
+        let is_listed = |key: &String| {
+            !key.starts_with("encryption.")
+                && !key.starts_with("kubelets.")
+                && self.comparison.changes.iter().all(|it| it.key != *key)
+        };
+        let keys = Vec::from_iter(
+            keys::compare(&confirmed, wanted, false).into_iter().map(|it| it.key).filter(is_listed),
+        );
+        Ok((!keys.is_empty()).then(|| Change::drift("the applied generation", Class::Reload, keys)))
     }
 
     fn plan_role_file(&mut self) -> Result<(), StepError> {

@@ -175,6 +175,22 @@ fn node_that_missed_a_rollout_adopts_its_settings_once() {
 }
 
 #[test]
+fn change_that_no_generation_has_is_a_difference() {
+    const CHANGE: &str = "snapshots.keep = 9";
+    let Some(node) = Running::new("cp1", "") else { return };
+    let unconfirmed = || {
+        let found = node.compare_in(CHANGE, Scope { cluster_objects: true, ..Scope::default() }).unwrap();
+        found.cluster.iter().find(|it| it.key == "the applied generation").map(ToString::to_string)
+    };
+    node.confirm_elsewhere("", NodeEdit::default());
+    assert_eq!(unconfirmed(), None);
+    node.apply(CHANGE);
+    assert_eq!(unconfirmed().unwrap(), "the applied generation: differs in snapshots.keep");
+    node.confirm_elsewhere(CHANGE, NodeEdit::default());
+    assert_eq!(unconfirmed(), None);
+}
+
+#[test]
 fn stale_seed_adds_no_member_but_its_own_node() {
     let Some(node) = Running::new("cp1", "security.kubelet_certificates = true") else { return };
     let (mut applied, config) = node.render("");
