@@ -1,5 +1,6 @@
 //! Reads API objects through any client.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -29,13 +30,23 @@ pub trait Reader {
 
     /// Reads the items of the list at `path`, one page at a time.
     fn items<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, KubeError> {
-        let (mut items, mut token) = (Vec::new(), String::new());
+        let mut items = Vec::new();
+        self.for_each(path, |item| items.push(item)).map(|()| items)
+    }
+
+    /// Like [`Self::items`], but holds only one page in memory.
+    fn for_each<T: DeserializeOwned>(&self, path: &str, mut consume: impl FnMut(T)) -> Result<(), KubeError> {
+        let (mut token, mut seen) = (String::new(), BTreeSet::new());
         loop {
             let page: List<T> = self.read(&paths::page(path, &token))?;
-            items.extend(page.items);
+            page.items.into_iter().for_each(&mut consume);
             token = page.metadata.next_page;
             if token.is_empty() {
-                return Ok(items);
+                return Ok(());
+            }
+            if !seen.insert(token.clone()) {
+                let reason = "the list never ends, because the server repeats a page".into();
+                return Err(KubeError::Answer { path: path.to_owned(), reason });
             }
         }
     }
