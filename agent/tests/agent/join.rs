@@ -480,3 +480,17 @@ fn node_of_an_adopted_cluster_writes_its_own_static_pods_despite_a_power_cut() {
         assert!(setup_record::read(&client).unwrap().contains_key(setup_record::ADOPTED));
     }
 }
+
+#[test]
+fn control_plane_node_does_not_join_with_a_dropped_key() {
+    let host = machine("cp2");
+    let dropped = model::identity::fingerprint(&crate::support::secrets().service_account.public);
+    let identity = serde_json::json!({ "version": 1, "generation": null, "dropped": [dropped] }).to_string();
+    let data = serde_json::json!({ "version": "1", "identity": identity });
+    let record = serde_json::json!({ "metadata": { "name": "kindling-setup", "uid": "1" }, "data": data });
+    let path = "/api/v1/namespaces/kube-system/configmaps/kindling-setup";
+    host.cluster.borrow_mut().answers.insert(path.into(), record);
+    let failure = start_agent(&host).failure.expect("the join is refused");
+    assert!(failure.cause.contains("a key that the cluster has dropped") && !failure.retry, "{failure:?}");
+    assert_eq!(host.text(model::paths::API_SERVER_MANIFEST), None);
+}

@@ -9,6 +9,7 @@ use super::paths::KUBE_SYSTEM;
 use super::read::Reader;
 use super::write::Writer;
 use crate::kube::KubeError;
+use model::ledger::key_record::KeyRecord;
 
 const NAME: &str = "kindling-setup";
 const VERSION: (&str, &str) = ("version", "1");
@@ -24,6 +25,10 @@ pub const PENDING: &str = "pending";
 pub const REWRITE: &str = "rewrite";
 /// Present while a key rotation is unfinished, which blocks upgrades and rollbacks.
 pub const ROTATION: &str = "rotation";
+/// A copy of the ledger's [`KeyRecord`] in JSON, for clients that cannot read the ledger. Absent until the first rotation.
+pub const IDENTITY: &str = "identity";
+/// Identifies the last change of the key that signs tokens, followed by ` at ` and the time from which all API servers used it.
+pub const TOKEN_KEY: &str = "token-key";
 /// Present from the first join of a control plane node to an adopted cluster until `kindling apply` has updated kubeadm's
 /// ConfigMaps. An upgrade would otherwise restore the flags of the old nodes.
 pub const ADOPTED: &str = "adopted";
@@ -46,6 +51,19 @@ pub fn read(api: &impl Reader) -> Result<Record, KubeError> {
         return Err(KubeError::Client(format!("the ConfigMap {KUBE_SYSTEM}/{NAME} needs a newer Kindling")));
     }
     Ok(record)
+}
+
+pub fn identity(record: &Record) -> Result<KeyRecord, KubeError> {
+    let parsed = record.get(IDENTITY).map(|text| serde_json::from_str(text)).transpose();
+    parsed.map(Option::unwrap_or_default).map_err(|_| {
+        KubeError::Client(format!(
+            "`{IDENTITY}` in the ConfigMap {KUBE_SYSTEM}/{NAME} is damaged, or needs a newer Kindling"
+        ))
+    })
+}
+
+pub fn set_identity(api: &impl Writer, identity: &KeyRecord) -> Result<(), KubeError> {
+    set(api, IDENTITY, (!identity.is_empty()).then(|| serde_json::json!(identity).to_string()))
 }
 
 /// Whether some Secrets may still be stored with a key that the configuration lacks.

@@ -16,12 +16,12 @@ pub struct KeyChange {
     pub node_api: Secret,
     /// Replacements for the kubelet's certificates, which the node uses only if its own are unusable.
     pub kubelet: Option<KubeletCertificates>,
-    /// The fingerprint of a new key with which the API servers sign tokens. The kubelet restarts once for it, which
-    /// replaces the tokens of its pods.
+    /// Identifies a change of the key with which all API servers sign tokens. The kubelet restarts once for each value,
+    /// which replaces the tokens of its pods.
     pub token_key: Option<String>,
     /// The fingerprints of the keys that a rotation has dropped, or drops with this change.
     pub retired: BTreeSet<String>,
-    /// Allows the change to remove a trusted key that the sender lacks, or to bring back a retired one.
+    /// Allows the change to remove a trusted key that the sender lacks.
     pub force: bool,
 }
 
@@ -42,22 +42,27 @@ pub struct Fingerprints {
     pub retired: BTreeSet<String>,
 }
 
-/// Why a node refuses a [`KeyChange`].
+/// Why the keys of a secrets file or of a seed do not fit the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Conflict {
-    #[error("the node uses a key that the secrets file lacks")]
+    #[error("the cluster signs with a key that the secrets file lacks")]
     UnknownSigner,
-    #[error("the node trusts a key that the secrets file lacks")]
+    #[error("the cluster trusts a key that the secrets file lacks")]
     UnknownTrusted,
     #[error("the secrets file has a key that the cluster has dropped")]
     Retired,
+    #[error("the secrets file is in another phase of the rotation than the cluster")]
+    OtherPhase,
 }
 
 impl Conflict {
     pub fn remedy(self) -> &'static str {
         match self {
             Self::UnknownSigner | Self::Retired => {
-                "get the current secrets file from the operator who has rotated the keys; `kindling rollout history` shows who that was"
+                "get the current secrets file from the operator who has rotated the keys; `kindling rollout history` shows who that was. `kindling secrets fetch` updates a copy that was made during that rotation"
+            }
+            Self::OtherPhase => {
+                "run `kindling secrets fetch`, or continue with `kindling secrets rotate-identity`"
             }
             Self::UnknownTrusted => {
                 "another operator has started a rotation: continue it with that operator's secrets file. If that file is lost, run `kindling secrets rotate-identity --force`, which replaces the rotation"
@@ -72,7 +77,7 @@ impl Fingerprints {
         let known = &wanted.trusted | &wanted.retired;
         if !self.signers.is_subset(&known) {
             Err(Conflict::UnknownSigner)
-        } else if !force && !self.retired.is_disjoint(&wanted.trusted) {
+        } else if !self.retired.is_disjoint(&wanted.trusted) {
             Err(Conflict::Retired)
         } else if !force && !self.trusted.is_subset(&known) {
             Err(Conflict::UnknownTrusted)
@@ -109,6 +114,6 @@ mod tests {
         assert_eq!(check(keys("ab", ""), keys("ac", ""), false), Err(Conflict::UnknownTrusted));
         assert_eq!(check(keys("ab", ""), keys("ac", ""), true), Ok(()));
         assert_eq!(check(keys("ba", ""), keys("a", ""), true), Err(Conflict::UnknownSigner));
-        assert_eq!(check(keys("b", "a"), keys("ba", ""), false), Err(Conflict::Retired));
+        assert_eq!(check(keys("b", "a"), keys("ba", ""), true), Err(Conflict::Retired));
     }
 }

@@ -5,9 +5,11 @@
 //!
 //! - The confirmed configuration with the highest generation wins.
 //! - Keys, operators and revocations merge by union. Only a name in [`Ledger::destroyed`] removes a key.
+//! - The cluster's identity follows the rules of [`key_record`].
 
 pub mod generation;
 pub mod history;
+pub mod key_record;
 pub mod sealed;
 pub mod summary;
 
@@ -22,6 +24,7 @@ use crate::role::encryption::{Encryption, Key};
 use crate::role::types::DnsName;
 use generation::Generation;
 use history::History;
+use key_record::KeyRecord;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Ledger {
@@ -38,6 +41,9 @@ pub struct Ledger {
     pub revoked: BTreeSet<Id>,
     /// When `kindling node remove` last deleted each Node, in seconds since the epoch.
     pub removed_nodes: BTreeMap<String, u64>,
+    /// Has its own version and its own file, so that the agent of release 0.4.0 neither rejects nor erases it.
+    #[serde(default, skip_serializing_if = "KeyRecord::is_empty")]
+    pub identity: KeyRecord,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +75,9 @@ impl Ledger {
             operators,
             revoked,
             removed_nodes,
+            identity,
         } = other;
+        self.identity.merge(identity);
         if applied.as_ref().map(Generation::rank) > self.applied.as_ref().map(Generation::rank) {
             self.applied = applied;
         }

@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::history::{Kind, Origin, Outcome};
+use super::key_record::{KeyRecord, KeySet};
 use super::{Ledger, OperatorRecord};
 use crate::digest::sha256;
 use crate::node_api::Id;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Summary {
-    /// Equal on two nodes if a merge would change neither ledger.
+    /// A merge changes neither of two ledgers if this and `identity` are equal.
     pub digest: String,
     /// The number of the applied configuration.
     pub generation: u64,
@@ -25,6 +26,11 @@ pub struct Summary {
     pub revoked: BTreeSet<Id>,
     /// The state of this node's API server.
     pub api_server: KeyUse,
+    #[serde(default)]
+    pub identity: KeyRecord,
+    /// The keys that this node uses. `None` from the agent of release 0.4.0.
+    #[serde(default)]
+    pub node_keys: Option<KeySet>,
 }
 
 /// The encryption keys of one API server, by name.
@@ -87,6 +93,8 @@ impl Ledger {
             operators: operators.clone(),
             revoked: revoked.clone(),
             api_server,
+            identity: self.identity.clone(),
+            node_keys: None,
         }
     }
 }

@@ -82,6 +82,8 @@ pub const CONFIG_STAGED: &str = "/var/lib/kindling/config/staged";
 pub const CONFIG_STAGED_RELEASED: &str = "/var/lib/kindling/config/staged.json";
 /// A control plane node's copy of the cluster's ledger, with all encryption keys.
 pub const LEDGER: &str = "/var/lib/kindling/config/ledger.json";
+/// The part of the ledger that records the cluster's identity.
+pub const LEDGER_IDENTITY: &str = "/var/lib/kindling/config/identity.json";
 pub const LEDGER_LOCK: &str = "/run/kindling/ledger.lock";
 /// The revoked credentials that this node has learned from the cluster.
 pub const REVOKED: &str = "/var/lib/kindling/config/revoked.json";

@@ -12,6 +12,7 @@ use super::restore::rename;
 use super::topology::EtcdTopology;
 use super::{encryption, pod_network};
 use crate::system::api::{api_error, retry_api};
+use crate::system::ledger::{identity, peers};
 use crate::system::{control_planes, files, manifest, quorum};
 use host::api::admin_client::AdminClient;
 use host::api::bootstrap_token;
@@ -41,6 +42,11 @@ fn retry<T>(
 /// Checks that the cluster of the member at `peer` does not depend on this node's member.
 pub fn check(host: &dyn Host, spec: &NodeSpec, peer: Ipv4Addr) -> Result<(), StepError> {
     EtcdTopology::of(spec)?;
+    if spec.control_plane().is_some() {
+        // A damaged ledger must not keep a member from rejoining.
+        let stored = peers::sync(host, spec).inspect_err(|error| log::warn!("{error}")).unwrap_or_default();
+        identity::check_rejoin(host, &stored.ledger.identity)?;
+    }
     let etcd = Etcd::of_member(host, spec)?;
     let members =
         retry(host, spec, &mut |_| {}, || Ok(etcd.answers(peer).and_then(|()| etcd.members(peer))?))?;

@@ -9,6 +9,7 @@ use model::config::change::{Change, Class, Comparison};
 use model::config::key_change::{Fingerprints, KeyChange};
 use model::config::{FirstVersion, NodeConfig};
 use model::identity::{Identity, Part, fingerprint};
+use model::ledger::key_record::KeySet;
 use model::node_api::config::Config;
 use model::paths::{
     ACCEPTED_ROLE_FILE, CERTS_RENEWAL, KEY_HISTORY, NODE_API_FILE, NODE_API_STATE, ROLE_FILE, STATUS_FILE,
@@ -29,7 +30,9 @@ use crate::system::certificates::renewal;
 use crate::system::config::key_history::KeyHistory;
 use crate::system::config::{current_role, rejected, spec_of};
 use crate::system::facts::Facts;
+use crate::system::ledger::identity::key_set;
 use crate::system::ledger::revoked::api_settings;
+use crate::system::ledger::store;
 use crate::system::status_record;
 
 /// Completes `comparison`, and returns it with the transition. A node that has not joined takes its keys from its seed.
@@ -51,8 +54,11 @@ pub fn plan(
     let (current_api, api) = node_api(host, request)?;
     let mut role = RoleFile { pki: wanted_keys(config, &current)?, ..current.clone() };
     let wanted = fingerprints(&role.pki, &api, &request.retired);
-    fingerprints(&current.pki, &current_api, &history.retired)
-        .check_change_to(&wanted, request.force)
+    let mut own = fingerprints(&current.pki, &current_api, &history.retired);
+    if current.control_plane.is_some() {
+        own.retired.extend(store::load(host)?.ledger.identity.dropped);
+    }
+    own.check_change_to(&wanted, request.force)
         .map_err(|conflict| StepError::permanent(conflict.to_string(), conflict.remedy()))?;
     keep_renewed(&mut role.pki, &current.pki, date(host));
     let role = role.with_lowest_version();
@@ -82,7 +88,8 @@ pub fn plan(
         request.token_key.clone().filter(|_| new.kubernetes().is_some()).or(history.token_key.clone());
     let has_new_token_key = token_key != history.token_key;
     if has_new_token_key || !outdated.is_empty() {
-        let retired = &(&history.retired | &wanted.retired) - &wanted.trusted;
+        // A key that the sender lacks counts too. The ledger may be labelled with it.
+        let retired = &(&(&history.retired | &wanted.retired) | &own.trusted) - &wanted.trusted;
         let text = serde_json::json!(KeyHistory { version: FirstVersion, retired, token_key }).to_string();
         let effect = if has_new_token_key { Effect::Kubelet(Class::Restart) } else { Effect::None };
         outdated.push(file(KEY_HISTORY, &text, effect));
@@ -132,11 +139,8 @@ fn node_api(host: &dyn Host, request: &KeyChange) -> Result<(Config, Config), St
 }
 
 fn fingerprints(pki: &Pki, api: &Config, retired: &BTreeSet<String>) -> Fingerprints {
-    Fingerprints {
-        signers: pki.signers().into_iter().chain(fingerprint(&api.ca)).collect(),
-        trusted: &pki.fingerprints() | &api.fingerprints(),
-        retired: retired.clone(),
-    }
+    let KeySet { signers, trusted } = key_set(pki, Some(api));
+    Fingerprints { signers, trusted, retired: retired.clone() }
 }
 
 /// Keeps each valid CA certificate that outlasts the wanted one for the same key. The secrets file predates its renewal.

@@ -35,6 +35,7 @@ fn stored_formats_are_read_whole_and_a_newer_version_is_refused() {
     assert_lossless::<workstation::project::directory::seen::Seen>("seen-1");
     assert_lossless::<host::api::revocations::SignedList>("revocations-1");
     assert_lossless::<workstation::project::directory::restore_attempt::Record>("restore-1");
+    assert_lossless::<model::ledger::key_record::KeyRecord>("identity-1");
     let mut trial = assert_lossless::<Trial>("trial-1");
     trial["version"] = 2.into();
     assert!(serde_json::from_value::<Trial>(trial).is_err());

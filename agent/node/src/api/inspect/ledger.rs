@@ -1,7 +1,7 @@
 //! Summarizes this node's ledger, without keys and settings.
 
 use crate::system::encryption;
-use crate::system::ledger::store;
+use crate::system::ledger::{identity, store};
 use crate::system::snapshots::contents::keyring;
 use host::Host;
 use host::error::StepError;
@@ -17,5 +17,5 @@ pub fn summary(host: &dyn Host, spec: &NodeSpec) -> Result<Summary, StepError> {
         keys: in_use.names().into_iter().collect(),
         restorable: keyring(host, spec)?.names(),
     };
-    Ok(store::load(host)?.ledger.summary(keys))
+    Ok(Summary { node_keys: Some(identity::own_keys(host)?), ..store::load(host)?.ledger.summary(keys) })
 }

@@ -19,7 +19,7 @@ use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::admin_client;
 use crate::bootstrap::token_access::{diagnose_token_error, fresh_seed, wait_for_cluster};
 use crate::bootstrap::{kubeadm_phases, previous_node};
-use crate::system::ledger::peers;
+use crate::system::ledger::{identity, peers};
 use crate::system::systemd::{self, Action};
 use crate::system::{encryption, files, kubeadm, kubeadm_files};
 use host::error::StepError;
@@ -134,9 +134,9 @@ impl Join {
         }
         wait_for_cluster(cx, self.kubeadm)?;
         if let Some(role) = cx.spec.control_plane() {
-            let available =
-                role.setup.encryption.also_reading(&peers::sync(cx.host, cx.spec)?.ledger.all_keys());
-            encryption::adopt_cluster_key(&admin_client(cx)?, &available)?;
+            let (client, ledger) = (&admin_client(cx)?, peers::sync(cx.host, cx.spec)?.ledger);
+            identity::check_join(client, &ledger.identity)?;
+            encryption::adopt_cluster_key(client, &role.setup.encryption.also_reading(&ledger.all_keys()))?;
         }
         previous_node::wait_until_gone(cx, began)?;
         set_stage(cx.host, Stage::Begun)?;

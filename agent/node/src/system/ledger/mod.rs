@@ -1,5 +1,6 @@
 //! Stores this control plane node's copy of the cluster's [`model::ledger`], and exchanges it with the other copies.
 
+pub mod identity;
 pub mod peers;
 pub mod revoked;
 pub mod rollouts;

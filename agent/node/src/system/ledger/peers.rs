@@ -56,8 +56,9 @@ pub fn sync(host: &dyn Host, spec: &NodeSpec) -> Result<Stored, StepError> {
             server: Server::at(&settings.client_cas(), address, settings.port),
             credentials: &credentials,
         };
-        let own = stored.ledger.summary(KeyUse::default()).digest;
-        if peer.call::<Summary>(&Call::Get(View::Ledger), QUERY_TIMEOUT).is_none_or(|it| it.digest == own) {
+        let own = stored.ledger.summary(KeyUse::default());
+        let is_equal = |it: Summary| it.digest == own.digest && it.identity == own.identity;
+        if peer.call::<Summary>(&Call::Get(View::Ledger), QUERY_TIMEOUT).is_none_or(is_equal) {
             continue;
         }
         let call = Call::MergeLedger(Sealed::new(&stored.ledger, key).map_err(seal_error)?);

@@ -6,19 +6,19 @@ use super::revoked;
 use crate::system::config::applied::Applied;
 use crate::system::config::key_history::KeyHistory;
 use crate::system::config::{current_role, network, read_json, trial, write_json};
-use crate::system::encryption;
-use host::Host;
+use crate::system::{encryption, files};
 use host::error::StepError;
+use host::{Host, exists};
 use model::config::FirstVersion;
 use model::identity::fingerprint;
 use model::ledger::Ledger;
 use model::ledger::generation::Generation;
 use model::ledger::history::{Entry, Kind, Origin, Outcome};
-use model::paths::{LEDGER, LEDGER_LOCK};
+use model::paths::{LEDGER, LEDGER_IDENTITY, LEDGER_LOCK};
 use model::role::RoleFile;
 use model::role::types::DnsName;
 
-/// The content of [`LEDGER`].
+/// The content of [`LEDGER`] and [`LEDGER_IDENTITY`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Stored {
     version: FirstVersion,
@@ -34,8 +34,28 @@ fn read(host: &dyn Host, role: &RoleFile) -> Result<Stored, StepError> {
     let history = KeyHistory::read(host)?.unwrap_or_default();
     let is_own =
         |it: &Stored| history.covers(&role.pki.fingerprints(), &it.cluster.iter().cloned().collect());
-    let stored = read_json::<Stored>(host, LEDGER)?.filter(is_own);
-    Ok(stored.unwrap_or(Stored { cluster, ..Stored::default() }))
+    let mut stored = match read_json::<Stored>(host, LEDGER)?.filter(is_own) {
+        Some(mut stored) => {
+            stored.ledger.identity.merge(read_json(host, LEDGER_IDENTITY)?.unwrap_or_default());
+            stored
+        }
+        None => Stored { cluster, ..Stored::default() },
+    };
+    // Release 0.4.0 has recorded the dropped keys only in each node's history.
+    stored.ledger.identity.dropped.extend(history.retired);
+    Ok(stored)
+}
+
+fn write(host: &dyn Host, stored: &Stored) -> Result<(), StepError> {
+    let mut rest = stored.clone();
+    let identity = std::mem::take(&mut rest.ledger.identity);
+    // The identity comes first, so that the file of another cluster never becomes part of this ledger.
+    if !identity.is_empty() {
+        write_json(host, LEDGER_IDENTITY, &identity)?;
+    } else if exists(host, LEDGER_IDENTITY)? {
+        files::remove(host, LEDGER_IDENTITY)?;
+    }
+    write_json(host, LEDGER, &rest)
 }
 
 /// Returns the stored ledger, with what this node has received in other ways: from its seed, from a trial, or while an
@@ -94,7 +114,7 @@ pub fn update(host: &dyn Host, change: impl FnOnce(&mut Stored)) -> Result<Store
     }
     let mut stored = complete(host, role, read(host, role)?)?;
     change(&mut stored);
-    write_json(host, LEDGER, &stored)?;
+    write(host, &stored)?;
     revoked::add(host, &stored.ledger.revoked)?;
     Ok(stored)
 }

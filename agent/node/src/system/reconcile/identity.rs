@@ -12,6 +12,7 @@ use host::api::{kubeconfig, tokens};
 use host::error::StepError;
 use host::kube::{KubeError, Method};
 use model::identity::fingerprints;
+use model::ledger::key_record::KeyRecord;
 use model::pki::chain::has_same_blocks;
 use model::role::{ControlPlaneRole, NodeSpec};
 
@@ -35,6 +36,15 @@ pub fn reconcile(
         .and_then(|()| update_aggregation(client, spec, role))
         .and_then(|()| replace_tokens(client, role))
         .map_err(api_error)
+}
+
+/// Copies the ledger's record of the keys into etcd. Except after a restore, the copy never loses anything, because this
+/// node's ledger may be behind.
+pub fn publish(client: &AdminClient<'_>, ledger: &KeyRecord, is_restored: bool) -> Result<(), KubeError> {
+    let published = setup_record::identity(&setup_record::read(client)?).ok();
+    let mut wanted = published.clone().filter(|_| !is_restored).unwrap_or_default();
+    wanted.merge(ledger.clone());
+    if published.as_ref() == Some(&wanted) { Ok(()) } else { setup_record::set_identity(client, &wanted) }
 }
 
 fn set(

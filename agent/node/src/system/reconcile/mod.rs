@@ -79,8 +79,11 @@ pub fn reconcile(
         Cause::Restore => nodes::delete_removed(client, ledger).map_err(api_error),
         _ => Ok(()),
     };
-    let identities =
-        deleted.and(nodes::mark_control_plane(client, own)).and(access::reconcile(client, own, ledger));
+    let published = identity::publish(client, &ledger.identity, matches!(cause, Cause::Restore));
+    let identities = deleted
+        .and(published.map_err(api_error))
+        .and(nodes::mark_control_plane(client, own))
+        .and(access::reconcile(client, own, ledger));
     let recreated = recreate_kubeadm_config(client, ledger);
     update_settings(client, ledger, cause, progress).and(identities).and(recreated)
 }
