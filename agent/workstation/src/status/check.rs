@@ -1,7 +1,7 @@
 //! Runs all checks of a cluster.
 
 use super::evaluate::evaluate;
-use super::{ClusterStatus, collect, consistency, drift, node_reports};
+use super::{ClusterStatus, collect, consistency, drift, ledgers, node_reports};
 use crate::client::migration::Migration;
 use crate::client::node_api::{Fleet, health};
 use crate::client::{connector, kubernetes};
@@ -31,6 +31,7 @@ pub fn check<'f>(
             }
         }
         status.findings.extend(fleet.and_then(|fleet| consistency::newest_snapshot(fleet, &reports)));
+        status.findings.extend(fleet.into_iter().flat_map(|fleet| ledgers::findings(fleet, &reports)));
         let adopted = fleet.filter(|it| it.cluster.adopted);
         status.migration = adopted.map(|fleet| Migration::of(&fleet.cluster, &observed.nodes, &reports));
         node_reports::add(&mut status, &reports);

@@ -50,4 +50,7 @@ pub enum Reason {
     /// The Node of a control plane node lacks the role's label.
     ControlPlaneRoleMissing,
     ServingCertificatePending,
+    /// A control plane node has other CAs or another service account key than the cluster.
+    KeysDiffer,
+    LedgersDiffer,
 }

@@ -11,6 +11,7 @@ mod drift;
 mod evaluate;
 mod finding;
 mod kubelets;
+pub mod ledgers;
 pub mod node_reports;
 mod pod_network;
 mod settle;

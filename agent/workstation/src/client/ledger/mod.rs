@@ -5,6 +5,7 @@ mod fetched;
 mod owner;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use time::OffsetDateTime;
 
@@ -13,6 +14,8 @@ use crate::client::node_api::{Cause, Fleet};
 use crate::project::cluster_file::Node;
 use host::Host;
 use host::linux::Linux;
+use model::config::key_change::Conflict;
+use model::error::{CliError, Exit};
 use model::ledger::history::Origin;
 use model::ledger::summary::{Rollout, Summary};
 use model::node_api::call::View;
@@ -43,6 +46,8 @@ pub fn combine(results: &[PerNode<'_, Summary>]) -> Option<Summary> {
         all.keys.extend(summary.keys.iter().cloned());
         all.retired.extend(summary.retired.iter().cloned());
         all.destroyed.extend(summary.destroyed.iter().cloned());
+        all.operators.extend(summary.operators.clone());
+        all.identity.merge(summary.identity.clone());
         all.revoked.extend(summary.revoked.iter().cloned());
         all.api_server.keys.extend(summary.api_server.keys.iter().cloned());
         all.api_server.restorable.extend(summary.api_server.restorable.iter().cloned());
@@ -60,6 +65,15 @@ pub fn combine(results: &[PerNode<'_, Summary>]) -> Option<Summary> {
 /// Returns `None` if no control plane node provides a ledger.
 pub fn summary(fleet: &Fleet) -> Option<Summary> {
     combine(&summaries(fleet))
+}
+
+/// The error of a command that has refused the secrets file `path` before any change.
+pub fn outdated(path: &Path, conflict: Conflict, exit: Exit) -> CliError {
+    CliError::new(
+        exit,
+        format!("cannot use {}: {conflict}; nothing was changed", path.display()),
+        conflict.remedy(),
+    )
 }
 
 pub fn now() -> u64 {
