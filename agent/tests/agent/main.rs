@@ -29,6 +29,7 @@ mod repair;
 mod reset;
 mod restore_conditions;
 mod retry;
+mod rotation;
 mod runtime;
 #[path = "../files/support.rs"]
 mod scratch;

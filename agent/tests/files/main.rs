@@ -31,6 +31,7 @@ mod pod_security;
 mod pools;
 mod released;
 mod render;
+mod restarts;
 mod role_file;
 mod rotation;
 mod schema;

@@ -18,14 +18,8 @@ use workstation::project::secrets::{Expired, Secrets};
 use workstation::project::seeds;
 use workstation::rotation::start::{Key, Request};
 
-const ALL: Request<'_> = Request {
-    keys: &[],
-    same_key: false,
-    key_type: Some(KeyType::Ecdsa),
-    certificate: None,
-    key: None,
-    force: false,
-};
+const ALL: Request<'_> =
+    Request { keys: &[], same_key: false, key_type: Some(KeyType::Ecdsa), certificate: None, key: None };
 
 fn started(request: &Request<'_>, secrets: &Secrets) -> Secrets {
     request.prepare(secrets, NOW).unwrap().add_to(secrets.clone(), NOW).unwrap()

@@ -45,12 +45,21 @@ pub fn tls(ca: &Pair) -> Arc<ServerConfig> {
     Arc::new(config)
 }
 
-/// An API server for one request of an administrator; its thread ends with the request.
+/// An API server for the creation of one token; its thread ends with that request.
 fn api(ca: &Pair, status: &'static str) -> (SocketAddr, JoinHandle<String>) {
     let config = tls(ca);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let thread = std::thread::spawn(move || {
+        // The cluster has no ConfigMap `kindling-setup`, so it has never rotated a key.
+        let mut first = StreamOwned::new(
+            ServerConnection::new(config.clone()).unwrap(),
+            asked_within_a_minute(&listener),
+        );
+        assert!(first.read(&mut [0; 4096]).unwrap() > 0);
+        write!(first, "HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{{}}")
+            .unwrap();
+        first.flush().unwrap();
         let stream = asked_within_a_minute(&listener);
         let mut stream = StreamOwned::new(ServerConnection::new(config).unwrap(), stream);
         let mut asked = String::new();

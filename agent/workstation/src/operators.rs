@@ -27,7 +27,7 @@ pub struct Registry {
     pub owner: Owner,
     pub file: SecretsFile,
     /// Empty if no control plane node has provided it.
-    ledger: Ledger,
+    pub ledger: Ledger,
 }
 
 impl Registry {

@@ -170,6 +170,11 @@ pub fn pod_proxy(namespace: &str, pod: &str, port: u16, path: &str) -> String {
     format!("{}:{port}/proxy{path}", object::<Pod>(Some(namespace), pod))
 }
 
+/// The path of the workloads of one kind in the group `apps`, in all namespaces.
+pub fn workloads(kind: &str) -> String {
+    format!("/apis/apps/v1/{}s", kind.to_lowercase())
+}
+
 /// The path of a workload in the group `apps`. `kind` is a name such as `StatefulSet`.
 pub fn workload(kind: &str, namespace: &str, name: &str) -> String {
     format!("/apis/apps/v1/namespaces/{namespace}/{}s/{name}", kind.to_lowercase())

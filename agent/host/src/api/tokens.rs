@@ -38,7 +38,7 @@ pub fn signed_by_other_keys(
 
 /// Returns the fingerprint of the key that has signed a token, which is in base64. The key ID in a token's header is the
 /// same digest (`keyIDFromPublicKey` in pkg/serviceaccount/jwt.go).
-fn signer(token: &str) -> Option<String> {
+pub fn signer(token: &str) -> Option<String> {
     let token = String::from_utf8(STANDARD.decode(token).ok()?).ok()?;
     let header: Value =
         serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split_once('.')?.0).ok()?).ok()?;

@@ -11,6 +11,7 @@ mod keys;
 mod networks;
 mod previews;
 mod reconcile;
+mod rotation;
 mod seeds;
 
 use std::collections::BTreeMap;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use host::api::kubeconfig::API_SERVER_NAME;
 use host::server::{self, Options, Request, Response, StatusCode, tls};
 use model::pki::{Leaf, Pair, issue};
 use workstation::project::cluster_file::{Cluster, Node};
@@ -34,7 +35,7 @@ pub fn serve_with(
         })
     });
     let list = json!({ "items": Vec::from_iter(nodes) }).to_string();
-    let names = &[vip.to_string(), cluster.endpoint.host.to_string()];
+    let names = &[vip.to_string(), cluster.endpoint.host.to_string(), API_SERVER_NAME.into()];
     let leaf =
         Leaf { common_name: "mock", organization: None, names, server: true, life: time::Duration::DAY };
     let pair = issue(ca, &leaf, time::OffsetDateTime::now_utc()).expect("the CA can sign");

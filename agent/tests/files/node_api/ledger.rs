@@ -19,7 +19,7 @@ use workstation::project::seeds::{node_config, role_file};
 const ALL: [&str; 8] = ["master1", "master2", "master3", "node1", "node2", "node3", "ha1", "ha2"];
 
 impl Site {
-    fn read(&self, name: &str) -> String {
+    pub fn read(&self, name: &str) -> String {
         fs::read_to_string(self.directory.path(name)).unwrap()
     }
 

@@ -8,6 +8,7 @@ mod commands;
 mod connector;
 mod dhcp;
 mod formats;
+mod identity;
 mod kubernetes;
 mod ledger;
 mod rollouts;
@@ -28,7 +29,7 @@ use model::config::change::{Change, Comparison};
 use model::config::trial::{Phase, Trial};
 use model::ledger::Ledger;
 use model::ledger::sealed::Sealed;
-use model::ledger::summary::KeyUse;
+use model::ledger::summary::{KeyUse, Summary};
 use model::node_api::Problem;
 use model::node_api::call::{Call, LogEvent, View};
 use model::node_api::config::Config;
@@ -63,6 +64,8 @@ struct Script {
     ledger: Ledger,
     api_server: KeyUse,
     snapshots: Vec<serde_json::Value>,
+    /// The summaries of the nodes whose ledger is not the shared one, by node name.
+    summaries: BTreeMap<String, Summary>,
     previous_data: Option<serde_json::Value>,
     ca_key: Option<PrivateKey>,
 }
@@ -129,7 +132,15 @@ impl Backend for SimulatedNode {
             Call::Compare(_) => {
                 json!(Comparison { joined: true, changes: script.changes.clone(), ..Comparison::default() })
             }
-            Call::Get(View::Ledger) => json!(script.ledger.summary(script.api_server.clone())),
+            Call::Get(View::Ledger) => {
+                json!(
+                    script
+                        .summaries
+                        .get(&self.0)
+                        .cloned()
+                        .unwrap_or_else(|| script.ledger.summary(script.api_server.clone()))
+                )
+            }
             Call::Get(View::Snapshots) => json!(script.snapshots),
             Call::Get(View::PreviousData) => json!(script.previous_data),
             Call::MergeLedger(other) => {

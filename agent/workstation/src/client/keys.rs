@@ -11,12 +11,10 @@ use super::node_api::{Cause, Fleet, NodeError, Runner, old_agents};
 use super::trial;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::secrets::Secrets;
-use crate::project::secrets::rotation::Phase;
 use crate::project::seeds;
 use model::config::change::Comparison;
 use model::config::key_change::{KeyChange, KubeletCertificates};
 use model::config::{CompareRequest, FirstVersion, NodeConfig, Scope};
-use model::identity::fingerprint;
 use model::node_api::Id;
 use model::node_api::authority::Authority;
 use model::node_api::call::{Call, View};
@@ -35,19 +33,25 @@ pub struct Keys<'a> {
     pub secrets: &'a Secrets,
     /// See [`KeyChange::force`].
     pub force: bool,
+    /// See [`KeyChange::token_key`].
+    pub token_key: Option<&'a str>,
 }
 
 fn pki_failed(node: &Node, error: &PkiError) -> NodeError {
     NodeError::failed(node, error.to_string(), "run `kindling check --secrets FILE`")
 }
 
-impl Keys<'_> {
+impl<'a> Keys<'a> {
+    pub fn new(cluster: &'a Cluster, secrets: &'a Secrets) -> Self {
+        Self { cluster, secrets, force: false, token_key: None }
+    }
+
     pub fn config(&self, node: &Node) -> Result<NodeConfig, NodeError> {
         self.try_config(node).map_err(|error| pki_failed(node, &error))
     }
 
     fn try_config(&self, node: &Node) -> Result<NodeConfig, PkiError> {
-        let Self { cluster, secrets, force } = *self;
+        let Self { cluster, secrets, force, token_key } = *self;
         let issue = |addresses: Option<&[IpAddr]>| {
             pki::kubelet(&secrets.ca, node.name.as_str(), addresses, OffsetDateTime::now_utc())
                 .map(|it| it.in_one())
@@ -58,16 +62,12 @@ impl Keys<'_> {
         let kubelet = || {
             Ok::<_, PkiError>(KubeletCertificates { client: issue(None)?, server: issue(Some(&addresses))? })
         };
-        let has_new_token_key = secrets
-            .rotation
-            .as_ref()
-            .is_some_and(|it| it.phase == Phase::Sign && it.service_account.is_some());
         let keys = KeyChange {
             version: FirstVersion,
             node_api: seeds::node_api::config(cluster, secrets, node)?
                 .map_or(Secret::new(""), |it| it.to_toml()),
             kubelet: node.role.runs_kubelet().then(kubelet).transpose()?,
-            token_key: fingerprint(&secrets.service_account.public).filter(|_| has_new_token_key),
+            token_key: token_key.map(str::to_owned),
             retired: secrets.dropped_fingerprints(),
             force,
         };

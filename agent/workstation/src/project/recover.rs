@@ -14,6 +14,7 @@ use super::secrets::node_api::NodeApiSecrets;
 use super::secrets::{Secrets, new_token, whole_seconds};
 use super::seeds::existing::{self, ExistingError, Rendered};
 use host::input_file;
+use model::config::key_change::Conflict;
 use model::error::{Diagnostic, Exit};
 use model::identity::{Identity, Part};
 use model::node_api::authority::find_secret;
@@ -35,6 +36,8 @@ pub enum RecoverError {
         .0.display(), .1.display()
     )]
     Mixed(PathBuf, PathBuf),
+    #[error("the seeds predate a key rotation, so nothing was written: {0}")]
+    Outdated(Conflict),
     #[error("the recovered secrets are invalid, so nothing was written:\n{0}")]
     Invalid(Box<Report>),
     #[error(transparent)]
@@ -53,6 +56,9 @@ impl Diagnostic for RecoverError {
                  or with a complete copy of its PKI directory. The seeds of other roles do not contain the keys".into(),
             ),
             Self::Mixed(..) => Some("pass --from with one control plane seed of the cluster to recover".into()),
+            Self::Outdated(_) => Some(
+                "pass --from with a control plane seed that was rendered after the rotation. If there is none, --offline recovers a file that can neither add nodes nor rotate keys".into(),
+            ),
             Self::Existing(error) => error.remedy(),
             Self::File(error) => error.remedy(),
             Self::Invalid(_) | Self::Pki(_) => None,
@@ -83,7 +89,7 @@ pub fn recover_with(
     recipients: Vec<String>,
     now: OffsetDateTime,
     dry_run: bool,
-    complete: impl FnOnce(&mut Secrets) -> Result<(), PkiError>,
+    complete: impl FnOnce(&mut Secrets) -> Result<(), RecoverError>,
 ) -> Result<PathBuf, RecoverError> {
     let remedy = "move the existing file elsewhere, or pass another path with --secrets; a secrets file is never overwritten";
     let plain =

@@ -1,12 +1,15 @@
 //! Replaces the keys of a running cluster, or renews its CA certificates.
 //!
-//! Each [`Phase`] is saved in the secrets file first, and then rolled out by the coordinator. A phase ends only when no
-//! node differs from it, so the command can be repeated after any interruption.
+//! Each [`Phase`] is recorded in the ledger and in the secrets file, and then rolled out by the coordinator. A phase ends
+//! only when no node differs from it, so the command can be repeated after any interruption.
 
 pub mod dependents;
 pub mod nodes;
 mod outputs;
+mod record;
+pub mod restart;
 pub mod start;
+pub mod workloads;
 
 use std::time::Duration;
 
@@ -24,18 +27,21 @@ use crate::project::directory::ClusterDirectory;
 use crate::project::secrets::rotation::Phase;
 use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Secrets, change};
+use host::api::objects::Time;
 use host::api::paths::KUBE_SYSTEM;
-use host::api::setup_record::{self, ROTATION};
+use host::api::setup_record::{self, ROTATION, TOKEN_KEY};
 use host::api::upgrade::{LAST_UPGRADE, read_last_upgrade};
 use host::api::write::Writer;
 use model::error::{CliError, Exit};
-use model::identity::Part;
+use model::identity::{Part, fingerprint};
 use model::node_api::operation::Operation;
 use model::pki::{self, PkiError};
+use workloads::Stale;
 
 /// client-go reads a pod's token file once a minute.
 const TOKEN_RELOAD_TIME: Duration = Duration::from_secs(60);
 
+#[derive(Clone)]
 pub struct Rotator<'a> {
     pub cluster: &'a Cluster,
     pub directory: ClusterDirectory,
@@ -45,6 +51,8 @@ pub struct Rotator<'a> {
     /// The nodes that keep their keys.
     pub skip: &'a [String],
     pub force: bool,
+    /// Set only for the rollout that replaces the pods' tokens.
+    pub token_key: Option<String>,
 }
 
 pub fn phase(secrets: &Secrets) -> Option<Phase> {
@@ -54,6 +62,10 @@ pub fn phase(secrets: &Secrets) -> Option<Phase> {
 /// Whether pods must restart, because the bundle in their `kube-root-ca.crt` changes.
 pub fn changes_cluster_ca(secrets: &Secrets) -> bool {
     secrets.rotation.as_ref().is_some_and(|it| it.cas.contains_key(&Part::Ca))
+}
+
+pub fn changes_token_key(secrets: &Secrets) -> bool {
+    secrets.rotation.as_ref().is_some_and(|it| it.service_account.is_some())
 }
 
 /// Whether the cluster may be down, because a CA that is being renewed is not valid.
@@ -101,6 +113,7 @@ impl Rotator<'_> {
     /// Continues the saved rotation to its end, or until the phase `until` has been rolled out. Returns the secrets.
     pub fn run(&self, mut secrets: Secrets, until: Option<Phase>) -> Result<Secrets, CliError> {
         while let Some(phase) = phase(&secrets) {
+            let ledger = self.record(&secrets, &secrets)?;
             self.console.print(format!("phase {phase}: {}", purpose(&secrets, phase)));
             self.console.event(&json!({ "version": 1, "phase": phase }));
             self.write_outputs(&secrets)?;
@@ -113,15 +126,29 @@ impl Rotator<'_> {
             }
             // The nodes are the same in the phase `restart`, but one may have been added or reverted since.
             self.roll_out(&secrets, phase != Phase::Restart)?;
+            if self.force {
+                // The agent of release 0.4.0 discards its ledger if it stops trusting a CA that the file lacks.
+                Owner::new(self.cluster, &secrets)?.exchange(&ledger)?;
+            }
+            if phase == Phase::Sign {
+                self.replace_tokens(&secrets)?;
+            }
             if matches!(phase, Phase::Restart | Phase::Sign) && until.is_some_and(|until| until <= phase) {
                 return Ok(secrets);
             }
             match phase {
-                Phase::Restart if changes_cluster_ca(&secrets) => self.restart_workloads(&secrets)?,
+                Phase::Restart if changes_cluster_ca(&secrets) => {
+                    self.restart(&secrets, &Stale::ClusterCa(secrets.server_trust()))?
+                }
                 Phase::Sign => self.prepare_drop(&secrets)?,
+                Phase::Drop if changes_token_key(&secrets) => {
+                    self.restart(&secrets, &Stale::token_secrets(&secrets))?;
+                }
                 _ => {}
             }
-            secrets = self.save(&secrets, Secrets::advanced)?;
+            // The ledger comes first: the file can follow it after an interruption.
+            let ledger = self.record(&secrets, &secrets.clone().advanced(OffsetDateTime::now_utc())?)?;
+            secrets = self.save(&secrets, |it, now| it.advanced(now)?.following(&ledger.identity, now))?;
         }
         self.write_outputs(&secrets)?;
         if let Err(error) = self.take_snapshot(&secrets) {
@@ -133,6 +160,32 @@ impl Rotator<'_> {
         Ok(secrets)
     }
 
+    /// Gives the pods and the CNI plugins tokens from the key that now signs.
+    ///
+    /// This needs a rollout of its own, after all API servers have that key. Before Kubernetes 1.33, even the kubelet of a
+    /// control plane node may request its tokens from any API server.
+    fn replace_tokens(&self, secrets: &Secrets) -> Result<(), CliError> {
+        let Some(other) = secrets.rotation.as_ref().and_then(|it| it.service_account.as_ref()) else {
+            return Ok(());
+        };
+        let [own, other] =
+            [&secrets.service_account, other].map(|it| fingerprint(&it.public).unwrap_or_default());
+        let (change, kube) = (format!("{own} after {other}"), self.session(secrets)?.kube);
+        self.console.print("the kubelets restart, and replace the tokens of their pods");
+        Self { token_key: Some(change.clone()), ..self.clone() }.roll_out(secrets, false)?;
+        let recorded = setup_record::read(&kube).map_err(refused)?.remove(TOKEN_KEY);
+        let since = match recorded.and_then(|it| it.strip_prefix(&change)?.strip_prefix(" at ")?.parse().ok())
+        {
+            Some(since) => since,
+            None => {
+                let now = Time(kube.clock().map_err(refused)?);
+                setup_record::set(&kube, TOKEN_KEY, Some(format!("{change} at {now}"))).map_err(refused)?;
+                now
+            }
+        };
+        self.restart(secrets, &Stale::CniToken(Some(since)))
+    }
+
     fn prepare_drop(&self, secrets: &Secrets) -> Result<(), CliError> {
         let Session { kube, key, .. } = self.session(secrets)?;
         // A rollback verifies the signature of the last upgrade's plan.
@@ -141,7 +194,7 @@ impl Rotator<'_> {
             let signed = key.sign_plan(&last.upgrade_spec.plan)?;
             kube.patch_config_map(KUBE_SYSTEM, LAST_UPGRADE, &signed.patch()).map_err(refused)?;
         }
-        if secrets.rotation.as_ref().is_some_and(|it| it.service_account.is_some()) {
+        if changes_token_key(secrets) {
             self.console.print(format!(
                 "waiting {} s for the pods to read their new tokens",
                 TOKEN_RELOAD_TIME.as_secs()

@@ -25,6 +25,7 @@ use model::config::trial::INTERRUPTED;
 use model::error::{CliError, Exit};
 use model::ledger::history::Origin;
 use model::node_api::call::View;
+use model::role::types::RoleName;
 use model::text::output::short_list;
 use model::upgrade::{EXTENDED_WORK_PLAN_VERSION, Phase, Plan, Target, Work};
 
@@ -43,9 +44,21 @@ pub struct Planned<'f> {
     pub warnings: Vec<String>,
 }
 
+/// Returns what to do about a node that is off.
+pub fn absent_remedy(node: &Node) -> String {
+    let name = &node.name;
+    match node.role {
+        RoleName::ControlPlane => format!(
+            "power the node on, or replace it: run `kindling render --node {name}`, and boot it with a new disk. \
+             Without a replacement, run `kindling node remove {name} --gone`, and delete its line in the cluster file"
+        ),
+        _ => format!("power the node on, or remove it. To continue without it, pass --skip {name}"),
+    }
+}
+
 impl Rotator<'_> {
     fn keys<'s>(&'s self, secrets: &'s Secrets) -> Keys<'s> {
-        Keys { cluster: self.cluster, secrets, force: self.force }
+        Keys { force: self.force, token_key: self.token_key.as_deref(), ..Keys::new(self.cluster, secrets) }
     }
 
     fn is_skipped(&self, name: &str) -> bool {
@@ -66,10 +79,7 @@ impl Rotator<'_> {
                 Ok(comparison) if comparison.joined => diff.add(node, comparison, None),
                 Err(mut error) if !(error.is_unreachable() && is_absent) => {
                     if error.is_unreachable() {
-                        error.remedy = format!(
-                            "power the node on, or remove it. To continue without it, pass --skip {}",
-                            node.name
-                        );
+                        error.remedy = absent_remedy(node);
                     }
                     diff.errors.insert(node.name.to_string(), error);
                 }
@@ -126,6 +136,18 @@ impl Rotator<'_> {
             ..launch.plan(Work::Apply, targets, &diff.new_nodes)?
         };
         let mut refusals = launch.refusals(&plan)?;
+        for refusal in &mut refusals {
+            match refusal.reason {
+                Reason::TwoControlPlaneNodes => {
+                    refusal.remedy += ". Until then, rotate the other keys: `kindling secrets rotate-identity ca front-proxy-ca service-account`";
+                }
+                Reason::NodeNotReady => {
+                    refusal.remedy =
+                        "run `kindling status` for the cause. To leave out a worker, pass --skip NODE".into();
+                }
+                _ => {}
+            }
+        }
         refusals.extend(self.unlisted(fleet, &live).into_iter().map(|name| {
             Refusal::new(
                 Reason::NodeMissingFromFile,

@@ -1,5 +1,7 @@
 //! Rewrites the seeds and the credentials in the cluster directory for the current phase of a rotation.
 
+use time::OffsetDateTime;
+
 use super::Rotator;
 use crate::client::connector;
 use crate::project::directory::seen::Seen;
@@ -26,9 +28,17 @@ impl Rotator<'_> {
         active.map(|it| &it.operator).filter(|it| it.name.as_str() != ADMIN).collect()
     }
 
-    pub(super) fn write_outputs(&self, secrets: &Secrets) -> Result<(), CliError> {
+    pub fn write_outputs(&self, secrets: &Secrets) -> Result<(), CliError> {
         let _lock = Lock::acquire(self.file.path())?;
         seeds::write(self.cluster, secrets, &self.directory.seeds(), None, None, false)?;
+        if let Some(backup) =
+            existing::move_outdated(&self.directory.seeds(), secrets, OffsetDateTime::now_utc())?
+        {
+            self.console.print(format!(
+                "moved the other seeds, which have the previous keys, to {}; to recreate those for a hypervisor, render them again with --target",
+                backup.display()
+            ));
+        }
         connector::local_state()
             .map(|state| kubeconfig::refresh(&state.join(KUBECONFIG), secrets))
             .transpose()?;

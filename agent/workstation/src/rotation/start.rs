@@ -8,6 +8,7 @@ use time::OffsetDateTime;
 
 use crate::project::files;
 use crate::project::secrets::Secrets;
+use crate::project::secrets::node_api::NodeApiSecrets;
 use crate::project::secrets::rotation::{Phase, Rotation, node_api_fingerprint};
 use model::error::{CliError, Exit};
 use model::identity::{Part, fingerprint};
@@ -41,7 +42,6 @@ pub struct Request<'a> {
     pub key_type: Option<KeyType>,
     pub certificate: Option<&'a Path>,
     pub key: Option<&'a Path>,
-    pub force: bool,
 }
 
 /// The new keys or certificates.
@@ -124,10 +124,16 @@ impl Request<'_> {
         let is_unused = |key: &_| {
             let is_retired =
                 node_api_fingerprint(key).is_some_and(|it| secrets.retired.fingerprints.contains(&it));
-            !is_retired && secrets.node_api.as_ref().is_some_and(|api| api.key != *key)
+            !is_retired
         };
         let ca_key = &cas.get(&Part::Ca).unwrap_or(&secrets.ca).key;
-        let node_api = selected.contains(&Key::NodeApi).then(|| secrets_of(ca_key).find(is_unused)).flatten();
+        // A recovered file may not know that the secrets before the current one have been dropped.
+        let next_secret = |api: &NodeApiSecrets| {
+            let used = secrets_of(ca_key).position(|it| it == api.key).map_or(0, |current| current + 1);
+            secrets_of(ca_key).skip(used).find(is_unused)
+        };
+        let node_api =
+            secrets.node_api.as_ref().filter(|_| selected.contains(&Key::NodeApi)).and_then(next_secret);
         Ok(Start {
             rotation: Rotation { phase: Phase::Trust, is_reverted: false, cas, service_account, node_api },
             issuers,
@@ -186,11 +192,8 @@ impl Request<'_> {
                 "the cluster already uses this key",
                 "to renew its certificate, pass --same-key instead of --key. Each CA needs its own key",
             ))
-        } else if !self.force && new.is_some_and(|it| secrets.retired.fingerprints.contains(&it)) {
-            Some((
-                "an earlier rotation has dropped this key",
-                "use a new key. If this one has never leaked, add --force",
-            ))
+        } else if new.is_some_and(|it| secrets.retired.fingerprints.contains(&it)) {
+            Some(("an earlier rotation has dropped this key", "request a certificate for a new key"))
         } else {
             chain.iter().any(|it| fingerprint(it).as_deref() == own.get(part)).then_some((
                 "the current CA is an issuer of this certificate, so clients would keep trusting it",
@@ -218,9 +221,6 @@ fn renewed(current: &Pair, part: Part, now: OffsetDateTime) -> Result<Pair, CliE
 impl Start {
     /// Returns the secrets in the first phase.
     pub fn add_to(self, mut secrets: Secrets, now: OffsetDateTime) -> Result<Secrets, PkiError> {
-        for imported in self.rotation.cas.values().filter_map(|ca| fingerprint(&ca.certificate)) {
-            secrets.retired.fingerprints.remove(&imported);
-        }
         secrets.issuers.extend(self.issuers);
         secrets.rotation = Some(self.rotation);
         if secrets.is_renewal() {

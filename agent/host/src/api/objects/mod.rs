@@ -1,6 +1,7 @@
 //! Objects of the Kubernetes API: the fields that Kindling reads or writes. A field that the API always has is
 //! required, so an answer without it is an error.
 
+mod budget;
 mod node;
 mod pod;
 mod time;
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub use self::time::Time;
+pub use budget::PodDisruptionBudget;
 pub use node::{Address, Node, NodeInfo, PRESSURES, Taint};
 pub use pod::{ContainerStatus, Phase, Pod, ROOT_CA};
 pub use written::{
@@ -186,20 +188,6 @@ pub struct DeploymentSpec {
 
 fn one() -> u64 {
     1
-}
-
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-pub struct PodDisruptionBudget {
-    pub metadata: Metadata,
-    #[serde(default)]
-    pub status: BudgetStatus,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct BudgetStatus {
-    pub disruptions_allowed: i32,
-    pub expected_pods: i32,
 }
 
 /// A part of the addresses that a Service leads to.

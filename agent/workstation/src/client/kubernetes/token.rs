@@ -14,6 +14,7 @@ use host::api::write::Writer;
 use host::api::{bootstrap_token, setup_record};
 use host::kube::{Credentials, Kube, KubeError};
 use host::route::{NoRoute, Target};
+use model::config::key_change::Conflict;
 use model::error::{Diagnostic, Exit};
 use model::pki;
 use model::pki::PkiError;
@@ -56,6 +57,8 @@ pub enum TokenError {
     Untrusted { at: String, source: KubeError },
     #[error("cannot create a bootstrap token in the cluster at {at}: {source}")]
     Refused { at: String, source: KubeError },
+    #[error("{0}; nothing was written")]
+    Outdated(Conflict),
     #[error(transparent)]
     NoRoute(NoRoute),
     #[error(transparent)]
@@ -71,6 +74,7 @@ impl Diagnostic for TokenError {
             Self::NoAddress(_) => "specify the server as https://HOST:PORT",
             Self::NoServer(_) => "specify the kubeconfig that `kindling up` or `kindling render` wrote",
             Self::Silent { .. } | Self::Untrusted { .. } | Self::Refused { .. } => REACH_THE_API,
+            Self::Outdated(conflict) => conflict.remedy(),
             Self::NoRoute(error) => error.remedy,
             Self::Pki(_) => return None,
         };
@@ -118,8 +122,6 @@ fn create_once(
         expires: now + time::Duration::hours(i64::from(hours)),
         kubernetes: None,
     };
-    let target = address(cluster, access)?;
-    let at = target.to_string();
     let mut secret = bootstrap_token::secret(
         &made.token,
         made.expires,
@@ -137,7 +139,29 @@ fn create_once(
         ),
         false => Ok(()),
     };
-    let identity = pki::admin(secrets.client_ca(), now)?.in_one();
+    with_current_keys(cluster, secrets, access, now, |kube| {
+        register(kube).and_then(|()| kube.create(&secret))?;
+        let config = cluster_configuration::find(kube).ok().flatten();
+        let kubernetes = config.as_ref().and_then(ClusterConfiguration::of).and_then(|it| it.version());
+        Ok(Created { kubernetes, ..made.clone() })
+    })
+}
+
+/// Checks that the running cluster has not rotated the keys in `secrets`, which a seed would bring back.
+pub fn check_keys(cluster: &Cluster, secrets: &Secrets, access: &ApiAccess) -> Result<(), TokenError> {
+    with_current_keys(cluster, secrets, access, OffsetDateTime::now_utc(), |_| Ok(()))
+}
+
+/// Calls `work` with the first address of the endpoint that responds, unless the keys in `secrets` are outdated.
+fn with_current_keys<T>(
+    cluster: &Cluster,
+    secrets: &Secrets,
+    access: &ApiAccess,
+    now: OffsetDateTime,
+    work: impl Fn(&Kube) -> Result<T, KubeError>,
+) -> Result<T, TokenError> {
+    let target = address(cluster, access)?;
+    let (at, identity) = (target.to_string(), pki::admin(secrets.client_ca(), now)?.in_one());
     let mut last = None;
     let targets = connector::resolve(&target).map_err(|error| TokenError::Silent {
         at: at.clone(),
@@ -146,17 +170,14 @@ fn create_once(
     for target in targets {
         let credentials = Credentials::Certificate(identity.clone());
         let kube = Kube::at(target, Some(API_SERVER_NAME), &secrets.server_trust(), credentials, TIMEOUT);
-        match kube.and_then(|kube| register(&kube).and_then(|()| kube.create(&secret)).map(|()| kube)) {
-            Ok(kube) => {
-                let config = cluster_configuration::find(&kube).ok().flatten();
-                return Ok(Created {
-                    kubernetes: config
-                        .as_ref()
-                        .and_then(ClusterConfiguration::of)
-                        .and_then(|it| it.version()),
-                    ..made
-                });
-            }
+        let attempt = |kube: Kube| match setup_record::identity(&setup_record::read(&kube)?)?
+            .check(&secrets.key_set())
+        {
+            Ok(()) => work(&kube).map(Ok),
+            Err(conflict) => Ok(Err(TokenError::Outdated(conflict))),
+        };
+        match kube.and_then(attempt) {
+            Ok(result) => return result,
             Err(source @ KubeError::Status { .. }) => return Err(TokenError::Refused { at, source }),
             Err(source @ KubeError::Untrusted { .. }) => return Err(TokenError::Untrusted { at, source }),
             Err(KubeError::NoRoute(error)) if !error.may_be_off => return Err(TokenError::NoRoute(error)),

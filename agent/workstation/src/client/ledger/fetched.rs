@@ -2,9 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use time::OffsetDateTime;
+
 use super::{Owner, adopt, summary};
+use crate::console;
 use crate::project::cluster_file::Cluster;
 use crate::project::secrets::Secrets;
+use model::config::key_change::Conflict;
 use model::error::CliError;
 use model::ledger::Ledger;
 use model::pki::PkiError;
@@ -31,14 +35,39 @@ impl Fetched {
         cluster: &Cluster,
         replace: bool,
     ) -> Result<Vec<String>, PkiError> {
-        let mut changes =
-            adopt::keys(&mut secrets.components.encryption_keys, &self.ledger, self.write_key.as_deref());
+        let (before, retired) = (secrets.key_state(), secrets.retired.clone());
+        *secrets = secrets.clone().following(&self.ledger.identity, OffsetDateTime::now_utc())?;
+        let mut changes = Vec::from_iter(match secrets.key_state() {
+            state if state != before => Some(format!(
+                "follow the cluster's rotation to {}; `kindling render` then updates the seeds",
+                state.phase.map_or("its end".into(), |phase| format!("the phase {phase}"))
+            )),
+            _ => (secrets.retired != retired).then(|| "record the keys that rotations have dropped".into()),
+        });
+        changes.extend(adopt::keys(
+            &mut secrets.components.encryption_keys,
+            &self.ledger,
+            self.write_key.as_deref(),
+        ));
         if let Some(api) = &mut secrets.node_api {
             changes.extend(adopt::operators(api, &self.ledger)?);
         }
         let passwords = adopt::passwords(secrets, cluster, &self.ledger, replace);
         changes.extend(passwords.iter().map(|name| format!("add {name}")));
         Ok(changes)
+    }
+
+    /// Fails if no fetch can make `secrets` current. A file that only lacks the next keys of a rotation still works.
+    pub fn check(&self, secrets: &Secrets) -> Result<(), Conflict> {
+        let record = &self.ledger.identity;
+        let followed = secrets.clone().following(record, OffsetDateTime::now_utc());
+        match followed.as_ref().unwrap_or(secrets).propose(record, false) {
+            Err(conflict @ Conflict::UnknownTrusted) => {
+                console::warn(format!("{conflict}\n  remedy: {}", conflict.remedy()));
+                Ok(())
+            }
+            result => result.map(drop),
+        }
     }
 
     /// Adds the keys of seeds that the ledger has not `retired`. Without a cluster, the seeds also decide the write key.

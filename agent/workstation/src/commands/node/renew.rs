@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 
-use crate::client::connector;
 use crate::client::keys::{Keys, REPAIR_ORDER};
 use crate::client::node_api::{Fleet, NodeError, Runner};
+use crate::client::{connector, ledger};
 use crate::commands::flags::{ClusterFile, Context, SecretsFlags};
 use crate::commands::rolling::Change;
 use crate::console::{self, Console};
@@ -41,7 +41,8 @@ impl RenewCerts {
     pub fn run(&self, cx: &Context, cluster_file: &ClusterFile, fleet: &Fleet, json: bool) -> CliResult {
         let file = self.secrets.file_in(cx, &cluster_file.directory());
         let secrets = self.load(&file)?;
-        let keys = secrets.as_ref().map(|secrets| Keys { cluster: &fleet.cluster, secrets, force: false });
+        let keys =
+            secrets.as_ref().filter(|it| is_current(fleet, it)).map(|it| Keys::new(&fleet.cluster, it));
         let (mut nodes, mut previous) = (self.change.probe(fleet)?, BTreeMap::new());
         nodes.sort_by_key(|(node, _)| REPAIR_ORDER.iter().position(|role| *role == node.role));
         for (node, probe) in nodes.iter_mut().filter(|(_, probe)| probe.is_err()) {
@@ -121,6 +122,16 @@ impl RenewCerts {
             }
         }
     }
+}
+
+/// An outdated file must not move a node back to an earlier phase of a rotation.
+fn is_current(fleet: &Fleet, secrets: &Secrets) -> bool {
+    let result = ledger::summary(fleet).unwrap_or_default().identity.check(&secrets.key_set());
+    result
+        .inspect_err(|it| {
+            console::warn(format!("continuing without the secrets file: {it}\n  remedy: {}", it.remedy()))
+        })
+        .is_ok()
 }
 
 /// Replaces the admin certificate if it is no longer valid, and updates the rendered kubeconfigs.

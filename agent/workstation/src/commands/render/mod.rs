@@ -273,6 +273,11 @@ fn check_endpoint(
     }
     let at = token::address(cluster, access)?;
     match endpoint::probe(&at, &secrets.server_trust()) {
+        // A rescue seed is for a node that has joined, and keeps its keys. A joining node checks its seed again.
+        Answer::SameCa if cluster.rescue.is_none() => match token::check_keys(cluster, secrets, access) {
+            Err(error @ TokenError::Outdated(_)) => Err(error.into()),
+            _ => Ok(()),
+        },
         Answer::Unreachable | Answer::SameCa => Ok(()),
         Answer::OtherCa => Err(other_cluster_at(&at.to_string())),
         Answer::NoRoute(error) => Err(CliError::new(
@@ -347,7 +352,10 @@ fn token_for(
         ));
         return Ok(None);
     }
-    if *access != ApiAccess::Endpoint || cluster.adopted || matches!(error, TokenError::NoRoute(_)) {
+    if *access != ApiAccess::Endpoint
+        || cluster.adopted
+        || matches!(error, TokenError::NoRoute(_) | TokenError::Outdated(_))
+    {
         return Err(error.into());
     }
     match secrets.token_expires(cluster) {

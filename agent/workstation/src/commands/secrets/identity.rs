@@ -1,5 +1,6 @@
 //! Implements `kindling secrets rotate-identity`.
 
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -7,7 +8,7 @@ use clap_complete::ArgValueCompleter;
 use serde_json::json;
 use time::OffsetDateTime;
 
-use crate::client::ledger::Owner;
+use crate::client::ledger::{self, Owner};
 use crate::client::node_api::old_agents;
 use crate::commands::completion;
 use crate::commands::flags::rollout::{Pace, print_checks};
@@ -15,13 +16,16 @@ use crate::commands::flags::{Context, Inputs, load_inputs};
 use crate::commands::prompt::confirm_rollout;
 use crate::console::{self, Console};
 use crate::operators::Registry;
+use crate::project::cluster_file::Cluster;
 use crate::project::secrets::rotation::Phase;
 use crate::project::secrets::{Expired, Secrets};
 use crate::rotation::dependents::Dependents;
 use crate::rotation::start::{Key, Request, keys_of};
 use crate::rotation::{self, Rotator};
 use model::error::{CliError, CliResult, Exit};
+use model::ledger::key_record::KeyRecord;
 use model::pki::KeyType;
+use model::role::types::RoleName;
 use model::text::output::DRY_RUN;
 
 #[derive(clap::Args)]
@@ -50,7 +54,7 @@ pub struct Options {
     /// Return an unfinished rotation to the previous keys
     #[arg(long, conflicts_with_all = ["keys", "same_key", "certificate", "key_type", "until"])]
     revert: bool,
-    /// Leave out this node, which is off; may be repeated
+    /// Leave out this node, which is off and is not a control plane node; may be repeated
     #[arg(long, value_name = "NODE", add = ArgValueCompleter::new(completion::nodes))]
     skip: Vec<String>,
     /// Continue although pods have not been restarted, or replace a rotation whose secrets file is lost
@@ -71,9 +75,9 @@ pub struct Options {
 
 impl Options {
     fn request(&self) -> Request<'_> {
-        let Self { keys, same_key, key_type, force, .. } = self;
+        let Self { keys, same_key, key_type, .. } = self;
         let (certificate, key) = (self.certificate.as_deref(), self.key.as_deref());
-        Request { keys, same_key: *same_key, key_type: *key_type, certificate, key, force: *force }
+        Request { keys, same_key: *same_key, key_type: *key_type, certificate, key }
     }
 
     pub fn run(&self, cx: &Context) -> CliResult {
@@ -83,9 +87,10 @@ impl Options {
         // Another copy of the secrets file may have added an operator, who needs new files too.
         let registry = Registry::load(cluster, secrets, file)?;
         let (cluster, file) = (&registry.cluster, &registry.file);
-        let saved = &Secrets { node_api: Some(registry.api.clone()), ..registry.secrets.clone() };
-        self.skip.iter().try_for_each(|name| cluster.named(name).map(drop))?;
-        self.check_state(saved)?;
+        let record = &registry.ledger.identity;
+        let stored = &Secrets { node_api: Some(registry.api.clone()), ..registry.secrets.clone() };
+        let saved = &stored.clone().following(record, now)?;
+        self.check_skipped(cluster)?;
         let rotator = Rotator {
             cluster,
             directory: self.inputs.cluster_file.directory(),
@@ -94,7 +99,17 @@ impl Options {
             pace: self.pace.options(),
             skip: &self.skip,
             force: self.force,
+            token_key: None,
         };
+        if stored.rotation.is_some() && saved.rotation.is_none() {
+            return self.catch_up(&rotator, stored, record);
+        }
+        if let Some(phase) = rotation::phase(saved).filter(|_| saved.key_state() != stored.key_state()) {
+            console::note(format!(
+                "the secrets file is behind: the cluster is in the phase {phase}, and continues from there"
+            ));
+        }
+        self.check_state(saved)?;
         let start = saved.rotation.is_none().then(|| self.request().prepare(saved, now)).transpose()?;
         let change = |secrets: Secrets, now| match start.clone() {
             Some(start) => start.add_to(secrets, now),
@@ -102,17 +117,57 @@ impl Options {
             None => Ok(secrets),
         };
         let planned = change(saved.clone(), now)?;
+        planned.propose(record, self.force).map_err(|it| ledger::outdated(file.path(), it, Exit::Failed))?;
         rotator.check_outputs(&planned)?;
-        if let Some(exit) = self.review(&rotator, saved, &planned)? {
-            return Ok(exit);
-        }
+        let unjoined = match self.review(&rotator, saved, &planned)? {
+            ControlFlow::Break(exit) => return Ok(exit),
+            ControlFlow::Continue(unjoined) => unjoined,
+        };
         if start.is_some() && !rotation::has_expired_ca(&planned) {
             rotator.take_snapshot(saved)?;
         }
         registry.save()?;
-        let secrets = rotator.run(rotator.save(saved, change)?, self.until)?;
-        self.summarize(&rotator, &planned, &secrets);
+        let secrets = rotator
+            .run(rotator.save(stored, |it, now| change(it.following(record, now)?, now))?, self.until)?;
+        self.summarize(&rotator, &planned, &secrets, &unjoined);
         Ok(Exit::Done)
+    }
+
+    /// Updates a copy of the secrets file whose rotation has been finished with another copy. Starts no new rotation.
+    fn catch_up(&self, rotator: &Rotator<'_>, stored: &Secrets, record: &KeyRecord) -> CliResult {
+        let path = rotator.file.path().display();
+        if self.revert {
+            let cause =
+                format!("the cluster has finished the rotation in {path}, which can no longer be reverted");
+            return Err(CliError::new(
+                Exit::Config,
+                cause,
+                "run `kindling secrets fetch` to update the file",
+            ));
+        }
+        rotator.console.print(format!(
+            "the cluster has already finished the rotation in {path}; only the files here are outdated"
+        ));
+        if self.dry_run {
+            rotator.console.print(DRY_RUN);
+        } else {
+            rotator.check_outputs(stored)?;
+            rotator.write_outputs(&rotator.save(stored, |it, now| it.following(record, now))?)?;
+            rotator.console.print(format!("updated {path} and {}", rotator.directory.seeds().display()));
+        }
+        rotator.console.event(&json!({ "version": 1, "dry_run": self.dry_run, "rotation": "done" }));
+        Ok(Exit::Done)
+    }
+
+    fn check_skipped(&self, cluster: &Cluster) -> Result<(), CliError> {
+        for name in &self.skip {
+            let node = cluster.named(name)?;
+            if node.role == RoleName::ControlPlane {
+                let cause = format!("--skip {name}: a control plane node cannot be skipped");
+                return Err(CliError::new(Exit::Config, cause, rotation::nodes::absent_remedy(node)));
+            }
+        }
+        Ok(())
     }
 
     /// Fails if the flags do not fit the unfinished rotation.
@@ -141,13 +196,13 @@ impl Options {
         }
     }
 
-    /// Prints the plan, and asks for confirmation. Returns the exit code if the command ends here.
+    /// Prints the plan, and asks for confirmation. Continues with the nodes that have not joined, or ends the command.
     fn review(
         &self,
         rotator: &Rotator<'_>,
         saved: &Secrets,
         secrets: &Secrets,
-    ) -> Result<Option<Exit>, CliError> {
+    ) -> Result<ControlFlow<Exit, Vec<String>>, CliError> {
         let (console, fleet) = (rotator.console, &Owner::new(rotator.cluster, secrets)?.fleet);
         let (diff, refusals, mut warnings, dependents) = if rotation::has_expired_ca(secrets) {
             let warning =
@@ -178,8 +233,9 @@ impl Options {
                 node.actions.iter().fold(String::new(), |text, it| text + ", " + it)
             )
         }));
-        let Dependents { restarted, manual, token_secrets, bootstrap_tokens } = &dependents;
+        let Dependents { restarted, manual, blocked, token_secrets, bootstrap_tokens } = &dependents;
         lines.extend(restarted.iter().map(|it| format!("restart {it}")));
+        warnings.extend(blocked.iter().map(|it| format!("the rotation would wait: {it}")));
         lines.extend(manual.iter().map(|it| format!("pause until you recreate the pods of {it}")));
         lines.extend(
             token_secrets
@@ -203,16 +259,17 @@ impl Options {
         print_checks(&refusals, &warnings);
         let failure =
             old_agents::exit_for(diff.errors.values()).or((!refusals.is_empty()).then_some(Exit::Config));
-        Ok(failure.or_else(|| {
+        let exit = failure.or_else(|| {
             if self.dry_run {
                 console.print(DRY_RUN);
                 return Some(Exit::Done);
             }
             (!confirm_rollout(self.yes, console)).then_some(Exit::Usage)
-        }))
+        });
+        Ok(exit.map_or(ControlFlow::Continue(diff.new_nodes), ControlFlow::Break))
     }
 
-    fn summarize(&self, rotator: &Rotator<'_>, planned: &Secrets, secrets: &Secrets) {
+    fn summarize(&self, rotator: &Rotator<'_>, planned: &Secrets, secrets: &Secrets, unjoined: &[String]) {
         let state = match &planned.rotation {
             _ if secrets.rotation.is_some() => "paused",
             Some(rotation) if rotation.is_reverted => "reverted",
@@ -237,6 +294,9 @@ impl Options {
                 .iter()
                 .map(|name| format!("next: when {name} is on, run `kindling node renew-certs {name}`")),
         );
+        lines.extend(unjoined.iter().map(|name| {
+            format!("next: {name} has not joined; run `kindling render --node {name}` before you boot it")
+        }));
         rotator.console.print(lines.join("\n"));
         rotator.console.event(&json!({ "version": 1, "rotation": state }));
     }

@@ -65,6 +65,7 @@ impl FetchOptions {
         let ((cluster, file, secrets), directory) =
             (load(cx, &self.inputs)?, self.inputs.cluster_file.directory());
         let mut fetched = if self.offline { Fetched::default() } else { Fetched::from(&cluster, &secrets)? };
+        fetched.check(&secrets).map_err(|conflict| ledger::outdated(file.path(), conflict, Exit::Config))?;
         let (seen, identity) = (Seen::read(&directory, &cluster.name), secrets.identity());
         let seeds = existing::read_all(&directory.seeds())?.flatten().filter(|it| {
             identity.mismatch(&it.identity.clone().without(&secrets.other_fingerprints())).is_none()

@@ -199,6 +199,7 @@ impl RecoverOptions {
                 };
                 match Fetched::from(&cluster, secrets) {
                     Ok(found) => {
+                        found.check(secrets).map_err(recover::RecoverError::Outdated)?;
                         fetched = Ok((found.add_to(secrets, &cluster, true)?, found.ledger, cluster.name))
                     }
                     Err(error) => fetched = Err(error.cause()),

@@ -4,6 +4,7 @@
 pub mod change;
 pub mod components;
 pub mod credentials;
+mod follow;
 mod key_tables;
 mod keys;
 pub mod kubeconfig;

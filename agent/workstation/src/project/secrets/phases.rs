@@ -161,6 +161,11 @@ impl Secrets {
         Ok(Self { admin: pki::admin(self.client_ca(), now)?, ..self })
     }
 
+    pub fn can_revert(&self) -> bool {
+        self.rotation.as_ref().is_some_and(|it| !it.is_reverted && it.phase != Phase::Drop)
+            && !self.is_renewal()
+    }
+
     /// Turns a rotation back that has not reached [`Phase::Drop`]. The previous keys sign again, and the new ones are dropped.
     pub fn reverted(mut self, now: OffsetDateTime) -> Result<Self, PkiError> {
         let Some(rotation) = self.rotation.as_mut().filter(|it| !it.is_reverted) else { return Ok(self) };

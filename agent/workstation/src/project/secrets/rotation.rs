@@ -4,32 +4,15 @@
 //! ones before [`Phase::Sign`], and the previous ones from then on. A reversal therefore only swaps them again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use model::identity::{Part, fingerprint};
 use model::node_api::authority::Authority;
 use model::pki::{KeyPairPem, Pair};
 use model::role::types::Secret;
 
-/// The phase that is in progress. It is saved before any node sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Phase {
-    /// The nodes learn to trust both keys, or receive the renewed certificates.
-    Trust,
-    /// The pods restart, so that they trust both cluster CAs.
-    Restart,
-    Sign,
-    Drop,
-}
-
-impl fmt::Display for Phase {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&format!("{self:?}").to_lowercase())
-    }
-}
+pub use model::ledger::key_record::Phase;
 
 #[derive(Debug, Clone)]
 pub struct Rotation {

@@ -2,6 +2,7 @@
 //!
 //! Seeds may be the last copy of a cluster's keys. They are parsed leniently, so that any version can be read.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Cursor, ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -14,8 +15,8 @@ use crate::project::files::{self, FileError};
 use crate::project::secrets::Secrets;
 use host::api::kubeconfig::Kubeconfig;
 use host::input_file;
-use model::error::{Diagnostic, Exit};
-use model::identity::{Identity, Mismatch, Part};
+use model::error::{CliError, Diagnostic, Exit};
+use model::identity::{Identity, Mismatch, Part, fingerprint};
 use model::paths::{NODE_API_FILE, ROLE_FILE};
 use model::role::encryption::{Encryption, Key};
 use model::role::types::DnsName;
@@ -186,6 +187,28 @@ pub fn move_to_backup(directory: &Path, now: OffsetDateTime) -> Result<PathBuf, 
             .map(|name| directory.join(name))
             .filter(|path| may_exist(path)),
     );
+    move_entries(directory, entries, now)
+}
+
+/// Moves the seeds that sign with other keys than `secrets` to a backup, and returns its path if there were any.
+pub fn move_outdated(
+    directory: &Path,
+    secrets: &Secrets,
+    now: OffsetDateTime,
+) -> Result<Option<PathBuf>, CliError> {
+    let (identity, signers, mut entries) = (secrets.identity(), secrets.key_set().signers, BTreeSet::new());
+    for Rendered { path, identity: found, role } in read_all(directory)?.flatten() {
+        let node_api = role.get("node_api").and_then(|it| fingerprint(it.get("ca")?.as_str()?));
+        let is_outdated =
+            identity.mismatch(&found).is_some() || node_api.is_some_and(|it| !signers.contains(&it));
+        if is_outdated && !path.ends_with(KUBECONFIG) {
+            entries.extend(path.ancestors().find(|it| it.parent() == Some(directory)).map(Path::to_owned));
+        }
+    }
+    Ok((!entries.is_empty()).then(|| move_entries(directory, Vec::from_iter(entries), now)).transpose()?)
+}
+
+fn move_entries(directory: &Path, entries: Vec<PathBuf>, now: OffsetDateTime) -> Result<PathBuf, FileError> {
     let time = now.format(format_description!("[year][month][day]T[hour][minute][second]Z"));
     // No node name has an underscore, so the backup is never mistaken for a seed.
     let name = format!("replaced_{}", time.expect("a date with an offset has all these fields"));
@@ -199,7 +222,7 @@ pub fn move_to_backup(directory: &Path, now: OffsetDateTime) -> Result<PathBuf, 
     files::create_private_directory(&backup)?;
     for entry in entries {
         let target = backup.join(entry.file_name().expect("a directory entry has a name"));
-        fs::rename(&entry, target).map_err(|error| failed(&entry, error))?;
+        fs::rename(&entry, target).map_err(|source| FileError::Io { path: entry, source })?;
     }
     Ok(backup)
 }
