@@ -47,6 +47,7 @@ fn answers() -> Observations {
         kubelets: ["cp1", "w1"].map(|name| (name.into(), Some(now + Duration::days(200)))).to_vec(),
         reached: ["cp1", "w1"].map(|name| Probe { name: name.into(), error: None }).to_vec(),
         snapshots: None,
+        is_adopted: false,
         database: Some(20 << 20),
         readyz: Ok("[+]ping ok\n[+]etcd ok\nreadyz check passed\n".into()),
         ca: Some(now + Duration::days(3600)),
@@ -140,6 +141,19 @@ fn a_cluster_without_a_fresh_snapshot_is_told() {
     );
     let old = after(|a| node(a, "cp1").metadata.creation_timestamp = Some(Time(a.now - Duration::days(2))));
     assert_eq!(old, ["etcd: no control plane node has taken a snapshot"]);
+}
+
+#[test]
+fn old_control_plane_nodes_of_an_adopted_cluster_owe_no_snapshot() {
+    let mut adopted = answers();
+    adopted.is_adopted = true;
+    let created = Time(adopted.now - Duration::days(2));
+    let metadata = &mut node(&mut adopted, "cp1").metadata;
+    metadata.creation_timestamp = Some(created);
+    metadata.labels.retain(|key, _| !key.starts_with("kindling"));
+    let status = evaluate(&adopted);
+    assert!(status.findings.iter().all(|it| it.about != "etcd"));
+    assert!(status.notes.iter().any(|it| it.ends_with("keep your own backups running")));
 }
 
 #[test]

@@ -52,6 +52,16 @@ pub fn is_migrated(node: &objects::Node) -> bool {
     node.metadata.labels.contains_key(VERSION_LABEL)
 }
 
+pub const ROLE_REMEDY: &str = "correct its `role` in the cluster file. If the control plane nodes share the VIP, also set by = \"stacked\" in [endpoint]";
+
+/// Returns the Node's role, if it contradicts the `listed` one. A control plane node may have lost its role's label.
+pub fn other_role(listed: RoleName, node: &objects::Node) -> Option<RoleName> {
+    match node.is_control_plane() {
+        true => (listed != RoleName::ControlPlane).then_some(RoleName::ControlPlane),
+        false => (!listed.runs_kubelet()).then_some(RoleName::Worker),
+    }
+}
+
 /// The step that follows the removal of an old node.
 pub fn replacement_step(name: &str) -> String {
     format!(

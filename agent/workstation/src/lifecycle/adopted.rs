@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Drain, remove, remove_gone};
 use crate::client::kubernetes::{local_data, refused};
-use crate::client::migration::{is_migrated, replacement_step};
+use crate::client::migration::{ROLE_REMEDY, is_migrated, other_role, replacement_step};
 use crate::client::node_api::{NodeError, Runner};
 use crate::project::cluster_file::Node;
 use host::api::drain::{Options, RebootDrain};
@@ -39,10 +39,30 @@ fn failed(node: &Node) -> impl Fn(KubeError) -> NodeError {
     }
 }
 
+/// The role decides whether etcd's quorum is checked, so the cluster must agree with the file.
+fn check_role(node: &Node, live: &[objects::Node]) -> Result<(), NodeError> {
+    let is_same =
+        |it: &&objects::Node| it.name() == node.name.as_str() || it.address() == Some(node.address.ip());
+    let Some((own, role)) = live.iter().filter(is_same).find_map(|it| Some((it, other_role(node.role, it)?)))
+    else {
+        return Ok(());
+    };
+    Err(NodeError::failed(
+        node,
+        format!(
+            "the cluster file has the role {}, but {} is a {role} node; nothing was changed",
+            node.role,
+            own.name()
+        ),
+        ROLE_REMEDY,
+    ))
+}
+
 impl Removal {
     pub fn run(&self, runner: &Runner<'_>, node: &Node) -> Result<(), NodeError> {
         let live = self.kube.nodes().map_err(failed(node))?;
         let own = live.iter().find(|it| it.name() == node.name.as_str());
+        check_role(node, &live)?;
         let is_new =
             own.is_some_and(is_migrated) || runner.fleet.get::<NodeStatus>(node, View::Status).is_ok();
         let has_helper =
@@ -106,7 +126,7 @@ impl Removal {
             self.delete(runner, node, own)?;
         }
         let first = if holders.contains(&&node.name) {
-            "run `systemctl disable --now keepalived` on it, and "
+            "if keepalived runs on it as a service, run `systemctl disable --now keepalived` there, and "
         } else {
             ""
         };

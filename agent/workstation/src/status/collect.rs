@@ -56,6 +56,7 @@ pub fn observe(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Observa
         admin: end_of(&config.certificate),
         vip: here.and_then(|cluster| find_vip_owner(config, cluster, &planes)),
         snapshots: cluster.map(|cluster| cluster.snapshots.clone()),
+        is_adopted: cluster.is_some_and(|cluster| cluster.adopted),
         planes,
         forwarded,
         expected: cluster.map(expected).unwrap_or_default(),

@@ -7,6 +7,7 @@ use time::OffsetDateTime;
 
 use super::{Finding, Reason};
 use crate::client::ledger;
+use crate::client::migration::{ROLE_REMEDY, other_role};
 use crate::client::node_api::Fleet;
 use crate::client::node_api::health::Health;
 use crate::client::node_api::results::successes;
@@ -38,7 +39,19 @@ pub fn roles(cluster: &Cluster, live: &[Node]) -> Vec<Finding> {
             node.name()
         ),
     };
-    live.iter().filter(is_unmarked).map(finding).collect()
+    let mismatch = |node: &Node| {
+        let listed = cluster.node(node.name())?.role;
+        Some(Finding {
+            reason: Reason::RoleMismatch,
+            about: node.name().into(),
+            what: format!(
+                "the cluster file has the role {listed}, but this is a {} node",
+                other_role(listed, node)?
+            ),
+            remedy: ROLE_REMEDY.into(),
+        })
+    };
+    live.iter().filter(is_unmarked).map(finding).chain(live.iter().filter_map(mismatch)).collect()
 }
 
 /// Finds the kubelets whose newest request for a serving certificate has not been approved. A viewer cannot list them.

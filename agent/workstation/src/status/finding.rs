@@ -49,6 +49,8 @@ pub enum Reason {
     SnapshotNotRestorable,
     /// The Node of a control plane node lacks the role's label.
     ControlPlaneRoleMissing,
+    /// A Node has another role than in the cluster file.
+    RoleMismatch,
     ServingCertificatePending,
     /// A control plane node has other CAs or another service account key than the cluster.
     KeysDiffer,

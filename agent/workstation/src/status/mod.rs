@@ -69,6 +69,8 @@ pub struct Observations {
     pub reached: Vec<Probe>,
     /// The snapshot settings, if there is a cluster file.
     pub snapshots: Option<Snapshots>,
+    /// Whether the cluster file has `adopted = true`.
+    pub is_adopted: bool,
     /// The size of etcd's database in bytes.
     pub database: Option<u64>,
     /// The response to `/readyz?verbose`, or why there was none.

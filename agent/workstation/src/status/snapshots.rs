@@ -2,7 +2,8 @@
 
 use super::evaluate::Evaluator;
 use super::finding::Reason;
-use host::api::objects::Time;
+use crate::client::migration::is_migrated;
+use host::api::objects::{Node, Time};
 use model::role::shared::{COPIED_ANNOTATION, SNAPSHOT_ANNOTATION};
 
 impl Evaluator<'_> {
@@ -14,7 +15,12 @@ impl Evaluator<'_> {
             );
             return;
         }
-        let planes = || self.observed.nodes.iter().filter(|node| node.is_control_plane());
+        let has_agent = |node: &&Node| !self.observed.is_adopted || is_migrated(node);
+        let planes = || self.observed.nodes.iter().filter(|node| node.is_control_plane()).filter(has_agent);
+        if self.observed.is_adopted && planes().next().is_none() {
+            let note = "Kindling takes no etcd snapshots until a control plane node has been replaced; keep your own backups running";
+            return self.notes.push(note.into());
+        }
         let newest = |annotation: &str| {
             let taken = planes().filter_map(|node| {
                 let taken: Time = node.metadata.annotations.get(annotation)?.parse().ok()?;
