@@ -28,8 +28,8 @@ form_by_hand() {
     # The workstation gets only what the administrator would copy.
     rm -r "$work"/{cluster.toml,secrets.toml,seeds}
     cp -r "$work/state/nodes/master1/upper/etc/kubernetes" "$work"
-    sed "s|server: .*|server: https://$vip:$port\n    tls-server-name: kubernetes|" "$work/kubernetes/admin.conf" >"$work/admin.conf"
-    sed "s|server: .*|$(grep -o 'server: .*' "$work/state/admin.conf")|" "$work/admin.conf" >"$work/forwarded.conf"
+    cp "$work/kubernetes/admin.conf" "$work"
+    sed "s|server: .*|$(grep -o 'server: .*' "$work/state/admin.conf")\n    tls-server-name: kubernetes|" "$work/admin.conf" >"$work/forwarded.conf"
     mv "$work/forwarded.conf" "$work/state/admin.conf"
     mkdir "$work/path"
     ln -s "$(realpath "$kindling")" "$(realpath "$bin/kubectl")" "$work/path"
@@ -130,7 +130,8 @@ go_back() {
     inside ha1 systemctl enable --now keepalived
     replace_old_node master1
     return_old_node master1
-    eventually "the old control plane node is reset" 1 inside master1 kubeadm reset --force --cri-socket unix:///run/containerd/containerd.sock
+    eventually "the old control plane node is reset" 1 inside master1 sh -c \
+        'systemctl stop kubelet && kubeadm reset --force --cri-socket unix:///run/containerd/containerd.sock && rm -rf /var/lib/etcd/member'
     eventually "its certificates are uploaded" 1 inside master2 kubeadm init phase upload-certs --upload-certs --certificate-key "$(sha256sum <<<certificates | cut -c 1-64)"
     eventually "it joins with kubeadm" 1 by_hand master1 join --control-plane
     within "all nodes are Ready" 180 nodes_ready

@@ -185,6 +185,7 @@ pub fn kubelet_configuration(node: &str) -> String {
     format!("/api/v1/nodes/{node}/proxy/configz")
 }
 
+pub const SERVICES: &str = "/api/v1/services";
 pub const PERSISTENT_VOLUMES: &str = "/api/v1/persistentvolumes";
 /// The public keys with which the API server verifies service account tokens.
 pub const TOKEN_KEYS: &str = "/openid/v1/jwks";

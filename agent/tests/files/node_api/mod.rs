@@ -3,6 +3,7 @@
 //! Only the backend is simulated, to stage faults. `tests/cluster/ha stacked manual` tests real nodes.
 
 mod access;
+mod adopt;
 mod apply;
 mod commands;
 mod connector;

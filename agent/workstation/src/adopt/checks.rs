@@ -1,15 +1,16 @@
 //! Finds the properties of a cluster with which a new node could not join, or would harm the cluster.
 
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::IpAddr;
 use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use super::notes::Notes;
+use super::flags;
+use super::notes::{NEW_CLUSTER, Notes};
 use super::observed::Observed;
-use super::site::Site;
 use crate::client::kubernetes::json::{entries, text};
+use host::api::kubeconfig;
 use host::api::objects::Node;
 use host::input_file;
 use model::digest::{hex, sha256};
@@ -19,19 +20,43 @@ use model::render::peer_url;
 use model::role::components::Component;
 use model::role::types::{Certificate, Certificates};
 
-const ENDPOINT_REMEDY: &str = "put a VIP or a load balancer in front of the API servers. Then add its address to their certificates, \
-    and set it in kubeadm-config, in cluster-info, in kube-proxy's ConfigMap and in all kubeconfigs";
-
-pub fn cluster(observed: &Observed, site: &Site, notes: &mut Notes) {
-    let config = &observed.config;
-    check_endpoint(observed, site, notes);
-    if observed.typed_config.has_external_etcd() {
+/// Finds a design that no change of a setting can repair. Any other refusal would then be misleading.
+pub fn design(observed: &Observed, notes: &mut Notes) {
+    let api_servers = Vec::from_iter(observed.pods_of(Component::ApiServer).into_iter().map(flags::parse));
+    let values = |flag| api_servers.iter().filter_map(move |flags| flags.get(flag)).flatten();
+    let is_stacked = |url: &str| {
+        let Ok((host, _)) = kubeconfig::server_host_and_port(url) else { return false };
+        let is_own = |ip: IpAddr| {
+            ip.is_loopback()
+                || observed.control_plane_nodes().any(|it| it.address().map(IpAddr::from) == Some(ip))
+        };
+        host == "localhost" || host.parse().is_ok_and(is_own)
+    };
+    let has_other_etcd = (!api_servers.is_empty() && observed.pods_of(Component::Etcd).is_empty())
+        || !values("etcd-servers").flat_map(|list| list.split(',')).all(is_stacked);
+    let mut directories = values("service-account-key-file").filter_map(|path| Path::new(path).parent());
+    if observed.typed_config.has_external_etcd() || has_other_etcd {
         notes.refuse(
             "etcd",
             "the cluster uses an external etcd, whose members Kindling cannot replace",
-            "create a new cluster, and move the workloads",
+            NEW_CLUSTER,
         );
+    } else if let Some(directory) = directories.find(|it| {
+        *it != Path::new(PKI)
+            && values("tls-cert-file")
+                .chain(values("client-ca-file"))
+                .any(|path| Path::new(path).starts_with(it))
+    }) {
+        let cause = format!(
+            "the control plane keeps its keys in {}, as in a kubespray cluster, and Kindling adopts only clusters that use {PKI}",
+            directory.display()
+        );
+        notes.refuse("certificatesDir", &cause, NEW_CLUSTER);
     }
+}
+
+pub fn cluster(observed: &Observed, notes: &mut Notes) {
+    let config = &observed.config;
     for (field, value, expected) in [
         ("certificatesDir", &config["certificatesDir"], PKI),
         ("etcd.local.dataDir", &config["etcd"]["local"]["dataDir"], ETCD_DATA),
@@ -57,7 +82,11 @@ pub fn cluster(observed: &Observed, site: &Site, notes: &mut Notes) {
     observed.control_plane_nodes().for_each(|node| check_control_plane_node(observed, node, notes));
     for node in &observed.nodes {
         if node.metadata.labels.get("kubernetes.io/os").is_some_and(|os| os != "linux") {
-            notes.refuse(node.name(), "the node does not run Linux", "remove the node from the cluster");
+            notes.refuse(
+                node.name(),
+                "the node does not run Linux",
+                "move its workloads to another cluster, and remove the node",
+            );
         }
     }
 }
@@ -79,6 +108,10 @@ fn check_control_plane_node(observed: &Observed, node: &Node, notes: &mut Notes)
             "finish the upgrade with kubeadm",
         );
     }
+    if pod_of(Component::Etcd).is_none() {
+        let cause = "this control plane node has no etcd pod, so its replacement would add a member";
+        notes.refuse(node.name(), cause, "repair the node, or remove it from the cluster");
+    }
     // A replacement finds the old etcd member by the node's address.
     let words =
         pod_of(Component::Etcd).into_iter().flat_map(|pod| entries(&pod["spec"]["containers"][0]["command"]));
@@ -89,40 +122,6 @@ fn check_control_plane_node(observed: &Observed, node: &Node, notes: &mut Notes)
             node.name(),
             &format!("the etcd member is at {url}, but the Node's address is {address}"),
             "set the kubelet's --node-ip to the address of the etcd member",
-        );
-    }
-}
-
-fn check_endpoint(observed: &Observed, site: &Site, notes: &mut Notes) {
-    const ABOUT: &str = "controlPlaneEndpoint";
-    let Some((host, port)) = observed.endpoint() else {
-        return notes.refuse(
-            ABOUT,
-            "the cluster has none, so kubeadm cannot add a control plane node",
-            ENDPOINT_REMEDY,
-        );
-    };
-    // With a VIP, the name needs no DNS record.
-    let addresses: Vec<IpAddr> = match site.vip {
-        Some(vip) => host.parse().into_iter().chain([vip.into()]).collect(),
-        None => (host, port).to_socket_addrs().into_iter().flatten().map(|it| it.ip()).collect(),
-    };
-    let is_endpoint =
-        |node: &&Node| node.name() == host || node.address().is_some_and(|it| addresses.contains(&it.into()));
-    if let Some(node) = observed.nodes.iter().find(is_endpoint) {
-        notes.refuse(
-            ABOUT,
-            &format!(
-                "the endpoint is node {}, so the API would stop when that node is replaced",
-                node.name()
-            ),
-            ENDPOINT_REMEDY,
-        );
-    } else if addresses.is_empty() {
-        notes.refuse(
-            ABOUT,
-            &format!("{host} does not resolve, and a new node will not have the old nodes' /etc/hosts"),
-            "add a DNS record, or pass --vip",
         );
     }
 }

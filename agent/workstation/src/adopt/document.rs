@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::files::Files;
-use super::notes::{Note, Notes};
+use super::notes::{NEW_CLUSTER, Note, Notes};
 use super::{flags, kubelet};
 use crate::project::cluster_file::Cluster;
 use crate::project::directory::CLUSTER_FILE;
@@ -13,6 +13,13 @@ use model::text::input::{Problem, Severity, Source};
 /// The keys that come first in their table, in this order.
 const FIRST_KEYS: [&str; 9] =
     ["version", "name", "kubernetes", "adopted", "by", "role", "address", "endpoint", "network"];
+
+/// The keys whose values come from the command line.
+const OF_COMMAND_LINE: [&str; 4] = ["endpoint", "name", "network", "nodes"];
+const FLAG_REMEDY: &str = "the new nodes cannot have this value. Only if the cluster also works with kubeadm's default, \
+    change the old nodes to it first. Otherwise, create a new cluster, and move the workloads";
+const KUBELET_REMEDY: &str = "a new kubelet would take this value from the ConfigMap kube-system/kubelet-config. Restore kubeadm's default \
+    there or remove the field, which changes no running node, and do not run `kubeadm upgrade` on an old node afterwards";
 
 /// Returns `None` if the cluster has been refused.
 pub fn validate(table: &mut Value, files: &Files, notes: &mut Notes) -> Result<Option<Cluster>, CliError> {
@@ -42,7 +49,16 @@ pub fn validate(table: &mut Value, files: &Files, notes: &mut Notes) -> Result<O
                     "after the node's replacement, set the label again with kubectl"
                 }
                 Some(false) => "check that the cluster works without this setting",
-                _ => remedy,
+                // The validation's remedy is for a cluster file, and could stop the existing cluster.
+                Some(true) if key.starts_with("kubelet.") => KUBELET_REMEDY,
+                Some(true) => FLAG_REMEDY,
+                None if key == "kubernetes" => {
+                    "upgrade the cluster with kubeadm to a supported version, or use a newer Kindling"
+                }
+                None if OF_COMMAND_LINE.iter().any(|it| key.starts_with(it)) => {
+                    &format!("correct the command line; in a cluster file, the remedy would be: {remedy}")
+                }
+                None => NEW_CLUSTER,
             };
             if !reported.contains(key) {
                 notes.omit_unless(is_essential != Some(false), key, message, remedy);

@@ -11,7 +11,6 @@ use crate::project::cluster_file::{is_standard_file, paths_in_flag};
 use crate::project::files::{self, FileError};
 use host::input_file;
 use model::paths::{COMPONENT_FILES, KUBERNETES, SCHEDULER_CONF};
-use model::render::document_of;
 use model::role::encryption;
 use model::role::types::Secret;
 use model::text::yaml;
@@ -31,7 +30,23 @@ const REFERENCES: [&str; 7] = [
 ];
 /// A file that a flag or a field with one of these names refers to is secret, whatever its content.
 const SECRET_REFERENCES: [&str; 4] = [encryption::FLAG, "token-auth-file", "client-key", "tokenFile"];
-const SECRET_MARKERS: [&str; 4] = ["PRIVATE KEY-----", "client-key-data", "token:", "password"];
+/// The kinds of configuration that have no field for a credential.
+const PUBLIC_KINDS: [&str; 11] = [
+    "AdmissionConfiguration",
+    "AuthenticationConfiguration",
+    "AuthorizationConfiguration",
+    "Configuration",
+    "EgressSelectorConfiguration",
+    "KubeSchedulerConfiguration",
+    "PodSecurityConfiguration",
+    "Policy",
+    "ResourceQuotaConfiguration",
+    "TracingConfiguration",
+    "WebhookAdmissionConfiguration",
+];
+/// Even those kinds may have a credential in a comment, a URL or a plugin's settings.
+const SECRET_MARKERS: [&str; 9] =
+    ["private key", "keydata", "key-data", "password", "token:", "token\"", "token=", "secret:", "secret\""];
 
 pub struct Files {
     copy: PathBuf,
@@ -92,12 +107,11 @@ impl Files {
             .into_iter()
             .find(|name| self.carried.values().all(|it| it.name != *name))
             .expect("the names are endless");
-        let is_secret =
-            SECRET_REFERENCES.contains(&reference) || SECRET_MARKERS.iter().any(|it| content.contains(it));
+        let is_secret = SECRET_REFERENCES.contains(&reference) || !is_public(&content);
         // The entry also ends a cycle of references.
         self.carried.insert(on_node.clone(), File { name: name.clone(), text: Secret::new(""), is_secret });
         if let Ok(mut document) = yaml::read::<Value>(&content) {
-            let original = document.clone();
+            let (original, mut moved) = (document.clone(), Vec::new());
             visit(&mut document, &mut |field, value| match value.as_str().filter(|it| !it.is_empty()) {
                 _ if ["kms", "uds"].contains(&field) => notes.refuse(
                     about,
@@ -107,13 +121,19 @@ impl Files {
                 Some(nested)
                     if REFERENCES.contains(&field) && (field != "path" || original["plugins"].is_array()) =>
                 {
-                    *value =
-                        self.carry(about, field, &path.with_file_name("").join(nested), pod, notes).into();
+                    let new = self.carry(about, field, &path.with_file_name("").join(nested), pod, notes);
+                    moved.push((nested.to_owned(), new.clone()));
+                    *value = new.into();
                 }
                 _ => {}
             });
-            if document != original {
-                content = document_of(document);
+            match with_paths(&content, &moved, &document) {
+                Some(text) => content = text,
+                None => notes.refuse(
+                    about,
+                    &format!("cannot replace the paths in {}", source.display()),
+                    "in that copy, write each path on one line, without escapes or aliases",
+                ),
             }
         }
         self.carried.insert(on_node, File { name: name.clone(), text: Secret::new(content), is_secret });
@@ -149,6 +169,64 @@ impl Files {
             files::create_private_directory(&directory.join(FILES))?;
             files::write(&directory.join(path), text.as_bytes(), 0o644).map(drop)
         })
+    }
+}
+
+/// A file is secret unless it has only certificates and public keys, or a kind of configuration without credentials.
+fn is_public(content: &str) -> bool {
+    let lowercase = content.to_lowercase();
+    let has_login = |url: &str| url.split(['/', ' ', '\n']).next().is_some_and(|host| host.contains('@'));
+    if SECRET_MARKERS.iter().any(|it| lowercase.contains(it)) || content.split("://").skip(1).any(has_login) {
+        return false;
+    }
+    match yaml::read::<Value>(content) {
+        Ok(document) if document.is_object() => PUBLIC_KINDS.contains(&text(&document["kind"])),
+        _ => has_only_public_blocks(content),
+    }
+}
+
+fn has_only_public_blocks(content: &str) -> bool {
+    let mut is_inside = false;
+    content.lines().map(str::trim).all(|line| match line {
+        "-----BEGIN CERTIFICATE-----" | "-----BEGIN PUBLIC KEY-----" => {
+            !std::mem::replace(&mut is_inside, true)
+        }
+        "-----END CERTIFICATE-----" | "-----END PUBLIC KEY-----" => std::mem::take(&mut is_inside),
+        line => is_inside || line.is_empty(),
+    })
+}
+
+/// Replaces each moved path in `content`, so that the text reads as `wanted`, and changes nothing else.
+///
+/// Writing the parsed document would change its meaning: Kubernetes reads YAML 1.1, in which `yes` is a boolean.
+fn with_paths(content: &str, moved: &[(String, String)], wanted: &Value) -> Option<String> {
+    let distance = |text: &str| Some(differences(&yaml::read(text).ok()?, wanted));
+    let mut result = content.to_owned();
+    for (old, new) in moved {
+        let before = distance(&result)?;
+        let candidates = result.match_indices(old.as_str());
+        let mut edited = candidates.map(|(at, _)| [&result[..at], new, &result[at + old.len()..]].concat());
+        if let Some(text) = edited.find(|text| distance(text).is_some_and(|it| it < before)) {
+            result = text;
+        }
+    }
+    if distance(&result)? == 0 {
+        return Some(result);
+    }
+    // JSON may escape a slash, and has only one meaning.
+    serde_json::from_str::<Value>(content).is_ok().then(|| format!("{wanted:#}\n"))
+}
+
+/// Counts the values in which two documents differ.
+fn differences(one: &Value, other: &Value) -> usize {
+    match (one, other) {
+        (Value::Object(one), Value::Object(_)) => {
+            one.iter().map(|(key, one)| differences(one, &other[key])).sum()
+        }
+        (Value::Array(one), Value::Array(other)) if one.len() == other.len() => {
+            one.iter().zip(other).map(|(one, other)| differences(one, other)).sum()
+        }
+        _ => usize::from(one != other),
     }
 }
 

@@ -9,7 +9,7 @@ use super::notes::Notes;
 use super::observed::Observed;
 use crate::client::kubernetes::json::{entries, text};
 use crate::client::static_pods::{default_flags, fields};
-use model::paths::{AUDIT_LOG, PKI};
+use model::paths::{AUDIT_LOG, ETCD_DATA, KUBERNETES, PKI};
 use model::role::components::Component;
 
 const TABLES: [(Component, &str); 4] = [
@@ -31,6 +31,41 @@ const KEY_FILES: [(&str, &str); 10] = [
     ("service-account-signing-key-file", "sa.key"),
     ("tls-cert-file", "apiserver.crt"),
     ("tls-private-key-file", "apiserver.key"),
+];
+
+/// The components' own defaults for flags that the cluster file does not accept.
+const COMPONENT_DEFAULTS: [(&str, &str); 6] = [
+    ("anonymous-auth", "true"),
+    ("enable-grpc-gateway", "true"),
+    ("force-new-cluster", "false"),
+    ("node-cidr-mask-size-ipv6", "64"),
+    ("secure-port", "10257"),
+    ("secure-port", "10259"),
+];
+
+/// The other flags for which kubeadm has the same value on every node. `PKI` stands for the PKI directory, and
+/// `KUBECONFIG` for the component's kubeconfig.
+const KUBEADM_VALUES: [(&str, &str); 20] = [
+    ("authentication-kubeconfig", "KUBECONFIG"),
+    ("authorization-kubeconfig", "KUBECONFIG"),
+    ("cert-file", "PKI/etcd/server.crt"),
+    ("data-dir", ETCD_DATA),
+    ("etcd-cafile", "PKI/etcd/ca.crt"),
+    ("etcd-certfile", "PKI/apiserver-etcd-client.crt"),
+    ("etcd-keyfile", "PKI/apiserver-etcd-client.key"),
+    ("key-file", "PKI/etcd/server.key"),
+    ("kubeconfig", "KUBECONFIG"),
+    ("kubelet-client-certificate", "PKI/apiserver-kubelet-client.crt"),
+    ("kubelet-client-key", "PKI/apiserver-kubelet-client.key"),
+    ("peer-cert-file", "PKI/etcd/peer.crt"),
+    ("peer-key-file", "PKI/etcd/peer.key"),
+    ("peer-trusted-ca-file", "PKI/etcd/ca.crt"),
+    ("proxy-client-cert-file", "PKI/front-proxy-client.crt"),
+    ("proxy-client-key-file", "PKI/front-proxy-client.key"),
+    ("requestheader-extra-headers-prefix", "X-Remote-Extra-"),
+    ("requestheader-group-headers", "X-Remote-Group"),
+    ("requestheader-username-headers", "X-Remote-User"),
+    ("trusted-ca-file", "PKI/etcd/ca.crt"),
 ];
 
 /// Parts of the names of the flags that decide who may do what, or how data is stored and addressed.
@@ -59,10 +94,10 @@ pub fn is_essential(flag: &str) -> bool {
     ESSENTIAL.iter().any(|part| flag.contains(part))
 }
 
-type Flags<'a> = BTreeMap<&'a str, Vec<&'a str>>;
+pub type Flags<'a> = BTreeMap<&'a str, Vec<&'a str>>;
 
-/// Returns the flags of a pod that kubeadm would not set by itself. A flag may be repeated.
-fn own_flags<'a>(observed: &Observed, component: Component, pod: &'a Value) -> Flags<'a> {
+/// Returns the flags of a pod. A flag may be repeated.
+pub fn parse(pod: &Value) -> Flags<'_> {
     let (container, mut flags) = (&pod["spec"]["containers"][0], Flags::new());
     let mut words =
         entries(&container["command"]).iter().chain(entries(&container["args"])).skip(1).map(text).peekable();
@@ -71,14 +106,22 @@ fn own_flags<'a>(observed: &Observed, component: Component, pod: &'a Value) -> F
         let (name, value) = word
             .split_once('=')
             .unwrap_or_else(|| (word, words.next_if(|it| !it.starts_with('-')).unwrap_or("true")));
-        flags.entry(name).or_default().push(value);
+        // Go also accepts `True` and `TRUE`, which Ansible's templates produce.
+        let boolean = ["true", "false"].into_iter().find(|it| value.eq_ignore_ascii_case(it));
+        flags.entry(name).or_default().push(boolean.unwrap_or(value));
     }
+    flags
+}
+
+/// Returns the flags of a pod that kubeadm would not set by itself.
+fn own_flags<'a>(observed: &Observed, component: Component, pod: &'a Value) -> Flags<'a> {
+    let mut flags = parse(pod);
     let (defaults, networking) = (default_flags(component), &observed.config["networking"]);
     let is_default = |name: &str, value: &str| match (
         defaults.get(name),
         KEY_FILES.iter().find(|(flag, _)| *flag == name),
     ) {
-        (None, _) => false,
+        (None, _) => COMPONENT_DEFAULTS.contains(&(name, value)),
         (Some(Some(default)), _) => value == *default,
         (_, Some((_, file))) => value == format!("{PKI}/{file}"),
         _ if name == "service-account-issuer" => {
@@ -111,6 +154,12 @@ pub fn carry(observed: &Observed, table: &mut Value, files: &mut Files, notes: &
                     "the flag differs between the control plane nodes",
                     remedy,
                 );
+            } else if values.iter().any(|it| observed.mentions_node(it)) && !is_essential(name) {
+                notes.omit(
+                    &about,
+                    "the value has the name or the address of one node",
+                    "set a value that suits every node",
+                );
             } else if let [value] = values[..] {
                 if component == Component::Etcd {
                     check_quota(observed, name, value, notes);
@@ -127,10 +176,11 @@ pub fn carry(observed: &Observed, table: &mut Value, files: &mut Files, notes: &
                     is_essential(name),
                     &about,
                     "the flag is repeated, and the cluster file takes one value",
-                    "keep only one value in the manifests",
+                    "if the cluster works with one of the values, keep only that one in the manifests",
                 );
             }
         }
+        pods.iter().for_each(|pod| report_replaced(component, key, pod, notes));
         for field in pods
             .iter()
             .flat_map(|pod| fields::edited(pod, component, &observed.typed_config))
@@ -143,19 +193,20 @@ pub fn carry(observed: &Observed, table: &mut Value, files: &mut Files, notes: &
             );
         }
     }
-    let is_component = |pod: &&Value| {
-        TABLES.iter().any(|(component, _)| pod["metadata"]["labels"]["component"] == component.name())
-    };
-    for pod in observed.static_pods.iter().filter(|pod| !is_component(pod)) {
-        let about =
-            format!("static pod {}/{}", text(&pod["metadata"]["namespace"]), text(&pod["metadata"]["name"]));
-        notes.omit(
-            &about,
-            "a new node runs no other static pods",
-            "run it as a DaemonSet, unless it serves the VIP",
-        );
-    }
     table["files"] = files.tables();
+}
+
+/// Reports the flags that get kubeadm's value on a new node, whatever the cluster file says.
+fn report_replaced(component: Component, key: &str, pod: &Value, notes: &mut Notes) {
+    let (flags, kubeconfig) =
+        (parse(pod), format!("{KUBERNETES}/{}.conf", component.name().trim_start_matches("kube-")));
+    for (name, value) in KUBEADM_VALUES {
+        let value = value.replace("KUBECONFIG", &kubeconfig).replace("PKI", PKI);
+        if flags.get(name).is_some_and(|it| *it != [&value]) {
+            let cause = format!("the new nodes use kubeadm's value, {value}");
+            notes.omit(&format!("{key}.{name}"), &cause, "check that nothing depends on the current value");
+        }
+    }
 }
 
 /// A joining etcd member takes its flags from kubeadm-config. With a smaller quota, it would stop all writes.

@@ -1,14 +1,12 @@
 //! Carries over the cluster's KubeletConfiguration, and the settings in which a node's kubelet differs from it.
 
-use std::collections::BTreeSet;
-
 use ipnet::Ipv4Net;
 use serde_json::{Value, json};
 
 use super::notes::Notes;
 use super::observed::Observed;
 use crate::client::kubernetes::json::text;
-use model::paths::{MANIFESTS, PKI};
+use model::paths::{KUBELET_PKI, MANIFESTS, PKI};
 use model::role::shared::kubelet::refusal;
 
 /// With another value than kubeadm's, a new kubelet would not start, or its pods would not resolve names.
@@ -45,18 +43,27 @@ fn of_kubeadm(observed: &Observed) -> Value {
     })
 }
 
-/// The kubelet's defaults for the fields that are commonly set on single nodes (`pkg/kubelet/apis/config/v1beta1/defaults.go`).
-/// A null means that the kubelet reports the field only if it is set.
+/// The kubelet's defaults in Kubernetes 1.32 to 1.37 (`pkg/kubelet/apis/config/v1beta1/defaults.go`). The kubelet reports
+/// any other field only if it is set.
 fn of_kubelet() -> Value {
-    json!({
-        "allowedUnsafeSysctls": null, "containerLogMaxFiles": 5, "containerLogMaxSize": "10Mi", "cpuManagerPolicy": "none",
-        "evictionHard": { "imagefs.available": "15%", "imagefs.inodesFree": "5%", "memory.available": "100Mi", "nodefs.available": "10%", "nodefs.inodesFree": "5%" },
-        "evictionSoft": null, "evictionSoftGracePeriod": null, "featureGates": null, "imageGCHighThresholdPercent": 85,
-        "imageGCLowThresholdPercent": 80, "kubeReserved": null, "maxParallelImagePulls": null, "maxPods": 110, "memoryManagerPolicy": "None",
-        "podPidsLimit": -1, "protectKernelDefaults": null, "providerID": null, "readOnlyPort": null, "reservedSystemCPUs": null, "seccompDefault": false,
-        "serializeImagePulls": true, "shutdownGracePeriod": null, "shutdownGracePeriodCriticalPods": null, "systemReserved": null,
-        "tlsCipherSuites": null, "tlsMinVersion": null, "topologyManagerPolicy": "none",
-    })
+    serde_json::from_str(include_str!("kubelet-defaults.json")).expect("the defaults are valid JSON")
+}
+
+/// Fields that depend on the node or on the version, and that Kindling determines itself.
+const DETECTED_FIELDS: [&str; 5] =
+    ["containerRuntimeEndpoint", "failCgroupV1", "imageServiceEndpoint", "registerWithTaints", "resolvConf"];
+
+/// Whether `value` is a path that the kubelet reports for the serving certificate that it has generated.
+fn is_generated_file(value: &Value) -> bool {
+    matches!(text(value).strip_prefix(KUBELET_PKI), Some("/kubelet.crt" | "/kubelet.key"))
+}
+
+/// Whether every value in `actual` is that of the first of `layers` that has one.
+fn is_expected(actual: &Value, layers: [&Value; 3]) -> bool {
+    match actual.as_object() {
+        Some(fields) => fields.iter().all(|(key, value)| is_expected(value, layers.map(|it| &it[key]))),
+        None => layers.into_iter().find(|it| !it.is_null()) == Some(actual),
+    }
 }
 
 /// Removes the zero values that Go writes for unset fields.
@@ -84,27 +91,66 @@ pub fn carry(observed: &Observed, table: &mut Value, notes: &mut Notes) {
             _ => table["kubelet"][field] = value.clone(),
         }
     }
-    let mut running = Vec::new();
     for (name, config) in &observed.kubelets {
-        match config {
-            Ok(config) => running.push((name, without_unset(config, false))),
-            Err(error) => notes.omit(
-                &format!("nodes.{name}.kubelet"),
-                &format!("cannot read the kubelet's own settings: {error}"),
-                "compare the node's /var/lib/kubelet/config.yaml with [kubelet]",
-            ),
+        let config = match config {
+            Ok(config) => without_unset(config, false),
+            Err(error) => {
+                let cause =
+                    format!("cannot read the kubelet's own settings: {}", error.replace(name, "NODE"));
+                let remedy = "compare the node's /var/lib/kubelet/config.yaml with [kubelet]";
+                notes.omit(&format!("nodes.{name}.kubelet"), &cause, remedy);
+                continue;
+            }
+        };
+        // A joining node gets the ConfigMap and its own settings, so even a value that all kubelets share goes to each node.
+        for (field, value) in config.as_object().into_iter().flatten() {
+            let layers = [&shared, &kubeadm, &defaults].map(|it| &it[field]);
+            let is_usual = match field.as_str() {
+                // A kubelet with any threshold has none of the default ones.
+                "evictionHard" => layers.into_iter().find(|it| !it.is_null()) == Some(value),
+                // These two defaults follow other fields.
+                "nodeStatusReportFrequency"
+                    if layers[0].is_null() && *value == shared["nodeStatusUpdateFrequency"] =>
+                {
+                    true
+                }
+                "serializeImagePulls"
+                    if layers[0].is_null() && shared["maxParallelImagePulls"].as_u64() > Some(1) =>
+                {
+                    value == false
+                }
+                _ => is_expected(value, layers),
+            };
+            if is_usual || DETECTED_FIELDS.contains(&field.as_str()) || is_generated_file(value) {
+                continue;
+            }
+            let about = format!("nodes.{name}.kubelet.{field}");
+            match refusal(field) {
+                _ if field == "providerID" => notes.omit(
+                    &about,
+                    "the value identifies the old machine",
+                    "if no cloud controller manager sets it, set the new machine's value in the cluster file",
+                ),
+                Some((cause, _)) => {
+                    notes.omit(&about, cause, "check that the node's pods work without this setting")
+                }
+                None => table["nodes"][name]["kubelet"][field] = value.clone(),
+            }
         }
-    }
-    let fields = running.iter().filter_map(|(_, config)| config.as_object()).flat_map(|it| it.keys());
-    for field in
-        BTreeSet::from_iter(fields).into_iter().filter(|it| refusal(it).is_none() && *it != "logging")
-    {
-        let values = Vec::from_iter(running.iter().map(|(_, config)| &config[field]));
-        let most_common =
-            || values.iter().copied().max_by_key(|value| values.iter().filter(|it| *it == value).count());
-        let usual = shared.get(field).or(defaults.get(field)).or_else(most_common);
-        for (name, config) in running.iter().filter(|(_, config)| Some(&config[field]) != usual) {
-            table["nodes"][name]["kubelet"][field] = config[field].clone();
+        // The kubelet does not report a zero value.
+        let is_lacking = |(field, value): &(&String, &Value)| {
+            config[*field].is_null()
+                && kubeadm[*field].is_null()
+                && **value != false
+                && **value != 0
+                && *field != "containerRuntimeEndpoint"
+        };
+        for (field, _) in shared.as_object().into_iter().flatten().filter(is_lacking) {
+            notes.omit(
+                &format!("nodes.{name}.kubelet.{field}"),
+                "the kubelet lacks this setting of kubelet-config, which its replacement gets",
+                "check that the value in [kubelet] suits the node",
+            );
         }
     }
 }

@@ -1,15 +1,19 @@
 //! Describes a running kubeadm cluster in a new cluster directory. It only reads from the cluster.
 //!
-//! [`observed`] reads the cluster, and [`checks`] finds what cannot be migrated. [`flags`], [`kubelet`] and [`topology`]
-//! translate the settings. The cluster file's own validation then decides which of them Kindling supports ([`document`]).
+//! [`observed`] reads the cluster, and [`checks`] and [`endpoint`] find what cannot be migrated. [`flags`], [`kubelet`] and
+//! [`topology`] translate the settings. The cluster file's own validation then decides which of them Kindling supports
+//! ([`document`]). Each observed setting is carried over, equals a known default, or is reported.
 
 mod checks;
 mod document;
+mod endpoint;
 mod files;
 mod flags;
 mod kubelet;
+mod labels;
 mod notes;
 mod observed;
+mod remaining;
 mod site;
 mod topology;
 
@@ -19,8 +23,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use crate::client::kubernetes::local_data::{self, LocalData};
-use crate::client::kubernetes::refused;
+use crate::client::kubernetes::local_data::LocalData;
 use crate::console;
 use crate::project::cluster_file::{Cluster, schema};
 use crate::project::directory::{
@@ -30,12 +33,15 @@ use crate::project::files::{FileError, create_private_directory, write, write_ne
 use crate::project::{recover, seeds};
 use files::{FILES, Files};
 use host::api::read::Reader;
+use host::input_file;
 use model::error::CliError;
 use model::text::output::DRY_RUN;
-use notes::{Note, Notes};
+use notes::{NEW_CLUSTER, Note, Notes};
 use observed::Observed;
 pub use site::Site;
 
+/// Leaves room for the keys that the operator adds.
+const MAX_CLUSTER_FILE_BYTES: usize = input_file::WRITTEN as usize - (64 << 10);
 const EXISTS_REMEDY: &str = "choose another directory; `kindling adopt` never overwrites a file";
 
 pub struct Adoption {
@@ -66,30 +72,45 @@ pub fn check_unused(directory: &Path) -> Result<(), FileError> {
 }
 
 /// Fails with all reasons why the cluster cannot be migrated safely.
-pub fn prepare(kube: &impl Reader, site: &Site) -> Result<Adoption, CliError> {
+pub fn prepare(kube: &(impl Reader + Sync), site: &Site) -> Result<Adoption, CliError> {
     console::progress("reading the cluster's configuration");
     let (observed, mut notes) = (Observed::read(kube)?, Notes::default());
-    checks::cluster(&observed, site, &mut notes);
+    checks::design(&observed, &mut notes);
+    notes.result()?;
+    endpoint::check(&observed, site, &mut notes);
+    checks::cluster(&observed, &mut notes);
     checks::keys(&observed, &site.copy.join("pki"), &mut notes);
 
     let (mut table, mut files) = (topology::describe(&observed, site, &mut notes), Files::new(&site.copy));
+    remaining::report(&observed, site, &mut notes);
     flags::carry(&observed, &mut table, &mut files, &mut notes);
     kubelet::carry(&observed, &mut table, &mut notes);
-    let cluster = document::validate(&mut table, &files, &mut notes)?;
-    let not_carried_over = notes.into_result()?;
-    Ok(Adoption {
-        cluster: cluster.expect("an invalid cluster file has been refused"),
-        text: format!(
-            "#:schema ./{}\n{}{}",
-            schema::FILE,
-            document::comment(&not_carried_over),
-            document::text(&table)
-        ),
-        files,
-        pki: site.copy.join("pki"),
-        not_carried_over,
-        local_data: local_data::list(kube).map_err(refused)?,
-    })
+    loop {
+        let cluster = document::validate(&mut table, &files, &mut notes)?;
+        let not_carried_over = notes.result()?;
+        let (comment, settings) = (document::comment(&not_carried_over), document::text(&table));
+        let text = format!("#:schema ./{}\n{comment}{settings}", schema::FILE);
+        if text.len() <= MAX_CLUSTER_FILE_BYTES {
+            let (cluster, pki) =
+                (cluster.expect("an invalid cluster file has been refused"), site.copy.join("pki"));
+            return Ok(Adoption {
+                cluster,
+                text,
+                files,
+                pki,
+                not_carried_over,
+                local_data: observed.local_data,
+            });
+        }
+        if !labels::remove_largest(&mut table, &mut notes) {
+            let cause = format!(
+                "the nodes' settings need {} KiB, and the limit is {} KiB",
+                text.len() >> 10,
+                MAX_CLUSTER_FILE_BYTES >> 10
+            );
+            notes.refuse(CLUSTER_FILE, &cause, NEW_CLUSTER);
+        }
+    }
 }
 
 impl Adoption {

@@ -6,23 +6,23 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 use serde_json::{Value, json};
 
-use super::notes::Notes;
+use super::labels::{self, CONTROL_PLANE};
+use super::notes::{NEW_CLUSTER, Notes};
 use super::observed::Observed;
 use super::site::Site;
 use crate::client::kubernetes::json::{entries, text};
 use host::api::objects::Node;
 use model::ports::API_SERVER;
+use model::role::types::HostOrAddress;
 
-const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
-/// The kubelet or kubeadm sets these labels again.
-const AUTOMATIC_LABELS: [&str; 7] = [
-    "kubernetes.io/arch",
-    "kubernetes.io/hostname",
-    "kubernetes.io/os",
-    "beta.kubernetes.io/arch",
-    "beta.kubernetes.io/os",
-    CONTROL_PLANE,
-    "node.kubernetes.io/exclude-from-external-load-balancers",
+/// Parts of the keys of taints that a controller sets to report a condition of the old machine.
+const CONDITION_TAINTS: [&str; 6] = [
+    "node.kubernetes.io/",
+    "node.cloudprovider.",
+    "node.cilium.io/",
+    "ToBeDeletedByClusterAutoscaler",
+    "DeletionCandidateOfClusterAutoscaler",
+    "weave.works/kured",
 ];
 
 /// Returns the cluster file without the flags and the kubelet settings. A null stands for a missing key.
@@ -35,7 +35,7 @@ pub fn describe(observed: &Observed, site: &Site, notes: &mut Notes) -> Value {
         notes.refuse(
             "networking.serviceSubnet",
             "IPv6 is the cluster's primary address family, and Kindling requires IPv4",
-            "create a new cluster, and move the workloads",
+            NEW_CLUSTER,
         );
     }
     let mut table = json!({
@@ -51,7 +51,7 @@ pub fn describe(observed: &Observed, site: &Site, notes: &mut Notes) -> Value {
         "dns_domain": networking["dnsDomain"].as_str().filter(|it| *it != "cluster.local"),
         "image_repository": config["imageRepository"].as_str().filter(|it| *it != "registry.k8s.io"),
         "addons": [],
-        "cert_sans": Some(entries(&config["apiServer"]["certSANs"])).filter(|it| !it.is_empty()),
+        "cert_sans": Some(certificate_names(config, notes)).filter(|it| !it.is_empty()),
         "endpoint": endpoint(observed, site),
         "network": network(site),
     });
@@ -67,11 +67,28 @@ pub fn describe(observed: &Observed, site: &Site, notes: &mut Notes) -> Value {
     for node in &observed.nodes {
         table["nodes"][node.name()] = describe_node(node, site, cidr("podSubnet", true).is_some(), notes);
     }
-    for (name, address) in &site.load_balancers {
+    // A load balancer with a Node's name has been refused.
+    for (name, address) in site
+        .load_balancers
+        .iter()
+        .filter(|(name, _)| observed.nodes.iter().all(|it| it.name() != name.as_str()))
+    {
         table["nodes"][name.as_str()] = json!({ "role": "load-balancer", "address": with_prefix(name.as_str(), Some(*address), site, notes) });
     }
-    omit_the_rest(observed, site, notes);
     table
+}
+
+fn certificate_names<'c>(config: &'c Value, notes: &mut Notes) -> Vec<&'c str> {
+    let names = entries(&config["apiServer"]["certSANs"]).iter().map(text);
+    let (valid, invalid): (Vec<&str>, Vec<&str>) = names.partition(|it| it.parse::<HostOrAddress>().is_ok());
+    for name in invalid {
+        notes.omit(
+            "cert_sans",
+            &format!("the cluster file does not accept {name}"),
+            "check that no client reaches the API under this name",
+        );
+    }
+    valid
 }
 
 fn runtime(observed: &Observed, notes: &mut Notes) -> Option<&'static str> {
@@ -142,11 +159,8 @@ fn describe_node(node: &Node, site: &Site, is_dual_stack: bool, notes: &mut Note
     let internal =
         || node.status.addresses.iter().filter(|it| it.kind == "InternalIP").map(|it| it.address.as_str());
     let prefix6 = site.gateways.iter().find(|it| it.addr().is_ipv6()).map_or(64, IpNet::prefix_len);
-    let labels = node.metadata.labels.iter().filter(|(key, _)| !AUTOMATIC_LABELS.contains(&key.as_str()));
-    // Controllers set the other taints to report a condition.
-    let taints = node.spec.taints.iter().filter(|it| {
-        !it.key.starts_with("node.kubernetes.io/") && !it.key.starts_with("node.cloudprovider.")
-    });
+    let taints =
+        node.spec.taints.iter().filter(|it| !CONDITION_TAINTS.iter().any(|part| it.key.contains(part)));
     let taints = Vec::from_iter(taints.map(|it| {
         let value = it.value.iter().filter(|it| !it.is_empty()).map(|it| format!("={it}"));
         format!("{}{}:{}", it.key, String::from_iter(value), it.effect)
@@ -156,43 +170,7 @@ fn describe_node(node: &Node, site: &Site, is_dual_stack: bool, notes: &mut Note
         "role": if node.is_control_plane() { "control-plane" } else { "worker" },
         "address": with_prefix(node.name(), internal().find_map(|it| it.parse().ok()), site, notes),
         "address6": internal().find(|it| is_dual_stack && it.contains(':')).map(|it| format!("{it}/{prefix6}")),
-        "labels": Value::from_iter(labels.map(|(key, value)| (key.clone(), value.clone()))),
+        "labels": labels::of_node(node, notes),
         "taints": (taints != default).then_some(taints),
     })
-}
-
-fn omit_the_rest(observed: &Observed, site: &Site, notes: &mut Notes) {
-    notes.omit(
-        "operating system",
-        "the API does not show a node's registry settings, NTP servers, proxies, sysctls, packages, mounts, other NICs or VM size",
-        "compare an old node with the keys in `kindling explain`",
-    );
-    if site.dns.is_empty() {
-        notes.omit(
-            "network.dns",
-            "the new nodes have no DNS server, so CoreDNS would exit on them",
-            "set `dns` in [network]",
-        );
-    }
-    if site.vip.is_some() {
-        notes.omit(
-            "keepalived and HAProxy",
-            "the new nodes serve only the Kubernetes API on the VIP",
-            "move other VIPs and ports, such as those of an ingress, to other hosts first",
-        );
-    }
-    if observed.has_provider_ids {
-        notes.omit(
-            "cloud_provider",
-            "the Nodes have provider IDs",
-            "if a cloud controller manager initializes the Nodes, set cloud_provider = \"external\"",
-        );
-    }
-    if observed.config["featureGates"].as_object().is_some_and(|it| !it.is_empty()) {
-        notes.omit(
-            "kubeadm's featureGates",
-            "they stay in kubeadm-config, and Kindling is not tested with them",
-            "remove them with `kubectl -n kube-system edit configmap kubeadm-config`",
-        );
-    }
 }

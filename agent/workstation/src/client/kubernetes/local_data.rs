@@ -14,22 +14,16 @@ use host::api::read::Reader;
 use host::kube::KubeError;
 use model::text::hidden::shown;
 
-/// The operating system, Kubernetes and the pod network recreate the content of these directories.
-const SYSTEM_DIRECTORIES: [&str; 13] = [
-    "/boot",
-    "/dev",
-    "/etc",
-    "/lib",
-    "/opt/cni",
-    "/proc",
-    "/run",
-    "/sys",
-    "/usr",
-    "/var/lib/cni",
-    "/var/lib/kubelet",
-    "/var/log",
-    "/var/run",
-];
+/// The operating system, Kubernetes and the pod network recreate these paths, and everything below them.
+const SYSTEM_PATHS: &str = "/boot /dev /proc /run /sys /var/run /var/log \
+    /etc/ca-certificates /etc/group /etc/hostname /etc/hosts /etc/localtime /etc/machine-id /etc/os-release /etc/passwd \
+    /etc/pki /etc/resolv.conf /etc/ssl /etc/timezone /lib/modules /usr/lib/modules /usr/lib/os-release /usr/src \
+    /usr/local/share/ca-certificates /usr/share/ca-certificates /usr/share/zoneinfo /var/lib/dbus \
+    /etc/cni /etc/kubernetes /opt/cni /usr/libexec/kubernetes /var/lib/cni /var/lib/kubelet";
+/// A pod that mounts one of these directories as a whole inspects the node.
+const SYSTEM_ROOTS: [&str; 4] = ["/", "/etc", "/lib", "/usr"];
+/// These directories are read-only in the node image.
+const IMAGE_DIRECTORIES: [&str; 5] = ["/bin", "/lib", "/lib64", "/sbin", "/usr"];
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct LocalData {
@@ -48,52 +42,80 @@ impl fmt::Display for LocalData {
 }
 
 pub fn list(api: &impl Reader) -> Result<Vec<LocalData>, KubeError> {
-    Ok(find(&api.items(&paths::collection::<Pod>(None))?, &api.items(paths::PERSISTENT_VOLUMES)?))
+    let mut finder = Finder::read(api)?;
+    api.for_each(&paths::collection::<Pod>(None), |pod: Value| finder.add_pod(&pod))?;
+    Ok(finder.finish())
 }
 
-fn find(pods: &[Value], persistent: &[Value]) -> Vec<LocalData> {
-    let mut unused = BTreeMap::from_iter(
-        persistent.iter().filter_map(|it| Some((text(&it["metadata"]["name"]), on_node(it)?))),
-    );
-    let claimed = |namespace: &Value, claim: &Value| {
-        let is_bound = |it: &&Value| {
-            (&it["spec"]["claimRef"]["namespace"], &it["spec"]["claimRef"]["name"]) == (namespace, claim)
-        };
-        persistent.iter().find(is_bound).and_then(|it| Some((text(&it["metadata"]["name"]), on_node(it)?)))
-    };
-    let is_running = |pod: &&Value| {
-        pod["spec"]["nodeName"].is_string()
+/// Looks at one pod at a time, because all pods of a large cluster need gigabytes of memory.
+#[derive(Default)]
+pub struct Finder {
+    /// The local PersistentVolumes that no pod has used so far, by name.
+    unused: BTreeMap<String, LocalData>,
+    /// The name and the place of the local PersistentVolume of each claim, by namespace and name.
+    claims: BTreeMap<(String, String), (String, String)>,
+    found: Vec<LocalData>,
+}
+
+impl Finder {
+    /// Reads the PersistentVolumes.
+    pub fn read(api: &impl Reader) -> Result<Self, KubeError> {
+        let mut finder = Self::default();
+        api.for_each(paths::PERSISTENT_VOLUMES, |volume: Value| finder.add_volume(&volume)).map(|()| finder)
+    }
+
+    fn add_volume(&mut self, volume: &Value) {
+        let Some(data) = on_node(volume) else { return };
+        let (name, claim) = (text(&volume["metadata"]["name"]), &volume["spec"]["claimRef"]);
+        let claim = (text(&claim["namespace"]).into(), text(&claim["name"]).into());
+        self.claims.insert(claim, (name.into(), data.volumes.concat()));
+        self.unused.insert(name.into(), data);
+    }
+
+    pub fn add_pod(&mut self, pod: &Value) {
+        let is_running = pod["spec"]["nodeName"].is_string()
             && pod["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_null()
-            && !["Succeeded", "Failed"].contains(&text(&pod["status"]["phase"]))
-    };
-    let mut found = Vec::new();
-    for pod in pods.iter().filter(is_running) {
-        let (namespace, mut volumes) = (&pod["metadata"]["namespace"], Vec::new());
-        for volume in entries(&pod["spec"]["volumes"]) {
-            let claim = Some(&volume["persistentVolumeClaim"]["claimName"]).filter(|it| it.is_string());
-            if let Some((name, data)) = claim.and_then(|claim| claimed(namespace, claim)) {
-                unused.remove(name);
-                volumes.push(format!("PersistentVolume {name} ({})", data.volumes.concat()));
+            && !["Succeeded", "Failed"].contains(&text(&pod["status"]["phase"]));
+        let (namespace, mut volumes) = (text(&pod["metadata"]["namespace"]), Vec::new());
+        for volume in entries(&pod["spec"]["volumes"]).iter().filter(|_| is_running) {
+            let claim = volume["persistentVolumeClaim"]["claimName"].as_str();
+            if let Some((name, place)) = claim.and_then(|it| self.claims.get(&(namespace.into(), it.into())))
+            {
+                self.unused.remove(name);
+                volumes.push(format!("PersistentVolume {name} ({place})"));
             } else if volume["emptyDir"].is_object() {
                 volumes.push(format!("emptyDir {}", text(&volume["name"])));
-            } else if let Some(path) = volume["hostPath"]["path"].as_str().filter(|it| !is_system(it)) {
-                volumes.push(format!("hostPath {path}"));
+            } else if let Some(path) =
+                volume["hostPath"]["path"].as_str().filter(|it| !is_system(it.as_ref()))
+            {
+                volumes.push(format!("hostPath {}", describe_path(path)));
             }
         }
-        let object = format!("pod {}/{}", text(namespace), text(&pod["metadata"]["name"]));
-        found.extend((!volumes.is_empty()).then(|| LocalData {
+        self.found.extend((!volumes.is_empty()).then(|| LocalData {
             node: text(&pod["spec"]["nodeName"]).into(),
-            object,
+            object: format!("pod {namespace}/{}", text(&pod["metadata"]["name"])),
             volumes,
         }));
     }
-    found.extend(unused.into_values());
-    found.sort();
-    found
+
+    pub fn finish(mut self) -> Vec<LocalData> {
+        self.found.extend(self.unused.into_values());
+        self.found.sort();
+        self.found
+    }
 }
 
-fn is_system(path: &str) -> bool {
-    path == "/" || SYSTEM_DIRECTORIES.iter().any(|directory| Path::new(path).starts_with(directory))
+fn is_system(path: &Path) -> bool {
+    SYSTEM_ROOTS.iter().any(|it| path == Path::new(it))
+        || SYSTEM_PATHS.split(' ').any(|it| path.starts_with(it))
+}
+
+fn describe_path(path: &str) -> String {
+    let is_read_only = IMAGE_DIRECTORIES.iter().any(|it| Path::new(path).starts_with(it));
+    format!(
+        "{path}{}",
+        if is_read_only { " (read-only in the node image: choose a path in /var)" } else { "" }
+    )
 }
 
 /// Returns `None` unless the PersistentVolume is a directory of a node, or can be used on only one node.
@@ -112,7 +134,7 @@ fn on_node(volume: &Value) -> Option<LocalData> {
         .or(spec["hostPath"]["path"].as_str())
         .or(node.and(spec["csi"]["driver"].as_str()))?;
     let object = format!("PersistentVolume {}", text(&volume["metadata"]["name"]));
-    Some(LocalData { node: node.unwrap_or_default().into(), object, volumes: vec![place.into()] })
+    Some(LocalData { node: node.unwrap_or_default().into(), object, volumes: vec![describe_path(place)] })
 }
 
 #[cfg(test)]
@@ -130,6 +152,10 @@ mod tests {
             pod("cache", json!({ "name": "tmp", "emptyDir": {} })),
             pod("cni", json!({ "hostPath": { "path": "/run/flannel" } })),
             pod("db", claim("disk")),
+            pod("gitlab", json!({ "hostPath": { "path": "/etc/gitlab" } })),
+            pod("monitor", json!({ "hostPath": { "path": "/etc/" } })),
+            pod("mysql", json!({ "hostPath": { "path": "/usr/local/mysql/data" } })),
+            pod("proxy", json!({ "hostPath": { "path": "/lib/modules" } })),
             pod("osd", json!({ "hostPath": { "path": "/var/lib/rook" } })),
             pod("web", claim("zonal")),
         ];
@@ -138,11 +164,16 @@ mod tests {
             volume("idle", "csi", "topology.topolvm.io/node"),
             volume("zonal", "csi", "topology.kubernetes.io/zone"),
         ];
+        let mut finder = Finder::default();
+        volumes.iter().for_each(|it| finder.add_volume(it));
+        pods.iter().for_each(|it| finder.add_pod(it));
         assert_eq!(
-            Vec::from_iter(find(&pods, &volumes).iter().map(ToString::to_string)),
+            Vec::from_iter(finder.finish().iter().map(ToString::to_string)),
             [
                 "pod a/cache on w1: emptyDir tmp",
                 "pod a/db on w1: PersistentVolume disk (/srv)",
+                "pod a/gitlab on w1: hostPath /etc/gitlab",
+                "pod a/mysql on w1: hostPath /usr/local/mysql/data (read-only in the node image: choose a path in /var)",
                 "pod a/osd on w1: hostPath /var/lib/rook",
                 "PersistentVolume idle on w2: lvm"
             ]

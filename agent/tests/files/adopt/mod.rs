@@ -1,5 +1,7 @@
 //! `kindling adopt` against prepared API responses. The suite `adopt` migrates a real cluster.
 
+mod foreign;
+
 use std::collections::BTreeMap;
 use std::fs;
 
@@ -22,6 +24,11 @@ use workstation::project::{cluster_file, seeds};
 static KEYS: std::sync::LazyLock<Secrets> =
     std::sync::LazyLock::new(|| Secrets::generate(OffsetDateTime::now_utc()).unwrap());
 
+/// What a kubelet 1.32.3 reported, with the hardened settings changed back to their defaults.
+static KUBELET: std::sync::LazyLock<Value> = std::sync::LazyLock::new(|| {
+    serde_json::from_str(include_str!("../../data/survey/configz.json")).unwrap()
+});
+
 const ENCRYPTION: &str = "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources: [{providers: [{aescbc: {keys: [{name: a, secret: canary}]}}]}]\n";
 
 /// Two control plane nodes and a worker. The fields are named after the objects that they become.
@@ -32,6 +39,12 @@ struct Existing {
     flags: [BTreeMap<&'static str, Vec<&'static str>>; 2],
     own_kubelet: Value,
     token_keys: Vec<String>,
+    nodes: Vec<Value>,
+    /// The pods besides the control plane's.
+    pods: Vec<Value>,
+    /// The command line: `--vip`, and each `--load-balancer`.
+    vip: Option<&'static str>,
+    load_balancers: Vec<(&'static str, &'static str)>,
     scratch: Scratch,
 }
 
@@ -83,6 +96,10 @@ impl Existing {
             flags: Default::default(),
             own_kubelet: json!({}),
             token_keys: vec![URL_SAFE_NO_PAD.encode(digest)],
+            nodes: nodes().into(),
+            pods: Vec::new(),
+            vip: Some("10.0.0.10"),
+            load_balancers: Vec::new(),
             scratch,
         }
     }
@@ -101,30 +118,43 @@ impl Existing {
         let pod = |n: usize, component: &str| {
             let (node, flags) =
                 (format!("cp{}", n + 1), self.flags[n].get(component).cloned().unwrap_or_default());
+            let probe = json!({ "initialDelaySeconds": 10, "periodSeconds": 10, "timeoutSeconds": 15, "failureThreshold": 8 });
+            let requests = match component {
+                "kube-apiserver" => json!({ "cpu": "250m" }),
+                "etcd" => json!({ "cpu": "100m", "memory": "100Mi" }),
+                _ => json!({ "cpu": "200m" }),
+            };
             let container = json!({
+                "resources": { "requests": requests }, "livenessProbe": probe, "startupProbe": probe,
                 "name": component, "image": format!("registry.k8s.io/{component}:v1.37.2"), "command": ([vec![component], flags].concat()),
                 "volumeMounts": [{ "name": "own", "mountPath": "/config" }],
             });
             json!({
                 "metadata": { "name": format!("{component}-{node}"), "labels": { "component": component }, "annotations": { "kubernetes.io/config.mirror": "1" } },
-                "spec": { "nodeName": node, "containers": [container], "volumes": [{ "name": "own", "hostPath": { "path": "/etc/kubernetes" } }] },
+                "spec": { "nodeName": node, "dnsPolicy": "ClusterFirst", "containers": [container], "volumes": [{ "name": "own", "hostPath": { "path": "/etc/kubernetes" } }] },
             })
         };
         (0..2)
             .flat_map(|n| {
                 ["kube-apiserver", "kube-controller-manager", "etcd"].map(|component| pod(n, component))
             })
+            .chain(self.pods.clone())
             .collect()
     }
 
     /// Returns the summary, or the refusal.
     fn adopt(&self, dry_run: bool) -> Result<String, String> {
-        let (gateways, vip) = (vec!["10.0.0.2/24".parse().unwrap()], "10.0.0.10".parse().ok());
+        let (gateways, vip) = (vec!["10.0.0.2/24".parse().unwrap()], self.vip.map(|it| it.parse().unwrap()));
         let site = Site {
             name: None,
             gateways,
             vip,
-            load_balancers: Vec::new(),
+            serves_cluster: |address, _| address.to_string() == "10.0.0.10:6443",
+            load_balancers: self
+                .load_balancers
+                .iter()
+                .map(|(name, ip)| (name.parse().unwrap(), ip.parse().unwrap()))
+                .collect(),
             dns: Vec::new(),
             copy: self.scratch.path("copy"),
         };
@@ -153,13 +183,24 @@ impl Reader for Existing {
                 json!({ "keys": Vec::from_iter(self.token_keys.iter().map(|id| json!({ "kid": id }))) })
             }
             "configz" => {
-                let mut config = json!({ "maxPods": 110, "syncFrequency": "1m0s" });
+                let mut config = KUBELET.clone();
+                config.as_object_mut().unwrap().extend(
+                    self.kubelet
+                        .as_object()
+                        .cloned()
+                        .unwrap()
+                        .into_iter()
+                        .filter(|(key, _)| ["podPidsLimit", "failSwapOn"].contains(&key.as_str())),
+                );
                 let own = self.own_kubelet.as_object().filter(|_| path.contains("/w1"));
                 config.as_object_mut().unwrap().extend(own.cloned().unwrap_or_default());
                 json!({ "kubeletconfig": config })
             }
-            "nodes" => json!({ "items": nodes() }),
+            "nodes" => json!({ "items": self.nodes }),
             "pods" => json!({ "items": self.pods() }),
+            "services" => {
+                json!({ "items": [{ "metadata": { "namespace": "web", "name": "ingress" }, "spec": { "type": "LoadBalancer" } }] })
+            }
             "persistentvolumes" => json!({ "items": [] }),
             _ => {
                 let address = host::route::Target::new("api.test", 6443);
