@@ -2,8 +2,10 @@
 
 import base64
 import json
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 
+from workloads import Workloads
 from workstation import WORK, Directory, eventually, require
 
 
@@ -19,6 +21,7 @@ class Snapshot:
 class Model:
     main: Directory = field(default_factory=lambda: Directory(WORK))
     step: int = 0
+    workloads: Workloads | None = None
     # The names of the acknowledged Secrets. Each has its name as its value.
     secrets: set = field(default_factory=set)
     secrets_before_restore: set = field(default_factory=set)
@@ -32,6 +35,15 @@ class Model:
 
     def through(self, address, *arguments):
         return self.main.kubectl("--server", f"https://{address}:6443", *arguments)
+
+    def accepts_token(self, address, token):
+        review = WORK / "token-review.json"
+        review.write_text(json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}))
+        status = json.loads(self.through(address, "create", "-f", str(review), "-o", "json").succeeds().stdout)["status"]
+        return status.get("authenticated", False)
+
+    def workloads_unharmed(self):
+        return self.workloads.unharmed() if self.workloads else nullcontext()
 
     def write_secret(self):
         name, servers = f"step-{self.step}", list(self.main.addresses("control-plane").values())
@@ -55,6 +67,11 @@ class Model:
         self.main.quietly("apply", "--cluster", "--dry-run").succeeds("^no difference")
         require(self.made_objects() == self.main.manifests(), f"the manifests' objects are {self.made_objects()}")
         self.check_nodes()
+        # A joining or upgraded node takes its flags from this ConfigMap. The file exists only during a rotation.
+        kubeadm = self.main.kubectl("get", "configmap", "-n", "kube-system", "kubeadm-config", "-o", "yaml").succeeds()
+        require(not kubeadm.has("ca-signer"), f"kubeadm-config refers to a deleted file:\n{kubeadm.output}")
+        if self.workloads:
+            eventually(self.workloads.check)
         # `kindling status` probes the pod network only on the nodes that run CoreDNS.
         eventually(self.check_pod_network, 120)
         for snapshot in self.snapshots:

@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 from model import Snapshot
+from rotations import Rotations
 from workstation import WORK, eventually, inject, is_running, power, require, say
 
 APPLY = ("apply", "--cluster", "--yes")
@@ -21,7 +22,7 @@ content = "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: made-{0}, namesp
 """
 
 
-class Step:
+class Step(Rotations):
     """`stale` is a colleague's outdated directory, `off` is a node that is powered off, and `race` adds a second command."""
 
     def __init__(self, model, argument, stale=None, off=None, race=False):
@@ -112,15 +113,6 @@ class Step:
         if self.stale:
             self.apply_in(self.main)
             require(self.main.keys()[0] == directory.keys()[0], "the remedy has not made the cluster's key the first one")
-
-    def rotate_identity(self):
-        node = self.off
-        self.main.kindling("secrets", "rotate-identity", "--yes", *(["--skip", node] if node else [])).succeeds("refuses the previous keys")
-        self.model.rotated_at, self.model.locked_out = self.model.step, set(self.model.revoked)
-        if node:
-            self.power_on()
-            eventually(lambda: self.main.quietly("node", "status", node).fails(f"kindling node renew-certs {node}"))
-            self.main.kindling("node", "renew-certs", node).succeeds()
 
     def replace_previous_keys(self):
         """The colleague's files predate a rotation of the identity. They change nothing, and the colleague gets the new keys."""

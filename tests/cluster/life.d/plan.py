@@ -13,6 +13,8 @@ import random
 import sys
 
 CONTROL_PLANES = ["master1", "master2", "master3"]
+# Without an argument, `rotate-identity` replaces all keys.
+ROTATIONS = {"rotate-identity", "pause-rotation", "revert-rotation", "replace-after-rotation"}
 # The slow operations are less likely.
 WEIGHTS = {
     "apply": 6,
@@ -32,6 +34,9 @@ WEIGHTS = {
     "power-cut": 2,
     "shutdown": 1,
     "rotate-identity": 2,
+    "pause-rotation": 1,
+    "revert-rotation": 1,
+    "replace-after-rotation": 1,
 }
 
 
@@ -41,7 +46,7 @@ def is_possible(operation, done):
         "revoke-operator": count("add-operator") > count("revoke-operator"),
         "restore": "snapshot" in done,
         "undo": "restore" in done,
-        "rotate-identity": "rotate-identity" not in done,
+        **dict.fromkeys(ROTATIONS, operation not in done and len(ROTATIONS.intersection(done)) < 2),
         "upgrade": count("upgrade") == count("rollback"),
         "rollback": count("upgrade") > count("rollback"),
         "add-node": count("add-node") == count("remove-node"),
@@ -56,6 +61,9 @@ def step(rng, operation, done):
         "rotate": ["keep", "retire"],
         "restore": range(done.count("snapshot")),
         "replace": nodes,
+        "pause-rotation": ["ca", "etcd-ca", "front-proxy-ca"],
+        "revert-rotation": ["service-account", "front-proxy-ca"],
+        "replace-after-rotation": CONTROL_PLANES,
         "delete-node": nodes,
         "power-cut": [*nodes, "all"],
     }.get(operation)
@@ -68,7 +76,7 @@ def step(rng, operation, done):
         "restore": [off],
         "replace": [stale],
         "power-cut": ["race"],
-        "rotate-identity": ["off=node1"],
+        "rotate-identity": ["off=node1", "off=master3"],
     }.get(operation, [])
     text = f"{operation}={rng.choice(arguments)}" if arguments else operation
     return f"{text}+{rng.choice(circumstances)}" if circumstances and rng.random() < 0.6 else text

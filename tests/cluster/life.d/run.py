@@ -1,10 +1,18 @@
 """Runs steps on the cluster that tests/cluster/ha has started. plan.py describes the form of a step."""
 
+import os
 import sys
+from contextlib import nullcontext
 
 from model import Model
 from operations import Step
+from workloads import Workloads
 from workstation import Failure, power, say
+
+# These operations lose a node or recent data, so they may disrupt a workload.
+DISRUPTIVE = {"restore", "undo", "stuck-restore", "replace", "delete-node", "power-cut", "shutdown"}
+# These operations say themselves during which part the workloads must be unharmed.
+PARTLY_DISRUPTIVE = {"rotate-identity", "replace-after-rotation"}
 
 
 def run(model, text, copies):
@@ -21,7 +29,8 @@ def run(model, text, copies):
         step.replace_previous_keys()
     if step.off:
         power("off", step.off)
-    getattr(step, name.replace("-", "_"))()
+    with nullcontext() if step.off or name in DISRUPTIVE | PARTLY_DISRUPTIVE else model.workloads_unharmed():
+        getattr(step, name.replace("-", "_"))()
     if step.off:
         step.power_on()
         step.wait_until_ready()
@@ -29,6 +38,8 @@ def run(model, text, copies):
 
 def main(steps):
     model, copies = Model(), []
+    if os.environ.get("WORKLOADS"):
+        model.workloads = Workloads(model.main)
     for model.step, text in enumerate(steps, 1):
         say(f"step {model.step} of {len(steps)}: {text}")
         try:

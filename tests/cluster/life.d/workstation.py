@@ -66,6 +66,7 @@ class Command:
             text=True,
         )
         self.stdout = self.output = None
+        self.is_transcribed = True
 
     def wait(self):
         if self.output is None:
@@ -75,8 +76,9 @@ class Command:
                 self.process.kill()
                 raise Failure(f"`{self.line}` has not finished:\n{''.join(self.process.communicate())}") from None
             self.output = self.stdout + stderr
-            with open(WORK / "transcript", "a") as transcript:
-                transcript.write(f"$ {self.line}\n{self.output}exit {self.process.returncode}\n")
+            if self.is_transcribed:
+                with open(WORK / "transcript", "a") as transcript:
+                    transcript.write(f"$ {self.line}\n{self.output}exit {self.process.returncode}\n")
         return self.process.returncode
 
     def wait_for_stdout(self):

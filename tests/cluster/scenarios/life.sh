@@ -12,12 +12,12 @@ run_steps() { # STEP...
     passed=$((passed + $#))
 }
 
-# Scenario: A cluster bootstraps, and goes through the steps in `LIFE=`. Run by tests/cluster/life.
+# Scenario: A cluster bootstraps, gets a user's workloads, and goes through the steps in `LIFE=`. Run by tests/cluster/life.
 life() {
     local steps
     read -ra steps <<<"$LIFE"
     manual_bootstrap
-    run_steps "${steps[@]}"
+    WORKLOADS=yes run_steps "${steps[@]}"
 }
 
 # Scenario: The manual's inspection and restore; then lost and stale files, a stuck restore and a deleted Node.
