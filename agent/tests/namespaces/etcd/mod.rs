@@ -70,6 +70,10 @@ fn possible() -> bool {
             return skip(&format!("{tool} is not installed"));
         }
     }
+    let version = std::process::Command::new("etcd").arg("--version").output().unwrap().stdout;
+    if version.starts_with(b"etcd Version: 3.4") {
+        return skip("kubeadm refuses etcd 3.4; `tests/suite namespaces` provides a later one");
+    }
     if !nix::unistd::User::from_name("etcd").is_ok_and(|user| user.is_some()) {
         return skip("there is no user etcd: the package etcd-server makes it");
     }
