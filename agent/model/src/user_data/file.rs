@@ -1,9 +1,18 @@
 //! Reads the `write_files` entries of a cloud-config, as cloud-init's `cc_write_files.py` does.
 
-use super::{decode_base64, gunzip};
+use super::{UserData, decode_base64, gunzip};
 use crate::text::yaml::tree::Node;
 
 pub const KEY: &str = "write_files";
+
+impl UserData {
+    /// Returns the content of the last `write_files` entry for `wanted` in any part, even if cloud-init would drop it.
+    pub fn file(&self, wanted: &str) -> Option<Vec<u8>> {
+        let configs = self.cloud_configs();
+        let all = configs.iter().flat_map(|config| entries(config));
+        all.filter(|entry| path(entry) == Some(wanted)).last().and_then(content)
+    }
+}
 
 /// Returns the entries of every `write_files` key. cloud-init reads only the last one if the key is repeated.
 pub fn entries(config: &Node) -> impl Iterator<Item = &Node> {

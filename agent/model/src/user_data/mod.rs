@@ -131,13 +131,6 @@ impl UserData {
     pub fn cloud_configs(&self) -> Vec<Rc<Node>> {
         self.parts.iter().filter_map(|part| part.cloud_config().ok().flatten()).collect()
     }
-
-    /// Returns the content of the last `write_files` entry for `path` in any part, even if cloud-init would drop it.
-    pub fn file(&self, path: &str) -> Option<Vec<u8>> {
-        let configs = self.cloud_configs();
-        let entries = configs.iter().flat_map(|config| file::entries(config));
-        entries.filter(|entry| file::path(entry) == Some(path)).last().and_then(file::content)
-    }
 }
 
 #[derive(Default)]

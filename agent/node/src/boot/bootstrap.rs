@@ -1,6 +1,7 @@
 //! The last boot phase: plans and runs the bootstrap steps, and reports their result.
 
-use super::{Boot, Next, PhaseResult, ledger};
+use super::context::{Boot, Next, PhaseResult};
+use super::ledger;
 use crate::bootstrap::apply::apply;
 use crate::bootstrap::plan::plan;
 use crate::bootstrap::steps::Action;

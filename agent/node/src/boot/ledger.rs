@@ -1,6 +1,6 @@
 //! The boot phases that follow the ledger.
 
-use super::{Boot, Next, PhaseResult};
+use super::context::{Boot, Next, PhaseResult};
 use crate::reconfigure::catch_up::{self, CaughtUp};
 use crate::rollout::state::client;
 use crate::system::identity;

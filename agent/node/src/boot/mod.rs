@@ -1,25 +1,20 @@
 //! Runs the agent's boot sequence. [`PHASES`] lists its phases in order, and which failures stop the boot.
 
 mod bootstrap;
+mod context;
 pub mod ledger;
 mod network;
 mod recovery;
 mod role_file;
 
-use std::io;
-use std::net::Ipv4Addr;
 use std::path::Path;
 
 use crate::reconfigure::catch_up::CaughtUp;
-use crate::system::console::Observer;
-use crate::system::facts::Facts;
-use crate::system::systemd;
 use OnFailure::{Stop, Warn};
+pub use context::Environment;
+use context::{Boot, Next, PhaseResult};
 use host::Host;
-use host::error::StepError;
-use model::error::{CliError, CliResult, Exit};
-use model::paths::ROLE_FILE;
-use model::role::NodeSpec;
+use model::error::{CliResult, Exit};
 
 /// The boot sequence. The agent runs it at each boot, and again after a failure that a retry may fix.
 pub const PHASES: &[Phase] = &[
@@ -69,60 +64,6 @@ pub enum OnFailure {
     Warn,
     /// The agent exits with the error. systemd restarts the agent if the error is transient.
     Stop,
-}
-
-/// What follows a phase that has not failed.
-enum Next {
-    Continue,
-    Exit(Exit),
-}
-
-type PhaseResult = Result<Next, CliError>;
-
-/// The effects of the boot sequence that [`Host`] does not have, because they use netlink, threads or the console.
-pub trait Environment: Observer {
-    fn gather_facts(&self, spec: &NodeSpec) -> io::Result<Facts>;
-    fn start_peer_server(&mut self, spec: &NodeSpec) -> io::Result<()>;
-    /// Starts [`Host::ask_link`] in the background.
-    fn start_link_probe(&self, interface: &str, addresses: Vec<Ipv4Addr>);
-    /// Prints a line on the node's console.
-    fn print(&mut self, text: &str);
-    /// Whether systemd has started the agent, rather than an operator.
-    fn is_service(&self) -> bool;
-}
-
-/// The state that the phases pass on.
-struct Boot<'a> {
-    host: &'a dyn Host,
-    environment: &'a mut dyn Environment,
-    role_file: &'a Path,
-    spec: Option<NodeSpec>,
-    /// The settings of the cluster that this node belongs to. They differ from `spec` if the seed is another cluster's.
-    /// Preflight reports such a seed, and no earlier phase may act on it.
-    accepted: Option<NodeSpec>,
-    facts: Option<Facts>,
-    caught_up: CaughtUp,
-}
-
-impl Boot<'_> {
-    fn spec(&self) -> &NodeSpec {
-        self.spec.as_ref().expect("load-role-file precedes this phase")
-    }
-
-    fn facts(&self) -> &Facts {
-        self.facts.as_ref().expect("gather-facts precedes this phase")
-    }
-
-    /// Whether the role file is the seed's, rather than one that an operator has passed.
-    fn uses_seed(&self) -> bool {
-        self.role_file == Path::new(ROLE_FILE)
-    }
-
-    fn reboot_to_use(&mut self, what: &str) -> PhaseResult {
-        self.environment.print(&format!("kindling: rebooting to use {what}"));
-        self.host.run(&systemd::reboot()).map_err(StepError::from)?;
-        Ok(Next::Exit(Exit::Running))
-    }
 }
 
 /// Runs `phases`, which are [`PHASES`] or a prefix of it. The caller must hold the node lock.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Boot, Next, PhaseResult};
+use super::context::{Boot, Next, PhaseResult};
 use crate::system::api::log_wait;
 use crate::system::dhcp;
 use crate::system::facts::facts_error;

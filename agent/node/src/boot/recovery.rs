@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Boot, Next, PhaseResult};
+use super::context::{Boot, Next, PhaseResult};
 use crate::backup::{fence, rejoin, restore};
 use crate::rollout::node::{fallback, manifests};
 use crate::system::api::log_wait;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{Boot, Next, PhaseResult};
+use super::context::{Boot, Next, PhaseResult};
 use crate::bootstrap::{banner, guestinfo, previous_seeds, user_data};
 use crate::system::config::{applied, key_history};
 use crate::system::{identity, image, status_record};

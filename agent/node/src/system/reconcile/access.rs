@@ -7,9 +7,14 @@ use host::api::operators;
 use host::api::revocations;
 use host::error::StepError;
 use model::ledger::Ledger;
-use model::role::NodeSpec;
+use model::role::{ControlPlaneRole, NodeSpec};
 
-pub fn reconcile(client: &AdminClient<'_>, spec: &NodeSpec, ledger: &Ledger) -> Result<(), StepError> {
+pub fn reconcile(
+    client: &AdminClient<'_>,
+    spec: &NodeSpec,
+    role: &ControlPlaneRole,
+    ledger: &Ledger,
+) -> Result<(), StepError> {
     let (bindings, published) = (
         operators::bindings(client).map_err(api_error)?,
         revocations::read(client, &spec.ca).map_err(api_error)?,
@@ -31,7 +36,7 @@ pub fn reconcile(client: &AdminClient<'_>, spec: &NodeSpec, ledger: &Ledger) -> 
         for name in operators::unbind(client, &|id| revoked.contains(id)).map_err(api_error)? {
             log::info!("removed a revoked user from {name}");
         }
-        let signer = administrator_pair(client.host(), spec, super::control_plane(spec))?.into();
+        let signer = administrator_pair(client.host(), spec, role)?.into();
         revocations::publish(client, revoked, &signer).map_err(api_error)?;
     }
     for change in operators::restore_bindings(client, &merged, &bindings).map_err(api_error)? {

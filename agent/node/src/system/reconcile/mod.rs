@@ -83,7 +83,7 @@ pub fn reconcile(
     let identities = deleted
         .and(published.map_err(api_error))
         .and(nodes::mark_control_plane(client, own))
-        .and(access::reconcile(client, own, ledger));
+        .and(access::reconcile(client, own, control_plane(own), ledger));
     let recreated = recreate_kubeadm_config(client, ledger);
     update_settings(client, ledger, cause, progress).and(identities).and(recreated)
 }
