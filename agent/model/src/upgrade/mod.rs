@@ -13,6 +13,7 @@ mod assignment;
 mod next;
 mod node_state;
 mod node_status;
+mod ramp;
 mod transition;
 mod work;
 mod work_steps;
@@ -22,11 +23,12 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::FirstVersion;
 use crate::role::types::{KubernetesVersion, RoleName};
 use crate::window::Window;
 
 pub use assignment::{Assignment, Baseline, Task};
-pub use next::{Action, Next, before_stop, left_behind, next};
+pub use next::{Action, MAX_PARALLEL_DOWNLOADS, Next, before_stop, left_behind, next};
 pub use node_state::NodeState;
 pub use node_status::NodeStatus;
 pub use transition::{Command, State, Transition};
@@ -71,6 +73,8 @@ pub struct Plan {
     /// The maximum number of workers that are upgraded at the same time. Workers in different zones are never upgraded
     /// at the same time.
     pub workers: usize,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ramp: Option<Ramp>,
     /// The drain timeout of each node, in minutes.
     pub drain: u64,
     /// The etcd patch release (a container image tag) that every etcd member must run before Kubernetes is upgraded.
@@ -138,6 +142,14 @@ fn first_version() -> u32 {
 
 fn is_first_version(version: &u32) -> bool {
     *version == 1
+}
+
+/// Replaces [`Plan::workers`]. It has a version of its own, because an agent that ignores it is merely slower.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Ramp {
+    version: FirstVersion,
+    pub max_workers: usize,
 }
 
 /// A host without a Node object: a load balancer or an external etcd node.
@@ -237,6 +249,7 @@ impl Plan {
             from,
             source,
             workers: 1,
+            ramp: None,
             drain: 15,
             etcd: None,
             windows: Vec::new(),

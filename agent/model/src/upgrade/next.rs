@@ -1,7 +1,6 @@
 //! Decides the upgrade coordinator's next actions from the state stored in the cluster.
 
 use super::{DesiredState, Done, NodeStatus, Plan, Task, UpgradeSpec, Work};
-use crate::config::change::Class;
 use crate::role::types::RoleName;
 
 /// The timeout for one upgrade task on one node. If the timeout expires, the upgrade stops.
@@ -19,10 +18,7 @@ const READY_ROLLBACK_REPORT_SECS: u64 = 900;
 const INTERRUPTED_TASK_SECS: u64 = 300;
 /// The maximum number of workers that download the image at the same time, unless [`Plan::workers`] is higher. More
 /// downloads would only compete for the image server's bandwidth.
-const MAX_PARALLEL_DOWNLOADS: usize = 16;
-/// The maximum number of workers that apply a change of the class [`Class::Reload`] at the same time, unless
-/// [`Plan::workers`] is higher. One worker must have succeeded first.
-const MAX_PARALLEL_RELOADS: usize = 32;
+pub const MAX_PARALLEL_DOWNLOADS: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
@@ -125,7 +121,8 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
         }
     } else {
         let retried = behind.iter().find(|member| member.has_failed_before(plan));
-        let free = retried.map_or_else(|| parallel_workers(plan, members), |_| 1).saturating_sub(at_work);
+        let (healthy, are_reloads) = plan.worker_progress(members);
+        let free = retried.map_or(plan.worker_limit(healthy, are_reloads), |_| 1).saturating_sub(at_work);
         // Upgrade one zone at a time: replicas spread across zones tolerate the loss of one zone, not two.
         let busy = members.iter().find(|member| member.assignment(plan).is_some());
         let zone = busy
@@ -141,14 +138,6 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
         );
     }
     Next::Actions(actions)
-}
-
-/// Returns how many workers may have a task at the same time.
-fn parallel_workers(plan: &Plan, members: &[NodeStatus]) -> usize {
-    let included = members.iter().filter(|it| it.role == RoleName::Worker && plan.includes(&it.name));
-    let (changed, left): (Vec<_>, Vec<_>) = included.partition(|it| it.is_upgraded(plan));
-    let only_reloads = left.iter().all(|it| plan.class_of(&it.name) == Class::Reload);
-    if only_reloads && !changed.is_empty() { plan.workers.max(MAX_PARALLEL_RELOADS) } else { plan.workers }
 }
 
 /// Returns the name of each node that a rollback must continue without, and the reason.

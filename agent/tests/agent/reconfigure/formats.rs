@@ -22,6 +22,7 @@ fn assert_lossless<T: Serialize + DeserializeOwned>(name: &str) -> Value {
 #[test]
 fn stored_formats_are_read_whole_and_a_newer_version_is_refused() {
     assert_lossless::<Plan>("plan-3");
+    assert_lossless::<Plan>("plan-3-ramp-1");
     assert_lossless::<Plan>("plan-4");
     assert_lossless::<node::system::config::key_history::KeyHistory>("keys-1");
     assert_lossless::<Staged>("staged-1");

@@ -1,6 +1,7 @@
 //! Tests of the coordinator's decisions.
 
 mod other_work;
+mod ramp;
 
 use super::*;
 use crate::role::etcd_version::etcd_before;

@@ -1,6 +1,7 @@
 //! Tests of the coordinator's decisions in a configuration change and in a rolling reboot.
 
 use super::*;
+use crate::config::change::Class;
 use crate::upgrade::Target;
 
 fn rollout(work: Work, targets: &[(&str, Class)]) -> UpgradeSpec {
