@@ -5,6 +5,7 @@ use std::fmt::Display;
 use serde::Serialize;
 
 use model::error::Diagnostic;
+use model::text::output::plain;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Console {
@@ -28,6 +29,23 @@ impl Console {
     /// Prints the result of a command: `value` in JSON mode, otherwise `text`.
     pub fn result(self, value: &impl Serialize, text: impl Display) {
         if self.json { print_json(value) } else { println!("{text}") }
+    }
+}
+
+/// The lines at the bottom of a terminal that are updated in place.
+#[derive(Default)]
+pub struct Redraw {
+    rows: usize,
+}
+
+impl Redraw {
+    /// Returns the text that replaces the previous lines by `lines`.
+    pub fn replace(&mut self, lines: &[String]) -> String {
+        let up = if self.rows > 0 { format!("\u{1b}[{}A", self.rows) } else { String::new() };
+        let rows = String::from_iter(lines.iter().map(|line| format!("\r\u{1b}[2K{}\n", plain(line))));
+        self.rows = lines.len();
+        // Line wrapping (DECAWM) is off meanwhile, so that each line takes one row.
+        format!("\u{1b}[?7l{up}{rows}\u{1b}[J\u{1b}[?7h")
     }
 }
 

@@ -8,6 +8,7 @@ use super::prompt::confirm_rollout;
 use super::rollout::{Common, Control, DryRun, SourceFlags};
 use crate::client::kubernetes::refused;
 use crate::client::ledger;
+use crate::client::rollout::estimate::Durations;
 use crate::client::rollout::overrides::Overrides;
 use crate::client::rollout::session::Session;
 use crate::client::rollout::store::Base;
@@ -172,7 +173,9 @@ impl Options {
         pods: &[Pod],
         image: &Image,
     ) -> Result<bool, StepError> {
-        let plan = describe(before, image, self.pace.options().workers);
+        let planned =
+            upgrade_spec(before, image, String::new(), self.pace.options(), OffsetDateTime::now_utc());
+        let plan = describe(before, &planned.plan, &Durations::read(session.durations.as_deref()));
         session.console.print(&plan);
         let refusals = refusals(before, image);
         refusals.iter().for_each(console::error);

@@ -5,20 +5,25 @@ use std::io::{IsTerminal, Write};
 
 use super::watch::Phase;
 use super::watched::Watched;
+use crate::console::Redraw;
 use model::text::output::plain;
 
 pub struct Screen {
     silent: bool,
     terminal: bool,
-    /// Lines that are drawn and will be drawn over.
-    drawn: usize,
+    redraw: Redraw,
     /// The last line of each node.
     said: Vec<String>,
 }
 
 impl Screen {
     pub fn new() -> Self {
-        Self { silent: false, terminal: std::io::stderr().is_terminal(), drawn: 0, said: Vec::new() }
+        Self {
+            silent: false,
+            terminal: std::io::stderr().is_terminal(),
+            redraw: Redraw::default(),
+            said: Vec::new(),
+        }
     }
 
     pub fn silent() -> Self {
@@ -29,7 +34,7 @@ impl Screen {
         if self.silent {
             return;
         }
-        self.drawn = 0;
+        self.redraw = Redraw::default();
         write(&format!("{}\n", plain(text)));
     }
 
@@ -41,7 +46,7 @@ impl Screen {
         if self.terminal {
             let lines: Vec<String> =
                 nodes.iter().map(|n| format!("{} {}", clock(n), describe(n, width))).collect();
-            self.draw(&lines);
+            write(&self.redraw.replace(&lines));
             return;
         }
         self.said.resize(nodes.len(), String::new());
@@ -54,23 +59,9 @@ impl Screen {
         }
     }
 
-    fn draw(&mut self, lines: &[String]) {
-        // Without wrapping (DECAWM), or a long line would take two rows and the count of rows be wrong.
-        let mut text = String::from("\u{1b}[?7l");
-        if self.drawn > 0 {
-            text.push_str(&format!("\u{1b}[{}A", self.drawn));
-        }
-        for line in lines {
-            text.push_str(&format!("\r\u{1b}[2K{}\n", plain(line)));
-        }
-        text.push_str("\u{1b}[?7h");
-        write(&text);
-        self.drawn = lines.len();
-    }
-
     /// Leaves what is drawn on the terminal.
     pub fn end(&mut self) {
-        self.drawn = 0;
+        self.redraw = Redraw::default();
     }
 }
 

@@ -4,10 +4,15 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::plan::{ClusterState, etcd, from, machines};
-use super::source::Image;
+use super::plan::{ClusterState, from};
+use crate::client::rollout::estimate::{Durations, minutes};
+use crate::client::rollout::rounds::remaining;
+use crate::client::rollout::workers::Workers;
 use host::api::upgrade::node_status;
 use model::role::types::RoleName;
+use model::upgrade::{NodeStatus, Plan};
+
+const SUGGESTED_PERCENT: u8 = 10;
 
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -31,27 +36,35 @@ pub struct Step {
 pub struct Description {
     headline: String,
     pub steps: Vec<Step>,
-    pub minutes: usize,
+    pub minutes: u64,
+    is_measured: bool,
+    /// Set if [`SUGGESTED_PERCENT`] would be faster than the default.
+    minutes_with_share: Option<u64>,
 }
 
-pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize) -> Description {
-    let members = before
-        .included_nodes()
-        .map(node_status)
-        .filter(|member| member.image.as_ref() != Some(&image.version));
-    let hosts = machines(before).into_iter().map(|(name, machine)| (name, machine.role));
-    let all: Vec<_> = members.map(|member| (member.name, member.role)).chain(hosts).collect();
+pub fn describe(before: &ClusterState<'_>, plan: &Plan, durations: &Durations) -> Description {
+    let hosts = plan.machines.iter().map(|(name, machine)| NodeStatus::unreported(name, machine));
+    let mut all = Vec::from_iter(before.included_nodes().map(node_status).chain(hosts));
+    all.retain(|member| !member.runs_target_image(plan));
     let [planes, workers, balancers, external_etcd] =
         [RoleName::ControlPlane, RoleName::Worker, RoleName::LoadBalancer, RoleName::Etcd].map(|role| {
-            all.iter().filter(|(_, it)| *it == role).map(|(name, _)| name.clone()).collect::<Vec<_>>()
+            let mut members = Vec::from_iter(all.iter().filter(|it| it.role == role));
+            members.sort_by_key(|it| (role == RoleName::Worker).then_some(&it.zone));
+            Vec::from_iter(members.into_iter().map(|it| it.name.clone()))
         });
-    let (from, etcd) = (from(before), etcd(before, image));
-    let changes_kubernetes = from != Some(image.kubernetes);
+    let from = from(before);
+    let changes_kubernetes = from != Some(plan.kubernetes);
+    // The control plane nodes elect the coordinator once the upgrade has started.
+    let in_turn = |last: &str, nodes: &[String]| match nodes {
+        [_, _, ..] => format!("one at a time, {last} last"),
+        _ => "one at a time".to_owned(),
+    };
+    let planes_in_turn = in_turn("whichever coordinates the upgrade", &planes);
 
-    let mut headline = format!("upgrade to image {}", image.version);
+    let mut headline = format!("upgrade to image {}", plan.image);
     if changes_kubernetes {
         let from = from.map_or_else(|| "an unknown version".to_owned(), |from| from.to_string());
-        headline += &format!("\nKubernetes {from} to {}", image.kubernetes);
+        headline += &format!("\nKubernetes {from} to {}", plan.kubernetes);
     }
     for (label, nodes) in [
         ("skipped workers", &before.overrides.skip),
@@ -63,7 +76,7 @@ pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize
     }
     let mut steps = vec![Step {
         action: Action::Download,
-        nodes: all.iter().map(|(name, _)| name.clone()).collect(),
+        nodes: all.iter().map(|it| it.name.clone()).collect(),
         message: "download the image on every node (one at a time, except on workers); this step changes nothing else"
             .into(),
     }];
@@ -79,9 +92,9 @@ pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize
     add(
         Action::RebootLoadBalancers,
         &balancers,
-        "reboot the load balancers into the new image, one at a time",
+        &format!("reboot the load balancers into the new image, {}", in_turn("the VIP's owner", &balancers)),
     );
-    if let Some(tag) = &etcd {
+    if let Some(tag) = &plan.etcd {
         let what = format!(
             "upgrade the etcd members to {tag} or later, one at a time (etcd requires this patch release before its next minor version can be installed)"
         );
@@ -96,25 +109,33 @@ pub fn describe(before: &ClusterState<'_>, image: &Image, workers_at_once: usize
         add(
             Action::UpgradeControlPlane,
             &planes,
-            "upgrade the control plane nodes with the new kubeadm, one at a time",
+            &format!("upgrade the control plane nodes with the new kubeadm, {planes_in_turn}"),
         );
     }
     add(
         Action::RebootControlPlane,
         &planes,
-        "reboot the control plane nodes into the new image, one at a time",
+        &format!("reboot the control plane nodes into the new image, {planes_in_turn}"),
     );
-    add(
-        Action::UpgradeWorkers,
-        &workers,
-        &format!("upgrade the workers zone by zone, {workers_at_once} at a time"),
-    );
+    let pace = match plan.ramp {
+        Some(ramp) if ramp.max_workers > 1 => {
+            format!("first 1, then twice as many after each healthy round, up to {}", ramp.max_workers)
+        }
+        _ => plan.workers.to_string(),
+    };
+    add(Action::UpgradeWorkers, &workers, &format!("upgrade the workers zone by zone, {pace} at a time"));
 
-    let (changes, patches) = (usize::from(changes_kubernetes), usize::from(etcd.is_some()));
-    let minutes = planes.len() * (3 + 4 * changes + patches)
-        + (balancers.len() + external_etcd.len()) * 2
-        + workers.len().div_ceil(workers_at_once) * (2 + changes);
-    Description { headline, steps, minutes }
+    let minutes_of = |plan: &Plan| minutes(durations.total(&remaining(plan, &all)));
+    let mut faster = plan.clone();
+    Workers::Percent(SUGGESTED_PERCENT).apply(&mut faster, before.nodes);
+    let is_slow = plan.workers == 1 && plan.ramp.is_none() && minutes_of(&faster) < minutes_of(plan);
+    Description {
+        headline,
+        steps,
+        minutes: minutes_of(plan),
+        is_measured: !durations.is_empty(),
+        minutes_with_share: is_slow.then(|| minutes_of(&faster)),
+    }
 }
 
 impl fmt::Display for Description {
@@ -123,10 +144,14 @@ impl fmt::Display for Description {
         for (n, step) in self.steps.iter().enumerate() {
             writeln!(f, "{}. {}", n + 1, step.message)?;
         }
-        write!(
-            f,
-            "estimated duration: about {} minutes on nodes with two CPUs, plus the time to drain the nodes",
-            self.minutes
-        )
+        let basis = if self.is_measured {
+            "as in this cluster's last upgrade"
+        } else {
+            "on fast nodes with quick drains"
+        };
+        write!(f, "estimated duration: about {} minutes, {basis}", self.minutes)?;
+        self.minutes_with_share.iter().try_for_each(|minutes| {
+            write!(f, "\nwith --workers {SUGGESTED_PERCENT}%: about {minutes} minutes, if the other workers have room for the pods")
+        })
     }
 }

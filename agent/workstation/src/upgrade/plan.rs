@@ -101,7 +101,6 @@ pub fn upgrade_spec(
     let (id, source) = (Timestamp(now).in_a_name(), Source { url, sums: image.sums.clone() });
     let from = from(before).unwrap_or(image.kubernetes);
     let mut plan = Plan {
-        workers,
         drain,
         etcd: etcd(before, image),
         windows,
@@ -113,6 +112,7 @@ pub fn upgrade_spec(
         publisher_signature: image.signature.clone(),
         ..Plan::new(&id, &image.version, from, image.kubernetes, source)
     };
+    workers.apply(&mut plan, before.nodes);
     before.overrides.apply(&mut plan);
     UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: seconds(now) }
 }

@@ -84,7 +84,7 @@ pub fn wake_members(fleet: &Fleet, members: &[NodeStatus], plan: &Plan) {
 
 /// `has_snapshot` is set if the operator has a snapshot that may replace those of the nodes; see [`missing_tools`].
 pub fn watch_to_the_end(session: &Session, id: &str, has_snapshot: bool) -> Result<Exit, StepError> {
-    let mut status = watch::watch(&session.kube, session.console, Some(id))?;
+    let mut status = session.watch(Some(id))?;
     while has_snapshot && status.state == State::Stopped {
         let stopped = session.prepare(Command::Resume, &Overrides::default())?;
         let (spec, members) =
@@ -97,7 +97,7 @@ pub fn watch_to_the_end(session: &Session, id: &str, has_snapshot: bool) -> Resu
         ));
         missing_tools::skip_snapshot(&session.kube, spec, member).map_err(refused)?;
         session.run_again(&stopped, spec.plan.clone())?;
-        status = watch::watch(&session.kube, session.console, Some(id))?;
+        status = session.watch(Some(id))?;
     }
     Ok(session.summarize(&status))
 }

@@ -1,12 +1,19 @@
 //! Tests of planning, pre-checks and rollback, which share their fixtures.
 
+use std::time::Duration;
+
+use super::describe::describe;
 use super::plan::{ClusterState, nodes_needing_download, upgrade_spec};
 use super::prechecks::refusals;
 use super::rollback::plan_rollback;
 use super::source::Image;
 use crate::client::rollout::RolloutOptions;
+use crate::client::rollout::estimate::Durations;
+use crate::client::rollout::live::{Live, Overall, results};
 use crate::client::rollout::refusal::Reason;
+use crate::client::rollout::rounds::remaining;
 use crate::client::rollout::status::Status;
+use crate::client::rollout::workers::Workers;
 use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::upgrade::UpgradeState;
 use model::role::types::RoleName;
@@ -95,7 +102,7 @@ fn new_upgrade_completes_an_aborted_one() {
         cluster: None,
         overrides: &Default::default(),
     };
-    let pace = RolloutOptions { workers: 1, drain: 15, health_timeout: 10, windows: vec![] };
+    let pace = RolloutOptions { workers: Workers::Count(1), drain: 15, health_timeout: 10, windows: vec![] };
     let plan = upgrade_spec(&before, &image("v1.37.2"), String::new(), pace, OffsetDateTime::UNIX_EPOCH).plan;
     assert!(plan.changes_kubernetes() && plan.etcd.is_some(), "{plan:?}");
     assert_eq!(refusals(&before, &image("v1.37.2")), []);
@@ -121,7 +128,8 @@ fn upgrade_of_the_remaining_nodes_records_their_image_for_a_rollback() {
             cluster: None,
             overrides,
         };
-        let options = RolloutOptions { workers: 1, drain: 15, health_timeout: 10, windows: vec![] };
+        let options =
+            RolloutOptions { workers: Workers::Count(1), drain: 15, health_timeout: 10, windows: vec![] };
         upgrade_spec(&before, &image("v1.37.2"), String::new(), options, OffsetDateTime::UNIX_EPOCH)
             .plan
             .before
@@ -228,4 +236,65 @@ fn docker_node_blocks_an_upgrade_to_1_38_unless_it_is_skipped() {
     let overrides =
         &crate::client::rollout::overrides::Overrides { skip: vec!["w1".into()], ..Default::default() };
     assert_eq!(refusals(&ClusterState { overrides, ..before }, &image("v1.38.0")), []);
+}
+
+/// Describes a minor upgrade of three control plane nodes and `count` workers.
+fn described(count: usize, workers: Workers) -> String {
+    let node = |n: usize| {
+        let (name, role) =
+            if n < 3 { (format!("cp{n}"), "control-plane") } else { (format!("w{n}"), "worker") };
+        let labels =
+            serde_json::json!({ format!("node-role.kubernetes.io/{role}"): "", "kindling/image": "old" });
+        let status = serde_json::json!({ "nodeInfo": { "kubeletVersion": "v1.36.3" } });
+        serde_json::from_value(serde_json::json!({ "metadata": { "name": name, "uid": "1", "labels": labels }, "status": status })).expect("a Node")
+    };
+    let kubeadm = serde_json::from_value(serde_json::json!({ "kubernetesVersion": "v1.36.3" })).ok();
+    let (nodes, overrides) = (&Vec::from_iter((0..3 + count).map(node)), &Default::default());
+    let before = ClusterState { nodes, kubeadm, kubelet: None, last: None, cluster: None, overrides };
+    let options = RolloutOptions { workers, drain: 15, health_timeout: 10, windows: vec![] };
+    let spec = upgrade_spec(&before, &image("v1.37.2"), String::new(), options, OffsetDateTime::UNIX_EPOCH);
+    describe(&before, &spec.plan, &Default::default()).to_string()
+}
+
+#[test]
+fn plan_estimates_its_rounds_and_suggests_a_share_only_to_a_large_cluster() {
+    let small = described(2, Workers::Count(1));
+    assert!(small.ends_with("about 13 minutes, on fast nodes with quick drains"), "{small}");
+    assert!(small.contains("whichever coordinates the upgrade last: cp0, cp1, cp2"), "{small}");
+    let large = described(100, Workers::Count(1));
+    assert!(
+        large.contains("about 104 minutes") && large.contains("with --workers 10%: about 28 minutes"),
+        "{large}"
+    );
+    let ramped = described(100, Workers::Percent(10));
+    assert!(
+        ramped.contains("up to 10 at a time")
+            && ramped.ends_with("about 28 minutes, on fast nodes with quick drains"),
+        "{ramped}"
+    );
+}
+
+#[test]
+fn terminal_shows_the_active_nodes_what_blocks_them_and_the_remaining_time() {
+    let (state, mut members) = stopped("v1.37.2", 3);
+    let (spec, mut live) = (&state.upgrade_spec, Live::default());
+    let mut shown = |members: &[NodeStatus], message| {
+        let rounds = remaining(&spec.plan, members);
+        let time_left = Some(Durations::default().total(&rounds));
+        let overall =
+            Overall { elapsed: Duration::from_secs(7), rounds_left: rounds.values().sum(), time_left };
+        Vec::from_iter(live.lines(spec, members, message, &overall).iter().map(|it| it.trim().to_owned()))
+    };
+    assert_eq!(shown(&members, ""), ["[    7 s] 0 of 4 steps done, about 5 min left"]);
+    members[1].image = Some("new".into());
+    members[2].assignment = Some(Assignment::new("a", 1, Task::Drain, 0));
+    assert_eq!(
+        shown(&members, "cp3: a budget blocks a/b; cp3: draining"),
+        [
+            "cp3: draining",
+            "coordinator: cp3: a budget blocks a/b",
+            "[    7 s] 1 of 4 steps done, about 3 min left"
+        ]
+    );
+    assert_eq!(results(spec, &members), [("cp2".into(), "upgraded".into())].into());
 }

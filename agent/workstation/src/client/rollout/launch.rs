@@ -6,7 +6,7 @@ use super::overrides::Overrides;
 use super::refusal::{Reason, Refusal, in_progress, two_control_plane_nodes};
 use super::session::{Session, overtaken};
 use super::store::Base;
-use super::{RolloutOptions, seconds, unhealthy, watch};
+use super::{RolloutOptions, seconds, unhealthy};
 use crate::client::kubernetes::refused;
 use crate::client::migration::Migration;
 use crate::client::node_api::Fleet;
@@ -98,8 +98,8 @@ impl<'a> Launch<'a> {
             .collect();
         let defaults =
             Plan::for_work(&Id::random()?.to_string(), work, self.fleet.cluster.kubernetes, targets);
-        let mut plan =
-            Plan { workers, drain, health_timeout: Some(health_timeout), windows, machines, ..defaults };
+        let mut plan = Plan { drain, health_timeout: Some(health_timeout), windows, machines, ..defaults };
+        workers.apply(&mut plan, &self.nodes);
         self.overrides.apply(&mut plan);
         Ok(plan)
     }
@@ -203,7 +203,7 @@ impl<'a> Launch<'a> {
             .console
             .print(format!("started the {}; it continues if this command exits", spec.plan.title()));
         self.wake(|node| node.role != RoleName::Worker || spec.plan.includes(node.name.as_str()));
-        let status = watch::watch(&self.session.kube, self.session.console, Some(&spec.plan.id))?;
+        let status = self.session.watch(Some(&spec.plan.id))?;
         self.session.console.print(status.summary());
         Ok((status.state != State::Done).then_some(Exit::Failed))
     }

@@ -2,18 +2,23 @@
 //!
 //! A rollout is a signed plan in a ConfigMap. The nodes carry out the plan, so it continues if the command exits.
 
+pub mod estimate;
 pub mod launch;
+pub mod live;
 pub mod missing_tools;
 mod node_policy;
 pub mod overrides;
 mod progress;
 pub mod refusal;
+mod report;
+pub mod rounds;
 pub mod session;
 mod stall;
 pub mod status;
 pub mod store;
 pub mod unhealthy;
 pub mod watch;
+pub mod workers;
 
 use time::OffsetDateTime;
 
@@ -22,8 +27,7 @@ use model::window::Window;
 /// The operator's limits on the pace of the rollout.
 #[derive(Clone)]
 pub struct RolloutOptions {
-    /// The maximum number of workers that are upgraded at the same time.
-    pub workers: usize,
+    pub workers: workers::Workers,
     /// The drain timeout of each node, in minutes.
     pub drain: u64,
     /// How long a rebooted node may take to pass its health checks, in minutes.

@@ -35,11 +35,7 @@ impl Progress {
             self.message.clear();
             None
         } else if elapsed >= self.last_line_at + SILENCE {
-            // The message repeats the states of the busy nodes.
-            let states: Vec<String> = nodes.iter().map(describe).collect();
-            let is_known = |part: &&str| states.iter().any(|state| state.contains(part));
-            let waits: Vec<&str> = message.split("; ").filter(|part| !is_known(part)).collect();
-            (!waits.is_empty()).then(|| format!("coordinator: {}", waits.join("; ")))
+            waits(message, &Vec::from_iter(nodes.iter().map(describe)))
         } else {
             None
         };
@@ -52,6 +48,13 @@ impl Progress {
         }
         lines
     }
+}
+
+/// Returns a line with what the coordinator's `message` says besides the nodes' `states`, which it repeats.
+pub fn waits(message: &str, states: &[String]) -> Option<String> {
+    let is_new = |part: &&str| !part.is_empty() && !states.iter().any(|state| state.contains(part));
+    let waits = Vec::from_iter(message.split("; ").filter(is_new));
+    (!waits.is_empty()).then(|| format!("coordinator: {}", waits.join("; ")))
 }
 
 #[cfg(test)]

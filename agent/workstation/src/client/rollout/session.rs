@@ -1,7 +1,10 @@
 //! Reads and changes the state of the rollout that a cluster has.
 
+use std::path::PathBuf;
+
 use super::overrides::Overrides;
 use super::refusal::in_progress;
+use super::report::Report;
 use super::status::Status;
 use super::store::{self, Base};
 use super::{seconds, stall, watch};
@@ -24,6 +27,8 @@ pub struct Session {
     pub kube: Kube,
     pub key: AdminKey,
     pub console: Console,
+    /// The file with the durations of the cluster's last upgrade, if there is a cluster directory.
+    pub durations: Option<PathBuf>,
 }
 
 impl Session {
@@ -198,7 +203,11 @@ impl Session {
 
     /// Without `id`, watches the rollout that the cluster has now.
     pub fn watch_to_the_end(&self, id: Option<&str>) -> Result<Exit, StepError> {
-        Ok(self.summarize(&watch::watch(&self.kube, self.console, id)?))
+        Ok(self.summarize(&self.watch(id)?))
+    }
+
+    pub fn watch(&self, id: Option<&str>) -> Result<Status, StepError> {
+        watch::watch(&self.kube, &mut Report::new(self.console, self.durations.as_deref()), id)
     }
 
     pub fn summarize(&self, status: &Status) -> Exit {

@@ -2,16 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use super::progress::{Progress, SILENCE};
+use super::progress::SILENCE;
+use super::report::Report;
 use super::status::Status;
 use crate::client::kubernetes::refused;
-use crate::console::{self, Console};
 use host::api::read::Reader;
 use host::api::upgrade::{UpgradeState, list_interval, node_status, read};
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
-use model::text::output::plain;
 use model::upgrade::{NodeStatus, State};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,15 +31,13 @@ pub fn members(kube: &Kube, upgrade_state: &UpgradeState) -> Result<Vec<NodeStat
 /// `id`, watches the rollout that the cluster has now. Never reports the result of another rollout.
 ///
 /// In JSON mode, the complete status is printed after every change.
-pub fn watch(kube: &Kube, console: Console, id: Option<&str>) -> Result<Status, StepError> {
-    let mut id = id.map(str::to_owned);
+pub(super) fn watch(kube: &Kube, report: &mut Report<'_>, id: Option<&str>) -> Result<Status, StepError> {
+    let (mut id, console) = (id.map(str::to_owned), report.console);
     // Use a short timeout: a request may be routed to a node that has just gone down, and the next poll retries it.
     let kube = &kube.within(REQUEST_TIMEOUT);
-    let begun = Instant::now();
     let mut last_response = Instant::now();
     let mut has_warned = false;
     let mut printed: Option<Status> = None;
-    let mut progress = Progress::default();
     loop {
         let state = read(kube);
         if let (Ok(state), Some(id)) = (&state, &id)
@@ -59,7 +56,10 @@ pub fn watch(kube: &Kube, console: Console, id: Option<&str>) -> Result<Status, 
         let status = state.and_then(|upgrade_state| match upgrade_state {
             Some(upgrade_state) => {
                 id = Some(upgrade_state.upgrade_spec.plan.id.clone());
-                Ok(Status::new(&upgrade_state, &members(kube, &upgrade_state)?))
+                let members = members(kube, &upgrade_state)?;
+                let status = Status::new(&upgrade_state, &members);
+                report.update(&upgrade_state.upgrade_spec, &members, &status);
+                Ok(status)
             }
             None => Err(KubeError::Client(
                 "no rollout to watch: the ConfigMap kube-system/kindling-upgrade does not exist".into(),
@@ -68,14 +68,7 @@ pub fn watch(kube: &Kube, console: Console, id: Option<&str>) -> Result<Status, 
         match status {
             Ok(status) => {
                 (last_response, has_warned) = (Instant::now(), false);
-                if !console.json {
-                    let elapsed = begun.elapsed();
-                    // The final message is part of the summary.
-                    let message = if status.exit() == Exit::Running { &status.message } else { "" };
-                    for line in progress.lines(&status.nodes, message, elapsed) {
-                        console.print(format!("[{:5} s] {}", elapsed.as_secs(), plain(&line)));
-                    }
-                } else if printed.as_ref() != Some(&status) {
+                if printed.as_ref() != Some(&status) {
                     console.event(&status);
                 }
                 if status.exit() != Exit::Running {
@@ -87,13 +80,13 @@ pub fn watch(kube: &Kube, console: Console, id: Option<&str>) -> Result<Status, 
             Err(KubeError::NoRoute(error))
                 if !error.may_be_off && !std::mem::replace(&mut has_warned, true) =>
             {
-                console::warn(format!("{error}; the rollout continues, and this command keeps trying"));
+                report.warn(format!("{error}; the rollout continues, and this command keeps trying"));
             }
             Err(error) => {
                 log::debug!("cannot read the upgrade status: {error}");
                 if last_response.elapsed() >= SILENCE && !std::mem::replace(&mut has_warned, true) {
                     let minutes = MAX_API_OUTAGE.as_secs() / 60;
-                    console::warn(format!("waiting up to {minutes} minutes for the Kubernetes API: {error}"));
+                    report.warn(format!("waiting up to {minutes} minutes for the Kubernetes API: {error}"));
                 }
             }
         }

@@ -54,7 +54,8 @@ impl ClusterAccess {
     pub fn session(&self, json: bool) -> Result<(Session, Option<Cluster>), CliError> {
         let (config, cluster) = self.load()?;
         let kube = kubernetes::connect(&config, cluster.as_ref())?;
-        Ok((Session { kube, key: AdminKey::of(config), console: Console { json } }, cluster))
+        let durations = cluster.as_ref().map(|it| self.file.directory().durations(&it.name));
+        Ok((Session { kube, key: AdminKey::of(config), console: Console { json }, durations }, cluster))
     }
 
     /// The rendered kubeconfig takes precedence over `$KUBECONFIG`: that variable often selects another cluster, and the

@@ -8,6 +8,7 @@ use crate::client::rollout::RolloutOptions;
 use crate::client::rollout::launch::Launch;
 use crate::client::rollout::overrides::Overrides;
 use crate::client::rollout::refusal::Refusal;
+use crate::client::rollout::workers::Workers;
 use crate::commands::prompt::confirm_rollout;
 use crate::console::{self, Console};
 use model::error::CliError;
@@ -16,9 +17,9 @@ use model::window::Window;
 
 #[derive(Debug, clap::Args)]
 pub struct Pace {
-    /// The number of workers to change at the same time; only workers in the same zone are changed together
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
-    workers: u16,
+    /// The number of workers of one zone to change at the same time. With a percentage of all workers, such as 10%, the number starts at 1, and doubles after each healthy round
+    #[arg(long, value_name = "N", default_value = "1")]
+    workers: Workers,
     /// How long a node's drain may take before the rollout stops; rounded up to whole minutes
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = drain_timeout)]
     pub drain_timeout: Duration,
@@ -34,7 +35,7 @@ impl Pace {
     pub fn options(&self) -> RolloutOptions {
         let [drain, health_timeout] =
             [self.drain_timeout, self.health_timeout].map(|it| it.as_secs().div_ceil(60));
-        RolloutOptions { workers: self.workers.into(), drain, health_timeout, windows: self.windows.clone() }
+        RolloutOptions { workers: self.workers, drain, health_timeout, windows: self.windows.clone() }
     }
 }
 

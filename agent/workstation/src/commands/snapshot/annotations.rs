@@ -64,7 +64,7 @@ fn set_requested(kube: &Kube, node: &str, value: Option<String>) -> Result<(), K
 
 /// Requests a snapshot from each Ready control plane node, and waits for all of them.
 pub fn now(access: &ClusterAccess, dry_run: bool, json: bool) -> CliResult {
-    let Session { kube, key, console } = &access.session(json)?.0;
+    let Session { kube, key, console, .. } = &access.session(json)?.0;
     key.check()?;
     has_own_etcd(kube)?;
     let ready = planes(kube).map_err(refused)?;

@@ -85,6 +85,11 @@ impl ClusterDirectory {
         self.own.join(LOCAL_STATE).join(format!("{cluster}.seen.json"))
     }
 
+    /// Returns the file that records how long the steps of the last upgrade took.
+    pub fn durations(&self, cluster: &ClusterName) -> PathBuf {
+        self.own.join(LOCAL_STATE).join(format!("{cluster}.durations.json"))
+    }
+
     pub fn restore_attempt(&self, cluster: &ClusterName) -> RestoreAttempt {
         RestoreAttempt(self.own.join(LOCAL_STATE).join(format!("{cluster}.restore.json")))
     }

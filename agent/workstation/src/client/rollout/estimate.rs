@@ -1,0 +1,158 @@
+//! Estimates a rollout's duration from its finished rounds, and from the previous upgrade of the cluster.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::rounds::{Round, Rounds};
+use crate::project::files;
+use host::atomic::directory_of;
+use model::config::FirstVersion;
+
+/// The mean duration of each kind of round in an upgrade of one cluster.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Durations {
+    version: FirstVersion,
+    seconds: BTreeMap<Round, u64>,
+}
+
+/// These times are from the upgrade benchmark in docs/benchmarks.md, on a fast machine.
+fn typical_seconds(round: Round) -> u64 {
+    match round {
+        Round::Download => 22,
+        Round::DownloadOnWorkers => 46,
+        Round::LoadBalancer | Round::ExternalEtcd => 15,
+        Round::EtcdPatch => 35,
+        Round::Kubeadm => 84,
+        Round::ControlPlane => 63,
+        Round::Workers => 53,
+    }
+}
+
+impl Durations {
+    /// A missing or damaged file counts as empty, which only makes the estimate less accurate.
+    pub fn read(path: Option<&Path>) -> Self {
+        let text = path.and_then(|it| host::input_file::read_text(it).ok());
+        text.and_then(|it| serde_json::from_str(&it).ok()).unwrap_or_default()
+    }
+
+    /// The directory may be read-only.
+    pub fn write(&self, path: &Path) {
+        let text = format!("{:#}\n", serde_json::json!(self));
+        let written = files::create_private_directory(directory_of(path))
+            .and_then(|()| files::write(path, text.as_bytes(), 0o644));
+        if let Err(error) = written {
+            log::debug!("cannot record the upgrade's durations: {error}");
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.seconds.is_empty()
+    }
+
+    /// An unmeasured kind of round is assumed to be as much slower than the typical one as the measured kinds are.
+    fn of(&self, round: Round) -> Duration {
+        let sum = |seconds: &dyn Fn((&Round, &u64)) -> u64| {
+            self.seconds.iter().map(seconds).fold(0, u64::saturating_add)
+        };
+        let (measured, typical) = (sum(&|(_, it)| *it), sum(&|(it, _)| typical_seconds(*it)));
+        let scaled = || typical_seconds(round).saturating_mul(measured).checked_div(typical);
+        Duration::from_secs(
+            self.seconds.get(&round).copied().or_else(scaled).unwrap_or(typical_seconds(round)),
+        )
+    }
+
+    pub fn total(&self, rounds: &Rounds) -> Duration {
+        let times = rounds.iter().map(|(round, count)| self.of(*round).saturating_mul(*count as u32));
+        times.fold(Duration::ZERO, Duration::saturating_add)
+    }
+}
+
+/// Measures the rounds of a rollout that a command watches.
+pub struct Stopwatch {
+    pub durations: Durations,
+    remaining: Rounds,
+    /// The time since a round last ended. `None` if the start of the current round was not seen.
+    current: Option<Duration>,
+    /// The total time and the number of the rounds that were seen from start to end.
+    measured: BTreeMap<Round, (Duration, usize)>,
+}
+
+impl Stopwatch {
+    pub fn new(durations: Durations) -> Self {
+        Self { durations, remaining: Rounds::new(), current: None, measured: BTreeMap::new() }
+    }
+
+    /// `worked` is the time since the previous call, without pauses and closed maintenance windows.
+    pub fn update(&mut self, remaining: Rounds, worked: Duration) {
+        self.current = self.current.map(|it| it + worked);
+        let ended = self.remaining.iter().find_map(|(round, before)| {
+            let count = before.saturating_sub(remaining.get(round).copied().unwrap_or(0));
+            (count > 0).then_some((*round, count))
+        });
+        if let Some((round, count)) = ended
+            && let Some(time) = self.current.replace(Duration::ZERO)
+        {
+            let (total, rounds) = self.measured.entry(round).or_default();
+            (*total, *rounds) = (*total + time, *rounds + count);
+            self.durations.seconds.insert(round, total.as_secs().div_ceil(*rounds as u64));
+        }
+        self.remaining = remaining;
+    }
+
+    pub fn rounds_left(&self) -> usize {
+        self.remaining.values().sum()
+    }
+
+    pub fn time_left(&self) -> Duration {
+        let expected = self.remaining.keys().next().map_or(Duration::ZERO, |round| self.durations.of(*round));
+        self.durations.total(&self.remaining) - self.current.unwrap_or_default().min(expected)
+    }
+}
+
+/// Rounds up to whole minutes.
+pub fn minutes(time: Duration) -> u64 {
+    time.as_secs().div_ceil(60).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finished_rounds_replace_the_typical_times_and_are_kept_for_the_next_upgrade() {
+        let left = |planes, workers| {
+            Rounds::from_iter(
+                [(Round::ControlPlane, planes), (Round::Workers, workers)].into_iter().filter(|it| it.1 > 0),
+            )
+        };
+        let mut watch = Stopwatch::new(Durations::default());
+        for (planes, worked, expected) in [
+            (3, 0, 3 * 63 + 2 * 53),
+            // The first round began before the watch.
+            (2, 5, 2 * 63 + 2 * 53),
+            (2, 26, 2 * 63 + 2 * 53 - 26),
+            (2, 90, 63 + 2 * 53),
+            (1, 10, 126 + 2 * 106),
+        ] {
+            watch.update(left(planes, 2), Duration::from_secs(worked));
+            assert_eq!(watch.time_left().as_secs(), expected);
+        }
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join(".kindling/a.durations.json");
+        watch.durations.write(&path);
+        assert_eq!(Durations::read(Some(&path)).total(&left(3, 0)).as_secs(), 3 * 126);
+    }
+
+    #[test]
+    fn version_1_is_read() {
+        let stored = r#"{"version": 1, "seconds": {"download-on-workers": 92, "kubeadm": 168}}"#;
+        let durations: Durations = serde_json::from_str(stored).expect("version 1");
+        assert_eq!(
+            durations.total(&[(Round::Kubeadm, 2), (Round::Workers, 1)].into()).as_secs(),
+            2 * 168 + 106
+        );
+    }
+}
