@@ -57,7 +57,11 @@ fn forward(
 ) -> io::Result<()> {
     let modified = || std::fs::metadata(ROLE_FILE).and_then(|it| it.modified()).ok();
     let (role_time, mask, mut connection) = (modified(), Mask::of(spec), Connection::open(host, url)?);
-    let start = match readable_text(host, SYSLOG_CURSOR) {
+    let saved = readable_text(host, SYSLOG_CURSOR);
+    let mut has_position = saved.is_some();
+    // A full disk must not stop the forwarding.
+    let save = |cursor: String| drop(files::write(host, &FileSpec::public(SYSLOG_CURSOR, cursor)));
+    let start = match saved {
         // Without --merge, --follow skips the rest of the previous boot.
         Some(cursor) => vec!["--merge".into(), format!("--after-cursor={cursor}")],
         None => vec!["--boot".into()],
@@ -73,6 +77,10 @@ fn forward(
             has_started = true;
             connection.send(&mask.hide(&message::format(&entry, spec.name.as_str())))?;
             if let Some(cursor) = entry["__CURSOR"].as_str() {
+                // Without any position, a reboot would skip the rest of this boot.
+                if !std::mem::replace(&mut has_position, true) {
+                    save(cursor.to_owned());
+                }
                 sent = Some((cursor.to_owned(), connection.position()));
             }
         }
@@ -86,8 +94,7 @@ fn forward(
             unconfirmed.as_ref().map_or(Ok(true), |(_, position)| connection.has_delivered(*position))?;
         if is_delivered && let Some((cursor, _)) = std::mem::replace(&mut unconfirmed, sent.take()) {
             on_success();
-            // A full disk must not stop the forwarding.
-            let _ = files::write(host, &FileSpec::public(SYSLOG_CURSOR, cursor));
+            save(cursor);
         }
         has_changed = modified() != role_time;
         if has_changed { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
