@@ -68,8 +68,9 @@ site_settings() {
     eventually "the rebooted node is ready" 120 on_workstation kindling node status
     start_rsyslog
     within "the entries from the outage arrive afterwards, also from before a reboot" 60 was_forwarded imptcp 'during the outage'
+    # journalctl prints the fields in any order, so the truncation may remove the source and the priority.
     inside node1 logger --size 100000 -t canary -p user.err "$(printf 'long\e[0m%090000d' 0)"
-    within "a long entry arrives truncated" 30 grep -q '^imptcp node1 canary err long' "$work/site/log"
+    within "a long entry arrives truncated" 30 grep -q '^imptcp node1 .* long#033' "$work/site/log"
 
     set_in_table network syslog '"tls://logs.site.test"'
     set_in_table network https_proxy "\"http://$proxy\""
