@@ -18,7 +18,7 @@ pub struct Durations {
     seconds: BTreeMap<Round, u64>,
 }
 
-/// These times are from the upgrade benchmark in docs/benchmarks.md, on a fast machine.
+/// These times approximate one run of `make bench WHAT=upgrade` on a fast two-core machine.
 fn typical_seconds(round: Round) -> u64 {
     match round {
         Round::Download => 22,
