@@ -92,6 +92,12 @@ pub fn create_private_directory(path: &Path) -> Result<(), FileError> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed(path))
 }
 
+/// Writes a JSON file without secrets, and creates its directory.
+pub fn write_record(path: &Path, record: &impl serde::Serialize) -> Result<(), FileError> {
+    create_private_directory(atomic::directory_of(path))?;
+    write(path, format!("{:#}\n", serde_json::json!(record)).as_bytes(), 0o644).map(drop)
+}
+
 /// Rejects a directory for secrets if other users could replace a file in it.
 pub(super) fn check_directory(path: &Path) -> Result<(), FileError> {
     let directory = atomic::directory_of(path);

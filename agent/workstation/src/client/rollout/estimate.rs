@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use super::rounds::{Round, Rounds};
 use crate::project::files;
-use host::atomic::directory_of;
 use model::config::FirstVersion;
 
 /// The mean duration of each kind of round in an upgrade of one cluster.
@@ -40,10 +39,7 @@ impl Durations {
 
     /// The directory may be read-only.
     pub fn write(&self, path: &Path) {
-        let text = format!("{:#}\n", serde_json::json!(self));
-        let written = files::create_private_directory(directory_of(path))
-            .and_then(|()| files::write(path, text.as_bytes(), 0o644));
-        if let Err(error) = written {
+        if let Err(error) = files::write_record(path, self) {
             log::debug!("cannot record the upgrade's durations: {error}");
         }
     }

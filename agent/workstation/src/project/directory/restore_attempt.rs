@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::console;
 use crate::project::files;
-use host::atomic::directory_of;
 use model::config::FirstVersion;
 use model::error::{CliError, Exit};
 use model::node_api::views::PreviousData;
@@ -29,10 +28,7 @@ impl RestoreAttempt {
         if self.0.exists() || earlier_data.is_empty() {
             return !self.0.exists();
         }
-        let text = format!("{:#}\n", serde_json::json!(Record { version: FirstVersion, earlier_data }));
-        if let Err(error) = files::create_private_directory(directory_of(&self.0))
-            .and_then(|()| files::write(&self.0, text.as_bytes(), 0o644))
-        {
+        if let Err(error) = files::write_record(&self.0, &Record { version: FirstVersion, earlier_data }) {
             console::warn(format!("cannot record the restore: {error}"));
         }
         true

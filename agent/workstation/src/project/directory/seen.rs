@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use super::ClusterDirectory;
 use crate::console;
 use crate::project::files;
-use host::atomic::directory_of;
 use model::config::FirstVersion;
 use model::digest::sha256;
 use model::ledger::history::Kind;
@@ -83,10 +82,7 @@ impl Seen {
         if self.generation.is_none() && self.retired.is_empty() {
             return;
         }
-        let text = format!("{:#}\n", serde_json::json!(self));
-        if let Err(error) = files::create_private_directory(directory_of(&self.path))
-            .and_then(|()| files::write(&self.path, text.as_bytes(), 0o644))
-        {
+        if let Err(error) = files::write_record(&self.path, &self) {
             console::warn(format!("cannot record what this directory has seen: {error}"));
         }
     }
