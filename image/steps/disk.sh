@@ -187,10 +187,12 @@ update_folder() {
     etcd_for_update "$new"
     if ((${#IMAGE_ARCHIVES[@]})); then
         update_images | gzip -n >"$new/kindling_$VERSION.images.tar.gz"
-        # A node that has all of these images skips the bundle.
+        "$IMAGE/steps/update-archives" "$new" "$OUT/tree/usr/share/kindling/images.json" "${IMAGE_ARCHIVES[@]}" >"$new/kindling_$VERSION.archives.json"
+        # An agent of release 0.4.0 skips the bundle if it has all of these images.
         printf '{"version": 1, "images": %s}\n' "$(<"$OUT/tree/usr/share/kindling/images.json")" >"$new/kindling_$VERSION.images.json"
     fi
-    (cd "$new" && sha256sum -- * >SHA256SUMS)
+    # Released agents would download each archive that SHA256SUMS lists.
+    (cd "$new" && GLOBIGNORE='image_*' && sha256sum -- * >SHA256SUMS)
     mv "$new" "$OUT/update"
 }
 

@@ -29,6 +29,7 @@ pub mod render;
 pub mod role;
 pub mod serving_request;
 pub mod status;
+pub mod update;
 pub mod upgrade;
 pub mod user_data;
 pub mod window;

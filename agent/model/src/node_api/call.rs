@@ -12,6 +12,7 @@ use crate::config::{CompareRequest, MAX_CONFIG_BYTES, Staged};
 use crate::ledger::sealed::Sealed;
 use crate::role::types::Secret;
 use crate::text::hidden::shown;
+use crate::update::Offer;
 
 /// The files of a snapshot directory, which are the only files that can be uploaded or downloaded.
 pub const SNAPSHOT_DATA: &str = "etcd.db";
@@ -160,6 +161,8 @@ pub enum Call {
         bytes: Vec<u8>,
     },
     DiscardUpdate,
+    /// Returns the names of the files that the node needs of an update, and changes nothing.
+    SelectFiles(Offer),
     /// Reads one file of a snapshot that [`View::Snapshots`] lists.
     Download {
         snapshot: String,
@@ -210,6 +213,7 @@ impl Call {
                 Self::UploadUpdate { file: (*file).to_owned(), offset: offset(at)?, bytes: body }
             }
             ("DELETE", ["v1", "update"]) => Self::DiscardUpdate,
+            ("POST", ["v1", "update", "select"]) => Self::SelectFiles(json_within(&body, MAX_CONFIG_BYTES)?),
             ("POST", ["v1", "downloads", file]) => {
                 Self::Download { snapshot: json(&body)?, file: snapshot_file(file)? }
             }
@@ -276,6 +280,7 @@ impl Call {
                 ("PUT", format!("/v1/update/{file}/{offset}"), bytes.clone())
             }
             Self::DiscardUpdate => ("DELETE", "/v1/update".into(), Vec::new()),
+            Self::SelectFiles(offer) => ("POST", "/v1/update/select".into(), body(offer)),
             Self::Download { snapshot, file } => ("POST", format!("/v1/downloads/{file}"), body(snapshot)),
             Self::Revoke(ids) => ("POST", "/v1/revocations".into(), body(ids)),
             Self::Compare(request) => ("POST", "/v1/config/compare".into(), body(request)),
@@ -305,6 +310,7 @@ impl Call {
             | Self::Wake
             | Self::UploadUpdate { .. }
             | Self::DiscardUpdate
+            | Self::SelectFiles(_)
             | Self::DiscardUpload(_) => Access::Admin,
             Self::Get(_) | Self::Metrics => Access::Viewer,
         }
@@ -318,6 +324,7 @@ impl Call {
             | Self::Logs(_)
             | Self::Progress(_)
             | Self::Compare(_)
+            | Self::SelectFiles(_)
             | Self::Wake => None,
             Self::Stage(staged) => {
                 let keys = Vec::from_iter(staged.approved.iter().map(|change| &change.key));

@@ -14,7 +14,7 @@ use crate::system::certificates::list::{Entry, entries};
 use crate::system::config::trial::{self, Verdict};
 use crate::system::ledger::{peers, revoked};
 use crate::system::systemd::{self, Action};
-use crate::system::{files, update_source};
+use crate::system::{files, update_files, update_source};
 use crate::system::{status_record, vip_state};
 use host::Host;
 use host::error::StepError;
@@ -57,6 +57,9 @@ impl Backend for ThisNode {
                 uploads::write_update(host, &file, offset, &bytes).map(accepted)
             }
             Call::DiscardUpdate => files::remove(host, UPLOADED_UPDATE).map(accepted),
+            Call::SelectFiles(offer) => {
+                Ok(Reply::Json(json!(update_files::to_upload(host, &load_spec(host)?, &offer)?)))
+            }
             Call::Download { snapshot, file } => {
                 let path = snapshots::find(host, load_spec(host).ok().as_ref(), &snapshot)?.join(file);
                 std::fs::File::open(&path)

@@ -4,11 +4,16 @@
 //! Ready without waiting for the import.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::time::Duration;
 
+use super::writeback;
 use host::error::StepError;
 use host::{Command, Host, read_text, readable_text};
 use model::paths::{ARCHIVES, IMPORTED_ARCHIVES, PRELOADED_IMAGES};
+use model::role::NodeSpec;
+use model::role::components::Component;
+use model::update::ContainerImage;
 
 /// The label that makes containerd's CRI plugin report an image as pinned
 /// (<https://kubernetes.io/docs/concepts/architecture/garbage-collection/#container-image-lifecycle>).
@@ -20,6 +25,8 @@ const NO_PIN: &str = "io.cri-containerd.pinned=";
 const SYSTEM_LABEL: &str = "kindling/system=true";
 /// The file name prefix of the container image archives that are delivered with a node image update.
 const UPDATE_ARCHIVE_PREFIX: &str = "kindling_";
+/// Makes containerd sync each layer before it records the layer as unpacked. Older releases of ctr lack this flag.
+const SYNC_LAYERS: &str = "--sync-fs";
 
 fn ctr<'a>(args: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     ["--namespace=k8s.io", "images"].into_iter().chain(args).map(str::to_owned).collect()
@@ -31,6 +38,14 @@ struct Stored {
     digest: String,
     pinned: bool,
     is_system: bool,
+}
+
+impl Stored {
+    fn is_complete(&self, image: &ContainerImage) -> bool {
+        (self.pinned || self.is_system)
+            && self.name == image.name
+            && Some(&self.digest) == image.digest.as_ref()
+    }
 }
 
 fn stored(host: &dyn Host) -> Result<Vec<Stored>, StepError> {
@@ -109,26 +124,46 @@ fn record_imported(host: &dyn Host, names: &str) -> Result<(), StepError> {
     host.write(path, names.as_bytes(), 0o644).map_err(|e| StepError::file("write", path, &e))
 }
 
-/// An entry in the bake's list of container images.
-#[derive(serde::Deserialize)]
-pub struct Listed {
-    name: String,
-    #[serde(default)]
-    digest: String,
+/// Whether a node with this role can run the image `name`. Only kubeadm's own images are known to belong to one role.
+pub fn is_for_role(spec: &NodeSpec, name: &str) -> bool {
+    let Some(kubernetes) = spec.kubernetes() else { return false };
+    let is_image_of =
+        |component| name.starts_with(&format!("{}/{component}:", kubernetes.images.repository()));
+    spec.control_plane().is_some()
+        || ![Component::ApiServer, Component::ControllerManager, Component::Scheduler, Component::Etcd]
+            .map(Component::name)
+            .into_iter()
+            .any(is_image_of)
 }
 
-/// Whether the store has each of `images` with the same content, and protects it from garbage collection.
-pub fn are_pinned(host: &dyn Host, images: &[Listed]) -> Result<bool, StepError> {
+/// Returns those of `images` that the store lacks, or has with other content. An image without one of Kindling's labels
+/// counts as lacking, because a power cut may have interrupted its import.
+pub fn lacking<'i>(
+    host: &dyn Host,
+    mut images: Vec<&'i ContainerImage>,
+) -> Result<Vec<&'i ContainerImage>, StepError> {
+    if !images.is_empty() {
+        let stored = stored(host)?;
+        images.retain(|image| !stored.iter().any(|it| it.is_complete(image)));
+    }
+    Ok(images)
+}
+
+/// Pins those of `images` that the store has. An earlier update may have unpinned them.
+pub fn pin_present(host: &dyn Host, images: &[&ContainerImage]) -> Result<(), StepError> {
+    if images.is_empty() {
+        return Ok(());
+    }
     let stored = stored(host)?;
-    Ok(images
-        .iter()
-        .all(|image| stored.iter().any(|it| it.pinned && it.name == image.name && it.digest == image.digest)))
+    let mut unpinned =
+        stored.iter().filter(|it| !it.pinned && images.iter().any(|image| it.is_complete(image)));
+    unpinned.try_for_each(|it| label(host, &it.name, PIN))
 }
 
 /// Returns the names of the container images that are baked into the node image.
 pub fn preloaded(host: &dyn Host) -> Vec<String> {
     let list = readable_text(host, PRELOADED_IMAGES)
-        .and_then(|text| serde_json::from_str::<Vec<Listed>>(&text).ok());
+        .and_then(|text| serde_json::from_str::<Vec<ContainerImage>>(&text).ok());
     list.into_iter().flatten().map(|image| image.name).collect()
 }
 
@@ -212,16 +247,33 @@ pub fn import(host: &dyn Host) -> Result<Vec<String>, StepError> {
 }
 
 fn import_one(host: &dyn Host, name: &str) -> Result<(), StepError> {
-    let path = PathBuf::from(ARCHIVES).join(name).display().to_string();
+    import_file(host, &format!("{ARCHIVES}/{name}"), name.starts_with(UPDATE_ARCHIVE_PREFIX), &|| Ok(()))?;
+    let imported = read_text(host, IMPORTED_ARCHIVES)?.unwrap_or_default() + name + "\n";
+    record_imported(host, &imported)
+}
+
+/// Imports and pins the images in one archive. `is_system` is set if they belong to a node image. The import stops as soon
+/// as `check` fails.
+pub fn import_file(
+    host: &dyn Host,
+    path: &str,
+    is_system: bool,
+    check: &dyn Fn() -> Result<(), StepError>,
+) -> Result<(), StepError> {
     let before = stored(host)?;
-    let base = base_name(host, &path);
+    let base = base_name(host, path);
+    let help = host.run(&Command::query("ctr", ["images", "import", "--help"]))?.stdout;
     // Keep only the unpacked layers, as for the images baked into the node image. ctr can discard the packed layers
     // only with --local.
     let args = ["import", "--local", "--discard-unpacked-layers"]
         .into_iter()
         .chain(base.iter().flat_map(|base| ["--base-name", base]))
-        .chain([path.as_str()]);
-    let output = host.run(&Command::new("ctr", ctr(args)).timeout(std::time::Duration::from_secs(1800)))?;
+        .chain(help.contains(SYNC_LAYERS).then_some(SYNC_LAYERS))
+        .chain([path]);
+    let output =
+        writeback::run(host, Command::new("ctr", ctr(args)).timeout(Duration::from_secs(1800)), check)?;
+    // Sync before labelling the images or recording the archive, because they are then never imported again.
+    host.sync();
     // After an import that a power failure interrupted, the image names are already in the store, so comparing with
     // `before` misses them. ctr prints every image that it unpacks, and has no structured output for this.
     let printed: Vec<&str> = output
@@ -231,16 +283,12 @@ fn import_one(host: &dyn Host, name: &str) -> Result<(), StepError> {
         .collect();
     let is_new = |it: &Stored| printed.contains(&&*it.name) || !before.iter().any(|old| old.name == it.name);
     for image in stored(host)?.into_iter().filter(is_new) {
-        if name.starts_with(UPDATE_ARCHIVE_PREFIX) && !image.is_system {
+        if is_system && !image.is_system {
             label(host, &image.name, SYSTEM_LABEL)?;
         }
         if !image.pinned {
             label(host, &image.name, PIN)?;
         }
     }
-    // Sync before recording the archive: containerd does not sync imported layers, and a recorded archive is
-    // never imported again.
-    host.sync();
-    let imported = read_text(host, IMPORTED_ARCHIVES)?.unwrap_or_default() + name + "\n";
-    record_imported(host, &imported)
+    Ok(())
 }

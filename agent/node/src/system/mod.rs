@@ -46,5 +46,7 @@ pub mod split_brain;
 pub mod static_pods;
 pub mod status_record;
 pub mod systemd;
+pub mod update_files;
 pub mod update_source;
 pub mod vip_state;
+pub mod writeback;

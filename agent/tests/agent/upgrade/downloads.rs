@@ -3,49 +3,122 @@
 use serde_json::json;
 
 use super::*;
+use model::paths::FETCHED;
+use model::update::{ArchiveList, Offer};
 use model::upgrade::Done;
+use node::system::images::PIN;
+use node::system::update_files;
 
-/// Stages an update whose server lacks the file `absent`. Returns whether the node tried to download that file.
-fn needs(host: &Fake, mut upgrade_spec: UpgradeSpec, absent: &str, image_list: Option<&str>) -> bool {
-    let host = &host.clone();
-    add_file(host, &mut upgrade_spec, absent, "");
-    host.remove(format!("/fake/web/{URL}/{absent}").as_ref()).unwrap();
-    if let Some(text) = image_list {
-        add_file(host, &mut upgrade_spec, &format!("kindling_{NEW}.images.json"), text);
+const BUNDLE: &str = "kindling_1.37.2-1.images.tar.gz";
+const PROXY: &str = "registry.k8s.io/kube-proxy:v1.37.2";
+const API_SERVER: &str = "registry.k8s.io/kube-apiserver:v1.37.2";
+const OPERATORS_ETCD: &str = "example.org/etcd:3.5";
+const ETCD_PATCH: &str = "registry.k8s.io/etcd:3.6.11-0";
+
+fn archive_url(image: &str) -> String {
+    format!("/fake/web/{URL}/image_{}.tar", sha256(image.as_bytes()))
+}
+
+/// Publishes an update with four archives. On the fake host, an archive's content and an image's digest are its name.
+fn with_archives(host: &Fake) -> UpgradeSpec {
+    let archives = [PROXY, API_SERVER, OPERATORS_ETCD, ETCD_PATCH].map(|name| {
+        host.put(&archive_url(name), name);
+        let digest = (name != ETCD_PATCH).then_some(name);
+        json!({ "sha256": sha256(name.as_bytes()), "images": [{ "name": name, "digest": digest }] })
+    });
+    let (mut upgrade_spec, list) = (upgrade_spec(), json!({ "version": 1, "archives": archives }));
+    add_file(host, &mut upgrade_spec, &format!("kindling_{NEW}.archives.json"), &list.to_string());
+    for absent in [BUNDLE, "etcd_3.6.11"] {
+        add_file(host, &mut upgrade_spec, absent, "");
+        host.remove(format!("/fake/web/{URL}/{absent}").as_ref()).unwrap();
     }
     give(host, Task::Stage);
-    follow(host, "w1", &upgrade_spec);
+    upgrade_spec
+}
+
+/// Stages the update, and returns the images that were imported.
+fn imported(host: &Fake, name: &str, upgrade_spec: &UpgradeSpec) -> Vec<&'static str> {
+    follow(host, name, upgrade_spec);
     let Report { done, failed, .. } = report(host);
-    assert_eq!(done == Done::Staged, failed.is_none());
-    failed.inspect(|why| assert!(why.contains(absent), "{why}")).is_some()
+    assert_eq!((done, failed), (Done::Staged, None));
+    let is_pinned = |image: &&str| {
+        let stored = format!("image_{}", sha256(image.as_bytes()));
+        host.disk.borrow().images.get(&stored).is_some_and(|labels| labels.contains(PIN))
+    };
+    [PROXY, API_SERVER, OPERATORS_ETCD, ETCD_PATCH].into_iter().filter(is_pinned).collect()
 }
 
 #[test]
-fn container_images_are_downloaded_unless_all_are_present_and_pinned() {
-    const NAME: &str = "registry.test/pause:1";
-    let (host, with_etcd_patch) = (node("w1"), upgrade_spec());
-    let plain = UpgradeSpec { plan: Plan { etcd: None, ..upgrade_spec().plan }, ..upgrade_spec() };
-    let bundle = &format!("kindling_{NEW}.images.tar.gz");
-    // On the fake host, an image's digest is its name.
-    let list = |version: u32, digest: &str| {
-        json!({ "version": version, "images": [{ "name": NAME, "digest": digest }] }).to_string()
-    };
-    let current = Some(list(1, NAME));
-    assert!(needs(&host, plain.clone(), bundle, current.as_deref()), "the image is missing");
-    host.disk.borrow_mut().images.insert(NAME.into(), Default::default());
-    assert!(needs(&host, plain.clone(), bundle, current.as_deref()), "the kubelet may delete the image");
-    host.disk.borrow_mut().images.insert(NAME.into(), [node::system::images::PIN.into()].into());
-    assert!(!needs(&host, plain.clone(), bundle, current.as_deref()));
-
-    assert!(needs(&host, with_etcd_patch, bundle, current.as_deref()));
-    for other in [Some(list(1, "sha256:other")), Some(list(2, NAME)), Some("{".into()), None] {
-        assert!(needs(&host, plain.clone(), bundle, other.as_deref()), "{other:?}");
+fn node_imports_only_the_images_of_its_role() {
+    for (name, has_etcd_patch, expected) in [
+        ("w1", true, &[PROXY, OPERATORS_ETCD][..]),
+        ("cp1", true, &[PROXY, API_SERVER, OPERATORS_ETCD, ETCD_PATCH]),
+        ("cp1", false, &[PROXY, API_SERVER, OPERATORS_ETCD]),
+    ] {
+        let host = node(name);
+        let mut upgrade_spec = with_archives(&host);
+        upgrade_spec.plan.etcd.take_if(|_| !has_etcd_patch);
+        assert_eq!(imported(&host, name, &upgrade_spec), expected, "{name}");
+        assert!(host.list(FETCHED.as_ref()).unwrap().is_empty());
     }
 }
 
 #[test]
-fn etcd_binary_is_not_downloaded_by_a_worker() {
-    assert!(!needs(&node("w1"), upgrade_spec(), "etcd_3.6.11", None));
+fn image_that_the_node_has_is_pinned_instead_of_downloaded() {
+    for (label, is_complete) in [(PIN, true), ("kindling/system=true", true), ("interrupted=import", false)] {
+        let host = node("w1");
+        let upgrade_spec = with_archives(&host);
+        host.disk.borrow_mut().images.insert(PROXY.into(), [label.into()].into());
+        assert_eq!(imported(&host, "w1", &upgrade_spec).contains(&PROXY), !is_complete, "{label}");
+        assert_eq!(host.disk.borrow().images[PROXY].contains(PIN), is_complete, "{label}");
+    }
+}
+
+#[test]
+fn bundle_replaces_a_missing_archive_but_not_a_changed_one() {
+    for (content, expected) in [(None, BUNDLE), (Some("another image"), "checksum mismatch")] {
+        let host = node("w1");
+        let upgrade_spec = with_archives(&host);
+        host.remove(archive_url(PROXY).as_ref()).unwrap();
+        content.inspect(|text| host.put(&archive_url(PROXY), text));
+        follow(&host, "w1", &upgrade_spec);
+        let failed = report(&host).failed.expect("the server has no bundle either");
+        assert!(failed.contains(expected), "{failed}");
+    }
+}
+
+#[test]
+fn upload_has_only_the_needed_files_and_none_after_staging() {
+    let (host, spec) = (node("w1"), spec("w1@v1.36.3"));
+    let upgrade_spec = with_archives(&host);
+    let list = host.text(&format!("/fake/web/{URL}/kindling_{NEW}.archives.json")).unwrap();
+    let files = ["kernel", BUNDLE, "etcd_3.6.11"].map(String::from).into();
+    let offer = Offer { image: NEW.into(), files, archives: ArchiveList::parse(&list), etcd: None };
+    let selected = |offer: &Offer| update_files::to_upload(&host, &spec, offer).unwrap();
+    let [proxy, own] = [PROXY, OPERATORS_ETCD].map(|it| format!("image_{}.tar", sha256(it.as_bytes())));
+    assert_eq!(selected(&offer), ["kernel", &proxy, &own]);
+    assert_eq!(selected(&Offer { archives: None, ..offer.clone() }), ["kernel", BUNDLE]);
+    imported(&host, "w1", &upgrade_spec);
+    assert!(selected(&offer).is_empty());
+}
+
+#[test]
+fn power_cut_during_the_imports_loses_no_image() {
+    let first = node("w1");
+    let upgrade_spec = with_archives(&first);
+    let uncut = first.clone();
+    follow(&uncut, "w1", &upgrade_spec);
+    let effects = 1..=uncut.effects() - first.effects();
+    for (n, cut) in effects.flat_map(|n| [(n, Cut::Before), (n, Cut::Half), (n, Cut::After)]) {
+        let host = first.clone();
+        host.cut_power_at(n, cut);
+        follow(&host, "w1", &upgrade_spec);
+        assert!(host.was_cut(), "effect {n}");
+        reboot_and_recover(&host).unwrap();
+        assert_eq!(imported(&host, "w1", &upgrade_spec), [PROXY, OPERATORS_ETCD], "{cut:?} effect {n}");
+        let layer = format!("/var/lib/containerd/image_{}", sha256(PROXY.as_bytes()));
+        assert_eq!(host.text(&layer).as_deref(), Some("a layer\n"), "{cut:?} effect {n}");
+    }
 }
 
 #[test]

@@ -78,6 +78,12 @@ fn viewer_can_only_read_status() {
         })),
         Call::Confirm("a".into()),
         Call::Wake,
+        Call::SelectFiles(model::update::Offer {
+            image: "1".into(),
+            files: Vec::new(),
+            archives: None,
+            etcd: None,
+        }),
         Call::Get(View::Config),
         Call::Start(id.clone(), OperationRequest { operation: Operation::Fence, dry_run: false }),
         Call::Progress(id.clone()),

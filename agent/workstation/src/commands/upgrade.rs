@@ -17,7 +17,7 @@ use crate::console::{self};
 use crate::project::cluster_file::Cluster;
 use crate::upgrade::compatibility::KUBELET_CONFIG;
 use crate::upgrade::describe::describe;
-use crate::upgrade::plan::{ClusterState, from, recipients, upgrade_spec};
+use crate::upgrade::plan::{ClusterState, etcd, from, recipients, upgrade_spec};
 use crate::upgrade::prechecks::refusals;
 use crate::upgrade::rollback::plan_rollback;
 use crate::upgrade::source::{Image, inspect};
@@ -150,7 +150,7 @@ impl Options {
             return Ok(Exit::Usage);
         }
         cri_socket::annotate_nodes(kube).and_then(|()| kube_proxy::pin_mode(kube)).map_err(refused)?;
-        let url = delivery.offer(&image, &nodes, &recipients)?;
+        let url = delivery.offer(&image, etcd(&before, &image), &nodes, &recipients)?;
         let options = RolloutOptions { drain: self.drain_minutes(), ..self.pace.options() };
         let mut upgrade_spec = upgrade_spec(&before, &image, url, options, OffsetDateTime::now_utc());
         upgrade_spec.plan.unhealthy = unhealthy::find(&pods);

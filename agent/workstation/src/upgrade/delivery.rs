@@ -34,7 +34,7 @@ impl Delivery {
     /// Fails if [`Self::offer`] would be refused, or if the nodes would refuse a local file. `recipients` are the names
     /// of the nodes that need the image.
     pub fn check(&self, image: &Image, recipients: &[String]) -> Result<(), StepError> {
-        let ImageLocation::Folder { path, checksums } = &image.location else { return Ok(()) };
+        let ImageLocation::Folder { path, checksums, .. } = &image.location else { return Ok(()) };
         if !recipients.is_empty() {
             console::progress(format!("verifying the checksums in {}", path.display()));
             verify_files(path, checksums)?;
@@ -42,8 +42,15 @@ impl Delivery {
         if self.uploads() { upload::check(self.fleet()?, recipients) } else { Ok(()) }
     }
 
-    /// Returns the URL for the plan. A server for a directory runs until the process exits.
-    pub fn offer(&self, image: &Image, nodes: &[Node], recipients: &[String]) -> Result<String, StepError> {
+    /// Returns the URL for the plan. A server for a directory runs until the process exits. `etcd` is the plan's
+    /// etcd patch release.
+    pub fn offer(
+        &self,
+        image: &Image,
+        etcd: Option<String>,
+        nodes: &[Node],
+        recipients: &[String],
+    ) -> Result<String, StepError> {
         let (path, files) = match &image.location {
             ImageLocation::Url(url) => {
                 if self.listen.is_some() {
@@ -51,10 +58,14 @@ impl Delivery {
                 }
                 return Ok(self.send_password(url, nodes));
             }
-            ImageLocation::Folder { path, checksums } => (path, Vec::from_iter(checksums.keys().cloned())),
+            ImageLocation::Folder { path, checksums, .. } => {
+                (path, Vec::from_iter(checksums.keys().cloned()))
+            }
         };
         if self.uploads() {
-            return upload::send(self.fleet()?, recipients, path, &files, &|text| self.console.print(text));
+            return upload::send(self.fleet()?, recipients, path, &image.offer(etcd), &|text| {
+                self.console.print(text)
+            });
         }
         let node = nodes.iter().find_map(Node::address).ok_or_else(|| {
             StepError::permanent(

@@ -45,7 +45,7 @@ pub fn resume(
         delivery.check(&image, &recipients)?;
         if !dry_run {
             let nodes = session.kube.nodes().map_err(refused)?;
-            plan.source.url = delivery.offer(&image, &nodes, &recipients)?;
+            plan.source.url = delivery.offer(&image, plan.etcd.clone(), &nodes, &recipients)?;
         }
     } else if let Some(name) = recipients.first() {
         let remedy = "pass the image directory or URL again: `kindling rollout resume SOURCE`";

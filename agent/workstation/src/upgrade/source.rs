@@ -16,6 +16,7 @@ use model::digest::sha256;
 use model::role::types::KubernetesVersion;
 use model::text::hidden::shown;
 use model::text::output::short_list;
+use model::update::{ARCHIVE_LIST_SUFFIX, ArchiveList, Offer};
 
 const SUMS: &str = "SHA256SUMS";
 /// The file with the publisher's detached OpenPGP signature of SHA256SUMS.
@@ -41,8 +42,8 @@ pub enum ImageLocation {
     /// A URL from which the nodes download the image directly.
     Url(String),
     /// A local directory that this workstation serves to the nodes. `checksums` has the expected SHA-256 of each file,
-    /// by name.
-    Folder { path: PathBuf, checksums: BTreeMap<String, String> },
+    /// by name, including those in `archives`.
+    Folder { path: PathBuf, checksums: BTreeMap<String, String>, archives: Option<ArchiveList> },
 }
 
 impl ImageLocation {
@@ -101,10 +102,36 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     } else {
         let path = std::fs::canonicalize(source)
             .map_err(|error| StepError::file("open", Path::new(source), &error))?;
-        let checksums = entries.map(|(digest, name)| (name.to_owned(), digest.to_owned())).collect();
-        ImageLocation::Folder { path, checksums }
+        let mut checksums = entries.map(|(digest, name)| (name.to_owned(), digest.to_owned())).collect();
+        let archives = archives(&path, &checksums);
+        let listed = archives.iter().flat_map(|list| &list.archives);
+        checksums.extend(listed.map(|it| (it.file_name(), it.sha256.clone())));
+        ImageLocation::Folder { path, checksums, archives }
     };
     Ok(Image { version, kubernetes, sums: found, signature: signature(&location)?, location })
+}
+
+/// Returns `None` unless the directory has all archives. A copy of only the files in SHA256SUMS is a complete update too.
+fn archives(directory: &Path, checksums: &BTreeMap<String, String>) -> Option<ArchiveList> {
+    let path = directory.join(checksums.keys().find(|name| name.ends_with(ARCHIVE_LIST_SUFFIX))?);
+    // `verify_files` reports a list that cannot be read.
+    let list = ArchiveList::parse(&input_file::read_text(&path).ok()?)?;
+    list.archives.iter().all(|it| directory.join(it.file_name()).exists()).then_some(list)
+}
+
+impl Image {
+    /// `etcd` is the plan's etcd patch release. The offer of a URL has no files.
+    pub fn offer(&self, etcd: Option<String>) -> Offer {
+        let (files, archives) = match &self.location {
+            ImageLocation::Url(_) => (Vec::new(), None),
+            ImageLocation::Folder { checksums, archives, .. } => {
+                let listed = archives.iter().flat_map(|list| &list.archives);
+                let is_archive = |name: &String| listed.clone().any(|it| it.file_name() == *name);
+                (checksums.keys().filter(|name| !is_archive(name)).cloned().collect(), archives.clone())
+            }
+        };
+        Offer { image: self.version.clone(), files, archives, etcd }
+    }
 }
 
 /// Fails if a file in `directory` is missing or damaged. The error lists all such files.

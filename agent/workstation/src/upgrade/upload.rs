@@ -14,6 +14,7 @@ use host::error::StepError;
 use model::node_api::MAX_UPLOAD_PART_BYTES;
 use model::node_api::call::{Call, View};
 use model::paths::UPLOADED_UPDATE;
+use model::update::{Archive, Offer};
 
 /// All uploads share one tunnel, and each part must arrive within the node's time limit.
 const MAX_PARALLEL_UPLOADS: usize = 4;
@@ -31,20 +32,10 @@ pub fn send(
     fleet: &Fleet,
     recipients: &[String],
     directory: &Path,
-    files: &[String],
+    offer: &Offer,
     print: &(dyn Fn(&str) + Sync),
 ) -> Result<String, StepError> {
-    let names = Vec::from_iter(files.iter().map(String::as_str).chain(["SHA256SUMS"]));
-    let size = |name: &&str| {
-        let path = directory.join(name);
-        path.metadata().map(|it| it.len()).map_err(|error| StepError::file("read", &path, &error))
-    };
-    let total_bytes = names.iter().map(size).sum::<Result<u64, _>>()?;
-    let nodes = nodes(fleet, recipients)?;
-    if !nodes.is_empty() {
-        print(&format!("uploading the image ({} MiB) to {} node(s)", total_bytes >> 20, nodes.len()));
-    }
-    let upload = Upload { fleet, directory, names, total_bytes, print };
+    let (nodes, upload) = (nodes(fleet, recipients)?, Upload { fleet, directory, offer, print });
     for batch in nodes.chunks(MAX_PARALLEL_UPLOADS) {
         fleet.each(batch, |node| upload.to(node)).into_iter().try_for_each(|(_, result)| result)?;
     }
@@ -54,17 +45,42 @@ pub fn send(
 struct Upload<'a> {
     fleet: &'a Fleet,
     directory: &'a Path,
-    names: Vec<&'a str>,
-    total_bytes: u64,
+    offer: &'a Offer,
     print: &'a (dyn Fn(&str) + Sync),
 }
 
 impl Upload<'_> {
+    /// Returns the names of the files that `node` needs. The list is empty if the node has already staged the image.
+    fn select(&self, node: &Node) -> Result<Vec<String>, StepError> {
+        let Offer { files, archives, .. } = self.offer;
+        let selected = match self.fleet.call_with_retries(node, &Call::SelectFiles(self.offer.clone())) {
+            Err(error) if error.reason == Cause::Unsupported => files.clone(),
+            selected => selected.map_err(explain)?,
+        };
+        // The node must not be able to request any other file of this workstation.
+        let archives = archives.iter().flat_map(|list| &list.archives).map(Archive::file_name);
+        let mut names =
+            Vec::from_iter(files.iter().cloned().chain(archives).filter(|it| selected.contains(it)));
+        names.extend((!names.is_empty()).then(|| "SHA256SUMS".to_owned()));
+        Ok(names)
+    }
+
     fn to(&self, node: &Node) -> Result<(), StepError> {
         let call = |call: Call| self.fleet.call_with_retries::<IgnoredAny>(node, &call).map_err(explain);
         call(Call::DiscardUpdate)?;
+        let names = self.select(node)?;
+        if names.is_empty() {
+            (self.print)(&format!("{}: has already staged the image", node.name));
+            return Ok(());
+        }
+        let size = |name: &String| {
+            let path = self.directory.join(name);
+            path.metadata().map(|it| it.len()).map_err(|error| StepError::file("read", &path, &error))
+        };
+        let total_bytes = names.iter().map(size).sum::<Result<u64, _>>()?;
+        (self.print)(&format!("{}: uploading the image ({} MiB)", node.name, total_bytes >> 20));
         let (mut sent_bytes, mut reported) = (0, Instant::now());
-        for name in &self.names {
+        for name in &names {
             let path = self.directory.join(name);
             let unreadable = |error| StepError::file("read", &path, &error);
             let file = File::open(&path).map_err(unreadable)?;
@@ -72,12 +88,12 @@ impl Upload<'_> {
             {
                 let mut bytes = Vec::new();
                 sent_bytes += (&file).take(PART_BYTES).read_to_end(&mut bytes).map_err(unreadable)? as u64;
-                call(Call::UploadUpdate { file: (*name).to_owned(), offset, bytes })?;
+                call(Call::UploadUpdate { file: name.clone(), offset, bytes })?;
                 if reported.elapsed() >= PROGRESS_INTERVAL {
                     (self.print)(&format!(
                         "{}: received {}%",
                         node.name,
-                        sent_bytes * 100 / self.total_bytes.max(1)
+                        sent_bytes * 100 / total_bytes.max(1)
                     ));
                     reported = Instant::now();
                 }

@@ -22,7 +22,9 @@ pub struct Images;
 
 impl Reconcile for Images {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
-        let (unpinned, missing) = unpinned(cx.host)?;
+        let (unpinned, mut missing) = unpinned(cx.host)?;
+        // An update gives a node only the images of its role.
+        missing.retain(|name| crate::system::images::is_for_role(cx.spec, name));
         let archives = new_archives(cx.host)?;
         let begun = read_text(cx.host, IMPORT_BEGUN)?.unwrap_or_default();
         let new: Vec<String> =

@@ -23,7 +23,6 @@ mod reboot;
 pub mod rollback;
 pub mod stage;
 pub mod traffic;
-mod update_files;
 
 use std::any::Any;
 use std::time::Duration;
@@ -34,12 +33,12 @@ use super::etcd_leader;
 use super::state::{self, POLL_INTERVAL, upgrade_state};
 use crate::system::api::{API_RETRY_SECS, API_UNAVAILABLE_REMEDY, log_wait};
 use crate::system::config::trial;
-use crate::system::events;
 use crate::system::facts::Facts;
 use crate::system::image::running;
 use crate::system::snapshots::retention;
 use crate::system::snapshots::take::Snapshotter;
 use crate::system::systemd::{self, Action};
+use crate::system::{events, update_files};
 use host::api::admin_client::AdminClient;
 use host::api::objects::Node;
 use host::api::read::Reader;
@@ -48,10 +47,10 @@ use host::api::write::Writer;
 use host::error::StepError;
 use host::kube::KubeError;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
-use host::{Command, Host, exists};
+use host::{Command, Host};
 use model::image::VERSION_LABEL;
 use model::order::{Invalid, Verifier};
-use model::paths::{STAGED, unit};
+use model::paths::unit;
 use model::role::{NodeSpec, Role};
 use model::upgrade::{Assignment, Done, NodeStatus, Phase, Plan, REPORT, Report, Task, UpgradeSpec, Work};
 
@@ -298,7 +297,7 @@ impl NodeUpgrader<'_> {
     /// Returns whether the new image is staged. A staged image has been written to the inactive slot, but its kernel
     /// still has to be added to the boot loader.
     fn is_staged(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
-        exists(self.host, format!("{STAGED}/kindling_{}.efi", upgrade_spec.plan.image))
+        update_files::is_staged(self.host, &upgrade_spec.plan.image)
     }
 
     fn check_previous_image(&self, plan: &Plan) -> Result<(), StepError> {

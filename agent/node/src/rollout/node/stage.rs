@@ -1,9 +1,10 @@
 //! Downloads the new image and writes it to the inactive slot, without filling /var.
 //!
 //! The download server does not need to be trusted, because every file is verified. The upgrade plan, which is stored
-//! in the cluster, contains the digest of the file SHA256SUMS. That file lists the digest of every other file.
+//! in the cluster, contains the digest of the file SHA256SUMS. That file lists the digest of every other file, directly or
+//! through the list of archives ([`model::update`]).
 
-use std::ops::ControlFlow;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,12 +12,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::etcd_service;
-use super::update_files::{self, IMAGE_LIST_SUFFIX};
 use crate::system::api::log_wait;
 use crate::system::disk_space::{EVICTION_FREE_PERCENT, Space};
 use crate::system::runtime::uses_containerd_store;
 use crate::system::slots::publisher;
-use crate::system::{files, images, update_source};
+use crate::system::{files, images, update_files, update_source, writeback};
 use host::download::FILE_SCHEME;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
@@ -24,6 +24,7 @@ use host::{Command, Host, exists, read_text};
 use model::paths::{ARCHIVES, FETCHED, UNPACKED, UPLOADED_UPDATE};
 use model::role::NodeSpec;
 use model::role::types::RuntimeName;
+use model::update::{ARCHIVE_LIST_SUFFIX, Archive, ArchiveList, BUNDLE_SUFFIX, Offer};
 use model::upgrade::{Plan, Source};
 
 const SUMS: &str = "SHA256SUMS";
@@ -35,15 +36,6 @@ const STAGING_BYTES: u64 = 3 << 30;
 /// The extra free space that /var must have while the image is unpacked. This margin covers the data that is written
 /// between two disk space checks.
 const MARGIN_BYTES: u64 = 512 << 20;
-/// The interval between disk syncs while the OS image is unpacked. Without regular syncs, dirty pages could fill up to
-/// 10% of memory. etcd fsyncs every write, and would stall until the kernel had flushed those pages.
-const SYNC_INTERVAL: Duration = Duration::from_millis(50);
-/// Unpacking pauses during each sync. It is faster than most disks, so each sync would otherwise have more to flush
-/// than the previous one. The pause is limited, because a sync also waits for the writes of all pods.
-const MAX_SYNC_PAUSE: Duration = Duration::from_millis(500);
-/// Replaces [`SYNC_INTERVAL`] on a node with an emulated CPU. Such a node writes slowly, and frequent disk syncs and
-/// disk space checks would take CPU time from the node's control plane components.
-const EMULATED_SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Downloads the new image and writes it to the inactive slot with `kindling-slot`. Temporary files are removed, even
 /// after a failure.
@@ -59,7 +51,7 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     Space::of_var(host)?.require_free("the image", STAGING_BYTES, EVICTION_FREE_PERCENT)?;
     let staged = fetch_needed(host, spec, plan)
         .and_then(|()| etcd_service::stage(host, spec, plan))
-        .and_then(|()| unpack(host));
+        .and_then(|()| write_slot(host));
     // A retry needs the upload again.
     if !staged.as_ref().is_err_and(|error| error.retry) {
         files::remove(host, UPLOADED_UPDATE)?;
@@ -74,34 +66,53 @@ fn clear(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
     archives.chain([FETCHED.into(), UNPACKED.into()]).try_for_each(|path| files::remove(host, path))
 }
 
-/// Runs `kindling-slot stage` to unpack the image, and kills the command if /var runs low on space.
-///
 /// Checking the free space only in advance is not enough. The operator may have added container images to the OS image,
 /// and their size is not known until they are unpacked.
-fn unpack(host: &dyn Host) -> Result<(), StepError> {
-    let command = Command::new("kindling-slot", ["stage", FETCHED, "--verified"])
-        .timeout(Duration::from_secs(3600))
-        .max_pause(MAX_SYNC_PAUSE);
-    let mut space_check = Ok(());
-    let every = if host::emulated::here() { EMULATED_SYNC_INTERVAL } else { SYNC_INTERVAL };
-    let ran = host.run_watched(&command, every, &mut || {
-        host.sync();
-        space_check = Space::of_var(host).and_then(|space| {
-            space.require_free("the next part of the image", MARGIN_BYTES, EVICTION_FREE_PERCENT)
-        });
-        if space_check.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    });
-    space_check?;
-    ran?;
+fn check_space(host: &dyn Host) -> Result<(), StepError> {
+    Space::of_var(host)?.require_free("the next part of the image", MARGIN_BYTES, EVICTION_FREE_PERCENT)
+}
+
+/// Also imports the bundle of container images, if it was downloaded.
+fn write_slot(host: &dyn Host) -> Result<(), StepError> {
+    let command = Command::new("kindling-slot", ["stage", FETCHED, "--verified"]);
+    writeback::run(host, command.timeout(Duration::from_secs(3600)), &|| check_space(host)).map(drop)
+}
+
+/// Downloads and verifies the files that this node needs, and imports the container images that it lacks.
+fn fetch_needed(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
+    let checksums = fetch_checksums(host, plan)?;
+    let fetch = |name: &String| fetch_file(host, &plan.source, name, &checksums[name]);
+    let with_suffix = |suffix| checksums.keys().find(|name| name.ends_with(suffix));
+    let (list, mut archives) = (with_suffix(ARCHIVE_LIST_SUFFIX), None);
+    if let Some(name) = list {
+        fetch(name)?;
+        archives = read_text(host, Path::new(FETCHED).join(name))?.and_then(|text| ArchiveList::parse(&text));
+    }
+    let files = checksums.keys().filter(|name| Some(*name) != list).cloned().collect();
+    let offer = &Offer { image: plan.image.clone(), files, archives, etcd: plan.etcd.clone() };
+    images::pin_present(host, &update_files::used_images(spec, offer))?;
+    for name in &offer.files {
+        if update_files::is_needed(spec, offer, name) {
+            fetch(name)?;
+        } else {
+            log::info!("skipping {name}, which this node does not need");
+        }
+    }
+    for archive in update_files::missing_archives(host, spec, offer)? {
+        // A mirror or an older workstation may offer only the files in SHA256SUMS.
+        if let Err(error) = import(host, &plan.source, archive)? {
+            log::warn!("using the bundle of all container images: {}", error.cause);
+            return with_suffix(BUNDLE_SUFFIX).map_or(Err(error), fetch);
+        }
+    }
     Ok(())
 }
 
-/// Downloads SHA256SUMS and those of its files that this node needs, and verifies each digest.
+/// Downloads SHA256SUMS, and returns its digests by file name.
 ///
 /// The publisher's signature is verified first, because an external etcd node runs a binary from the update.
-fn fetch_needed(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
+fn fetch_checksums(host: &dyn Host, plan: &Plan) -> Result<BTreeMap<String, String>, StepError> {
     let (directory, source) = (Path::new(FETCHED), &plan.source);
-    let list = directory.join(SUMS);
     fetch_file(host, source, SUMS, &source.sums)?;
     if let Some(signature) = plan.publisher_signature.as_ref().and_then(|text| STANDARD.decode(text).ok()) {
         let path = directory.join(publisher::SIGNATURE);
@@ -109,43 +120,59 @@ fn fetch_needed(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), Ste
     }
     publisher::verify(host, directory)
         .map_err(|error| StepError::permanent(error.to_string(), error.remedy()))?;
-    let text = read_text(host, &list)?.unwrap_or_default();
-    let mut lines = Vec::from_iter(text.lines());
-    lines.sort_by_key(|line| !line.ends_with(IMAGE_LIST_SUFFIX));
-    for line in lines {
-        let (digest, name) = line.split_once("  ").unwrap_or_default();
+    let parse = |line: &str| match line.split_once("  ") {
         // Reject names that could point outside the download directory.
-        if name.is_empty() || name.contains('/') {
-            return Err(StepError::permanent(
-                format!(
-                    "{}/{SUMS} has an invalid line (expected a digest and a file name without '/'): {line}",
-                    source.url
-                ),
-                "run `kindling image build --update`, then use the resulting `update` directory as the upgrade source",
-            ));
+        Some((digest, name)) if !name.is_empty() && !name.contains('/') => {
+            Ok((name.to_owned(), digest.to_owned()))
         }
-        if update_files::is_needed(host, spec, plan, name)? {
-            fetch_file(host, source, name, digest)?;
-        } else {
-            log::info!("skipping {name}, which this node does not need");
-        }
+        _ => Err(StepError::permanent(
+            format!(
+                "{}/{SUMS} has an invalid line (expected a digest and a file name without '/'): {line}",
+                source.url
+            ),
+            "run `kindling image build --update`, then use the resulting `update` directory as the upgrade source",
+        )),
+    };
+    read_text(host, directory.join(SUMS))?.unwrap_or_default().lines().map(parse).collect()
+}
+
+/// Downloads one archive, imports it and deletes it. The inner error is set if the source does not provide the archive.
+fn import(host: &dyn Host, source: &Source, archive: &Archive) -> Result<Result<(), StepError>, StepError> {
+    let name = archive.file_name();
+    let (url, path) = (url_of(host, source, &name)?, format!("{FETCHED}/{name}"));
+    if let Err(error) = check_uploaded(host, &url) {
+        return Ok(Err(error));
     }
-    Ok(())
+    let max_bytes = Space::of_var(host)?.spare(EVICTION_FREE_PERCENT);
+    match host.download(&url, &archive.sha256, path.as_ref(), max_bytes) {
+        Err(error) if error.retry => return Ok(Err(error)),
+        downloaded => downloaded?,
+    }
+    log::info!("importing {}", Vec::from_iter(archive.images.iter().map(|it| it.name.as_str())).join(", "));
+    images::import_file(host, &path, true, &|| check_space(host))?;
+    files::remove(host, path).map(Ok)
+}
+
+fn url_of(host: &dyn Host, source: &Source, name: &str) -> Result<String, StepError> {
+    Ok(format!(
+        "{}/{name}",
+        update_source::with_credentials(host, &source.url)?.expose().trim_end_matches('/')
+    ))
+}
+
+fn check_uploaded(host: &dyn Host, url: &str) -> Result<(), StepError> {
+    match url.strip_prefix(FILE_SCHEME) {
+        Some(path) if !exists(host, path)? => Err(StepError::permanent(
+            "the image has not been uploaded to this node",
+            "run `kindling rollout resume SOURCE`, which uploads it",
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn fetch_file(host: &dyn Host, source: &Source, name: &str, digest: &str) -> Result<(), StepError> {
-    let url = format!(
-        "{}/{name}",
-        update_source::with_credentials(host, &source.url)?.expose().trim_end_matches('/')
-    );
-    if let Some(path) = url.strip_prefix(FILE_SCHEME)
-        && !exists(host, path)?
-    {
-        return Err(StepError::permanent(
-            "the image has not been uploaded to this node",
-            "run `kindling rollout resume SOURCE`, which uploads it",
-        ));
-    }
+    let url = url_of(host, source, name)?;
+    check_uploaded(host, &url)?;
     let max_bytes = Space::of_var(host)?.spare(EVICTION_FREE_PERCENT);
     wait(
         host,
