@@ -27,7 +27,7 @@ pub const NODE_API: u16 = 6440;
 pub const NODE_API_ALTERNATE: u16 = 6439;
 /// The port on which agents answer each other while a cluster is formed.
 pub const WAITING_ROOM: u16 = 6442;
-/// The port at which a machine without a Node says how far it is with an upgrade.
+/// The port on which the rollout coordinator polls every node but a worker.
 pub const UPGRADE: u16 = 6441;
 /// The proxy's port on a control plane, where the API server has 6443.
 pub const STACKED_PROXY: u16 = 8443;

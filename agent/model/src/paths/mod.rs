@@ -65,6 +65,8 @@ pub const OPERATIONS: &str = "/run/kindling/operations";
 pub const UPGRADE_PHASE: &str = "/run/kindling/upgrade-phase";
 /// Exists if an operator has started a rollout, and the waiting rollout agent has not read the cluster since.
 pub const ROLLOUT_WAKE: &str = "/run/kindling/rollout-wake";
+/// The announced time of the API server pause that this node is waiting for.
+pub const ROLLOUT_PAUSE: &str = "/run/kindling/rollout-pause";
 
 /// The last valid [`NODE_API_FILE`] of this cluster, with all credentials that have been revoked since.
 pub const NODE_API_STATE: &str = "/var/lib/kindling/node-api.toml";

@@ -34,7 +34,7 @@ const SHUTDOWN_DELAY: Duration = Duration::from_secs(10);
 /// How long to wait for a requested reboot to stop this process. If the timer started the process again before the
 /// reboot, the process would conclude that the node was rolled back automatically.
 const REBOOT_TIMEOUT: Duration = Duration::from_secs(90);
-const MAX_AGENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_AGENT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to check for a rollback while the agent is still configuring this node.
 const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -106,6 +106,15 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
                 "wait for the automatic retry. If the error persists, run `kindling node network NODE` to find the service that uses port {UPGRADE}"
             ),
         ).into());
+    }
+    // The proxy must be able to restart on its own port.
+    if spec.control_plane().is_some()
+        && spec.endpoint.port != UPGRADE
+        && let Err(error) = host_report::serve(&spec)
+    {
+        log::warn!(
+            "cannot acknowledge announcements on port {UPGRADE}, so the rollout takes longer: {error}"
+        );
     }
     let coordinator = spec.control_plane().map(|_| std::thread::spawn(coordinate));
     let try_node_lock = || {

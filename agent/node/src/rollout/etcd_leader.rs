@@ -8,7 +8,9 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use super::state;
 use crate::system::api::log_wait;
+use crate::system::files;
 use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
@@ -16,6 +18,8 @@ use host::api::lease::Lock;
 use host::api::upgrade::{UpgradeState, schedule_pause, update};
 use host::error::StepError;
 use host::kube::KubeError;
+use model::file_spec::FileSpec;
+use model::paths::ROLLOUT_PAUSE;
 use model::role::components::Component;
 use model::role::{ControlPlaneRole, NodeSpec};
 
@@ -24,6 +28,10 @@ const API_PAUSE: Duration = Duration::from_millis(600);
 /// The maximum time between now and a scheduled API server pause (SIGSTOP) for an etcd leadership transfer. A node
 /// ignores a pause that is scheduled later than this.
 const MAX_NOTICE_SECS: f64 = 30.0;
+/// How often a node that waits for a pause checks whether the pause was brought forward.
+const RESCHEDULE_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The notice of a pause that is brought forward.
+pub const SHORT_NOTICE: Duration = Duration::from_secs(1);
 
 /// A scheduled transfer of etcd leadership from the member at `leader` to the member with the ID `next`.
 pub struct LeadershipTransfer<'a> {
@@ -31,7 +39,7 @@ pub struct LeadershipTransfer<'a> {
     etcd: Etcd<'a>,
     leader: Ipv4Addr,
     next: u64,
-    at: f64,
+    pub at: f64,
 }
 
 impl<'a> LeadershipTransfer<'a> {
@@ -70,6 +78,12 @@ impl<'a> LeadershipTransfer<'a> {
         Ok(announced.map(|(next, at)| Self { host, etcd, leader, next, at }))
     }
 
+    /// Brings the transfer forward. Every control plane node must have acknowledged the first announcement.
+    pub fn bring_forward(&mut self, client: &AdminClient<'_>) -> Result<(), KubeError> {
+        self.at = self.at.min(self.host.clock().at + SHORT_NOTICE.as_secs_f64());
+        update(client, &schedule_pause(self.at))
+    }
+
     /// Waits for the scheduled time, then transfers etcd leadership.
     ///
     /// A failed transfer is only logged, because etcd elects a new leader anyway when the current leader stops.
@@ -91,9 +105,18 @@ impl<'a> LeadershipTransfer<'a> {
 /// If a pause is scheduled, this function blocks until the pause is over.
 pub fn pause_apiserver(host: &dyn Host, spec: &NodeSpec, upgrade_state: &UpgradeState) {
     let is_near = |at: &f64| (0.0..MAX_NOTICE_SECS).contains(&(at - host.clock().at));
-    let Some(at) = upgrade_state.pause_at.filter(is_near).filter(|_| spec.control_plane().is_some()) else {
+    let Some(mut at) = upgrade_state.pause_at.filter(is_near).filter(|_| spec.control_plane().is_some())
+    else {
         return;
     };
+    if let Err(error) = files::write(host, &FileSpec::public(ROLLOUT_PAUSE, at.to_string())) {
+        log::warn!("cannot acknowledge the pause: {error}");
+    }
+    // No request starts so late that it could delay the pause.
+    while at - host.clock().at > SHORT_NOTICE.as_secs_f64() {
+        host.sleep(RESCHEDULE_POLL_INTERVAL);
+        at = state::upgrade_state(host, spec).and_then(|it| it.pause_at).map_or(at, |new| new.min(at));
+    }
     sleep_until(host, at);
     // If the API server is never resumed, its liveness probe fails and the kubelet restarts it.
     if let Err(error) = host.pause_process(Component::ApiServer.name(), API_PAUSE) {

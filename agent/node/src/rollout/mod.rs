@@ -6,6 +6,7 @@
 //! - Every control plane node also runs a [`coordinator::Coordinator`]. The coordinators elect a leader with a Lease.
 //!   Only the leader assigns tasks to nodes, and it calls [`model::upgrade::next()`] to choose each task.
 
+pub mod acknowledgement;
 pub mod coordinator;
 pub mod etcd_leader;
 pub mod node;

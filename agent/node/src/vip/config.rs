@@ -1,13 +1,10 @@
 //! Defines the configuration file of the VIP watcher (see [`crate::vip`]). The agent generates the file with the
 //! function `model::render::watched`.
 
-use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 
-use model::role::types::{DnsName, ProxyKind};
-
-/// API server addresses, keyed by node name.
-pub type ApiServers = BTreeMap<DnsName, Ipv4Addr>;
+pub use crate::system::haproxy::ApiServers;
+use model::role::types::ProxyKind;
 
 /// The VIP watcher's settings. They define the health check that decides whether this node may own the VIP, and the
 /// backend servers of this node's API server proxy (HAProxy or nginx).

@@ -17,7 +17,8 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use super::config::{ApiServers, Servers};
-use super::{haproxy, nginx};
+use super::nginx;
+use crate::system::haproxy;
 use host::api::control_planes;
 use host::kube::{Credentials, Kube, KubeError, Server};
 use host::linux::Linux;

@@ -18,7 +18,6 @@
 
 pub mod config;
 pub mod handover;
-pub mod haproxy;
 pub mod health;
 pub mod learn;
 pub mod nginx;

@@ -9,8 +9,8 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use super::haproxy::{self, Backend};
 use super::learn::fetch_control_planes;
+use crate::system::haproxy::{self, Backend};
 
 /// Shorter than HAProxy's `fastinter`, so that no failed check is missed.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

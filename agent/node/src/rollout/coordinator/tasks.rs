@@ -5,25 +5,27 @@ use std::time::Duration;
 use super::cluster_view::{ClusterView, retryable};
 use super::context::{Coordinator, Progress};
 use super::node_checks::{NodeChecks, Verdict};
-use crate::rollout::etcd_leader::LeadershipTransfer;
+use crate::rollout::acknowledgement::Announcement;
+use crate::rollout::etcd_leader::{LeadershipTransfer, SHORT_NOTICE};
 use crate::system::events;
 use crate::system::reconcile::nodes::edit_node;
 use host::api::admin_client::administrator_pair;
 use host::api::control_planes::set_leaving;
 use host::api::drain;
+use host::api::objects::Node;
 use host::date;
 use host::error::StepError;
 use host::retry::Reason;
 use model::config::change::{Class, Outage};
-use model::role::types::RoleName;
+use model::role::types::{ProxyKind, RoleName};
 use model::text::output::short_list;
 use model::upgrade::{Action, Assignment, Baseline, Done, Task, UpgradeSpec, Work};
 
-/// The delay between announcing an API server shutdown or an etcd leadership transfer and carrying it out.
+/// How long the nodes may take to acknowledge an API server shutdown or an etcd leadership transfer.
 ///
-/// The API server proxies and the control plane nodes poll the cluster for these announcements every three seconds. The
-/// delay gives all of them time to see the announcement.
-const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(8);
+/// The API server proxies and the control plane nodes poll the cluster for these announcements at least every three
+/// seconds, so after this time even a node that cannot acknowledge has seen the announcement.
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a drain may make no progress before it evicts all remaining pods at once. A drain timeout of less than six
 /// minutes shortens this time to a third of that timeout.
 const MAX_DRAIN_STALL: Duration = Duration::from_secs(120);
@@ -211,14 +213,42 @@ impl Coordinator<'_> {
                 self.role,
                 leader,
                 self.spec.address(),
-                ANNOUNCEMENT_DELAY,
+                ANNOUNCEMENT_TIMEOUT,
             )?,
             None => None,
         };
-        if let Some(transfer) = transfer {
-            transfer.execute(view.lock)?;
-        } else if leaves {
-            self.host.sleep(ANNOUNCEMENT_DELAY);
+        if !leaves && transfer.is_none() {
+            return Ok(());
+        }
+        let machines = view.upgrade_state.upgrade_spec.plan.machines.values();
+        let announcement = Announcement {
+            node: name,
+            is_leaving: leaves,
+            pause_at: transfer.as_ref().map(|it| it.at),
+            control_planes: view
+                .nodes
+                .iter()
+                .filter(|it| it.is_control_plane())
+                .filter_map(Node::address)
+                .collect(),
+            load_balancers: machines
+                .filter(|it| it.role == RoleName::LoadBalancer)
+                .map(|it| it.address)
+                .collect(),
+            has_haproxy: self.spec.endpoint.proxy == ProxyKind::Haproxy,
+        };
+        let end = self.host.now() + ANNOUNCEMENT_TIMEOUT;
+        // A late request must not delay a transfer beyond its pause.
+        let is_acknowledged = announcement.wait(self.host, end - 2 * SHORT_NOTICE);
+        match transfer {
+            Some(mut transfer) => {
+                if is_acknowledged {
+                    transfer.bring_forward(view.client).map_err(retryable)?;
+                }
+                transfer.execute(view.lock)?;
+            }
+            None if is_acknowledged => {}
+            None => self.host.sleep(end.saturating_sub(self.host.now())),
         }
         Ok(())
     }
@@ -248,7 +278,7 @@ impl Coordinator<'_> {
             let drain = progress.drains.entry(key).or_default();
             let remaining =
                 drain.advance(view.client.host(), view.client, node, options).map_err(retryable)?;
-            // The announcement's delay passes while the pods terminate. Try only once: each attempt to transfer etcd's
+            // The nodes acknowledge while the pods terminate. Try only once: each attempt to transfer etcd's
             // leadership pauses the API servers.
             if is_first_poll && !remaining.is_empty() {
                 self.shift_traffic_from(view, name, plan.main_task())?;

@@ -1,7 +1,7 @@
 //! Reports the upgrade progress of a load balancer or external etcd node over HTTP.
 //!
 //! These hosts have no Node object and no API credentials, so the control plane node that coordinates the upgrade polls
-//! them on a dedicated port.
+//! them on a dedicated port. Control plane nodes open that port too, for their [`acknowledgement`]s.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -9,6 +9,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::rollout::acknowledgement::{self, Acknowledgement};
 use crate::system::image::running;
 use crate::system::status_record::load;
 use crate::system::vip_state;
@@ -65,7 +66,13 @@ pub fn serve(spec: &NodeSpec) -> io::Result<()> {
         tls: None,
     };
     let spec = spec.clone();
-    server::start(listener, options, move |_| {
-        Ok(Response::ok(serde_json::to_vec(&local_status(&Linux::default(), &spec, None))?))
+    server::start(listener, options, move |request| {
+        let host = &Linux::default();
+        Ok(Response::ok(
+            match request.path.strip_prefix(acknowledgement::PATH).and_then(|it| it.parse().ok()) {
+                Some(leaving) => serde_json::to_vec(&Acknowledgement::of_this_node(host, &spec, &leaving))?,
+                None => serde_json::to_vec(&local_status(host, &spec, None))?,
+            },
+        ))
     })
 }

@@ -5,7 +5,7 @@
 //! - An API server that left the cluster is put into maintenance mode.
 //! - An API server that is about to stop is drained: it gets no new connections, and closes its existing connections
 //!   between requests. HAProxy's health check for that server is disabled during the drain. Otherwise, `/readyz` would
-//!   fail as soon as the shutdown begins, and [`super::sessions`] would abort the requests in flight.
+//!   fail as soon as the shutdown begins, and the VIP watcher would abort the requests in flight.
 //!
 //! See <https://docs.haproxy.org/2.6/management.html>, section 9.3.
 
@@ -16,17 +16,19 @@ use std::net::Ipv4Addr;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use super::config::ApiServers;
 use model::paths::HAPROXY_SOCKET;
 use model::ports::API_SERVER;
 use model::render::{HAPROXY_BACKEND as BACKEND, HAPROXY_FULL_HEALTH, haproxy_checks};
 use model::role::types::DnsName;
 
+/// API server addresses, keyed by node name.
+pub type ApiServers = BTreeMap<DnsName, Ipv4Addr>;
+
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A backend server's state as HAProxy reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ServerState {
+pub struct ServerState {
     pub address: Option<Ipv4Addr>,
     mode: Mode,
     /// Whether the server passes its health checks.
@@ -43,7 +45,7 @@ impl ServerState {
 }
 
 /// The backend's servers, by name.
-pub(super) type Backend = BTreeMap<String, ServerState>;
+pub type Backend = BTreeMap<String, ServerState>;
 
 /// A backend server's administrative state, as set through HAProxy's runtime API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,11 +73,21 @@ pub fn update_backend(servers: &ApiServers, leaving: Option<&DnsName>) -> io::Re
     Ok(())
 }
 
-pub(super) fn backend() -> io::Result<Backend> {
+/// Whether HAProxy has done what it can to send no new connections to `leaving`.
+pub fn has_shifted_from(leaving: &DnsName) -> io::Result<bool> {
+    Ok(is_shifted(&backend()?, leaving))
+}
+
+fn is_shifted(current: &Backend, leaving: &DnsName) -> bool {
+    draining(current, Some(leaving)).is_none()
+        || current.get(leaving.as_str()).is_none_or(|it| it.mode != Mode::Ready)
+}
+
+pub fn backend() -> io::Result<Backend> {
     Ok(current(&send_commands(&format!("show servers state {BACKEND}"))?))
 }
 
-pub(super) fn close_connections(server: &str) -> io::Result<()> {
+pub fn close_connections(server: &str) -> io::Result<()> {
     send_commands(&format!("shutdown sessions server {BACKEND}/{server}")).map(drop)
 }
 
@@ -200,6 +212,11 @@ mod tests {
         assert_eq!(commands_for(&drains, None), [ready]);
         let alone = drains.replace("10.0.0.3 2 0", "10.0.0.3 0 0");
         assert_eq!(commands_for(&alone, Some(&leaving)), [ready]);
+        let only_server = STATE.replace("10.0.0.3 2 0", "10.0.0.3 0 0");
+        assert_eq!(
+            [STATE, &drains, &only_server].map(|it| is_shifted(&current(it), &leaving)),
+            [false, true, true]
+        );
     }
 
     #[test]
