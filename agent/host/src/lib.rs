@@ -38,6 +38,7 @@ use model::status::Clock;
 use time::OffsetDateTime;
 
 pub use command::{Command, CommandError, Output};
+pub use pause::PauseAction;
 
 use crate::error::StepError;
 use crate::kube::{Credentials, KubeError, Request, Server};
@@ -142,8 +143,8 @@ pub trait Host {
     fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError>;
     /// Uploads a file to an S3 bucket as the object `name`.
     fn upload(&self, to: &S3, name: &str, file: &Path) -> Result<(), StepError>;
-    /// Pauses all processes named `program` for `time` (SIGSTOP). Succeeds if there are none.
-    fn pause_process(&self, program: &str, time: Duration) -> io::Result<()>;
+    /// Acts on all processes named `program` in the host's network namespace. Returns whether there are any.
+    fn signal(&self, program: &str, action: PauseAction) -> io::Result<bool>;
     /// Fetches a short text without verifying the server's certificate. The caller must treat the text as untrusted.
     fn read_url(&self, url: &str, timeout: Duration) -> Result<String, StepError>;
     /// Whether a TCP connection to this address succeeds. No request is sent.

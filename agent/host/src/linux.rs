@@ -341,8 +341,8 @@ impl Host for Linux {
         crate::s3::put(to, name, file)
     }
 
-    fn pause_process(&self, program: &str, time: Duration) -> io::Result<()> {
-        crate::pause::pause_process(program, time)
+    fn signal(&self, program: &str, action: crate::PauseAction) -> io::Result<bool> {
+        crate::pause::signal(program, action)
     }
 
     fn read_url(&self, url: &str, timeout: Duration) -> Result<String, StepError> {

@@ -1,4 +1,4 @@
-//! Pauses a process briefly with SIGSTOP and resumes it with SIGCONT.
+//! Pauses a process with SIGSTOP and resumes it with SIGCONT.
 
 use std::fs;
 use std::io;
@@ -8,26 +8,39 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
-/// Pauses all processes named `program` for `time`.
-///
-/// If the caller is killed during the pause, the processes stay stopped. Use this only for processes that a liveness
-/// check would restart.
-pub fn pause_process(program: &str, time: Duration) -> io::Result<()> {
-    let mut held = Vec::new();
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PauseAction {
+    /// The process stays paused if the caller is killed. Use this only if a liveness check would restart the process.
+    Pause,
+    Resume,
+    /// Kills the process only if it is paused.
+    Kill,
+}
+
+/// Acts on all processes named `program` in this network namespace, and returns whether there are any. A workload with
+/// its own network may run the same program.
+pub fn signal(program: &str, action: PauseAction) -> io::Result<bool> {
+    let (network, mut found) = (fs::read_link("/proc/self/ns/net")?, Vec::new());
     for entry in fs::read_dir("/proc")? {
         let name = entry?.file_name();
         let Some(id) = name.to_str().and_then(|name| name.parse().ok()) else { continue };
-        // A process that has exited since the listing has no `comm` file.
-        if fs::read_to_string(format!("/proc/{id}/comm")).is_ok_and(|name| name.trim_end() == program) {
-            held.push(Pid::from_raw(id));
+        // A process that has exited since the listing has no files.
+        let read = |file: &str| fs::read_to_string(format!("/proc/{id}/{file}")).unwrap_or_default();
+        if read("comm").trim_end() == program
+            && fs::read_link(format!("/proc/{id}/ns/net")).is_ok_and(|it| it == network)
+            && (action != PauseAction::Kill || read("status").contains("\nState:\tT"))
+        {
+            found.push(Pid::from_raw(id));
         }
     }
+    let signal = match action {
+        PauseAction::Pause => Signal::SIGSTOP,
+        PauseAction::Resume => Signal::SIGCONT,
+        PauseAction::Kill => Signal::SIGKILL,
+    };
     // Signal every process, even if signalling one of them fails.
-    let tell = |signal| held.iter().map(|process| kill(*process, signal)).fold(Ok(()), Result::and);
-    let stopped = tell(Signal::SIGSTOP);
-    std::thread::sleep(time);
-    let went_on = tell(Signal::SIGCONT);
-    Ok(stopped.and(went_on)?)
+    found.iter().map(|process| kill(*process, signal)).fold(Ok(()), Result::and)?;
+    Ok(!found.is_empty())
 }
 
 /// Runs `work` while the process group `group` is paused. The group resumes after `limit`, even if `work` still runs.
@@ -117,15 +130,20 @@ mod tests {
         while fs::read_to_string(format!("/proc/{}/comm", child.id())).unwrap() != "stands-still\n" {
             assert!(begun.elapsed() < Duration::from_secs(20), "it has another name");
         }
-        let holding = std::thread::spawn(|| pause_process("stands-still", Duration::from_millis(500)));
-        while state() != Some('T') {
-            assert!(begun.elapsed() < Duration::from_secs(20), "it never stood still: {:?}", state());
+        let act = |action| signal("stands-still", action).unwrap();
+        let wait_for = |is_paused: bool| {
+            while (state() == Some('T')) != is_paused {
+                assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", state());
+            }
+        };
+        for (action, is_paused) in [(PauseAction::Pause, true), (PauseAction::Resume, false)] {
+            assert!(act(action));
+            wait_for(is_paused);
         }
-        holding.join().unwrap().unwrap();
-        while state() == Some('T') {
-            assert!(begun.elapsed() < Duration::from_secs(20), "it does not go on");
-        }
-        child.kill().unwrap();
-        child.wait().unwrap();
+        assert!(!act(PauseAction::Kill), "the process is running");
+        act(PauseAction::Pause);
+        wait_for(true);
+        assert!(act(PauseAction::Kill) && !child.wait().unwrap().success());
+        assert!(!act(PauseAction::Pause));
     }
 }

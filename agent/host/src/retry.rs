@@ -24,6 +24,11 @@ impl RetryPolicy {
         }
     }
 
+    /// The policy for a service that only its own node polls, and whose start delays a rollout.
+    pub fn local(deadline: u64) -> Self {
+        Self { longest: Duration::from_millis(500), ..Self::seconds(deadline) }
+    }
+
     /// The policy for a server that all nodes of a cluster poll at the same time.
     ///
     /// Each node starts at two requests per second. In a large cluster the interval is longer, to limit the total to

@@ -129,6 +129,24 @@ fn traffic_is_shifted_to_a_node_that_was_added_later() {
 }
 
 #[test]
+fn stopped_api_server_is_paused_and_is_resumed_even_if_the_work_fails() {
+    let (host, spec) = (control_plane(), without_peers());
+    publish_added_node(&host);
+    // The API server and the kubelet accept connections.
+    host.cluster.borrow_mut().powered_on.extend([std::net::IpAddr::from(spec.address())]);
+    host.put(model::paths::KUBELET_CONF, "clusters: [{cluster: {server: 'https://10.0.0.11:6443'}}]\n");
+    host.log.take();
+    let work = || {
+        let log = host.log.take();
+        let at = |start: &str| log.iter().position(|line| line.starts_with(start)).expect(start);
+        assert!(at("run crictl stop") < at("signal kube-apiserver Pause"), "{log:?}");
+        Err(host::error::StepError::permanent("failed", ""))
+    };
+    traffic::with_traffic_shifted(&host, &spec, work).expect_err("the work fails");
+    assert!(host.log.take().contains(&"signal kube-apiserver Resume".to_owned()));
+}
+
+#[test]
 fn last_api_server_keeps_running_although_the_role_file_has_peers() {
     assert!(!traffic_shift_stops_api_server(&control_plane(), &spec("cp1")));
 }

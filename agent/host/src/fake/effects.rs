@@ -254,9 +254,9 @@ impl Host for Fake {
         self.clock.set(self.clock.get() + duration);
     }
 
-    fn pause_process(&self, _program: &str, time: Duration) -> io::Result<()> {
-        self.sleep(time);
-        Ok(())
+    fn signal(&self, program: &str, action: crate::PauseAction) -> io::Result<bool> {
+        self.log.borrow_mut().push(format!("signal {program} {action:?}"));
+        Ok(true)
     }
 
     fn random(&self) -> f64 {

@@ -11,16 +11,16 @@ use std::time::Duration;
 use super::state;
 use crate::system::api::log_wait;
 use crate::system::files;
-use host::Host;
+use crate::system::static_pods::signal_api_server;
 use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
 use host::api::lease::Lock;
 use host::api::upgrade::{UpgradeState, schedule_pause, update};
 use host::error::StepError;
 use host::kube::KubeError;
+use host::{Host, PauseAction};
 use model::file_spec::FileSpec;
 use model::paths::ROLLOUT_PAUSE;
-use model::role::components::Component;
 use model::role::{ControlPlaneRole, NodeSpec};
 
 /// How long the API servers are paused for an etcd leadership transfer. The transfer happens halfway through the pause.
@@ -118,10 +118,9 @@ pub fn pause_apiserver(host: &dyn Host, spec: &NodeSpec, upgrade_state: &Upgrade
         at = state::upgrade_state(host, spec).and_then(|it| it.pause_at).map_or(at, |new| new.min(at));
     }
     sleep_until(host, at);
-    // If the API server is never resumed, its liveness probe fails and the kubelet restarts it.
-    if let Err(error) = host.pause_process(Component::ApiServer.name(), API_PAUSE) {
-        log::warn!("cannot pause the API server for the etcd leadership transfer: {error}");
-    }
+    signal_api_server(host, PauseAction::Pause);
+    host.sleep(API_PAUSE);
+    signal_api_server(host, PauseAction::Resume);
 }
 
 /// Sleeps until the wall-clock time `at`, given in seconds since the Unix epoch.

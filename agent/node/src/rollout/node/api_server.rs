@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use crate::system::api::log_wait;
-use host::Host;
+use crate::system::static_pods::signal_api_server;
 use host::api::admin_client::administrator;
 use host::api::read::{OneServer, Reader};
 use host::error::StepError;
 use host::kube::{KubeError, Server};
 use host::retry::{Attempt, RetryPolicy, wait};
+use host::{Host, PauseAction};
 use model::ports::API_SERVER;
 use model::role::types::KubernetesVersion;
 use model::role::{ControlPlaneRole, NodeSpec};
@@ -22,6 +23,8 @@ pub fn wait_until_ready(
     role: &ControlPlaneRole,
     wanted: KubernetesVersion,
 ) -> Result<(), StepError> {
+    // The API server is still held if its manifest has not changed.
+    signal_api_server(host, PauseAction::Resume);
     let api = OneServer {
         host,
         server: Server::at(&spec.ca, spec.address(), API_SERVER),
@@ -39,5 +42,5 @@ pub fn wait_until_ready(
         api.check_ready().map_err(not_ready)
     };
     let remedy = "run `kindling node containers NODE` and `kindling node logs NODE --container kube-apiserver` to find out why the API server does not start";
-    wait(host, RetryPolicy::seconds(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), remedy)
+    wait(host, RetryPolicy::local(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), remedy)
 }

@@ -2,8 +2,6 @@
 //!
 //! This step prepares for a minor upgrade of etcd, which etcd supports only from a sufficiently recent patch version.
 
-use std::time::Duration;
-
 use crate::system::api::log_wait;
 use crate::system::static_pods::restart_api_server;
 use crate::system::{files, manifest};
@@ -75,8 +73,6 @@ pub fn wait_until_healthy(
         }
         etcd.answers(address).map(|()| version).map_err(|error| format!("etcd has no quorum: {error}"))
     };
-    let retry_policy =
-        RetryPolicy { first: Duration::from_secs(1), ..RetryPolicy::seconds(START_TIMEOUT_SECS) };
     let remedy = match spec.etcd() {
         Some(_) => format!("run `kindling node logs {} --unit etcd` to read the etcd logs", spec.name),
         None => {
@@ -86,5 +82,5 @@ pub fn wait_until_healthy(
             )
         }
     };
-    wait(host, retry_policy, &mut log_wait, || Attempt::from(attempt()), &remedy)
+    wait(host, RetryPolicy::local(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), &remedy)
 }

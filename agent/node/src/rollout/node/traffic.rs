@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::kubelet;
-use crate::system::static_pods::stop_api_server;
+use crate::system::static_pods::{hold_api_server, signal_api_server, stop_api_server};
 use crate::system::systemd::{self, Action};
 use crate::system::vip_state::has_vip;
 use crate::system::{control_planes, files};
-use host::Host;
 use host::error::StepError;
+use host::{Host, PauseAction};
 use model::file_spec::FileSpec;
 use model::paths::{VIP_LEAVES, VRRP_WAITS, unit};
 use model::role::NodeSpec;
@@ -43,16 +43,19 @@ pub fn with_traffic_shifted(
     if vip_routes_here {
         release_vip(host, spec);
     }
-    if !is_alone && let Err(error) = kubelet::redirect(host, spec) {
-        log::warn!("cannot connect the kubelet to the other API servers: {error}");
-    }
-    // A graceful stop closes each connection between two requests. The kubelet restarts the API server, but the proxies
-    // no longer route clients to it. Do not stop a cluster's only API server: clients have no alternative, and `work`
-    // needs it.
+    // Do not stop a cluster's only API server: clients have no alternative, and `work` needs it.
     if !is_alone {
+        let redirected = kubelet::redirect(host, spec)
+            .inspect_err(|error| log::warn!("cannot connect the kubelet to the other API servers: {error}"));
+        // A graceful stop closes each connection between two requests.
         stop_api_server(host);
+        // kubeadm waits for the kubelet's mirror pods, so the kubelet must reach some API server.
+        if redirected.unwrap_or(false) {
+            hold_api_server(host, spec);
+        }
     }
     let done = work();
+    signal_api_server(host, PauseAction::Resume);
     allow_vip(host);
     done
 }
