@@ -24,8 +24,8 @@ impl RetryPolicy {
         }
     }
 
-    /// The policy for a service that only its own node polls, and whose start delays a rollout.
-    pub fn local(deadline: u64) -> Self {
+    /// The policy for a wait that delays a rollout, and that only a few nodes are in at the same time.
+    pub fn quick(deadline: u64) -> Self {
         Self { longest: Duration::from_millis(500), ..Self::seconds(deadline) }
     }
 

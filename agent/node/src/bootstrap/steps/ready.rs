@@ -78,11 +78,13 @@ impl Reconcile for Ready {
         let (mut waiting, mut working) = (|_: &str| {}, |_: &str| {});
         wait(
             host,
-            RetryPolicy::seconds(match self {
+            match self {
                 // The external etcd nodes may be powered on much later than this node.
-                Self::Etcd(healthy) if healthy.own.is_none() => spec.deadlines.cluster,
-                _ => spec.deadlines.ready,
-            }),
+                Self::Etcd(healthy) if healthy.own.is_none() => RetryPolicy::seconds(spec.deadlines.cluster),
+                // An upgrade is waiting for this node, and only a few nodes reboot at a time.
+                _ if is_boot_counted(host) => RetryPolicy::quick(spec.deadlines.ready),
+                _ => RetryPolicy::seconds(spec.deadlines.ready),
+            },
             cx.waiting,
             || {
                 let (waiting, working) = (&mut waiting, &mut working);
@@ -96,6 +98,10 @@ impl Reconcile for Ready {
     fn only_waits(&self) -> bool {
         true
     }
+}
+
+fn is_boot_counted(host: &dyn Host) -> bool {
+    [BOOT_COUNTED, COUNTED_IN_CONTAINER].iter().any(|mark| may_exist(host, mark))
 }
 
 fn node_state(
@@ -123,7 +129,7 @@ fn node_state(
         // Check the static pods only while boot counting can still roll back to the previous image. The check would
         // slow a cluster bootstrap, when the kubelet may report the pods up to a minute after they start.
         if spec.control_plane().is_some()
-            && [BOOT_COUNTED, COUNTED_IN_CONTAINER].iter().any(|mark| may_exist(host, mark))
+            && is_boot_counted(host)
             && let Err(reason) = check_required_pods(name, boot_time(host), &api)
         {
             return Attempt::not_yet(reason);

@@ -120,10 +120,16 @@ impl NodeChecks {
     ) -> Result<Verdict, KubeError> {
         let Some(baseline) = &assignment.baseline else { return Ok(Verdict::Healthy) };
         let now = view.client.host().now();
-        let mut faults = self.check_daemon_sets(view, node, baseline)?;
+        let pods = view.client.pods_on(node.name())?;
+        let pods = daemon_set_pods(&pods);
+        let mut faults = self.check_daemon_sets(view, node, baseline, &pods)?;
+        // A probe pod that starts before the pod network fails, and the kubelet retries it only after 10 s or more.
+        let has_restarted =
+            |name| pods.get(name).is_some_and(|it| it.is_available() && !it.predates(assignment.since));
+        let can_probe = faults.is_empty() || baseline.daemon_sets.iter().all(has_restarted);
         if baseline.network {
             uncordon_for_dns(view, node)?;
-            if let Outcome::Pending(why) = self.probe.advance(view.client, node, kubernetes)? {
+            if can_probe && let Outcome::Pending(why) = self.probe.advance(view.client, node, kubernetes)? {
                 faults.push(format!("a new pod has not reached cluster DNS and a Service: {why}"));
             }
         }
@@ -151,9 +157,8 @@ impl NodeChecks {
         view: &ClusterView<'_>,
         node: &Node,
         baseline: &Baseline,
+        pods: &BTreeMap<String, &Pod>,
     ) -> Result<Vec<String>, KubeError> {
-        let pods = view.client.pods_on(node.name())?;
-        let pods = daemon_set_pods(&pods);
         let (mut faults, mut containers) = (Vec::new(), BTreeSet::new());
         for daemon_set in &baseline.daemon_sets {
             match pods.get(daemon_set) {

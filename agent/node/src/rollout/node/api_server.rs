@@ -42,5 +42,5 @@ pub fn wait_until_ready(
         api.check_ready().map_err(not_ready)
     };
     let remedy = "run `kindling node containers NODE` and `kindling node logs NODE --container kube-apiserver` to find out why the API server does not start";
-    wait(host, RetryPolicy::local(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), remedy)
+    wait(host, RetryPolicy::quick(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), remedy)
 }

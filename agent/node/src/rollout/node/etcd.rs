@@ -82,5 +82,5 @@ pub fn wait_until_healthy(
             )
         }
     };
-    wait(host, RetryPolicy::local(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), &remedy)
+    wait(host, RetryPolicy::quick(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), &remedy)
 }

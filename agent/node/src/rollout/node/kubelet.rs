@@ -55,5 +55,5 @@ pub fn redirect(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
             Attempt::not_yet("the kubelet has not started yet")
         }
     };
-    wait(host, RetryPolicy::local(START_TIMEOUT_SECS), &mut log_wait, attempt, REMEDY)
+    wait(host, RetryPolicy::quick(START_TIMEOUT_SECS), &mut log_wait, attempt, REMEDY)
 }

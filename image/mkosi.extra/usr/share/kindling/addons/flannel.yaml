@@ -137,8 +137,7 @@ spec:
           # Ready once the node's network is set up, so that a roll-out goes on only then.
           readinessProbe:
             httpGet: { host: 127.0.0.1, port: 8081, path: /readyz }
-            initialDelaySeconds: 2
-            periodSeconds: 5
+            periodSeconds: 1
           resources:
             requests: { cpu: 100m, memory: 50Mi }
           securityContext:
