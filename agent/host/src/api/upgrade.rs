@@ -40,6 +40,8 @@ use model::upgrade::{
 pub const NAME: &str = "kindling-upgrade";
 /// The ConfigMap that keeps the state of the last upgrade while [`NAME`] holds other work, so that a rollback stays possible.
 pub const LAST_UPGRADE: &str = "kindling-last-upgrade";
+/// The key in [`LAST_UPGRADE`] that exists once `upgrade --stage-only` has started to overwrite the previous image.
+pub const OVERWRITTEN_BY: &str = "overwritten-by";
 const PLAN: &str = "plan";
 const SIGNATURE: &str = "signature";
 const DESIRED_STATE: &str = "wish";

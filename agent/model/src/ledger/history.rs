@@ -90,14 +90,15 @@ impl Entry {
     pub fn of_rollout(plan: &Plan, mut origin: Origin, state: State) -> Self {
         let kind = match plan.work {
             Work::Upgrade if plan.is_rollback => Kind::Rollback,
-            Work::Upgrade => Kind::Upgrade,
+            Work::Upgrade | Work::Stage => Kind::Upgrade,
             Work::Apply if plan.rotation.is_some() => Kind::Rotation,
             Work::Apply => Kind::Apply,
             Work::Reboot => Kind::Reboot,
         };
         let outcome = state.into();
-        if plan.work.is_upgrade() {
-            origin.changes = vec![format!("image {}", plan.image)];
+        if plan.work.has_image() {
+            let extent = if plan.work == Work::Stage { " (staged only)" } else { "" };
+            origin.changes = vec![format!("image {}{extent}", plan.image)];
         }
         let edited = plan.targets.iter().filter(|(_, target)| !target.edit.is_empty());
         let edits = edited.map(|(name, target)| (name.clone(), target.edit.clone())).collect();

@@ -46,8 +46,10 @@ pub const PLAN_VERSION: u32 = 2;
 pub const WORK_PLAN_VERSION: u32 = 3;
 /// The format version of a plan with [`Plan::rotation`] or [`Plan::concurrent`].
 pub const EXTENDED_WORK_PLAN_VERSION: u32 = 4;
+/// The format version of a plan for [`Work::Stage`].
+pub const STAGE_PLAN_VERSION: u32 = 5;
 /// The newest format version that this release reads.
-pub const NEWEST_PLAN_VERSION: u32 = EXTENDED_WORK_PLAN_VERSION;
+pub const NEWEST_PLAN_VERSION: u32 = STAGE_PLAN_VERSION;
 /// The default of [`Plan::health_timeout`].
 pub const HEALTH_TIMEOUT_MINUTES: u64 = 10;
 /// Replaces the list of nodes in [`Plan::unhealthy`] if a DaemonSet is unhealthy on too many nodes to list.
@@ -119,7 +121,7 @@ pub struct Plan {
     /// The publisher's signature of the image (the file SHA256SUMS.gpg) in base64, if the update has that file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub publisher_signature: Option<String>,
-    /// For work other than an upgrade, `image` and `source` are empty.
+    /// `image` and `source` are empty unless [`Work::has_image`].
     #[serde(default, skip_serializing_if = "Work::is_upgrade")]
     pub work: Work,
     /// The nodes that work other than an upgrade changes, by name.
@@ -279,6 +281,17 @@ impl Plan {
             work,
             targets,
             ..Self::new(id, "", kubernetes, kubernetes, source)
+        }
+    }
+
+    /// Turns an upgrade into the plan that only stages its image on `nodes`. Kubernetes keeps its version.
+    pub fn stage_only(self, nodes: &[String]) -> Self {
+        Self {
+            version: STAGE_PLAN_VERSION,
+            work: Work::Stage,
+            kubernetes: self.from,
+            targets: nodes.iter().map(|name| (name.clone(), Target::default())).collect(),
+            ..self
         }
     }
 

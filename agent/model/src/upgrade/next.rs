@@ -103,12 +103,12 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
             return Next::Actions(actions);
         }
         behind.retain(is_staged);
-    } else if plan.work.is_upgrade() && !behind.iter().all(is_staged) {
+    } else if plan.work.has_image() && !behind.iter().all(is_staged) {
         // Stage the image on all nodes before upgrading any, because some node may lack the disk space.
         actions.extend(staging_actions(plan, &behind, at_work));
         return Next::Actions(actions);
     }
-    if !plan.is_open(now) {
+    if !plan.is_open(now) || plan.work == Work::Stage {
         return Next::Actions(actions);
     }
     if plan.concurrent && !behind.iter().any(|member| member.has_failed_before(plan)) {
@@ -284,7 +284,7 @@ impl NodeStatus {
             // node must report unprompted, because its image version is still unknown.
             None => {
                 let is_silent =
-                    plan.work.is_upgrade() && self.done(plan) < Done::Staged && self.image.is_none();
+                    plan.work.has_image() && self.done(plan) < Done::Staged && self.image.is_none();
                 is_silent.then_some(self.since.max(upgrade_spec.since))
             }
         };

@@ -27,7 +27,7 @@ pub enum NodeState {
     Upgraded,
     Skipped,
     Failed,
-    /// This and the following states occur only in a configuration change or a rolling reboot.
+    /// This and the following states occur only in work other than an upgrade.
     Waiting,
     Applying,
     Confirming,
@@ -84,6 +84,7 @@ impl NodeStatus {
         match self.assignment(plan).map(|assignment| assignment.task) {
             Some(Task::Drain) => NodeState::Draining,
             Some(Task::Revert) => NodeState::Reverting,
+            Some(Task::Stage) => NodeState::Downloading,
             Some(Task::Confirm) => NodeState::Confirming,
             Some(_) if self.done(plan) >= Done::Applied => NodeState::CheckingHealth,
             Some(task) if plan.reboots(&self.name, task) => NodeState::Rebooting,
@@ -105,6 +106,7 @@ impl NodeStatus {
             NodeState::Waiting => "waiting",
             NodeState::Applying => "applying the new configuration",
             NodeState::Confirming => "healthy, committing the change",
+            NodeState::Done if work == Work::Stage => "image staged",
             NodeState::Done => "done",
             NodeState::Unchanged => "no change",
             NodeState::Staged if is_rollback => "waiting to be rolled back",

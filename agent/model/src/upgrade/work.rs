@@ -16,6 +16,8 @@ pub enum Work {
     Apply,
     /// `kindling reboot`.
     Reboot,
+    /// `kindling upgrade --stage-only`.
+    Stage,
 }
 
 impl Work {
@@ -23,11 +25,16 @@ impl Work {
         *self == Self::Upgrade
     }
 
+    pub fn has_image(self) -> bool {
+        matches!(self, Self::Upgrade | Self::Stage)
+    }
+
     pub fn noun(self) -> &'static str {
         match self {
             Self::Upgrade => "upgrade",
             Self::Apply => "configuration change",
             Self::Reboot => "rolling reboot",
+            Self::Stage => "staging",
         }
     }
 }

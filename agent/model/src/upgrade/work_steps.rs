@@ -6,7 +6,11 @@ use crate::config::change::{Class, Outage};
 impl Work {
     /// The step with which a node finishes work other than an upgrade.
     pub(super) fn last_step(self) -> Done {
-        if self == Self::Apply { Done::Confirmed } else { Done::Applied }
+        match self {
+            Self::Apply => Done::Confirmed,
+            Self::Stage => Done::Staged,
+            Self::Upgrade | Self::Reboot => Done::Applied,
+        }
     }
 }
 
@@ -15,6 +19,7 @@ impl Plan {
     pub fn title(&self) -> String {
         match self.work {
             Work::Upgrade => format!("upgrade to {}", self.image),
+            Work::Stage => format!("staging of {}", self.image),
             _ if self.rotation.is_some() => format!("key rotation {}", self.id),
             work => format!("{} {}", work.noun(), self.id),
         }

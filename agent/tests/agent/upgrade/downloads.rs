@@ -155,3 +155,26 @@ fn reserve_of_a_system_container_does_not_depend_on_the_size_of_the_hosts_disk()
         assert_eq!(failed.is_some_and(|why| why.starts_with("not enough disk space")), !fits);
     }
 }
+
+#[test]
+fn staged_image_survives_a_reboot_and_the_upgrade_needs_no_download() {
+    let host = node("cp1");
+    let stored = include_str!("../../data/update/plan-5.json");
+    let plan = Plan { id: "s".into(), ..upgrade_spec().plan }.stage_only(&["cp1".into()]);
+    assert_eq!(serde_json::from_str::<Plan>(stored).unwrap(), plan);
+    give_of(&host, "s", Task::Stage);
+    assert!(!follow(&host, "cp1", &UpgradeSpec { plan, ..upgrade_spec() }));
+    assert_eq!(report(&host).done, Done::Staged);
+    assert!(host.armed().is_none() && host.list(SNAPSHOTS.as_ref()).unwrap().is_empty());
+
+    reboot_and_recover(&host).unwrap();
+    host.remove("/fake/web".as_ref()).unwrap();
+    give(&host, Task::Stage);
+    follow(&host, "cp1", &upgrade_spec());
+    let Report { plan, done, failed, .. } = report(&host);
+    assert_eq!((plan.as_str(), done, failed), ("a", Done::Staged, None));
+    assert!(
+        !host.list(SNAPSHOTS.as_ref()).unwrap().is_empty(),
+        "the snapshot is taken just before the upgrade"
+    );
+}

@@ -10,6 +10,7 @@ use crate::client::kubernetes::refused;
 use crate::client::ledger;
 use crate::client::rollout::estimate::Durations;
 use crate::client::rollout::overrides::Overrides;
+use crate::client::rollout::refusal::Refusal;
 use crate::client::rollout::session::Session;
 use crate::client::rollout::store::Base;
 use crate::client::rollout::{RolloutOptions, unhealthy, watch};
@@ -23,7 +24,7 @@ use crate::upgrade::rollback::plan_rollback;
 use crate::upgrade::source::{Image, inspect};
 use crate::upgrade::warning::Reason;
 use crate::upgrade::warnings::warnings;
-use crate::upgrade::{cri_socket, kube_proxy, resume};
+use crate::upgrade::{cri_socket, kube_proxy, resume, stage_only};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::objects::Pod;
 use host::api::paths::KUBE_SYSTEM;
@@ -31,8 +32,9 @@ use host::api::read::Reader;
 use host::api::upgrade::read;
 use host::error::StepError;
 use model::error::{CliError, CliResult, Exit};
+use model::role::types::RoleName;
 use model::text::output::DRY_RUN;
-use model::upgrade::Command;
+use model::upgrade::{Command, State, UpgradeSpec};
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -49,6 +51,9 @@ pub struct Options {
     /// Run the pre-checks and print the plan; change nothing
     #[arg(long, alias = "plan")]
     dry_run: bool,
+    /// Only download the image to the nodes, for a later upgrade; this overwrites the image that a rollback needs
+    #[arg(long, conflicts_with_all = ["windows", "force_drain", "snapshot"])]
+    stage_only: bool,
     /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
@@ -132,14 +137,18 @@ impl Options {
         };
         let (delivery, recipients) =
             (self.source_flags.delivery(&self.common, overrides), recipients(&before, &image));
+        let mut refusals = refusals(&before, &image);
+        if self.stage_only && refusals.is_empty() {
+            refusals = stage_only::refusals(&before, &image, &delivery.fleet);
+        }
         // A refused upgrade needs no image and no warnings, and the cluster may be unable to list its pods.
-        let pods = if refusals(&before, &image).is_empty() {
+        let pods = if refusals.is_empty() {
             delivery.check(&image, &recipients)?;
             kube.list::<Pod>(None).map_err(refused)?
         } else {
             Vec::new()
         };
-        if !self.show(session, &before, &pods, &image)? {
+        if !self.show(session, &before, &pods, &image, &refusals)? {
             return Ok(Exit::Config);
         }
         if self.dry_run {
@@ -149,16 +158,34 @@ impl Options {
         if !confirm_rollout(self.yes, session.console) {
             return Ok(Exit::Usage);
         }
-        cri_socket::annotate_nodes(kube).and_then(|()| kube_proxy::pin_mode(kube)).map_err(refused)?;
+        if !self.stage_only {
+            cri_socket::annotate_nodes(kube).and_then(|()| kube_proxy::pin_mode(kube)).map_err(refused)?;
+        }
         let url = delivery.offer(&image, etcd(&before, &image), &nodes, &recipients)?;
-        let options = RolloutOptions { drain: self.drain_minutes(), ..self.pace.options() };
-        let mut upgrade_spec = upgrade_spec(&before, &image, url, options, OffsetDateTime::now_utc());
+        let mut upgrade_spec = self.plan(&before, &image, url);
         upgrade_spec.plan.unhealthy = unhealthy::find(&pods);
         session.store(&upgrade_spec, &ledger::origin(), &Base::of(last.as_ref()))?;
         if let Ok(fleet) = &delivery.fleet {
-            fleet.wake(|node| recipients.iter().any(|name| name == node.name.as_str()));
+            // A control plane node coordinates even if it already has the image.
+            fleet.wake(|node| {
+                node.role == RoleName::ControlPlane
+                    || recipients.iter().any(|name| name == node.name.as_str())
+            });
         }
-        resume::watch_to_the_end(session, &upgrade_spec.plan.id, has_snapshot)
+        let exit = resume::watch_to_the_end(session, &upgrade_spec.plan.id, has_snapshot)?;
+        if self.stage_only && session.upgrade_state().is_ok_and(|it| it.state() == State::Done) {
+            session.console.print("next: run the same command without --stage-only");
+        }
+        Ok(exit)
+    }
+
+    fn plan(&self, before: &ClusterState<'_>, image: &Image, url: String) -> UpgradeSpec {
+        let options = RolloutOptions { drain: self.drain_minutes(), ..self.pace.options() };
+        let mut spec = upgrade_spec(before, image, url, options, OffsetDateTime::now_utc());
+        if self.stage_only {
+            spec.plan = spec.plan.stage_only(&recipients(before, image));
+        }
+        spec
     }
 
     fn drain_minutes(&self) -> u64 {
@@ -172,12 +199,11 @@ impl Options {
         before: &ClusterState<'_>,
         pods: &[Pod],
         image: &Image,
+        refusals: &[Refusal],
     ) -> Result<bool, StepError> {
-        let planned =
-            upgrade_spec(before, image, String::new(), self.pace.options(), OffsetDateTime::now_utc());
+        let planned = self.plan(before, image, String::new());
         let plan = describe(before, &planned.plan, &Durations::read(session.durations.as_deref()));
         session.console.print(&plan);
-        let refusals = refusals(before, image);
         refusals.iter().for_each(console::error);
         let mut warnings = if refusals.is_empty() {
             warnings(&session.kube, before, pods, image.kubernetes).map_err(refused)?

@@ -6,13 +6,14 @@ use serde::Serialize;
 
 use super::plan::{ClusterState, from};
 use crate::client::rollout::estimate::{Durations, minutes};
-use crate::client::rollout::rounds::remaining;
+use crate::client::rollout::rounds::{Round, remaining};
 use crate::client::rollout::workers::Workers;
 use host::api::upgrade::node_status;
 use model::role::types::RoleName;
-use model::upgrade::{NodeStatus, Plan};
+use model::upgrade::{NodeStatus, Plan, State, Work};
 
 const SUGGESTED_PERCENT: u8 = 10;
+const DOWNLOAD: &str = "download the image on every node (one at a time, except on workers)";
 
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -46,6 +47,13 @@ pub fn describe(before: &ClusterState<'_>, plan: &Plan, durations: &Durations) -
     let hosts = plan.machines.iter().map(|(name, machine)| NodeStatus::unreported(name, machine));
     let mut all = Vec::from_iter(before.included_nodes().map(node_status).chain(hosts));
     all.retain(|member| !member.runs_target_image(plan));
+    if plan.work == Work::Stage {
+        return describe_staging(plan, &all, durations);
+    }
+    let is_staged = before.last.is_some_and(|last| {
+        let staging = &last.upgrade_spec.plan;
+        staging.work == Work::Stage && staging.image == plan.image && last.state() == State::Done
+    });
     let [planes, workers, balancers, external_etcd] =
         [RoleName::ControlPlane, RoleName::Worker, RoleName::LoadBalancer, RoleName::Etcd].map(|role| {
             let mut members = Vec::from_iter(all.iter().filter(|it| it.role == role));
@@ -77,8 +85,11 @@ pub fn describe(before: &ClusterState<'_>, plan: &Plan, durations: &Durations) -
     let mut steps = vec![Step {
         action: Action::Download,
         nodes: all.iter().map(|it| it.name.clone()).collect(),
-        message: "download the image on every node (one at a time, except on workers); this step changes nothing else"
-            .into(),
+        message: if is_staged {
+            "use the staged image; a node that lacks it downloads it first".into()
+        } else {
+            format!("{DOWNLOAD}; this step changes nothing else")
+        },
     }];
     let mut add = |action, nodes: &[String], what: &str| {
         if !nodes.is_empty() {
@@ -125,7 +136,11 @@ pub fn describe(before: &ClusterState<'_>, plan: &Plan, durations: &Durations) -
     };
     add(Action::UpgradeWorkers, &workers, &format!("upgrade the workers zone by zone, {pace} at a time"));
 
-    let minutes_of = |plan: &Plan| minutes(durations.total(&remaining(plan, &all)));
+    let minutes_of = |plan: &Plan| {
+        let mut rounds = remaining(plan, &all);
+        rounds.retain(|round, _| !is_staged || *round > Round::DownloadOnWorkers);
+        minutes(durations.total(&rounds))
+    };
     let mut faster = plan.clone();
     Workers::Percent(SUGGESTED_PERCENT).apply(&mut faster, before.nodes);
     let is_slow = plan.workers == 1 && plan.ramp.is_none() && minutes_of(&faster) < minutes_of(plan);
@@ -135,6 +150,23 @@ pub fn describe(before: &ClusterState<'_>, plan: &Plan, durations: &Durations) -
         minutes: minutes_of(plan),
         is_measured: !durations.is_empty(),
         minutes_with_share: is_slow.then(|| minutes_of(&faster)),
+    }
+}
+
+fn describe_staging(plan: &Plan, members: &[NodeStatus], durations: &Durations) -> Description {
+    let message = format!(
+        "{DOWNLOAD}; this overwrites the rollback slot, so the last upgrade can no longer be rolled back"
+    );
+    Description {
+        headline: format!("stage image {}; no node restarts", plan.image),
+        steps: vec![Step {
+            action: Action::Download,
+            nodes: members.iter().map(|it| it.name.clone()).collect(),
+            message,
+        }],
+        minutes: minutes(durations.total(&remaining(plan, members))),
+        is_measured: !durations.is_empty(),
+        minutes_with_share: None,
     }
 }
 

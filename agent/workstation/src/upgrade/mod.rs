@@ -12,6 +12,7 @@ pub mod resume;
 pub mod rollback;
 mod serve;
 pub mod source;
+pub mod stage_only;
 #[cfg(test)]
 mod tests;
 mod upload;

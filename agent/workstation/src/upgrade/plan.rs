@@ -138,7 +138,7 @@ pub fn nodes_needing_download(upgrade_state: &UpgradeState, members: &[NodeStatu
     let (upgrade_spec, plan) = (&upgrade_state.upgrade_spec, &upgrade_state.upgrade_spec.plan);
     members
         .iter()
-        .filter(|_| plan.work.is_upgrade())
+        .filter(|member| plan.work.has_image() && plan.includes(&member.name))
         .filter(|member| !plan.is_rollback && !member.runs_target_image(plan) && !member.is_skipped(plan))
         .filter(|member| {
             let boots = member.assignment(plan).is_some_and(|assignment| assignment.task == Task::Boot);

@@ -410,3 +410,12 @@ fn stop_waits_for_reboots_and_uncordons_the_other_workers() {
     upgrade_spec.attempt = 2;
     assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(vec![Action::Retry("w1".into())]));
 }
+
+#[test]
+fn stage_only_assigns_nothing_but_the_downloads_of_its_targets() {
+    let mut members = Vec::from(["ha1", "cp1", "cp2", "w1", "w2"].map(member));
+    let plan = Plan { etcd: Some("3.6.11-0".into()), ..upgrade_spec().plan };
+    let plan = plan.stage_only(&["ha1", "cp1", "cp2", "w1"].map(String::from));
+    let assigned = play(&UpgradeSpec { plan, ..upgrade_spec() }, &mut members, "cp1");
+    assert_eq!(assigned, ["ha1 Stage", "cp1 Stage", "cp2 Stage", "w1 Stage"]);
+}

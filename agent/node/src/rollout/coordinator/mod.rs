@@ -355,7 +355,7 @@ impl Coordinator<'_> {
                         return self.retry_or_stop(view, status, &error);
                     }
                 }
-                Work::Reboot => {}
+                Work::Reboot | Work::Stage => {}
             }
             let left = left_behind(upgrade_spec, &view.members, self.host.wall_clock()).into_iter();
             let left: Vec<String> = left.map(|(name, why)| format!("{name} ({why})")).collect();

@@ -142,7 +142,7 @@ impl NodeChecks {
             Verdict::Harmed(format!(
                 "unhealthy for {minutes} minutes {}: {}",
                 match view.upgrade_state.upgrade_spec.plan.work {
-                    Work::Upgrade => "with the new image",
+                    Work::Upgrade | Work::Stage => "with the new image",
                     Work::Apply => "with the new configuration",
                     Work::Reboot => "after its reboot",
                 },

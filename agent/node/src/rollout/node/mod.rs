@@ -178,7 +178,7 @@ impl NodeUpgrader<'_> {
     /// Performs the next step of `task`. `done` is the last step that this node has completed.
     fn perform(&self, upgrade_spec: &UpgradeSpec, task: Task, done: Done) -> Result<Outcome, StepError> {
         let plan = &upgrade_spec.plan;
-        if !plan.is_rollback && !self.is_staged(upgrade_spec)? {
+        if !plan.is_rollback {
             self.stage(upgrade_spec)?;
         }
         match task {
@@ -316,7 +316,11 @@ impl NodeUpgrader<'_> {
         Ok(())
     }
 
+    /// Does nothing if the image is already staged.
     fn stage(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
+        if self.is_staged(upgrade_spec)? {
+            return Ok(());
+        }
         log::info!("downloading image {} from {}", upgrade_spec.plan.image, upgrade_spec.plan.source.url);
         stage::stage(self.host, self.spec, &upgrade_spec.plan)?;
         if self.is_staged(upgrade_spec)? {

@@ -1,4 +1,4 @@
-//! Performs this node's tasks in a configuration change or a rolling reboot.
+//! Performs this node's tasks in a configuration change, a rolling reboot, or the staging of an image.
 
 use super::{NodeUpgrader, stop_for_reboot};
 use crate::system::config::trial::{self, Verdict};
@@ -26,6 +26,8 @@ impl NodeUpgrader<'_> {
         let reached = match self.verified_assignment(state, member) {
             Ok(None | Some(Assignment { task: Task::Drain, .. })) => return Ok(false),
             Ok(Some(assignment)) if plan.work == Work::Apply => self.follow_trial(plan, assignment),
+            Ok(Some(_)) if plan.work == Work::Stage && member.runs_target_image(plan) => Ok(Done::Staged),
+            Ok(Some(_)) if plan.work == Work::Stage => self.stage(spec).map(|()| Done::Staged),
             Ok(Some(_)) => self.reboot_once(plan),
             Err(error) => Err(error),
         };

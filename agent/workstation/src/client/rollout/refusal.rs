@@ -22,6 +22,7 @@ pub enum Reason {
     ChangeNotPossible,
     NodeMissingFromFile,
     PodSecurityViolation,
+    StagingNotSupported,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, thiserror::Error)]

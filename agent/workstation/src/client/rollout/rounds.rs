@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use model::role::types::RoleName;
-use model::upgrade::{Done, MAX_PARALLEL_DOWNLOADS, NodeStatus, Plan, Task};
+use model::upgrade::{Done, MAX_PARALLEL_DOWNLOADS, NodeStatus, Plan, Task, Work};
 
 /// The variants are in the order of a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub fn remaining(plan: &Plan, members: &[NodeStatus]) -> Rounds {
     let is_left = |it: &&NodeStatus| !it.has_changed(plan) || task(it).is_some_and(|it| it != Task::Kubeadm);
     let left = |role| members.iter().filter(is_left).filter(move |it| it.role == role);
     let must_download = |it: &&NodeStatus| {
-        plan.work.is_upgrade() && !plan.is_rollback && !it.has_changed(plan) && it.done(plan) < Done::Staged
+        plan.work.has_image() && !plan.is_rollback && !it.has_changed(plan) && it.done(plan) < Done::Staged
     };
     let (workers, others): (Vec<_>, Vec<_>) =
         members.iter().filter(must_download).partition(|it| it.role == RoleName::Worker);
@@ -50,7 +50,8 @@ pub fn remaining(plan: &Plan, members: &[NodeStatus]) -> Rounds {
         (Round::ControlPlane, left(RoleName::ControlPlane).count()),
         (Round::Workers, of_workers(plan, &members, left(RoleName::Worker))),
     ];
-    counts.into_iter().filter(|(_, count)| *count > 0).collect()
+    let is_planned = |round: Round| plan.work != Work::Stage || round <= Round::DownloadOnWorkers;
+    counts.into_iter().filter(|(round, count)| *count > 0 && is_planned(*round)).collect()
 }
 
 fn of_workers<'m>(plan: &Plan, members: &[NodeStatus], left: impl Iterator<Item = &'m NodeStatus>) -> usize {

@@ -11,15 +11,18 @@ use super::{seconds, stall, watch};
 use crate::client::kubernetes::{AdminKey, refused};
 use crate::console::Console;
 use host::api::objects::Patch;
+use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
 use host::api::setup_record::{self, ADOPTED, ROTATION};
-use host::api::upgrade::{StoredPlan, UpgradeState, pause, read, read_last_upgrade, set_desired_state};
+use host::api::upgrade::{
+    LAST_UPGRADE, OVERWRITTEN_BY, StoredPlan, UpgradeState, pause, read, read_last_upgrade, set_desired_state,
+};
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
 use model::ledger::history::Origin;
 use model::order::Invalid;
-use model::text::output::DRY_RUN;
+use model::text::output::{DRY_RUN, plain};
 use model::upgrade::{Command, DesiredState, Plan, State, Transition, UpgradeSpec};
 use time::OffsetDateTime;
 
@@ -148,6 +151,16 @@ impl Session {
         if later.state().transition(Command::Start) == Transition::Refuse {
             let refusal = in_progress(&later.upgrade_spec.plan);
             return Err(StepError::permanent(refusal.cause, refusal.remedy));
+        }
+        let record = self.kube.find_config_map(KUBE_SYSTEM, LAST_UPGRADE).map_err(refused)?;
+        if let Some(staged) = record.and_then(|mut it| it.data.remove(OVERWRITTEN_BY)) {
+            return Err(StepError::permanent(
+                format!(
+                    "cannot roll back: the staged image {} has overwritten the previous image",
+                    plain(&staged)
+                ),
+                "to return to the previous version, restore the pre-upgrade snapshot with `kindling restore`, on new disks with the previous image",
+            ));
         }
         read_last_upgrade(&self.kube).map_err(refused)?.ok_or_else(|| {
             StepError::permanent(

@@ -41,7 +41,7 @@ pub struct Status {
     /// Replaces the usual advice for a stopped upgrade.
     #[serde(skip)]
     way_forward: Option<String>,
-    /// Empty unless `work` is an upgrade.
+    /// Empty unless `work` has an image.
     image: String,
     pub state: State,
     /// Why the upgrade stopped. `None` unless `state` is `Stopped`.

@@ -3,11 +3,13 @@
 use host::api::objects::{ConfigMap, Metadata, Patch, Reference, readers};
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
-use host::api::upgrade::{LAST_UPGRADE, NAME, StoredPlan, UpgradeState, config_map, read, start, update};
+use host::api::upgrade::{
+    LAST_UPGRADE, NAME, OVERWRITTEN_BY, StoredPlan, UpgradeState, config_map, read, start, update,
+};
 use host::api::write::Writer;
 use host::kube::{Kube, KubeError};
 use model::ledger::history::Origin;
-use model::upgrade::{Phase, UpgradeSpec};
+use model::upgrade::{Phase, UpgradeSpec, Work};
 
 /// The RBAC group that kubeadm's bootstrap tokens belong to.
 ///
@@ -82,7 +84,13 @@ pub fn write(
                 })?;
             }
         }
-        start(kube, config_map(upgrade_spec, plan), origin, last)
+        start(kube, config_map(upgrade_spec, plan), origin, last)?;
+        if upgrade_spec.plan.work == Work::Stage && kube.find_config_map(KUBE_SYSTEM, LAST_UPGRADE)?.is_some()
+        {
+            let data = [(OVERWRITTEN_BY.to_owned(), Some(upgrade_spec.plan.image.clone()))].into();
+            kube.patch_config_map(KUBE_SYSTEM, LAST_UPGRADE, &Patch { data, ..Patch::default() })?;
+        }
+        Ok(())
     })
 }
 
