@@ -16,8 +16,25 @@ WORK = pathlib.Path("build/ha-lecture-two-workers")
 # What is aimed at, in the whole upgrade.
 SILENCE_S = 1.0
 LOST = 3
-TIMES_PLAIN = 1.3
+TIMES_PLAIN = 1.0
+STAGED_TIMES_PLAIN = 0.8
 API = ("reads", "writes")
+
+
+def duration(output):
+    return max(int(at) for at in re.findall(r"^\[ *(\d+) s\]", (WORK / output).read_text(), re.MULTILINE))
+
+
+def fsyncs(when):
+    """Returns how many fsyncs of all etcd members took at most each number of seconds."""
+    counts = {}
+    for limit, count in re.findall(r'le="(.*)"} (\d+)', (WORK / f"fsyncs-{when}").read_text()):
+        counts[limit] = counts.get(limit, 0) + int(count)
+    return counts
+
+
+def fsync_limit(counts, share):
+    return min(float(limit) for limit, count in counts.items() if count >= share * counts["+Inf"])
 
 
 def run_scenario(scenario, n):
@@ -28,7 +45,11 @@ def run_scenario(scenario, n):
     if done.returncode:
         raise SystemExit(f"bench: the upgrade did not end well; see {log}")
     figures = json.loads((WORK / "requests.json").read_text())
-    seconds = max(int(at) for at in re.findall(r"^\[ *(\d+) s\]", (WORK / "upgrade").read_text(), re.MULTILINE))
+    seconds = duration("upgrade")
+    figures["staged_seconds"] = seconds
+    if scenario == "serving_upgrade":
+        seconds += duration("staging")
+        figures["staging_fsyncs"] = {limit: count - fsyncs("before")[limit] for limit, count in fsyncs("after").items()}
     print(f"{scenario}, run {n + 1}: {seconds} s", file=sys.stderr, flush=True)
     return {"seconds": seconds, **figures}
 
@@ -46,12 +67,16 @@ def text(result):
     plain = result["plain"]
     longest = TIMES_PLAIN * median(run["seconds"] for run in plain)
     rows = [["", "Kindling", "plain kubeadm", "aim"]]
-    for title, most, of in [("duration, s", longest, lambda run: run["seconds"]), *figures]:
+    durations = [("duration, s", longest, lambda run: run["seconds"]),
+                 ("duration if staged beforehand, s", longest * STAGED_TIMES_PLAIN / TIMES_PLAIN, lambda run: run["staged_seconds"])]
+    for title, most, of in [*durations, *figures]:
         values, theirs = list(map(of, runs)), list(map(of, plain))
         rows.append([title, f"{median(values):g} ({max(values):g})", f"{median(theirs):g} ({max(theirs):g})",
                      f"<= {most:g} {'met' if max(values) <= most else 'MISSED'}"])
     sent = sum(run[kind]["requests"] for run in runs for kind in (*API, "service"))
     slowest = max(run[kind]["slowest_request_s"] for run in runs for kind in API)
     forgotten = sum(len(run["forgotten"]) for run in runs)
+    typical, worst = (max(fsync_limit(run["staging_fsyncs"], share) for run in runs) for share in (0.99, 1))
     return "\n".join([f"An upgrade, median (worst) of {len(runs)}", *table(rows),
+                      f"etcd's fsyncs during staging: 99% within {typical:g} s, all within {worst:g} s",
                       f"{sent} requests, the slowest to the API {slowest:g} s; {forgotten} acknowledged writes were not there afterwards"])

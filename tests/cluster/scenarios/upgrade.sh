@@ -79,12 +79,21 @@ etcd_was_patched_first() { # MINIMUM
     return 1
 }
 
-# Scenario: An upgrade without faults, while a client also queries a Service. Needs two workers.
+# Scenario: The image is staged, and the cluster is then upgraded without faults, while a client also queries a Service. Needs two workers.
 serving_upgrade() {
     kubectl apply -f tests/lib/service.yaml
     eventually "the Service has its two pods" 10 kubectl rollout status deployment/shop --timeout=15s
-    upgrade_under_clients 30080
+    start_clients 30080
+    etcd_fsyncs >"$work/fsyncs-before"
+    upgrade_command "$UPDATE_FROM" --stage-only --yes | tee "$work/staging"
+    etcd_fsyncs >"$work/fsyncs-after"
+    upgrade_with_running_clients
     next_update_unpins
+}
+# Prints each etcd member's histogram of the duration of its log's fsyncs.
+etcd_fsyncs() {
+    local member
+    for member in "${members[@]}"; do ask_etcd "$member" /metrics | grep '^etcd_disk_wal_fsync_duration_seconds_bucket'; done
 }
 
 # The images of the version before are pinned until another update begins. This one fails at its first file.
@@ -124,6 +133,9 @@ cut_upgrade() {
 
 upgrade_under_clients() { # [NODEPORT]
     start_clients "$@"
+    upgrade_with_running_clients
+}
+upgrade_with_running_clients() {
     upgrade_command "${UPDATE_FROM:?the folder update of the next image}" --yes >"$work/upgrade" ||
         fail "the upgrade ended with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
     cat "$work/upgrade"
