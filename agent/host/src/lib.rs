@@ -19,6 +19,7 @@ pub mod link;
 pub mod linux;
 pub mod memory;
 mod pause;
+pub mod poll;
 pub mod retry;
 pub mod role_file;
 pub mod route;

@@ -1,7 +1,7 @@
 //! Stages configurations on the nodes, and activates one without Kubernetes. The workstation then confirms the change itself.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::de::IgnoredAny;
 
@@ -10,6 +10,7 @@ use crate::client::ledger;
 use crate::client::node_api::Fleet;
 use crate::client::node_api::{Cause, NodeError, Runner, health};
 use crate::project::cluster_file::Node;
+use host::poll::Poller;
 use model::config::trial::{Phase, Trial};
 use model::config::{FirstVersion, NodeConfig, Staged};
 use model::node_api::call::{Call, View};
@@ -68,8 +69,9 @@ pub fn apply(
         runner.report(node, "the change has started");
     }
     // The node may wait for its health, for the confirmation, and for its health after a revert.
-    let (timeout, start, mut last) = (health_timeout * 3 + REBOOT_TIME, Instant::now(), String::new());
-    while start.elapsed() < timeout {
+    let (timeout, mut last) = (health_timeout * 3 + REBOOT_TIME, String::new());
+    let poller = Poller::new(timeout, POLL_INTERVAL);
+    while poller.again() {
         let progress = match read_trial() {
             Err(error) if matches!(error.reason, Cause::Unreachable | Cause::Busy) || previous.is_some() => {
                 "not responding".into()
@@ -113,7 +115,6 @@ pub fn apply(
             runner.report(node, &progress);
             last = progress;
         }
-        std::thread::sleep(POLL_INTERVAL);
     }
     let cause = format!("timed out after {} s: {last}", timeout.as_secs());
     Err(NodeError::failed(

@@ -2,12 +2,13 @@
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::UpError;
 use super::process::{self, Daemon, MARK, Owner};
 use super::state::StateDirectory;
 use super::tools::{self, Tool, text};
+use host::poll::Poller;
 
 /// systemd-socket-activate(1) listens on the host, systemd-socket-proxyd(8) takes that socket along into the namespace.
 pub const LISTENER: Tool = Tool { program: "systemd-socket-activate", deb: "systemd", rpm: "systemd" };
@@ -65,12 +66,12 @@ pub fn wait_until_it_listens(
     listen: SocketAddr,
     log: &Path,
 ) -> Result<(), UpError> {
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let poller = Poller::new(Duration::from_secs(10), Duration::from_millis(20));
     loop {
         if TcpStream::connect_timeout(&listen, Duration::from_secs(1)).is_ok() {
             return Ok(());
         }
-        if process::is_gone(state_directory, Owner::Forwarder) || Instant::now() >= deadline {
+        if process::is_gone(state_directory, Owner::Forwarder) || !poller.again() {
             return Err(UpError::new(
                 format!(
                     "the API port forwarder is not listening on {listen}: {}",
@@ -79,7 +80,6 @@ pub fn wait_until_it_listens(
                 "fix the error above; if the port is in use, pass a different port with --port",
             ));
         }
-        std::thread::sleep(Duration::from_millis(20));
     }
 }
 

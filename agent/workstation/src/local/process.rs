@@ -14,6 +14,7 @@ use nix::unistd::Pid;
 
 use super::state::StateDirectory;
 use super::{UpError, tools};
+use host::poll::Poller;
 
 /// The variable by which a cluster's processes are found; its value is `STATE-FOLDER:WHAT`.
 pub const MARK: &str = "KINDLING_MACHINE";
@@ -147,26 +148,21 @@ fn memchr_all(bytes: &[u8], byte: u8) -> impl Iterator<Item = usize> + '_ {
 
 /// Kills all processes of `owner` and waits until they are gone; returns whether there were any.
 pub fn kill_all(state_directory: &StateDirectory, owner: Owner<'_>) -> Result<bool, UpError> {
-    let mut any = false;
-    let deadline = Instant::now() + Duration::from_secs(20);
-    loop {
-        let pids = find(state_directory, owner);
-        if pids.is_empty() {
-            return Ok(any);
-        }
-        any = true;
-        if Instant::now() >= deadline {
-            let pids: Vec<String> = pids.iter().map(ToString::to_string).collect();
-            return Err(UpError::new(
-                format!("timed out waiting for these processes to exit after SIGKILL: {}", pids.join(", ")),
-                "run the command as the user who started the processes; identify them with `ps`",
-            ));
-        }
-        for pid in pids {
-            let _ = kill(pid, Signal::SIGKILL);
-        }
-        std::thread::sleep(Duration::from_millis(20));
+    let (mut any, mut pids) = (false, Vec::new());
+    let are_gone = Poller::new(Duration::from_secs(20), Duration::from_millis(20)).until(|| {
+        pids = find(state_directory, owner);
+        any |= !pids.is_empty();
+        pids.iter().for_each(|pid| _ = kill(*pid, Signal::SIGKILL));
+        pids.is_empty()
+    });
+    if are_gone {
+        return Ok(any);
     }
+    let pids: Vec<String> = pids.iter().map(ToString::to_string).collect();
+    Err(UpError::new(
+        format!("timed out waiting for these processes to exit after SIGKILL: {}", pids.join(", ")),
+        "run the command as the user who started the processes; identify them with `ps`",
+    ))
 }
 
 /// The last lines of a log, for an error's text.

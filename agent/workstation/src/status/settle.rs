@@ -1,8 +1,9 @@
 //! Repeats the cluster's checks until the findings that follow a restart of its components have cleared.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::{Finding, Reason};
+use host::poll::Poller;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -12,18 +13,19 @@ pub fn settle(
     mut check: impl FnMut() -> Vec<Finding>,
     waiting: impl Fn(&Finding),
 ) -> Vec<Finding> {
-    let (start, mut reported) = (Instant::now(), None);
+    let (poller, mut reported) = (Poller::new(timeout, POLL_INTERVAL), None);
     loop {
         let findings = check();
-        let Some(first) = findings.iter().find(|it| is_transient(it.reason) && start.elapsed() < timeout)
-        else {
+        let Some(first) = findings.iter().find(|it| is_transient(it.reason) && !poller.has_expired()) else {
             return findings;
         };
         if reported.replace((first.reason, first.about.clone())) != Some((first.reason, first.about.clone()))
         {
             waiting(first);
         }
-        std::thread::sleep(POLL_INTERVAL);
+        if !poller.again() {
+            return findings;
+        }
     }
 }
 

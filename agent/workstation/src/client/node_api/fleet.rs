@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use reqwest::blocking::{Client, Response};
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -16,6 +16,7 @@ use super::{Cause, NodeError};
 use crate::console;
 use crate::project::cluster_file::{Cluster, Node};
 use host::kube::{refused_certificate, root_cause};
+use host::poll::Poller;
 use host::route;
 use model::node_api::Problem;
 use model::node_api::authority::server_name;
@@ -113,17 +114,16 @@ impl Fleet {
 
     /// Like [`Self::call`], but retries while the node is unreachable or busy. Every call is safe to repeat.
     pub fn call_with_retries<T: DeserializeOwned>(&self, node: &Node, call: &Call) -> Result<T, NodeError> {
-        let (deadline, mut is_reported) = (Instant::now() + RECONNECT_TIMEOUT, false);
+        let (poller, mut is_reported) = (Poller::new(RECONNECT_TIMEOUT, Duration::from_secs(1)), false);
         loop {
             match self.call(node, call) {
-                Err(error)
-                    if (error.is_unanswered() || error.reason == Cause::Busy)
-                        && Instant::now() < deadline =>
-                {
+                Err(error) if error.is_unanswered() || error.reason == Cause::Busy => {
                     if !std::mem::replace(&mut is_reported, true) {
                         console::progress(format!("{error}; retrying for {} s", RECONNECT_TIMEOUT.as_secs()));
                     }
-                    std::thread::sleep(Duration::from_secs(1));
+                    if !poller.again() {
+                        return Err(error);
+                    }
                 }
                 result => return result,
             }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::json;
 use time::OffsetDateTime;
@@ -10,6 +10,7 @@ use time::OffsetDateTime;
 use super::results::{PerNode, row, successes};
 use super::{Cause, Fleet, NodeError};
 use crate::project::cluster_file::Node;
+use host::poll::Poller;
 use model::node_api::Id;
 use model::node_api::call::View;
 use model::node_api::views::{Fault, FaultKind, NodeStatus, Step};
@@ -146,7 +147,8 @@ pub fn wait(
     is_done: impl Fn(&Result<NodeStatus, NodeError>) -> bool,
     on_change: impl Fn(&Health<'_>),
 ) -> Result<(), NodeError> {
-    let (deadline, mut pending, mut seen) = (Instant::now() + timeout, nodes.to_vec(), BTreeMap::new());
+    let (poller, mut pending, mut seen) =
+        (Poller::new(timeout, POLL_INTERVAL), nodes.to_vec(), BTreeMap::new());
     loop {
         let mut results = fleet.each(&pending, |node| fleet.get(node, View::Status));
         for health in &results {
@@ -163,7 +165,7 @@ pub fn wait(
             return Err(denied.clone());
         }
         let Some((first, result)) = results.first() else { return Ok(()) };
-        if Instant::now() >= deadline {
+        if !poller.again() {
             let cause = format!(
                 "timed out after {} s, with {} node(s) left: {}",
                 timeout.as_secs(),
@@ -173,6 +175,5 @@ pub fn wait(
             return Err(NodeError::failed(first, cause, "run `kindling node status`"));
         }
         pending = results.iter().map(|(node, _)| *node).collect();
-        std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -1,13 +1,14 @@
 //! Starts an operation on a node, and prints its progress until it finishes.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::de::IgnoredAny;
 
 use super::{Fleet, NodeError, health};
 use crate::console::Console;
 use crate::project::cluster_file::Node;
+use host::poll::Poller;
 use model::node_api::call::Call;
 use model::node_api::operation::{Operation, OperationRequest, Outcome, Progress};
 use model::node_api::{Id, Problem};
@@ -81,9 +82,8 @@ impl<'f> Runner<'f> {
         let id =
             Id::random().map_err(|error| NodeError::failed(node, error.to_string(), "repeat the command"))?;
         self.fleet.call_with_retries::<IgnoredAny>(node, &Call::Start(id.clone(), request)).map_err(lost)?;
-        let (deadline, mut printed) = (Instant::now() + OPERATION_TIMEOUT, 0);
-        while Instant::now() < deadline {
-            std::thread::sleep(POLL_INTERVAL);
+        let (poller, mut printed) = (Poller::new(OPERATION_TIMEOUT, POLL_INTERVAL), 0);
+        while poller.again() {
             let Progress { outcome, lines } =
                 self.fleet.call_with_retries(node, &Call::Progress(id.clone())).map_err(lost)?;
             lines.iter().skip(std::mem::replace(&mut printed, lines.len())).for_each(|line| report(line));

@@ -2,7 +2,7 @@
 //!
 //! Each control plane node checks its Node for a request once a minute, and records its latest snapshot there.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::json;
@@ -16,6 +16,7 @@ use host::api::read::Reader;
 use host::api::write::Writer;
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
+use host::poll::Poller;
 use model::error::{CliError, CliResult, Exit};
 use model::role::shared::{COPIED_ANNOTATION, SNAPSHOT_ANNOTATION, SNAPSHOT_WANTED};
 use model::text::output::{DRY_RUN, plain};
@@ -93,9 +94,8 @@ pub fn now(access: &ClusterAccess, dry_run: bool, json: bool) -> CliResult {
         "waiting for {} to take a snapshot (nodes check for requests once a minute)",
         plain(&waited.join(", "))
     ));
-    let end = Instant::now() + SNAPSHOT_TIMEOUT;
+    let poller = Poller::new(SNAPSHOT_TIMEOUT, POLL_INTERVAL);
     while !waited.is_empty() {
-        std::thread::sleep(POLL_INTERVAL);
         // If the API server is briefly unavailable, the next poll retries.
         for node in planes(kube).unwrap_or_default() {
             let annotations = &node.metadata.annotations;
@@ -105,7 +105,7 @@ pub fn now(access: &ClusterAccess, dry_run: bool, json: bool) -> CliResult {
                 waited.retain(|name| name != node.name());
             }
         }
-        if Instant::now() >= end {
+        if !waited.is_empty() && !poller.again() {
             let late = waited.join(", ");
             waited.iter().try_for_each(|node| set_requested(kube, node, None)).map_err(refused)?;
             let minutes = SNAPSHOT_TIMEOUT.as_secs() / 60;

@@ -4,13 +4,14 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::args::Names;
 use crate::local::UpError;
+use host::poll::Poller;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hierarchy {
@@ -152,7 +153,7 @@ fn own_depth() -> usize {
 
 /// Kills all processes in a node's groups, and removes the groups.
 pub fn clear(name: &str) -> Result<(), UpError> {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let poller = Poller::new(Duration::from_secs(20), Duration::from_millis(30));
     loop {
         let groups: Vec<PathBuf> = groups_of(name).iter().flat_map(|group| below(group)).collect();
         let mut left = Vec::new();
@@ -172,13 +173,12 @@ pub fn clear(name: &str) -> Result<(), UpError> {
         if left.is_empty() {
             return Ok(());
         }
-        if Instant::now() >= deadline {
+        if !poller.again() {
             return Err(UpError::new(
                 format!("cannot remove these cgroups: {}", left.join(", ")),
                 "check their cgroup.procs files for remaining processes, then run `kindling down` to retry",
             ));
         }
-        std::thread::sleep(Duration::from_millis(30));
     }
 }
 

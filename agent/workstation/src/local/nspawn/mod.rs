@@ -9,7 +9,7 @@ mod slots;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::sys::statfs::{OVERLAYFS_SUPER_MAGIC, statfs};
@@ -25,6 +25,7 @@ use crate::local::plan::SEED_FILES;
 use crate::local::process::{self, Daemon, Owner};
 use crate::local::state::{State, StateDirectory};
 use crate::local::tools::{self, Tool, text};
+use host::poll::Poller;
 use model::paths::STATUS_FILE;
 use model::status::Status;
 
@@ -222,10 +223,7 @@ impl Driver for Machines {
         // Killing the node's init process kills all of its other processes at once.
         if let Some(first) = cgroup::first_process(&self.group(machine)) {
             let _ = kill(first, Signal::SIGKILL);
-            let deadline = Instant::now() + Duration::from_secs(5);
-            while self.is_on(machine) && Instant::now() < deadline {
-                std::thread::sleep(Duration::from_millis(10));
-            }
+            Poller::new(Duration::from_secs(5), Duration::from_millis(10)).until(|| !self.is_on(machine));
         }
         process::kill_all(&self.state_directory, Owner::Machine(&machine.name)).map(|_| ())
     }
@@ -273,13 +271,8 @@ pub fn cut_all(state_directory: &StateDirectory) {
     for first in &firsts {
         let _ = kill(*first, Signal::SIGKILL);
     }
-    let deadline = Instant::now() + Duration::from_secs(5);
-    while !firsts.is_empty()
-        && Instant::now() < deadline
-        && !process::find(state_directory, Owner::AnyMachine).is_empty()
-    {
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    Poller::new(Duration::from_secs(5), Duration::from_millis(20))
+        .until(|| firsts.is_empty() || process::find(state_directory, Owner::AnyMachine).is_empty());
 }
 
 /// Removes everything that the nodes of this state directory have left on the host, recorded or not: processes, control

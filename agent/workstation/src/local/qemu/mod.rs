@@ -8,7 +8,7 @@ pub mod host;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 
@@ -20,6 +20,7 @@ use crate::local::process::{self, Daemon, Owner};
 use crate::local::state::{State, StateDirectory};
 use crate::local::switch::Switch;
 use crate::local::{UpError, forward, tools};
+use ::host::poll::Poller;
 use model::digest::hex;
 use model::status::Status;
 
@@ -57,16 +58,15 @@ impl Qemu {
         let args = [vec![tools::text(&self.program)], switch.args()].concat();
         let log = self.log_of("switch.log");
         self.start(Owner::Switch, args, log.clone())?;
-        let deadline = Instant::now() + Duration::from_secs(20);
+        let poller = Poller::new(Duration::from_secs(20), Duration::from_millis(10));
         // The switch creates the host's socket last.
         while !Switch::socket(&directory, None).exists() {
-            if process::is_gone(&self.state_directory, Owner::Switch) || Instant::now() >= deadline {
+            if process::is_gone(&self.state_directory, Owner::Switch) || !poller.again() {
                 return Err(UpError::new(
                     format!("the virtual network switch did not start: {}", process::tail(&log, 5).join(" ")),
                     "fix the error above, then run `kindling up` again",
                 ));
             }
-            std::thread::sleep(Duration::from_millis(10));
         }
         Ok(())
     }
