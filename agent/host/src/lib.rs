@@ -13,6 +13,7 @@ mod error_summary;
 pub mod etcd_database;
 #[cfg(feature = "fake")]
 pub mod fake;
+pub mod file_lock;
 pub mod input_file;
 pub mod kube;
 pub mod link;

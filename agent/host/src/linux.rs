@@ -127,16 +127,7 @@ impl Host for Linux {
         // A holder only reads and writes one small file.
         const TIMEOUT: Duration = Duration::from_secs(30);
         fs::create_dir_all(atomic::directory_of(path))?;
-        let (file, start) = (OpenOptions::new().create(true).append(true).open(path)?, Instant::now());
-        loop {
-            match file.try_lock() {
-                Ok(()) => return Ok(Box::new(file)),
-                Err(fs::TryLockError::WouldBlock) if start.elapsed() < TIMEOUT => {
-                    std::thread::sleep(Duration::from_millis(10))
-                }
-                Err(error) => return Err(error.into()),
-            }
-        }
+        Ok(Box::new(crate::file_lock::FileLock::acquire(path, TIMEOUT)?.ok_or(io::ErrorKind::WouldBlock)?))
     }
 
     fn mode(&self, path: &Path) -> io::Result<Option<u32>> {

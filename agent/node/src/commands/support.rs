@@ -1,14 +1,12 @@
 //! Helpers that the node commands share: the `--role-file` flag, loading the role file, and taking the node lock (a
 //! file lock that lets only one command change the node at a time).
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
-
-use nix::fcntl::Flock;
 
 use crate::system::identity;
 use crate::system::lock::{await_lock, lock_at};
 use host::error::StepError;
+use host::file_lock::FileLock;
 use host::role_file::load_here;
 use host::{Host, exists};
 use model::error::{CliError, Exit};
@@ -63,7 +61,7 @@ pub fn require_node(host: &dyn Host, role_file: &Path, remedy: &str) -> Result<(
 ///
 /// Every command that changes the node holds this lock, for example the node bootstrap, a certificate renewal or a
 /// reset.
-pub fn lock(command: &str) -> Result<Flock<File>, StepError> {
+pub fn lock(command: &str) -> Result<FileLock, StepError> {
     lock_at(Path::new(LOCK), command)
 }
 
@@ -71,7 +69,7 @@ pub fn lock(command: &str) -> Result<Flock<File>, StepError> {
 ///
 /// Commands started by systemd timers use this function, because overdue timers all fire at once and compete for the
 /// lock. Without the wait, a certificate renewal could fail and would not be retried until the next day.
-pub fn wait_for_lock(host: &dyn Host, command: &str) -> Result<Flock<File>, StepError> {
+pub fn wait_for_lock(host: &dyn Host, command: &str) -> Result<FileLock, StepError> {
     await_lock(host, Path::new(LOCK), command, &mut |line| eprintln!("waiting: {line}"))
 }
 

@@ -1,13 +1,10 @@
 //! Takes the node lock for urgent work, such as a restore.
 
-use std::fs::File;
-
-use nix::fcntl::Flock;
-
 use super::lock::{await_lock, lock_at};
 use super::systemd::{self, Action};
 use host::Host;
 use host::error::StepError;
+use host::file_lock::FileLock;
 use model::paths::{LOCK, unit};
 
 /// If the lock is held, first stops the units that may hold it. The caller must restart the agent afterwards.
@@ -17,7 +14,7 @@ pub fn take_lock(
     host: &dyn Host,
     command: &str,
     report: &mut dyn FnMut(&str),
-) -> Result<Flock<File>, StepError> {
+) -> Result<FileLock, StepError> {
     if let Ok(lock) = lock_at(LOCK.as_ref(), command) {
         return Ok(lock);
     }

@@ -1,13 +1,12 @@
 //! Provides the node lock: a file lock that allows only one `kindling` command at a time to change this node.
 
-use std::fs::{File, OpenOptions};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::path::Path;
-
-use nix::fcntl::{Flock, FlockArg};
+use std::time::Duration;
 
 use host::Host;
 use host::error::StepError;
+use host::file_lock::FileLock;
 use host::retry::{Attempt, RetryPolicy, wait};
 
 /// How long a periodic command, such as a snapshot or a certificate renewal, waits for the node lock.
@@ -19,7 +18,7 @@ pub fn await_lock(
     path: &Path,
     command: &str,
     waiting: &mut dyn FnMut(&str),
-) -> Result<Flock<File>, StepError> {
+) -> Result<FileLock, StepError> {
     let attempt = || match lock_at(path, command) {
         Ok(lock) => Attempt::Ready(lock),
         Err(error) => Attempt::not_yet(error.cause),
@@ -27,20 +26,16 @@ pub fn await_lock(
     wait(host, RetryPolicy::seconds(LOCK_TIMEOUT_SECS), waiting, attempt, LOCK_HELD_REMEDY)
 }
 
-pub fn lock_at(path: &Path, command: &str) -> Result<Flock<File>, StepError> {
-    let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(path);
-    let file = file.map_err(|error| StepError::file("open", path, &error))?;
-    match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
-        Ok(lock) => {
+pub fn lock_at(path: &Path, command: &str) -> Result<FileLock, StepError> {
+    match FileLock::acquire(path, Duration::ZERO).map_err(|error| StepError::file("open", path, &error))? {
+        Some(lock) => {
             // Record this command's name in the lock file. The name is used only in the error message of a command
             // that finds the lock held, so ignore write errors.
-            let mut file: &File = &lock;
-            let _ = file.set_len(0).and_then(|()| file.write_all(command.as_bytes()));
+            let _ = lock.file().set_len(0).and_then(|()| lock.file().write_all(command.as_bytes()));
             Ok(lock)
         }
-        Err((mut file, _)) => {
-            let mut holder = String::new();
-            let _ = file.read_to_string(&mut holder);
+        None => {
+            let holder = std::fs::read_to_string(path).unwrap_or_default();
             Err(StepError::transient(
                 format!(
                     "`kindling {holder}` is running and holds the node lock, so `kindling {command}` must wait"

@@ -1,12 +1,11 @@
 //! The state directory of a local cluster: the plan, and a directory for each node with its disk and its console log.
 
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{self, DirBuilder};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
 use super::UpError;
@@ -40,7 +39,7 @@ pub struct StateDirectory {
     root: PathBuf,
 }
 
-pub type Lock = Flock<fs::File>;
+pub type Lock = host::file_lock::FileLock;
 
 impl StateDirectory {
     /// Returns the state directory of the cluster in `file`: the one that exists, or a new one in the current directory.
@@ -137,9 +136,7 @@ impl StateDirectory {
     /// Acquires the lock. `None` if another process holds it.
     pub fn try_lock(&self) -> Result<Option<Lock>, UpError> {
         let path = self.root.join("lock");
-        let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
-        let file = file.map_err(|error| UpError::file("open", &path, &error))?;
-        Ok(Flock::lock(file, FlockArg::LockExclusiveNonblock).ok())
+        Lock::acquire(&path, Duration::ZERO).map_err(|error| UpError::file("open", &path, &error))
     }
 
     /// Acquires the lock. A process holds it while it creates, starts or stops nodes, but not while `up` waits.
