@@ -212,11 +212,15 @@ fn unusable_kubeconfig_is_rejected_without_quoting_secrets() {
     for (cluster, user, expected) in [
         (server, "exec: {command: s3cret}", "credential plugins are not supported"),
         (server, "token: s3cret, as: admin", "`as` is not supported"),
-        (server, "client-key-data: s3cret*", "`client-key-data` is not base64"),
-        (server, "tokenFile: missing", "cannot read /root/admin/missing"),
+        (server, "client-key-data: s3cret*", "`client-key-data` that is not base64"),
+        (server, "tokenFile: missing", "/root/admin/missing, which cannot be read"),
         (server, "token: [s3cret", "the file "),
-        ("proxy-url: 'http://a:s3cret@proxy.test'", "token: t", "`proxy-url` is not supported"),
-        ("server: 'https://a.test/s3cret'", "token: t", "`server` is not of the form"),
+        (
+            "server: a.test, proxy-url: 'http://a:s3cret@proxy.test'",
+            "token: t",
+            "`proxy-url` is not supported",
+        ),
+        ("server: 'https://a.test/s3cret'", "token: t", "`server` that is not of the form"),
     ] {
         let error = connect(cluster, user).expect_err(expected);
         assert!(error.contains(expected) && !error.contains("s3cret"), "{error}");

@@ -70,6 +70,8 @@ pub enum InvalidKubeconfig {
     NotPem(&'static str),
     #[error("has a `server` that {0}")]
     Server(&'static str),
+    #[error("refers to {}, which cannot be read: {source}", path.display())]
+    Reference { path: PathBuf, source: std::io::Error },
 }
 
 impl Kubeconfig {
@@ -84,27 +86,70 @@ impl Kubeconfig {
     }
 
     pub fn parse(text: &str) -> Result<Self, InvalidKubeconfig> {
-        let file: File = yaml::read(text)?;
-        let cluster = file.cluster().cloned().unwrap_or_default();
-        let user = file.user().cloned().unwrap_or_default();
+        let Current { host, port, cluster, ca, certificate, key, .. } = Current::read(text, &|_| Ok(None))?;
         let need = |key, value: Option<String>| value.ok_or(InvalidKubeconfig::Missing(key));
-        // The error of base64 would quote what is secret.
-        let pem = |key, value: Option<String>| {
-            let bytes = STANDARD.decode(need(key, value)?).ok().and_then(|b| String::from_utf8(b).ok());
-            bytes.ok_or(InvalidKubeconfig::NotPem(key))
-        };
-        let server = need("server", cluster.server)?;
-        let (host, port) = host_and_port(&server).map_err(InvalidKubeconfig::Server)?;
         Ok(Self {
             host,
             port,
             name: cluster.tls_server_name,
             proxy: proxy(text),
-            ca: pem("certificate-authority-data", cluster.certificate_authority_data)?,
-            certificate: pem("client-certificate-data", user.client_certificate_data)?,
-            key: Secret::new(pem("client-key-data", user.client_key_data)?),
+            ca: need("certificate-authority-data", ca)?,
+            certificate: need("client-certificate-data", certificate)?,
+            key: Secret::new(need("client-key-data", key)?),
         })
     }
+}
+
+/// Reads a file that a kubeconfig refers to. Returns `None` if the caller does not support references.
+pub(super) type ReadFile<'a> = &'a dyn Fn(&str) -> Result<Option<String>, InvalidKubeconfig>;
+
+/// The current context of a kubeconfig, with its certificates and key in PEM format.
+pub(super) struct Current {
+    pub host: String,
+    pub port: u16,
+    pub cluster: Cluster,
+    pub user: User,
+    pub ca: Option<String>,
+    pub certificate: Option<String>,
+    pub key: Option<String>,
+}
+
+impl Current {
+    /// An embedded value takes precedence over a file, as in client-go's `tools/clientcmd`.
+    pub fn read(text: &str, read_file: ReadFile<'_>) -> Result<Self, InvalidKubeconfig> {
+        let file: File = yaml::read(text)?;
+        let cluster = file.cluster().cloned().unwrap_or_default();
+        let user = file.user().cloned().unwrap_or_default();
+        let pem = |key, data, path| {
+            let Some(data) = non_empty(data) else { return non_empty(path).map_or(Ok(None), read_file) };
+            // The error of base64 would quote a secret.
+            let bytes = STANDARD.decode(data.replace(['\r', '\n'], "")).ok();
+            bytes.and_then(|it| String::from_utf8(it).ok()).map(Some).ok_or(InvalidKubeconfig::NotPem(key))
+        };
+        let server = non_empty(&cluster.server).ok_or(InvalidKubeconfig::Missing("server"))?;
+        let (host, port) = server_host_and_port(server).map_err(InvalidKubeconfig::Server)?;
+        Ok(Self {
+            ca: pem(
+                "certificate-authority-data",
+                &cluster.certificate_authority_data,
+                &cluster.certificate_authority,
+            )?,
+            certificate: pem(
+                "client-certificate-data",
+                &user.client_certificate_data,
+                &user.client_certificate,
+            )?,
+            key: pem("client-key-data", &user.client_key_data, &user.client_key)?,
+            host,
+            port,
+            cluster,
+            user,
+        })
+    }
+}
+
+pub(super) fn non_empty(value: &Option<String>) -> Option<&str> {
+    value.as_deref().filter(|value| !value.is_empty())
 }
 
 /// A name that kubeadm puts into every API server's certificate, so it verifies any of them at any address.
@@ -132,7 +177,7 @@ pub fn host_and_port(url: &str) -> Result<(String, u16), &'static str> {
 /// A kubeconfig (<https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/>), as far as it is read.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "kebab-case", default)]
-pub(super) struct File {
+struct File {
     current_context: String,
     clusters: Vec<NamedCluster>,
     users: Vec<NamedUser>,
@@ -207,13 +252,13 @@ impl File {
     }
 
     /// The cluster of the current context, or the first one where there is no such context.
-    pub(super) fn cluster(&self) -> Option<&Cluster> {
+    fn cluster(&self) -> Option<&Cluster> {
         let current = self.context().map(|context| &context.cluster);
         let named = self.clusters.iter().find(|named| Some(&named.name) == current);
         named.or(self.clusters.first()).map(|named| &named.cluster)
     }
 
-    pub(super) fn user(&self) -> Option<&User> {
+    fn user(&self) -> Option<&User> {
         let current = self.context().map(|context| &context.user);
         let named = self.users.iter().find(|named| Some(&named.name) == current);
         named.or(self.users.first()).map(|named| &named.user)
