@@ -251,17 +251,23 @@ impl File {
         named.map(|named| &named.context)
     }
 
-    /// The cluster of the current context, or the first one where there is no such context.
-    fn cluster(&self) -> Option<&Cluster> {
+    /// The cluster of the current context, or the first one if there is no such context.
+    fn cluster_index(&self) -> usize {
         let current = self.context().map(|context| &context.cluster);
-        let named = self.clusters.iter().find(|named| Some(&named.name) == current);
-        named.or(self.clusters.first()).map(|named| &named.cluster)
+        self.clusters.iter().position(|named| Some(&named.name) == current).unwrap_or(0)
+    }
+
+    fn user_index(&self) -> usize {
+        let current = self.context().map(|context| &context.user);
+        self.users.iter().position(|named| Some(&named.name) == current).unwrap_or(0)
+    }
+
+    fn cluster(&self) -> Option<&Cluster> {
+        self.clusters.get(self.cluster_index()).map(|named| &named.cluster)
     }
 
     fn user(&self) -> Option<&User> {
-        let current = self.context().map(|context| &context.user);
-        let named = self.users.iter().find(|named| Some(&named.name) == current);
-        named.or(self.users.first()).map(|named| &named.user)
+        self.users.get(self.user_index()).map(|named| &named.user)
     }
 }
 
@@ -301,11 +307,12 @@ pub fn certificates(text: &str) -> [Option<String>; 2] {
         .map(|path| String::from_utf8(STANDARD.decode(file.pointer(path)?.as_str()?).ok()?).ok())
 }
 
-/// Returns the kubeconfig with another CA bundle and, if `client` is given, another embedded client certificate.
+/// Gives the current context another CA bundle and, if `client` is given, another embedded client certificate.
 pub fn with_certificates(text: &str, ca: &str, client: Option<&Pair>) -> Result<String, InvalidKubeconfig> {
-    let mut file: Value = yaml::read(text)?;
+    let (mut file, typed): (Value, File) = (yaml::read(text)?, yaml::read(text).unwrap_or_default());
     let mut set = |kind: &'static str, key: &str, pem: &str| {
-        let entry = file.pointer_mut(&format!("/{kind}s/0/{kind}")).and_then(Value::as_object_mut);
+        let index = if kind == "user" { typed.user_index() } else { typed.cluster_index() };
+        let entry = file.pointer_mut(&format!("/{kind}s/{index}/{kind}")).and_then(Value::as_object_mut);
         entry.ok_or(InvalidKubeconfig::Missing(kind))?.insert(key.into(), STANDARD.encode(pem).into());
         Ok::<_, InvalidKubeconfig>(())
     };
@@ -389,5 +396,8 @@ contexts:
         assert_eq!(server(&current).as_deref(), Some("https://b:2"));
         assert!(user(&current).is_some_and(|user| user.has_credentials()));
         assert_eq!(server(text).as_deref(), Some("https://a:1"), "the first");
+        let edited = with_certificates(&current, "new", None).unwrap();
+        assert_eq!(Current::read(&edited, &|_| Ok(None)).unwrap().ca.as_deref(), Some("new"));
+        assert_eq!(certificates(&edited), [None, None], "the first cluster is unchanged");
     }
 }

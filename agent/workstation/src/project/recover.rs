@@ -20,8 +20,8 @@ use model::identity::{Identity, Part};
 use model::node_api::authority::find_secret;
 use model::pki::{self, KeyPairPem, Pair, PkiError};
 use model::role::types::Certificate;
-use model::role::types::Certificates;
 use model::role::types::Secret;
+use model::role::types::{Certificates, PublicKey};
 use model::text::input::{Report, Source};
 
 #[derive(Debug, thiserror::Error)]
@@ -155,8 +155,8 @@ fn pki_directory(directory: &Path) -> Table {
     let read = |(key, file): (&str, &str)| {
         // During a rotation, the file has a second block, which does not sign.
         let text = input_file::read_text(&directory.join(file)).ok()?;
-        let first = text.split_once("-----\n-----BEGIN PUBLIC").map(|(first, _)| format!("{first}-----\n"));
-        let first = Certificate::first_in(&text).map(|it| it.to_string()).or(first);
+        let first = Certificate::first_in(&text).map(|it| it.to_string());
+        let first = first.or_else(|| PublicKey::first_in(&text).map(|it| it.to_string()));
         Some((key.to_owned(), Value::String(first.unwrap_or(text))))
     };
     Table::from_iter([("pki".to_owned(), Value::Table(names.filter_map(read).collect()))])

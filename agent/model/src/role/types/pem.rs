@@ -119,6 +119,11 @@ impl Certificate {
 }
 
 impl PublicKey {
+    /// Returns the key of a bundle that signs.
+    pub fn first_in(text: &str) -> Option<Self> {
+        written(pem::parse_many(text).ok()?.into_iter().find(|block| block.tag() == PUBLIC_KEY)?).parse().ok()
+    }
+
     /// Returns a bundle of both keys.
     pub fn with(&self, other: Option<&Self>) -> Self {
         Self(format!("{self}{}", other.map_or("", |it| it)))

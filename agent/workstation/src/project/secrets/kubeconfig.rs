@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::Secrets;
 use crate::project::cluster_file::Cluster;
 use crate::project::files::{self, FileError};
-use host::api::kubeconfig::Kubeconfig;
+use host::api::kubeconfig::{Kubeconfig, with_certificates};
 use model::identity::fingerprint;
 use model::pki::Pair;
 use model::role::shared::Endpoint;
@@ -65,18 +65,16 @@ pub fn is_of_cluster(ca: &str, secrets: &Secrets) -> bool {
 /// A missing file stays missing, and the file of another cluster stays as it is.
 pub fn refresh(path: &Path, secrets: &Secrets) -> Result<bool, FileError> {
     let text = host::input_file::read_text(path).unwrap_or_default();
-    if !Kubeconfig::parse(&text).is_ok_and(|config| is_of_cluster(&config.ca, secrets)) {
-        return Ok(false);
+    let (ca, admin) = (secrets.server_trust(), &secrets.admin);
+    let is_outdated = |it: Kubeconfig| {
+        let is_current =
+            it.ca == ca && it.certificate == *admin.certificate && it.key.expose() == admin.key.expose();
+        is_of_cluster(&it.ca, secrets) && !is_current
+    };
+    match with_certificates(&text, &ca, Some(admin)) {
+        Ok(updated) if Kubeconfig::parse(&text).is_ok_and(is_outdated) => {
+            files::write(path, updated.as_bytes(), 0o600)
+        }
+        _ => Ok(false),
     }
-    let updated = text.lines().map(|line| {
-        let (key, _) = line.split_once(':').unwrap_or_default();
-        let pem = match key.trim().trim_matches('"') {
-            "certificate-authority-data" => &secrets.server_trust(),
-            "client-certificate-data" => &*secrets.admin.certificate,
-            "client-key-data" => secrets.admin.key.expose(),
-            _ => return format!("{line}\n"),
-        };
-        format!("{key}: {}\n", STANDARD.encode(pem))
-    });
-    files::write(path, updated.collect::<String>().as_bytes(), 0o600)
 }
