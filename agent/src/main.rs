@@ -115,7 +115,6 @@ pub enum Snapshot {
         #[command(flatten)]
         nodes: workstation::commands::snapshot::Nodes,
         /// Print JSON
-        #[cfg(feature = "workstation")]
         #[arg(long)]
         json: bool,
         #[command(flatten)]
@@ -270,7 +269,7 @@ fn run(cli: Cli) -> CliResult {
             workstation::commands::status::run(&access, &credential, json)
         }
         Command::Snapshot { what: Snapshot::Now { nodes, here, dry_run, json } }
-            if is_about_cluster(&nodes.access, here.node_flag())? || nodes.needs_node_api() || json =>
+            if is_about_cluster(&nodes.access, here.node_flag())? || nodes.needs_node_api() =>
         {
             nodes.now(dry_run, json)
         }
@@ -292,7 +291,7 @@ fn run_on_node(command: Command) -> CliResult {
     match command {
         Command::Plan(plan) => node::commands::plan::plan_here(plan.role_file.path(), plan.short),
         Command::Status(status) => node::commands::status::status(status.json, status.wait),
-        Command::Snapshot { what: Snapshot::Now { here, dry_run, .. } } => here.run(dry_run),
+        Command::Snapshot { what: Snapshot::Now { here, dry_run, json, .. } } => here.run(dry_run, json),
         Command::Snapshot { what: Snapshot::List { json, .. } } => node::commands::snapshot::show(json),
         Command::Restore { options, .. } => node::commands::restore::restore(&options),
         Command::Apply { options, .. } => options.run(),

@@ -7,7 +7,7 @@ use crate::backup::copy::copy;
 use crate::backup::defragment;
 use crate::rollout::state::upgrade_state;
 use crate::system::events;
-use crate::system::snapshots::list::all;
+use crate::system::snapshots::list::{Snapshot, all};
 use crate::system::snapshots::member::Member;
 use crate::system::snapshots::take::Snapshotter;
 use host::linux::Linux;
@@ -39,28 +39,39 @@ impl Now {
 
     /// Takes a snapshot of this node's etcd member. Then copies the snapshot to each configured destination: an S3
     /// bucket, a backup directory or both.
-    pub fn run(&self, dry_run: bool) -> CliResult {
+    pub fn run(&self, dry_run: bool, json: bool) -> CliResult {
         let host = Linux::default();
+        let print = |line: &str| if json { eprintln!("{line}") } else { println!("{line}") };
+        let finish = |snapshot: Option<Snapshot>| {
+            if json {
+                println!(
+                    "{:#}",
+                    serde_json::json!({ "version": 1, "dry_run": dry_run, "snapshot": snapshot })
+                );
+            }
+            Ok(Exit::Done)
+        };
         require_node(&host, self.role_file.path(), ON_WORKSTATION)?;
         let lock = (!dry_run).then(|| wait_for_lock(&host, "snapshot now")).transpose()?;
         let spec = load_spec(self.role_file.path(), &host)?;
         let snapshotter = Snapshotter { host: &host, spec: &spec };
         let takes = !self.if_due || snapshotter.is_due()? || snapshotter.is_requested();
-        let mut taken = Ok(());
+        let mut taken = Ok(None);
         if !takes {
-            println!("no snapshot is due");
+            print("no snapshot is due");
         } else if dry_run {
             let status = Member::local(&host, &spec)?.status(&host)?;
-            println!("would take a snapshot of up to {} MiB", status.bytes.div_ceil(1 << 20));
+            print(&format!("would take a snapshot of up to {} MiB", status.bytes.div_ceil(1 << 20)));
         } else {
             taken = snapshotter.take().map(|snapshot| {
-                println!("{snapshot}");
+                print(&snapshot.to_string());
                 events::record(&host, &spec, "SnapshotTaken", &format!("took the snapshot {snapshot}"));
+                Some(snapshot)
             });
         }
         if dry_run {
-            println!("{DRY_RUN}");
-            return Ok(Exit::Done);
+            print(DRY_RUN);
+            return finish(None);
         }
         // An upload can take hours, and must not delay an upgrade or a certificate renewal.
         drop(lock);
@@ -70,15 +81,16 @@ impl Now {
         // Defragment even if the snapshot failed: a smaller database may fit on the disk next time.
         let is_upgrading = || upgrade_state(&host, &spec).is_some_and(|state| state.phase == Phase::Running);
         if self.if_due
-            && let Err(error) = defragment::run(&host, &spec, &is_upgrading, &mut |line| println!("{line}"))
+            && let Err(error) = defragment::run(&host, &spec, &is_upgrading, &mut |line| print(line))
         {
             eprintln!("kindling: {}", error.with_remedy());
         }
-        taken.inspect_err(|error| events::record(&host, &spec, "SnapshotFailed", &error.cause))?;
+        let snapshot =
+            taken.inspect_err(|error| events::record(&host, &spec, "SnapshotFailed", &error.cause))?;
         // If a copy fails, the timer retries it in an hour.
         let copied = copy(&host, &spec);
         if let (Ok(count @ 1..), Some(target)) = (&copied, spec.snapshots.target()) {
-            println!("copied {count} snapshot(s) to {target}");
+            print(&format!("copied {count} snapshot(s) to {target}"));
         }
         if (takes || matches!(copied, Ok(1..)))
             && let Err(error) = snapshotter.annotate_node()
@@ -86,7 +98,7 @@ impl Now {
             eprintln!("kindling: cannot record the etcd snapshot in this Node's annotations: {error}");
         }
         copied?;
-        Ok(Exit::Done)
+        finish(snapshot)
     }
 }
 
