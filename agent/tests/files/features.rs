@@ -8,7 +8,7 @@ use model::role::{NodeSpec, RoleFile};
 use model::text::input::Source;
 use workstation::project::cluster_file::{self, Cluster};
 use workstation::project::secrets::Secrets;
-use workstation::project::seeds::hypervisor::{self, Target};
+use workstation::project::seeds::hypervisor::Target;
 use workstation::project::seeds::{self, role_file};
 use workstation::project::{new, recover};
 
@@ -225,7 +225,7 @@ fn missing_file_does_not_prevent_access_to_the_nodes() {
 fn manifests_that_exceed_guestinfo_are_left_to_the_node_api() {
     let userdata = |edit: &str| {
         let cluster = parse(&format!("security.profile = 'hardened'\n{edit}")).unwrap();
-        let outputs = hypervisor::outputs(&cluster, &REAL, None, Target::Vsphere).unwrap();
+        let outputs = crate::support::rendered(&cluster, &REAL, None, Some(Target::Vsphere)).unwrap();
         outputs.into_iter().find(|it| it.path.ends_with("guestinfo.userdata")).unwrap().bytes
     };
     let manifest = |length| {

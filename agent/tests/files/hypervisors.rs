@@ -11,7 +11,7 @@ use model::error::Diagnostic;
 use workstation::project::cluster_file::Cluster;
 use workstation::project::secrets::Secrets;
 use workstation::project::seeds;
-use workstation::project::seeds::hypervisor::{self, Target};
+use workstation::project::seeds::hypervisor::Target;
 
 const VSPHERE: &str = r#"
 [vsphere]
@@ -46,7 +46,7 @@ fn decoded(outputs: &[seeds::Output], path: &str) -> String {
 }
 
 fn outputs(cluster: &Cluster, secrets: &Secrets, target: Target) -> Vec<seeds::Output> {
-    hypervisor::outputs(cluster, secrets, None, target).unwrap()
+    crate::support::rendered(cluster, secrets, None, Some(target)).unwrap()
 }
 
 #[test]
@@ -122,7 +122,9 @@ fn files_are_their_owners_alone_and_scripts_can_be_run() {
 
 #[test]
 fn one_node_alone_is_rendered_with_the_settings_of_all() {
-    let outputs = hypervisor::outputs(&lecture(VSPHERE), &dummies(), Some("node1"), Target::Vsphere).unwrap();
+    let outputs =
+        crate::support::rendered(&lecture(VSPHERE), &dummies(), Some("node1"), Some(Target::Vsphere))
+            .unwrap();
     let values: Vec<_> = outputs.iter().filter(|o| o.path.to_string_lossy().contains("guestinfo")).collect();
     assert!(values.iter().all(|o| o.path.starts_with("vsphere/node1")) && values.len() == 4);
     assert!(value(&outputs, "vsphere/settings").contains("master1 00:50:56:"));
@@ -135,7 +137,10 @@ fn a_seed_that_guestinfo_cannot_hold_is_refused_with_a_way_out() {
     // Random keys do not compress.
     let authority = |_| rcgen::generate_simple_self_signed([]).unwrap().cert.pem();
     cluster.registries[0].ca = Some(String::from_iter((0..300).map(authority)).parse().unwrap());
-    let error = hypervisor::outputs(&cluster, &dummies(), None, Target::Vsphere).err().unwrap().with_remedy();
+    let error = crate::support::rendered(&cluster, &dummies(), None, Some(Target::Vsphere))
+        .err()
+        .unwrap()
+        .with_remedy();
     assert!(error.contains("guestinfo.userdata for ") && error.contains("remedy: "), "{error}");
 }
 

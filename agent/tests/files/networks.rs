@@ -8,7 +8,7 @@ use model::config::network::NodeNetwork;
 use model::role::{NodeSpec, RoleFile};
 use model::text::input::Source;
 use workstation::project::cluster_file::Cluster;
-use workstation::project::seeds::hypervisor::{self, Target};
+use workstation::project::seeds::hypervisor::Target;
 use workstation::project::seeds::{node_config, role_file, seed_of};
 
 fn errors(text: &str) -> String {
@@ -69,14 +69,14 @@ fn vms_are_connected_to_the_link_of_their_subnet() {
         (Target::Libvirt, "network='rack2'"),
         (Target::Proxmox, "bridge=rack2,tag=11"),
     ] {
-        let outputs = hypervisor::outputs(&cluster(FILE), &dummies(), None, target).unwrap();
+        let outputs = crate::support::rendered(&cluster(FILE), &dummies(), None, Some(target)).unwrap();
         assert_eq!(
             outputs.iter().map(|it| String::from_utf8_lossy(&it.bytes).matches(text).count()).sum::<usize>(),
             2
         );
         let only_vlan = cluster(&FILE.replace("link =", "#"));
         assert_eq!(
-            hypervisor::outputs(&only_vlan, &dummies(), None, target).is_ok(),
+            crate::support::rendered(&only_vlan, &dummies(), None, Some(target)).is_ok(),
             target == Target::Proxmox
         );
     }

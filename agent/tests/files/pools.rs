@@ -184,7 +184,7 @@ fn inventory_and_hypervisor_files_are_as_recorded() {
 #[test]
 fn vlan_of_a_nic_is_refused_outside_proxmox() {
     let cluster = parse("pools.big.cards = [{ link = 'vmbr1', vlan = 20 }]").unwrap();
-    let rendered = |target| hypervisor::outputs(&cluster, &dummies(), None, target);
+    let rendered = |target| crate::support::rendered(&cluster, &dummies(), None, Some(target));
     assert!(
         rendered(Target::Proxmox)
             .unwrap()

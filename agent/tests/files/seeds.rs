@@ -171,7 +171,7 @@ fn registries_get_their_passwords_from_the_secrets() {
 #[test]
 fn the_same_inputs_give_the_same_bytes_and_others_do_not() {
     let bytes = |name: &str, secrets| -> Vec<_> {
-        let outputs = seeds::outputs(&example(name), secrets, None).unwrap();
+        let outputs = crate::support::rendered(&example(name), secrets, None, None).unwrap();
         outputs.into_iter().map(|o| (o.path, o.bytes)).collect()
     };
     let (one, two) = (dummies(), dummies());
@@ -331,7 +331,7 @@ fn the_seeds_of_workers_and_load_balancers_hold_no_key_in_any_form() {
                 secrets.push(("the VRRP password", REAL.vrrp_password.expose()));
                 secrets.push(("the password of the page", REAL.stats_password.expose()));
             }
-            for output in seeds::outputs(&cluster, &REAL, Some(node.name.as_str())).unwrap() {
+            for output in crate::support::rendered(&cluster, &REAL, Some(node.name.as_str()), None).unwrap() {
                 let text = latin1(&output.bytes);
                 for (what, secret) in &secrets {
                     for form in all_forms(secret) {
@@ -343,7 +343,7 @@ fn the_seeds_of_workers_and_load_balancers_hold_no_key_in_any_form() {
         }
         // The search finds what is there.
         let node = cluster.with_role(RoleName::ControlPlane).next().unwrap();
-        let outputs = seeds::outputs(&cluster, &REAL, Some(node.name.as_str())).unwrap();
+        let outputs = crate::support::rendered(&cluster, &REAL, Some(node.name.as_str()), None).unwrap();
         let disk = outputs.iter().find(|o| o.path.ends_with("seed.img")).unwrap();
         let text = latin1(&disk.bytes);
         assert!(all_forms(REAL.ca.key.expose()).iter().any(|form| text.contains(&latin1(form))));

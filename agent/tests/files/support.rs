@@ -20,6 +20,8 @@ use time::macros::datetime;
 use workstation::project::cluster_file::Cluster;
 use workstation::project::new;
 use workstation::project::secrets::Secrets;
+use workstation::project::seeds::hypervisor::{self, Target};
+use workstation::project::seeds::{self, Output, RenderError};
 
 /// The clock of the tests.
 pub const NOW: OffsetDateTime = datetime!(2026-01-31 12:00 UTC);
@@ -201,4 +203,23 @@ pub fn cluster_file(parts: &[&str]) -> String {
         merge(&mut whole, part.parse().unwrap_or_else(|error| panic!("{error}\n{part}")));
     }
     whole.to_string()
+}
+
+/// Collects the seeds or, with a `target`, the hypervisor's files.
+pub fn rendered(
+    cluster: &Cluster,
+    secrets: &Secrets,
+    only: Option<&str>,
+    target: Option<Target>,
+) -> Result<Vec<Output>, RenderError> {
+    let mut all = Vec::new();
+    let collect = |output| {
+        all.push(output);
+        Ok(())
+    };
+    match target {
+        Some(target) => hypervisor::for_each_output(cluster, secrets, only, target, collect),
+        None => seeds::for_each_output(cluster, secrets, only, collect),
+    }?;
+    Ok(all)
 }

@@ -13,8 +13,8 @@ use node::bootstrap::steps::preflight::Severity;
 use node::system::facts::{Facts, Interface};
 use workstation::project::cluster_file::Cluster;
 use workstation::project::secrets::Secrets;
+use workstation::project::seeds;
 use workstation::project::seeds::seed::Seed;
-use workstation::project::seeds::{self, hypervisor};
 
 use super::features::SECRET_FILE;
 use super::registries::PASSWORD;
@@ -99,8 +99,8 @@ impl Made {
             Place::Step(id) => self.steps.get(id).cloned().unwrap_or_default(),
             Place::Seed(name) => self.seed[name].clone(),
             Place::Render(target, path) => {
-                let outputs =
-                    hypervisor::outputs(&self.cluster, &self.secrets, None, target).expect("renders");
+                let outputs = crate::support::rendered(&self.cluster, &self.secrets, None, Some(target))
+                    .expect("renders");
                 let output = outputs.into_iter().find(|output| output.path.as_os_str() == path);
                 String::from_utf8(output.expect("it is rendered").bytes).expect("text")
             }

@@ -80,18 +80,8 @@ impl Output {
     }
 }
 
-/// Renders in memory: the files of the one node, or those of all nodes and `admin.conf`.
-pub fn outputs(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<Vec<Output>, RenderError> {
-    let mut outputs = Vec::new();
-    for_each_output(cluster, secrets, only, |output| {
-        outputs.push(output);
-        Ok(())
-    })?;
-    Ok(outputs)
-}
-
-/// Like [`outputs`], but passes each file to `consume`. Each seed lists all nodes, so all seeds of a large cluster would
-/// need gigabytes of memory.
+/// Renders the files of one node, or those of all nodes and `admin.conf`, and passes each to `consume`. Each seed lists all
+/// nodes, so all seeds of a large cluster would need gigabytes of memory.
 pub fn for_each_output(
     cluster: &Cluster,
     secrets: &Secrets,

@@ -14,23 +14,8 @@ pub use inventory::inventory;
 pub(crate) use shared::quoted;
 pub use vm::Target;
 
-/// Renders the hypervisor's files in memory. With `only`, the settings and the script still cover all nodes,
-/// unless the cluster is adopted.
-pub fn outputs(
-    cluster: &Cluster,
-    secrets: &Secrets,
-    only: Option<&str>,
-    target: Target,
-) -> Result<Vec<Output>, RenderError> {
-    let mut all = Vec::new();
-    for_each_output(cluster, secrets, only, target, |output| {
-        all.push(output);
-        Ok(())
-    })?;
-    Ok(all)
-}
-
-/// Like [`outputs`], but passes each file to `consume`.
+/// Renders the hypervisor's files, and passes each to `consume`. With `only`, the settings and the script still cover all
+/// nodes, unless the cluster is adopted.
 pub fn for_each_output(
     cluster: &Cluster,
     secrets: &Secrets,
