@@ -12,9 +12,6 @@ use model::error::{CliError, Exit};
 use model::role::shared::Images;
 
 const OPTIONS: &str = include_str!("../../../../../image/options");
-/// A URL may contain a password, so each of these can also be passed as the variable `KINDLING_NAME`.
-const URL_OPTIONS: [&str; 7] =
-    ["MIRROR", "SECURITY_MIRROR", "DEBIAN_MIRROR", "KUBERNETES_MIRROR", "PROXY", "CONTAINERD", "CRI_DOCKERD"];
 
 /// Returns the columns of each option: variable, flag, value, group and help.
 fn options() -> impl Iterator<Item = [&'static str; 5]> {
@@ -100,7 +97,8 @@ impl<const HAS_CONTENT: bool> Table<HAS_CONTENT> {
         default("KINDLING_CACHE", Some(self.cache()?.display().to_string()));
         default("AGENT", default_agent().map(|path| path.display().to_string()));
         default("SOURCE_DATE_EPOCH", variable("SOURCE_DATE_EPOCH"));
-        for name in URL_OPTIONS {
+        // A URL may contain a password, which must not be an argument.
+        for [name, ..] in options().filter(|[_, _, value, ..]| ["URL", "SOURCE"].contains(value)) {
             default(name, variable(&format!("KINDLING_{name}")));
         }
         if let Some(cluster) = file.load_optional()? {
