@@ -51,6 +51,12 @@ impl Options {
         let flags = &self.flags;
         let fleet = &flags.credential.connect(&flags.access.file)?;
         if self.direct {
+            if flags.pace.drain_timeout > MAX_DRAIN_TIMEOUT {
+                console::warn(format!(
+                    "with --direct, a drain times out after {} hours; for a longer --drain-timeout, omit --direct",
+                    MAX_DRAIN_TIMEOUT.as_secs() / 3600
+                ));
+            }
             let drain =
                 Drain { is_skipped: self.no_drain, timeout: flags.pace.drain_timeout.min(MAX_DRAIN_TIMEOUT) };
             let power = Power { drain, force: self.force, timeout: flags.pace.health_timeout + BOOT_TIME };
