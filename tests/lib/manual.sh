@@ -26,23 +26,30 @@ prints() { # PATTERN COMMAND...
     on_workstation "${@:2}" >"$work/printed" && cat "$work/printed" && grep -qE -- "$1" "$work/printed"
 }
 
-# Prints each line of the `sh` blocks of a manual page as PAGE|HEADING|BLOCK|COMMAND. Blocks are numbered within their section.
+# Prints each command of a manual page as PAGE|HEADING|BLOCK|COMMAND. Blocks are numbered within their section. `manual_languages`
+# selects the blocks, and is `sh` by default.
 manual_commands() { # PAGE
-    awk -v page="$1" '
+    awk -v page="$1" -v languages="^\`\`\`(${manual_languages:-sh})\$" '
         { sub(/^ +/, "") }
-        /^```/ { language = language ? "" : $0; block += language == "```sh"; next }
+        /^```/ { language = language ? "" : $0; block += language ~ languages; next }
         !language && sub(/^#+ /, "") { heading = $0; block = 0 }
-        language == "```sh" { print page "|" heading "|" block "|" $0 }' "docs/$1.md"
+        language ~ languages && (language == "```sh" || sub(/^\$ /, "")) { print page "|" heading "|" block "|" $0 }' "docs/$1.md"
 }
 
-# Runs the commands of one section exactly as they are written, and saves their output in $work/section.
+# The manual has the node names of `kindling new`. Translates them if the cluster has those of the reference topology.
+with_node_names() {
+    if [[ " ${machines[*]-} " == *" master1 "* ]]; then sed -E 's/\bcp([0-9])\b/master\1/g; s/\bw1\b/node1/g; s/\bw2\b/node4/g; s/\blb([0-9])\b/ha\1/g'; else cat; fi
+}
+
+# Runs the commands of one section as they are written, and saves their output in $work/section.
 follow_manual() { # PAGE HEADING [BLOCK]
-    local lines line
+    local lines line command
     mapfile -t lines < <(manual_commands "$1" | grep -F "$1|$2|${3:+$3|}")
     ((${#lines[@]})) || fail "docs/$1.md has no commands under the heading $2"
     : >"$work/section"
     for line in "${lines[@]}"; do
-        eventually "\$ ${line#*|*|*|}" 1 on_workstation bash -c "${line#*|*|*|}"
+        command=$(with_node_names <<<"${line#*|*|*|}")
+        eventually "\$ $command" 1 on_workstation bash -c "$command"
         tee -a "$work/section" <"$work/last" >>"$work/transcript"
         echo "$line" >>"$work/followed"
     done

@@ -33,7 +33,7 @@ use workstation::project::cluster_file::schema;
 const UNCHECKED: [(&str, &str, &str); 5] = [
     (
         "docs/adopt.md",
-        "migration: 6 node(s) left: node1, ha1, ha2, master1, master2, master3",
+        "migration: 6 node(s) left: w1, lb1, lb2, cp1, cp2, cp3",
         "the scenario `migrate` checks it",
     ),
     ("docs/terraform.md", "module \"cluster\" {", "an excerpt of examples/terraform/vsphere"),
@@ -44,7 +44,7 @@ const UNCHECKED: [(&str, &str, &str); 5] = [
     ),
     (
         "docs/vsphere.md",
-        "kang-master1: poweredOn: done in 64 s",
+        "mycluster-cp1: poweredOn: done in 64 s",
         "what `tests/hypervisor/vsphere` has govc say",
     ),
     ("docs/nodes.md", "Kubernetes v1.37.2 at 10.0.0.10:6443", "tests/files/cluster_status.rs compares it"),

@@ -13,7 +13,7 @@ use crate::json::root;
 use crate::support::Scratch;
 use crate::support::here;
 
-/// Documents whose commands are run, in their order, in a folder of their own; all but the first begin with the lecture's
+/// Documents whose commands are run, in their order, in a folder of their own; all but the first begin with the default
 /// cluster in it, and with the records of a formation.
 const RUN: [&str; 10] = [
     "docs/getting-started.md",
@@ -122,7 +122,7 @@ fn prepared(scratch: &Scratch, document: &str) -> PathBuf {
     fs::create_dir(&folder).unwrap();
     if document != RUN[0] {
         // The cluster's token must live today.
-        new::create(&folder, Some("lecture"), time::OffsetDateTime::now_utc()).unwrap();
+        new::create(&folder, None, time::OffsetDateTime::now_utc()).unwrap();
         for record in ["cp1.json", "w1.json", "w2.json"] {
             let from = root().join("agent/tests/data/formation/demo").join(record);
             fs::copy(from, folder.join(record)).unwrap();

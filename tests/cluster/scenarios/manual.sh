@@ -20,7 +20,7 @@ manual() {
     eventually "every command of the three pages has been run" 1 all_commands_were_run nodes backup-and-restore certificates-and-secrets
 }
 
-NEW_NODE=$(grep '^node4 = ' docs/nodes.md)
+NEW_NODE=$(sed -n 's/^w2 = /node4 = /p' docs/nodes.md)
 
 without_a_shell() {
     # shellcheck disable=SC2317  # replaces the function of checks.sh
