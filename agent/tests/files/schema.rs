@@ -381,20 +381,6 @@ fn the_examples_of_the_keys_are_right() {
             merge(&mut whole, to_json("pools.large = { count = 1, addresses = '10.0.0.50-10.0.0.59/24' }"));
         }
         merge(&mut whole, to_json(&example));
-        if key.key == "pools.*.subnet" {
-            merge(
-                &mut whole,
-                to_json(
-                    "pools.large.addresses = 'dhcp'\nnetwork.subnets = [{ dhcp_range = '10.0.1.9-10.0.1.19' }]",
-                ),
-            );
-        }
-        if key.key == "nodes.*.subnet" {
-            whole["network"]["subnets"][0]["dhcp_range"] = "10.0.1.9".into();
-            let subnet = whole["nodes"]["cp1"].as_object_mut().unwrap().remove("subnet");
-            whole["nodes"]["w1"] =
-                serde_json::json!({ "role": "worker", "address": "dhcp", "subnet": subnet });
-        }
         let text = toml::to_string(&whole).unwrap();
         let read = Cluster::parse(Source::new(crate::features::fixture(&key.key), text));
         read.unwrap_or_else(|report| panic!("{example}\n{report}"));

@@ -129,12 +129,7 @@ fn snapshots(host: &dyn Host, spec: &NodeSpec, out: &mut Gauges) -> Result<(), S
         }
     }
     let interval = u64::from(spec.snapshots.every_hours) * 3600;
-    out.add(
-        "snapshot_interval_seconds",
-        "The interval between etcd snapshots; 0 if they are disabled.",
-        &[],
-        interval,
-    );
+    out.add("snapshot_interval_seconds", "The interval between etcd snapshots.", &[], interval);
     out.add(
         "snapshot_timestamp_seconds",
         "When the newest etcd snapshot was taken; 0 if there is none.",

@@ -20,8 +20,9 @@ use model::role::NodeSpec;
 const SPREAD_TIMEOUT_SECS: u64 = 120;
 /// How long Kindling keeps updating an annotation on unready CoreDNS pods during a bootstrap.
 ///
-/// Each update (a "resync") makes the kubelet try to start the pod again without its usual backoff. If a pod is still
-/// not ready after this time, it has a fault that more attempts cannot fix.
+/// Each update (a "resync") makes the kubelet try to start the pod again without its usual backoff of 10 to 15 s. If a
+/// pod is still not ready after this time, it has a fault that more attempts cannot fix. A first boot still takes about 12 s
+/// longer if flanneld starts before kube-proxy is ready, or if a kubelet receives pods before it has listed the Services.
 pub const RESYNC_PERIOD: Duration = Duration::from_secs(30);
 /// The maximum interval between two readiness checks of cluster DNS. The interval is short because DNS is the last
 /// thing that a bootstrap waits for, so a late check delays the end of the bootstrap.

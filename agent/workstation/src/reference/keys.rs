@@ -169,7 +169,8 @@ fn key(key: String, schema: &Value, required: bool, must: &[(&str, &Value)]) -> 
         values,
         limits: limits(schema),
         pattern: text("pattern").or_else(|| schema["items"]["pattern"].as_str().map(str::to_owned)),
-        example: schema["examples"].get(0).map(|value| example(&key, value, must)),
+        example: text("x-whole-example")
+            .or_else(|| schema["examples"].get(0).map(|value| example(&key, value, must))),
         source: text("x-source"),
         table: inner(schema).is_some(),
         key,

@@ -33,7 +33,7 @@ pub fn refusals(before: &ClusterState<'_>, image: &Image) -> Vec<Refusal> {
     match from(before).zip(newest(before)) {
         None => found.push(Refusal::new(Reason::UnknownVersion,
             "the kubeadm-config ConfigMap does not specify a Kubernetes version",
-            "run `kindling status`, which prints instructions to recreate the ConfigMap",
+            "if the ConfigMap is missing, a control plane node recreates it within two minutes. Otherwise, set `kubernetesVersion` with `kubectl -n kube-system edit configmap kubeadm-config`",
         )),
         Some((_, newest)) if image.kubernetes < newest => found.push(Refusal::new(Reason::Downgrade,
             format!(

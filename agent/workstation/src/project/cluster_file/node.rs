@@ -39,7 +39,7 @@ pub struct NodeDraft {
     pub dhcp: bool,
 
     /// The subnet of a worker with `address = "dhcp"`: the `cidr` of a table in `[[network.subnets]]`.
-    #[schemars(example = &"10.0.1.0/24", extend("x-default" = "the main subnet"))]
+    #[schemars(example = &"10.0.1.0/24", extend("x-default" = "the main subnet", "x-whole-example" = format!("[nodes]\nw1 = {{ role = \"worker\", address = \"dhcp\", subnet = \"10.0.1.0/24\" }}\n\n{}", super::subnets::DHCP_EXAMPLE)))]
     pub subnet: Option<Subnet>,
 
     /// The IPv6 address of the node, with the subnet prefix length. In a dual-stack cluster, every control plane node

@@ -44,7 +44,7 @@ pub struct Pool {
     addresses6: Option<Addresses>,
 
     /// The subnet of a pool with `addresses = "dhcp"`: the `cidr` of a table in `[[network.subnets]]`.
-    #[schemars(example = &"10.0.1.0/24", extend("x-default" = "the main subnet"))]
+    #[schemars(example = &"10.0.1.0/24", extend("x-default" = "the main subnet", "x-whole-example" = format!("[pools]\nlarge = {{ count = 1, addresses = \"dhcp\", subnet = \"10.0.1.0/24\" }}\n\n{}", super::subnets::DHCP_EXAMPLE)))]
     subnet: Option<Subnet>,
 
     /// The numbers up to `count` that have no worker. Use it to retire one worker, or to describe it in `[nodes]` with

@@ -9,6 +9,9 @@ use super::routes::Route;
 use model::role::types::{AddressRange, Ipv4, Subnet};
 use model::text::input::Section;
 
+/// Completes the examples of the key `subnet`.
+pub(super) const DHCP_EXAMPLE: &str = "[[network.subnets]]\ncidr = \"10.0.1.0/24\"\ngateway = \"10.0.1.1\"\ndhcp_range = \"10.0.1.150-10.0.1.199\"";
+
 /// The workstation probes a whole range to find a node.
 const MAX_DHCP_ADDRESSES: usize = 1024;
 
