@@ -345,7 +345,7 @@ impl<'a> Checker<'a> {
 }
 
 const IGNORED_REMEDY: &str =
-    "remove it, bake its effect into the image, or enable its module as cloud-init/README.md describes";
+    "remove it, bake its effect into the image, or enable its module as docs/role-file.md describes";
 
 fn is_seed(config: &Node) -> bool {
     file::entries(config).any(|entry| file::path(entry) == Some(ROLE_FILE))
