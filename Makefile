@@ -190,6 +190,10 @@ bench: build ## Run the benchmarks, compared with a plain kubeadm script: WHAT="
 	AGENT=$(or $(AGENT),target/release/kindling-node) tools/test-image
 	tools/bench
 
+.PHONY: docs
+docs: ## Build the manual as a site in build/docs, and check its links
+	tools/docs
+
 .PHONY: lint
 lint: ## Run the static checks
 	tools/lint
