@@ -2,6 +2,8 @@
 
 import json
 import re
+import tomllib
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,6 +13,7 @@ import results
 from table import BENCH, BUDGET_MINUTES, Invalid, Suite
 
 HEADER = "| area | suites | result | limits |\n|---|---|---|---|\n"
+TESTED_VERSION = re.compile(r"^\*\*Tested version:\*\*.*", re.MULTILINE)
 
 
 @dataclass
@@ -51,13 +54,14 @@ class Status:
         """Records the results in `directory` and rewrites the page, but only if each suite of the release tier has a result."""
         source, commit = results.source_digest(), results.clean_commit()
         missing = []
+        version = tomllib.loads(Path("Cargo.toml").read_text())["workspace"]["package"]["version"]
         for name, suite in self.suites.items():
             result = results.read(directory, name)
             # The files may have been committed after the run.
             if result and result["source"] == source:
                 result["commit"] = result["commit"] or commit
             if not (reason := self.refusal(name, result)):
-                self.entries[name] = entry_of(result)
+                self.entries[name] = entry_of(result) | {"version": version}
             elif suite.tier in BUDGET_MINUTES:
                 missing.append(f"{name}: {reason}")
         if missing:
@@ -107,11 +111,33 @@ class Status:
         before, rows, after = self.split_page()
         for row in rows:
             row.result = "" if row.is_heading() else self.result_of(row.names())
+        before = TESTED_VERSION.sub(lambda _: f"**Tested version:** {self.tested_version()}", before)
         return before + HEADER + "".join(f"{row.line()}\n" for row in rows) + after
+
+    def in_release_check(self, name: str) -> bool:
+        return name not in self.suites or self.suites[name].tier in BUDGET_MINUTES
+
+    def tested_version(self) -> str:
+        entries = [self.entries.get(name, {}) for name in self.suites if self.in_release_check(name)]
+        runs = Counter((entry["version"], entry["commit"]) for entry in entries if "version" in entry)
+        if not runs:
+            return "none. The results below come from many commits, and no complete release check is recorded."
+        (version, commit), _ = runs.most_common(1)[0]
+        others = [name for name, entry in self.entries.items() if self.in_release_check(name) and entry["commit"] != commit]
+        text = f"{version}, commit `{commit}`."
+        return text + (f" These suites ran on another commit: {', '.join(f'`{name}`' for name in others)}." if others else "")
 
     def result_of(self, names: list[str]) -> str:
         if not names:
             return "**untested**"
+        checked = [name for name in names if self.in_release_check(name)]
+        soak = [name for name in names if name not in checked]
+        parts = [self.grouped(checked, names)] if checked else []
+        if soak:
+            parts.append(f"*soak:* {self.grouped(soak, names)}")
+        return "<br>".join(parts)
+
+    def grouped(self, names: list[str], row: list[str]) -> str:
         groups: dict[str, list[str]] = {"**failed**": [], "**untested**": [], "pending": [], "passed": []}
         for name in names:
             entry = self.entries.get(name)
@@ -123,7 +149,7 @@ class Status:
                 reason = entry["reason"].replace("|", "&#124;")
                 groups["**untested**" if entry["status"] == "skipped" else "**failed**"].append(f"`{name}` ({reason})")
         for title in ("pending", "passed"):
-            if len(groups[title]) == len(names):
+            if len(groups[title]) == len(row):
                 return title
         return "; ".join(f"{title}: {', '.join(items)}" for title, items in groups.items() if items)
 

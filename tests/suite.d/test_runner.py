@@ -52,7 +52,8 @@ class Runner(unittest.TestCase):
 
     def write_page(self, *suites):
         rows = "".join(f"| area | {names} | passed | |\n" for names in suites)
-        (self.work / "page").write_text(f"before\n\n| area | suites | result | limits |\n|---|---|---|---|\n{rows}\nafter\n")
+        header = "| area | suites | result | limits |\n|---|---|---|---|\n"
+        (self.work / "page").write_text(f"before\n**Tested version:**\n\n{header}{rows}\nafter\n")
 
     def edit_result(self, suite, **values):
         stored = self.work / f"{suite}.json"
@@ -173,8 +174,13 @@ class Runner(unittest.TestCase):
         self.run_suites("--keep-going", "good", "bad", "optional")
         for name in self.lines():
             self.edit_result(name, commit="abc")
-        failed, skipped = "**failed**: `bad` (bad: exited with 3); pending: `new`; passed: `good`", "**untested**: `optional` (no hardware)"
-        self.assertEqual(self.record(), ["passed", failed, skipped, "pending", "**untested**"])
+        soak, skipped = "*soak:* pending", "**untested**: `optional` (no hardware)"
+        failed = f"**failed**: `bad` (bad: exited with 3); passed: `good`<br>{soak}: `new`"
+        self.assertEqual(self.record(), ["passed", failed, skipped, soak, "**untested**"])
+        self.assertRegex((self.work / "page").read_text(), r"Tested version:\*\* [0-9.]+, commit `abc`\.\n")
+        self.edit_result("good", commit="def")
+        self.record()
+        self.assertIn("commit `abc`. These suites ran on another commit: `good`.", (self.work / "page").read_text())
         self.run_suites("--tier", "release", "new", "--pending", "--keep-going")
         self.assertEqual(self.lines()[3:], ["bad", "optional", "new"])
         self.assertEqual(self.run_suites("--pending", "good").returncode, 0)
