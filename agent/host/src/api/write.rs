@@ -97,6 +97,12 @@ pub trait Writer: Reader {
         send(self, Method::Delete, &paths::object::<Pod>(Some(namespace), pod), Some(&options))
     }
 
+    /// Like [`Self::delete_pod`], without waiting for the kubelet.
+    fn force_delete_pod(&self, namespace: &str, pod: &str, uid: &str) -> Result<(), KubeError> {
+        let options = json!({ "gracePeriodSeconds": 0, "preconditions": { "uid": uid } });
+        send(self, Method::Delete, &paths::object::<Pod>(Some(namespace), pod), Some(&options))
+    }
+
     /// Deletes the pods of `namespace` on `node` without waiting for the node's kubelet.
     fn force_delete_pods(&self, namespace: &str, node: &str) -> Result<(), KubeError> {
         send(self, Method::Delete, &paths::pods_to_force_delete(namespace, node), None)

@@ -7,16 +7,18 @@ use std::time::Duration;
 use super::api::api_error;
 use super::facts::Facts;
 use super::kubeadm::environment;
+use super::replacements::{self, Replacements};
 use super::{addon_settings, files, kubeadm, kubeconfig, static_pods};
 use host::api::admin_client::AdminClient;
 use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::kubeadm_addons::KubeadmAddon;
 use host::error::StepError;
-use host::{Command, Host, readable_text};
+use host::{Command, Host};
 use model::file_spec::FileSpec;
-use model::paths::{API_SERVER_MANIFEST, ETCD_MANIFEST, UPGRADE_CONFIG};
+use model::paths::UPGRADE_CONFIG;
 use model::render;
 use model::role::NodeSpec;
+use model::role::components::Component;
 use model::role::types::KubernetesVersion;
 
 /// Runs `kubeadm upgrade` on this node.
@@ -44,20 +46,16 @@ impl Upgrade<'_> {
         let command = Command::new(program[0], args.copied())
             .timeout(Duration::from_secs(spec.deadlines.kubeadm.saturating_mul(4)));
         log::info!("running `kubeadm upgrade {}`", what[0]);
-        let mut manifest = readable_text(host, ETCD_MANIFEST);
-        let mut api_manifest = readable_text(host, API_SERVER_MANIFEST);
-        let result = host.run_watched(&command, Duration::from_secs(1), &mut || {
-            let now = readable_text(host, API_SERVER_MANIFEST);
-            if now.is_some() && now != api_manifest {
-                // The kubelet is terminating the previous API server, and would wait 30 seconds for it.
-                static_pods::stop_api_server(host);
-                api_manifest = now;
-            }
-            let now = readable_text(host, ETCD_MANIFEST);
-            if now.is_some() && now != manifest {
-                static_pods::restart_api_server(host, spec);
-                manifest = now;
-            }
+        let mut replacements = Replacements::watch(host, spec);
+        let result = host.run_watched(&command, replacements::POLL_INTERVAL, &mut || {
+            replacements.poll(&|component| {
+                if component == Component::ApiServer.name() {
+                    // The kubelet is terminating the previous API server, and would wait 30 seconds for it.
+                    static_pods::stop_api_server(host);
+                } else if component == Component::Etcd.name() {
+                    static_pods::restart_api_server(host, spec);
+                }
+            });
             ControlFlow::Continue(())
         });
         kubeadm::log_result(host, spec, "upgrade", &command, result)?;

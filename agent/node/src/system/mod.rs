@@ -39,6 +39,7 @@ pub mod output_lines;
 pub mod quorum;
 pub mod reconcile;
 pub mod redact;
+pub mod replacements;
 pub mod runtime;
 pub mod seed_copies;
 pub mod slots;

@@ -16,7 +16,6 @@ use model::paths::{
 /// Shorter than the client's timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_ROWS: usize = 20;
-const POD_VOLUMES: &str = "/var/lib/kubelet/pods";
 /// Has a directory NAMESPACE_NAME_UID for each pod.
 const POD_LOGS: &str = "/var/log/pods";
 const IMAGES: &str = "container images and the containers' own files";
@@ -65,7 +64,7 @@ fn describe(path: &Path, pods: &[String]) -> Option<String> {
     if parent == Path::new(POD_LOGS) {
         return Some(format!("logs of the pod {}", pod(name)));
     }
-    if parent == Path::new(POD_VOLUMES) {
+    if parent == Path::new(crate::system::replacements::KUBELET_PODS) {
         let directory = pods.iter().find(|it| it.ends_with(name));
         return Some(format!("emptyDir volumes of the pod {}", directory.map_or(name.into(), |it| pod(it))));
     }

@@ -16,12 +16,12 @@ use model::role::{ControlPlaneRole, NodeSpec};
 
 const START_TIMEOUT_SECS: u64 = 600;
 
-/// Waits until this node's API server runs version `wanted` and is ready.
+/// Waits until this node's API server is ready and, if `wanted` is set, runs that version.
 pub fn wait_until_ready(
     host: &dyn Host,
     spec: &NodeSpec,
     role: &ControlPlaneRole,
-    wanted: KubernetesVersion,
+    wanted: Option<KubernetesVersion>,
 ) -> Result<(), StepError> {
     // The API server is still held if its manifest has not changed.
     signal_api_server(host, PauseAction::Resume);
@@ -34,7 +34,7 @@ pub fn wait_until_ready(
     let attempt = || {
         let not_ready = |error: KubeError| format!("the API server is not ready: {error}");
         let git_version = api.version().map_err(not_ready)?;
-        if KubernetesVersion::of_program(&git_version) != Some(wanted) {
+        if let Some(wanted) = wanted.filter(|it| KubernetesVersion::of_program(&git_version) != Some(*it)) {
             return Err(format!(
                 "the API server has not restarted with version {wanted} yet: it is still running version {git_version}"
             ));

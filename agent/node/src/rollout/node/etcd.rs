@@ -3,6 +3,7 @@
 //! This step prepares for a minor upgrade of etcd, which etcd supports only from a sufficiently recent patch version.
 
 use crate::system::api::log_wait;
+use crate::system::replacements::Replacements;
 use crate::system::static_pods::restart_api_server;
 use crate::system::{files, manifest};
 use host::api::etcd::Etcd;
@@ -44,9 +45,10 @@ pub fn upgrade(
         return wait_until_healthy(host, &etcd, spec, &|_| true).map(|_| ());
     }
     log::info!("upgrading etcd from {version} to {wanted}");
+    let replacements = Replacements::watch(host, spec);
     files::write(host, &FileSpec::secret(ETCD_MANIFEST, text))?;
     host.sync();
-    restart_api_server(host, spec);
+    replacements.finish(&|_| restart_api_server(host, spec));
     wait_until_healthy(host, &etcd, spec, &|version| version >= wanted).map(|_| ()).inspect_err(|_| {
         // Reverting is safe because both patch versions use the same data format.
         if let Err(error) = files::write(host, &FileSpec::secret(ETCD_MANIFEST, before)) {

@@ -86,7 +86,7 @@ pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> 
             // On the last control plane node, kubeadm also replaces CoreDNS and kube-proxy.
             addon_settings::preserve(&AdminClient::new(host, spec, role)?, &plan.id, run)?;
             // kubeadm checks only that the pod's phase is Running, which is also true of a crashing API server.
-            if let Err(error) = api_server::wait_until_ready(host, spec, role, plan.kubernetes) {
+            if let Err(error) = api_server::wait_until_ready(host, spec, role, Some(plan.kubernetes)) {
                 manifests::restore_kubernetes_components(host)?;
                 return Err(StepError {
                     cause: format!("{}; the previous manifests were restored", error.cause),

@@ -391,7 +391,9 @@ impl NodeUpgrader<'_> {
     fn etcd(&self, plan: &Plan) -> Result<(), StepError> {
         self.with_node_lock(plan, || match (self.spec.control_plane(), &plan.etcd) {
             (Some(role), Some(tag)) => traffic::with_traffic_shifted(self.host, self.spec, || {
-                etcd::upgrade(self.host, self.spec, role, tag)
+                etcd::upgrade(self.host, self.spec, role, tag)?;
+                // The proxies route to this API server again as soon as the task is complete.
+                api_server::wait_until_ready(self.host, self.spec, role, None)
             }),
             _ => etcd_service::upgrade(self.host, self.spec, plan),
         })

@@ -142,7 +142,7 @@ fn restore_components(
             if changed {
                 static_pods::signal_api_server(host, PauseAction::Kill);
             }
-            api_server::wait_until_ready(host, spec, role, version)?;
+            api_server::wait_until_ready(host, spec, role, Some(version))?;
         } else if component == Component::Etcd.name()
             && let Some(wanted) = etcd_version
         {
