@@ -97,6 +97,12 @@ pub trait Writer: Reader {
         send(self, Method::Delete, &paths::object::<Pod>(Some(namespace), pod), Some(&options))
     }
 
+    /// Makes the kubelet sync the pod now, instead of after a backoff. `nonce` must differ from the previous call's.
+    fn resync_pod(&self, namespace: &str, pod: &str, nonce: &str) -> Result<(), KubeError> {
+        let patch = Patch::annotations([("kindling/resync".to_owned(), Some(nonce.to_owned()))]);
+        self.patch::<Pod>(Some(namespace), pod, &patch)
+    }
+
     /// Like [`Self::delete_pod`], without waiting for the kubelet.
     fn force_delete_pod(&self, namespace: &str, pod: &str, uid: &str) -> Result<(), KubeError> {
         let options = json!({ "gracePeriodSeconds": 0, "preconditions": { "uid": uid } });

@@ -7,12 +7,9 @@
 
 use super::Answers;
 use crate::api::admin_client::AdminClient;
-use crate::api::objects::{Patch, Pod};
 use crate::api::paths::KUBE_SYSTEM;
 use crate::api::write::Writer;
 use crate::kube::KubeError;
-
-const RESYNC_ANNOTATION: &str = "kindling/resync";
 
 /// Makes the kubelets sync every scheduled CoreDNS pod that is not ready. `nonce` must differ from the previous call's.
 pub fn resync_unready_pods(
@@ -20,9 +17,6 @@ pub fn resync_unready_pods(
     answers: &Answers,
     nonce: &str,
 ) -> Result<(), KubeError> {
-    let patch = Patch::annotations([(RESYNC_ANNOTATION.to_owned(), Some(nonce.to_owned()))]);
-    for pod in answers.pods().filter(|pod| pod.node().is_some() && pod.fault().is_some()) {
-        client.patch::<Pod>(Some(KUBE_SYSTEM), pod.name(), &patch)?;
-    }
-    Ok(())
+    let mut unready = answers.pods().filter(|pod| pod.node().is_some() && pod.fault().is_some());
+    unready.try_for_each(|pod| client.resync_pod(KUBE_SYSTEM, pod.name(), nonce))
 }

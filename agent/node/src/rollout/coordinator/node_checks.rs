@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::cluster_view::ClusterView;
 use super::probe::{self, Outcome, Probe};
+use crate::system::cluster_dns::RESYNC_PERIOD;
 use host::api::dns;
 use host::api::objects::{DaemonSet, Node, Patch, Pod};
 use host::api::read::Reader;
@@ -23,12 +24,14 @@ const BASELINE_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long DaemonSet pods must stay ready without a restart. A crashing container without a readiness probe is briefly
 /// ready after each start.
 const STABLE_TIME: Duration = Duration::from_secs(10);
+const RESYNC_INTERVAL: Duration = Duration::from_millis(1500);
 
 /// The progress of the checks on one node. A new coordinator starts the checks again.
 pub struct NodeChecks {
     /// The monotonic time at which the checks started.
     started: Duration,
     probe: Probe,
+    next_resync: Duration,
     /// The IDs of the DaemonSets' ready containers, and the time since which that set has been unchanged.
     containers: Option<(BTreeSet<String>, Duration)>,
 }
@@ -43,7 +46,7 @@ pub enum Verdict {
 
 impl NodeChecks {
     pub fn new(started: Duration) -> Self {
-        Self { started, probe: Probe::default(), containers: None }
+        Self { started, next_resync: started, probe: Probe::default(), containers: None }
     }
 
     /// Determines what works on `node`. The inner error says what the node's upgrade is waiting for.
@@ -123,10 +126,15 @@ impl NodeChecks {
         let pods = view.client.pods_on(node.name())?;
         let pods = daemon_set_pods(&pods);
         let mut faults = self.check_daemon_sets(view, node, baseline, &pods)?;
-        // A probe pod that starts before the pod network fails, and the kubelet retries it only after 10 s or more.
-        let has_restarted =
-            |name| pods.get(name).is_some_and(|it| it.is_available() && !it.predates(assignment.since));
-        let can_probe = faults.is_empty() || baseline.daemon_sets.iter().all(has_restarted);
+        // A pod that starts before the pod network fails, and the kubelet retries it only after 10 to 15 s. The probe
+        // therefore waits for the DaemonSets.
+        let has_restarted = |pod: &Pod| pod.is_available() && !pod.predates(assignment.since);
+        let starting = baseline.daemon_sets.iter().filter_map(|name| pods.get(name).copied());
+        let starting = Vec::from_iter(starting.filter(|pod| !has_restarted(pod)));
+        let can_probe = faults.is_empty() || starting.is_empty();
+        if view.upgrade_state.upgrade_spec.plan.class_of(node.name()) == Class::Reboot {
+            self.resync(view, &starting);
+        }
         if baseline.network {
             uncordon_for_dns(view, node)?;
             if can_probe && let Outcome::Pending(why) = self.probe.advance(view.client, node, kubernetes)? {
@@ -149,6 +157,22 @@ impl NodeChecks {
                 short_list(&faults)
             ))
         })
+    }
+
+    /// Ends the backoff of pods that the kubelet has tried to start before the pod network.
+    fn resync(&mut self, view: &ClusterView<'_>, pods: &[&Pod]) {
+        let host = view.client.host();
+        if host.now() < self.next_resync || host.now() > self.started + RESYNC_PERIOD {
+            return;
+        }
+        self.next_resync = host.now() + RESYNC_INTERVAL;
+        for pod in pods {
+            if let Err(error) =
+                view.client.resync_pod(pod.namespace(), pod.name(), &host.wall_clock().to_string())
+            {
+                log::debug!("cannot resync the pod {}: {error}", pod.name());
+            }
+        }
     }
 
     /// Returns a message for each DaemonSet of the baseline that has no stable, ready pod on `node`.
