@@ -84,23 +84,29 @@ bastion() {
     eventually "missing credentials are reported" 1 remote 1 'requires credentials' status --proxy "http://$BASTION:3128"
 }
 
-# Scenario: The cluster is upgraded from a directory through `ssh -D`, which is interrupted during the rollout.
+# Scenario: An update is staged from a directory through `ssh -D`, and survives a reboot. The proxy is interrupted during the upgrade.
 bastion_upgrade() {
     local update watcher
     update=$(realpath "$UPDATE_FROM")
     start_bastion
     start_tunnel
+    remote 0 '^done' upgrade "$update" --stage-only --yes --proxy "$SOCKS"
+    output_has 'overwrites the rollback slot' "${nodes[-1]}: received the image"
+    eventually "the worker has received no control plane image" 1 lacks_new_api_server "${nodes[-1]}"
+    eventually "the cluster file keeps its version" 1 cmp "$work/cluster.toml" "$work/home/cluster.toml"
+    eventually "a rolling reboot still works" 1 remote 0 '^done' reboot "${nodes[-1]}" --yes --proxy "$SOCKS"
+    eventually "no node runs the staged image" 1 images_are "$(<"$image/version")"
     every=500ms start_clients
     : >"$work/section"
     remote 0 '^done' upgrade "$update" --yes --proxy "$SOCKS" >/dev/null &
     watcher=$!
-    within "the nodes have received the image, and the rollout has begun" 900 grep -E '^\[ *[0-9]+ s\]' "$work/section"
+    within "the rollout has begun" 900 grep -E '^\[ *[0-9]+ s\]' "$work/section"
     stop_tunnel
     within "the command reports the dead proxy" 60 grep "warning: the proxy $SOCKS" "$work/section"
     start_tunnel
     wait "$watcher" || fail "the upgrade through the proxy has failed"$'\n'"$(tail -n 20 "$work/section")"
     tee "$work/upgrade" <"$work/section"
-    output_has "${nodes[-1]}: received the image"
+    output_has "${nodes[-1]}: has already staged the image"
     eventually "no upload is left on a node" 1 test -z "$(compgen -G "$work/state/nodes/*/var/lib/kindling/uploaded-update")"
     is_upgraded
     stop_tunnel

@@ -36,6 +36,6 @@ time_image_upgrade() {
     timed image_upgrade upgrade "$(realpath "$UPDATE_FROM")" --yes
     is_upgraded
     for node in "${nodes[@]}"; do
-        eventually "$node has downloaded no container image" 1 inside "$node" journalctl -u kindling-upgrade --grep 'skipping .*images.tar.gz'
+        eventually "$node has downloaded no container image" 1 test -z "$(inside "$node" journalctl -qu kindling-upgrade --grep 'importing |using the bundle')"
     done
 }

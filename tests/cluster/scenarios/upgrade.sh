@@ -87,8 +87,14 @@ serving_upgrade() {
     etcd_fsyncs >"$work/fsyncs-before"
     upgrade_command "$UPDATE_FROM" --stage-only --yes | tee "$work/staging"
     etcd_fsyncs >"$work/fsyncs-after"
+    eventually "a worker has received no control plane image" 1 lacks_new_api_server node1
     upgrade_with_running_clients
     next_update_unpins
+}
+lacks_new_api_server() { # NODE
+    local log
+    log=$(inside "$1" journalctl -u kindling-upgrade)
+    grep 'skipping .*images.tar.gz' <<<"$log" && ! grep -E 'importing .*kube-apiserver|using the bundle' <<<"$log"
 }
 # Prints each etcd member's histogram of the duration of its log's fsyncs.
 etcd_fsyncs() {

@@ -177,7 +177,7 @@ impl fmt::Display for Description {
             writeln!(f, "{}. {}", n + 1, step.message)?;
         }
         let basis = if self.is_measured {
-            "as in this cluster's last upgrade"
+            "from this cluster's measured times"
         } else {
             "on fast nodes with quick drains"
         };
