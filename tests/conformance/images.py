@@ -1,4 +1,4 @@
-"""Builds substitutes for upstream's e2e-test-images. docs/conformance.md lists the differences.
+"""Builds substitutes for upstream's e2e-test-images. README.md lists the differences.
 
     images.py ROOTS BINARIES SOURCES OUT <NAMES
 
