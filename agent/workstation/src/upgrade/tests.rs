@@ -259,17 +259,17 @@ fn described(count: usize, workers: Workers) -> String {
 #[test]
 fn plan_estimates_its_rounds_and_suggests_a_share_only_to_a_large_cluster() {
     let small = described(2, Workers::Count(1));
-    assert!(small.ends_with("about 13 minutes, on fast nodes with quick drains"), "{small}");
+    assert!(small.ends_with("about 9 minutes, on fast nodes with quick drains"), "{small}");
     assert!(small.contains("whichever coordinates the upgrade last: cp0, cp1, cp2"), "{small}");
     let large = described(100, Workers::Count(1));
     assert!(
-        large.contains("about 104 minutes") && large.contains("with --workers 10%: about 28 minutes"),
+        large.contains("about 77 minutes") && large.contains("with --workers 10%: about 18 minutes"),
         "{large}"
     );
     let ramped = described(100, Workers::Percent(10));
     assert!(
         ramped.contains("up to 10 at a time")
-            && ramped.ends_with("about 28 minutes, on fast nodes with quick drains"),
+            && ramped.ends_with("about 18 minutes, on fast nodes with quick drains"),
         "{ramped}"
     );
 }
@@ -285,7 +285,7 @@ fn terminal_shows_the_active_nodes_what_blocks_them_and_the_remaining_time() {
             Overall { elapsed: Duration::from_secs(7), rounds_left: rounds.values().sum(), time_left };
         Vec::from_iter(live.lines(spec, members, message, &overall).iter().map(|it| it.trim().to_owned()))
     };
-    assert_eq!(shown(&members, ""), ["[    7 s] 0 of 4 steps done, about 5 min left"]);
+    assert_eq!(shown(&members, ""), ["[    7 s] 0 of 4 steps done, about 3 min left"]);
     members[1].image = Some("new".into());
     members[2].assignment = Some(Assignment::new("a", 1, Task::Drain, 0));
     assert_eq!(

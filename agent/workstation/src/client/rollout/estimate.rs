@@ -17,16 +17,18 @@ pub struct Durations {
     seconds: BTreeMap<Round, u64>,
 }
 
+/// A shorter round had nothing to do, such as the download of a staged image, and predicts nothing.
+const SHORTEST_ROUND: Duration = Duration::from_secs(4);
+
 /// These times approximate one run of `make bench WHAT=upgrade` on a fast two-core machine.
 fn typical_seconds(round: Round) -> u64 {
     match round {
-        Round::Download => 22,
-        Round::DownloadOnWorkers => 46,
-        Round::LoadBalancer | Round::ExternalEtcd => 15,
-        Round::EtcdPatch => 35,
-        Round::Kubeadm => 84,
-        Round::ControlPlane => 63,
-        Round::Workers => 53,
+        Round::Download | Round::DownloadOnWorkers => 15,
+        Round::LoadBalancer | Round::ExternalEtcd => 9,
+        Round::EtcdPatch => 26,
+        Round::Kubeadm => 47,
+        Round::ControlPlane => 45,
+        Round::Workers => 41,
     }
 }
 
@@ -90,6 +92,7 @@ impl Stopwatch {
         });
         if let Some((round, count)) = ended
             && let Some(time) = self.current.replace(Duration::ZERO)
+            && time >= SHORTEST_ROUND
         {
             let (total, rounds) = self.measured.entry(round).or_default();
             (*total, *rounds) = (*total + time, *rounds + count);
@@ -126,12 +129,12 @@ mod tests {
         };
         let mut watch = Stopwatch::new(Durations::default());
         for (planes, worked, expected) in [
-            (3, 0, 3 * 63 + 2 * 53),
+            (3, 0, 3 * 45 + 2 * 41),
             // The first round began before the watch.
-            (2, 5, 2 * 63 + 2 * 53),
-            (2, 26, 2 * 63 + 2 * 53 - 26),
-            (2, 90, 63 + 2 * 53),
-            (1, 10, 126 + 2 * 106),
+            (2, 5, 2 * 45 + 2 * 41),
+            (2, 26, 2 * 45 + 2 * 41 - 26),
+            (2, 54, 45 + 2 * 41),
+            (1, 10, 90 + 2 * 82),
         ] {
             watch.update(left(planes, 2), Duration::from_secs(worked));
             assert_eq!(watch.time_left().as_secs(), expected);
@@ -139,7 +142,16 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join(".kindling/a.durations.json");
         watch.durations.write(&path);
-        assert_eq!(Durations::read(Some(&path)).total(&left(3, 0)).as_secs(), 3 * 126);
+        assert_eq!(Durations::read(Some(&path)).total(&left(3, 0)).as_secs(), 3 * 90);
+    }
+
+    #[test]
+    fn downloads_of_a_staged_image_do_not_shorten_the_next_estimate() {
+        let mut watch = Stopwatch::new(Durations::default());
+        for left in (1..=5).rev() {
+            watch.update([(Round::Download, left)].into(), Duration::from_secs(1));
+        }
+        assert_eq!(watch.durations, Durations::default());
     }
 
     #[test]
@@ -148,7 +160,7 @@ mod tests {
         let durations: Durations = serde_json::from_str(stored).expect("version 1");
         assert_eq!(
             durations.total(&[(Round::Kubeadm, 2), (Round::Workers, 1)].into()).as_secs(),
-            2 * 168 + 106
+            2 * 168 + 41 * (92 + 168) / (15 + 47)
         );
     }
 }
