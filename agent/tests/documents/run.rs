@@ -168,10 +168,7 @@ fn what_needs_no_machine_runs_as_it_is_written() {
                 count += 1;
                 if block.language == "console" {
                     let shown = shown_after(&block.text, &line);
-                    assert!(
-                        said.trim_end() == shown.trim_end() || shown.is_empty(),
-                        "{name}: {line} says\n{said}"
-                    );
+                    assert!(is_excerpt(&shown, &said), "{name}: {line} says\n{said}");
                 } else {
                     assert!(good, "{name}:{}: {line}\n{said}", block.line);
                 }
@@ -179,6 +176,15 @@ fn what_needs_no_machine_runs_as_it_is_written() {
         }
     }
     assert!(count >= 35 || skipped > 0, "only {count} lines were run");
+}
+
+/// A line `...` in `shown` stands for any number of lines.
+fn is_excerpt(shown: &str, output: &str) -> bool {
+    let (shown, mut rest) = (format!("{}\n", shown.trim_end()), output);
+    if !shown.contains("...\n") {
+        return shown == "\n" || output.trim_end() == shown.trim_end();
+    }
+    shown.split("...\n").all(|part| rest.split_once(part).map(|(_, after)| rest = after).is_some())
 }
 
 /// The output that a document shows below a command.
