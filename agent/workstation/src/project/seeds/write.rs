@@ -12,7 +12,7 @@ use crate::project::secrets::Secrets;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Writes the files of [`super::outputs`], the inventory and the files for a hypervisor, below `directory`. Other files there stay. Nothing is
+/// Writes the seeds, the inventory and the files for a hypervisor below `directory`. Other files there stay. Nothing is
 /// written unless everything can be rendered.
 pub fn write(
     cluster: &Cluster,
