@@ -137,8 +137,8 @@ cut_upgrade() {
     eventually "$(wc -l <"$work/cuts") power cuts, also inside of programs" 1 grep -q systemd-sysupda "$work/cuts"
 }
 
-upgrade_under_clients() { # [NODEPORT]
-    start_clients "$@"
+upgrade_under_clients() {
+    start_clients
     upgrade_with_running_clients
 }
 upgrade_with_running_clients() {
