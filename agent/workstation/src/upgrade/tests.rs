@@ -278,14 +278,16 @@ fn plan_estimates_its_rounds_and_suggests_a_share_only_to_a_large_cluster() {
 fn terminal_shows_the_active_nodes_what_blocks_them_and_the_remaining_time() {
     let (state, mut members) = stopped("v1.37.2", 3);
     let (spec, mut live) = (&state.upgrade_spec, Live::default());
+    let measured = r#"{"version": 1, "seconds": {"control-plane": 63, "workers": 53}}"#;
+    let durations: Durations = serde_json::from_str(measured).expect("version 1");
     let mut shown = |members: &[NodeStatus], message| {
         let rounds = remaining(&spec.plan, members);
-        let time_left = Some(Durations::default().total(&rounds));
+        let time_left = Some(durations.total(&rounds));
         let overall =
             Overall { elapsed: Duration::from_secs(7), rounds_left: rounds.values().sum(), time_left };
         Vec::from_iter(live.lines(spec, members, message, &overall).iter().map(|it| it.trim().to_owned()))
     };
-    assert_eq!(shown(&members, ""), ["[    7 s] 0 of 4 steps done, about 3 min left"]);
+    assert_eq!(shown(&members, ""), ["[    7 s] 0 of 4 steps done, about 5 min left"]);
     members[1].image = Some("new".into());
     members[2].assignment = Some(Assignment::new("a", 1, Task::Drain, 0));
     assert_eq!(
