@@ -261,7 +261,7 @@ fn run(cli: Cli) -> CliResult {
             },
         ),
         Command::Status(Status { access, json, credential, watch: Some(timeout), .. }) => {
-            workstation::commands::status::watch(&credential.connect(&access.file)?, timeout, json)
+            workstation::commands::status::watch(&access, &credential.connect(&access.file)?, timeout, json)
         }
         Command::Status(Status { access, json, wait, credential, .. })
             if is_about_cluster(&access, wait.map(|_| "--wait"))? || credential.is_given() =>

@@ -14,6 +14,9 @@ use host::kube::KubeError;
 use model::error::{CliError, CliResult, Exit};
 use serde_json::json;
 
+/// The first two startup probes take 20 s, and a new kubelet may report a pod up to a minute after its start.
+const STATIC_POD_TIMEOUT: Duration = Duration::from_secs(90);
+
 /// Checks a cluster and prints the result. Without a cluster file, only what the API reports is checked.
 pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> CliResult {
     let (config, cluster) = access.load()?;
@@ -75,7 +78,7 @@ fn print_without_api(reports: &[health::Health<'_>], failure: Finding, json: boo
 }
 
 /// Prints each node's progress until all nodes are ready. With `json`, prints one object per line.
-pub fn watch(fleet: &Fleet, timeout: Duration, json: bool) -> CliResult {
+pub fn watch(access: &ClusterAccess, fleet: &Fleet, timeout: Duration, json: bool) -> CliResult {
     let start = Instant::now();
     let print = |report: &health::Health<'_>| {
         if json {
@@ -87,8 +90,24 @@ pub fn watch(fleet: &Fleet, timeout: Duration, json: bool) -> CliResult {
         }
     };
     health::wait(fleet, &fleet.all(), timeout, |it| it.as_ref().is_ok_and(health::is_ready), print)?;
+    wait_for_static_pods(access, timeout.saturating_sub(start.elapsed()).min(STATIC_POD_TIMEOUT), |it| {
+        let seconds = start.elapsed().as_secs();
+        Console { json }.print(format!("[{seconds:>4}s] waiting for {} to be ready", it.about));
+    });
     if !json {
         println!("all {} nodes are ready", fleet.cluster.nodes.len());
     }
     Ok(Exit::Done)
+}
+
+/// A bootstrap ends before the startup probes of its static pods have passed, and `status` would report these pods. The
+/// wait is only a convenience: `--watch` needs no access to the Kubernetes API, and its result depends only on the nodes.
+fn wait_for_static_pods(access: &ClusterAccess, timeout: Duration, waiting: impl Fn(&Finding)) {
+    let Ok((config, cluster)) = access.load() else { return };
+    let unready = || {
+        let findings =
+            status::check(&config, cluster.as_ref(), None).0.into_iter().flat_map(|it| it.findings);
+        findings.filter(|it| it.reason == Reason::ComponentUnhealthy).collect()
+    };
+    status::settle(timeout, unready, waiting);
 }
