@@ -153,7 +153,8 @@ impl Session {
             return Err(StepError::permanent(refusal.cause, refusal.remedy));
         }
         let record = self.kube.find_config_map(KUBE_SYSTEM, LAST_UPGRADE).map_err(refused)?;
-        if let Some(staged) = record.and_then(|mut it| it.data.remove(OVERWRITTEN_BY)) {
+        let staged = store::staged_image(&later.upgrade_spec.plan);
+        if let Some(staged) = record.and_then(|mut it| staged.or(it.data.remove(OVERWRITTEN_BY))) {
             return Err(StepError::permanent(
                 format!(
                     "cannot roll back: the staged image {} has overwritten the previous image",
