@@ -2,6 +2,7 @@
 # shellcheck disable=SC2154,SC2034  # shared with tests/cluster/ha
 # Scenarios that upgrade or roll back a cluster that is broken or was changed by hand. tests/cluster/upgrade runs them.
 
+flannel_config() { kubectl -n kube-flannel get configmap kube-flannel-cfg -o 'jsonpath={.data.net-conf\.json}'; }
 set_flannel_config() { # JSON
     kubectl -n kube-flannel patch configmap kube-flannel-cfg --type merge --patch "$(jq -nc --arg text "$1" '{data: {"net-conf.json": $text}}')"
 }
@@ -17,17 +18,32 @@ runs_image() { inside "$1" grep "$2" /usr/lib/os-release; } # NODE VERSION
 # Scenario: The pod network crashes after a reboot. The first node is reverted and the upgrade stops. Needs `single`.
 harmed_node() {
     local config
-    config=$(kubectl -n kube-flannel get configmap kube-flannel-cfg -o 'jsonpath={.data.net-conf\.json}')
+    config=$(flannel_config)
     kubectl apply -f tests/lib/crashing.yaml
     eventually "a broken DaemonSet has its pods" 15 kubectl wait daemonset/crashing "--for=jsonpath={.status.currentNumberScheduled}=${#nodes[@]}" --timeout=2s
     set_flannel_config x
     ends_with 1 '^stopped: master1: unhealthy .*DaemonSet kube-flannel/kube-flannel-ds is not ready' "$UPDATE_FROM" --yes --health-timeout 1m
     eventually "the plan reported the DaemonSet that was already broken" 1 grep 'warning: DaemonSet default/crashing is already unhealthy' "$work/said"
-    eventually "the probe also found the fault" 1 grep 'stopped: .*a new pod has not reached cluster DNS' "$work/said"
+    is_reverted_until_repair "$config"
+}
+
+# Scenario: After `harmed_node`, flannel is ready after the reboot, but uses another port. Only the probe pod can find this fault.
+isolated_node() {
+    local config
+    config=$(flannel_config)
+    set_flannel_config "$(jq '.Backend.Port = 8473' <<<"$config")"
+    ends_with 1 '^stopped: master1: unhealthy .* with the new image: a new pod has not reached cluster DNS' resume "$UPDATE_FROM"
+    # flanneld keeps an existing device unless its configuration names a different port.
+    within "flannel has created its device again" 120 inside master1 ip link show flannel.1
+    inside master1 ip link delete flannel.1
+    is_reverted_until_repair "$config"
+}
+
+is_reverted_until_repair() { # FLANNEL-CONFIG
     eventually "the status has the reason" 1 upgrade_status '.reason == "health-check-failed" and .node_states.master1.state == "reverted"'
     eventually "every node runs the previous image" 1 images_are "$(<"$image/version")"
     eventually "only the harmed node is cordoned" 1 test "$(cordoned)" = master1
-    set_flannel_config "$config"
+    set_flannel_config "$1"
     kubectl -n kube-flannel delete pod --field-selector spec.nodeName=master1
     within "flannel runs again" 120 kubectl -n kube-flannel rollout status daemonset/kube-flannel-ds --timeout=10s
 }
