@@ -6,6 +6,9 @@ use host::Host;
 use host::fake::{Cut, Fake, FakeDns};
 use model::role::{NodeSpec, Role};
 use model::status::{State, Status, StepRecord, StepState};
+use node::system::cluster_dns::spread_after_bootstrap;
+use serde_json::json;
+use time::format_description::well_known::Rfc3339;
 
 fn record(status: &Status, id: &str) -> StepRecord {
     status.steps.iter().find(|step| step.id == id).unwrap_or_else(|| panic!("no step {id}")).clone()
@@ -262,6 +265,24 @@ fn a_control_plane_that_joins_takes_one_of_two_pods() {
         assert_eq!(record(&status, "dns-spread").detail.as_deref(), Some("CoreDNS runs on cp1, cp2"));
         run(&spec, &host);
         assert_eq!(evictions(&host), 1, "a second run moved one again");
+    }
+}
+
+/// No bootstrap step runs at that time, because a worker may not evict pods.
+#[test]
+fn a_new_control_plane_node_moves_a_pod_to_a_node_that_joins_after_its_bootstrap() {
+    for spec in [spec("cp1"), without_addons("cp1")] {
+        for (age_in_minutes, expected) in [(1, ["cp1", "cp2"]), (16, ["cp1", "cp1"])] {
+            let host = machine("cp1");
+            assert_eq!(run(&spec, &host).state, State::Done);
+            change_dns(&host, |dns| *dns = FakeDns::on("cp1"));
+            let created = host::date(&host) - time::Duration::minutes(age_in_minutes);
+            let created = created.format(&Rfc3339).unwrap();
+            let node = json!({ "metadata": { "name": "cp1", "uid": "cp1", "creationTimestamp": created } });
+            host.cluster.borrow_mut().answers.insert("/api/v1/nodes/cp1".into(), node);
+            spread_after_bootstrap(&host, &spec).unwrap();
+            assert_eq!(nodes_of(&host), expected, "after {age_in_minutes} min");
+        }
     }
 }
 

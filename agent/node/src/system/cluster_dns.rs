@@ -103,15 +103,11 @@ pub fn rebalance(spec: &NodeSpec, client: &AdminClient<'_>) {
     log::info!("cluster DNS: {outcome}");
 }
 
-/// The bootstrap does not wait for an operator's own pod network, so CoreDNS is scheduled only afterwards, on the first
-/// node that becomes Ready. While this control plane node is new, each call evicts one pod if all run on one node.
+/// While this control plane node is new, each call evicts one CoreDNS pod if all run on one node. Its bootstrap cannot
+/// always spread them, because it waits neither for workers nor for an operator's own pod network.
 pub fn spread_after_bootstrap(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     const PERIOD: time::Duration = time::Duration::minutes(15);
-    let Some(role) =
-        spec.control_plane().filter(|it| !spec.adopted && !it.kubernetes.images.has_pod_network())
-    else {
-        return Ok(());
-    };
+    let Some(role) = spec.control_plane().filter(|_| !spec.adopted) else { return Ok(()) };
     let client = AdminClient::own_first(host, spec, role)?;
     let created = client.node(spec.name.as_str()).map_err(api_error)?.metadata.creation_timestamp;
     if created.is_some_and(|it| host::date(host) - it.0 < PERIOD)
