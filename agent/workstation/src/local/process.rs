@@ -1,6 +1,7 @@
 //! The processes that outlive `kindling up`. They are found by a mark in their environment, not by a number
 //! in a file: a number goes stale when the host reboots, and is not written when `up` crashes.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
@@ -123,11 +124,7 @@ fn environment(pid: i32, buffer: &mut [u8]) -> Option<&[u8]> {
         if length > 0 || Instant::now() >= deadline {
             return Some(&buffer[..length]);
         }
-        // See proc_pid_stat(5). The command name is in parentheses, and may itself contain spaces and parentheses.
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-        let field = |number: usize| fields.get(number - 3).copied();
-        let (memory, code, start, end) = (field(23)?, field(26)?, field(50)?, field(51)?);
+        let [memory, code, start, end] = stat_fields(pid, [23, 26, 50, 51])?;
         // A process without memory is a kernel thread or a zombie. During an execve(2), the kernel sets the code's
         // start address last, so the environment is complete by then.
         if memory == "0" || (code != "0" && start == end) {
@@ -135,6 +132,21 @@ fn environment(pid: i32, buffer: &mut [u8]) -> Option<&[u8]> {
         }
         std::thread::sleep(Duration::from_micros(200));
     }
+}
+
+/// Returns the fields that have these numbers in proc_pid_stat(5), or `None` if the process does not exist.
+fn stat_fields<const N: usize>(pid: i32, numbers: [usize; N]) -> Option<[String; N]> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // The command name is in parentheses, and may itself contain spaces and parentheses.
+    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+    let wanted = numbers.iter().map(|number| fields.get(number - 3).map(|&field| field.to_owned()));
+    wanted.collect::<Option<Vec<_>>>()?.try_into().ok()
+}
+
+/// Whether all threads of the process have exited. A killed process loses its environment earlier, while it frees its
+/// memory and still has its files open and locked.
+fn has_exited(pid: Pid) -> bool {
+    stat_fields(pid.as_raw(), [3, 20]).is_none_or(|[state, threads]| state == "Z" && threads == "1")
 }
 
 /// Whether no process of `owner` lives.
@@ -148,11 +160,13 @@ fn memchr_all(bytes: &[u8], byte: u8) -> impl Iterator<Item = usize> + '_ {
 
 /// Kills all processes of `owner` and waits until they are gone; returns whether there were any.
 pub fn kill_all(state_directory: &StateDirectory, owner: Owner<'_>) -> Result<bool, UpError> {
-    let (mut any, mut pids) = (false, Vec::new());
+    let (mut any, mut pids) = (false, BTreeSet::new());
     let are_gone = Poller::new(Duration::from_secs(20), Duration::from_millis(20)).until(|| {
-        pids = find(state_directory, owner);
-        any |= !pids.is_empty();
-        pids.iter().for_each(|pid| _ = kill(*pid, Signal::SIGKILL));
+        let found = find(state_directory, owner);
+        any |= !found.is_empty();
+        found.iter().for_each(|pid| _ = kill(*pid, Signal::SIGKILL));
+        pids.retain(|pid| !has_exited(*pid));
+        pids.extend(found);
         pids.is_empty()
     });
     if are_gone {
@@ -177,6 +191,31 @@ pub fn tail(path: &Path, lines: usize) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// QEMU refuses a disk that its previous process has still locked.
+    #[test]
+    fn a_killed_process_with_much_memory_has_released_its_locks() {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let root = temporary.path().to_owned();
+        let state_directory = StateDirectory::make(&root).expect("a state directory");
+        let log = root.join("log");
+        let script =
+            "exec 9>disk; flock 9; exec dd if=/dev/zero of=/dev/null bs=1G count=500 status=progress";
+        let daemon = Daemon {
+            args: ["sh", "-c", script].map(str::to_owned).to_vec(),
+            directory: root.clone(),
+            stdout: log.clone(),
+            stderr: log.clone(),
+        };
+        start(&state_directory, Owner::Forwarder, &daemon).expect("start");
+        let has_filled_memory = Poller::new(Duration::from_secs(60), Duration::from_millis(20))
+            .until(|| fs::metadata(&log).is_ok_and(|it| it.len() > 0));
+        assert!(kill_all(&state_directory, Owner::Forwarder).expect("kill") && has_filled_memory);
+        let mut lock = Command::new("flock");
+        assert!(
+            lock.args(["--nonblock", "disk", "true"]).current_dir(&root).status().expect("flock").success()
+        );
+    }
 
     /// A program that does nothing but replace itself by another one, as `setsid` and a shell do once at each start.
     #[test]
