@@ -67,7 +67,9 @@ impl Resolver {
     }
 
     fn commands(&self) -> [Command; 2] {
-        [("dns", &self.dns), ("domain", &self.search)].map(|(verb, list)| {
+        // The list replaces the routing domain from the image's `network-drop-ins` too.
+        let domains = [self.search.clone(), vec!["~local".to_owned()]].concat();
+        [("dns", &self.dns), ("domain", &domains)].map(|(verb, list)| {
             // An empty argument clears the list.
             let values = list.iter().map(String::as_str).chain(list.is_empty().then_some(""));
             Command::new("resolvectl", [verb, &self.interface].into_iter().chain(values))

@@ -177,6 +177,7 @@ fn unreachable_dns_server_does_not_replace_a_working_one() {
         node.finish(true).unwrap().message.starts_with("no DNS server accepts TCP connections: 10.0.0.54")
     );
     assert!(node.host.log.borrow().contains(&"run resolvectl dns eth0 10.0.0.53".to_owned()));
+    assert!(node.host.log.borrow().contains(&"run resolvectl domain eth0 ~local".to_owned()));
 }
 
 #[test]
