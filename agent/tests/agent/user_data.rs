@@ -178,7 +178,7 @@ fn check_reports_what_the_image_ignores_with_its_line() {
         ("#cloud-config\npackages: [jq]", 2, ignored),
         ("#cloud-config\nhostname: other", 2, ignored),
         ("#cloud-config\nusers:\n- name: operator", 3, applied),
-        ("#cloud-config\nwrite_files:\n- {path: /etc/a, defer: true}", 3, ignored),
+        ("#cloud-config\nwrite_files:\n- {path: /etc/a, defer: true}", 3, applied),
         ("#cloud-config\nwrite_files:\n- {path: /usr/local/bin/a}", 3, refused),
         ("#cloud-config\nwrite_files:\n- {path: /etc/a, encoding: b64, content: '%'}", 3, refused),
         ("#cloud-config\na: 1\n  b: 2", 3, (Severity::Error, Reason::SyntaxError)),

@@ -6,7 +6,10 @@ use model::text::yaml::tree::Node;
 
 /// The module lists of the image's 95-kindling.cfg. User-data can replace each list.
 pub const MODULES: [(&str, &[&str]); 3] = [
-    ("cloud_init_modules", &["seed_random", "write_files", "set_hostname", "users_groups"]),
+    (
+        "cloud_init_modules",
+        &["seed_random", "write_files", "set_hostname", "users_groups", "write_files_deferred"],
+    ),
     ("cloud_config_modules", &[]),
     ("cloud_final_modules", &["final_message"]),
 ];
