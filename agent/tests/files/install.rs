@@ -74,6 +74,20 @@ fn bake_errors_use_the_flags_and_hide_passwords() {
 }
 
 #[test]
+fn the_bake_ignores_the_socks_proxy_of_a_bastion() {
+    let directory = Scratch::new();
+    let dry_run = |proxy| {
+        let mut command =
+            kindling(&directory, "image build --kubernetes-version 1.37.2 --agent /bin/true --dry-run");
+        command.env("KINDLING_PROXY", proxy).output().unwrap()
+    };
+    let bastion = dry_run("socks5://127.0.0.1:1080");
+    assert!(bastion.status.success(), "{bastion:?}");
+    let invalid = dry_run("ftp://proxy.example");
+    assert!(String::from_utf8_lossy(&invalid.stderr).contains("ftp://proxy.example is not"), "{invalid:?}");
+}
+
+#[test]
 fn doctor_reports_every_unreachable_source_with_a_remedy() {
     if nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).is_err() {
         return here::skip("a network namespace needs root");

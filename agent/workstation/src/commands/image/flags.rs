@@ -97,9 +97,10 @@ impl<const HAS_CONTENT: bool> Table<HAS_CONTENT> {
         default("KINDLING_CACHE", Some(self.cache()?.display().to_string()));
         default("AGENT", default_agent().map(|path| path.display().to_string()));
         default("SOURCE_DATE_EPOCH", variable("SOURCE_DATE_EPOCH"));
-        // A URL may contain a password, which must not be an argument.
+        // A URL may contain a password, which must not be an argument. KINDLING_PROXY also selects the path to a cluster, and
+        // a SOCKS proxy can mean only that, because the bake cannot use one.
         for [name, ..] in options().filter(|[_, _, value, ..]| ["URL", "SOURCE"].contains(value)) {
-            default(name, variable(&format!("KINDLING_{name}")));
+            default(name, variable(&format!("KINDLING_{name}")).filter(|url| !url.starts_with("socks5")));
         }
         if let Some(cluster) = file.load_optional()? {
             let addons = Images::OPTIONAL_ADDONS.into_iter().filter(|name| cluster.images.has_addon(name));
