@@ -49,6 +49,10 @@ def file_problems(suites):
         is_test = path.is_file() and os.access(path, os.X_OK) and "target" not in path.parts and not HELPERS.fullmatch(str(path))
         if is_test and str(path) not in words:
             yield f"{path}: no suite runs this test; add one"
+    # One suite selects all tests of the default topology.
+    for path in sorted(Path("tests/system").glob("test_*.py")):
+        if "mark.topology" in path.read_text() and str(path) not in words:
+            yield f"{path}: no suite runs the tests with the marker `topology`; add one"
     for word in sorted(words):
         if re.fullmatch(r"(tests|tools)/[\w./-]+", word) and not Path(word).exists():
             yield f"{word} does not exist"

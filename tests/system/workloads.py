@@ -1,0 +1,23 @@
+"""Builds the tests' Kubernetes objects. Every node has their image, which contains BusyBox."""
+
+IMAGE = "kindling.test/tools:1"
+
+
+def pod_spec(script="sleep 86400", container=None, **spec):
+    main = {"name": "main", "image": IMAGE, "imagePullPolicy": "Never", "command": ["sh", "-c", script]} | (container or {})
+    return {"terminationGracePeriodSeconds": 1, "containers": [main]} | spec
+
+
+def pod(name, spec=None):
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"app": name}}, "spec": spec or pod_spec()}
+
+
+def workload(kind, name, spec=None, **fields):
+    """Returns a Deployment, a StatefulSet or a DaemonSet, whose pods have the label `app=NAME`."""
+    template = {"metadata": {"labels": {"app": name}}, "spec": spec or pod_spec()}
+    fields |= {"selector": {"matchLabels": {"app": name}}, "template": template}
+    return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": fields}
+
+
+def is_ready(pod):
+    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in pod["status"].get("conditions", []))
