@@ -453,3 +453,18 @@ fn reset_node_bootstraps_like_a_new_node() {
         assert_eq!(differences, Vec::<String>::new(), "{node}");
     }
 }
+
+#[test]
+fn only_copy_of_a_volume_must_be_abandoned() {
+    let (spec, host) = (spec("cp2"), member());
+    assert_eq!(reset(false).check_volumes(&spec, &host, false).unwrap(), [""; 0]);
+    let volume = json!({
+        "metadata": { "name": "pv-1" },
+        "spec": { "hostPath": { "path": "/srv" }, "claimRef": { "namespace": "shop", "name": "db" } },
+    });
+    let list = json!({ "items": [volume] });
+    host.cluster.borrow_mut().answers.insert(host::api::paths::PERSISTENT_VOLUMES.into(), list);
+    let refusal = reset(false).check_volumes(&spec, &host, false).unwrap_err();
+    assert!(refusal.cause.contains("cp2 has the only copy of PersistentVolume pv-1"), "{refusal}");
+    assert!(reset(false).check_volumes(&spec, &host, true).unwrap()[0].contains("abandoning"));
+}

@@ -26,6 +26,9 @@ pub struct Options {
     /// Reset this node without contacting the cluster; its Node object and etcd membership are not removed
     #[arg(long)]
     force: bool,
+    /// Continue although this node has the only copy of a volume, or the volumes cannot be listed
+    #[arg(long)]
+    abandon_volumes: bool,
     /// An admin kubeconfig; on a worker, the reset needs it to drain the node and delete the Node object
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
@@ -59,6 +62,9 @@ impl Options {
         let mut spec = emulated::suit(spec, host::emulated::here());
         // Ignore missing keys: an interrupted reset removed them, and the remaining reset steps do not need them.
         restore_keys(&mut spec, &host);
+        for warning in reset.check_volumes(&spec, &host, self.abandon_volumes)? {
+            eprintln!("kindling: {warning}");
+        }
         if self.dry_run || !self.yes {
             return Ok(preview(&crate::reset::describe(&spec, &host, reset.force)?, self.dry_run));
         }

@@ -22,6 +22,8 @@ use host::api::admin_client::AdminClient;
 use host::api::connection::Connection;
 use host::api::drain;
 use host::api::etcd::{Etcd, Member, member_at};
+use host::api::read::Reader;
+use host::api::volumes::{self, Stranded};
 use host::api::write::Writer;
 use host::api::{control_planes as endpoints, lease};
 use host::error::StepError;
@@ -261,6 +263,35 @@ impl Reset {
         match parts(spec, host, false)?.contains(&Part::EtcdMember) {
             true => check_quorum_without_self(spec, host).map(|_| ()),
             false => Ok(()),
+        }
+    }
+
+    /// Fails if this node has the only copy of a volume, unless the operator `abandons` it. Returns the warnings for
+    /// what is lost.
+    ///
+    /// A reset through the node API skips this, because the workstation has checked all selected nodes together.
+    pub fn check_volumes(
+        &self,
+        spec: &NodeSpec,
+        host: &dyn Host,
+        abandons: bool,
+    ) -> Result<Vec<String>, StepError> {
+        if !parts(spec, host, self.force)?.contains(&Part::Drain) {
+            return Ok(Vec::new());
+        }
+        let (client, name) = (self.client(spec, host)?, spec.name.as_str());
+        match client.nodes().and_then(|live| volumes::stranded(&client, &live, &[name].into())) {
+            Ok(stranded) => match volumes::refusal(&stranded, name).filter(|_| !abandons) {
+                Some(cause) => Err(StepError::permanent(cause, volumes::REMEDY)),
+                None => Ok(stranded.iter().map(Stranded::warning).collect()),
+            },
+            Err(error) if abandons => {
+                Ok(vec![format!("warning: cannot list the abandoned volumes: {error}")])
+            }
+            Err(error) => Err(StepError::transient(
+                format!("nothing was changed, because the volumes cannot be listed: {error}"),
+                format!("{CLUSTER_REMEDY}. {}", volumes::UNLISTED_REMEDY),
+            )),
         }
     }
 

@@ -12,6 +12,7 @@ mod formats;
 mod identity;
 mod kubernetes;
 mod ledger;
+mod removal;
 mod rollouts;
 
 use std::collections::BTreeMap;

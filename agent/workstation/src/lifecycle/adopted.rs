@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Drain, remove, remove_gone};
-use crate::client::kubernetes::{local_data, refused};
+use crate::client::kubernetes::refused;
 use crate::client::migration::{ROLE_REMEDY, is_migrated, other_role, replacement_step};
 use crate::client::node_api::{NodeError, Runner};
 use crate::project::cluster_file::Node;
@@ -185,10 +185,6 @@ impl Removal {
 
     fn drain(&self, runner: &Runner<'_>, node: &Node, own: &objects::Node) -> Result<(), NodeError> {
         const REMEDY: &str = "fix the cause and repeat the command, or add --no-drain. To keep the node, run `kubectl uncordon NODE`";
-        let data = local_data::list(&self.kube).map_err(failed(node))?;
-        for data in data.iter().filter(|it| it.node == own.name()) {
-            runner.report(node, &format!("warning: the replacement will not have the data of {data}"));
-        }
         let action = if self.drain.is_skipped { "cordon" } else { "cordon and drain" };
         if !self.announce(runner, node, &format!("{action} {}", own.name())) {
             return Ok(());

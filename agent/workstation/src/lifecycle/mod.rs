@@ -2,6 +2,7 @@
 
 pub mod adopted;
 pub mod shutdown;
+pub mod volumes;
 
 use std::time::Duration;
 

@@ -8,20 +8,12 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::json::{entries, text};
-use host::api::objects::Pod;
 use host::api::paths;
 use host::api::read::Reader;
+use host::api::volumes::{PersistentVolume, host_path, is_static};
 use host::kube::KubeError;
 use model::text::hidden::shown;
 
-/// The operating system, Kubernetes and the pod network recreate these paths, and everything below them.
-const SYSTEM_PATHS: &str = "/boot /dev /proc /run /sys /var/run /var/log \
-    /etc/ca-certificates /etc/group /etc/hostname /etc/hosts /etc/localtime /etc/machine-id /etc/os-release /etc/passwd \
-    /etc/pki /etc/resolv.conf /etc/ssl /etc/timezone /lib/modules /usr/lib/modules /usr/lib/os-release /usr/src \
-    /usr/local/share/ca-certificates /usr/share/ca-certificates /usr/share/zoneinfo /var/lib/dbus \
-    /etc/cni /etc/kubernetes /opt/cni /usr/libexec/kubernetes /var/lib/cni /var/lib/kubelet";
-/// A pod that mounts one of these directories as a whole inspects the node.
-const SYSTEM_ROOTS: [&str; 4] = ["/", "/etc", "/lib", "/usr"];
 /// These directories are read-only in the node image.
 const IMAGE_DIRECTORIES: [&str; 5] = ["/bin", "/lib", "/lib64", "/sbin", "/usr"];
 
@@ -41,19 +33,13 @@ impl fmt::Display for LocalData {
     }
 }
 
-pub fn list(api: &impl Reader) -> Result<Vec<LocalData>, KubeError> {
-    let mut finder = Finder::read(api)?;
-    api.for_each(&paths::collection::<Pod>(None), |pod: Value| finder.add_pod(&pod))?;
-    Ok(finder.finish())
-}
-
 /// Looks at one pod at a time, because all pods of a large cluster need gigabytes of memory.
 #[derive(Default)]
 pub struct Finder {
     /// The local PersistentVolumes that no pod has used so far, by name.
     unused: BTreeMap<String, LocalData>,
-    /// The name and the place of the local PersistentVolume of each claim, by namespace and name.
-    claims: BTreeMap<(String, String), (String, String)>,
+    /// The name and the place of the local PersistentVolume of each claim, by `NAMESPACE/NAME`.
+    claims: BTreeMap<String, (String, String)>,
     found: Vec<LocalData>,
 }
 
@@ -65,29 +51,26 @@ impl Finder {
     }
 
     fn add_volume(&mut self, volume: &Value) {
+        let volume = PersistentVolume(volume);
         let Some(data) = on_node(volume) else { return };
-        let (name, claim) = (text(&volume["metadata"]["name"]), &volume["spec"]["claimRef"]);
-        let claim = (text(&claim["namespace"]).into(), text(&claim["name"]).into());
-        self.claims.insert(claim, (name.into(), data.volumes.concat()));
-        self.unused.insert(name.into(), data);
+        self.claims
+            .extend(volume.claim().map(|claim| (claim, (volume.name().into(), data.volumes.concat()))));
+        self.unused.insert(volume.name().into(), data);
     }
 
     pub fn add_pod(&mut self, pod: &Value) {
         let is_running = pod["spec"]["nodeName"].is_string()
-            && pod["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_null()
+            && !is_static(pod)
             && !["Succeeded", "Failed"].contains(&text(&pod["status"]["phase"]));
         let (namespace, mut volumes) = (text(&pod["metadata"]["namespace"]), Vec::new());
         for volume in entries(&pod["spec"]["volumes"]).iter().filter(|_| is_running) {
             let claim = volume["persistentVolumeClaim"]["claimName"].as_str();
-            if let Some((name, place)) = claim.and_then(|it| self.claims.get(&(namespace.into(), it.into())))
-            {
+            if let Some((name, place)) = claim.and_then(|it| self.claims.get(&format!("{namespace}/{it}"))) {
                 self.unused.remove(name);
                 volumes.push(format!("PersistentVolume {name} ({place})"));
             } else if volume["emptyDir"].is_object() {
                 volumes.push(format!("emptyDir {}", text(&volume["name"])));
-            } else if let Some(path) =
-                volume["hostPath"]["path"].as_str().filter(|it| !is_system(it.as_ref()))
-            {
+            } else if let Some(path) = host_path(volume) {
                 volumes.push(format!("hostPath {}", describe_path(path)));
             }
         }
@@ -105,11 +88,6 @@ impl Finder {
     }
 }
 
-fn is_system(path: &Path) -> bool {
-    SYSTEM_ROOTS.iter().any(|it| path == Path::new(it))
-        || SYSTEM_PATHS.split(' ').any(|it| path.starts_with(it))
-}
-
 fn describe_path(path: &str) -> String {
     let is_read_only = IMAGE_DIRECTORIES.iter().any(|it| Path::new(path).starts_with(it));
     format!(
@@ -119,21 +97,10 @@ fn describe_path(path: &str) -> String {
 }
 
 /// Returns `None` unless the PersistentVolume is a directory of a node, or can be used on only one node.
-fn on_node(volume: &Value) -> Option<LocalData> {
-    let spec = &volume["spec"];
-    let terms = entries(&spec["nodeAffinity"]["required"]["nodeSelectorTerms"])
-        .iter()
-        .flat_map(|it| entries(&it["matchExpressions"]));
-    let mut hosts = terms.filter(|it| {
-        ["hostname", "node", "nodename", "nodeid"]
-            .contains(&text(&it["key"]).rsplit('/').next().unwrap_or_default())
-    });
-    let node = hosts.next().and_then(|it| it["values"][0].as_str());
-    let place = spec["local"]["path"]
-        .as_str()
-        .or(spec["hostPath"]["path"].as_str())
-        .or(node.and(spec["csi"]["driver"].as_str()))?;
-    let object = format!("PersistentVolume {}", text(&volume["metadata"]["name"]));
+fn on_node(volume: PersistentVolume<'_>) -> Option<LocalData> {
+    let node = volume.named_node();
+    let place = volume.path().or(node.and(volume.driver()))?;
+    let object = format!("PersistentVolume {}", volume.name());
     Some(LocalData { node: node.unwrap_or_default().into(), object, volumes: vec![describe_path(place)] })
 }
 

@@ -2,7 +2,6 @@
 
 mod admin_key;
 pub mod endpoint;
-pub mod json;
 pub mod local_data;
 pub mod token;
 
@@ -26,6 +25,7 @@ use model::role::types::{RoleName, Secret};
 use time::OffsetDateTime;
 
 pub use admin_key::AdminKey;
+pub use host::api::json;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for requests that a command depends on. It equals the API server's `--request-timeout`, so that a busy

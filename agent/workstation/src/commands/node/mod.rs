@@ -3,16 +3,15 @@
 mod cancel;
 pub(super) mod inspect;
 mod logs;
+mod removal;
 mod renew;
 mod shutdown;
 
 use std::time::Duration;
 
-use super::flags::ClusterAccess;
 use crate::commands::flags::{Context, FleetAccess, Selector};
 use crate::commands::rolling::{Change, Confirmed};
 use crate::commands::snapshot::StoredFlags;
-use crate::lifecycle::adopted::Removal;
 use crate::lifecycle::{self, Drain, Power};
 use model::error::CliResult;
 use model::node_api::call::LogSource;
@@ -116,9 +115,7 @@ enum Command {
     /// Take nodes out of the cluster, and erase their keys and configuration
     Reset {
         #[command(flatten)]
-        confirmed: Confirmed,
-        #[command(flatten)]
-        drain: DrainFlags,
+        flags: removal::RemovalFlags,
         /// Only erase the node: do not drain it, and keep its Node and its etcd membership
         #[arg(long)]
         force: bool,
@@ -126,9 +123,7 @@ enum Command {
     /// Reset nodes and power them off, remove dead nodes from the cluster, or drain the old nodes of an adopted cluster
     Remove {
         #[command(flatten)]
-        confirmed: Confirmed,
-        #[command(flatten)]
-        drain: DrainFlags,
+        flags: removal::RemovalFlags,
         /// The node is dead: remove its etcd member and its Node without it
         #[arg(long)]
         gone: bool,
@@ -235,20 +230,8 @@ impl Options {
                 flags.confirmed.run(fleet, json, &|runner, node| flags.get().reboot(runner, node))
             }
             Command::Shutdown(flags) => shutdown::run(fleet, &flags.confirmed, &flags.get(), json),
-            Command::Reset { confirmed, drain, force } => confirmed
-                .run(fleet, json, &|runner, node| lifecycle::reset(runner, node, &drain.get(), force)),
-            Command::Remove { confirmed, drain, gone } if fleet.cluster.adopted => {
-                let (session, _) =
-                    ClusterAccess { file: self.access.file, kubeconfig: None }.session(json)?;
-                let removal = Removal { kube: session.kube, drain: drain.get(), gone };
-                confirmed.run_without_nodes(fleet, json, &|runner, node| removal.run(runner, node))
-            }
-            Command::Remove { confirmed, gone: true, .. } => {
-                confirmed.run_without_nodes(fleet, json, &lifecycle::remove_gone)
-            }
-            Command::Remove { confirmed, drain, gone: false } => {
-                confirmed.run(fleet, json, &|runner, node| lifecycle::remove(runner, node, &drain.get()))
-            }
+            Command::Reset { flags, force } => flags.reset(self.access.file, fleet, json, force),
+            Command::Remove { flags, gone } => flags.remove(self.access.file, fleet, json, gone),
             Command::Rejoin(confirmed) => confirmed.run(fleet, json, &lifecycle::rejoin),
             Command::Unfence { change, force } => {
                 change.run(fleet, json, &|runner, node| lifecycle::unfence(runner, node, force))

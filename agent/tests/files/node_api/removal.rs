@@ -1,0 +1,92 @@
+//! `kindling node remove` and `kindling node reset` keep a node that has the only copy of a volume.
+
+use serde_json::{Value, json};
+
+use super::{Site, kubernetes};
+use host::server::Response;
+
+const REFUSAL: &str = "node2 has the only copy of PersistentVolume pv-1 (claim shop/db, /srv)";
+
+/// Serves a cluster whose only volume is on node2.
+fn serve_volume(site: &Site) {
+    let on_node = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": ["node2"] });
+    let spec = json!({
+        "local": { "path": "/srv" },
+        "claimRef": { "namespace": "shop", "name": "db" },
+        "nodeAffinity": { "required": { "nodeSelectorTerms": [{ "matchExpressions": [on_node] }] } },
+    });
+    let volume = json!({ "metadata": { "name": "pv-1" }, "spec": spec, "status": { "phase": "Bound" } });
+    kubernetes::serve_with(
+        &site.cluster,
+        &site.secrets.ca,
+        |_| true,
+        move |request| {
+            let items = Vec::from_iter(request.path.ends_with("/persistentvolumes").then_some(&volume));
+            Some(Response::ok(json!({ "items": items }).to_string()))
+        },
+    );
+}
+
+#[test]
+fn no_selected_node_is_changed_until_the_volume_is_abandoned() {
+    let Some(site) = Site::with_nodes(&["master1", "node1", "node2"]) else { return };
+    serve_volume(&site);
+    for line in [
+        "node remove node2 --dry-run",
+        "node remove node2 --yes --no-drain",
+        "node remove node1 node2 --yes",
+        "node reset node2 --dry-run",
+        "node reset node2 --yes --force",
+    ] {
+        site.expect(line, 1, REFUSAL);
+    }
+    let output: Value = serde_json::from_str(&site.expect("node remove node2 --yes --json", 1, "")).unwrap();
+    assert!(output["nodes"][0]["error"]["remedy"].as_str().unwrap().contains("--abandon-volumes"));
+    site.expect("node remove node2 --dry-run --abandon-volumes", 0, "abandoning PersistentVolume pv-1");
+    assert!(site.take_performed().is_empty());
+
+    site.expect("node remove node1 --yes", 0, "delete the VM");
+    assert!(site.take_performed().contains(&"node1 reset".into()));
+    site.expect("node remove node2 --yes --abandon-volumes", 0, "abandoning PersistentVolume pv-1");
+    assert!(site.take_performed().contains(&"node2 reset".into()));
+}
+
+#[test]
+fn dead_node_and_old_node_of_an_adopted_cluster_keep_their_volumes() {
+    let Some(site) = Site::with_nodes(&["master1"]) else { return };
+    serve_volume(&site);
+    site.expect("node remove node2 --gone --yes", 1, REFUSAL);
+    assert!(site.take_performed().is_empty());
+    site.expect("node remove node2 --gone --yes --abandon-volumes", 0, "abandoning");
+    assert_eq!(site.take_performed(), ["master1 delete-node"]);
+
+    site.directory.write("cluster.toml", &format!("adopted = true\n{}", site.read("cluster.toml")));
+    site.expect("node remove node2 --yes", 1, REFUSAL);
+    site.expect("node remove node2 --dry-run --no-drain --abandon-volumes", 0, "would delete Node node2");
+}
+
+#[test]
+fn volumes_that_cannot_be_listed_need_the_flag_too() {
+    let Some(site) = Site::with_nodes(&["master1", "node1", "ha1"]) else { return };
+    site.expect("node reset node1 --force --yes", 1, "the volumes cannot be listed");
+    // This mock has no PersistentVolumes, and responds with HTTP 404.
+    kubernetes::serve(&site.cluster, &site.secrets.ca, |_| true);
+    site.expect("node remove node1 --yes", 1, "the volumes cannot be listed");
+    std::fs::rename(site.directory.path("seeds/admin.conf"), site.directory.path("moved.conf")).unwrap();
+    site.expect("node remove node1 --yes --kubeconfig moved.conf", 1, "HTTP 404");
+    site.expect("node remove node1 --yes --kubeconfig missing.conf", 1, "add --abandon-volumes");
+    assert!(site.take_performed().is_empty());
+
+    site.expect("node reset ha1 --yes", 0, "");
+    site.expect("node reset node1 --force --yes --abandon-volumes", 0, "cannot list the abandoned volumes");
+    assert_eq!(site.take_performed(), ["ha1 reset", "node1 reset"]);
+}
+
+#[test]
+fn volumes_of_another_cluster_prove_nothing() {
+    let Some(site) = Site::with_nodes(&["master1", "node1"]) else { return };
+    let mut other = site.cluster.clone();
+    other.nodes.iter_mut().for_each(|node| node.name = format!("other-{}", node.name).parse().unwrap());
+    kubernetes::serve_with(&other, &site.secrets.ca, |_| true, |_| Some(Response::ok(r#"{"items":[]}"#)));
+    site.expect("node remove node1 --yes", 1, "has no node of the cluster file");
+}
