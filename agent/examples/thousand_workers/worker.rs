@@ -159,7 +159,7 @@ impl Host for Worker {
     fn upload(&self, _: &model::role::S3, _: &str, _: &Path) -> Result<(), host::error::StepError> {
         unreachable!("a worker uploads nothing in this test")
     }
-    fn signal(&self, _: &str, _: host::PauseAction) -> io::Result<bool> {
+    fn signal(&self, _: &str, _: host::PauseAction) -> io::Result<()> {
         unreachable!("a worker has no API server to pause")
     }
     fn read_url(&self, _: &str, _: Duration) -> Result<String, host::error::StepError> {

@@ -29,8 +29,9 @@ pub mod server;
 pub mod snapshot_checksum;
 pub mod snapshot_contents;
 
+use std::collections::BTreeSet;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
@@ -105,7 +106,8 @@ pub trait Host {
         every: Duration,
         meanwhile: &mut dyn FnMut() -> ControlFlow<()>,
     ) -> Result<Output, CommandError>;
-    /// Flushes the pending writes of all processes to disk, as sync(2) does.
+    /// Flushes the pending writes of all processes to /var and /etc. The pods' volumes are left out, because a network
+    /// volume can hang.
     fn sync(&self);
 
     /// Sends a request to an API server or to etcd's JSON gateway.
@@ -145,12 +147,16 @@ pub trait Host {
     fn download(&self, url: &str, digest: &str, to: &Path, room: u64) -> Result<(), StepError>;
     /// Uploads a file to an S3 bucket as the object `name`.
     fn upload(&self, to: &S3, name: &str, file: &Path) -> Result<(), StepError>;
-    /// Acts on all processes named `program` in the host's network namespace. Returns whether there are any.
-    fn signal(&self, program: &str, action: PauseAction) -> io::Result<bool>;
+    /// Acts on all processes named `program` in the host's network namespace.
+    fn signal(&self, program: &str, action: PauseAction) -> io::Result<()>;
     /// Fetches a short text without verifying the server's certificate. The caller must treat the text as untrusted.
     fn read_url(&self, url: &str, timeout: Duration) -> Result<String, StepError>;
     /// Whether a TCP connection to this address succeeds. No request is sent.
     fn accepts(&self, address: SocketAddr, timeout: Duration) -> bool;
+    /// Listens at `address` for `duration`, and returns the addresses of the hosts that connect. Nothing is sent to them.
+    fn callers(&self, _address: SocketAddr, _duration: Duration) -> io::Result<BTreeSet<IpAddr>> {
+        Ok(BTreeSet::new())
+    }
     /// Resolves a host name to its IPv4 addresses.
     fn resolve(&self, name: &str) -> io::Result<Vec<std::net::Ipv4Addr>>;
 

@@ -1,8 +1,9 @@
 //! The real host: each step changes the machine through it alone.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::ops::ControlFlow;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -247,7 +248,11 @@ impl Host for Linux {
     }
 
     fn sync(&self) {
-        nix::unistd::sync();
+        for directory in ["/var", "/etc"] {
+            if let Err(error) = File::open(directory).and_then(|it| Ok(nix::unistd::syncfs(it)?)) {
+                log::warn!("cannot flush {directory}: {error}");
+            }
+        }
     }
 
     fn request(
@@ -270,6 +275,14 @@ impl Host for Linux {
     ) -> Result<(), KubeError> {
         // Share the client, and therefore the connection, with ordinary requests.
         self.with_client(server, credentials, REQUEST_TIMEOUT, |client| client.watch(path, timeout, on_event))
+    }
+
+    fn callers(&self, address: SocketAddr, duration: Duration) -> io::Result<BTreeSet<IpAddr>> {
+        let listener = TcpListener::bind(address)?;
+        listener.set_nonblocking(true)?;
+        // The kernel queues the connections meanwhile. The limit ends the loop if more keep arriving.
+        std::thread::sleep(duration);
+        Ok(std::iter::from_fn(|| listener.accept().ok()).take(1024).map(|(_, from)| from.ip()).collect())
     }
 
     fn resolve(&self, name: &str) -> io::Result<Vec<Ipv4Addr>> {
@@ -332,7 +345,7 @@ impl Host for Linux {
         crate::s3::put(to, name, file)
     }
 
-    fn signal(&self, program: &str, action: crate::PauseAction) -> io::Result<bool> {
+    fn signal(&self, program: &str, action: crate::PauseAction) -> io::Result<()> {
         crate::pause::signal(program, action)
     }
 

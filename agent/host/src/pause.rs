@@ -13,22 +13,18 @@ pub enum PauseAction {
     /// The process stays paused if the caller is killed. Use this only if a liveness check would restart the process.
     Pause,
     Resume,
-    /// Kills the process only if it is paused.
-    Kill,
 }
 
-/// Acts on all processes named `program` in this network namespace, and returns whether there are any. A workload with
-/// its own network may run the same program.
-pub fn signal(program: &str, action: PauseAction) -> io::Result<bool> {
+/// Acts on all processes named `program` in this network namespace. A workload with its own network may run the same
+/// program.
+pub fn signal(program: &str, action: PauseAction) -> io::Result<()> {
     let (network, mut found) = (fs::read_link("/proc/self/ns/net")?, Vec::new());
     for entry in fs::read_dir("/proc")? {
         let name = entry?.file_name();
         let Some(id) = name.to_str().and_then(|name| name.parse().ok()) else { continue };
         // A process that has exited since the listing has no files.
-        let read = |file: &str| fs::read_to_string(format!("/proc/{id}/{file}")).unwrap_or_default();
-        if read("comm").trim_end() == program
+        if fs::read_to_string(format!("/proc/{id}/comm")).is_ok_and(|it| it.trim_end() == program)
             && fs::read_link(format!("/proc/{id}/ns/net")).is_ok_and(|it| it == network)
-            && (action != PauseAction::Kill || read("status").contains("\nState:\tT"))
         {
             found.push(Pid::from_raw(id));
         }
@@ -36,11 +32,9 @@ pub fn signal(program: &str, action: PauseAction) -> io::Result<bool> {
     let signal = match action {
         PauseAction::Pause => Signal::SIGSTOP,
         PauseAction::Resume => Signal::SIGCONT,
-        PauseAction::Kill => Signal::SIGKILL,
     };
     // Signal every process, even if signalling one of them fails.
-    found.iter().map(|process| kill(*process, signal)).fold(Ok(()), Result::and)?;
-    Ok(!found.is_empty())
+    Ok(found.iter().map(|process| kill(*process, signal)).fold(Ok(()), Result::and)?)
 }
 
 /// Runs `work` while the process group `group` is paused. The group resumes after `limit`, even if `work` still runs.
@@ -130,20 +124,16 @@ mod tests {
         while fs::read_to_string(format!("/proc/{}/comm", child.id())).unwrap() != "stands-still\n" {
             assert!(begun.elapsed() < Duration::from_secs(20), "it has another name");
         }
-        let act = |action| signal("stands-still", action).unwrap();
         let wait_for = |is_paused: bool| {
             while (state() == Some('T')) != is_paused {
                 assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", state());
             }
         };
         for (action, is_paused) in [(PauseAction::Pause, true), (PauseAction::Resume, false)] {
-            assert!(act(action));
+            signal("stands-still", action).unwrap();
             wait_for(is_paused);
         }
-        assert!(!act(PauseAction::Kill), "the process is running");
-        act(PauseAction::Pause);
-        wait_for(true);
-        assert!(act(PauseAction::Kill) && !child.wait().unwrap().success());
-        assert!(!act(PauseAction::Pause));
+        child.kill().unwrap();
+        child.wait().unwrap();
     }
 }

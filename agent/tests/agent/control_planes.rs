@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use host::fake::Fake;
 use model::paths::{CONTROL_PLANES, ETCD_MEMBER, LEARNED_SERVERS};
+use model::role::types::HostOrAddress;
 use model::role::{NodeSpec, Role};
 use model::status::State;
 use node::backup::restore::Restore;
@@ -128,22 +129,32 @@ fn traffic_is_shifted_to_a_node_that_was_added_later() {
     assert!(traffic_shift_stops_api_server(&host, &spec));
 }
 
+/// Makes the node's own address the endpoint.
+pub fn use_as_endpoint(spec: &mut NodeSpec) {
+    (spec.endpoint.host, spec.endpoint.vip) = (HostOrAddress::Address(spec.address()), None);
+    spec.endpoint.port = model::ports::API_SERVER;
+}
+
 #[test]
-fn stopped_api_server_is_paused_and_is_resumed_even_if_the_work_fails() {
+fn api_server_keeps_running_if_its_node_is_the_endpoint() {
+    let (host, mut spec) = (control_plane(), without_peers());
+    publish_added_node(&host);
+    use_as_endpoint(&mut spec);
+    assert!(!traffic_shift_stops_api_server(&host, &spec));
+}
+
+/// An external load balancer may have this API server as its only backend, and kubeadm needs the endpoint.
+#[test]
+fn stopped_api_server_is_free_to_restart() {
     let (host, spec) = (control_plane(), without_peers());
     publish_added_node(&host);
     // The API server and the kubelet accept connections.
     host.cluster.borrow_mut().powered_on.extend([std::net::IpAddr::from(spec.address())]);
     host.put(model::paths::KUBELET_CONF, "clusters: [{cluster: {server: 'https://10.0.0.11:6443'}}]\n");
     host.log.take();
-    let work = || {
-        let log = host.log.take();
-        let at = |start: &str| log.iter().position(|line| line.starts_with(start)).expect(start);
-        assert!(at("run crictl stop") < at("signal kube-apiserver Pause"), "{log:?}");
-        Err(host::error::StepError::permanent("failed", ""))
-    };
-    traffic::with_traffic_shifted(&host, &spec, work).expect_err("the work fails");
-    assert!(host.log.take().contains(&"signal kube-apiserver Resume".to_owned()));
+    traffic::with_traffic_shifted(&host, &spec, || Ok(())).expect("the work succeeds");
+    let has = |start: &str| host.log.borrow().iter().any(|line| line.starts_with(start));
+    assert!(has("run crictl stop") && !has("signal "), "{:?}", host.log);
 }
 
 #[test]

@@ -450,3 +450,25 @@ fn setup_paused_beyond_its_lease_changes_nothing_in_the_cluster() {
         assert!(paused_in.iter().any(|line| line.ends_with(write)), "{write}: {paused_in:#?}");
     }
 }
+
+#[test]
+fn first_seed_of_a_grown_cluster_bootstraps_no_second_cluster_at_its_own_address() {
+    let mut spec = spec("cp1");
+    crate::control_planes::use_as_endpoint(&mut spec);
+    let Role::ControlPlane(role) = &mut spec.role else { panic!("cp1 is a control plane node") };
+    role.peers.clear();
+    for has_member in [true, false] {
+        let host = if has_member { machine("cp1") } else { new_machine("cp1") };
+        peers_say(&host, &[]);
+        host.cluster_is_up.set(has_member);
+        host.put("/fake/callers", "10.0.0.12");
+        let status = run(&spec, &host);
+        let failure = format!("{:?}", status.failure);
+        assert_eq!(has_inited(&host), !has_member, "{failure}");
+        assert_eq!(
+            failure.contains("10.0.0.12 runs an etcd member of this cluster"),
+            has_member,
+            "{failure}"
+        );
+    }
+}

@@ -140,7 +140,7 @@ fn an_etcd_machine_knows_etcds_ca_and_the_members_and_no_secret_of_kubernetes() 
 
 #[test]
 fn only_machines_that_may_hold_the_vip_speak_vrrp_and_no_two_tie() {
-    for (name, holders) in [("lecture", 2), ("stacked", 3), ("demo", 1), ("single", 0)] {
+    for (name, holders) in [("lecture", 2), ("stacked", 3), ("demo", 1), ("single", 1)] {
         let cluster = example(name);
         let mut priorities = Vec::new();
         for node in &cluster.nodes {

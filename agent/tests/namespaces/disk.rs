@@ -220,8 +220,8 @@ impl Host for Disk {
     fn upload(&self, _: &model::role::S3, _: &str, _: &Path) -> Result<(), host::error::StepError> {
         unreachable!("an etcd node uploads nothing in this test")
     }
-    fn signal(&self, _: &str, _: host::PauseAction) -> io::Result<bool> {
-        Ok(false)
+    fn signal(&self, _: &str, _: host::PauseAction) -> io::Result<()> {
+        Ok(())
     }
     fn read_url(&self, _: &str, _: Duration) -> Result<String, host::error::StepError> {
         unreachable!("an etcd node coordinates no upgrade")

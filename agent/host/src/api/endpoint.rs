@@ -33,3 +33,9 @@ pub fn endpoint_servers(host: &dyn Host, spec: &NodeSpec) -> Result<Vec<Server>,
         }
     }
 }
+
+/// Whether the endpoint is this node's own address, or a name for it. Clients then reach no other API server.
+pub fn is_own_address(host: &dyn Host, spec: &NodeSpec) -> bool {
+    let servers = endpoint_servers(host, spec).unwrap_or_default();
+    !servers.is_empty() && servers.iter().all(|server| server.address.ip() == spec.address())
+}

@@ -223,6 +223,14 @@ impl Host for Fake {
         self.takes_connections(address)
     }
 
+    fn callers(
+        &self,
+        _: SocketAddr,
+        _: Duration,
+    ) -> io::Result<std::collections::BTreeSet<std::net::IpAddr>> {
+        Ok(self.text("/fake/callers").iter().flat_map(|text| text.parse()).collect())
+    }
+
     fn resolve(&self, _: &str) -> io::Result<Vec<Ipv4Addr>> {
         Ok(vec![Ipv4Addr::new(10, 0, 0, 10)])
     }
@@ -254,9 +262,9 @@ impl Host for Fake {
         self.clock.set(self.clock.get() + duration);
     }
 
-    fn signal(&self, program: &str, action: crate::PauseAction) -> io::Result<bool> {
+    fn signal(&self, program: &str, action: crate::PauseAction) -> io::Result<()> {
         self.log.borrow_mut().push(format!("signal {program} {action:?}"));
-        Ok(true)
+        Ok(())
     }
 
     fn random(&self) -> f64 {

@@ -70,6 +70,9 @@ pub enum Command {
         #[arg(long)]
         wait: bool,
     },
+    /// Resume the API server if a killed upgrade agent has left it paused (run by kindling-upgrade.service)
+    #[command(hide = true)]
+    ResumeApiServer,
     /// Report to keepalived whether this host should own the VIP (run by kindling-watcher.service)
     #[command(hide = true, alias = "watch-endpoint")]
     Watch,
@@ -95,6 +98,11 @@ impl Command {
             Self::UpgradeAgent { wait } => {
                 let _lines = Lines::new();
                 upgrade_agent::run_upgrade_agent(wait)
+            }
+            Self::ResumeApiServer => {
+                let _lines = Lines::new();
+                crate::rollout::etcd_leader::resume_apiserver(&host::linux::Linux::default());
+                Ok(Exit::Done)
             }
             Self::Watch => {
                 let _lines = Lines::new();

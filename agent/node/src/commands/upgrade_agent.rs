@@ -25,7 +25,7 @@ use model::file_spec::FileSpec;
 use model::paths::{KUBELET_CONF, ROLE_FILE, STAGED, UPGRADE_PHASE, unit};
 use model::ports::UPGRADE;
 use model::role::{NodeSpec, Role};
-use model::upgrade::{Phase, State};
+use model::upgrade::{Phase, Plan, State};
 
 /// How long the upgrade agent waits before it exits. On a control plane node, a background thread coordinates the
 /// upgrade. That thread needs this time to release its Lease, and to notify load balancers and external etcd nodes that
@@ -83,9 +83,9 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
         last => {
             follow_ledger::while_idle(&host, &spec, last.as_ref());
             // After an abort, removing the staged kernel is enough: the boot loader has no entry for the staged image.
-            if last
-                .is_some_and(|last| last.state() == State::Aborted && last.upgrade_spec.plan.work.has_image())
-            {
+            // A rollback stages nothing.
+            let stages = |plan: &Plan| plan.work.has_image() && !plan.is_rollback;
+            if last.is_some_and(|last| last.state() == State::Aborted && stages(&last.upgrade_spec.plan)) {
                 files::remove(&host, STAGED)?;
             }
             let has_started =

@@ -11,7 +11,6 @@ use std::time::Duration;
 use super::state;
 use crate::system::api::log_wait;
 use crate::system::files;
-use crate::system::static_pods::signal_api_server;
 use host::api::admin_client::AdminClient;
 use host::api::etcd::Etcd;
 use host::api::lease::Lock;
@@ -21,6 +20,7 @@ use host::kube::KubeError;
 use host::{Host, PauseAction};
 use model::file_spec::FileSpec;
 use model::paths::ROLLOUT_PAUSE;
+use model::role::components::Component;
 use model::role::{ControlPlaneRole, NodeSpec};
 
 /// How long the API servers are paused for an etcd leadership transfer. The transfer happens halfway through the pause.
@@ -118,9 +118,21 @@ pub fn pause_apiserver(host: &dyn Host, spec: &NodeSpec, upgrade_state: &Upgrade
         at = state::upgrade_state(host, spec).and_then(|it| it.pause_at).map_or(at, |new| new.min(at));
     }
     sleep_until(host, at);
-    signal_api_server(host, PauseAction::Pause);
+    signal_apiserver(host, PauseAction::Pause);
     host.sleep(API_PAUSE);
-    signal_api_server(host, PauseAction::Resume);
+    resume_apiserver(host);
+}
+
+/// Ends the pause of this node's API server, if there is one.
+pub fn resume_apiserver(host: &dyn Host) {
+    signal_apiserver(host, PauseAction::Resume);
+}
+
+/// A failure is only logged. An API server that stays paused fails its liveness probe, and the kubelet restarts it.
+fn signal_apiserver(host: &dyn Host, action: PauseAction) {
+    if let Err(error) = host.signal(Component::ApiServer.name(), action) {
+        log::warn!("cannot signal the API server ({action:?}): {error}");
+    }
 }
 
 /// Sleeps until the wall-clock time `at`, given in seconds since the Unix epoch.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::kubeadm_files::COMPONENTS;
 use host::api::paths::KUBE_SYSTEM;
 use host::error::StepError;
-use host::{Command, Host, PauseAction};
+use host::{Command, Host};
 use model::ports::API_SERVER;
 use model::role::NodeSpec;
 use model::role::components::Component;
@@ -16,10 +16,6 @@ const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// How long a stopping API server may take to finish in-flight requests. Without this limit, the API server would wait
 /// a minute for open watches to close.
 const API_GRACE: Duration = Duration::from_secs(5);
-/// How long the kubelet may take to restart a stopped API server.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
-/// Much shorter than the time that an API server needs to open its port.
-const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the IDs of a static pod's running containers. The list is empty until the kubelet starts a container.
 pub fn containers(host: &dyn Host, component: &str) -> Result<Vec<String>, StepError> {
@@ -82,33 +78,8 @@ pub fn stop_in_namespace(
 
 /// Stops the API server after its in-flight requests, without waiting for its watches. A failure is only logged.
 pub fn stop_api_server(host: &dyn Host) {
-    signal_api_server(host, PauseAction::Kill);
     if let Err(error) = stop_component(host, Component::ApiServer.name(), API_GRACE) {
         log::warn!("{error}");
-    }
-}
-
-/// Returns whether there is such a process. A failure is only logged. If a paused API server is never resumed, its
-/// startup or liveness probe fails, and the kubelet restarts it.
-pub fn signal_api_server(host: &dyn Host, action: PauseAction) -> bool {
-    let result = host.signal(Component::ApiServer.name(), action);
-    result
-        .inspect_err(|error| log::warn!("cannot signal the API server ({action:?}): {error}"))
-        .unwrap_or(false)
-}
-
-/// Keeps a stopped API server down until it is resumed or replaced, by pausing the process that the kubelet starts next.
-///
-/// That process would otherwise spend seconds on its start, only to be stopped again for a new etcd or a new manifest.
-/// Its manifest cannot be removed instead, because kubeadm needs it. A pause also leaves nothing behind after a power cut.
-pub fn hold_api_server(host: &dyn Host, spec: &NodeSpec) {
-    let deadline = host.now() + RESTART_TIMEOUT;
-    while !signal_api_server(host, PauseAction::Pause) && host.now() < deadline {
-        host.sleep(RESTART_POLL_INTERVAL);
-    }
-    // If the process has already opened its port, clients would hang instead of trying another server.
-    if host.accepts((spec.address(), API_SERVER).into(), Duration::from_secs(1)) {
-        signal_api_server(host, PauseAction::Resume);
     }
 }
 

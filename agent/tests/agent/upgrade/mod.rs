@@ -260,6 +260,7 @@ fn kubeadm_is_retried_only_after_a_failed_health_check_or_a_failed_request() {
     for (message, version) in [
         (unwell, "\"v1.37.2\""),
         (reset, "\"v1.37.2\""),
+        (&format!("{request}: dial tcp 10.0.0.11:6443: connect: connection refused"), "\"v1.37.2\""),
         (&slow, "\"v1.37.2\""),
         (&expired, "\"v1.37.2\""),
         ("error execution phase upload-config: etcdserver: leader changed", "\"v1.37.2\""),

@@ -7,6 +7,7 @@
 //! The etcd members on those nodes all start with the same member list and the same etcd cluster token, which is unique
 //! to this bootstrap. The members serve requests as soon as they have quorum.
 
+use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::systemd::{self, Action};
 use crate::system::{control_planes, files, kubeadm, kubeadm_files, static_pods};
 use host::api::admin_client::{AdminClient, client_certificate};
-use host::api::endpoint::endpoint_servers;
+use host::api::endpoint::{endpoint_servers, is_own_address};
 use host::api::etcd::{Etcd, Member, member_at};
 use host::api::formation::made;
 use host::api::paths::READYZ;
@@ -33,11 +34,14 @@ use model::paths::{
     ADMIN_CONF, API_SERVER_MANIFEST, ETCD_MANIFEST, ETCD_MEMBER, FORMATION, JOINING, KUBEADM_FILE,
     KUBELET_CONF, VOTES, unit,
 };
-use model::ports::API_SERVER;
+use model::ports::{API_SERVER, ETCD_PEER};
 use model::render;
 use model::render::Environment;
 use model::role::NodeSpec;
 use model::role::components::Component;
+
+/// An etcd member dials a missing peer every 100 ms.
+const ETCD_DIAL_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Init {
@@ -207,6 +211,7 @@ fn control_planes<'a>(host: &'a dyn Host, spec: &'a NodeSpec) -> Result<Voters<'
 /// plane nodes agree on which of them bootstrap a new cluster.
 fn agree(cx: &mut Context<'_>) -> Result<EntryMode, StepError> {
     let (host, spec) = (cx.host, cx.spec);
+    check_no_unlisted_peer(host, spec)?;
     let mut voters = control_planes(host, spec)?;
     let retry_policy = voters.retry_policy();
     let attempt = || {
@@ -241,6 +246,34 @@ fn agree(cx: &mut Context<'_>) -> Result<EntryMode, StepError> {
         (cx.working)(&remark);
     }
     Ok(mode)
+}
+
+/// Fails if this node's address is the endpoint, and the cluster has gained control plane nodes since the seed was rendered.
+///
+/// Such a seed has no address at which [`find_api_server`] could find the cluster. The other etcd members reveal
+/// themselves, because they keep dialing this node.
+fn check_no_unlisted_peer(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
+    if !spec.control_plane().is_some_and(|role| role.peers.is_empty()) || !is_own_address(host, spec) {
+        return Ok(());
+    }
+    let callers = host.callers((spec.address(), ETCD_PEER).into(), ETCD_DIAL_WAIT).map_err(|error| {
+        StepError::transient(
+            format!("cannot listen for other etcd members on port {ETCD_PEER}: {error}"),
+            "run `kindling node network NODE` to find the service that uses this port",
+        )
+    })?;
+    // An API server without etcd quorum may be down, but the member still presents a certificate of this cluster.
+    let etcd = Etcd::of_control_plane(host, spec.control_plane().expect("the role has been checked"))?;
+    let is_member =
+        |caller: &IpAddr| matches!(caller, IpAddr::V4(at) if etcd.version_without_quorum(*at).is_ok());
+    callers.into_iter().find(is_member).map_or(Ok(()), |member| {
+        Err(StepError::permanent(
+            format!(
+                "refusing to bootstrap a second cluster: {member} runs an etcd member of this cluster. This node cannot join either, because its own address is the endpoint"
+            ),
+            "run `kindling snapshot fetch FILE`. Then give all control plane nodes new disks, and run `kindling restore FILE`",
+        ))
+    })
 }
 
 /// Returns the address of the first API server that responds with a certificate from the cluster CA. Probes the

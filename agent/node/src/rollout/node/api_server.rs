@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use crate::system::api::log_wait;
-use crate::system::static_pods::signal_api_server;
+use host::Host;
 use host::api::admin_client::administrator;
 use host::api::read::{OneServer, Reader};
 use host::error::StepError;
 use host::kube::{KubeError, Server};
 use host::retry::{Attempt, RetryPolicy, wait};
-use host::{Host, PauseAction};
 use model::ports::API_SERVER;
 use model::role::types::KubernetesVersion;
 use model::role::{ControlPlaneRole, NodeSpec};
@@ -23,8 +22,6 @@ pub fn wait_until_ready(
     role: &ControlPlaneRole,
     wanted: Option<KubernetesVersion>,
 ) -> Result<(), StepError> {
-    // The API server is still held if its manifest has not changed.
-    signal_api_server(host, PauseAction::Resume);
     let api = OneServer {
         host,
         server: Server::at(&spec.ca, spec.address(), API_SERVER),

@@ -27,9 +27,10 @@ use model::upgrade::Plan;
 /// Leases.
 const HEALTH_CHECKS: [&str; 2] = ["[ERROR CreateJob]", "[ERROR ControlPlaneNodesReady]"];
 /// The errors that kubeadm prints if a single API request fails, for example because the VIP moves to another node, the
-/// API server is overloaded, or etcd elects a leader. kubeadm does not retry every request, so Kindling runs kubeadm
-/// again after one of these errors.
-const FAILED_REQUEST: [&str; 8] = [
+/// API server restarts or is overloaded, or etcd elects a leader. kubeadm does not retry every request, so Kindling runs
+/// kubeadm again after one of these errors.
+const FAILED_REQUEST: [&str; 9] = [
+    "connect: connection refused",
     "connection reset by peer",
     "http2: client connection lost",
     "TLS handshake timeout",

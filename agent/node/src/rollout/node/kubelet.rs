@@ -24,11 +24,11 @@ const REMEDY: &str = "no action is needed: the upgrade continues, but may take l
 /// Restarts the kubelet with the control plane endpoint as its API server. At its next start, the kubelet uses the local
 /// API server again.
 ///
-/// Does nothing, and returns `false`, if the local API server is already down; the rollback restarts such a node's kubelet itself.
-pub fn redirect(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
+/// Does nothing if the local API server is already down; the rollback restarts such a node's kubelet itself.
+pub fn redirect(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let is_open = |port: u16| host.accepts((spec.address(), port).into(), Duration::from_secs(1));
     if !is_open(API_SERVER) {
-        return Ok(false);
+        return Ok(());
     }
     let (local, server) = (
         read_text(host, KUBELET_CONF)?.unwrap_or_default(),
@@ -50,7 +50,7 @@ pub fn redirect(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
     // previous pod still runs.
     let attempt = || {
         if is_open(KUBELET) {
-            Attempt::Ready(true)
+            Attempt::Ready(())
         } else {
             Attempt::not_yet("the kubelet has not started yet")
         }

@@ -23,7 +23,7 @@ use host::api::objects::Patch;
 use host::api::write::Writer;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
-use host::{Host, PauseAction, exists, read_text};
+use host::{Host, exists, read_text};
 use model::cri_socket;
 use model::file_spec::FileSpec;
 use model::paths::{MANIFESTS_OUTDATED, UPGRADING, unit};
@@ -139,9 +139,6 @@ fn restore_components(
             static_pods::restart_api_server(host, spec);
         }
         if component == Component::ApiServer.name() {
-            if changed {
-                static_pods::signal_api_server(host, PauseAction::Kill);
-            }
             api_server::wait_until_ready(host, spec, role, Some(version))?;
         } else if component == Component::Etcd.name()
             && let Some(wanted) = etcd_version

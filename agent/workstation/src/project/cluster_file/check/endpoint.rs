@@ -85,6 +85,17 @@ fn check_leads_to_an_api_server(draft: &Draft, host: &HostOrAddress, port: Optio
                 ),
                 "remove this key",
             );
+        } else if draft.nodes.iter().flatten().filter(|it| it.role == Some(RoleName::ControlPlane)).count()
+            > 1
+        {
+            findings.warning(
+                "endpoint.host",
+                format!(
+                    "the endpoint reaches only {}, so the other control plane nodes add no availability: the API is down while that node restarts, and the loss of its disk needs a restore",
+                    node.name
+                ),
+                "for a new cluster, set by = \"stacked\" and a `vip`. The endpoint of a running cluster cannot change",
+            );
         }
         return;
     }
