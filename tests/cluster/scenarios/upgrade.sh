@@ -353,13 +353,12 @@ turn_back() {
     kubectl delete configmap written-before
 }
 
-# Scenario: After an upgrade or its rollback, staging an image makes a rollback impossible, also after further work.
-staging_ends_rollback() {
-    local refusal="the staged image .* has overwritten the previous image"
+# Scenario: A finished rollback never returns to the faulty image, also after that image is staged and after further work.
+repeated_rollback() {
     ends_with 0 '^done' "$UPDATE_FROM" --stage-only --yes
-    ends_with 78 "$refusal" rollback --yes
+    ends_with 0 '^nothing to roll back' rollback --yes
     expect "a worker reboots" 0 reboot --cluster cluster.toml "${nodes[-1]}" --yes
-    ends_with 78 "$refusal" rollback --yes
+    ends_with 0 '^nothing to roll back' rollback --yes
 }
 
 # The command that started an upgrade must not report the rollback's success as its own.

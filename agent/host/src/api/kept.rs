@@ -34,25 +34,33 @@ pub fn keep(api: &AdminClient<'_>) -> Result<(), KubeError> {
 ///
 /// Returns `false` if a restore is needed but there is no backup for `version`.
 pub fn restore(api: &AdminClient<'_>, version: KubernetesVersion) -> Result<bool, KubeError> {
-    let is_of = |map: &ConfigMap| ClusterConfiguration::of(map).and_then(|it| it.version()) == Some(version);
-    if is_of(&cluster_configuration::read(api)?) {
-        return Ok(true);
-    }
-    let Some(kept) = api.find_config_map(KUBE_SYSTEM, NAME)? else { return Ok(false) };
-    let mut copies = Vec::new();
-    for name in KUBEADM_CONFIG_MAPS {
-        let Some(data) = kept.data.get(name).and_then(|text| serde_json::from_str(text).ok()) else {
-            return Ok(false);
-        };
-        copies.push((name, ConfigMap { metadata: Metadata::new(None, name), data }));
-    }
-    if !copies.last().is_some_and(|(_, map)| is_of(map)) {
-        return Ok(false);
-    }
+    let Some(copies) = to_restore(api, version)? else { return Ok(false) };
     for (name, map) in copies {
         write(api, name, map.data.into_iter().map(|(key, text)| (key, Some(text))).collect())?;
     }
     Ok(true)
+}
+
+/// Predicts the result of [`restore`].
+pub fn can_restore(api: &impl Reader, version: KubernetesVersion) -> Result<bool, KubeError> {
+    Ok(to_restore(api, version)?.is_some())
+}
+
+fn to_restore(
+    api: &impl Reader,
+    version: KubernetesVersion,
+) -> Result<Option<Vec<(&'static str, ConfigMap)>>, KubeError> {
+    let is_of = |map: &ConfigMap| ClusterConfiguration::of(map).and_then(|it| it.version()) == Some(version);
+    if is_of(&cluster_configuration::read(api)?) {
+        return Ok(Some(Vec::new()));
+    }
+    let Some(kept) = api.find_config_map(KUBE_SYSTEM, NAME)? else { return Ok(None) };
+    let copy = |name| {
+        let data = serde_json::from_str(kept.data.get(name)?).ok()?;
+        Some((name, ConfigMap { metadata: Metadata::new(None, name), data }))
+    };
+    let copies: Option<Vec<_>> = KUBEADM_CONFIG_MAPS.into_iter().map(copy).collect();
+    Ok(copies.filter(|copies| copies.last().is_some_and(|(_, map)| is_of(map))))
 }
 
 fn write(api: &AdminClient<'_>, name: &str, data: BTreeMap<String, Option<String>>) -> Result<(), KubeError> {

@@ -40,8 +40,6 @@ use model::upgrade::{
 pub const NAME: &str = "kindling-upgrade";
 /// The ConfigMap that keeps the state of the last upgrade while [`NAME`] holds other work, so that a rollback stays possible.
 pub const LAST_UPGRADE: &str = "kindling-last-upgrade";
-/// The key in [`LAST_UPGRADE`] that names the image of an `upgrade --stage-only` whose plan has since been replaced.
-pub const OVERWRITTEN_BY: &str = "overwritten-by";
 const PLAN: &str = "plan";
 const SIGNATURE: &str = "signature";
 const DESIRED_STATE: &str = "wish";

@@ -55,6 +55,9 @@ pub const HEALTH_TIMEOUT_MINUTES: u64 = 10;
 /// Replaces the list of nodes in [`Plan::unhealthy`] if a DaemonSet is unhealthy on too many nodes to list.
 pub const ALL_NODES: &str = "*";
 
+/// The remedy if a control plane node or an etcd node lacks the previous image.
+pub const NO_ROLLBACK_REMEDY: &str = "to undo the upgrade, bake the previous image again with `kindling image build --update --refresh`, and upgrade to it. An earlier Kubernetes version needs `kindling restore` with the pre-upgrade snapshot, on new disks with the previous image";
+
 /// The upgrade that the operator requested. After the upgrade has started, only the source URL, `skip`, `force_drain`
 /// and `unhealthy` can change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

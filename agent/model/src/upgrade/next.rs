@@ -141,6 +141,8 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
 }
 
 /// Returns the name of each node that a rollback must continue without, and the reason.
+///
+/// A control plane node or etcd node that lacks the image is not listed, so it stops the rollback before any node changes.
 pub fn left_behind(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], now: u64) -> Vec<(String, String)> {
     let plan = &upgrade_spec.plan;
     let is_unconfirmed = |member: &&NodeStatus| {
@@ -149,6 +151,7 @@ pub fn left_behind(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], now: u64)
             && member.done(plan) < Done::Staged
             && !member.is_upgraded(plan)
             && !member.is_skipped(plan)
+            && !(member.is_critical() && member.failed(upgrade_spec).is_some())
     };
     let reason = |member: &NodeStatus| {
         let timeout = if member.ready { READY_ROLLBACK_REPORT_SECS } else { ROLLBACK_REPORT_SECS };
@@ -246,7 +249,7 @@ impl NodeStatus {
     }
 
     /// Whether the node runs an API server or an etcd member.
-    fn is_critical(&self) -> bool {
+    pub fn is_critical(&self) -> bool {
         matches!(self.role, RoleName::ControlPlane | RoleName::Etcd)
     }
 

@@ -5,36 +5,36 @@ use time::OffsetDateTime;
 
 use super::flags::rollout::{OverrideFlags, Pace};
 use super::prompt::confirm_rollout;
-use super::rollout::{Common, Control, DryRun, SourceFlags};
+use super::rollout::{Common, Control, DryRun, SourceFlags, rollback};
 use crate::client::kubernetes::refused;
 use crate::client::ledger;
+use crate::client::node_api::Fleet;
 use crate::client::rollout::estimate::Durations;
-use crate::client::rollout::overrides::Overrides;
 use crate::client::rollout::refusal::Refusal;
 use crate::client::rollout::session::Session;
+use crate::client::rollout::status::Status;
 use crate::client::rollout::store::Base;
-use crate::client::rollout::{RolloutOptions, unhealthy, watch};
+use crate::client::rollout::{RolloutOptions, unhealthy};
 use crate::console::{self};
 use crate::project::cluster_file::Cluster;
 use crate::upgrade::compatibility::KUBELET_CONFIG;
-use crate::upgrade::describe::describe;
-use crate::upgrade::plan::{ClusterState, etcd, from, recipients, upgrade_spec};
+use crate::upgrade::describe::{Description, describe, describe_unneeded};
+use crate::upgrade::plan::{ClusterState, all_upgraded, etcd, from, machines, recipients, upgrade_spec};
 use crate::upgrade::prechecks::refusals;
-use crate::upgrade::rollback::plan_rollback;
 use crate::upgrade::source::{Image, inspect};
-use crate::upgrade::warning::Reason;
+use crate::upgrade::warning::{Reason, Warning};
 use crate::upgrade::warnings::warnings;
-use crate::upgrade::{cri_socket, kube_proxy, resume, stage_only};
+use crate::upgrade::{cri_socket, kube_proxy, resume, slots, stage_only};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::objects::Pod;
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
-use host::api::upgrade::read;
+use host::api::upgrade::{read, read_last_upgrade};
 use host::error::StepError;
 use model::error::{CliError, CliResult, Exit};
 use model::role::types::RoleName;
 use model::text::output::DRY_RUN;
-use model::upgrade::{Command, State, UpgradeSpec};
+use model::upgrade::{State, UpgradeSpec};
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -95,8 +95,15 @@ impl Options {
             None => self.start(),
             Some(Subcommand::Control(control)) => control.run(&self.common),
             Some(Subcommand::Rollback { yes, overrides, mode }) => {
-                let roll_back = |session: &Session, _: Option<&Cluster>| {
-                    roll_back(session, &self.common, &overrides.get(), *yes, mode.dry_run)
+                let roll_back = |session: &Session, cluster: Option<&Cluster>| {
+                    rollback::run(
+                        session,
+                        cluster,
+                        &self.common.fleet(),
+                        &overrides.get(),
+                        *yes,
+                        mode.dry_run,
+                    )
                 };
                 self.common.in_session(!mode.dry_run, roll_back)
             }
@@ -141,6 +148,9 @@ impl Options {
         if self.stage_only && refusals.is_empty() {
             refusals = stage_only::refusals(&before, &image, &delivery.fleet);
         }
+        if refusals.is_empty() && self.report_unneeded(session, &before, &image, &delivery.fleet)? {
+            return Ok(Exit::Done);
+        }
         // A refused upgrade needs no image and no warnings, and the cluster may be unable to list its pods.
         let pods = if refusals.is_empty() {
             delivery.check(&image, &recipients)?;
@@ -179,6 +189,36 @@ impl Options {
         Ok(exit)
     }
 
+    /// Reports success and returns `true` if all nodes run the image. Storing a plan would only replace the last upgrade's.
+    fn report_unneeded(
+        &self,
+        session: &Session,
+        before: &ClusterState<'_>,
+        image: &Image,
+        fleet: &Result<Fleet, String>,
+    ) -> Result<bool, StepError> {
+        let Some(members) = all_upgraded(before, image, &slots::read(fleet, machines(before).keys())) else {
+            return Ok(false);
+        };
+        // An unfinished upgrade may have left cordoned nodes or outdated add-ons.
+        let last = read_last_upgrade(&session.kube).map_err(refused)?;
+        if !self.stage_only && last.is_some_and(|it| it.state() != State::Done) {
+            return Ok(false);
+        }
+        let planned = self.plan(before, image, String::new());
+        let description = describe_unneeded(&planned.plan);
+        session.console.print(&description);
+        self.print_findings(before, image, &description, &[], &Vec::from_iter(self.no_cluster_file(before)));
+        if self.dry_run {
+            session.console.print(DRY_RUN);
+        } else {
+            let status = Status::unneeded(&planned, &members);
+            session.console.event(&status);
+            session.summarize(&status);
+        }
+        Ok(true)
+    }
+
     fn plan(&self, before: &ClusterState<'_>, image: &Image, url: String) -> UpgradeSpec {
         let options = RolloutOptions { drain: self.drain_minutes(), ..self.pace.options() };
         let mut spec = upgrade_spec(before, image, url, options, OffsetDateTime::now_utc());
@@ -210,12 +250,27 @@ impl Options {
         } else {
             Vec::new()
         };
-        if before.cluster.is_none() && !self.nodes_only {
-            warnings.push(Reason::NoClusterFile.because(format!(
-                "{} does not exist, so load balancers and external etcd nodes will not be upgraded. To upgrade them, pass the cluster file with --cluster. To skip them without this warning, pass --nodes-only",
-                self.common.access.file.path().display()
-            )));
-        }
+        warnings.extend(self.no_cluster_file(before));
+        self.print_findings(before, image, &plan, refusals, &warnings);
+        Ok(refusals.is_empty())
+    }
+
+    fn no_cluster_file(&self, before: &ClusterState<'_>) -> Option<Warning> {
+        (before.cluster.is_none() && !self.nodes_only).then(|| Reason::NoClusterFile.because(format!(
+            "{} does not exist, so load balancers and external etcd nodes will not be upgraded. To upgrade them, pass the cluster file with --cluster. To skip them without this warning, pass --nodes-only",
+            self.common.access.file.path().display()
+        )))
+    }
+
+    /// Prints the warnings and, with `--json`, the whole plan.
+    fn print_findings(
+        &self,
+        before: &ClusterState<'_>,
+        image: &Image,
+        plan: &Description,
+        refusals: &[Refusal],
+        warnings: &[Warning],
+    ) {
         let messages: Vec<&str> = warnings.iter().map(|warning| warning.message.as_str()).collect();
         messages.iter().for_each(console::warn);
         if self.common.json {
@@ -225,41 +280,5 @@ impl Options {
                 "drain_timeout_minutes": self.drain_minutes(), "refusals": refusals, "warnings": messages, "warning_details": warnings });
             println!("{plan}");
         }
-        Ok(refusals.is_empty())
     }
-}
-
-fn roll_back(
-    session: &Session,
-    common: &Common,
-    overrides: &Overrides,
-    yes: bool,
-    dry_run: bool,
-) -> Result<Exit, StepError> {
-    let base = Base::of(Some(&session.upgrade_state()?));
-    session.check_can_upgrade()?;
-    let upgrade_state = session.prepare(Command::Rollback, overrides)?;
-    let members = watch::members(&session.kube, &upgrade_state).map_err(refused)?;
-    let Some(mut upgrade_spec) = plan_rollback(&upgrade_state, &members, OffsetDateTime::now_utc())? else {
-        return session.abort(dry_run);
-    };
-    overrides.apply(&mut upgrade_spec.plan);
-    session.console.print(format!("roll back to image {}", upgrade_spec.plan.image));
-    if upgrade_spec.plan.downgrades_kubernetes() {
-        session.console.print(format!(
-            "downgrade Kubernetes from {} to {}",
-            upgrade_spec.plan.from, upgrade_spec.plan.kubernetes
-        ));
-    }
-    if dry_run {
-        return session.report_dry_run("start this rollback");
-    }
-    if !confirm_rollout(yes, session.console) {
-        return Ok(Exit::Usage);
-    }
-    session.store(&upgrade_spec, &ledger::origin(), &base)?;
-    if let Ok(fleet) = common.fleet() {
-        resume::wake_members(&fleet, &members, &upgrade_spec.plan);
-    }
-    resume::watch_to_the_end(session, &upgrade_spec.plan.id, false)
 }

@@ -153,6 +153,16 @@ pub fn describe(before: &ClusterState<'_>, plan: &Plan, durations: &Durations) -
     }
 }
 
+pub fn describe_unneeded(plan: &Plan) -> Description {
+    Description {
+        headline: format!("the nodes already run image {}; nothing to change", plan.image),
+        steps: Vec::new(),
+        minutes: 0,
+        is_measured: false,
+        minutes_with_share: None,
+    }
+}
+
 fn describe_staging(plan: &Plan, members: &[NodeStatus], durations: &Durations) -> Description {
     let message = format!(
         "{DOWNLOAD}; this overwrites the rollback slot, so the last upgrade can no longer be rolled back"
@@ -172,6 +182,9 @@ fn describe_staging(plan: &Plan, members: &[NodeStatus], durations: &Durations) 
 
 impl fmt::Display for Description {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.steps.is_empty() {
+            return f.write_str(&self.headline);
+        }
         writeln!(f, "{}", self.headline)?;
         for (n, step) in self.steps.iter().enumerate() {
             writeln!(f, "{}. {}", n + 1, step.message)?;

@@ -11,6 +11,7 @@ pub mod prechecks;
 pub mod resume;
 pub mod rollback;
 mod serve;
+pub mod slots;
 pub mod source;
 pub mod stage_only;
 #[cfg(test)]

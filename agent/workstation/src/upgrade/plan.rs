@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use time::OffsetDateTime;
 
+use super::slots::Slots;
 use super::source::Image;
 use crate::client::node_api::old_agents::signs_orders;
 use crate::client::rollout::overrides::Overrides;
@@ -71,7 +72,11 @@ pub fn etcd(before: &ClusterState<'_>, image: &Image) -> Option<String> {
 
 /// Returns the hosts that have no Node object (load balancers and external etcd nodes), keyed by name.
 pub fn machines(before: &ClusterState<'_>) -> BTreeMap<String, Machine> {
-    let all = before.cluster.iter().flat_map(|cluster| &cluster.nodes);
+    machines_of(before.cluster)
+}
+
+pub fn machines_of(cluster: Option<&Cluster>) -> BTreeMap<String, Machine> {
+    let all = cluster.into_iter().flat_map(|cluster| &cluster.nodes);
     let hosts = all.filter(|machine| !machine.role.runs_kubelet());
     hosts.map(|it| (it.name.to_string(), Machine { role: it.role, address: it.address.ip() })).collect()
 }
@@ -81,6 +86,26 @@ pub fn recipients(before: &ClusterState<'_>, image: &Image) -> Vec<String> {
     let outdated =
         before.included_nodes().filter(|node| node_status(node).image.as_ref() != Some(&image.version));
     outdated.map(|node| node.name().to_owned()).chain(machines(before).into_keys()).collect()
+}
+
+/// Returns the status of every node if all of them run the image, except for skipped workers.
+///
+/// `slots` has the responses of the hosts without a Node object.
+pub fn all_upgraded(
+    before: &ClusterState<'_>,
+    image: &Image,
+    slots: &BTreeMap<String, Slots>,
+) -> Option<Vec<NodeStatus>> {
+    let host = |(name, machine): (String, Machine)| NodeStatus {
+        image: slots.get(&name).map(|it| it.running.clone()),
+        ..NodeStatus::unreported(&name, &machine)
+    };
+    let members =
+        Vec::from_iter(before.nodes.iter().map(node_status).chain(machines(before).into_iter().map(host)));
+    let is_done = |it: &NodeStatus| {
+        it.image.as_ref() == Some(&image.version) || before.overrides.skip.contains(&it.name)
+    };
+    members.iter().all(is_done).then_some(members)
 }
 
 /// Returns the names of the control plane nodes that run the agent of release 0.2.0 or an earlier agent.

@@ -17,7 +17,7 @@ use host::download::FILE_SCHEME;
 use host::error::StepError;
 use model::error::Exit;
 use model::role::types::RoleName;
-use model::upgrade::{Command, NodeStatus, Plan, State};
+use model::upgrade::{NodeStatus, Plan, State};
 
 /// Resumes a paused or stopped rollout.
 ///
@@ -31,12 +31,18 @@ pub fn resume(
     has_snapshot: bool,
     dry_run: bool,
 ) -> Result<Exit, StepError> {
-    let upgrade_state = session.prepare(Command::Resume, overrides)?;
+    let upgrade_state = session.prepare_resume(overrides)?;
     let mut plan = upgrade_state.upgrade_spec.plan.clone();
     let sums = Some(upgrade_state.upgrade_spec.plan.source.sums.as_str());
     let members = watch::members(&session.kube, &upgrade_state).map_err(refused)?;
-    let recipients = nodes_needing_download(&upgrade_state, &members);
+    let mut recipients = nodes_needing_download(&upgrade_state, &members);
     if let Some(source) = source {
+        // A node may have failed because it has lost a container image since its download.
+        let failed = members.iter().filter(|it| it.failed(&upgrade_state.upgrade_spec).is_some());
+        let behind = failed.filter(|it| !plan.is_rollback && !it.has_changed(&plan) && !it.is_skipped(&plan));
+        recipients.extend(behind.map(|it| it.name.clone()));
+        recipients.sort();
+        recipients.dedup();
         let image = inspect(source, sums)?;
         if image.location.has_credentials() && !plan.machines.is_empty() {
             return Err(StepError::permanent(PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY));
@@ -86,7 +92,7 @@ pub fn wake_members(fleet: &Fleet, members: &[NodeStatus], plan: &Plan) {
 pub fn watch_to_the_end(session: &Session, id: &str, has_snapshot: bool) -> Result<Exit, StepError> {
     let mut status = session.watch(Some(id))?;
     while has_snapshot && status.state == State::Stopped {
-        let stopped = session.prepare(Command::Resume, &Overrides::default())?;
+        let stopped = session.prepare_resume(&Overrides::default())?;
         let (spec, members) =
             (&stopped.upgrade_spec, watch::members(&session.kube, &stopped).map_err(refused)?);
         let blocked = missing_tools::find(spec, &members).filter(|it| it.role == RoleName::ControlPlane);

@@ -1,90 +1,237 @@
-//! Decides whether an upgrade can still be rolled back, and plans the rollback.
+//! Decides whether the cluster can be rolled back, and plans the rollback.
+//!
+//! The nodes' slots decide which image is the previous one. The last upgrade's plan adds what they cannot show: the
+//! progress of an unfinished upgrade, and the images of nodes that do not respond.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use time::OffsetDateTime;
+
+use super::slots::Slots;
+use super::source::kubernetes_of;
 use crate::client::rollout::seconds;
 use host::api::upgrade::UpgradeState;
 use host::error::StepError;
 use model::role::components::etcd_minor;
-use model::role::types::{RoleName, Timestamp};
-use model::upgrade::{DesiredState, Done, NodeStatus, PLAN_VERSION, Phase, Plan, Task, UpgradeSpec};
-use time::OffsetDateTime;
+use model::role::types::{KubernetesVersion, RoleName, Timestamp};
+use model::text::output::short_list;
+use model::upgrade::{
+    DesiredState, Done, Machine, NO_ROLLBACK_REMEDY, NodeStatus, PLAN_VERSION, Phase, Plan, Source, State,
+    Task, UpgradeSpec,
+};
 
-/// Builds the upgrade spec that returns all nodes to the previous image.
-///
-/// Returns `None` if the upgrade has not changed any node yet. Fails if a rollback is not possible.
+/// The state of the cluster before a rollback.
+pub struct Observation<'a> {
+    /// The last upgrade or rollback. A restore may have removed it.
+    pub last: Option<&'a UpgradeState>,
+    pub members: &'a [NodeStatus],
+    /// The slots of the members that have responded.
+    pub slots: &'a BTreeMap<String, Slots>,
+    /// The hosts without a Node object that take part.
+    pub machines: &'a BTreeMap<String, Machine>,
+    /// The Kubernetes version in `kubeadm-config`.
+    pub configured: Option<KubernetesVersion>,
+}
+
+#[derive(Debug, PartialEq)]
+pub enum Decision {
+    Start(Box<UpgradeSpec>),
+    /// The unfinished upgrade has changed no node, so an abort is enough.
+    Abort,
+    /// Holds the reason why there is nothing to roll back.
+    Nothing(String),
+}
+
+struct Images {
+    faulty: String,
+    previous: String,
+}
+
+/// Fails if a rollback is not possible.
 ///
 /// Nodes may still be working on a task. The coordinator lets them finish before it starts the rollback.
-pub fn plan_rollback(
-    upgrade_state: &UpgradeState,
-    members: &[NodeStatus],
-    now: OffsetDateTime,
-) -> Result<Option<UpgradeSpec>, StepError> {
-    let plan = &upgrade_state.upgrade_spec.plan;
-    // A task that failed partway may have left partial changes.
-    let changed = |member: &NodeStatus| {
-        let begun = member.assignment(plan).is_some_and(|assignment| assignment.task != Task::Stage);
-        member.runs_target_image(plan) || member.done(plan) > Done::Staged || begun
-    };
-    if !members.iter().any(changed) {
-        return Ok(None);
+pub fn plan_rollback(cluster: &Observation<'_>, now: OffsetDateTime) -> Result<Decision, StepError> {
+    let ineffective = cluster.last.filter(|last| !cluster.has_effect(last));
+    if ineffective.is_some_and(|last| last.phase != Phase::Done) {
+        return Ok(Decision::Abort);
     }
-    if let Some(why) = rollback_blocker(upgrade_state, members) {
+    let images = match (cluster.images_in_slots(), ineffective) {
+        (Some(images), _) => images,
+        (None, None) => cluster.recorded_images().ok_or_else(|| cluster.no_previous_image())?,
+        (None, Some(last)) => {
+            let image = &last.upgrade_spec.plan.image;
+            return Ok(Decision::Nothing(format!("the upgrade to image {image} has changed no node")));
+        }
+    };
+    let plan = cluster.plan(&images, now).ok_or_else(|| cluster.no_previous_image())?;
+    if cluster.has_finished_rollback() && cluster.members.iter().all(|it| cluster.runs(it, &plan.image)) {
+        return Ok(Decision::Nothing(format!("all nodes have been rolled back to image {}", plan.image)));
+    }
+    if let Some(why) = cluster.downgrade_blocker(&plan, &images.faulty) {
         return Err(StepError::permanent(
             why,
             "if you need the previous version, restore a pre-upgrade etcd snapshot with `kindling restore`. Otherwise, continue the upgrade with `kindling rollout resume`",
         ));
     }
-    let Some(image) = plan.before.clone() else {
+    let lacking =
+        cluster.names(|member, slots| member.is_critical() && slots.is_some_and(|it| !it.has(&plan.image)));
+    if !lacking.is_empty() {
         return Err(StepError::permanent(
-            "cannot roll back: the nodes ran different images before the upgrade",
-            "run `kindling upgrade SOURCE` to move all nodes to the same image",
+            format!(
+                "cannot roll back: image {} is in neither slot of {}; nothing was changed",
+                plan.image,
+                short_list(&lacking)
+            ),
+            NO_ROLLBACK_REMEDY,
         ));
-    };
-    let unsigned = plan.version == 1 || plan.unsigned_rollback;
-    let plan = Plan {
-        version: PLAN_VERSION,
-        unsigned_assignments: unsigned,
-        unsigned_rollback: unsigned,
-        id: Timestamp(now).in_a_name(),
-        before: Some(plan.image.clone()),
-        image,
-        from: plan.kubernetes,
-        kubernetes: plan.from,
-        etcd: None,
-        is_rollback: true,
-        // Permission to ignore disruption budgets applies only to the upgrade for which the operator gave it.
-        force_drain: BTreeSet::new(),
-        ..plan.clone()
-    };
-    Ok(Some(UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: seconds(now) }))
+    }
+    let spec = UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: seconds(now) };
+    Ok(Decision::Start(Box::new(spec)))
 }
 
-/// Returns the reason why an upgrade to a new Kubernetes minor version can no longer be rolled back. Returns `None` if
-/// nothing blocks the rollback.
-///
-/// Once all API servers or all etcd members run the new version, they may write data that the previous version cannot
-/// read.
-fn rollback_blocker(upgrade_state: &UpgradeState, members: &[NodeStatus]) -> Option<String> {
-    let plan = &upgrade_state.upgrade_spec.plan;
-    // A task in progress may finish before the rollback starts.
-    let is_running = |member: &NodeStatus, task: Task| {
-        upgrade_state.phase == Phase::Running && member.assignment(plan).is_some_and(|it| it.task == task)
-    };
-    if (plan.from.major, plan.from.minor) == (plan.kubernetes.major, plan.kubernetes.minor) {
-        return None;
+impl Observation<'_> {
+    /// Names the nodes that the rollback `plan` will leave behind, and those for which that is unknown.
+    pub fn warnings(&self, plan: &Plan) -> Vec<String> {
+        let image = &plan.image;
+        let is_due = |member: &NodeStatus| !member.is_skipped(plan) && !self.runs(member, image);
+        let lacking = self.names(|member, slots| is_due(member) && slots.is_some_and(|it| !it.has(image)));
+        let unknown = self.names(|member, slots| is_due(member) && slots.is_none());
+        let warn =
+            |names: &[String], text| (!names.is_empty()).then(|| format!("{text}: {}", short_list(names)));
+        let unchecked = format!(
+            "the node API did not report the slots of these nodes, so they check for image {image} after the start"
+        );
+        let left = format!("these nodes lack image {image}, and will not be rolled back");
+        warn(&lacking, left).into_iter().chain(warn(&unknown, unchecked)).collect()
     }
-    let all = |role: RoleName, is_new: &dyn Fn(&NodeStatus) -> bool| {
-        let mut with_role = members.iter().filter(|member| member.role == role).peekable();
-        with_role.peek().is_some() && with_role.all(is_new)
-    };
-    if all(RoleName::ControlPlane, &|member| member.has_new_api(plan) || is_running(member, Task::Kubeadm)) {
-        return Some(format!(
-            "cannot roll back: all control plane nodes already run {}, and Kubernetes does not support downgrading a fully upgraded control plane",
-            plan.kubernetes
-        ));
+
+    fn names(&self, is_wanted: impl Fn(&NodeStatus, Option<&Slots>) -> bool) -> Vec<String> {
+        let wanted = self.members.iter().filter(|it| is_wanted(it, self.slots.get(&it.name)));
+        wanted.map(|it| it.name.clone()).collect()
     }
-    let changes_etcd = etcd_minor(plan.from) != etcd_minor(plan.kubernetes);
-    (changes_etcd && all(RoleName::Etcd, &|member| member.runs_target_image(plan) || is_running(member, Task::Boot)))
-        .then(|| format!("cannot roll back: all etcd members already run image {}, and a fully upgraded etcd cluster cannot be downgraded", plan.image))
+
+    fn with_role(&self, role: RoleName) -> impl Iterator<Item = &NodeStatus> {
+        self.members.iter().filter(move |it| it.role == role)
+    }
+
+    fn control_plane_slots(&self) -> impl Iterator<Item = &Slots> {
+        self.with_role(RoleName::ControlPlane).filter_map(|it| self.slots.get(&it.name))
+    }
+
+    fn runs(&self, member: &NodeStatus, image: &str) -> bool {
+        self.slots
+            .get(&member.name)
+            .map(|it| &it.running)
+            .or(member.image.as_ref())
+            .is_some_and(|it| it == image)
+    }
+
+    fn has_finished_rollback(&self) -> bool {
+        self.last.is_some_and(|last| last.upgrade_spec.plan.is_rollback && last.state() == State::Done)
+    }
+
+    /// Whether `last` is a rollback, or an upgrade whose image or Kubernetes version has reached a node.
+    fn has_effect(&self, last: &UpgradeState) -> bool {
+        let plan = &last.upgrade_spec.plan;
+        // A task that failed partway may have left partial changes.
+        let has_changed = |member: &NodeStatus| {
+            let has_begun = member.assignment(plan).is_some_and(|it| it.task != Task::Stage);
+            self.runs(member, &plan.image) || member.done(plan) > Done::Staged || has_begun
+        };
+        plan.is_rollback
+            || self.members.iter().any(has_changed)
+            || (plan.changes_kubernetes() && self.configured == Some(plan.kubernetes))
+    }
+
+    /// All nodes stage an image before the first one boots it. A node that has a previous image therefore runs the newest.
+    fn images_in_slots(&self) -> Option<Images> {
+        self.control_plane_slots()
+            .find_map(|it| Some(Images { faulty: it.running.clone(), previous: it.previous.clone()? }))
+    }
+
+    fn recorded_images(&self) -> Option<Images> {
+        let plan = &self.last?.upgrade_spec.plan;
+        let not_upgraded = || {
+            self.with_role(RoleName::ControlPlane)
+                .filter_map(|it| it.image.clone())
+                .find(|it| *it != plan.image)
+        };
+        let (image, before) = (plan.image.clone(), plan.before.clone().or_else(not_upgraded)?);
+        // A rollback is repeated in its own direction, unless that leads to an image that a node has left.
+        let is_faulty =
+            !plan.is_rollback || self.control_plane_slots().any(|it| it.failed.as_ref() == Some(&image));
+        let (faulty, previous) = if is_faulty { (image, before) } else { (before, image) };
+        Some(Images { faulty, previous })
+    }
+
+    fn no_previous_image(&self) -> StepError {
+        if self.control_plane_slots().next().is_some() {
+            let cause = "cannot roll back: no control plane node has a previous image; nothing was changed";
+            return StepError::permanent(cause, NO_ROLLBACK_REMEDY);
+        }
+        StepError::permanent(
+            "cannot roll back: the cluster has no record of a previous image, and no control plane node has reported its slots",
+            "pass the cluster file with --cluster, and check that `kindling node slots` works. To undo a configuration change, restore the previous cluster file and run `kindling apply`",
+        )
+    }
+
+    /// Keeps the pace of the last upgrade. Returns `None` if an image's version does not start with a Kubernetes version.
+    fn plan(&self, images: &Images, now: OffsetDateTime) -> Option<Plan> {
+        let (from, to) = (kubernetes_of(&images.faulty).ok()?, kubernetes_of(&images.previous).ok()?);
+        let defaults = || Plan::new("", "", from, to, Source { url: String::new(), sums: String::new() });
+        let last = self.last.map_or_else(defaults, |last| last.upgrade_spec.plan.clone());
+        let unsigned = last.version == 1 || last.unsigned_rollback;
+        Some(Plan {
+            version: PLAN_VERSION,
+            unsigned_assignments: unsigned,
+            unsigned_rollback: unsigned,
+            id: Timestamp(now).in_a_name(),
+            before: Some(images.faulty.clone()),
+            image: images.previous.clone(),
+            from,
+            kubernetes: to,
+            etcd: None,
+            is_rollback: true,
+            machines: self.machines.clone(),
+            // A faulty image cannot wait for a maintenance window.
+            windows: Vec::new(),
+            // Permission to ignore disruption budgets applies only to the rollout for which the operator gave it.
+            force_drain: BTreeSet::new(),
+            // A finished rollback is repeated for the workers that it has left behind.
+            skip: if self.has_finished_rollback() { BTreeSet::new() } else { last.skip.clone() },
+            ..last
+        })
+    }
+
+    /// Returns the reason why `rollback` cannot return to the previous Kubernetes minor version, if there is one.
+    ///
+    /// Once all API servers or all etcd members run the new version, they may write data that the previous version cannot
+    /// read.
+    fn downgrade_blocker(&self, rollback: &Plan, faulty: &str) -> Option<String> {
+        let (new, old) = (rollback.from, rollback.kubernetes);
+        if (new.major, new.minor) == (old.major, old.minor) {
+            return None;
+        }
+        let upgrade = self.last.filter(|last| last.upgrade_spec.plan.image == faulty);
+        // A task in progress may finish before the rollback starts.
+        let is_running = |member: &NodeStatus, task: Task| {
+            upgrade.is_some_and(|it| {
+                it.phase == Phase::Running
+                    && member.assignment(&it.upgrade_spec.plan).is_some_and(|it| it.task == task)
+            })
+        };
+        let all = |role: RoleName, is_new: &dyn Fn(&NodeStatus) -> bool| {
+            self.with_role(role).next().is_some()
+                && self.with_role(role).all(|member| self.runs(member, faulty) || is_new(member))
+        };
+        let has_new_api =
+            |member: &NodeStatus| upgrade.is_some_and(|it| member.has_new_api(&it.upgrade_spec.plan));
+        if all(RoleName::ControlPlane, &|member| has_new_api(member) || is_running(member, Task::Kubeadm)) {
+            return Some(format!(
+                "cannot roll back: all control plane nodes already run {new}, and Kubernetes does not support downgrading a fully upgraded control plane"
+            ));
+        }
+        (etcd_minor(new) != etcd_minor(old) && all(RoleName::Etcd, &|member| is_running(member, Task::Boot)))
+            .then(|| format!("cannot roll back: all etcd members already run image {faulty}, and a fully upgraded etcd cluster cannot be downgraded"))
+    }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use std::time::Duration;
 
 use base64::Engine;
@@ -89,7 +90,7 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
             "pass the path or URL of the `update` directory that `kindling image build --update` wrote",
         )
     })?;
-    let kubernetes = version.split('-').next().unwrap_or_default().parse().map_err(|error| {
+    let kubernetes = kubernetes_of(&version).map_err(|error| {
         StepError::permanent(
             format!(
                 "{source}: the image version {version} does not start with a Kubernetes version: {error}"
@@ -109,6 +110,11 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
         ImageLocation::Folder { path, checksums, archives }
     };
     Ok(Image { version, kubernetes, sums: found, signature: signature(&location)?, location })
+}
+
+/// Returns the Kubernetes version with which an image's version starts.
+pub fn kubernetes_of(image: &str) -> Result<KubernetesVersion, <KubernetesVersion as FromStr>::Err> {
+    image.split('-').next().unwrap_or_default().parse()
 }
 
 /// Returns `None` unless the directory has all archives. A copy of only the files in SHA256SUMS is a complete update too.

@@ -1,11 +1,12 @@
 //! Tests of planning, pre-checks and rollback, which share their fixtures.
 
+mod rollback;
+
 use std::time::Duration;
 
 use super::describe::describe;
-use super::plan::{ClusterState, nodes_needing_download, upgrade_spec};
+use super::plan::{ClusterState, all_upgraded, nodes_needing_download, upgrade_spec};
 use super::prechecks::refusals;
-use super::rollback::plan_rollback;
 use super::source::Image;
 use crate::client::rollout::RolloutOptions;
 use crate::client::rollout::estimate::Durations;
@@ -67,27 +68,6 @@ fn image(kubernetes: &str) -> Image {
     }
 }
 
-fn way(upgrade_state: &UpgradeState, members: &[NodeStatus]) -> Result<Option<Plan>, String> {
-    let upgrade_spec = plan_rollback(upgrade_state, members, OffsetDateTime::UNIX_EPOCH)
-        .map_err(|error| error.to_string())?;
-    Ok(upgrade_spec.map(|upgrade_spec| upgrade_spec.plan))
-}
-
-#[test]
-fn rollback_is_possible_while_a_control_plane_node_runs_the_previous_version() {
-    let (upgrade_state, members) = stopped("v1.37.2", 0);
-    assert_eq!(way(&upgrade_state, &members), Ok(None), "nothing has changed");
-    let (upgrade_state, members) = stopped("v1.37.2", 2);
-    let plan = way(&upgrade_state, &members).expect("a way").expect("an order");
-    assert!(plan.downgrades_kubernetes() && plan.kubernetes.to_string() == "v1.36.3" && plan.image == "old");
-    let (upgrade_state, members) = stopped("v1.37.2", 3);
-    let why = way(&upgrade_state, &members).expect_err("there is none");
-    assert!(why.starts_with("cannot roll back: all control plane nodes already run v1.37.2"), "{why}");
-    // A patch upgrade can always be rolled back, because patch versions read each other's data.
-    let (upgrade_state, members) = stopped("v1.36.4", 3);
-    assert!(way(&upgrade_state, &members).is_ok_and(|plan| plan.is_some()));
-}
-
 /// The upgrade was aborted after kubeadm on the first control plane node wrote the new version to `kubeadm-config`.
 #[test]
 fn new_upgrade_completes_an_aborted_one() {
@@ -139,6 +119,22 @@ fn upgrade_of_the_remaining_nodes_records_their_image_for_a_rollback() {
 }
 
 #[test]
+fn upgrade_is_unneeded_only_if_every_included_node_runs_the_image() {
+    let node = |(name, image): (&str, &str)| {
+        let metadata = serde_json::json!({ "name": name, "uid": "1", "labels": { "kindling/image": image } });
+        serde_json::from_value(serde_json::json!({ "metadata": metadata })).expect("a Node")
+    };
+    for (worker, skip, expected) in [("new", None, true), ("old", None, false), ("old", Some("w1"), true)] {
+        let nodes = &[("cp1", "new"), ("w1", worker)].map(node);
+        let skip = skip.into_iter().map(String::from).collect();
+        let overrides = &crate::client::rollout::overrides::Overrides { skip, ..Default::default() };
+        let before =
+            ClusterState { nodes, kubeadm: None, kubelet: None, last: None, cluster: None, overrides };
+        assert_eq!(all_upgraded(&before, &image("v1.37.2"), &Default::default()).is_some(), expected);
+    }
+}
+
+#[test]
 fn resume_needs_the_source_if_a_node_rolled_back_or_never_staged() {
     let (upgrade_state, mut members) = stopped("v1.37.2", 3);
     assert!(nodes_needing_download(&upgrade_state, &members).is_empty());
@@ -147,17 +143,6 @@ fn resume_needs_the_source_if_a_node_rolled_back_or_never_staged() {
     members[0].assignment = Some(Assignment::new("a", 1, Task::Boot, 0));
     members[0].report.as_mut().expect("it has one").failed = Some("it was left again".into());
     assert_eq!(nodes_needing_download(&upgrade_state, &members), [0, 3].map(|it| members[it].name.as_str()));
-}
-
-#[test]
-fn rollback_is_accepted_during_a_task_unless_that_task_completes_the_control_plane() {
-    for (changed, is_possible) in [(0, true), (2, false)] {
-        let (mut upgrade_state, mut members) = stopped("v1.37.2", changed);
-        members[2].assignment = Some(Assignment::new("a", 1, Task::Kubeadm, 0));
-        assert!(way(&upgrade_state, &members).is_ok_and(|plan| plan.is_some()), "the task has failed");
-        upgrade_state.phase = Phase::Running;
-        assert_eq!(way(&upgrade_state, &members).is_ok_and(|plan| plan.is_some()), is_possible);
-    }
 }
 
 #[test]

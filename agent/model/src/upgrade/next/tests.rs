@@ -367,6 +367,14 @@ fn rollback_finishes_without_a_dead_worker_and_a_worker_that_lacks_the_image() {
     assert_eq!(next(&upgrade_spec, &members, "cp1", late), Next::Stopped(why.into()));
 }
 
+#[test]
+fn rollback_stops_before_the_first_change_if_a_control_plane_node_lacks_the_image() {
+    let (upgrade_spec, mut members) = rollback();
+    members[0].report =
+        Some(Report { plan: "a".into(), attempt: 1, done: Done::Nothing, failed: Some("no entry".into()) });
+    assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Stopped("cp1: no entry".into()));
+}
+
 /// The worker's label still shows the previous image, but the worker may be booting the new image.
 #[test]
 fn rollback_waits_for_a_reboot_that_the_upgrade_started() {

@@ -11,19 +11,16 @@ use super::{seconds, stall, watch};
 use crate::client::kubernetes::{AdminKey, refused};
 use crate::console::Console;
 use host::api::objects::Patch;
-use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
 use host::api::setup_record::{self, ADOPTED, ROTATION};
-use host::api::upgrade::{
-    LAST_UPGRADE, OVERWRITTEN_BY, StoredPlan, UpgradeState, pause, read, read_last_upgrade, set_desired_state,
-};
+use host::api::upgrade::{StoredPlan, UpgradeState, pause, read, read_last_upgrade, set_desired_state};
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
 use model::ledger::history::Origin;
 use model::order::Invalid;
-use model::text::output::{DRY_RUN, plain};
-use model::upgrade::{Command, DesiredState, Plan, State, Transition, UpgradeSpec};
+use model::text::output::DRY_RUN;
+use model::upgrade::{Command, DesiredState, Phase, Plan, State, Transition, UpgradeSpec};
 use time::OffsetDateTime;
 
 pub struct Session {
@@ -120,55 +117,46 @@ impl Session {
         self.accepted()
     }
 
-    /// Reads the upgrade state, and fails if `command` is illegal in that state.
+    /// Reads the upgrade state, and fails unless the rollout can be resumed.
     ///
     /// The returned plan includes the nodes passed to `--skip` and `--force-drain`. Nothing is written to the cluster.
-    pub fn prepare(&self, command: Command, overrides: &Overrides) -> Result<UpgradeState, StepError> {
+    pub fn prepare_resume(&self, overrides: &Overrides) -> Result<UpgradeState, StepError> {
         let mut upgrade_state = self.upgrade_state()?;
-        if command == Command::Rollback && !upgrade_state.upgrade_spec.plan.work.is_upgrade() {
-            upgrade_state = self.upgrade_before(&upgrade_state)?;
-        }
-        changes_state(&upgrade_state, command)?;
+        changes_state(&upgrade_state, Command::Resume)?;
         self.key.check()?;
-        // The command signs a plan that is derived from the stored plan, so that plan must be genuine.
-        match upgrade_state.stored_plan.verify(self.key.verifier()) {
-            Ok(()) => {}
-            Err(Invalid::Unsigned) if upgrade_state.upgrade_spec.plan.version == 1 => {}
-            Err(invalid) => {
-                return Err(StepError::permanent(
-                    format!("cannot {}: the stored upgrade plan {invalid}", verb(command)),
-                    "find out who changed the ConfigMap kube-system/kindling-upgrade. Then run `kindling rollout abort`, and start a new upgrade with `kindling upgrade SOURCE`",
-                ));
-            }
-        }
+        self.verify(&upgrade_state, Command::Resume)?;
         overrides.check(&self.kube.nodes().map_err(refused)?)?;
         overrides.apply(&mut upgrade_state.upgrade_spec.plan);
         Ok(upgrade_state)
     }
 
-    /// Returns the upgrade that preceded a configuration change or a rolling reboot.
-    fn upgrade_before(&self, later: &UpgradeState) -> Result<UpgradeState, StepError> {
-        if later.state().transition(Command::Start) == Transition::Refuse {
-            let refusal = in_progress(&later.upgrade_spec.plan);
+    /// Returns the last upgrade or rollback. Fails if `current`, the rollout that the cluster has, is other work in progress.
+    pub fn prepare_rollback(
+        &self,
+        current: Option<&UpgradeState>,
+    ) -> Result<Option<UpgradeState>, StepError> {
+        if let Some(other) =
+            current.filter(|it| it.phase == Phase::Running && !it.upgrade_spec.plan.work.is_upgrade())
+        {
+            let refusal = in_progress(&other.upgrade_spec.plan);
             return Err(StepError::permanent(refusal.cause, refusal.remedy));
         }
-        let record = self.kube.find_config_map(KUBE_SYSTEM, LAST_UPGRADE).map_err(refused)?;
-        let staged = store::staged_image(&later.upgrade_spec.plan);
-        if let Some(staged) = record.and_then(|mut it| staged.or(it.data.remove(OVERWRITTEN_BY))) {
-            return Err(StepError::permanent(
-                format!(
-                    "cannot roll back: the staged image {} has overwritten the previous image",
-                    plain(&staged)
-                ),
-                "to return to the previous version, restore the pre-upgrade snapshot with `kindling restore`, on new disks with the previous image",
-            ));
+        self.key.check()?;
+        let last = read_last_upgrade(&self.kube).map_err(refused)?;
+        last.iter().try_for_each(|last| self.verify(last, Command::Rollback))?;
+        Ok(last)
+    }
+
+    /// `command` signs a plan that is derived from the stored plan, so that plan must be genuine.
+    fn verify(&self, upgrade_state: &UpgradeState, command: Command) -> Result<(), StepError> {
+        match upgrade_state.stored_plan.verify(self.key.verifier()) {
+            Ok(()) => Ok(()),
+            Err(Invalid::Unsigned) if upgrade_state.upgrade_spec.plan.version == 1 => Ok(()),
+            Err(invalid) => Err(StepError::permanent(
+                format!("cannot {}: the stored upgrade plan {invalid}", verb(command)),
+                "find out who changed the ConfigMap kube-system/kindling-upgrade. Then run `kindling rollout abort`, and start a new upgrade with `kindling upgrade SOURCE`",
+            )),
         }
-        read_last_upgrade(&self.kube).map_err(refused)?.ok_or_else(|| {
-            StepError::permanent(
-                "cannot roll back: the cluster has had no upgrade, or has since been restored from an earlier snapshot",
-                "to undo a configuration change, restore the previous cluster file and run `kindling apply`",
-            )
-        })
     }
 
     /// Starts the next attempt of a paused or stopped upgrade.

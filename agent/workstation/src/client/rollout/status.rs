@@ -7,7 +7,7 @@ use serde::Serialize;
 use host::api::upgrade::UpgradeState;
 use model::error::Exit;
 use model::text::output::plain;
-use model::upgrade::{DesiredState, NodeState, NodeStatus, Phase, State, Task, Work};
+use model::upgrade::{DesiredState, NodeState, NodeStatus, Phase, State, Task, UpgradeSpec, Work};
 
 /// Why a node failed, or why the upgrade stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
@@ -58,8 +58,16 @@ pub struct Status {
 
 impl Status {
     pub fn new(upgrade_state: &UpgradeState, members: &[NodeStatus]) -> Self {
-        let UpgradeState { upgrade_spec, phase, message, .. } = upgrade_state;
-        let state = upgrade_state.state();
+        Self::in_phase(&upgrade_state.upgrade_spec, upgrade_state.phase, &upgrade_state.message, members)
+    }
+
+    /// Returns the status of a rollout that is not stored, because it would change no node.
+    pub fn unneeded(upgrade_spec: &UpgradeSpec, members: &[NodeStatus]) -> Self {
+        Self::in_phase(upgrade_spec, Phase::Done, "", members)
+    }
+
+    fn in_phase(upgrade_spec: &UpgradeSpec, phase: Phase, message: &str, members: &[NodeStatus]) -> Self {
+        let state = State::of(phase, upgrade_spec.desired_state);
         let failure = |member: &NodeStatus| {
             let task = member.assignment(&upgrade_spec.plan).map(|assignment| assignment.task);
             let has_failed = member.failed(upgrade_spec).is_some() || task == Some(Task::Revert);
@@ -87,12 +95,12 @@ impl Status {
             state,
             reason: (state == State::Stopped)
                 .then(|| members.iter().find_map(failure).unwrap_or(Reason::TimedOut)),
-            message: message.clone(),
+            message: message.to_owned(),
             nodes: members.iter().map(|member| (member.name.clone(), member.state(upgrade_spec))).collect(),
             node_states: members.iter().map(|member| (member.name.clone(), detail(member))).collect(),
-            phase: *phase,
+            phase,
             wish: upgrade_spec.desired_state,
-            said: message.clone(),
+            said: message.to_owned(),
         }
     }
 

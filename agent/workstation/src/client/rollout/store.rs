@@ -3,13 +3,11 @@
 use host::api::objects::{ConfigMap, Metadata, Patch, Reference, readers};
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
-use host::api::upgrade::{
-    LAST_UPGRADE, NAME, OVERWRITTEN_BY, StoredPlan, UpgradeState, config_map, read, start, update,
-};
+use host::api::upgrade::{LAST_UPGRADE, NAME, StoredPlan, UpgradeState, config_map, read, start, update};
 use host::api::write::Writer;
 use host::kube::{Kube, KubeError};
 use model::ledger::history::Origin;
-use model::upgrade::{Phase, Plan, UpgradeSpec, Work};
+use model::upgrade::{Phase, UpgradeSpec};
 
 /// The RBAC group that kubeadm's bootstrap tokens belong to.
 ///
@@ -84,20 +82,8 @@ pub fn write(
                 })?;
             }
         }
-        // Until it is replaced, the staging's own plan shows that the previous image is gone.
-        if let Some(staged) = last.and_then(|it| staged_image(&it.upgrade_spec.plan))
-            && kube.find_config_map(KUBE_SYSTEM, LAST_UPGRADE)?.is_some()
-        {
-            let data = [(OVERWRITTEN_BY.to_owned(), Some(staged))].into();
-            kube.patch_config_map(KUBE_SYSTEM, LAST_UPGRADE, &Patch { data, ..Patch::default() })?;
-        }
         start(kube, config_map(upgrade_spec, plan), origin, last)
     })
-}
-
-/// Returns the image that `upgrade --stage-only` writes over the previous one, if `plan` is from that command.
-pub fn staged_image(plan: &Plan) -> Option<String> {
-    (plan.work == Work::Stage).then(|| plan.image.clone())
 }
 
 /// Patches the rollout `base`. Returns `false` if another rollout has replaced it.

@@ -1,6 +1,7 @@
 //! Implements `kindling rollout`, which controls an upgrade, a configuration change or a rolling reboot.
 
 mod history;
+pub(super) mod rollback;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

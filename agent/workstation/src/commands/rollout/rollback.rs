@@ -1,0 +1,97 @@
+//! Implements `kindling upgrade rollback`.
+
+use serde_json::json;
+use time::OffsetDateTime;
+
+use crate::client::kubernetes::refused;
+use crate::client::ledger;
+use crate::client::node_api::Fleet;
+use crate::client::rollout::overrides::Overrides;
+use crate::client::rollout::session::Session;
+use crate::client::rollout::store::Base;
+use crate::commands::prompt::confirm_rollout;
+use crate::console;
+use crate::project::cluster_file::Cluster;
+use crate::upgrade::plan::machines_of;
+use crate::upgrade::rollback::{Decision, Observation, plan_rollback};
+use crate::upgrade::{resume, slots};
+use host::api::cluster_configuration::{self, ClusterConfiguration};
+use host::api::kept;
+use host::api::read::Reader;
+use host::api::upgrade::{node_status, read};
+use host::error::StepError;
+use model::error::Exit;
+use model::text::output::DRY_RUN;
+use model::upgrade::{NO_ROLLBACK_REMEDY, NodeStatus, Plan};
+
+pub fn run(
+    session: &Session,
+    cluster: Option<&Cluster>,
+    fleet: &Result<Fleet, String>,
+    overrides: &Overrides,
+    yes: bool,
+    dry_run: bool,
+) -> Result<Exit, StepError> {
+    let kube = &session.kube;
+    let current = read(kube).map_err(refused)?;
+    session.check_can_upgrade()?;
+    let last = session.prepare_rollback(current.as_ref())?;
+    let nodes = kube.nodes().map_err(refused)?;
+    overrides.check(&nodes)?;
+    let machines =
+        &last.as_ref().map_or_else(|| machines_of(cluster), |it| it.upgrade_spec.plan.machines.clone());
+    let unreported = || machines.iter().map(|(name, it)| NodeStatus::unreported(name, it)).collect();
+    let hosts = last.as_ref().map_or_else(unreported, |it| it.machines.clone());
+    let members = &Vec::from_iter(nodes.iter().map(node_status).chain(hosts));
+    let slots =
+        &slots::read(fleet, members.iter().map(|it| &it.name).filter(|it| !overrides.skip.contains(it)));
+    let kubeadm = cluster_configuration::find(kube).map_err(refused)?;
+    let configured = kubeadm.as_ref().and_then(ClusterConfiguration::of).and_then(|it| it.version());
+    let observation = Observation { last: last.as_ref(), members, slots, machines, configured };
+
+    let mut spec = match plan_rollback(&observation, OffsetDateTime::now_utc())? {
+        Decision::Start(spec) => spec,
+        Decision::Abort => return session.abort(dry_run),
+        Decision::Nothing(why) => {
+            session.console.print(format!("nothing to roll back: {why}"));
+            return if session.console.json { session.accepted() } else { Ok(Exit::Done) };
+        }
+    };
+    overrides.apply(&mut spec.plan);
+    check_and_print(session, &spec.plan)?;
+    observation.warnings(&spec.plan).iter().for_each(console::warn);
+    if dry_run && current.is_none() {
+        // There is no rollout whose status could be printed.
+        session.console.print(format!("would start this rollback\n{DRY_RUN}"));
+        session.console.event(&json!({ "version": 1, "state": "ready", "image": spec.plan.image }));
+        return Ok(Exit::Done);
+    } else if dry_run {
+        return session.report_dry_run("start this rollback");
+    }
+    if !confirm_rollout(yes, session.console) {
+        return Ok(Exit::Usage);
+    }
+    session.store(&spec, &ledger::origin(), &Base::of(current.as_ref()))?;
+    if let Ok(fleet) = fleet {
+        resume::wake_members(fleet, members, &spec.plan);
+    }
+    resume::watch_to_the_end(session, &spec.plan.id, false)
+}
+
+fn check_and_print(session: &Session, plan: &Plan) -> Result<(), StepError> {
+    let Plan { image, from, kubernetes, .. } = plan;
+    // A restore removes the backup that the upgrade made.
+    if plan.downgrades_kubernetes() && !kept::can_restore(&session.kube, *kubernetes).map_err(refused)? {
+        return Err(StepError::permanent(
+            format!(
+                "cannot roll back: the cluster has no backup of its configuration for Kubernetes {kubernetes}; nothing was changed"
+            ),
+            NO_ROLLBACK_REMEDY,
+        ));
+    }
+    session.console.print(format!("roll back to image {image}"));
+    if plan.downgrades_kubernetes() {
+        session.console.print(format!("downgrade Kubernetes from {from} to {kubernetes}"));
+    }
+    Ok(())
+}
