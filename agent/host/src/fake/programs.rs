@@ -219,6 +219,7 @@ impl Fake {
                 }
                 Ok(text)
             }
+            Some("list") => Ok(self.text("/fake/leases").unwrap_or_default()),
             Some("label") => {
                 let mut disk = self.disk.borrow_mut();
                 let labels = disk.images.get_mut(&args[3]).ok_or("no such image")?;
@@ -298,6 +299,7 @@ impl Fake {
                 }
                 Ok(String::new())
             }
+            "pull" if self.has("/fake/registry") => Ok(String::new()),
             "info" => {
                 let network = !self.cluster.borrow().lacks_network;
                 let condition = |kind: &str, status: bool| json!({ "type": kind, "status": status });

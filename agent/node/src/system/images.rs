@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use super::writeback;
+use super::writeback::Writeback;
 use host::error::StepError;
-use host::{Command, Host, read_text, readable_text};
+use host::{Command, Host, Output, read_text, readable_text};
 use model::paths::{ARCHIVES, IMPORTED_ARCHIVES, PRELOADED_IMAGES};
 use model::role::NodeSpec;
 use model::role::components::Component;
@@ -167,6 +167,10 @@ pub fn preloaded(host: &dyn Host) -> Vec<String> {
     list.into_iter().flatten().map(|image| image.name).collect()
 }
 
+pub fn names(host: &dyn Host) -> Result<BTreeSet<String>, StepError> {
+    Ok(stored(host)?.into_iter().map(|it| it.name).collect())
+}
+
 /// Returns the names of the pinned images, and the digests under which a runtime may list them instead.
 pub fn pinned(host: &dyn Host) -> Result<BTreeSet<String>, StepError> {
     Ok(stored(host)?.into_iter().filter(|it| it.pinned).flat_map(|it| [it.name, it.digest]).collect())
@@ -270,8 +274,8 @@ pub fn import_file(
         .chain(base.iter().flat_map(|base| ["--base-name", base]))
         .chain(help.contains(SYNC_LAYERS).then_some(SYNC_LAYERS))
         .chain([path]);
-    let output =
-        writeback::run(host, Command::new("ctr", ctr(args)).timeout(Duration::from_secs(1800)), check)?;
+    let command = Command::new("ctr", ctr(args)).timeout(Duration::from_secs(1800));
+    let output = run_import(&Writeback { host, device: None, check }, command)?;
     // Sync before labelling the images or recording the archive, because they are then never imported again.
     host.sync();
     // After an import that a power failure interrupted, the image names are already in the store, so comparing with
@@ -291,4 +295,27 @@ pub fn import_file(
         }
     }
     Ok(())
+}
+
+/// Runs a command that imports images. If it is killed, frees the disk space of the partial import.
+///
+/// ctr protects an import with a lease that has a random ID and expires after 24 hours. A pull that has started meanwhile
+/// has the same kind of lease, so it may fail too. The kubelet then retries it.
+pub fn run_import(writeback: &Writeback<'_>, command: Command) -> Result<Output, StepError> {
+    let host = writeback.host;
+    let delete = |id: &str| Command::new("ctr", ["--namespace=k8s.io", "leases", "delete", "--sync", id]);
+    let expiring = || -> Result<BTreeSet<String>, StepError> {
+        let list = host.run(&Command::query("ctr", ["--namespace=k8s.io", "leases", "list"]))?.stdout;
+        let lines = list.lines().filter(|line| line.contains("containerd.io/gc.expire="));
+        Ok(lines.filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect())
+    };
+    let before = expiring()?;
+    let delete_new = || -> Result<(), StepError> {
+        expiring()?.difference(&before).try_for_each(|id| Ok(host.run(&delete(id)).map(drop)?))
+    };
+    writeback.run(command, &|| {
+        if let Err(error) = delete_new() {
+            log::warn!("the partial import uses disk space for up to 24 hours: {error}");
+        }
+    })
 }

@@ -1,14 +1,17 @@
 //! Selects the files of an update that this node needs, by its role and by the container images that it already has.
 
-use super::images;
 use super::runtime::uses_containerd_store;
+use super::{files, images};
 use host::error::StepError;
-use host::{Host, exists};
+use host::{Host, exists, read_text};
+use model::file_spec::FileSpec;
 use model::paths::STAGED;
 use model::role::NodeSpec;
-use model::update::{Archive, BUNDLE_SUFFIX, ContainerImage, Offer};
+use model::update::{Archive, ArchiveList, BUNDLE_SUFFIX, ContainerImage, Offer};
 
 const ETCD_PREFIX: &str = "etcd_";
+/// The file in [`STAGED`] that lists the container images that the staged image needs, as an [`ArchiveList`].
+const USED_ARCHIVES: &str = "used.archives.json";
 
 /// Whether the inactive slot has the node image `version`, and only its boot loader entry is missing.
 pub fn is_staged(host: &dyn Host, version: &str) -> Result<bool, StepError> {
@@ -18,10 +21,35 @@ pub fn is_staged(host: &dyn Host, version: &str) -> Result<bool, StepError> {
 /// Returns the names of all files that a workstation must upload.
 pub fn to_upload(host: &dyn Host, spec: &NodeSpec, offer: &Offer) -> Result<Vec<String>, StepError> {
     if is_staged(host, &offer.image)? {
-        return Ok(Vec::new());
+        return Ok(lost_archives(host)?.iter().map(Archive::file_name).collect());
     }
     let archives = missing_archives(host, spec, offer)?.into_iter().map(Archive::file_name);
     Ok(offer.files.iter().filter(|name| is_needed(spec, offer, name)).cloned().chain(archives).collect())
+}
+
+/// Records which container images of the staged update this node uses and has, for [`lost_archives`].
+pub fn record_archives(host: &dyn Host, spec: &NodeSpec, offer: &Offer) -> Result<(), StepError> {
+    let Some(mut list) = offer.archives.clone().filter(|_| has_store(spec)) else { return Ok(()) };
+    let present = images::names(host)?;
+    for archive in &mut list.archives {
+        archive.images.retain(|image| is_used(spec, offer, image) && present.contains(&image.name));
+    }
+    let text = serde_json::to_string(&list).expect("a list of archives should serialize to JSON");
+    files::write(host, &FileSpec::public(format!("{STAGED}/{USED_ARCHIVES}"), text)).map(drop)
+}
+
+/// Returns the archives of the staged update whose container images have since been deleted, each with only those images.
+pub fn lost_archives(host: &dyn Host) -> Result<Vec<Archive>, StepError> {
+    let text = read_text(host, format!("{STAGED}/{USED_ARCHIVES}"))?;
+    let Some(ArchiveList { mut archives, .. }) = text.and_then(|text| ArchiveList::parse(&text)) else {
+        return Ok(Vec::new());
+    };
+    let present = images::names(host)?;
+    archives.retain_mut(|archive| {
+        archive.images.retain(|image| !present.contains(&image.name));
+        !archive.images.is_empty()
+    });
+    Ok(archives)
 }
 
 /// Whether this node needs `name`, a file in SHA256SUMS.

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use host::error::StepError;
-use host::{Command, Host, Output, readable_text};
+use host::{Command, CommandError, Host, Output, readable_text};
 
 /// How much the dirty pages may grow before they are flushed.
 const MAX_DIRTY_GROWTH_KIB: u64 = 32 << 10;
@@ -16,26 +16,46 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// CPU time from its control plane components.
 const EMULATED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The command pauses during a flush, because it is faster than most disks. The pause is limited, because a flush also
-/// waits for the writes of all pods.
+/// waits for the pods' writes to /var.
 const MAX_PAUSE: Duration = Duration::from_millis(500);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Kills the command as soon as `check` fails, and returns that error.
-pub fn run(
-    host: &dyn Host,
-    command: Command,
-    check: &dyn Fn() -> Result<(), StepError>,
-) -> Result<Output, StepError> {
-    let interval = if host::emulated::here() { EMULATED_CHECK_INTERVAL } else { CHECK_INTERVAL };
-    let (mut backlog, mut checked) = (Backlog { lowest_kib: dirty_kib(host).unwrap_or(0) }, Ok(()));
-    let output = host.run_watched(&command.max_pause(MAX_PAUSE), interval, &mut || {
-        if backlog.needs_flush(dirty_kib(host)) {
-            host.sync();
+pub struct Writeback<'a> {
+    pub host: &'a dyn Host,
+    /// A block device that the command writes directly, in addition to /var.
+    pub device: Option<&'a str>,
+    /// The command is killed as soon as this fails.
+    pub check: &'a dyn Fn() -> Result<(), StepError>,
+}
+
+impl Writeback<'_> {
+    /// Calls `clean_up` if the command had to be killed.
+    pub fn run(&self, command: Command, clean_up: &dyn Fn()) -> Result<Output, StepError> {
+        let host = self.host;
+        let interval = if host::emulated::here() { EMULATED_CHECK_INTERVAL } else { CHECK_INTERVAL };
+        let (mut backlog, mut checked) = (Backlog { lowest_kib: dirty_kib(host).unwrap_or(0) }, Ok(()));
+        let output = host.run_watched(&command.max_pause(MAX_PAUSE), interval, &mut || {
+            if backlog.needs_flush(dirty_kib(host)) {
+                self.flush();
+            }
+            checked = (self.check)();
+            if checked.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        if matches!(output, Err(CommandError::Ended { .. } | CommandError::Timeout { .. })) {
+            clean_up();
         }
-        checked = check();
-        if checked.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    });
-    checked?;
-    Ok(output?)
+        checked?;
+        Ok(output?)
+    }
+
+    fn flush(&self) {
+        self.host.sync();
+        if let Some(device) = self.device
+            && let Err(error) = self.host.run(&Command::new("sync", [device]).timeout(FLUSH_TIMEOUT))
+        {
+            log::warn!("{error}");
+        }
+    }
 }
 
 struct Backlog {

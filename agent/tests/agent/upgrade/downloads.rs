@@ -6,7 +6,7 @@ use super::*;
 use model::paths::FETCHED;
 use model::update::{ArchiveList, Offer};
 use model::upgrade::Done;
-use node::system::images::PIN;
+use node::system::images::{self, PIN};
 use node::system::update_files;
 
 const BUNDLE: &str = "kindling_1.37.2-1.images.tar.gz";
@@ -177,4 +177,84 @@ fn staged_image_survives_a_reboot_and_the_upgrade_needs_no_download() {
         !host.list(SNAPSHOTS.as_ref()).unwrap().is_empty(),
         "the snapshot is taken just before the upgrade"
     );
+}
+
+/// Stages an update on a control plane node that already has kube-proxy's image, and then deletes that image.
+fn with_lost_image() -> (Fake, UpgradeSpec) {
+    let host = node("cp1");
+    let upgrade_spec = with_archives(&host);
+    host.disk.borrow_mut().images.insert(PROXY.into(), [PIN.into()].into());
+    assert!(!imported(&host, "cp1", &upgrade_spec).contains(&PROXY));
+    host.disk.borrow_mut().images.remove(PROXY);
+    host.log.take();
+    (host, upgrade_spec)
+}
+
+fn has_run(host: &Fake, command: &str) -> bool {
+    host.log.borrow().iter().any(|line| line.starts_with("run ") && line.contains(command))
+}
+
+#[test]
+fn deleted_container_image_is_imported_before_the_next_task() {
+    let (host, upgrade_spec) = with_lost_image();
+    let offer = Offer { image: NEW.into(), files: vec![], archives: None, etcd: None };
+    let archive = format!("image_{}.tar", sha256(PROXY.as_bytes()));
+    assert_eq!(update_files::to_upload(&host, &spec("cp1@v1.36.3"), &offer).unwrap(), [archive.as_str()]);
+    give(&host, Task::Etcd);
+    follow(&host, "cp1", &upgrade_spec);
+    assert_eq!(report(&host).done, Done::Etcd);
+    assert!(has_run(&host, &archive) && !has_run(&host, "kindling-slot stage"), "{:?}", host.log);
+}
+
+#[test]
+fn deleted_container_image_is_pulled_or_stops_the_task_if_the_update_is_gone() {
+    let (host, upgrade_spec) = with_lost_image();
+    let etcd = host.text(ETCD_MANIFEST);
+    host.remove(archive_url(PROXY).as_ref()).unwrap();
+    give(&host, Task::Etcd);
+    let with_registry = host.clone();
+    with_registry.put("/fake/registry", "");
+    follow(&with_registry, "cp1", &upgrade_spec);
+    assert!(
+        report(&with_registry).done == Done::Etcd && has_run(&with_registry, &format!("crictl pull {PROXY}"))
+    );
+
+    follow(&host, "cp1", &upgrade_spec);
+    let failed = report(&host).failed.expect("nothing provides the image");
+    assert!(failed.contains(PROXY) && failed.contains("kindling rollout resume SOURCE"), "{failed}");
+    assert_eq!(host.text(ETCD_MANIFEST), etcd);
+    host.put(&archive_url(PROXY), PROXY);
+    follow(&host, "cp1", &UpgradeSpec { attempt: 2, ..upgrade_spec });
+    assert_eq!(report(&host).done, Done::Etcd);
+}
+
+#[test]
+fn failed_staging_of_another_image_discards_the_staged_one() {
+    let host = node("w1");
+    give(&host, Task::Stage);
+    follow(&host, "w1", &upgrade_spec());
+    assert!(update_files::is_staged(&host, NEW).unwrap());
+    let plan = Plan { id: "b".into(), image: "1.37.2-2".into(), ..upgrade_spec().plan };
+    host.free.set(0);
+    give_of(&host, "b", Task::Stage);
+    follow(&host, "w1", &UpgradeSpec { plan, ..upgrade_spec() });
+    assert!(report(&host).failed.is_some() && !update_files::is_staged(&host, NEW).unwrap());
+}
+
+#[test]
+fn killed_import_loses_its_lease_and_other_leases_stay() {
+    let host = node("w1");
+    let lease =
+        |id: &str| format!("{id} 2030-01-01T00:00:00Z containerd.io/gc.expire=2030-01-02T00:00:00Z\n");
+    let before = format!("ID CREATED AT LABELS\n{}", lease("1-pull"));
+    host.put("/fake/leases", &before);
+    let disk_fills = || {
+        host.put("/fake/leases", &format!("{before}{}sandbox 2030-01-01T00:00:00Z -\n", lease("2-import")));
+        Err(host::error::StepError::permanent("not enough disk space", ""))
+    };
+    images::import_file(&host, "/var/large.tar", true, &disk_fills).expect_err("the check fails");
+    let log = host.log.take();
+    let deleted =
+        Vec::from_iter(log.iter().filter_map(|line| Some(line.split_once("leases delete --sync ")?.1)));
+    assert_eq!(deleted, ["2-import"]);
 }

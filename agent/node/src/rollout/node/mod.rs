@@ -52,7 +52,9 @@ use model::image::VERSION_LABEL;
 use model::order::{Invalid, Verifier};
 use model::paths::unit;
 use model::role::{NodeSpec, Role};
-use model::upgrade::{Assignment, Done, NodeStatus, Phase, Plan, REPORT, Report, Task, UpgradeSpec, Work};
+use model::upgrade::{
+    Assignment, Done, NO_ROLLBACK_REMEDY, NodeStatus, Phase, Plan, REPORT, Report, Task, UpgradeSpec, Work,
+};
 
 /// The remedy for an upgrade plan that fails verification.
 pub const UNVERIFIED_PLAN_REMEDY: &str = "if the admin certificate has expired, run `kindling secrets renew` and `kindling rollout resume`. Otherwise, run `kindling rollout abort`, then start the upgrade again with the current `kindling`";
@@ -178,18 +180,27 @@ impl NodeUpgrader<'_> {
     /// Performs the next step of `task`. `done` is the last step that this node has completed.
     fn perform(&self, upgrade_spec: &UpgradeSpec, task: Task, done: Done) -> Result<Outcome, StepError> {
         let plan = &upgrade_spec.plan;
+        let next_step = match task {
+            _ if done < Done::Staged => Some(Done::Staged),
+            Task::Etcd => Some(Done::Etcd),
+            Task::Kubeadm => Some(Done::Kubeadm),
+            Task::Boot => Some(Done::Applied),
+            _ => None,
+        };
         if !plan.is_rollback {
             self.stage(upgrade_spec)?;
         }
-        match task {
-            _ if done < Done::Staged => self.take_snapshot(plan).map(|()| Outcome::Reached(Done::Staged)),
-            Task::Etcd if done < Done::Etcd => self.etcd(plan).map(|()| Outcome::Reached(Done::Etcd)),
-            Task::Kubeadm if done < Done::Kubeadm => {
-                self.kubeadm(plan).map(|()| Outcome::Reached(Done::Kubeadm))
-            }
-            Task::Boot => self.boot(upgrade_spec).map(|()| Outcome::Rebooting),
-            _ => Ok(Outcome::Idle),
+        let Some(step) = next_step.filter(|step| done < *step) else { return Ok(Outcome::Idle) };
+        if !plan.is_rollback {
+            stage::restore_images(self.host, plan)?;
         }
+        match step {
+            Done::Staged => self.take_snapshot(plan)?,
+            Done::Etcd => self.etcd(plan)?,
+            Done::Kubeadm => self.kubeadm(plan)?,
+            _ => return self.boot(upgrade_spec).map(|()| Outcome::Rebooting),
+        }
+        Ok(Outcome::Reached(step))
     }
 
     /// Verifies the plan, and returns this node's assignment if an administrator has signed it.
@@ -303,10 +314,14 @@ impl NodeUpgrader<'_> {
     fn check_previous_image(&self, plan: &Plan) -> Result<(), StepError> {
         self.slot(&["has", &plan.image]).map_err(|error| {
             log::warn!("{error}");
-            StepError::permanent(
-                format!("image {} is not in the inactive slot", plan.image),
-                "replace the node's disk with a copy of that image",
-            )
+            // A new disk would destroy this node's etcd data, ledger and snapshots, which may be the only copies.
+            let remedy = match self.spec.role {
+                Role::ControlPlane(_) | Role::Etcd(_) => {
+                    format!("run `kindling rollout abort`. Then, {NO_ROLLBACK_REMEDY}")
+                }
+                _ => "replace the node's disk with a copy of that image".to_owned(),
+            };
+            StepError::permanent(format!("image {} is not in the inactive slot", plan.image), remedy)
         })
     }
 

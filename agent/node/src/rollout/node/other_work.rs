@@ -1,6 +1,6 @@
 //! Performs this node's tasks in a configuration change, a rolling reboot, or the staging of an image.
 
-use super::{NodeUpgrader, stop_for_reboot};
+use super::{NodeUpgrader, stage, stop_for_reboot};
 use crate::system::config::trial::{self, Verdict};
 use crate::system::maintenance::boot_id;
 use crate::system::{events, files, systemd};
@@ -27,7 +27,9 @@ impl NodeUpgrader<'_> {
             Ok(None | Some(Assignment { task: Task::Drain, .. })) => return Ok(false),
             Ok(Some(assignment)) if plan.work == Work::Apply => self.follow_trial(plan, assignment),
             Ok(Some(_)) if plan.work == Work::Stage && member.runs_target_image(plan) => Ok(Done::Staged),
-            Ok(Some(_)) if plan.work == Work::Stage => self.stage(spec).map(|()| Done::Staged),
+            Ok(Some(_)) if plan.work == Work::Stage => {
+                self.stage(spec).and_then(|()| stage::restore_images(self.host, plan)).map(|()| Done::Staged)
+            }
             Ok(Some(_)) => self.reboot_once(plan),
             Err(error) => Err(error),
         };

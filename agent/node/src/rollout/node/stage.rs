@@ -15,13 +15,14 @@ use super::etcd_service;
 use crate::system::api::log_wait;
 use crate::system::disk_space::{EVICTION_FREE_PERCENT, Space};
 use crate::system::runtime::uses_containerd_store;
-use crate::system::slots::publisher;
-use crate::system::{files, images, update_files, update_source, writeback};
+use crate::system::slots::{publisher, slot_disk};
+use crate::system::writeback::Writeback;
+use crate::system::{files, images, update_files, update_source};
 use host::download::FILE_SCHEME;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, exists, read_text};
-use model::paths::{ARCHIVES, FETCHED, UNPACKED, UPLOADED_UPDATE};
+use model::paths::{ARCHIVES, FETCHED, STAGED, UNPACKED, UPLOADED_UPDATE};
 use model::role::NodeSpec;
 use model::role::types::RuntimeName;
 use model::update::{ARCHIVE_LIST_SUFFIX, Archive, ArchiveList, BUNDLE_SUFFIX, Offer};
@@ -30,6 +31,7 @@ use model::upgrade::{Plan, Source};
 const SUMS: &str = "SHA256SUMS";
 /// How long a failed download is retried.
 const DOWNLOAD_RETRY_SECS: u64 = 600;
+const PULL_TIMEOUT: Duration = Duration::from_secs(600);
 /// The disk space needed to download and unpack an OS image, and to import the kubeadm container images that it
 /// includes.
 const STAGING_BYTES: u64 = 3 << 30;
@@ -42,6 +44,8 @@ const MARGIN_BYTES: u64 = 512 << 20;
 pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
     // An earlier attempt may have left partial files.
     clear(host, plan)?;
+    // An image that was staged earlier is incomplete once its container images are unpinned.
+    files::remove(host, STAGED)?;
     if spec.kubernetes().is_some_and(|it| uses_containerd_store(it.runtime)) {
         images::unpin_previous(host)?;
     }
@@ -49,14 +53,38 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
         images::forgotten_by_docker(host)?.iter().try_for_each(|name| images::remove(host, name))?;
     }
     Space::of_var(host)?.require_free("the image", STAGING_BYTES, EVICTION_FREE_PERCENT)?;
-    let staged = fetch_needed(host, spec, plan)
-        .and_then(|()| etcd_service::stage(host, spec, plan))
-        .and_then(|()| write_slot(host));
+    let staged = fetch_needed(host, spec, plan).and_then(|offer| {
+        etcd_service::stage(host, spec, plan)?;
+        write_slot(host)?;
+        update_files::record_archives(host, spec, &offer)
+    });
     // A retry needs the upload again.
     if !staged.as_ref().is_err_and(|error| error.retry) {
         files::remove(host, UPLOADED_UPDATE)?;
     }
     staged.and(clear(host, plan))
+}
+
+/// Imports the container images of the staged image again if they have been deleted. With Docker, the kubelet does not see
+/// their pins. Without them, the next task would stop a component that then cannot start.
+pub fn restore_images(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
+    let lost = update_files::lost_archives(host)?;
+    for archive in &lost {
+        let Err(unavailable) = import(host, &plan.source, archive)? else { continue };
+        // The workstation may have stopped serving the update.
+        for name in archive.images.iter().map(|it| it.name.as_str()) {
+            host.run(&Command::new("crictl", ["pull", name]).timeout(PULL_TIMEOUT)).map_err(|error| {
+                StepError::permanent(
+                    format!(
+                        "the container image {name} has been deleted since the download, and neither the update ({}) nor its registry ({error}) provides it",
+                        unavailable.cause
+                    ),
+                    "run `kindling rollout resume SOURCE` with the complete `update` directory",
+                )
+            })?;
+        }
+    }
+    if lost.is_empty() { Ok(()) } else { files::remove(host, UPLOADED_UPDATE).and(clear(host, plan)) }
 }
 
 fn clear(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
@@ -74,12 +102,21 @@ fn check_space(host: &dyn Host) -> Result<(), StepError> {
 
 /// Also imports the bundle of container images, if it was downloaded.
 fn write_slot(host: &dyn Host) -> Result<(), StepError> {
-    let command = Command::new("kindling-slot", ["stage", FETCHED, "--verified"]);
-    writeback::run(host, command.timeout(Duration::from_secs(3600)), &|| check_space(host)).map(drop)
+    let command =
+        Command::new("kindling-slot", ["stage", FETCHED, "--verified"]).timeout(Duration::from_secs(3600));
+    let disk = slot_disk(host)
+        .inspect_err(|error| log::warn!("cannot limit the unwritten data of the slot: {error}"));
+    let disk = disk.unwrap_or_default();
+    let writeback = Writeback { host, device: disk.as_deref(), check: &|| check_space(host) };
+    let fetched =
+        host.list(FETCHED.as_ref()).map_err(|error| StepError::file("read", FETCHED.as_ref(), &error))?;
+    let has_bundle = fetched.iter().any(|name| name.ends_with(BUNDLE_SUFFIX));
+    if has_bundle { images::run_import(&writeback, command) } else { writeback.run(command, &|| ()) }
+        .map(drop)
 }
 
 /// Downloads and verifies the files that this node needs, and imports the container images that it lacks.
-fn fetch_needed(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
+fn fetch_needed(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<Offer, StepError> {
     let checksums = fetch_checksums(host, plan)?;
     let fetch = |name: &String| fetch_file(host, &plan.source, name, &checksums[name]);
     let with_suffix = |suffix| checksums.keys().find(|name| name.ends_with(suffix));
@@ -102,10 +139,11 @@ fn fetch_needed(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), Ste
         // A mirror or an older workstation may offer only the files in SHA256SUMS.
         if let Err(error) = import(host, &plan.source, archive)? {
             log::warn!("using the bundle of all container images: {}", error.cause);
-            return with_suffix(BUNDLE_SUFFIX).map_or(Err(error), fetch);
+            with_suffix(BUNDLE_SUFFIX).map_or(Err(error), fetch)?;
+            break;
         }
     }
-    Ok(())
+    Ok(offer.clone())
 }
 
 /// Downloads SHA256SUMS, and returns its digests by file name.

@@ -26,7 +26,7 @@ mod version;
 
 pub use error::Error;
 pub use inactive::{exec, mount, unmount};
-pub use platform::Platform;
+pub use platform::{Platform, slot_disk};
 pub use rollback::{check_available, roll_back};
 pub use source::Source;
 pub use staging::{Outcome, arm, stage};

@@ -44,7 +44,7 @@ pub struct VerityVolume<'a> {
 }
 
 /// Returns the device path of the disk that holds the running root file system.
-fn boot_disk(host: &dyn Host) -> Result<String> {
+pub(super) fn boot_disk(host: &dyn Host) -> Result<String> {
     #[derive(Deserialize)]
     struct Device {
         path: String,

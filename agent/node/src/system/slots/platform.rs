@@ -1,12 +1,13 @@
 //! Handles the differences between the two kinds of node that have A/B slots: nodes that boot from a disk, and nodes
 //! that are nspawn containers.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
 use super::error::Result;
-use super::partitions::Partitions;
+use super::partitions::{Partitions, boot_disk};
 use super::sysupdate::{Definitions, Templates};
 use super::{files, process, version};
 use crate::system::files::remove;
@@ -32,6 +33,11 @@ pub struct Root {
     pub path: PathBuf,
 }
 
+/// Returns the block device that has the slots, or `None` if they are files.
+pub fn slot_disk(host: &dyn Host) -> Result<Option<String>> {
+    Platform::detect(host)?.disk(host)
+}
+
 impl Platform {
     pub fn detect(host: &dyn Host) -> Result<Self> {
         let container =
@@ -48,6 +54,22 @@ impl Platform {
             }
             Self::Container => Ok(ENTRIES_IN_CONTAINER.into()),
         }
+    }
+
+    fn disk(self, host: &dyn Host) -> Result<Option<String>> {
+        (self == Self::Disk).then(|| boot_disk(host)).transpose()
+    }
+
+    /// Flushes the slots, the staged kernel and the boot loader entries. The pods' volumes are left out, because a
+    /// network volume can hang.
+    pub(super) fn sync(self, host: &dyn Host) -> Result<()> {
+        if let Some(disk) = self.disk(host)? {
+            let flushed = File::open(&disk).and_then(|file| file.sync_all());
+            flushed.map_err(|cause| files::error("flush", disk.as_ref(), &cause))?;
+        }
+        let entries = self.entries_directory(host)?;
+        let sync = Command::new("sync", ["--file-system", "/var", &entries.to_string_lossy()]);
+        process::run(&sync.timeout(process::TRANSFER_TIMEOUT))
     }
 
     /// Whether boot attempts are still being counted for an automatic rollback. Counting stops when a boot of the

@@ -57,11 +57,6 @@ fn run_with(command: &Command, stdout: Stdio) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Flushes all pending writes to disk. Unlike [`Host::sync`], this function has a timeout.
-pub fn sync() -> Result<()> {
-    run(&Command::new::<&str>("sync", []).timeout(TRANSFER_TIMEOUT))
-}
-
 /// Runs a command that reports a yes-or-no result through its exit code. Returns the output if the exit code is 0, and
 /// `None` for any other exit code. Fails if the command cannot be started or times out.
 pub fn query(host: &dyn Host, command: &Command) -> Result<Option<Output>> {

@@ -2,7 +2,7 @@
 
 use super::error::{Error, Result};
 use super::platform::Platform;
-use super::{entries, files, process, version};
+use super::{entries, files, version};
 use host::Host;
 
 /// Fails unless `version` has both a boot loader entry and a root file system.
@@ -31,5 +31,5 @@ pub fn roll_back(host: &dyn Host, platform: Platform, version: &str) -> Result<(
     for entry in entries {
         files::rename(&entry.path, &entry.exhausted_path())?;
     }
-    process::sync()
+    platform.sync(host)
 }

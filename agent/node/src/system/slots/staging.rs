@@ -7,7 +7,7 @@ use super::error::{Error, Result};
 use super::platform::Platform;
 use super::source::Source;
 use super::sysupdate::Definitions;
-use super::{container_images, files, inactive, process, version};
+use super::{container_images, files, inactive, version};
 use crate::system::files::remove;
 use host::{Host, exists};
 use model::paths::STAGED;
@@ -44,7 +44,7 @@ pub fn stage(host: &dyn Host, platform: Platform, source: &Source, report: &dyn 
     container_images::import(host, &images, report)?;
     empty_inactive_slot(host, platform, &system, &running)?;
     system.run(&["update", &offered])?;
-    process::sync()?;
+    platform.sync(host)?;
     Ok(Outcome::Staged)
 }
 
@@ -70,7 +70,7 @@ fn empty_inactive_slot(
     for entry in obsolete {
         remove(host, entry.path)?;
     }
-    process::sync()?;
+    platform.sync(host)?;
     platform.free_inactive_roots(host, system, running)
 }
 
@@ -102,5 +102,5 @@ pub fn arm(host: &dyn Host, platform: Platform) -> Result<()> {
         return Err(Error::EntryNotCreated(version));
     }
     remove(host, STAGED)?;
-    process::sync()
+    platform.sync(host)
 }
