@@ -24,7 +24,7 @@ use crate::upgrade::prechecks::refusals;
 use crate::upgrade::source::{Image, inspect};
 use crate::upgrade::warning::{Reason, Warning};
 use crate::upgrade::warnings::warnings;
-use crate::upgrade::{cri_socket, kube_proxy, resume, slots, stage_only};
+use crate::upgrade::{cri_socket, kube_proxy, pausing_agent, resume, slots, stage_only};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::objects::Pod;
 use host::api::paths::KUBE_SYSTEM;
@@ -145,6 +145,7 @@ impl Options {
         let (delivery, recipients) =
             (self.source_flags.delivery(&self.common, overrides), recipients(&before, &image));
         let mut refusals = refusals(&before, &image);
+        refusals.extend(pausing_agent::refusal(&before, &image, &delivery.fleet));
         if self.stage_only && refusals.is_empty() {
             refusals = stage_only::refusals(&before, &image, &delivery.fleet);
         }

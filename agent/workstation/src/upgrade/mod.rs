@@ -6,6 +6,7 @@ pub mod delivery;
 pub mod describe;
 mod edits;
 pub mod kube_proxy;
+pub mod pausing_agent;
 pub mod plan;
 pub mod prechecks;
 pub mod resume;

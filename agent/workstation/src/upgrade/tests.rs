@@ -4,7 +4,10 @@ mod rollback;
 
 use std::time::Duration;
 
+use serde_json::json;
+
 use super::describe::describe;
+use super::pausing_agent;
 use super::plan::{ClusterState, all_upgraded, nodes_needing_download, upgrade_spec};
 use super::prechecks::refusals;
 use super::source::Image;
@@ -15,6 +18,7 @@ use crate::client::rollout::refusal::Reason;
 use crate::client::rollout::rounds::remaining;
 use crate::client::rollout::status::Status;
 use crate::client::rollout::workers::Workers;
+use crate::project::cluster_file::Cluster;
 use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::upgrade::UpgradeState;
 use model::role::types::RoleName;
@@ -131,6 +135,38 @@ fn upgrade_is_unneeded_only_if_every_included_node_runs_the_image() {
         let before =
             ClusterState { nodes, kubeadm: None, kubelet: None, last: None, cluster: None, overrides };
         assert_eq!(all_upgraded(&before, &image("v1.37.2"), &Default::default()).is_some(), expected);
+    }
+}
+
+#[test]
+fn kubernetes_upgrade_is_refused_if_the_agent_would_pause_the_only_api_server_behind_the_endpoint() {
+    let node = |name: &str| {
+        let labels = json!({ "node-role.kubernetes.io/control-plane": "" });
+        let node = json!({ "metadata": { "name": name, "uid": "1", "labels": labels },
+            "status": { "nodeInfo": { "kubeletVersion": "v1.36.3" } } });
+        serde_json::from_value(node).expect("a Node")
+    };
+    let nodes = ["master1", "master2", "master3"].map(node);
+    let text = include_str!("../../../tests/data/cluster/invalid/warn-endpoint-is-one-of-three-nodes.toml");
+    let released = json!({ "kindling": "0.5.0" });
+    for (host, count, kubernetes, versions, is_refused) in [
+        ("10.0.0.101", 3, "v1.37.2", &released, true),
+        ("master2", 3, "v1.36.4", &released, true),
+        ("10.0.0.101", 3, "v1.36.3", &released, false),
+        ("10.0.0.101", 1, "v1.37.2", &released, false),
+        ("10.0.0.100", 3, "v1.37.2", &released, false),
+        ("10.0.0.101", 3, "v1.37.2", &json!({ "kindling": "0.4.0" }), false),
+        ("10.0.0.101", 3, "v1.37.2", &json!({ "kindling": "0.5.0", "upgrade_agent": 1 }), false),
+    ] {
+        let text = text.replace("host = \"10.0.0.101\"", &format!("host = \"{host}\""));
+        let (cluster, _) =
+            Cluster::parse(model::text::input::Source::new("cluster.toml", text)).expect("a cluster");
+        let (nodes, overrides) = (&nodes[..count], &Default::default());
+        let before =
+            ClusterState { nodes, kubeadm: None, kubelet: None, last: None, cluster: None, overrides };
+        let refusal =
+            pausing_agent::evaluate(&before, &image(kubernetes), &cluster, |_| Some(versions.clone()));
+        assert_eq!(refusal.is_some(), is_refused, "{host} {count} {kubernetes} {versions}");
     }
 }
 

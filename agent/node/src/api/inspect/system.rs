@@ -112,6 +112,8 @@ pub fn versions(host: &dyn Host) -> Value {
     json!({
         "image": image_version(host),
         "kindling": env!("CARGO_PKG_VERSION"),
+        // Increases if the workstation must distinguish a change in how this node performs an upgrade.
+        "upgrade_agent": 1,
         "kernel": of("uname", "-r"),
         "systemd": of("systemctl", "--version"),
         "kubelet": of("kubelet", "--version"),

@@ -17,6 +17,7 @@ pub enum Reason {
     UnsupportedFlag,
     UnsupportedFeatureGate,
     UnsupportedRuntime,
+    OutdatedAgent,
     InvalidKubeletConfig,
     CredentialsInUrl,
     ChangeNotPossible,
