@@ -18,8 +18,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 HERE = Path(__file__).resolve().parent
-HIDDEN_COMMANDS = ["import-images", "may-start", "take-turns", "watch", "watch-endpoint", "serve-api", "run-trial", "run-controller"]
-HIDDEN_COMMANDS += ["forward-journal", "certs", "reset"]
+# The manual documents these for a shell on a node. The workstation's help omits them.
+NODE_COMMANDS = ["certs", "reset"]
 # An option without a list of values gets the first of these that the release accepts.
 SAMPLE_VALUES = ["1", "x", "auto", "02:00-04:00", "https://api.example:6443", "0" * 64, "1m", "127.0.0.1:1", "0" * 10]
 SAMPLE_VALUES += ["10.0.0.2", "10.0.0.2/24", "x=10.0.0.2"]
@@ -90,13 +90,13 @@ def key_paths(value: object, prefix: str = "") -> set[str]:
 
 
 def record_interface(release: Release, out: Path) -> None:
-    lines = [*command_lines(release, []), *([name] for name in HIDDEN_COMMANDS if release.accepts(name))]
+    lines = [line for path in [[], *([name] for name in NODE_COMMANDS)] for line in command_lines(release, path)]
     if refused := [line for line in lines if not release.accepts(*line)]:
         sys.exit(f"the release refuses command lines that were taken from its help: {refused}")
     (out / "command-lines.txt").write_text("".join(" ".join(line) + "\n" for line in lines if line))
 
     source = release.directory / "src"
-    targets = re.findall(r"^([a-z][\w-]*):", (source / "Makefile").read_text(), re.MULTILINE)
+    targets = re.findall(r"^([a-z][\w-]*):.* ## ", (source / "Makefile").read_text(), re.MULTILINE)
     (out / "make-targets.txt").write_text("".join(f"{target}\n" for target in sorted(set(targets))))
     options = re.findall(r"^  ([A-Z_0-9]+)=", subprocess.check_output([source / "image/bake", "--help"], text=True), re.MULTILINE)
     (out / "bake-options.txt").write_text("".join(f"{option}\n" for option in options))

@@ -24,7 +24,7 @@ fn parsed(text: &str) -> Value {
     serde_json::from_str(text).unwrap()
 }
 
-const RELEASES: [&str; 4] = ["faf0e18", "121c2fb", "e6286544", "21dc7198"];
+const RELEASES: [&str; 5] = ["faf0e18", "121c2fb", "e6286544", "21dc7198", "a24548a8"];
 
 /// The recorded nodes, each with the node of the same role in the test cluster.
 const NODES: [(&str, &str); 5] =

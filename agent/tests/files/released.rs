@@ -22,7 +22,7 @@ use workstation::project::seeds;
 use crate::json::root;
 use crate::support::{Scratch, cluster, here};
 
-const RELEASES: [&str; 4] = ["faf0e18", "121c2fb", "e6286544", "21dc7198"];
+const RELEASES: [&str; 5] = ["faf0e18", "121c2fb", "e6286544", "21dc7198", "a24548a8"];
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     root().join("agent/tests/data/released").join(release).join(name)

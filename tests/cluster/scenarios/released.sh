@@ -163,11 +163,13 @@ record_changes() {
 # Scenario: A cluster of 121c2fb or a later release is upgraded to today's image.
 released_upgrade() {
     local watcher
+    [[ -z ${RECORD-} ]] || record_staging
     kindling=$RELEASED_KINDLING upgrade_command "$UPDATE_FROM" --yes >"$work/upgrade" &
     watcher=$!
     [[ -z ${RECORD-} ]] || within "the upgrade's objects are recorded" 900 record_upgrade
     wait "$watcher" || fail "the upgrade exited with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
     cat "$work/upgrade"
+    [[ -z ${RECORD-} ]] || cp "$work"/.kindling/*.durations.json "$fixtures/$RELEASE/upgrade/durations.json"
     eventually "each node runs the new image" 1 images_are "$(<"$UPDATE_FROM/../version")"
     cluster_works "after the upgrade"
     eventually "today's agent lists the released agent's snapshots" 1 snapshots_of "${members[0]}" "$version"
@@ -215,7 +217,7 @@ live_key_paths() { # KINDLING
     mkdir -p "$source"
     touch "$source/$kernel"
     (cd "$source" && sha256sum "$kernel" >SHA256SUMS)
-    on_the_bridge "$1" upgrade "$source" --plan "${access[@]}" --json | key_paths upgrade-plan
+    on_the_bridge "$1" upgrade "$source" --dry-run "${access[@]}" --json | key_paths upgrade-plan
 }
 
 # Scenario: The JSON output has every key that an earlier release printed.
@@ -225,9 +227,10 @@ released_json() {
     eventually "no released JSON key is missing" 1 diff /dev/null <(sort -u "$fixtures"/*/live-keys.txt | comm -23 - "$work/key-paths")
 }
 
+# The fixtures omit the JSON keys that the manual lists as old spellings.
 record_nodes() {
     local machine out=$fixtures/$RELEASE/nodes
-    live_key_paths "$RELEASED_KINDLING" | sort -u >"$fixtures/$RELEASE/live-keys.txt"
+    live_key_paths "$RELEASED_KINDLING" | grep -vE '[.](well|renewed_by)$' | sort -u >"$fixtures/$RELEASE/live-keys.txt"
     rm -rf "$out"
     mkdir -p "$out"
     for machine in master1 master2 node1 ha1 etcd1; do
@@ -236,6 +239,14 @@ record_nodes() {
     done
     # shellcheck disable=SC2016  # the node's shell expands it
     [[ $RELEASE == faf0e18 ]] || inside etcd1 sh -c 'set -- /var/lib/kindling/snapshots/*; cat "$1/record.json"' >"$fixtures/$RELEASE/snapshot.json"
+}
+
+record_staging() {
+    local out=$fixtures/$RELEASE/upgrade
+    mkdir -p "$out"
+    cp "$UPDATE_FROM"/*.archives.json "$out/archives.json"
+    eventually "the image is staged" 1 released upgrade "$(realpath "$UPDATE_FROM")" --stage-only --yes
+    kubectl -n kube-system get configmap kindling-upgrade -o 'jsonpath={.data.plan}' >"$out/stage-plan.json"
 }
 
 # Succeeds once a Node has both an assigned task and a report. No node runs the new image yet.
@@ -247,5 +258,5 @@ record_upgrade() {
     for namespace in kube-system kube-public; do
         kubectl -n "$namespace" get configmap kindling-upgrade -o json >"$out/$namespace.json" || return 1
     done
-    { kindling=$RELEASED_KINDLING upgrade_command status --json || (($? == 3)); } >"$out/status.json"
+    { released rollout status --json || (($? == 3)); } | jq 'del(.phase, .wish, .said)' >"$out/status.json"
 }

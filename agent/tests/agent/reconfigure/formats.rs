@@ -24,14 +24,23 @@ fn stored_formats_are_read_whole_and_a_newer_version_is_refused() {
     assert_lossless::<Plan>("plan-3");
     assert_lossless::<Plan>("plan-3-ramp-1");
     assert_lossless::<Plan>("plan-4");
+    assert_lossless::<Plan>("../released/a24548a8/upgrade/stage-plan");
+    assert_lossless::<model::update::ArchiveList>("../released/a24548a8/upgrade/archives");
+    assert_lossless::<workstation::client::rollout::estimate::Durations>(
+        "../released/a24548a8/upgrade/durations",
+    );
     assert_lossless::<node::system::config::key_history::KeyHistory>("keys-1");
     assert_lossless::<Staged>("staged-1");
     assert_lossless::<Undo>("undo-1");
     assert_lossless::<Applied>("applied-1");
     assert_lossless::<Applied>("../released/e6286544/applied/applied");
-    assert_lossless::<Applied>("../released/21dc7198/applied/applied");
     assert_lossless::<node::system::ledger::store::Stored>("ledger-1");
-    assert_lossless::<node::system::ledger::store::Stored>("../released/21dc7198/applied/ledger");
+    for release in ["21dc7198", "a24548a8"] {
+        assert_lossless::<Applied>(&format!("../released/{release}/applied/applied"));
+        assert_lossless::<node::system::ledger::store::Stored>(&format!(
+            "../released/{release}/applied/ledger"
+        ));
+    }
     assert_lossless::<node::system::snapshots::contents::Check>("check-1");
     assert_lossless::<workstation::project::directory::seen::Seen>("seen-1");
     assert_lossless::<host::api::revocations::SignedList>("revocations-1");
