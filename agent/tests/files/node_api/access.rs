@@ -143,14 +143,17 @@ fn idle_and_slow_clients_do_not_lock_an_operator_out() {
         (0..200).map(|_| TcpStream::connect(site.address("master1")).unwrap()).collect();
     // The start of a TLS record.
     idle.iter_mut().step_by(2).for_each(|stream| _ = stream.write_all(&[22, 3, 1]));
-    site.expect("node logs master1", 1, "already serving 12 log streams");
+    site.expect("node logs master1 --follow", 1, "already serving 12 log streams");
+    site.script.lock().unwrap().log = vec!["still served".into()];
+    site.expect("node logs master1", 0, "still served");
+    site.expect("node dmesg master1", 0, "still served");
     site.expect("node restart kubelet master1", 0, "");
     assert_eq!(site.take_performed(), ["master1 restart"]);
     drop(unread);
-    let stream =
-        Call::Logs(LogRequest { source: LogSource::Kernel, lines: 1, since_secs: None, follow: false });
-    site.script.lock().unwrap().log = vec!["a".into()];
-    assert_eq!(fleet.call_with_retries::<Value>(node, &stream).unwrap(), json!({ "line": "a" }));
+    let poller = host::poll::Poller::new(Duration::from_secs(30), Duration::from_millis(100));
+    while fleet.send(node, &FOLLOW).is_err() {
+        assert!(poller.again(), "the closed streams keep their slots");
+    }
 }
 
 #[test]
