@@ -40,6 +40,10 @@ impl Container {
             .map(|key| self.labels.get(&format!("io.kubernetes.{key}")).map_or("", String::as_str))
     }
 
+    pub fn pod_uid(&self) -> Option<&str> {
+        self.labels.get("io.kubernetes.pod.uid").map(String::as_str)
+    }
+
     pub fn grace_secs(&self) -> u64 {
         self.annotations.get(GRACE_ANNOTATION).and_then(|secs| secs.parse().ok()).unwrap_or(MAX_GRACE_SECS)
     }

@@ -14,10 +14,12 @@ use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
 use host::error::StepError;
 use model::paths::{KUBELET_CONF, unit};
+use model::text::output::short_list;
 
 /// The highest priority that an operator can define. Storage systems use it, or a system priority above it.
 const CRITICAL_PRIORITY: i32 = 1_000_000_000;
-const SYNC_TIMEOUT: Duration = Duration::from_secs(120);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(120);
+const MOUNT_TABLE: &str = "/proc/self/mountinfo";
 
 impl Run<'_> {
     /// Returns the pods outside kube-system that other pods may need until they have stopped.
@@ -59,7 +61,85 @@ impl Run<'_> {
             host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
             containers::stop(host, &self.to_stop(system)?, limit)?;
             // A volume's server may be a pod that stops next.
-            Ok(host.run(&Command::new("sync", [""; 0]).timeout(SYNC_TIMEOUT)).map(drop)?)
+            host.run(&Command::new("sync", [""; 0]).timeout(FLUSH_TIMEOUT))?;
+            if system { Ok(()) } else { self.unmount_volumes() }
         })
+    }
+
+    /// Unmounting a volume at the power-off would wait forever for a server that has stopped.
+    fn unmount_volumes(&self) -> Result<(), StepError> {
+        let running = containers::running(self.host)?;
+        let running = BTreeSet::from_iter(running.iter().filter_map(Container::pod_uid));
+        let mounted = || -> Result<Vec<String>, StepError> {
+            Ok(unused_volumes(&host::read_text(self.host, MOUNT_TABLE)?.unwrap_or_default(), &running))
+        };
+        let targets = mounted()?;
+        if targets.is_empty() {
+            return Ok(());
+        }
+        (self.report)("unmounting the workloads' volumes");
+        let args = ["--no-canonicalize".to_owned()].into_iter().chain(targets);
+        let result = self.host.run(&Command::new("umount", args).timeout(FLUSH_TIMEOUT));
+        // The data has been flushed, so a volume that stays mounted can only delay the power-off.
+        if let (Err(error), left @ [_, ..]) = (result, &mounted()?[..]) {
+            log::warn!("{error}");
+            (self.report)(&format!("warning: the power-off may hang on these mounts: {}", short_list(left)));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the mount points of the attached or remote volumes that no pod in `running` uses, in the order to unmount.
+///
+/// The kubelet or a driver stages such a volume below `plugins`, and mounts it again for each pod.
+fn unused_volumes(mount_table: &str, running: &BTreeSet<&str>) -> Vec<String> {
+    // The third field is the device, and the fifth the mount point. The type follows " - " (proc_pid_mountinfo(5)).
+    let mounts = mount_table.lines().filter(|line| !line.contains(" - tmpfs ")).filter_map(|line| {
+        let mut fields = line.split(' ');
+        Some((fields.nth(2)?, fields.nth(1)?))
+    });
+    let (mut of_stopped, mut needed, mut local) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    for (device, target) in mounts.clone() {
+        match pod_of(target) {
+            Some(uid) if running.contains(uid) => needed.insert(device),
+            Some(_) => of_stopped.insert(device),
+            None if target.contains("/kubelet/plugins/") => continue,
+            None => local.insert(device),
+        };
+    }
+    let unused = mounts.rev().filter(|(device, target)| {
+        of_stopped.contains(device)
+            && !local.contains(device)
+            && pod_of(target).map_or(!needed.contains(device), |uid| !running.contains(uid))
+    });
+    unused.map(|(_, target)| target.to_owned()).collect()
+}
+
+/// Returns the UID of the pod whose directory contains `target`.
+fn pod_of(target: &str) -> Option<&str> {
+    target.split_once("/kubelet/pods/")?.1.split('/').next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remote_volumes_of_stopped_pods_are_unmounted_before_their_staging_mounts() {
+        let mounts = [
+            ("8:3", "/var", "ext4"),
+            ("251:0", "/k/kubelet/plugins/rbd/globalmount", "ext4"),
+            ("251:0", "/k/kubelet/pods/db/volumes/csi/rbd/mount", "ext4"),
+            ("251:0", "/k/kubelet/pods/db/volume-subpaths/rbd/main/0", "ext4"),
+            ("0:50", "/k/kubelet/pods/db/volumes/projected/token", "tmpfs"),
+            ("8:3", "/k/kubelet/pods/db/volumes/local-volume/disk", "ext4"),
+            ("8:3", "/k/kubelet/plugins/driver", "ext4"),
+            ("0:60", "/k/kubelet/plugins/cephfs/globalmount", "ceph"),
+            ("0:60", "/k/kubelet/pods/db/volumes/csi/cephfs/mount", "ceph"),
+            ("0:60", "/k/kubelet/pods/daemon/volumes/csi/cephfs/mount", "ceph"),
+        ];
+        let table =
+            mounts.map(|(device, target, kind)| format!("9 1 {device} / {target} rw - {kind} source rw"));
+        assert_eq!(unused_volumes(&table.join("\n"), &["daemon"].into()), [8, 3, 2, 1].map(|n| mounts[n].1));
     }
 }
