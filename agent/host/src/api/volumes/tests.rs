@@ -96,7 +96,7 @@ fn directory_without_affinity_is_on_the_node_of_its_pod_or_on_any_node() {
 
 #[test]
 fn only_a_workloads_writable_host_path_is_an_only_copy() {
-    let data = || pod("w1", json!({ "name": "data", "hostPath": { "path": "/var/mnt/data" } }));
+    let data = || pod("w1", json!({ "name": "data", "hostPath": { "path": "/srv/data" } }));
     let (mut reader, mut daemon) = (data(), data());
     reader["spec"]["containers"] = json!([{ "volumeMounts": [{ "name": "data", "readOnly": true }] }]);
     daemon["metadata"]["ownerReferences"] = json!([{ "kind": "DaemonSet" }]);
