@@ -18,8 +18,11 @@ use crate::route::{self, Failure, NoRoute, Target};
 use model::pki::end_of;
 use model::text::hidden::shown;
 
-/// The maximum size of a response that is read into memory. Lists are requested in pages, which are far smaller.
+/// The maximum size of a response that is read into memory. A list is requested in pages that fit.
 const MAX_RESPONSE_BYTES: u64 = 128 << 20;
+const TOO_LARGE: &str = "the response is larger than";
+
+pub const NOSPACE_REMEDY: &str = "etcd has reached its quota: run `kindling etcd defrag`, which frees space and clears the alarm, or shows how to raise the quota";
 
 /// The identity of a client.
 #[derive(Clone, Debug, PartialEq)]
@@ -124,7 +127,23 @@ impl KubeError {
         matches!(self.status(), Some(401 | 403))
     }
 
-    /// The remedy for a certificate or clock error; `None` if the remedy depends on the request.
+    pub fn too_large(path: &str) -> Self {
+        Self::Answer {
+            path: path.to_owned(),
+            reason: format!("{TOO_LARGE} {} MiB", MAX_RESPONSE_BYTES >> 20),
+        }
+    }
+
+    pub fn is_too_large(&self) -> bool {
+        matches!(self, Self::Answer { reason, .. } if reason.starts_with(TOO_LARGE))
+    }
+
+    /// Whether etcd has rejected a write because of its quota.
+    pub fn is_etcd_full(&self) -> bool {
+        matches!(self, Self::Status { message, .. } if message.contains("database space exceeded"))
+    }
+
+    /// The remedy for a certificate or clock error, or for a full etcd; `None` if the remedy depends on the request.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Untrusted { .. } => Some(
@@ -137,6 +156,7 @@ impl KubeError {
                 "set NTP servers in [network] ntp, or give the VMs the hypervisor's clock in UTC; to check for clock skew, run `kindling node status`",
             ),
             Self::NoRoute(error) => Some(error.remedy),
+            _ if self.is_etcd_full() => Some(NOSPACE_REMEDY),
             _ => None,
         }
     }
@@ -265,8 +285,7 @@ impl Kube {
             .read_to_end(&mut bytes)
             .map_err(|error| self.interrupted(&error))?;
         if bytes.len() as u64 > MAX_RESPONSE_BYTES {
-            let reason = format!("the response is larger than {} MiB", MAX_RESPONSE_BYTES >> 20);
-            return Err(KubeError::Answer { path: path.to_owned(), reason });
+            return Err(KubeError::too_large(path));
         }
         Ok(String::from_utf8(bytes).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into()))
     }

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crypto_secretbox::XSalsa20Poly1305;
 use crypto_secretbox::aead::{Aead, KeyInit};
-use host::fake::{Cut, Fake};
+use host::fake::{Cut, Fake, FakeDatabase};
 use model::paths::{ENCRYPTION_BEFORE, RESTORING};
 use model::role::{NodeSpec, Role};
 use model::status::State;
@@ -98,11 +98,12 @@ fn retired_key_in_the_ledger_restores_a_snapshot() {
 fn old_key_stays_installed_until_the_data_is_rewritten_even_after_a_power_cut() {
     let (first, spec) = rotated();
     first.put("/root/snapshot/encryption.yaml", &config(OLD));
+    first.database.replace(Some(FakeDatabase { quota: 1 << 30, secrets: vec![false], ..Default::default() }));
     for (n, cut) in (1..).flat_map(|n| [(n, Cut::Before), (n, Cut::After)]) {
         let host = first.clone();
         host.cut_power_at(n, cut);
         let is_complete = restore(&host, &spec).run(&mut |_| {}).is_ok();
-        let is_rewritten = || host.log.borrow().iter().any(|line| line.contains("annotate secrets --all"));
+        let is_rewritten = || host.database.borrow().as_ref().unwrap().secrets[0];
         host.boot();
         let installed = host.text(CONFIG).unwrap();
         if host.text(RESTORING).is_some() && !is_rewritten() {

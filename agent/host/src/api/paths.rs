@@ -111,22 +111,32 @@ pub fn collection<K: Resource>(namespace: Option<&str>) -> String {
 
 /// The path of one object. `namespace` is `None` for a cluster-scoped resource.
 pub fn object<K: Resource>(namespace: Option<&str>, name: &str) -> String {
-    format!("{}/{name}", collection::<K>(namespace))
+    object_in(K::GROUP_PATH, K::PLURAL, namespace, name)
+}
+
+/// The path of one object of any resource. `group_path` includes the version.
+pub fn object_in(group_path: &str, plural: &str, namespace: Option<&str>, name: &str) -> String {
+    let namespace = namespace.map(|it| format!("/namespaces/{it}")).unwrap_or_default();
+    format!("{group_path}{namespace}/{plural}/{name}")
 }
 
 pub fn node_status(name: &str) -> String {
     format!("{}/status", object::<Node>(None, name))
 }
 
-/// The query parameter that limits a list to one page. kubectl uses the same page size.
+/// The default size of a list's pages. kubectl uses the same size.
+pub const PAGE_ITEMS: usize = 500;
+/// The query parameter for [`PAGE_ITEMS`].
 pub const PAGE_LIMIT: &str = "limit=500";
+/// The page size for objects that often approach their limit of 1 MiB, such as Secrets and ConfigMaps.
+pub const LARGE_PAGE_ITEMS: usize = 50;
 
 /// The path of one page of the list at `path`. `token` comes from the previous page, and is empty for the first page.
-pub fn page(path: &str, token: &str) -> String {
+pub fn page(path: &str, items: usize, token: &str) -> String {
     let separator = if path.contains('?') { '&' } else { '?' };
     // The token is URL-safe base64 without padding (k8s.io/apiserver, pkg/storage/continue.go).
     let next = if token.is_empty() { String::new() } else { format!("&continue={token}") };
-    format!("{path}{separator}{PAGE_LIMIT}{next}")
+    format!("{path}{separator}limit={items}{next}")
 }
 
 /// The path that watches one Node. The first event is the Node's current state.

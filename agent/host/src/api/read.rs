@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
 
 use super::admin_client::AdminClient;
+use super::json::{entries, text};
 use super::objects::{ConfigMap, Lease, List, Node, Pod, Version};
 use super::paths::{self, Resource};
 use crate::Host;
@@ -35,10 +37,26 @@ pub trait Reader {
     }
 
     /// Like [`Self::items`], but holds only one page in memory.
-    fn for_each<T: DeserializeOwned>(&self, path: &str, mut consume: impl FnMut(T)) -> Result<(), KubeError> {
+    fn for_each<T: DeserializeOwned>(&self, path: &str, consume: impl FnMut(T)) -> Result<(), KubeError> {
+        self.for_each_paged(path, paths::PAGE_ITEMS, consume)
+    }
+
+    /// Like [`Self::for_each`], with pages of up to `items` objects. A page that is too large is requested in parts.
+    fn for_each_paged<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        mut items: usize,
+        mut consume: impl FnMut(T),
+    ) -> Result<(), KubeError> {
         let (mut token, mut seen) = (String::new(), BTreeSet::new());
         loop {
-            let page: List<T> = self.read(&paths::page(path, &token))?;
+            let page: List<T> = match self.read(&paths::page(path, items, &token)) {
+                Err(error) if error.is_too_large() && items > 1 => {
+                    items = items.div_ceil(10);
+                    continue;
+                }
+                page => page?,
+            };
             page.items.into_iter().for_each(&mut consume);
             token = page.metadata.next_page;
             if token.is_empty() {
@@ -109,6 +127,23 @@ pub trait Reader {
     /// Reads a Node's Lease, which its kubelet renews every ten seconds.
     fn node_lease(&self, node: &str) -> Result<Lease, KubeError> {
         self.object(Some(paths::KUBE_NODE_LEASE), node)
+    }
+
+    /// Returns the path of the most preferred version of `group` that has the resource `plural`. The core group has an
+    /// empty name.
+    fn group_path(&self, group: &str, plural: &str) -> Result<String, KubeError> {
+        if group.is_empty() {
+            return Ok(Node::GROUP_PATH.into());
+        }
+        let path = format!("/apis/{group}");
+        // The versions are listed in the order of preference.
+        for version in entries(&self.read::<Value>(&path)?["versions"]) {
+            let path = format!("{path}/{}", text(&version["version"]));
+            if entries(&self.read::<Value>(&path)?["resources"]).iter().any(|it| it["name"] == plural) {
+                return Ok(path);
+            }
+        }
+        Err(KubeError::Answer { path, reason: format!("the API group has no resource {plural}") })
     }
 
     /// Returns the API server's version, such as `v1.37.2`.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 mod api;
 mod cluster;
+mod database;
 mod disk;
 mod dns;
 mod effects;
@@ -32,6 +33,7 @@ use super::{Command, CommandError, Host, Output};
 use crate::error::StepError;
 use crate::kube::{Credentials, KubeError, Method, Request, Server};
 pub use cluster::{ClusterState, FakeDns, FakePod, Peer};
+pub use database::FakeDatabase;
 use disk::Before;
 pub use disk::{Disk, Unsynced};
 pub use formation::control_plane;
@@ -80,6 +82,8 @@ pub struct Fake {
     pub cluster_is_up: Cell<bool>,
     /// The state of the cluster, which outlives this machine's disk.
     pub cluster: RefCell<ClusterState>,
+    /// etcd's database, if a test needs its size.
+    pub database: RefCell<Option<FakeDatabase>>,
     /// How often containerd must be restarted until its CRI plugin loads.
     pub cri_restarts: Cell<u32>,
     /// The answers of other machines' agents about their disks, by address; a disk without an entry is new.

@@ -12,11 +12,11 @@ impl Fake {
         // Every list of the fake fits on one page.
         let path = request.path.trim_end_matches(crate::api::paths::PAGE_LIMIT).trim_end_matches(['?', '&']);
         let request = &Request { path, ..*request };
-        let answer = match address.port() {
+        let answer = self.answer_as_database(request).unwrap_or_else(|| match address.port() {
             WAITING_ROOM => self.answer_as_peer(address.ip(), request),
             ETCD_CLIENT | ETCD_PEER => self.answer_as_etcd(address, request),
             _ => self.answer_as_api(address.ip(), request),
-        };
+        });
         let address = address.into();
         answer.map_err(|refusal| match refusal {
             Refusal::Silent => {

@@ -5,7 +5,7 @@
 
 pub mod comparison;
 pub mod gate;
-mod inspect;
+pub mod inspect;
 mod logs;
 mod metrics;
 pub mod operations;

@@ -1,10 +1,10 @@
 //! Starts and stops this node's etcd member, which is either a static pod or a systemd service.
 
-use super::defragment;
 use crate::system::static_pods;
 use crate::system::systemd::{self, Action};
 use host::api::admin_client::administrator;
 use host::api::etcd::Etcd;
+use host::api::etcd::space::Databases;
 use host::api::paths::READYZ;
 use host::error::StepError;
 use host::kube::Server;
@@ -100,7 +100,7 @@ fn wait_for_etcd(
 ) -> Result<(), StepError> {
     let responds = || Attempt::from(etcd.answers(spec.address()));
     wait(host, RetryPolicy::seconds(spec.deadlines.ready), waiting, responds, remedy)?;
-    defragment::clear_nospace(host, etcd, spec.address(), waiting).map(drop)
+    Databases::at(etcd, vec![spec.address()]).clear_nospace(waiting).map(drop)
 }
 
 fn wait_for_api_server(

@@ -11,6 +11,7 @@ mod keys;
 mod networks;
 mod previews;
 mod reconcile;
+mod rewrite;
 mod rotation;
 mod seeds;
 

@@ -90,3 +90,22 @@ fn cluster_file_is_never_applied_to_the_workstation() {
     site.expect("apply cluster.toml", 78, "kindling apply --cluster cluster.toml");
     site.expect("apply --cluster --role-file seeds/node1/role.toml", 2, "only on a node");
 }
+
+#[test]
+fn quota_below_the_size_of_the_database_is_refused() {
+    let Some(site) = Site::with_nodes(&WITHOUT_TWO_WORKERS) else { return };
+    let set_quota = |bytes: &str| {
+        let (key, difference) = (
+            "etcd_args.quota-backend-bytes".into(),
+            Difference::Value { from: Value::Null, to: bytes.into() },
+        );
+        site.script.lock().unwrap().changes =
+            vec![Change { key, class: Class::Restart, difference, note: None }];
+    };
+    set_quota("1000");
+    site.expect("apply --direct master1 --force --yes", 78, "etcd could reject all writes");
+    assert_eq!(site.take_performed(), [""; 0]);
+    set_quota("1000000000");
+    site.script.lock().unwrap().reboots_at_once = true;
+    site.expect("apply --direct master1 --force --yes", 0, "master1: applied");
+}

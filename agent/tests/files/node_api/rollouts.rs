@@ -69,3 +69,27 @@ fn rollout_does_not_overwrite_one_that_started_after_its_checks() {
 fn command_does_not_report_the_success_of_another_rollout() {
     reboot_with(Rival::Replaces, "another rollout has replaced this one before it finished");
 }
+
+#[test]
+fn full_etcd_is_reported_as_the_cause_of_a_silent_rollout() {
+    let Some(site) = Site::with_nodes(&[]) else { return };
+    let mut running = finished("blocked", "1");
+    running["data"]["phase"] = "\"running\"".into();
+    kubernetes::serve_with(
+        &site.cluster,
+        &site.secrets.ca,
+        |_| true,
+        move |request| match request.method.as_str() {
+            "GET" => request
+                .path
+                .ends_with("/configmaps/kindling-upgrade")
+                .then(|| Response::ok(running.to_string())),
+            _ => Some(Response {
+                status: StatusCode::INTERNAL_SERVER_ERROR,
+                ..Response::ok(r#"{"message":"etcdserver: mvcc: database space exceeded"}"#)
+            }),
+        },
+    );
+    site.expect("rollout status", 3, "blocked, because etcd has reached its quota");
+    site.expect("rollout abort", 1, "run `kindling etcd defrag`");
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::client::diff::Diff;
+use crate::client::diff::{Diff, etcd_quota};
 use crate::client::rollout::launch::Launch;
 use crate::client::rollout::refusal::{Reason, Refusal};
 use model::config::change::{Change, Class};
@@ -19,11 +19,11 @@ pub fn refusals(diff: &Diff) -> impl Iterator<Item = Refusal> {
     );
     let keys = by_key.into_iter().map(|(key, remedy)| {
         let [key, remedy] = [key, remedy].map(model::text::hidden::shown);
-        Refusal::new(
-            Reason::ChangeNotPossible,
-            format!("`{key}` cannot be changed in a running cluster"),
-            remedy,
-        )
+        let cause = match key.as_str() {
+            etcd_quota::KEY => format!("`{key}` is too small: etcd could reject all writes"),
+            _ => format!("`{key}` cannot be changed in a running cluster"),
+        };
+        Refusal::new(Reason::ChangeNotPossible, cause, remedy)
     });
     let missing = diff.missing_from_file.iter().filter(|it| it.blocks_apply).map(|it| {
         Refusal::new(

@@ -9,6 +9,7 @@ use crate::client::node_api::NodeError;
 use crate::client::node_api::etcd::{best, views, with_quorum};
 use crate::client::node_api::results::{PerNode, row, size, successes};
 use crate::project::cluster_file::Node;
+use host::api::etcd::space::alarm_remedy;
 use model::error::{CliError, CliResult, Exit};
 use model::node_api::operation::Operation;
 use model::node_api::views::EtcdView;
@@ -33,7 +34,7 @@ enum Command {
     Members,
     /// Show the quorum, the leader and the database size of each member
     Status,
-    /// Defragment the members one at a time, and clear a NOSPACE alarm
+    /// Defragment the members one at a time, and clear a NOSPACE alarm; fail if etcd is still full
     Defrag {
         /// Check that all members respond; change nothing
         #[arg(long)]
@@ -150,6 +151,5 @@ fn alarms((node, view): (&Node, EtcdView), json: bool) -> CliResult {
     if alarms.is_empty() {
         return Ok(Exit::Done);
     }
-    let remedy = "for NOSPACE, run `kindling etcd defrag`. For CORRUPT, run `kindling etcd alarm --disarm`, then `kindling node rejoin NODE` for the corrupt member";
-    Err(CliError::new(Exit::Failed, "etcd rejects writes while an alarm is active", remedy))
+    Err(CliError::new(Exit::Failed, "etcd rejects writes while an alarm is active", alarm_remedy(&alarms)))
 }

@@ -66,7 +66,7 @@ impl Evaluator<'_> {
                 Reason::WritesFailing,
                 "etcd",
                 format!("no node has renewed its Lease for {least} s: the cluster is not accepting writes"),
-                "run `kindling etcd alarm`; the nodes clear a NOSPACE alarm within an hour, unless the data exceeds `quota-backend-bytes`; if there is no alarm, check that etcd has quorum with `kindling etcd status`",
+                "run `kindling etcd alarm`, which shows the remedy for an alarm; if there is no alarm, check that etcd has quorum with `kindling etcd status`",
             );
             return;
         }
@@ -93,7 +93,7 @@ impl Evaluator<'_> {
                 Reason::EtcdNearQuota,
                 "etcd",
                 format!("the database uses {} of its {} quota; etcd rejects writes when the quota is reached", mib(size), mib(quota)),
-                "check what fills the database, which the nodes defragment every hour if at least half of it is unused: Events and Helm release Secrets are common causes",
+                "run `kindling etcd defrag`. If the database stays large, delete what fills it, such as Events and Helm release Secrets, or raise `quota-backend-bytes` in [etcd_args]",
             );
         } else {
             self.notes.push(format!("the etcd database uses {} of its {} quota", mib(size), mib(quota)));

@@ -11,9 +11,9 @@ use crate::client::node_api::{Fleet, NodeError};
 use crate::console;
 use crate::project::cluster_file::Node;
 use crate::project::secrets::Secrets;
-use host::api::paths::{KUBE_SYSTEM, SUPPORT_COLLECTIONS};
+use host::api::paths::{KUBE_SYSTEM, LARGE_PAGE_ITEMS, PAGE_ITEMS, SUPPORT_COLLECTIONS};
 use host::api::read::Reader;
-use host::kube::Kube;
+use host::kube::{Kube, KubeError};
 use model::node_api::call::{Call, LogRequest, LogSource, View};
 use model::node_api::views::Container;
 use model::paths::unit;
@@ -75,14 +75,22 @@ impl<W: Write> Archive<'_, W> {
         for (group, resource) in
             SUPPORT_COLLECTIONS.into_iter().flat_map(|(group, list)| list.iter().map(move |it| (group, it)))
         {
-            let content = kube.items::<Value>(&format!("{group}/{resource}")).map(|mut items| {
-                items.iter_mut().for_each(|item| redact(resource, item));
-                format!("{:#}\n", Value::Array(items))
-            });
+            let content = collect_objects(&kube, group, resource);
             self.add((format!("kubernetes/{resource}.json"), content.map_err(|error| error.to_string())))?;
         }
         Ok(())
     }
+}
+
+/// Masks each object as it arrives, so that the ConfigMaps' values do not accumulate in memory.
+fn collect_objects(api: &impl Reader, group: &str, resource: &str) -> Result<String, KubeError> {
+    let (page_items, mut items) =
+        (if resource == "configmaps" { LARGE_PAGE_ITEMS } else { PAGE_ITEMS }, Vec::new());
+    api.for_each_paged(&format!("{group}/{resource}"), page_items, |mut item: Value| {
+        redact(resource, &mut item);
+        items.push(item);
+    })?;
+    Ok(format!("{:#}\n", Value::Array(items)))
 }
 
 fn of_node(fleet: &Fleet, node: &Node, lines: u32) -> Vec<File> {
@@ -171,6 +179,37 @@ pub fn mask_of(secrets: &Secrets) -> Mask {
 mod tests {
     use super::*;
     use model::role::types::Secret;
+    use serde_json::json;
+
+    /// Has 120 objects, of which only seven fit into one response.
+    struct LargeObjects;
+
+    impl Reader for LargeObjects {
+        fn text(&self, path: &str) -> Result<String, KubeError> {
+            let parameter =
+                |name: &str| path.split(['?', '&']).find_map(|it| it.strip_prefix(name)?.parse().ok());
+            let (start, limit): (usize, usize) =
+                (parameter("continue=").unwrap_or(0), parameter("limit=").unwrap());
+            if limit > 7 {
+                return Err(KubeError::too_large(path));
+            }
+            let end = (start + limit).min(120);
+            let items =
+                (start..end).map(|n| json!({ "metadata": { "name": n }, "data": { "key": "canary" } }));
+            let next = if end < 120 { end.to_string() } else { String::new() };
+            Ok(json!({ "metadata": { "continue": next }, "items": Vec::from_iter(items) }).to_string())
+        }
+    }
+
+    #[test]
+    fn large_objects_are_all_collected_and_masked() {
+        for resource in ["configmaps", "pods"] {
+            let text = collect_objects(&LargeObjects, "/api/v1", resource).unwrap();
+            let items: Vec<Value> = serde_json::from_str(&text).unwrap();
+            assert!(items.iter().map(|it| it["metadata"]["name"].as_u64().unwrap()).eq(0..120));
+            assert!(!text.contains("canary"));
+        }
+    }
 
     #[test]
     fn secret_files_and_encryption_keys_are_masked() {

@@ -8,12 +8,18 @@ use serde_json::{Value, json};
 
 use super::{Etcd, MEMBERSHIP_TIMEOUT};
 use crate::api::read::parse;
-use crate::kube::KubeError;
+use crate::kube::{KubeError, Server};
 use model::node_api::views::EtcdStatus;
+use model::ports;
 
 /// The timeout of a compaction or a defragmentation. Each may rewrite the whole database, which is at most 8 GiB.
 const REWRITE_TIMEOUT: Duration = Duration::from_secs(600);
 const ALARM_PATH: &str = "/v3/maintenance/alarm";
+
+/// Returns the quota for a value of `--quota-backend-bytes`. 0 selects etcd's default, and a negative value no quota.
+pub fn effective_quota(flag: i64) -> u64 {
+    if flag == 0 { 2 << 30 } else { flag.try_into().unwrap_or(u64::MAX) }
+}
 
 /// The state of one member's database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +48,16 @@ impl Etcd<'_> {
     pub fn storage(&self, at: Ipv4Addr) -> Result<Storage, KubeError> {
         let EtcdStatus { bytes, bytes_in_use, revision, .. } = self.describe(at)?;
         Ok(Storage { bytes, bytes_in_use, revision })
+    }
+
+    /// Returns the quota with which the member at `at` runs. Its status has that value only from etcd 3.6 on.
+    pub fn quota(&self, at: Ipv4Addr) -> Result<u64, KubeError> {
+        let (server, path) = (Server::at(&self.ca, at, ports::ETCD_CLIENT), "/metrics");
+        let metrics = self.host.get(&server, &self.credentials, path, MEMBERSHIP_TIMEOUT)?;
+        let value = metrics.lines().find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "));
+        value.and_then(|it| it.parse::<f64>().ok()).map(|it| effective_quota(it as i64)).ok_or_else(|| {
+            KubeError::Answer { path: path.into(), reason: "the response contains no quota".into() }
+        })
     }
 
     /// Returns what the member at `at` reports about itself. This request needs no quorum.

@@ -2,6 +2,7 @@
 //! (<https://etcd.io/docs/v3.5/dev-guide/api_grpc_gateway/>), whose status says what etcd refuses and why.
 
 mod maintenance;
+pub mod space;
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -23,7 +24,7 @@ use model::render::peer_url;
 use model::role::etcd_version::EtcdVersion;
 use model::role::{ControlPlaneRole, NodeSpec, Role};
 
-pub use maintenance::Storage;
+pub use maintenance::{Storage, effective_quota};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for a change of the members, to which a majority must agree; etcd itself waits some seconds for that.

@@ -11,6 +11,7 @@ use crate::system::kubeadm_files::components_of;
 use crate::system::{maintenance, status_record, vip_state};
 use host::api::admin_client::administrator;
 use host::api::etcd::Etcd;
+use host::api::etcd::space::alarm_remedy;
 use host::api::paths::{KUBE_SYSTEM, READYZ};
 use host::error::StepError;
 use host::kube::Server;
@@ -173,8 +174,13 @@ impl Check<'_> {
             return;
         }
         let Some(etcd) = self.or_fault("etcd", Etcd::of_member(self.host, spec)) else { return };
-        // A member that is not running is reported as a service or as a container.
-        if etcd.members(spec.address()).is_ok() && etcd.answers(spec.address()).is_err() {
+        let alarms = etcd.describe(spec.address()).map(|it| it.alarms).unwrap_or_default();
+        // A CORRUPT alarm also fails the check for quorum. A member that is not running is reported as a service or
+        // as a container.
+        if !alarms.is_empty() {
+            let cause = format!("all writes fail while an alarm is active: {}", alarms.join(", "));
+            self.fault(FaultKind::Etcd, "etcd", cause, alarm_remedy(&alarms).into());
+        } else if etcd.members(spec.address()).is_ok() && etcd.answers(spec.address()).is_err() {
             let remedy = "run `kindling etcd status`, and power on the missing members. If their disks are lost, run `kindling restore`";
             self.fault(FaultKind::Etcd, "etcd", "the member has no quorum".into(), remedy.into());
         }

@@ -1,30 +1,17 @@
 //! Maintains the etcd cluster through this node's member.
 
 use super::Run;
-use crate::backup::defragment;
 use host::api::etcd::Etcd;
+use host::api::etcd::space::{Databases, failed};
 use host::error::StepError;
-use host::kube::KubeError;
-
-fn failed(error: KubeError) -> StepError {
-    StepError::transient(
-        format!("the etcd request failed: {error}"),
-        "run `kindling etcd status` to check the members",
-    )
-}
 
 impl Run<'_> {
     pub(super) fn defragment(&self) -> Result<(), StepError> {
         let (etcd, own) = (Etcd::of_member(self.host, self.spec()?)?, self.spec()?.address());
-        let members = defragment::members(&etcd, own)?;
-        members.iter().try_for_each(|member| etcd.answers(*member)).map_err(failed)?;
-        self.change(&format!("defragment {} member(s), one at a time", members.len()), || {
-            if defragment::clear_nospace(self.host, &etcd, own, &mut self.progress())? {
-                return Ok(());
-            }
-            members.iter().try_for_each(|member| {
-                defragment::defragment(self.host, &etcd, *member, &members, &mut self.progress())
-            })
+        let databases = Databases::of(&etcd, own)?;
+        databases.check_all_respond().map_err(failed)?;
+        self.change(&format!("defragment {} member(s), one at a time", databases.members().len()), || {
+            databases.reclaim(&mut self.progress())
         })
     }
 

@@ -11,8 +11,7 @@ use crate::system::api::{api_error, retry_api};
 use crate::system::ledger::peers;
 use crate::system::snapshots::contents::{keyring, ledger_keys};
 use crate::system::snapshots::list::KEYS;
-use crate::system::snapshots::tools::DATABASE_TIMEOUT;
-use crate::system::{addons, encryption, files};
+use crate::system::{encryption, files};
 use config::Config;
 use host::api::admin_client::AdminClient;
 use host::api::setup_record::{self, is_rewrite_pending};
@@ -179,16 +178,15 @@ pub fn reencrypt(
     let Some((path, original)) = config_path(spec).zip(read_text(host, ENCRYPTION_BEFORE)?) else {
         return Ok(());
     };
-    let rewrite = |resource: &str| {
+    let rewrite = |resource: &str, report: &mut dyn FnMut(&str)| {
         if resource.contains('*') {
             return Err(format!("the wildcard {resource} does not identify a resource"));
         }
-        // Removing an annotation that does not exist changes nothing, but the API server still stores the object again
-        // if an old key encrypted it.
-        let args = ["annotate", resource, "--all", "--all-namespaces", "kindling/reencrypt-"];
-        host.run(&addons::kubectl(spec, &args).timeout(DATABASE_TIMEOUT))
-            .map(drop)
-            .map_err(|error| error.to_string())
+        let progress = &mut |message: Option<&str>| {
+            message.into_iter().for_each(&mut *report);
+            Ok(())
+        };
+        encryption::rewrite(client, spec, resource, progress).map_err(|error| error.cause)
     };
     let config = read(host, path)?;
     let mut resources = config.resources();
@@ -203,7 +201,7 @@ pub fn reencrypt(
         resources.remove("secrets");
     }
     report("encrypting the restored data with the current key");
-    match resources.into_iter().try_for_each(rewrite) {
+    match resources.into_iter().try_for_each(|resource| rewrite(resource, report)) {
         Ok(()) => _ = files::write(host, &FileSpec::secret(path, original))?,
         Err(why) => report(&format!(
             "warning: cannot encrypt the restored data with the current key: {why}. {} keeps the snapshot's keys; each control plane node that joins needs the same keys in its encryption configuration",

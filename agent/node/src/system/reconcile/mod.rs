@@ -34,7 +34,6 @@ use model::role::{ControlPlaneRole, NodeSpec};
 use model::upgrade::{Phase, Plan};
 
 const LEASE_TIMEOUT_SECS: u64 = 300;
-const SECRETS_PER_MESSAGE: usize = 200;
 
 #[derive(Clone, Copy)]
 pub enum Cause<'a> {
@@ -242,15 +241,14 @@ impl Update<'_> {
         self.set(PENDING, None)
     }
 
+    /// All API servers must already write with the key that this records.
     fn rewrite_secrets(&self, role: &ControlPlaneRole, progress: Progress<'_>) -> Result<(), StepError> {
         let key =
             encryption::in_use(self.client.host(), &role.setup.encryption)?.and_then(|it| it.write_key());
-        encryption::rewrite_secrets(self.client, key, &mut |done, all| {
-            if done % SECRETS_PER_MESSAGE == 1 {
-                progress(&format!("rewriting Secret {done} of {all}"))?;
-            }
-            self.lock.keep()
+        encryption::rewrite(self.client, self.spec, "secrets", &mut |message| {
+            message.map_or(Ok(()), &mut *progress).and_then(|()| self.lock.keep())
         })?;
+        self.set(ENCRYPTION_KEY, key.as_deref())?;
         self.set(PENDING, Some(""))
     }
 }

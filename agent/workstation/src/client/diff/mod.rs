@@ -1,5 +1,6 @@
 //! Compares a cluster with its cluster file. Each node compares itself, and this module combines the results.
 
+pub mod etcd_quota;
 mod node_edit;
 mod text;
 
@@ -162,9 +163,12 @@ impl<'a> Comparer<'a> {
 
     pub fn compare_node(&self, node: &Node, scope: Scope) -> Result<Comparison, NodeError> {
         let request = CompareRequest { config: self.config(node), scope };
-        self.fleet
+        let mut comparison = self
+            .fleet
             .call(node, &Call::Compare(Box::new(request)))
-            .map_err(|error| old_agents::explain(node, self.live(node), error))
+            .map_err(|error| old_agents::explain(node, self.live(node), error))?;
+        etcd_quota::check(self.fleet, node, &mut comparison);
+        Ok(comparison)
     }
 
     fn live(&self, node: &Node) -> Option<&'a objects::Node> {

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::progress::SILENCE;
 use super::report::Report;
+use super::stall;
 use super::status::Status;
 use crate::client::kubernetes::refused;
 use host::api::read::Reader;
@@ -14,6 +15,8 @@ use model::error::Exit;
 use model::upgrade::{NodeStatus, State};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the watch checks whether an unchanged status is outdated.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// How long API requests may keep failing before the watch exits with an error.
 ///
 /// The limit is long because an upgrade restarts every API server. A cluster with a single API server is unreachable
@@ -36,6 +39,7 @@ pub(super) fn watch(kube: &Kube, report: &mut Report<'_>, id: Option<&str>) -> R
     // Use a short timeout: a request may be routed to a node that has just gone down, and the next poll retries it.
     let kube = &kube.within(REQUEST_TIMEOUT);
     let mut last_response = Instant::now();
+    let mut silent_since = Instant::now();
     let mut has_warned = false;
     let mut printed: Option<Status> = None;
     loop {
@@ -59,6 +63,12 @@ pub(super) fn watch(kube: &Kube, report: &mut Report<'_>, id: Option<&str>) -> R
                 let members = members(kube, &upgrade_state)?;
                 let status = Status::new(&upgrade_state, &members);
                 report.update(&upgrade_state.upgrade_spec, &members, &status);
+                if printed.as_ref() != Some(&status) {
+                    silent_since = Instant::now();
+                } else if silent_since.elapsed() >= STALL_CHECK_INTERVAL {
+                    stall::cause(kube, &upgrade_state).into_iter().for_each(|cause| report.warn(cause));
+                    silent_since = Instant::now();
+                }
                 Ok(status)
             }
             None => Err(KubeError::Client(

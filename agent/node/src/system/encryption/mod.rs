@@ -1,25 +1,23 @@
 //! Tracks which keys the API servers use to encrypt Secrets, and rewrites the Secrets after a key change.
 
+mod rewrite;
+
 use std::collections::BTreeSet;
 
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::api::{api_error, retry_api};
 use super::files;
 use host::api::admin_client::AdminClient;
-use host::api::objects::{List, Metadata, Secret};
-use host::api::paths;
-use host::api::read::Reader;
 use host::api::setup_record::{self, ENCRYPTION_KEY, ENCRYPTION_KEYS, Record};
-use host::api::write::send;
 use host::error::StepError;
-use host::kube::Method;
 use host::{Host, read_text};
 use model::paths::{API_SERVER_MANIFEST, ENCRYPTION_CONFIG};
 use model::role::NodeSpec;
 use model::role::encryption::{Encryption, FLAG};
 use model::text::yaml;
+
+pub use rewrite::rewrite;
 
 /// Returns the keys that the API server of this joined node uses, or `None` if it uses a file that the operator has
 /// provided. The role file's keys, `configured`, may come from a newer seed, and only stand in for a damaged file.
@@ -74,48 +72,4 @@ pub fn config_of(host: &dyn Host, spec: &NodeSpec) -> Result<Option<Value>, Step
         return Ok(None);
     };
     Ok(read_text(host, path)?.and_then(|text| yaml::read(&text).ok()))
-}
-
-/// Stores every Secret again, and records `key` as the cluster's key. All API servers must already write with that key.
-///
-/// `progress` receives the numbers of finished and of all Secrets, and can stop the work with an error.
-pub fn rewrite_secrets(
-    client: &AdminClient<'_>,
-    key: Option<String>,
-    progress: &mut dyn FnMut(usize, usize) -> Result<(), StepError>,
-) -> Result<(), StepError> {
-    #[derive(Deserialize)]
-    struct Named {
-        metadata: Metadata,
-    }
-    let (mut all, mut token) = (Vec::new(), String::new());
-    loop {
-        progress(0, all.len())?;
-        // A Secret can have 1 MiB, so the pages are small.
-        let page: List<Named> = client
-            .read(&format!("{}?limit=50&continue={token}", paths::collection::<Secret>(None)))
-            .map_err(api_error)?;
-        all.extend(
-            page.items
-                .iter()
-                .map(|it| paths::object::<Secret>(it.metadata.namespace.as_deref(), &it.metadata.name)),
-        );
-        token = page.metadata.next_page;
-        if token.is_empty() {
-            break;
-        }
-    }
-    for (done, path) in all.iter().enumerate() {
-        progress(done, all.len())?;
-        // For an empty patch, the API server writes only a Secret that is stored with another key.
-        if let Err(error) = send(client, Method::Patch, path, Some(&json!({})))
-            && !error.is_not_found()
-        {
-            return Err(StepError::transient(
-                format!("cannot rewrite {path}: {error}"),
-                "check the admission webhooks for Secrets",
-            ));
-        }
-    }
-    setup_record::set(client, ENCRYPTION_KEY, key).map_err(api_error)
 }
