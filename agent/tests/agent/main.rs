@@ -10,6 +10,7 @@ mod coordinator;
 mod data_disks;
 mod dns;
 mod formation;
+mod fsck;
 mod guestinfo;
 mod identity;
 mod image;

@@ -16,6 +16,9 @@ pub struct NodeStatus {
     pub uptime_secs: u64,
     /// The node's clock, in seconds since the epoch.
     pub clock: u64,
+    /// Whether the clock follows an NTP server; `None` in a container, which uses its host's clock.
+    #[serde(default)]
+    pub clock_synchronized: Option<bool>,
     /// The agent's state in this boot; `None` until the agent starts.
     pub agent: Option<State>,
     /// The step that the agent is running, or that failed.
@@ -31,6 +34,9 @@ pub struct NodeStatus {
     /// The credentials that this node refuses.
     pub revoked: BTreeSet<Id>,
     pub faults: Vec<Fault>,
+    /// Conditions that do not make the node unhealthy, such as a repaired file system.
+    #[serde(default)]
+    pub warnings: Vec<Fault>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -24,6 +24,8 @@ pub fn chrony(spec: &NodeSpec) -> Option<String> {
 driftfile /var/lib/chrony/chrony.drift
 logdir /var/log/chrony
 maxupdateskew 100.0
+# A Windows domain controller without an upstream source reports an error of 10 s. The default limit is 3 s.
+maxdistance 16
 # Step the clock at any time. A VM that was suspended for an hour would need twelve hours to catch up by slewing.
 makestep 1 -1
 rtcsync

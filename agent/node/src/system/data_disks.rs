@@ -1,4 +1,4 @@
-//! Finds, formats, mounts and grows the data disks.
+//! Finds, formats, repairs, mounts and grows the data disks.
 //!
 //! The mounts are transient units. Both the agent and the kubelet's start check create them, so the role file is the only
 //! state.
@@ -8,8 +8,8 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::facts::IN_CONTAINER;
-use super::files;
 use super::systemd::{self, Action};
+use super::{files, fsck};
 use host::error::StepError;
 use host::{Command, CommandError, Host, exists, read_text, readable_text};
 use model::file_spec::FileSpec;
@@ -21,6 +21,7 @@ use model::role::shared::{Disk, Filesystem};
 const BLANK_BYTES: u64 = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(600);
 const ATTACH: &str = "attach the disk to the VM, or correct `disks` and run `kindling apply --direct NODE`";
+const DAMAGED: &str = "follow \"A file system is damaged\" in docs/storage.md";
 
 #[derive(Deserialize)]
 struct Device {
@@ -86,8 +87,8 @@ fn find(host: &dyn Host, disk: &Disk) -> Result<Device, StepError> {
     })
 }
 
-/// Mounts the disk unless it is mounted. With `may_format`, first creates the file system on a blank disk.
-pub fn mount(host: &dyn Host, disk: &Disk, may_format: bool) -> Result<(), StepError> {
+/// Mounts the disk unless it is mounted. With `may_change`, formats a blank disk, and repairs one that cannot be mounted.
+pub fn mount(host: &dyn Host, disk: &Disk, may_change: bool) -> Result<(), StepError> {
     if is_provided(host, disk) {
         return Ok(());
     }
@@ -126,13 +127,17 @@ pub fn mount(host: &dyn Host, disk: &Disk, may_format: bool) -> Result<(), StepE
         return Err(refuse(format!("contains {} instead of {wanted}", signatures.join(", "))));
     }
     if !has_filesystem && !has_blank_ends(host, &device)? {
-        return Err(refuse("is not blank".into()));
+        let error = refuse("is not blank".into());
+        return Err(StepError::permanent(
+            error.cause,
+            format!("if the disk had data, {DAMAGED}. Otherwise, {}", error.remedy),
+        ));
     }
     // The marker holds the UUID of the new file system, so a disk that was swapped in meanwhile is not formatted.
     // If mkfs has not written its superblock, nothing identifies the disk, and it must still be blank.
     let marker = format!("{FORMATTING}/{}", model::digest::sha256(format!("{disk} {}", device.size)));
     let unfinished = read_text(host, &marker)?;
-    if !may_format && (unfinished.is_some() || !has_filesystem) {
+    if !may_change && (unfinished.is_some() || !has_filesystem) {
         return Err(StepError::transient(
             format!("{disk} has not been formatted"),
             "run `kindling node status NODE`",
@@ -147,20 +152,34 @@ pub fn mount(host: &dyn Host, disk: &Disk, may_format: bool) -> Result<(), StepE
         files::remove(host, &marker)?;
         host.sync();
     }
-    let command =
-        Command::new("systemd-mount", ["--collect", &format!("--type={wanted}"), &device.path, &disk.mount]);
-    let result = host.run(&command.timeout(TIMEOUT));
+    let mut failure = start_mount(host, disk, &device)?;
+    // systemd checks only an ext4 file system that is marked as damaged, and never XFS.
+    if may_change && matches!(failure, Some(CommandError::Failed { .. })) {
+        // e2fsck also fails if it has corrected errors, so the next mount decides.
+        let repair = fsck::repair(host, disk.filesystem, &device.path);
+        failure = start_mount(host, disk, &device)?.map(|error| repair.err().unwrap_or(error));
+        if failure.is_none() {
+            fsck::record(host, &device.path);
+        }
+    }
+    failure.map_or(Ok(()), |error| {
+        Err(StepError::transient(
+            format!("cannot mount {disk}: {error}"),
+            format!("run `kindling node dmesg NODE` for the cause. If it is corruption, {DAMAGED}"),
+        ))
+    })
+}
+
+/// Returns the error of systemd-mount, unless the disk is mounted afterwards.
+fn start_mount(host: &dyn Host, disk: &Disk, device: &Device) -> Result<Option<CommandError>, StepError> {
+    let kind = format!("--type={}", disk.filesystem.name());
+    let command = Command::new("systemd-mount", ["--collect", &kind, &device.path, &disk.mount]);
+    let Err(error) = host.run(&command.timeout(TIMEOUT)) else { return Ok(None) };
     // systemd-mount fails at once if another process has created the unit. Starting that unit waits for its mount.
-    if matches!(result, Err(CommandError::Failed { .. })) {
+    if matches!(error, CommandError::Failed { .. }) {
         drop(host.run(&systemd::command(Action::Start, &disk.mount).timeout(TIMEOUT)));
     }
-    match result {
-        Err(error) if !find(host, disk)?.is_mounted_at(disk) => Err(StepError::transient(
-            format!("cannot mount {disk}: {error}"),
-            "run `kindling node dmesg NODE` for the cause",
-        )),
-        _ => Ok(()),
-    }
+    Ok((!find(host, disk)?.is_mounted_at(disk)).then_some(error))
 }
 
 fn has_blank_ends(host: &dyn Host, device: &Device) -> Result<bool, StepError> {

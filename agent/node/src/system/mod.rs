@@ -20,6 +20,7 @@ pub mod encryption;
 pub mod events;
 pub mod facts;
 pub mod files;
+pub mod fsck;
 pub mod haproxy;
 pub mod identity;
 pub mod image;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{containers, services, system};
+use super::{containers, services, system, warnings};
 use crate::api::{mask_of, uploads};
 use crate::backup::fence;
 use crate::bootstrap::crash_log;
@@ -61,6 +61,7 @@ pub fn check(host: &dyn Host, spec: &Result<NodeSpec, StepError>) -> NodeStatus 
         check.etcd(spec);
         check.control_plane(spec);
     }
+    warnings::add(&mut check.status, host, spec.as_ref().ok());
     let mask = mask_of(spec);
     check.status.faults.iter_mut().for_each(|fault| fault.cause = short(mask.hide(&fault.cause)));
     NodeStatus { clock: host.wall_clock(), ..check.status }

@@ -9,6 +9,7 @@ pub mod services;
 pub mod snapshots;
 pub mod system;
 pub mod usage;
+mod warnings;
 
 use std::time::Duration;
 

@@ -18,7 +18,7 @@ use crate::bootstrap::kubeadm_phases;
 use crate::bootstrap::quorum::{Voters, refused};
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::systemd::{self, Action};
-use crate::system::{control_planes, files, kubeadm, kubeadm_files, static_pods};
+use crate::system::{control_planes, files, fsck, kubeadm, kubeadm_files, static_pods};
 use host::api::admin_client::{AdminClient, client_certificate};
 use host::api::endpoint::{endpoint_servers, is_own_address};
 use host::api::etcd::{Etcd, Member, member_at};
@@ -97,6 +97,7 @@ impl Init {
                 Ok(None)
             }
             EntryMode::Bootstrap(formation) => {
+                fsck::check_nothing_is_lost(cx.host)?;
                 let text = serde_json::to_vec(&formation)
                     .expect("the list of bootstrapping nodes should serialize to JSON");
                 let path = Path::new(FORMATION);

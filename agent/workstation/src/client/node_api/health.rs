@@ -41,6 +41,7 @@ pub fn collect<'n>(fleet: &Fleet, nodes: &[&'n Node]) -> Vec<Health<'n>> {
         status
             .faults
             .iter_mut()
+            .chain(&mut status.warnings)
             .for_each(|it| it.remedy = it.remedy.replace(" NODE", &format!(" {}", node.name)));
         Ok(status)
     });
@@ -95,7 +96,7 @@ pub fn summary(result: &Result<NodeStatus, NodeError>) -> String {
     }
 }
 
-/// Renders a table of the nodes, followed by each fault with its remedy.
+/// Renders a table of the nodes, followed by each fault and warning with its remedy.
 pub fn describe(results: &[Health<'_>]) -> String {
     let mut rows = vec![row(["NODE", "ROLE", "AGENT", "IMAGE", "UPTIME", "VIP", "STEP"])];
     let mut faults = String::new();
@@ -126,10 +127,11 @@ pub fn describe(results: &[Health<'_>]) -> String {
             vip,
             &step,
         ]));
-        for fault in &status.faults {
+        let warnings = status.warnings.iter().map(|it| ("warning: ", it));
+        for (label, fault) in status.faults.iter().map(|it| ("", it)).chain(warnings) {
             let _ = writeln!(
                 faults,
-                "{name}: {}: {}\n  remedy: {}",
+                "{name}: {label}{}: {}\n  remedy: {}",
                 shown(&subject(fault)),
                 shown(&fault.cause),
                 shown(&fault.remedy)
