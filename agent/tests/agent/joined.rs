@@ -195,3 +195,17 @@ fn no_power_cut_leaves_a_node_that_joined_without_the_record() {
         }
     }
 }
+
+#[test]
+fn clone_is_told_to_get_a_fresh_disk_and_to_leave_the_original() {
+    let (original, host) = (spec("w1"), machine("w1"));
+    assert_eq!(run(&original, &host).state, State::Done);
+    let mut clone = original.clone();
+    clone.name = "w2".parse().unwrap();
+    clone.network.address = "10.0.0.29/24".parse().unwrap();
+    let remedy = run(&clone, &host).failure.unwrap().remedy;
+    assert!(
+        remedy.starts_with("if this VM is a clone of w1, power it off, and boot a fresh copy"),
+        "{remedy}"
+    );
+}

@@ -16,6 +16,15 @@ use model::role::NodeSpec;
 const REMEDY: &str = "restore the previous value in cluster.toml, render this node's seed again and boot with that seed. \
                       Changing the value requires rebuilding the node: (1) boot with the previous value; (2) run `kindling node remove NODE`; (3) boot a fresh copy of the image with a seed that has the new value";
 
+/// The remedy for a disk that joined under another name. A clone looks like a renamed node, but [`REMEDY`] would start a
+/// second copy of the original node, and then remove the original.
+fn other_name_remedy(before: &str) -> String {
+    format!(
+        "if this VM is a clone of {before}, power it off, and boot a fresh copy of the image with this seed; do not boot the clone as {before}, and do not remove {before}. \
+         Only if this VM is {before} itself, {REMEDY}"
+    )
+}
+
 /// A setting that cannot change after the node has joined the cluster.
 struct Fixed {
     /// The key under which the setting is stored on disk. Later agent versions read this key, so it must not change.
@@ -63,11 +72,13 @@ pub fn record(spec: &NodeSpec) -> BTreeMap<String, String> {
 /// Returns a preflight error for each setting in `spec` that has changed since the node joined. `record` holds the
 /// values stored at the join. A setting that is missing from `record` is not compared.
 pub fn changes(spec: &NodeSpec, record: &BTreeMap<String, String>) -> Vec<Finding> {
+    let other_name = record.get("name").filter(|before| *before != spec.name.as_str());
+    let remedy = other_name.map_or_else(|| REMEDY.to_owned(), |before| other_name_remedy(before));
     let finding = |Fixed { key, name, value }: Fixed| {
         let before = record.get(key).filter(|before| **before != value)?;
         Some(Finding {
             message: format!("{name} has changed from {before} to {value} since this node joined"),
-            remedy: REMEDY.to_owned(),
+            remedy: remedy.clone(),
             weight: Severity::Permanent,
         })
     };
