@@ -232,3 +232,80 @@ fn check_knows_the_modules_of_the_image() {
         assert_eq!(config[key].to_string().replace('-', "_"), serde_json::json!(modules).to_string());
     }
 }
+
+/// Returns the report on a site's part that precedes the seed, and the site's files that the node gets.
+fn check_site(site: &str) -> (Report, Vec<String>) {
+    let scratch = Scratch::new();
+    let seed = fs::read_to_string(render(&scratch, "w1")).unwrap();
+    let parts =
+        [site, &seed].map(|part| format!("--B\nContent-Type: text/cloud-config\n\n{part}\n")).concat();
+    let text = format!("Content-Type: multipart/mixed; boundary=B\nMIME-Version: 1.0\n\n{parts}--B--\n");
+    let report = user_data::check(&scratch.write("user-data", &text)).remove(0);
+    let records = report.records();
+    let files = records.iter().filter_map(|it| it.message.strip_prefix("the node gets /")).map(str::to_owned);
+    let files = files.collect();
+    (report, files)
+}
+
+#[test]
+fn check_stops_at_an_owner_that_does_not_exist_yet() {
+    let accounts = "users: [{name: ops, groups: 'a, b'}]\ngroups: [{admins: [ops]}]";
+    for (entry, written, remedy) in [
+        ("owner: 'root:adm'", &["etc/a", "etc/ca"][..], ""),
+        ("owner: ':none'", &["etc/a", "etc/ca"], ""),
+        ("owner: 'ops:b', defer: true", &["etc/a", "etc/ca"], ""),
+        ("owner: 'ops:ops'", &[], "set `defer: true`"),
+        ("owner: 'root:admins'", &[], "set `defer: true`"),
+        ("owner: '1000:1000'", &[], "create the owner"),
+        ("owner: ubuntu, defer: true", &["etc/ca"], "create the owner"),
+    ] {
+        let (report, files) =
+            check_site(&format!("{accounts}\nwrite_files: [{{path: /etc/a, {entry}}}, {{path: /etc/ca}}]"));
+        assert_eq!(files, written, "{entry}: {report}");
+        assert_eq!(report.has_errors(), !remedy.is_empty(), "{entry}: {report}");
+        assert!(report.to_string().contains(remedy), "{entry}: {report}");
+    }
+}
+
+#[test]
+fn check_names_the_key_for_a_file_that_the_agent_overwrites() {
+    for (path, key) in [("/etc/hosts", "`extra_hosts`"), ("/etc//containerd/config.toml", "[[containerd]]")] {
+        let (report, files) =
+            check_site(&format!("write_files: [{{path: {path}}}, {{path: /etc/nginx/nginx.conf}}]"));
+        assert!(report.has_errors() && report.to_string().contains(key), "{report}");
+        assert_eq!(files, ["etc/nginx/nginx.conf"], "a worker runs no proxy");
+    }
+}
+
+#[test]
+fn console_reports_lost_vendor_data_and_files_that_cloud_init_skipped() {
+    let scratch = Scratch::new();
+    let seed = fs::read_to_string(render(&scratch, "w1")).unwrap();
+    let site = "#cloud-config\nusers: [ops]\nwrite_files: [{path: /etc/a}]\n";
+    for (user, vendor, warnings) in [
+        (&*seed, site, ["/etc/a, because the user-data's `write_files` list replaces", "ignored `users`"]),
+        (site, &*seed, ["cloud-init has not written /etc/a: ", "ignored `users`"]),
+    ] {
+        let host = machine("w1");
+        host.disk
+            .borrow_mut()
+            .files
+            .retain(|path, _| !path.starts_with("/var/lib/cloud") && path != Path::new(ROLE_FILE));
+        host.put(SEED, "");
+        for (name, text) in [
+            ("user-data.txt.i", user),
+            ("cloud-config.txt", user),
+            ("vendor-data.txt.i", vendor),
+            ("vendor-cloud-config.txt", vendor),
+        ] {
+            host.put(&format!("{SEED}/{name}"), text);
+        }
+        let mut agent = Agent::on(&host);
+        assert_eq!(agent.run().unwrap(), Exit::Done, "{:?}", agent.console.0);
+        let console = agent.console.0.join("\n");
+        assert!(
+            warnings.iter().all(|it| console.contains(it)) && !console.contains("no valid part"),
+            "{console}"
+        );
+    }
+}

@@ -24,6 +24,10 @@ pub fn path(entry: &Node) -> Option<&str> {
     entry.at(&["path"])
 }
 
+pub fn is_deferred(entry: &Node) -> bool {
+    entry.at(&["defer"]).is_some_and(|it| ["true", "yes", "on", "1"].contains(&&*it.to_lowercase()))
+}
+
 /// Returns `None` if the content cannot be decoded.
 pub fn content(entry: &Node) -> Option<Vec<u8>> {
     let text = entry.at(&["content"]).unwrap_or_default().as_bytes();

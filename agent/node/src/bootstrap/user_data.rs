@@ -1,7 +1,7 @@
 //! Writes the seed's files if cloud-init has not, and reports what else was lost when it merged the user-data.
 //!
 //! cloud-init lets a later part of the user-data replace the `write_files` list of the earlier parts. No setting in the
-//! seed or in the image prevents that.
+//! seed or in the image prevents that. The user-data's lists also replace those of the vendor-data.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::path::Path;
 use crate::system::redact::redact;
 use crate::system::systemd::{self, Action};
 use host::error::StepError;
-use host::{Host, exists};
+use host::{Host, exists, may_exist};
 use model::paths::{NODE_API_FILE, ROLE_FILE, SEED, SEED_IS_READ, unit};
 use model::text::hidden::shown;
 use model::text::input::{Findings, Report, Source};
@@ -19,7 +19,12 @@ use model::user_data::{MERGE_AFTER, UserData, file};
 const RECEIVED: &str = "user-data.txt.i";
 /// The result of merging the cloud-config parts.
 const MERGED: &str = "cloud-config.txt";
+/// The same two files for the vendor-data.
+const VENDOR_RECEIVED: &str = "vendor-data.txt.i";
+const VENDOR_MERGED: &str = "vendor-cloud-config.txt";
 const CHECK: &str = "run `kindling check FILE` on the user-data";
+const MOVE: &str = "combine both as parts of the user-data, as docs/role-file.md describes";
+const USERS: &str = "users";
 const NO_ROLE_FILE: &str = "this node has received user-data, but no valid part of it has a role file";
 
 /// Acts only until the agent has accepted the current seed. Returns warnings for the console.
@@ -27,13 +32,19 @@ pub fn complete(host: &dyn Host) -> Result<Vec<String>, StepError> {
     if exists(host, SEED_IS_READ)? {
         return Ok(Vec::new());
     }
-    let Some(received) = read(host, RECEIVED)? else { return Ok(Vec::new()) };
-    let merged = read(host, MERGED)?.as_ref().map(paths).unwrap_or_default();
-    let mut lost = &paths(&received) - &merged;
+    // The hypervisor's vendor-data must not stop the node, even if it is malformed.
+    let [vendor, vendor_merged] =
+        [VENDOR_RECEIVED, VENDOR_MERGED].map(|name| read(host, name).ok().flatten());
+    let (received, merged) = (read(host, RECEIVED)?, read(host, MERGED)?);
+    let replaced =
+        Vec::from_iter([file::KEY, USERS].into_iter().filter(|key| has(&merged, key) && has(&vendor, key)));
+    let listed = paths(if has(&merged, file::KEY) { &merged } else { &vendor_merged });
+    let mut lost = &(&paths(&received) | &paths(&vendor)) - &listed;
+    let content_of = |path| [&received, &vendor].into_iter().flatten().find_map(|it| it.file(path));
     for path in [NODE_API_FILE, ROLE_FILE] {
         let was_written = !lost.remove(path) && exists(host, path)?;
         // A copy without secrets has been redacted, and must not replace a file.
-        let Some(content) = received.file(path).filter(|content| !was_written && redact(content).is_some())
+        let Some(content) = content_of(path).filter(|content| !was_written && redact(content).is_some())
         else {
             continue;
         };
@@ -44,13 +55,26 @@ pub fn complete(host: &dyn Host) -> Result<Vec<String>, StepError> {
             host.run(&systemd::command(Action::QueueRestart, unit::API))?;
         }
     }
+    let of_vendor = if replaced.contains(&file::KEY) { paths(&vendor) } else { BTreeSet::new() };
     let mut warnings = Vec::from_iter(lost.iter().map(|path| {
-        format!(
-            "cloud-init has not written {}, because another `write_files` list replaced its entry: add `merge_how: \"{MERGE_AFTER}\"` to each part, and {CHECK}",
-            shown(path)
-        )
+        let cause = match of_vendor.contains(path) {
+            true => format!("the user-data's `write_files` list replaces that of the vendor-data: {MOVE}"),
+            false => format!(
+                "another `write_files` list replaced its entry: add `merge_how: \"{MERGE_AFTER}\"` to each part, and {CHECK}"
+            ),
+        };
+        format!("cloud-init has not written {}, because {cause}", shown(path))
     }));
-    if received.file(ROLE_FILE).is_none() && exists(host, ROLE_FILE)? {
+    // cloud-init skips the remaining files after an error, such as an unknown owner.
+    for path in listed.iter().filter(|path| path.starts_with('/') && !may_exist(host, path)) {
+        warnings.push(format!("cloud-init has not written {}: {CHECK}", shown(path)));
+    }
+    if replaced.contains(&USERS) {
+        warnings.push(format!(
+            "cloud-init has ignored `users` in the vendor-data, because the user-data has that key: {MOVE}"
+        ));
+    }
+    if received.is_some() && content_of(ROLE_FILE).is_none() && exists(host, ROLE_FILE)? {
         warnings.push(format!("{NO_ROLE_FILE}, so the node keeps its previous one: {CHECK}"));
     }
     Ok(warnings)
@@ -77,8 +101,12 @@ fn read(host: &dyn Host, name: &str) -> Result<Option<UserData>, StepError> {
     Ok(user_data.filter(|it| !it.parts.is_empty()))
 }
 
-fn paths(user_data: &UserData) -> BTreeSet<String> {
-    let configs = user_data.cloud_configs();
+fn has(data: &Option<UserData>, key: &str) -> bool {
+    data.iter().flat_map(UserData::cloud_configs).any(|config| config.get(key).is_some())
+}
+
+fn paths(data: &Option<UserData>) -> BTreeSet<String> {
+    let configs = Vec::from_iter(data.iter().flat_map(UserData::cloud_configs));
     configs
         .iter()
         .flat_map(|config| file::entries(config))

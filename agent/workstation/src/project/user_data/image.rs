@@ -1,7 +1,11 @@
-//! Knows what the node image does with a cloud-config: which keys its modules read, and which paths are writable.
+//! Knows what the node image does with a cloud-config: which keys its modules read, and which files can be written.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
+use model::paths;
+use model::role::NodeSpec;
+use model::role::types::{ProxyKind, RuntimeName};
 use model::text::yaml::tree::Node;
 
 /// The module lists of the image's 95-kindling.cfg. User-data can replace each list.
@@ -64,4 +68,31 @@ impl Modules {
 pub fn is_writable(path: &str) -> bool {
     let top = path.trim_start_matches('/').split_once('/').map(|(top, _)| top);
     top.is_some_and(|top| WRITABLE.contains(&top)) || WRITABLE_IN_USR.iter().any(|it| path.starts_with(it))
+}
+
+/// If the agent writes this file on the node, returns the keys of the cluster file that determine its content.
+pub fn overwritten_by(spec: &NodeSpec, path: &Path) -> Option<&'static str> {
+    let runtime = spec.kubernetes().map(|it| it.runtime);
+    let (containerd, docker) =
+        (runtime == Some(RuntimeName::Containerd), runtime == Some(RuntimeName::Docker));
+    let proxy = spec.proxy().map(|_| spec.endpoint.proxy);
+    let files = [
+        (paths::HOSTS, true, "`extra_hosts` in [network]"),
+        (paths::HOSTNAME, true, "the node's name"),
+        (paths::CHRONY_CONFIG, !spec.network.time.ntp.is_empty(), "`ntp` in [network]"),
+        (paths::TRUSTED_CAS, true, "`trusted_cas` in [network]"),
+        (paths::SYSCTL_CONFIG, true, "`sysctls`"),
+        (paths::MODULES_CONFIG, true, "`kernel_modules`"),
+        (paths::CONTAINERD_CONFIG, containerd || docker, "[[containerd]] or [[registries]]"),
+        (paths::DOCKER_CONFIG, docker, "[[registries]]"),
+        (paths::KUBELET_CONFIG, runtime.is_some(), "[kubelet]"),
+        (paths::HAPROXY_CONFIG, proxy == Some(ProxyKind::Haproxy), "[endpoint]"),
+        (paths::NGINX_CONFIG, proxy == Some(ProxyKind::Nginx), "[endpoint]"),
+        (paths::KEEPALIVED_CONFIG, spec.vrrp().is_some(), "[vrrp]"),
+    ];
+    let mut registries = spec.kubernetes().into_iter().flat_map(|it| &it.registries);
+    let hosts_file = |host: &str| Path::new(paths::CONTAINERD_REGISTRIES).join(host).join("hosts.toml");
+    let found = files.into_iter().find(|(file, is_written, _)| *is_written && path == Path::new(file));
+    let is_of_registry = containerd && registries.any(|it| path == hosts_file(&it.host));
+    found.map(|(.., keys)| keys).or(is_of_registry.then_some("[[registries]]"))
 }

@@ -1,17 +1,21 @@
 //! Checks a user-data file: what a node would get from it, and what the image would ignore.
 
+mod files;
 pub mod image;
 mod merge;
+mod owners;
 
 use std::ops::Range;
 use std::path::Path;
 
+use files::{Loss, Target};
 use host::input_file;
 use image::Modules;
 use merge::Merge;
 use model::node_api::config::Config;
 use model::paths::{NODE_API_FILE, ROLE_FILE};
 use model::role::NodeSpec;
+use owners::Owners;
 
 use model::text::hidden::shown;
 use model::text::input::{Findings, Problem, Reason, Report, Severity, Source};
@@ -83,13 +87,17 @@ impl<'a> Checker<'a> {
         let modules = Modules::enabled_by(&Vec::from_iter(configs.iter().map(|it| it.node)));
         self.user_data.parts.iter().enumerate().for_each(|(n, part)| self.check_kind(n, part, &modules));
         configs.iter().for_each(|config| self.check_keys(*config, &modules));
-        let inner = self.check_seed(&configs);
-        for entry in self.merged(&configs, file::KEY) {
-            self.check_file(entry, &modules);
-        }
+        let (spec, inner) = self.check_seed(&configs);
+        let (files, mut owners) = (self.merged(&configs, file::KEY), Owners::of_image());
         for entry in self.merged(&configs, USERS).into_iter().filter(|_| modules.reads(USERS)) {
             self.note(entry, USERS, &format!("the node gets the user {}", describe(entry.node)));
+            owners.add_user(entry.node);
         }
+        for config in configs.iter().filter(|_| modules.reads(USERS)) {
+            config.node.get("user").into_iter().for_each(|user| owners.add_user(user));
+            config.node.get("groups").into_iter().for_each(|groups| owners.add_groups(groups));
+        }
+        self.check_files(files, &Target { modules: &modules, owners, spec: spec.as_ref() });
         let report = self.findings.into_report(Source::new(self.path, &self.user_data.text));
         [report].into_iter().chain(inner).collect()
     }
@@ -141,9 +149,13 @@ impl<'a> Checker<'a> {
         self.record(self.span(n, 0), "", reason, severity, &format!("part {} {effect}", n + 1), remedy);
     }
 
+    fn merge_of(&self, config: Item<'_>) -> Merge {
+        Merge::of(config.node, self.user_data.parts[config.part].merge_type.as_deref())
+    }
+
     fn check_keys(&self, config: Item<'_>, modules: &Modules) {
-        if Merge::of(config.node, self.user_data.parts[config.part].merge_type.as_deref()) == Merge::Nothing {
-            let message = format!("part {} has no `dict` merger, so cloud-init ignores it", config.part + 1);
+        if let Merge::Nothing(cause) = self.merge_of(config) {
+            let message = format!("part {} {cause}, so cloud-init ignores it", config.part + 1);
             self.problem(
                 config,
                 "merge_how",
@@ -189,7 +201,7 @@ impl<'a> Checker<'a> {
                 "the key appears again in this part",
                 "join the lists, or use a MIME part for each",
             );
-            let merge = Merge::of(config.node, self.user_data.parts[config.part].merge_type.as_deref());
+            let merge = self.merge_of(*config);
             let remedy = match is_seed(config.node) {
                 true => "run `kindling render` again, and use the new seed without changes".to_owned(),
                 false => format!("set `merge_how: \"{MERGE_AFTER}\"` in part {}", config.part + 1),
@@ -208,41 +220,24 @@ impl<'a> Checker<'a> {
         }
     }
 
-    fn check_file(&self, entry: Item<'_>, modules: &Modules) {
-        let is_deferred = entry
-            .node
-            .at(&["defer"])
-            .is_some_and(|it| ["true", "yes", "on", "1"].contains(&&*it.to_lowercase()));
-        let (severity, cause, remedy) = match file::path(entry.node) {
-            None => (Severity::Error, "it has no `path`", "add the path"),
-            Some(_) if is_deferred && !modules.has("write_files_deferred") => {
-                (Severity::Warning, "the image ignores deferred files", "remove `defer`")
+    fn check_files(&self, mut entries: Vec<Item<'_>>, target: &Target<'_>) {
+        // Without the module, the key itself is reported.
+        entries.retain(|entry| file::is_deferred(entry.node) || target.modules.reads(file::KEY));
+        for (&entry, loss) in entries.iter().zip(target.losses(entries.iter().map(|entry| entry.node))) {
+            let name = describe(entry.node);
+            match loss {
+                None => self.note(entry, file::KEY, &format!("the node gets {name}")),
+                Some(Loss { severity, cause, remedy, .. }) => {
+                    let message = format!("the node does not get {name}: {cause}");
+                    self.problem(entry, file::KEY, severity, &message, &remedy);
+                }
             }
-            Some(_) if !is_deferred && !modules.reads(file::KEY) => return,
-            Some(path) if !image::is_writable(path) => (
-                Severity::Error,
-                "its directory is read-only; cloud-init then skips the remaining files",
-                "choose a path in /etc, /var or /opt, or bake the file into the image",
-            ),
-            Some(_) if file::content(entry.node).is_none() => {
-                (Severity::Error, "its content does not match its `encoding`", "encode the content again")
-            }
-            Some(_) => {
-                return self.note(entry, file::KEY, &format!("the node gets {}", describe(entry.node)));
-            }
-        };
-        self.problem(
-            entry,
-            file::KEY,
-            severity,
-            &format!("the node does not get {}: {cause}", describe(entry.node)),
-            remedy,
-        );
+        }
     }
 
-    /// Checks the seed's two files, and returns the reports that have problems.
-    fn check_seed(&self, configs: &[Item<'_>]) -> Vec<Report> {
-        let mut reports = Vec::new();
+    /// Checks the seed's two files, and returns the role file and the reports that have problems.
+    fn check_seed(&self, configs: &[Item<'_>]) -> (Option<NodeSpec>, Vec<Report>) {
+        let (mut role, mut reports) = (None, Vec::new());
         for path in [ROLE_FILE, NODE_API_FILE] {
             let mut entries = configs.iter().flat_map(|config| {
                 file::entries(config.node)
@@ -290,6 +285,7 @@ impl<'a> Checker<'a> {
             let parsed = if path == ROLE_FILE {
                 NodeSpec::parse(source).map(|(spec, warnings)| {
                     reports.push(warnings);
+                    let spec = role.insert(spec);
                     format!(
                         "the role file of {} ({}) in cluster {}",
                         spec.name,
@@ -306,7 +302,7 @@ impl<'a> Checker<'a> {
             }
         }
         reports.retain(|report| !report.problems.is_empty());
-        reports
+        (role, reports)
     }
 
     fn note(&self, item: Item<'_>, key: &str, message: &str) {
