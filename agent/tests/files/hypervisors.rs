@@ -271,3 +271,61 @@ fn domain_is_well_formed_if_a_name_has_two_hyphens() {
     let Some((is_valid, output)) = run("xmllint", &["--noout", path.to_str().unwrap()]) else { return };
     assert!(is_valid, "{output}");
 }
+
+/// Renders the script, and runs it with a shell script in place of the hypervisor's client. Returns the success and the output.
+fn run_with_stub(
+    scratch: &Scratch,
+    script: &str,
+    argument: &str,
+    (client, stub): (&str, &str),
+) -> (bool, String) {
+    let path = scratch.write(client, &format!("#!/bin/sh\n{stub}\n"));
+    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+    let command =
+        format!("umask 022; cd \"$0\"; PATH=$PWD:$PATH GOVC_URL=stub bash seeds/{script} {argument}");
+    run("sh", &["-c", &command, scratch.path("").to_str().unwrap()]).unwrap()
+}
+
+#[test]
+fn libvirt_disks_are_private_even_if_an_earlier_script_created_them() {
+    let scratch = Scratch::new();
+    let Some(_) = run("qemu-img", &["create", "-f", "qcow2", scratch.path("image").to_str().unwrap(), "1M"])
+    else {
+        return;
+    };
+    let tables = format!(
+        "[libvirt]\nfolder = {:?}\n[pools.big]\ncount = 1\naddresses = '10.0.0.50-10.0.0.59/24'\n\
+         disks = [{{ serial = 'data1', mount = '/var/mnt/data', size_gb = 1 }}]\n",
+        scratch.path("disks")
+    );
+    seeds::write(&lecture(&tables), &dummies(), &scratch.path("seeds"), None, Some(Target::Libvirt), false)
+        .unwrap();
+    for virsh in ["[ $1 != domstate ]", "true"] {
+        let (passed, output) = run_with_stub(&scratch, "libvirt/define.sh", "image", ("virsh", virsh));
+        assert!(passed && scratch.path("disks/kang-big-1_data1.qcow2").exists(), "{output}");
+        for path in fs::read_dir(scratch.path("disks")).unwrap().map(|entry| entry.unwrap().path()) {
+            assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600, "{path:?}");
+            fs::set_permissions(path, fs::Permissions::from_mode(0o644)).unwrap();
+        }
+    }
+}
+
+#[test]
+fn scrub_fails_if_a_seed_may_remain() {
+    let scratch = Scratch::new();
+    seeds::write(&lecture(VSPHERE), &dummies(), &scratch.path("seeds"), None, Some(Target::Vsphere), false)
+        .unwrap();
+    for (info_of_node1, is_scrubbed) in [
+        ("echo '  guestinfo.kindling.status:  done in 9 s'", true),
+        ("echo '  guestinfo.userdata:  ---'", true),
+        ("echo '  guestinfo.kindling.status:  failed'", false),
+        ("true", false),
+        ("exit 1", false),
+    ] {
+        let govc = format!(
+            "case $* in *' -h') echo '  -f=[]' ;; vm.info*node1) {info_of_node1} ;; vm.info*) echo ' guestinfo.kindling.status: done' ;; esac"
+        );
+        let (passed, output) = run_with_stub(&scratch, "vsphere/deploy.sh", "scrub", ("govc", &govc));
+        assert_eq!((passed, output.contains("node1: removed")), (is_scrubbed, is_scrubbed), "{output}");
+    }
+}

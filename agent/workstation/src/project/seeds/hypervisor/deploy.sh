@@ -263,16 +263,22 @@ status() {
 
 # The agent redacts the user-data in the running VM. This removes the copy that vCenter stores.
 scrub() {
-    local vm path
+    local vm path info cause left=()
     while read -r _ vm _ <&3; do
         path=$(vm_path "$vm")
-        if [[ $(govc vm.info -e "$path" | told) == done* ]]; then
+        info=$(govc vm.info -e "$path") || die "govc vm.info $path failed; see the error above"
+        # A VM that is off has no status, but may have been scrubbed before.
+        if [[ $(told <<<"$info") == done* ]] || grep -Eq '^ *guestinfo\.userdata: +---$' <<<"$info"; then
             govc vm.change -vm "$path" -e guestinfo.userdata=--- -e guestinfo.userdata.encoding=
             say "$vm: removed user-data"
         else
-            say "$vm: the agent has not reported 'done', skipping"
+            [[ -n $info ]] && cause="the agent has not reported 'done'" || cause="not found"
+            say "$vm: $cause, skipping"
+            left+=("$vm")
         fi
     done 3<<<"$nodes"
+    ((${#left[@]} == 0)) || die "vCenter may still store the secrets of these VMs: ${left[*]}.
+Wait until 'deploy.sh status' shows 'done' for them, then run 'deploy.sh scrub' again"
 }
 
 no_start='' words=()
