@@ -12,6 +12,12 @@ variable "datastore_id" { type = string }
 variable "compute_cluster_id" { type = string }
 variable "resource_pool_id" { type = string }
 
+variable "datastore" {
+  description = "The name of the datastore `datastore_id`, for the data disks"
+  type        = string
+  default     = null
+}
+
 variable "network_ids" {
   description = "The ID of each port group that the cluster file names"
   type        = map(string)
@@ -20,6 +26,12 @@ variable "network_ids" {
 module "cluster" {
   source = "../inventory"
   seeds  = var.seeds
+}
+
+module "disks" {
+  source    = "./disks"
+  nodes     = module.cluster.nodes
+  datastore = var.datastore
 }
 
 resource "vsphere_virtual_machine" "node" {
@@ -44,6 +56,17 @@ resource "vsphere_virtual_machine" "node" {
     size  = each.value.disk_gb
   }
 
+  dynamic "disk" {
+    for_each = module.disks.paths[each.key]
+    content {
+      label        = "data${disk.key}"
+      unit_number  = disk.key + 1
+      attach       = true
+      datastore_id = var.datastore_id
+      path         = disk.value
+    }
+  }
+
   dynamic "network_interface" {
     for_each = each.value.nics
     content {
@@ -53,9 +76,10 @@ resource "vsphere_virtual_machine" "node" {
     }
   }
 
-  # A new image or seed must not replace a running node.
+  # A new image or seed must not replace a running node. The provider would also detach every disk that it has not
+  # attached itself, such as the volumes of vSphere CSI.
   lifecycle {
-    ignore_changes = [clone, extra_config]
+    ignore_changes = [clone, disk, extra_config]
   }
 }
 
