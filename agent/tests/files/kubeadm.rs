@@ -276,3 +276,18 @@ fn kubeadms_patience_is_never_below_what_a_first_start_takes_nor_long_with_etcd(
     assert_eq!(timeouts(300), [240, 240, 100, 100]);
     assert_eq!(timeouts(3600), [1800, 1200, 120, 1200]);
 }
+
+/// The kubelet turns `$$` into `$`, and replaces `$(NAME)`.
+#[test]
+fn dollar_signs_in_a_flag_survive_the_kubelets_expansion() {
+    for (value, escaped) in
+        [("x$$y", "x$$$$y"), ("$(KUBERNETES_PORT)", "$$(KUBERNETES_PORT)"), ("(^ä$)|b$", "(^ä$)|b$")]
+    {
+        let mut spec = spec("external");
+        let model::role::Role::ControlPlane(role) = &mut spec.role else {
+            panic!("not a control plane node")
+        };
+        role.arguments.api_server_args.insert("oidc-client-id".into(), value.into());
+        has(&init(&spec, false), &[&format!("value: \"{escaped}\"\n")]);
+    }
+}

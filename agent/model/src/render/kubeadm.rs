@@ -178,7 +178,16 @@ pub fn cluster_configuration(spec: &NodeSpec, cp: &ControlPlaneRole, env: &Envir
 }
 
 fn own_arguments(args: &BTreeMap<String, String>) -> Option<Yaml> {
-    (!args.is_empty()).then(|| arguments(args.iter().map(|(name, value)| (name.as_str(), value.clone()))))
+    (!args.is_empty()).then(|| arguments(args.iter().map(|(name, value)| (name.as_str(), escaped(value)))))
+}
+
+/// Protects a flag's value from the kubelet, which expands `$$` and `$(NAME)` in a container's command. It keeps any
+/// other `$`.
+fn escaped(value: &str) -> String {
+    let is_expanded = |at: usize| value[..at].ends_with('$') || value[at + 1..].starts_with(['$', '(']);
+    let with_copy =
+        |(at, char)| std::iter::repeat_n(char, if char == '$' && is_expanded(at) { 2 } else { 1 });
+    value.char_indices().flat_map(with_copy).collect()
 }
 
 /// Variables of a component's process.

@@ -164,6 +164,8 @@ pub fn carry(observed: &Observed, table: &mut Value, files: &mut Files, notes: &
                 if component == Component::Etcd {
                     check_quota(observed, name, value, notes);
                 }
+                // The cluster file has the value that the component sees, after the kubelet's expansion.
+                let value = &value.replace("$$", "$");
                 let value = match name {
                     "audit-log-path" if value != "-" => AUDIT_LOG.to_owned(),
                     _ if component == Component::Etcd => value.to_owned(),
