@@ -47,9 +47,10 @@ pub fn cluster(draft: &Draft, findings: &Findings) {
     ipv6::dual_stack(draft, subnet, findings);
     addresses(draft, subnet, findings);
     endpoint(draft, subnets::vip_subnet(draft, subnet, findings), findings);
-    // Not among errors: an invalid `image_repository` looks like a missing one.
+    // Not among errors: an invalid `image_repository` or pool looks like a missing one.
     if !findings.has_errors() {
         check_docker_images(draft, findings);
+        check_schedulable(draft.nodes.as_deref().unwrap_or_default(), findings);
     }
 }
 
@@ -80,6 +81,21 @@ fn check_docker_images(draft: &Draft, findings: &Findings) {
              without a registry cannot pull them again",
             "set image_repository to a registry that the nodes can reach (\"registry.k8s.io\" with internet access), \
              and make the add-ons' images available too; or choose runtime = \"containerd\"",
+        );
+    }
+}
+
+/// kubeadm taints a control plane node unless it has `taints`.
+fn check_schedulable(nodes: &[NodeDraft], findings: &Findings) {
+    let kubelets = || nodes.iter().filter(|node| runs_kubelet(node));
+    if let Some(first) = kubelets().next()
+        && kubelets().all(|node| node.role == Some(RoleName::ControlPlane) && node.settings.taints.is_none())
+    {
+        findings.warning_at(
+            "nodes",
+            findings.place(&first.path()),
+            "no node accepts workloads: the cluster has no workers, and control plane nodes are tainted by default",
+            "add a worker, or set `taints = []` on the control plane nodes",
         );
     }
 }
