@@ -24,6 +24,7 @@ mod json;
 mod keys;
 mod kubeadm;
 mod manifests;
+mod network_drop_ins;
 mod networks;
 mod node_api;
 mod output;
