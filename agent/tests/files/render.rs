@@ -388,8 +388,7 @@ fn each_runtime_asks_registries_through_the_proxy_and_its_cluster_without() {
     for runtime_name in ["containerd", "docker", "crio"] {
         let role = role_file("external")
             .replace("runtime = \"containerd\"", &format!("runtime = \"{runtime_name}\""));
-        let proxies =
-            "[network]\nhttps_proxy = \"http://proxy.kang.org:3128\"\nno_proxy = [\".kang.example\"]";
+        let proxies = "[network]\nhttps_proxy = \"http://proxy.kang.org:3128\"\nno_proxy = [\".kang.example\"]\nextra_hosts = { \"harbor.corp.local\" = \"10.9.0.5\" }";
         let files = |role: String| {
             let spec = parse(role);
             let facts = node::system::facts::Facts { containerd: Some((2, 0)), ..Default::default() };
@@ -418,6 +417,7 @@ fn each_runtime_asks_registries_through_the_proxy_and_its_cluster_without() {
             ".svc",
             ".cluster.local",
             ".kang.example",
+            "harbor.corp.local",
         ] {
             assert!(without.split(',').any(|known| known == what), "{what} is not in {without}");
         }
@@ -445,4 +445,11 @@ fn the_manifest_of_an_add_on_gets_the_clusters_values() {
     assert_eq!(backend(""), "{\"Port\":8472,\"Type\":\"vxlan\"}");
     assert_eq!(backend("[flannel]\nvxlan_port = 4789\n"), "{\"Port\":4789,\"Type\":\"vxlan\"}");
     assert_eq!(backend("[flannel]\nbackend = \"host-gw\"\n"), "{\"Type\":\"host-gw\"}");
+}
+
+#[test]
+fn stored_role_file_with_a_stray_percent_sign_in_a_mirror_only_warns() {
+    let entry = "\n[[registries]]\nhost = \"a.test\"\nmirrors = [\"https://b.test/100%\"]\n";
+    let (_, warnings) = NodeSpec::parse(Source::new("role.toml", role_file("external") + entry)).unwrap();
+    assert!(warnings.to_string().contains("`%25`"), "{warnings}");
 }

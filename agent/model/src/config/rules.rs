@@ -79,6 +79,8 @@ pub fn classify(
         | ["network", "ntp"] => (Restart, ""),
         ["vrrp", "vrid"] => (Restart, "two nodes own the VIP until all have the new ID, so API connections may be reset"),
         ["network", "trusted_cas"] if current.role.runs_kubelet() => (runtime_restart, "the control plane components trust a new CA only after their next restart"),
+        // These names bypass the proxy.
+        ["network", "extra_hosts", ..] if current.role.runs_kubelet() && wanted.network.proxies.given().next().is_some() => (runtime_restart, ""),
         ["network", "trusted_cas" | "extra_hosts" | "syslog", ..] => (Reload, ""),
         ["network", "http_proxy" | "https_proxy" | "no_proxy" | "proxy_username" | "proxy_password"] | ["registries", .., "username" | "password"] => (runtime_restart, ""),
         // containerd reads these settings at each pull.

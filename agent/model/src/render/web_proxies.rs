@@ -29,6 +29,8 @@ pub fn web_proxies(spec: &NodeSpec) -> Option<String> {
         without.extend([networking.pod_cidrs(), networking.service_cidrs()]);
         without.extend([".svc".to_owned(), format!(".{}", networking.dns_domain)]);
     }
+    // The proxy does not have the node's /etc/hosts.
+    without.extend(spec.network.site.extra_hosts.keys().map(ToString::to_string));
     without.extend(proxies.no_proxy.iter().map(ToString::to_string));
     Some(format!("{text}NO_PROXY={}\n", without.join(",")))
 }

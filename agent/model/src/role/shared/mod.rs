@@ -33,7 +33,8 @@ pub use kubelet::KubeletSettings;
 pub use networking::Networking;
 pub use node::NodeSettings;
 pub use registries::{
-    Passwords, Registry, basic, host_of, is_registry_host, path_of, quoted, refuse_secret, registries,
+    CAPITALS, Passwords, Registry, basic, has_capitals, host_of, is_registry_host, path_of, quoted,
+    refuse_secret, registries,
 };
 pub use s3::S3;
 pub use site::Site;

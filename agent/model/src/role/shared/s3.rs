@@ -4,7 +4,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::registries::{host_of, is_registry_host, path_of, quoted_is};
+use super::registries::{CAPITALS, has_capitals, host_of, is_registry_host, path_of, quoted_is};
 use super::{Passwords, refuse_secret};
 use crate::role::types::{Certificates, Secret};
 use crate::text::input::Section;
@@ -114,6 +114,8 @@ fn check_endpoint(s: &Section<'_, '_>, url: &str) {
             "must use HTTPS, because a snapshot contains all of the cluster's Secrets",
             remedy,
         );
+    } else if has_capitals(url) {
+        s.error("endpoint", CAPITALS, remedy);
     } else if !url.starts_with("https://")
         || !is_registry_host(host_of(url))
         || !path_of(url).trim_matches('/').is_empty()

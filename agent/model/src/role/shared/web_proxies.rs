@@ -30,7 +30,7 @@ pub struct WebProxies {
     pub http_proxy: Option<ProxyUrl>,
 
     /// Additional destinations that bypass the proxy: host names, domains such as `.example.org`, IP addresses and
-    /// CIDRs. The nodes, their subnet, the endpoint, pods, Services and loopback always bypass the proxy.
+    /// CIDRs. The nodes, their subnet, the endpoint, pods, Services, loopback and `extra_hosts` always bypass the proxy.
     #[cfg_attr(feature = "schema", schemars(example = ["harbor.example.org"], extend(
         "default" = [],
         "x-source" = "https://pkg.go.dev/golang.org/x/net/http/httpproxy#Config"

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use ipnet::Ipv4Net;
 
 use super::{InvalidValue, string_type};
-use crate::role::shared::{host_of, is_registry_host, path_of};
+use crate::role::shared::{CAPITALS, has_capitals, host_of, is_registry_host, path_of};
 use crate::text::input::Unquoted;
 
 /// The URL of an HTTP proxy, `http://proxy.example.org:3128`, without a login and without a path.
@@ -29,6 +29,9 @@ impl FromStr for ProxyUrl {
     fn from_str(text: &str) -> Result<Self, InvalidValue> {
         if text.contains('@') {
             return Err(InvalidValue::new("contains credentials, which do not belong in this file"));
+        }
+        if has_capitals(text) {
+            return Err(InvalidValue::new(CAPITALS));
         }
         let is_of_web = text.starts_with("http://") || text.starts_with("https://");
         if !is_of_web || !is_registry_host(host_of(text)) || !path_of(text).is_empty() {
@@ -58,6 +61,9 @@ impl FromStr for NoProxy {
         let host = text.strip_prefix("*.").or_else(|| text.strip_prefix('.')).unwrap_or(text);
         if is_registry_host(host) || text.parse::<Ipv4Net>().is_ok() {
             return Ok(Self(text.to_owned()));
+        }
+        if has_capitals(host) {
+            return Err(InvalidValue::new(format!("`{text}` {CAPITALS}")));
         }
         Err(InvalidValue::new(format!(
             "`{text}` is neither a host nor a network, such as .example.org or 10.1.0.0/16"

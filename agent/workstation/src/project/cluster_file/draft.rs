@@ -170,7 +170,9 @@ impl Draft {
             deadlines: Deadlines::read(root),
             features: Features::read(root, reading, &images),
             snapshots: Snapshots::read(root, Passwords::Elsewhere),
-            registries: registries(root, Passwords::Elsewhere, runtime, images.image_repository.as_deref()),
+            registries: root.findings().lenient_if(reading.lenient, || {
+                registries(root, Passwords::Elsewhere, runtime, images.image_repository.as_deref())
+            }),
             vsphere: root.section("vsphere").map(placement::read_vsphere),
             libvirt: root.section("libvirt").map(placement::read_libvirt),
             proxmox: root.section("proxmox").map(placement::read_proxmox),

@@ -58,14 +58,16 @@ fn registry(mut s: Section<'_, '_>, passwords: Passwords) -> Option<Registry> {
             None
         }
     };
-    if host.as_ref().is_some_and(|h| !is_registry_host(h)) {
+    if host.as_deref().is_some_and(has_capitals) {
+        s.malformed("host", CAPITALS, "use a value such as harbor.example.org");
+    } else if host.as_ref().is_some_and(|h| !is_registry_host(h)) {
         s.malformed(
             "host",
             "must be a host with an optional port, without `https://` or a path",
             "use a value such as harbor.example.org or harbor.example.org:8443",
         );
     }
-    mirrors.iter().for_each(|mirror| check_mirror(&s, mirror));
+    mirrors.iter().for_each(|mirror| check_mirror(&s, mirror, passwords));
     let of_a_login =
         |name: &String| !name.is_empty() && name.bytes().all(|b| b.is_ascii_graphic() && b != b':');
     if username.as_ref().is_some_and(|name| !of_a_login(name)) {
@@ -112,10 +114,17 @@ pub fn refuse_secret(s: &mut Section<'_, '_>, key: &str, place: &str) {
 }
 
 /// Checks a mirror's URL. Errors never quote a text before an @, which may be a password.
-fn check_mirror(s: &Section<'_, '_>, mirror: &str) {
+fn check_mirror(s: &Section<'_, '_>, mirror: &str, passwords: Passwords) {
     let of_web = mirror.starts_with("https://") || mirror.starts_with("http://");
     let graphic = mirror.bytes().all(|b| b.is_ascii_graphic() && b != b'"');
-    if !of_web || !graphic {
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if has_capitals(mirror) {
+        s.malformed(
+            "mirrors",
+            format!("a mirror URL {CAPITALS}"),
+            "use a URL such as https://mirror.example.org",
+        );
+    } else if !of_web || !graphic {
         s.malformed(
             "mirrors",
             format!("{} not a valid URL", quoted_is(mirror)),
@@ -127,6 +136,14 @@ fn check_mirror(s: &Section<'_, '_>, mirror: &str) {
             "a mirror URL may contain only a host, an optional port and a path",
             "use a URL such as https://mirror.example.org; set credentials in a [[registries]] entry for the mirror's host",
         );
+    } else if !mirror.split('%').skip(1).all(is_escape) {
+        let message = format!(
+            "{} not a valid URL, because two hexadecimal digits must follow each `%`: the container runtime would ignore all mirrors of this registry",
+            quoted_is(mirror)
+        );
+        // A node must still boot with a role file that an earlier release has accepted.
+        let report = if passwords == Passwords::Here { Section::warning } else { Section::error };
+        report(s, "mirrors", message, "write a literal `%` as `%25`");
     }
 }
 
@@ -143,6 +160,16 @@ pub fn is_registry_host(host: &str) -> bool {
         None => (host, None),
     };
     name.parse::<HostOrAddress>().is_ok() && port.is_none_or(|p| p.parse::<u16>().is_ok_and(|p| p > 0))
+}
+
+/// The cause of an error for which [`has_capitals`] is true.
+pub const CAPITALS: &str = "has a capital letter in its scheme or host name: write both in lowercase";
+
+/// Whether a host or a URL has a capital letter before its path, and a host that is otherwise valid.
+pub fn has_capitals(url: &str) -> bool {
+    let start = &url[..url.len() - path_of(url).len()];
+    start.bytes().any(|byte| byte.is_ascii_uppercase())
+        && is_registry_host(&host_of(url).to_ascii_lowercase())
 }
 
 /// A TOML basic string with its quotes.
