@@ -9,8 +9,10 @@ use host::atomic::directory_of;
 
 pub const FILE: &str = ".gitignore";
 const HEADING: &str = "# These files contain the cluster's keys. Kindling adds the missing lines.";
-/// The first pattern also covers backups and temporary files. The encrypted secrets are meant to be shared.
-const PATTERNS: [&str; 5] = ["*secrets.toml*", "!secrets.toml.age", "/seeds/", "/operators/", "/.kindling/"];
+/// The first pattern also covers backups. The encrypted secrets are meant to be shared. The last pattern matches the
+/// partial file that an interrupted command leaves.
+const PATTERNS: [&str; 6] =
+    ["*secrets.toml*", "!secrets.toml.age", "/seeds/", "/operators/", "/.kindling/", ".*.kindling"];
 /// A directory with one of these files is a cluster directory.
 const MARKERS: [&str; 3] = ["cluster.toml", "secrets.toml", "secrets.toml.age"];
 

@@ -53,17 +53,17 @@ impl Fetch {
                 .run(&credential.connect(&inputs.cluster_file)?, json);
         }
         let (cluster, secrets) = inputs.load(cx, Expired::All)?;
-        let (name, member) = find(&cluster, &secrets, node.as_deref())?;
         let out = out.unwrap_or_else(|| default_name(&cluster));
         let remedy = "specify a different output file, or remove the existing file";
+        if out.symlink_metadata().is_ok() {
+            return Err(failed(FileError::Exists { path: out, remedy: remedy.into() }));
+        }
+        let (name, member) = find(&cluster, &secrets, node.as_deref())?;
         let print = |bytes: Option<u64>, text: String| {
             let value = json!({ "version": 1, "dry_run": dry_run, "path": out.to_string_lossy(), "node": name, "bytes": bytes });
             Console { json }.result(&value, text);
         };
         if dry_run {
-            if out.symlink_metadata().is_ok() {
-                return Err(failed(FileError::Exists { path: out.clone(), remedy: remedy.into() }));
-            }
             print(None, format!("would download a snapshot from {name} to {}\n{DRY_RUN}", out.display()));
             return Ok(Exit::Done);
         }
