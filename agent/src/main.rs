@@ -249,7 +249,8 @@ fn run(cli: Cli) -> CliResult {
             ))
         }
         Command::Restore {
-            options: RestoreOptions { snapshot, yes, dry_run, encryption_config, role_file: None, undo: _ },
+            options:
+                RestoreOptions { snapshot, yes, dry_run, force, encryption_config, role_file: None, undo: _ },
             remote,
         } if remote.is_given() || in_cluster_directory() => remote.run(
             &cx,
@@ -258,6 +259,7 @@ fn run(cli: Cli) -> CliResult {
                 encryption_config: encryption_config.as_deref(),
                 yes,
                 dry_run,
+                force,
             },
         ),
         Command::Status(Status { access, json, credential, watch: Some(timeout), .. }) => {

@@ -3,7 +3,7 @@
 //! The file is a bbolt database of format version 2 (<https://github.com/etcd-io/bbolt/tree/main/internal/common>). Its
 //! bucket `key` maps each revision to an `mvccpb.KeyValue`. The file may be damaged, so every offset is checked.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::ControlFlow;
 
@@ -155,15 +155,39 @@ impl<F: Read + Seek> Database<F> {
     }
 }
 
-/// Decodes the fields 1 and 5 of an `mvccpb.KeyValue`. Its other fields are integers.
-fn key_and_value(mut message: &[u8]) -> io::Result<(&[u8], &[u8])> {
+/// Decodes the fields 1 and 5 of an `mvccpb.KeyValue`.
+fn key_and_value(message: &[u8]) -> io::Result<(&[u8], &[u8])> {
+    Ok((field(message, 1)?, field(message, 5)?))
+}
+
+/// Decodes the `data` of a ConfigMap as the API server stores it: a `runtime.Unknown` after a magic number
+/// (<https://kubernetes.io/docs/reference/using-api/api-concepts/#protobuf-encoding>).
+pub fn config_map_data(value: &[u8]) -> Option<BTreeMap<String, String>> {
+    let (object, mut data) = (field(value.strip_prefix(b"k8s\0")?, 2).ok()?, BTreeMap::new());
+    let mut entries = Vec::new();
+    fields(object, 2, &mut |entry| entries.push(entry)).ok()?;
+    for entry in entries {
+        let text = |number| String::from_utf8(field(entry, number).ok()?.to_vec()).ok();
+        data.insert(text(1)?, text(2)?);
+    }
+    Some(data)
+}
+
+/// Returns the bytes of a Protobuf field, which are empty if the field is absent.
+fn field(message: &[u8], number: u64) -> io::Result<&[u8]> {
+    let mut last: &[u8] = &[];
+    fields(message, number, &mut |bytes| last = bytes)?;
+    Ok(last)
+}
+
+/// Visits each occurrence of a length-delimited field, in a message whose other fields are of that type or integers.
+fn fields<'m>(mut message: &'m [u8], wanted: u64, visit: &mut dyn FnMut(&'m [u8])) -> io::Result<()> {
     fn varint(bytes: &mut &[u8]) -> io::Result<u64> {
         let length = bytes.iter().take(10).position(|byte| byte & 0x80 == 0).ok_or_else(damaged)? + 1;
         let (digits, rest) = bytes.split_at(length);
         *bytes = rest;
         Ok(digits.iter().rev().fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
     }
-    let (mut key, mut value): (&[u8], &[u8]) = (&[], &[]);
     while !message.is_empty() {
         let (tag, number) = (varint(&mut message)?, varint(&mut message)?);
         let length = match tag & 7 {
@@ -172,12 +196,10 @@ fn key_and_value(mut message: &[u8]) -> io::Result<(&[u8], &[u8])> {
             _ => return Err(damaged()),
         };
         let (bytes, rest) = message.split_at_checked(length).ok_or_else(damaged)?;
-        match tag >> 3 {
-            1 => key = bytes,
-            5 => value = bytes,
-            _ => {}
+        if tag >> 3 == wanted {
+            visit(bytes);
         }
         message = rest;
     }
-    Ok((key, value))
+    Ok(())
 }

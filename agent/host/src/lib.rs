@@ -74,6 +74,10 @@ pub trait Host {
         snapshot_checksum::append(&self.read(from)?.ok_or(io::ErrorKind::NotFound)?[..], &mut snapshot)?;
         self.write(to, &snapshot, 0o600)
     }
+    /// Appends that checksum to the database file itself.
+    fn append_checksum(&self, path: &Path) -> io::Result<()> {
+        self.copy_as_snapshot(path, path)
+    }
 
     /// Locks the file `path` against other processes and threads, until the result is dropped. The default
     /// implementation is for a host that runs only one thread.

@@ -124,6 +124,10 @@ impl Host for Linux {
         atomic::write_new_by(to, 0o600, |file| crate::snapshot_checksum::append(File::open(from)?, file))
     }
 
+    fn append_checksum(&self, path: &Path) -> io::Result<()> {
+        crate::snapshot_checksum::append_in_place(path)
+    }
+
     fn lock_file(&self, path: &Path) -> io::Result<Box<dyn std::any::Any>> {
         // A holder only reads and writes one small file.
         const TIMEOUT: Duration = Duration::from_secs(30);

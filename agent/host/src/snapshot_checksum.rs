@@ -2,18 +2,35 @@
 //!
 //! `etcdutl snapshot status` checks only the structure of the database, so it accepts a snapshot with a damaged value.
 
+use std::fs::OpenOptions;
 use std::io::{self, Write};
+use std::path::Path;
 
-use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use aws_lc_rs::digest::{Context, Digest, SHA256, SHA256_OUTPUT_LEN};
 
 /// Copies an etcd database, and appends its checksum.
-pub fn append(mut database: impl io::Read, to: &mut impl Write) -> io::Result<()> {
+pub fn append(database: impl io::Read, to: &mut impl Write) -> io::Result<()> {
+    let checksum = copy_and_hash(database, to)?;
+    to.write_all(checksum.as_ref())
+}
+
+/// Appends the checksum to the etcd database file `path`, without copying the file.
+pub fn append_in_place(path: &Path) -> io::Result<()> {
+    let mut file = OpenOptions::new().read(true).append(true).open(path)?;
+    // etcd expects the checksum at a multiple of 512 bytes. This pads the part of one that an interruption has left.
+    file.set_len(file.metadata()?.len().next_multiple_of(512))?;
+    let checksum = copy_and_hash(&file, &mut io::sink())?;
+    file.write_all(checksum.as_ref())?;
+    file.sync_all()
+}
+
+fn copy_and_hash(mut database: impl io::Read, to: &mut impl Write) -> io::Result<Digest> {
     let (mut hash, mut part) = (Context::new(&SHA256), vec![0; 1 << 16]);
     while let length @ 1.. = database.read(&mut part)? {
         hash.update(&part[..length]);
         to.write_all(&part[..length])?;
     }
-    to.write_all(hash.finish().as_ref())
+    Ok(hash.finish())
 }
 
 /// Hashes an etcd snapshot as its bytes are written to this value.

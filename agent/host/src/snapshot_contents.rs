@@ -15,12 +15,15 @@ use crypto_secretbox::aead::{Aead, KeyInit};
 use serde_json::Value;
 
 use crate::Host;
+use crate::api::objects::{ConfigMap, Metadata};
+use crate::etcd_database::config_map_data;
 use model::role::encryption::{Encryption, PROVIDER};
 use model::text::hidden::shown;
 use model::text::output::short_list;
 
 const MARKER: &[u8] = b"k8s:enc:";
 const SECRETS_PREFIX: &[u8] = b"/registry/secrets/";
+const SYSTEM_CONFIG_MAPS: &[u8] = b"/registry/configmaps/kube-system/";
 /// The check records at most this many key names, so that crafted data cannot exhaust memory.
 const MAX_KEYS: usize = 100;
 
@@ -62,27 +65,50 @@ impl Keyring {
     /// Reads the snapshot file `path`, and tries to decrypt each live value.
     pub fn check(&self, host: &dyn Host, path: &Path) -> io::Result<Contents> {
         let mut contents = Contents::default();
-        host.read_etcd_values(path, &mut |key, value| self.check_value(key, value, &mut contents))?;
+        host.read_etcd_values(path, &mut |key, value| _ = self.check_value(key, value, &mut contents))?;
         Ok(contents)
     }
 
-    fn check_value(&self, path: &[u8], value: &[u8], contents: &mut Contents) {
+    /// Reads ConfigMaps of `kube-system` from the snapshot file `path`. One that is missing or unreadable has no data.
+    pub fn system_config_maps<const N: usize>(
+        &self,
+        host: &dyn Host,
+        path: &Path,
+        names: [&str; N],
+    ) -> io::Result<[ConfigMap; N]> {
+        let mut found = names.map(|_| ConfigMap { metadata: Metadata::default(), data: BTreeMap::new() });
+        host.read_etcd_values(path, &mut |key, value| {
+            let name = key.strip_prefix(SYSTEM_CONFIG_MAPS);
+            if let Some(index) = names.iter().position(|it| Some(it.as_bytes()) == name) {
+                let decrypted = self.check_value(key, value, &mut Contents::default());
+                found[index].data =
+                    config_map_data(decrypted.as_deref().unwrap_or(value)).unwrap_or_default();
+            }
+        })?;
+        Ok(found)
+    }
+
+    /// Returns the plaintext of an encrypted value.
+    fn check_value(&self, path: &[u8], value: &[u8], contents: &mut Contents) -> Option<Vec<u8>> {
         contents.values += 1;
         let Some(rest) = value.strip_prefix(MARKER) else {
             contents.has_plain_secrets |= path.starts_with(SECRETS_PREFIX);
-            return;
+            return None;
         };
         let parts = Vec::from_iter(rest.splitn(3, |byte| *byte == b':'));
-        let [provider, _, named] = parts[..] else { return contents.add_damaged(path) };
+        let [provider, _, named] = parts[..] else {
+            contents.add_damaged(path);
+            return None;
+        };
         // A key's name may contain colons, so match the configured names as the API server does.
         let text = [provider, b"/", named].concat();
         let matching = Vec::from_iter(self.0.iter().filter_map(|(name, keys)| {
             Some((name, keys, text.strip_prefix(name.as_bytes())?.strip_prefix(b":")?))
         }));
-        let decrypting = matching
-            .iter()
-            .find(|(_, keys, data)| keys.iter().any(|key| decrypts(provider, key, path, data).is_some()));
-        let name = match (decrypting, matching.last()) {
+        let decrypting = matching.iter().find_map(|(name, keys, data)| {
+            Some((name, keys.iter().find_map(|key| decrypt(provider, key, path, data))?))
+        });
+        let name = match (&decrypting, matching.last()) {
             (Some((name, ..)), _) => {
                 contents.decrypted += 1;
                 shown(name)
@@ -97,10 +123,11 @@ impl Keyring {
             }
             (None, None) => {
                 let Some(end) = text.iter().position(|byte| *byte == b':') else {
-                    return contents.add_damaged(path);
+                    contents.add_damaged(path);
+                    return None;
                 };
                 if contents.missing.len() >= MAX_KEYS {
-                    return;
+                    return None;
                 }
                 let name = shown(&String::from_utf8_lossy(&text[..end]));
                 contents.missing.insert(name.clone());
@@ -108,6 +135,7 @@ impl Keyring {
             }
         };
         contents.keys.insert(name);
+        decrypting.map(|(_, plaintext)| plaintext)
     }
 }
 
@@ -116,18 +144,21 @@ pub fn is_listed_as(name: &str, listed: &str) -> bool {
     name.strip_prefix(listed).is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
 }
 
-fn decrypts(provider: &[u8], key: &[u8], path: &[u8], data: &[u8]) -> Option<()> {
+fn decrypt(provider: &[u8], key: &[u8], path: &[u8], data: &[u8]) -> Option<Vec<u8>> {
     match provider {
         b"secretbox" => {
             let (nonce, text) = data.split_first_chunk::<24>()?;
-            XSalsa20Poly1305::new_from_slice(key).ok()?.decrypt(nonce.into(), text).ok().map(drop)
+            XSalsa20Poly1305::new_from_slice(key).ok()?.decrypt(nonce.into(), text).ok()
         }
         b"aesgcm" => {
             let (nonce, text) = data.split_first_chunk::<{ aead::NONCE_LEN }>()?;
             let algorithms = [&aead::AES_128_GCM, &aead::AES_192_GCM, &aead::AES_256_GCM];
             let key = algorithms.into_iter().find_map(|it| aead::UnboundKey::new(it, key).ok())?;
             let (nonce, mut text) = (aead::Nonce::assume_unique_for_key(*nonce), text.to_vec());
-            aead::LessSafeKey::new(key).open_in_place(nonce, aead::Aad::from(path), &mut text).ok().map(drop)
+            aead::LessSafeKey::new(key)
+                .open_in_place(nonce, aead::Aad::from(path), &mut text)
+                .ok()
+                .map(|it| it.to_vec())
         }
         b"aescbc" => {
             let (iv, text) = data.split_first_chunk::<16>()?;
@@ -145,7 +176,7 @@ fn decrypts(provider: &[u8], key: &[u8], path: &[u8], data: &[u8]) -> Option<()>
             [&b"k8s\0"[..], b"{\"", b"\xd9\xd9\xf7"]
                 .iter()
                 .any(|start| plain.starts_with(start))
-                .then_some(())
+                .then(|| plain.to_vec())
         }
         _ => None,
     }

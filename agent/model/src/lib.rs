@@ -28,6 +28,7 @@ pub mod ports;
 pub mod render;
 pub mod role;
 pub mod serving_request;
+pub mod snapshot_keys;
 pub mod status;
 pub mod update;
 pub mod upgrade;

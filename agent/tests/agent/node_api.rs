@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use crate::boot::reboot_and_recover;
+use crate::snapshots::{kept, undo_target, write_data};
 use crate::support::{cluster, machine, run, secrets, spec};
 use host::fake::{Cut, Fake};
 use model::node_api::Id;
@@ -54,7 +55,7 @@ fn node_api_starts_on_a_full_disk() {
 /// Returns a fenced node with stale data, whose cluster has been restored on its peer.
 fn left_behind() -> Fake {
     let host = joined("cp2");
-    host.put("/var/lib/etcd/member/snap/db", "the old data");
+    write_data(&host, "the old data");
     fence::set(&host, &spec("cp2")).unwrap();
     host.cluster.borrow_mut().members.truncate(1);
     host
@@ -85,7 +86,7 @@ fn rejoin_keeps_the_data_if_the_peer_has_no_quorum() {
     let host = left_behind();
     host.cluster_is_up.set(false);
     assert!(rejoin::run(&host, &spec("cp2"), PEER, &mut |_| {}).is_err());
-    assert_eq!(host.text("/var/lib/etcd/member/snap/db").as_deref(), Some("the old data"));
+    assert_eq!(host.text("/var/lib/etcd/member/snap/db").as_deref(), Some("the old data\n"));
 }
 
 #[test]
@@ -106,11 +107,8 @@ fn rejoin_survives_a_power_cut_at_each_effect() {
             result => result,
         };
         assert_eq!(resumed, Ok(()), "{why}");
-        assert_eq!(
-            host.text("/var/lib/kindling/etcd-before/snap/db").as_deref(),
-            Some("the old data"),
-            "{why}"
-        );
+        assert_eq!(kept(&host), ["the old data"], "{why}");
+        assert_eq!(undo_target(&host).as_deref(), Some("the old data"), "{why}");
         assert!(host.text(ETCD_MANIFEST).unwrap().contains("--initial-cluster-state=existing"), "{why}");
         assert_eq!([FENCED, REJOINING].map(|path| host.text(path)), [None, None], "{why}");
         assert!(host.disk.borrow().enabled.contains("kubelet.service"), "{why}");

@@ -1,4 +1,4 @@
-//! Tests a restore after the encryption keys or the pod CIDRs have changed.
+//! Tests a restore after the encryption keys or the pod CIDRs have changed, and that of a foreign snapshot.
 
 use std::path::Path;
 
@@ -8,10 +8,14 @@ use crypto_secretbox::XSalsa20Poly1305;
 use crypto_secretbox::aead::{Aead, KeyInit};
 use host::fake::{Cut, Fake, FakeDatabase};
 use model::paths::{ENCRYPTION_BEFORE, RESTORING};
-use model::role::{NodeSpec, Role};
+use model::role::types::PrivateKey;
+use model::role::{NodeSpec, Role, S3};
+use model::snapshot_keys::{OpenError, SealedKeys};
 use model::status::State;
+use node::backup::copy::copy;
 use node::backup::pod_network::{adapt_or_reboot, schedule_check};
 use node::backup::restore::{Restore, finish};
+use node::system::snapshots::take::Snapshotter;
 use serde_json::json;
 
 use crate::ledger::key;
@@ -34,11 +38,25 @@ fn config(number: usize) -> String {
 
 /// Returns a line of a fake snapshot: a Secret that specifies the key `named`, and that `actual` has encrypted.
 fn stored_secret(named: usize, actual: usize) -> String {
+    format!("/registry/secrets/default/s{named} {}\n", STANDARD.encode(encrypted(named, actual, b"k8s\0")))
+}
+
+fn encrypted(named: usize, actual: usize, value: &[u8]) -> Vec<u8> {
     let cipher =
         XSalsa20Poly1305::new_from_slice(&STANDARD.decode(key(actual).encoded.expose()).unwrap()).unwrap();
     let (prefix, nonce) = (format!("k8s:enc:secretbox:v1:{}:", key(named).name()), [7; 24]);
-    let value = [prefix.as_bytes(), &nonce, &cipher.encrypt(&nonce.into(), &b"k8s\0"[..]).unwrap()].concat();
-    format!("/registry/secrets/default/s{named} {}\n", STANDARD.encode(value))
+    [prefix.as_bytes(), &nonce, &cipher.encrypt(&nonce.into(), value).unwrap()].concat()
+}
+
+/// Returns a line of a fake snapshot: an encrypted ConfigMap of `kube-system` with one entry.
+fn stored_config_map(name: &str, key: &str, text: &str) -> String {
+    let field = |number: u8, bytes: &[u8]| {
+        [&[number << 3 | 2, bytes.len() as u8 | 0x80, (bytes.len() >> 7) as u8], bytes].concat()
+    };
+    let entry = [field(1, key.as_bytes()), field(2, text.as_bytes())].concat();
+    let object = [field(1, &field(1, name.as_bytes())), field(2, &entry)].concat();
+    let value = [b"k8s\0".to_vec(), field(1, &field(2, b"ConfigMap")), field(2, &object)].concat();
+    format!("/registry/configmaps/kube-system/{name} {}\n", STANDARD.encode(encrypted(NEW, NEW, &value)))
 }
 
 /// Returns a control plane node that has only the key [`NEW`], and a snapshot that also uses the key [`OLD`].
@@ -85,6 +103,67 @@ fn snapshot_is_refused_if_a_value_does_not_decrypt_or_encryption_is_off() {
     host.put(SNAPSHOT, &stored_secret(NEW, NEW));
     assert!(restore(&host, &encrypting).verify().unwrap().contains("1 decrypt"));
     assert!(restore(&host, &spec("cp1")).plan().unwrap_err().remedy.contains("encrypt_secrets = true"));
+}
+
+#[test]
+fn bare_file_of_another_cluster_or_version_is_refused_without_force() {
+    let (host, spec) = rotated();
+    let own_ca: &str = &spec.ca;
+    for (name, version, ca, refusal) in [
+        ("test", "v1.37.2", "", None),
+        ("test", "v1.36.3", "", None),
+        ("kubernetes", "v1.37.2", own_ca, None),
+        ("kubernetes", "v1.37.2", "another CA", Some("belongs to cluster kubernetes")),
+        ("other", "v1.37.2", own_ca, Some("belongs to cluster other")),
+        ("test", "v1.38.0", "", Some("was taken with Kubernetes v1.38.0")),
+        ("test", "v1.35.4", "", Some("was taken with Kubernetes v1.35.4")),
+    ] {
+        let config = format!("clusterName: {name}\nkubernetesVersion: {version}\n");
+        let kubeadm = stored_config_map("kubeadm-config", "ClusterConfiguration", &config);
+        host.put(SNAPSHOT, &(kubeadm + &stored_config_map("kube-root-ca.crt", "ca.crt", ca)));
+        let [checked, forced] = [false, true].map(|force| restore(&host, &spec).check_origin(force));
+        let Some(refusal) = refusal else {
+            assert_eq!(checked, Ok(None), "{config}");
+            continue;
+        };
+        let error = checked.unwrap_err();
+        assert!(error.cause.contains(refusal) && error.remedy.contains("--force"), "{error}");
+        assert!(forced.unwrap().unwrap().contains(refusal));
+    }
+    host.put(SNAPSHOT, &stored_secret(NEW, NEW));
+    assert!(restore(&host, &spec).check_origin(false).unwrap().unwrap().contains("were not checked"));
+}
+
+#[test]
+fn copy_off_the_node_has_no_readable_key_and_restores_after_a_rotation() {
+    let (host, mut spec) = rotated();
+    let [endpoint, bucket, region, access_key] = ["https://s3.test", "a", "b", "c"].map(str::to_owned);
+    spec.snapshots.s3 = Some(S3 { endpoint, bucket, region, ca: None, access_key, secret_key: None });
+    host.put(CONFIG, &config(OLD));
+    let taken = Snapshotter { host: &host, spec: &spec }.take().unwrap().directory;
+    host.put(&format!("{}/etcd.db", taken.display()), &stored_secret(OLD, OLD));
+    assert_eq!(copy(&host, &spec), Ok(1));
+    let copied = Path::new("/fake/s3/test/cp1").join(taken.file_name().unwrap());
+    assert_eq!(host::Host::list(&host, &copied).unwrap(), ["encryption.sealed", "etcd.db", "record.json"]);
+    let sealed = host.text(&format!("{}/encryption.sealed", copied.display())).unwrap();
+    assert!(!sealed.contains(key(OLD).encoded.expose()));
+    let other_key = &spec.control_plane().unwrap().pki.etcd_ca_key;
+    assert_eq!(SealedKeys::open(&sealed, other_key).unwrap_err(), OpenError::Foreign);
+    host.put(CONFIG, &config(NEW));
+    let plan = Restore { snapshot: &copied, ..restore(&host, &spec) }.plan().unwrap();
+    assert!(plan.contains("1 decrypt"), "{plan}");
+}
+
+/// The key in the fixture was generated for it, and protects nothing.
+#[test]
+fn sealed_keys_of_version_1_open_and_a_newer_version_is_refused() {
+    let fixture: serde_json::Value =
+        serde_json::from_str(include_str!("../data/apply/sealed-keys-1.json")).unwrap();
+    let (mut file, ca_key) =
+        (fixture["file"].clone(), fixture["ca_key"].as_str().unwrap().parse::<PrivateKey>().unwrap());
+    assert_eq!(SealedKeys::open(&file.to_string(), &ca_key).unwrap().expose(), "resources: []\n");
+    file["version"] = 2.into();
+    assert_eq!(SealedKeys::open(&file.to_string(), &ca_key).unwrap_err(), OpenError::Format);
 }
 
 #[test]

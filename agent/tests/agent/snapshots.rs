@@ -1,6 +1,8 @@
 //! Snapshots of etcd on a control plane in memory, and the cluster's way back from one: what a power cut at any instant leaves, and what
 //! a full disk does.
 
+mod replaced_data;
+
 use std::path::Path;
 
 use crate::support::{machine, run, spec};
@@ -9,7 +11,7 @@ use host::Host;
 use host::error::StepError;
 use host::fake::{Cut, Fake, Unsynced};
 use model::order::SnapshotRequest;
-use model::paths::{ETCD_BEFORE, ETCD_MEMBER, RESTORE_SEEN, RESTORED, RESTORING, SNAPSHOTS};
+use model::paths::{ETCD_MEMBER, RESTORE_SEEN, RESTORED, RESTORING, SNAPSHOTS};
 use model::role::shared::Snapshots;
 use model::role::types::Secret;
 use model::role::{NodeSpec, S3};
@@ -18,6 +20,7 @@ use node::backup::copy::copy;
 use node::backup::post_restore::PendingRestore;
 use node::backup::restore::Restore;
 use node::system::snapshots::list::{Snapshot, all};
+use node::system::snapshots::replaced;
 use node::system::snapshots::retention::pin;
 use node::system::snapshots::take::Snapshotter;
 use std::time::Duration;
@@ -31,11 +34,31 @@ pub fn control_plane() -> Fake {
     host
 }
 
+/// Gives the node's etcd member a database with this text.
+pub fn write_data(host: &Fake, text: &str) {
+    host.put(ETCD_MEMBER, text);
+    host.put(&format!("{ETCD_MEMBER}/snap/db"), &format!("{text}\n"));
+    host.put(&format!("{ETCD_MEMBER}/wal/0.wal"), "");
+}
+
+fn data_in(host: &Fake, database: &Path) -> String {
+    host.text(&database.display().to_string()).unwrap_or_default().trim_end().to_owned()
+}
+
+/// Returns the text of each listed snapshot of replaced data.
+pub fn kept(host: &Fake) -> Vec<String> {
+    replaced::snapshots(host).unwrap().iter().map(|it| data_in(host, &it.directory.join("etcd.db"))).collect()
+}
+
+pub fn undo_target(host: &Fake) -> Option<String> {
+    replaced::undo_target(host).unwrap().map(|it| data_in(host, &it.database(host).unwrap()))
+}
+
 fn keeping(keep: u32) -> NodeSpec {
     NodeSpec { snapshots: Snapshots { keep, ..Snapshots::default() }, ..spec("cp1") }
 }
 
-fn take(host: &Fake, keep: u32) -> Result<Snapshot, StepError> {
+pub fn take(host: &Fake, keep: u32) -> Result<Snapshot, StepError> {
     take_after(host, keep, Duration::from_secs(12 * 3600))
 }
 
@@ -218,14 +241,15 @@ fn what_the_bucket_did_not_get_it_gets_later_and_once() {
     assert!(there.len() == 4 && there.iter().all(|path| path.starts_with("test/cp1")), "{there:?}");
 }
 
-fn restore(host: &Fake, snapshot: &Path) -> Result<(), StepError> {
+pub fn restore(host: &Fake, snapshot: &Path) -> Result<(), StepError> {
     Restore { host, spec: &spec("cp1"), snapshot, keys: None, fenced: &[] }.run(&mut |_| {})
 }
 
 fn assert_restored(host: &Fake, why: &str) {
     let data = host.text(ETCD_MEMBER).unwrap_or_default();
     assert_eq!(data, "restored from snapshot of \"the cluster's data\"\n", "{why}");
-    assert_eq!(host.text(ETCD_BEFORE).as_deref(), Some("what came later"), "{why}");
+    assert_eq!(undo_target(host).as_deref(), Some("what came later"), "{why}");
+    assert_eq!(kept(host)[0], "what came later", "{why}");
     assert!([RESTORED, RESTORING].iter().all(|path| host.text(path).is_none()), "{why}");
     assert!(host.disk.borrow().enabled.contains("kubelet.service"), "{why}");
     let cluster = host.cluster.borrow();
@@ -239,7 +263,7 @@ fn assert_restored(host: &Fake, why: &str) {
 fn after_a_snapshot() -> (Fake, Snapshot) {
     let host = control_plane();
     let snapshot = take(&host, 2).expect("etcd runs");
-    host.put(ETCD_MEMBER, "what came later");
+    write_data(&host, "what came later");
     host.cluster.borrow_mut().kubernetes = Some(upgrade_spec().plan.from);
     host.cluster.borrow_mut().upgrade = Some(crate::upgrade::stored(&upgrade_spec()));
     (host, snapshot)
@@ -273,7 +297,6 @@ fn nothing_is_changed_while_another_control_plane_is_on_or_the_snapshot_is_not_w
 #[test]
 fn damaged_snapshot_or_full_disk_is_refused_before_anything_is_removed() {
     let (host, snapshot) = after_a_snapshot();
-    host.put(ETCD_BEFORE, "the data from before the last restore");
     host.put("/root/flipped.db", "a damaged value in a valid database\n");
     let before = host.disk.borrow().clone();
     let damaged = Restore {
@@ -295,11 +318,12 @@ fn damaged_snapshot_or_full_disk_is_refused_before_anything_is_removed() {
 #[test]
 fn retry_of_an_unfinished_restore_keeps_the_original_data() {
     let (host, snapshot) = after_a_snapshot();
-    host.put(ETCD_BEFORE, "what came later");
-    host.put(ETCD_MEMBER, "restored data on which the API server did not start");
+    restore(&host, &snapshot.directory).unwrap();
+    write_data(&host, "restored data on which the API server did not start");
     host.put(RESTORING, "another snapshot is restored\n");
     restore(&host, &snapshot.directory).unwrap_or_else(|error| panic!("{error}"));
     assert_restored(&host, "the second attempt");
+    assert_eq!(kept(&host)[1], "restored data on which the API server did not start");
 }
 
 #[test]
@@ -312,7 +336,7 @@ fn a_snapshot_of_a_newer_kubernetes_is_refused() {
         keys: None,
         fenced: &[],
     };
-    let error = restore.run(&mut |_| {}).expect_err("it is newer");
+    let error = restore.check_origin(false).expect_err("it is newer");
     assert!(error.cause.contains("was taken with Kubernetes v1.37"), "{error}");
     assert_eq!(host.text(ETCD_MEMBER).as_deref(), Some("what came later"));
 }
@@ -366,7 +390,7 @@ fn the_agent_ends_a_restore_that_a_power_cut_interrupted() {
         let _ = restore(&host, &snapshot.directory);
         host.boot();
         let why = format!("effect {n}, {cut:?}");
-        let began = host.text(RESTORING).is_some() || host.text(ETCD_BEFORE).is_some();
+        let began = host.text(RESTORING).is_some() || undo_target(&host).is_some();
         crate::boot::reboot_and_recover(&host).unwrap_or_else(|error| panic!("{why}: {}", error.cause()));
         if began {
             assert_restored(&host, &why);
@@ -395,7 +419,7 @@ fn image_without_etcdutl_takes_and_restores_snapshots_with_etcdctl() {
     host.lacks_etcdutl.set(true);
     host.put(ETCD_MEMBER, "the cluster's data");
     let snapshot = take(&host, 2).unwrap();
-    host.put(ETCD_MEMBER, "what came later");
+    write_data(&host, "what came later");
     restore(&host, &snapshot.directory).unwrap();
     assert_restored(&host, "without etcdutl");
 }

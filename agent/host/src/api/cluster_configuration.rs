@@ -29,6 +29,7 @@ pub fn find(api: &impl Reader) -> Result<Option<ConfigMap>, KubeError> {
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterConfiguration {
+    pub cluster_name: Option<String>,
     /// The version of the cluster, which `kubeadm upgrade apply` writes anew.
     pub kubernetes_version: Option<String>,
     pub image_repository: Option<String>,

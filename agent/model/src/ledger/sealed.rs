@@ -34,10 +34,27 @@ pub enum SealError {
     Format,
 }
 
-fn cipher(ca_key: &PrivateKey) -> RandomizedNonceKey {
+const PURPOSE: &str = "kindling ledger";
+
+/// Each `purpose` has a separate key.
+fn cipher(ca_key: &PrivateKey, purpose: &str) -> RandomizedNonceKey {
     let root = hmac::Key::new(hmac::HMAC_SHA256, ca_key.expose().trim().as_bytes());
-    RandomizedNonceKey::new(&AES_256_GCM, hmac::sign(&root, b"kindling ledger").as_ref())
+    RandomizedNonceKey::new(&AES_256_GCM, hmac::sign(&root, purpose.as_bytes()).as_ref())
         .expect("a SHA-256 digest is a valid AES-256 key")
+}
+
+/// Returns the nonce and the ciphertext, in base64.
+pub fn encrypt(mut bytes: Vec<u8>, ca_key: &PrivateKey, purpose: &str) -> Option<String> {
+    let nonce = cipher(ca_key, purpose).seal_in_place_append_tag(Aad::empty(), &mut bytes).ok()?;
+    Some(STANDARD.encode([&nonce.as_ref()[..], &bytes].concat()))
+}
+
+/// Reverses [`encrypt`]. Returns `None` for another key or purpose, and for a damaged text.
+pub fn decrypt(text: &str, ca_key: &PrivateKey, purpose: &str) -> Option<Vec<u8>> {
+    let mut bytes = STANDARD.decode(text).ok()?;
+    let (nonce, text) = bytes.split_at_mut_checked(NONCE_LEN)?;
+    let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
+    Some(cipher(ca_key, purpose).open_in_place(nonce, Aad::empty(), text).ok()?.to_vec())
 }
 
 impl Sealed {
@@ -46,17 +63,11 @@ impl Sealed {
         let compressed = encoder
             .write_all(serde_json::json!(ledger).to_string().as_bytes())
             .and_then(|()| encoder.finish());
-        let mut bytes = compressed.map_err(|_| SealError::Seal)?;
-        let nonce =
-            cipher(ca_key).seal_in_place_append_tag(Aad::empty(), &mut bytes).map_err(|_| SealError::Seal)?;
-        Ok(Self(STANDARD.encode([&nonce.as_ref()[..], &bytes].concat())))
+        compressed.ok().and_then(|bytes| encrypt(bytes, ca_key, PURPOSE)).map(Self).ok_or(SealError::Seal)
     }
 
     pub fn open(&self, ca_key: &PrivateKey) -> Result<Ledger, SealError> {
-        let mut bytes = STANDARD.decode(&self.0).map_err(|_| SealError::Foreign)?;
-        let (nonce, text) = bytes.split_at_mut_checked(NONCE_LEN).ok_or(SealError::Foreign)?;
-        let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| SealError::Foreign)?;
-        let text = cipher(ca_key).open_in_place(nonce, Aad::empty(), text).map_err(|_| SealError::Foreign)?;
+        let text = decrypt(&self.0, ca_key, PURPOSE).ok_or(SealError::Foreign)?;
         let mut json = Vec::new();
         GzDecoder::new(&*text)
             .take(MAX_LEDGER_BYTES)

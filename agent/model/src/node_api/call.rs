@@ -17,8 +17,11 @@ use crate::update::Offer;
 /// The files of a snapshot directory, which are the only files that can be uploaded or downloaded.
 pub const SNAPSHOT_DATA: &str = "etcd.db";
 pub const SNAPSHOT_KEYS: &str = "encryption.yaml";
+pub const SNAPSHOT_SEALED_KEYS: &str = "encryption.sealed";
 pub const SNAPSHOT_RECORD: &str = "record.json";
-pub const SNAPSHOT_FILES: [&str; 3] = [SNAPSHOT_DATA, SNAPSHOT_KEYS, SNAPSHOT_RECORD];
+pub const SNAPSHOT_FILES: [&str; 4] = [SNAPSHOT_DATA, SNAPSHOT_KEYS, SNAPSHOT_SEALED_KEYS, SNAPSHOT_RECORD];
+/// Ends the name of a snapshot of the data that a restore or a rejoin has replaced.
+pub const REPLACED_SUFFIX: &str = "-replaced";
 
 pub const MAX_LOG_LINES: u32 = 100_000;
 const VERSION_REMEDY: &str = "use the `kindling` version that the node's image was baked with";

@@ -53,11 +53,13 @@ pub enum Operation {
         timeout_secs: u32,
         force: bool,
     },
-    /// Frees disk space in /var.
+    /// Frees disk space in /var. Without any kind of data, removes only the containers' rotated logs.
     Prune {
         images: bool,
         logs: bool,
         snapshots: bool,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        replaced: bool,
     },
     /// With `force`, the node does not remove itself from the cluster first.
     Reset {
@@ -135,6 +137,9 @@ pub struct SnapshotSource {
     pub stored: Option<String>,
     /// An upload with the snapshot, an encryption configuration, both or neither.
     pub upload: Id,
+    /// Accepts a snapshot of another cluster, or of an incompatible Kubernetes version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

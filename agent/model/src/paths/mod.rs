@@ -155,7 +155,9 @@ pub const ENCRYPTION_BEFORE: &str = "/var/lib/kindling/encryption-before.yaml";
 pub const POD_CIDR_UNCHECKED: &str = "/var/lib/kindling/pod-cidr-unchecked";
 /// Names the last restore of the cluster after which this machine's kubelet was started.
 pub const RESTORE_SEEN: &str = "/var/lib/kindling/restore-seen";
-/// The data that etcd had before a restore.
+/// The etcd data that restores and rejoins have replaced, as one snapshot directory each.
+pub const REPLACED: &str = "/var/lib/kindling/replaced";
+/// The data that etcd had before a restore by an agent up to release 0.5.0. The next restore moves it to [`REPLACED`].
 pub const ETCD_BEFORE: &str = "/var/lib/kindling/etcd-before";
 /// A marker file that exists if a rejoin, and not a restore, has set the data in [`ETCD_BEFORE`] aside.
 pub const ETCD_BEFORE_REJOIN: &str = "/var/lib/kindling/etcd-before-rejoin";

@@ -4,38 +4,65 @@ use std::collections::BTreeMap;
 use std::fs::{DirBuilder, OpenOptions};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::operations::store;
 use crate::system::disk_space::{EVICTION_FREE_PERCENT, MIN_FREE_PERCENT, Space};
 use crate::system::files;
 use host::error::StepError;
-use host::{Host, exists};
+use host::{Host, date, exists};
 use model::node_api::Id;
+use model::node_api::call::SNAPSHOT_FILES;
 use model::node_api::operation::Operation;
 use model::paths::{UPLOADED_UPDATE, UPLOADS};
+
+/// An upload that has received no part for this long has lost its client.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub fn directory(id: &Id) -> PathBuf {
     Path::new(UPLOADS).join(id.to_string())
 }
 
-/// Writes one part. A repeated part overwrites itself. A new upload replaces all others that no restore is using.
+/// Writes one part. A repeated part overwrites itself.
+///
+/// A new upload removes the idle ones. If /var is short of space, it removes all others that no operation is using.
 pub fn write(host: &dyn Host, id: &Id, name: &str, offset: u64, bytes: &[u8]) -> Result<(), StepError> {
     let path = directory(id).join(name);
-    let failed = |error| StepError::file("write", &path, &error);
     check_offset(
         &path,
         offset,
-        "check that no other operator is restoring the cluster, then run `kindling restore` again",
+        "repeat the command. `kindling node prune` removes an upload, and so does another upload if /var is short of space",
     )?;
-    let in_use = check_unused(host, id)?;
-    if !exists(host, directory(id))? {
-        let others = host.list(UPLOADS.as_ref()).map_err(failed)?;
-        for other in others.iter().filter(|name| in_use.iter().all(|it| it.to_string() != **name)) {
-            files::remove(host, Path::new(UPLOADS).join(other))?;
-        }
+    check_unused(host, id)?;
+    let require_space =
+        || Space::of_var(host)?.require_free("the uploaded snapshot", bytes.len() as u64, MIN_FREE_PERCENT);
+    let is_short = require_space().is_err();
+    if is_short || !exists(host, directory(id))? {
+        let others = unused(host)?.into_iter().filter(|other| *other != directory(id));
+        others.filter(|other| is_short || is_idle(host, other)).try_for_each(|it| files::remove(host, it))?;
+        require_space()?;
     }
-    Space::of_var(host)?.require_free("the uploaded snapshot", bytes.len() as u64, MIN_FREE_PERCENT)?;
     write_part(&path, offset, bytes)
+}
+
+fn is_idle(host: &dyn Host, upload: &Path) -> bool {
+    let paths = SNAPSHOT_FILES.map(|name| upload.join(name)).into_iter().chain([upload.to_owned()]);
+    let last_write = paths.filter_map(|path| path.metadata().and_then(|it| it.modified()).ok()).max();
+    last_write.is_none_or(|at| (date(host) - time::OffsetDateTime::from(at)).unsigned_abs() > IDLE_TIMEOUT)
+}
+
+/// Returns the directories of the uploads that no running operation reads.
+pub fn unused(host: &dyn Host) -> Result<Vec<PathBuf>, StepError> {
+    let upload = |(_, job): (Id, store::Job)| match job.request.operation {
+        Operation::Restore { snapshot, .. } | Operation::VerifySnapshot { snapshot } => {
+            Some(directory(&snapshot.upload))
+        }
+        _ => None,
+    };
+    let (in_use, all) =
+        (Vec::from_iter(store::running(host)?.into_iter().filter_map(upload)), Path::new(UPLOADS));
+    let names = host.list(all).map_err(|error| StepError::file("read", all, &error))?;
+    Ok(names.iter().map(|name| all.join(name)).filter(|it| !in_use.contains(it)).collect())
 }
 
 /// Writes one part of an update's file. The upgrade verifies the file's digest.
@@ -92,14 +119,12 @@ pub fn restored(host: &dyn Host) -> Result<Vec<Id>, StepError> {
     Ok(store::running(host)?.into_iter().filter_map(upload).collect())
 }
 
-/// Returns the uploads that are in use, unless `id` is one of them.
-fn check_unused(host: &dyn Host, id: &Id) -> Result<Vec<Id>, StepError> {
-    let in_use = restored(host)?;
-    if in_use.contains(id) {
+fn check_unused(host: &dyn Host, id: &Id) -> Result<(), StepError> {
+    if restored(host)?.contains(id) {
         return Err(StepError::permanent(
             "a running restore is using this upload",
             "run `kindling node operations NODE`",
         ));
     }
-    Ok(in_use)
+    Ok(())
 }

@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 
 use crate::system::disk_space::is_in_var;
 use crate::system::files;
-use crate::system::snapshots::list::{COPIED, DATA, KEYS, RECORD, Snapshot, all, all_in};
+use crate::system::snapshots::list::{COPIED, DATA, KEYS, RECORD, SEALED_KEYS, Snapshot, all, all_in};
 use crate::system::snapshots::retention;
 use crate::system::snapshots::tools::DATABASE_TIMEOUT;
 use host::error::StepError;
-use host::{Command, Host, exists};
+use host::{Command, Host, exists, read_text};
+use model::file_spec::FileSpec;
 use model::role::shared::Snapshots;
 use model::role::{NodeSpec, S3};
+use model::snapshot_keys::SealedKeys;
 
 /// Copies this node's etcd snapshots, newest first, to each configured destination: an S3 bucket, a mounted directory
 /// or both. Skips snapshots that were already copied. Returns the number of snapshots copied.
@@ -25,6 +27,7 @@ pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
         if settings.target().is_none() || exists(host, &marker)? {
             continue;
         }
+        seal_keys(host, spec, snapshot)?;
         // Try both destinations before returning an error, so that a working destination still gets the newest
         // snapshot.
         let in_bucket = settings.s3.iter().try_for_each(|bucket| to_bucket(host, bucket, snapshot));
@@ -38,6 +41,22 @@ pub fn copy(host: &dyn Host, spec: &NodeSpec) -> Result<usize, StepError> {
         count += 1;
     }
     Ok(count)
+}
+
+/// Encrypts the snapshot's encryption configuration, if it has one. In plaintext, it would give all Secrets to anyone
+/// who can read the copy.
+fn seal_keys(host: &dyn Host, spec: &NodeSpec, snapshot: &Snapshot) -> Result<(), StepError> {
+    let Some((config, role)) = read_text(host, snapshot.directory.join(KEYS))?.zip(spec.control_plane())
+    else {
+        return Ok(());
+    };
+    let sealed = SealedKeys::seal(&config, &role.pki.ca_key).ok_or_else(|| {
+        StepError::transient(
+            "cannot encrypt the snapshot's encryption configuration",
+            "run `kindling snapshot now`",
+        )
+    })?;
+    files::write(host, &FileSpec::secret(snapshot.directory.join(SEALED_KEYS), sealed)).map(drop)
 }
 
 /// Returns the snapshot's path relative to the destination bucket or directory: `CLUSTER/NODE/TIME`.
@@ -55,7 +74,7 @@ fn each_file(
     put: impl Fn(&Path, &str) -> Result<(), StepError>,
 ) -> Result<(), StepError> {
     // Copy the metadata file last, because its presence marks the copy as complete.
-    for name in [DATA, KEYS, RECORD] {
+    for name in [DATA, SEALED_KEYS, RECORD] {
         let file = snapshot.directory.join(name);
         if exists(host, &file)? {
             put(&file, &to.join(name).to_string_lossy())?;

@@ -8,6 +8,7 @@ pub mod copy;
 pub mod defragment;
 mod encryption;
 pub mod fence;
+mod origin;
 pub mod pod_network;
 pub mod post_restore;
 pub mod previous_data;

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use super::fence::{self, Fence};
 use super::post_restore::record_restore_handled;
-use super::restore::rename;
 use super::topology::EtcdTopology;
 use super::{encryption, pod_network};
 use crate::system::api::{api_error, retry_api};
 use crate::system::ledger::{identity, peers};
+use crate::system::snapshots::replaced;
 use crate::system::{control_planes, files, manifest, quorum};
 use host::api::admin_client::AdminClient;
 use host::api::bootstrap_token;
@@ -22,7 +22,7 @@ use host::error::StepError;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
 use host::{Host, date, exists, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{ETCD_BEFORE, ETCD_BEFORE_REJOIN, ETCD_MANIFEST, ETCD_MEMBER, FENCED, REJOINING};
+use model::paths::{ETCD_MANIFEST, ETCD_MEMBER, FENCED, REJOINING};
 use model::role::NodeSpec;
 
 const REMEDY: &str =
@@ -71,20 +71,18 @@ pub fn run(
     // With this node's member stopped, a response proves that the data is safe on the other members.
     let cluster_id =
         retry(host, spec, waiting, || Ok(etcd.answers(peer).and_then(|()| etcd.cluster_id(peer))?))?;
-    // After an interrupted rejoin or restore, the saved directory holds the node's original data.
-    let reason = fence::read(host)?;
-    let is_saved =
-        exists(host, REJOINING)? || (reason == Some(Fence::Superseded) && exists(host, ETCD_BEFORE)?);
-    if exists(host, ETCD_MEMBER)? && !is_saved {
-        files::remove(host, ETCD_BEFORE)?;
-        if reason == Some(Fence::Rejoin) {
-            files::write(host, &FileSpec::public(ETCD_BEFORE_REJOIN, ""))?;
-        } else {
-            files::remove(host, ETCD_BEFORE_REJOIN)?;
+    if exists(host, REJOINING)? {
+        // The original data is already set aside. A learner has only a copy of the other members' data.
+        files::remove(host, ETCD_MEMBER)?;
+    } else if exists(host, ETCD_MEMBER)? {
+        let reason = fence::read(host)?;
+        // After this node's own restore was abandoned, an undo must still return to its original data.
+        if reason != Some(Fence::Superseded) {
+            replaced::clear_undo_target(host)?;
         }
-        rename(host, ETCD_MEMBER, ETCD_BEFORE)?;
+        replaced::set_aside(host, reason != Some(Fence::Rejoin))?;
     }
-    files::remove(host, ETCD_MEMBER)?;
+    replaced::complete_all(host, spec, waiting);
     let Some(role) = spec.control_plane() else {
         // The agent of an external etcd node adds a new member whenever the data is missing.
         return files::remove(host, FENCED);

@@ -6,9 +6,9 @@
 //! and marks all earlier revisions as compacted. This forces every watcher to list again
 //! (<https://etcd.io/docs/v3.6/op-guide/recovery/#restoring-with-revision-bump>).
 //!
-//! The new data directory is created alongside the old directory, and the old data is kept. When the new directory is
-//! complete, the marker file [`RESTORING`] is written. If the node loses power after that, the agent finishes the
-//! restore at the next boot.
+//! The new data directory is created alongside the old directory, and the old data becomes a snapshot. When the new
+//! directory is complete, the marker file [`RESTORING`] is written. If the node loses power after that, the agent
+//! finishes the restore at the next boot.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -16,12 +16,13 @@ use std::time::Duration;
 
 use super::encryption::KeyPlan;
 use super::fence::{self, Fence};
-use super::pod_network;
 use super::post_restore::{reconcile_cluster, record_restore_handled};
 use super::topology::EtcdTopology;
+use super::{origin, pod_network, previous_data};
 use crate::system::api::{api_error, retry_api};
 use crate::system::disk_space::{MIN_FREE_PERCENT, Space};
-use crate::system::snapshots::list::{DATA, Metadata, record};
+use crate::system::snapshots::list::{DATA, record};
+use crate::system::snapshots::replaced;
 use crate::system::snapshots::tools::{DATABASE_TIMEOUT, check, run_etcdutl};
 use crate::system::{control_planes, files};
 use host::api::admin_client::AdminClient;
@@ -35,10 +36,7 @@ use host::kube::KubeError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, Host, exists, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{
-    ETCD_BEFORE, ETCD_BEFORE_REJOIN, ETCD_BEGUN, ETCD_MANIFEST, ETCD_MEMBER, FENCED, REJOINING, RESTORED,
-    RESTORING,
-};
+use model::paths::{ETCD_BEGUN, ETCD_MANIFEST, ETCD_MEMBER, FENCED, REJOINING, RESTORED, RESTORING};
 use model::render::peer_url;
 use model::role::NodeSpec;
 
@@ -80,9 +78,6 @@ impl Restore<'_> {
     /// Checks that the snapshot is intact, and that this node's API server could read every value. Changes nothing.
     pub fn verify(&self) -> Result<String, StepError> {
         let data = self.data()?;
-        record(self.host, self.snapshot)?
-            .iter()
-            .try_for_each(|record| self.check_compatible(&data, record))?;
         let revision = check(self.host, &data)?.revision;
         Ok(format!(
             "revision {revision}: {}",
@@ -110,46 +105,35 @@ impl Restore<'_> {
             ));
         }
         let data = self.data()?;
-        let record = record(host, self.snapshot)?;
-        record.iter().try_for_each(|record| self.check_compatible(&data, record))?;
         let content = check(host, &data)?;
         Space::of_var(host)?.require_free("the restored etcd data", content.total_size, MIN_FREE_PERCENT)?;
         check_others_are_off(host, spec, &topology, may_run)?;
         let keys = KeyPlan::new(host, spec, Path::new(&data), self.keys)?;
-        let from = record.map_or(String::new(), |record| format!(" taken at {}", record.taken));
+        let from = record(host, self.snapshot)?
+            .map_or(String::new(), |record| format!(" taken at {}", record.taken));
         let plan = format!(
             "cluster {} would be restored from the snapshot{from}: revision {}, {} keys in {data}\n\
              - all changes made after the snapshot will be lost\n\
-             - {} will start a new etcd cluster; its current etcd data will be kept in {ETCD_BEFORE}\n\
+             - {} will start a new etcd cluster; its current etcd data will be kept as a snapshot that does not expire\n\
              - with stacked etcd, the Node of each control plane node that is powered off will be deleted\n",
             spec.cluster, content.revision, content.total_key, spec.name
         );
-        Ok((plan + &keys.describe(), content.revision, keys))
+        let notes = previous_data::describe_kept(host, spec, None)?
+            .map_or(String::new(), |kept| format!("- {kept}\n"));
+        Ok((plan + &keys.describe() + &notes, content.revision, keys))
     }
 
-    /// Checks that the snapshot belongs to this cluster, and that this node's API server version can read its data.
-    fn check_compatible(&self, data: &str, record: &Metadata) -> Result<(), StepError> {
-        let cluster = &self.spec.cluster;
-        if record.cluster != cluster.as_str() {
-            return Err(StepError::permanent(
-                format!(
-                    "snapshot {data} belongs to cluster {}, but this node belongs to cluster {cluster}",
-                    record.cluster
-                ),
-                "choose a snapshot of this cluster",
-            ));
-        }
-        let own = self.spec.kubernetes().map(|kubernetes| kubernetes.version);
-        match own.zip(record.kubernetes.parse().ok()) {
-            Some((own, taken)) if !own.reads_data_of(taken) => Err(StepError::permanent(
-                format!(
-                    "snapshot {data} was taken with Kubernetes {taken}, and Kubernetes {own} on this node may be unable to read its data"
-                ),
-                format!(
-                    "boot the nodes with new disks and a Kubernetes {taken} image to bootstrap a new cluster, then run the restore again"
-                ),
+    /// Refuses a snapshot of another cluster, or of an incompatible Kubernetes version, unless `force` is set. Returns a
+    /// warning if it accepts such a snapshot, or one whose origin is unknown. Call this before the other methods.
+    pub fn check_origin(&self, force: bool) -> Result<Option<String>, StepError> {
+        let data = self.data()?;
+        match origin::check(self.host, self.spec, self.snapshot, &data) {
+            Ok(true) => Ok(None),
+            Ok(false) => Ok(Some(
+                "warning: the snapshot has no readable kubeadm-config, so its cluster and Kubernetes version were not checked".into(),
             )),
-            _ => Ok(()),
+            Err(error) if force => Ok(Some(format!("warning: {error}"))),
+            Err(error) => Err(error),
         }
     }
 
@@ -166,10 +150,9 @@ impl Restore<'_> {
         waiting("restoring the snapshot into a new data directory");
         run_etcdutl(host, &self.restored(&data, revision))?;
         host.sync();
-        // After an unfinished restore, this directory holds the only copy of the cluster's original data.
+        // After an unfinished restore, an undo must still return to the cluster's original data.
         if !is_retry {
-            files::remove(host, ETCD_BEFORE)?;
-            files::remove(host, ETCD_BEFORE_REJOIN)?;
+            replaced::clear_undo_target(host)?;
         }
         keys.install(host)?;
         let fenced: String = self.fenced.iter().map(|address| format!("{address}\n")).collect();
@@ -227,12 +210,6 @@ fn check_others_are_off(
     ))
 }
 
-pub(super) fn rename(host: &dyn Host, from: &str, to: &str) -> Result<(), StepError> {
-    host.run(&Command::new("mv", ["--no-target-directory", from, to]))?;
-    host.sync();
-    Ok(())
-}
-
 /// Completes a restore that was started on this node. Safe to repeat. Returns whether a restore was in progress.
 pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -> Result<bool, StepError> {
     let Some(marker) = read_text(host, RESTORING)? else { return Ok(false) };
@@ -244,16 +221,10 @@ pub fn finish(host: &dyn Host, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -
         check_others_are_off(host, spec, &topology, &[])?;
         waiting("stopping etcd and the components that depend on it");
         topology.stop(host)?;
-        if !exists(host, ETCD_BEFORE)? {
-            if exists(host, ETCD_MEMBER)? {
-                rename(host, ETCD_MEMBER, ETCD_BEFORE)?;
-            }
-        } else {
-            // The old data was already moved aside, so remove anything that etcd has created since.
-            files::remove(host, ETCD_MEMBER)?;
-        }
-        rename(host, &restored, ETCD_MEMBER)?;
+        replaced::set_aside(host, true)?;
+        files::rename(host, &restored, ETCD_MEMBER)?;
     }
+    replaced::complete_all(host, spec, waiting);
     // An earlier restore on another node may have fenced this node.
     for path in [REJOINING, FENCED] {
         files::remove(host, path)?;

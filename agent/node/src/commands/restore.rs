@@ -30,6 +30,9 @@ pub struct RestoreOptions {
     /// Check the snapshot and print the steps; change nothing
     #[arg(long)]
     pub dry_run: bool,
+    /// Restore a snapshot of another cluster, or of a Kubernetes version that the nodes may be unable to read
+    #[arg(long, conflicts_with = "undo")]
+    pub force: bool,
     /// The API server's encryption configuration at the time of the snapshot [default: encryption.yaml in the snapshot's directory]
     #[arg(long, value_name = "FILE")]
     pub encryption_config: Option<PathBuf>,
@@ -54,6 +57,9 @@ pub fn restore(options: &RestoreOptions) -> CliResult {
         keys: options.encryption_config.as_deref(),
         fenced: &[],
     };
+    if let Some(warning) = restore.check_origin(options.force)? {
+        eprintln!("{warning}");
+    }
     if options.dry_run || !options.yes {
         return Ok(preview(&restore.plan()?, options.dry_run));
     }

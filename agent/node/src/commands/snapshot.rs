@@ -9,6 +9,7 @@ use crate::rollout::state::upgrade_state;
 use crate::system::events;
 use crate::system::snapshots::list::{Snapshot, all};
 use crate::system::snapshots::member::Member;
+use crate::system::snapshots::replaced;
 use crate::system::snapshots::take::Snapshotter;
 use host::linux::Linux;
 use model::error::{CliResult, Diagnostic, Exit};
@@ -105,7 +106,7 @@ impl Now {
 /// Lists the snapshots on this node.
 pub fn show(json: bool) -> CliResult {
     let host = Linux::default();
-    let list = all(&host)?;
+    let list = [replaced::snapshots(&host)?, all(&host)?].concat();
     // A node that was reset has no role file, but may still have snapshots.
     if list.is_empty() {
         require_node(&host, Path::new(ROLE_FILE), ON_WORKSTATION)?;
@@ -123,7 +124,13 @@ pub fn show(json: bool) -> CliResult {
         rows.extend(list.iter().map(|snapshot| {
             let (folder, record) = (snapshot.directory.display().to_string(), &snapshot.record);
             let size = (record.bytes >> 20).to_string();
-            let note = if snapshot.pre_upgrade { "pre-upgrade" } else { "" };
+            let note = if snapshot.pre_upgrade {
+                "pre-upgrade"
+            } else if snapshot.replaced {
+                "replaced"
+            } else {
+                ""
+            };
             row([
                 &folder,
                 &record.taken.to_string(),

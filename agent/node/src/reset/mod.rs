@@ -30,7 +30,9 @@ use host::error::StepError;
 use host::retry::{RetryPolicy, wait};
 use host::{Command, Host, exists, read_text};
 use model::cri_socket::socket;
-use model::paths::{ETCD_MANIFEST, ETCD_MEMBER, FACTORY, KUBELET_CONF, Removal, SECRETS, SNAPSHOTS, unit};
+use model::paths::{
+    ETCD_MANIFEST, ETCD_MEMBER, FACTORY, KUBELET_CONF, REPLACED, Removal, SECRETS, SNAPSHOTS, unit,
+};
 use model::pki::Pair;
 use model::render::is_written_by_us;
 use model::role::{NodeSpec, Role};
@@ -87,7 +89,7 @@ impl Part {
             }
             Self::Snapshot => {
                 format!(
-                    "take a final etcd snapshot, if etcd is reachable (the reset does not delete the snapshots in {SNAPSHOTS})"
+                    "take a final etcd snapshot, if etcd is reachable (the reset does not delete the snapshots in {SNAPSHOTS} and {REPLACED})"
                 )
             }
             Self::Node => format!("delete Node {name} from the cluster"),
@@ -135,7 +137,7 @@ pub fn parts(spec: &NodeSpec, host: &dyn Host, force: bool) -> Result<Vec<Part>,
         parts.push(Part::Services(units));
     }
     let Files { mut secret, restore_defaults, others } = files(spec, host)?;
-    secret.retain(|path| !takes_final_snapshot || path != SNAPSHOTS);
+    secret.retain(|path| !takes_final_snapshot || ![SNAPSHOTS, REPLACED].contains(&path.as_str()));
     parts.extend([Part::Files(secret), Part::Seed]);
     if !restore_defaults.is_empty() {
         parts.push(Part::RestoreDefaults(restore_defaults));

@@ -2,8 +2,10 @@
 
 use std::path::Path;
 
-use host::Host;
+use time::OffsetDateTime;
+
 use host::error::StepError;
+use host::{Command, Host};
 use model::file_spec::FileSpec;
 
 /// Whether the file exists with the specified content and mode.
@@ -31,6 +33,22 @@ pub fn write_all(host: &dyn Host, files: &[FileSpec]) -> Result<(), StepError> {
 pub fn remove(host: &dyn Host, path: impl AsRef<Path>) -> Result<(), StepError> {
     let path = path.as_ref();
     host.remove(path).map_err(|error| StepError::file("remove", path, &error))
+}
+
+/// Durably renames a file or a directory.
+pub fn rename(host: &dyn Host, from: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<(), StepError> {
+    let [from, to] = [from.as_ref(), to.as_ref()].map(Path::to_string_lossy);
+    host.run(&Command::new("mv", ["--no-target-directory", &from, &to]))?;
+    host.sync();
+    Ok(())
+}
+
+/// Returns when the file was last written, to the second.
+pub fn modified(host: &dyn Host, path: &Path) -> Result<OffsetDateTime, StepError> {
+    let output = host.run(&Command::query("stat", ["--format=%Y", &path.to_string_lossy()]))?.stdout;
+    let time =
+        output.trim().parse().ok().and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
+    time.ok_or_else(|| StepError::file("read the time of", path, &std::io::ErrorKind::InvalidData.into()))
 }
 
 pub fn differing(host: &dyn Host, files: &[FileSpec]) -> Result<Vec<String>, StepError> {

@@ -14,6 +14,7 @@ mod kubernetes;
 mod ledger;
 mod removal;
 mod rollouts;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -52,6 +52,7 @@ pub struct Request<'a> {
     pub encryption_config: Option<&'a Path>,
     pub yes: bool,
     pub dry_run: bool,
+    pub force: bool,
 }
 
 impl Flags {
@@ -64,6 +65,7 @@ impl Flags {
         let file = self.secrets.file_in(cx, &self.access.file.directory());
         let Some(snapshot) = request.snapshot else { return self.undo(fleet, request) };
         let mut source = Source::find(fleet, snapshot, request.encryption_config, &file)?;
+        source.force = request.force;
         let chosen = self.node.as_deref().map(|name| fleet.cluster.named(name)).transpose()?;
         let owner = source.stored.as_ref().map(|(node, _)| *node);
         if chosen.zip(owner).is_some_and(|(chosen, owner)| chosen.name != owner.name) {
@@ -78,7 +80,7 @@ impl Flags {
         let is_first_attempt = !request.dry_run && attempt.begin(undo::earlier_data(fleet, &health));
         let plan = Plan::new(&health, fleet.cluster.etcd_role(), owner.or(chosen))?;
         let keys = Keys::find(fleet, keys::optional_secrets(&file, self.secrets.is_given())?);
-        source.supply(&keys.only_in_file());
+        keys.add_to(&mut source)?;
         let upload = Id::random()?;
         let discard = || fleet.call::<IgnoredAny>(plan.first, &Call::DiscardUpload(upload.clone()));
         // This fails early for a viewer.
@@ -109,6 +111,10 @@ impl Flags {
         preview.run(plan.first, restore.clone())?;
         keys.verify_for_external_etcd(&preview, source)?;
         self.review_and_run(&preview, request, plan, |runner| {
+        // The node may have removed the upload during the prompt. That must show before any member is fenced.
+        if !request.yes {
+            runner.check(plan.first, restore.clone())?;
+        }
         keys.share_for_external_etcd()?;
         let result = execute(runner, plan, restore);
         if plan.has_revocations && keys.has_old_agent() {
@@ -142,7 +148,7 @@ impl Flags {
             ),
         );
         preview.run(node, Operation::SavePreviousData)?;
-        preview.print("all changes made after that time will be lost");
+        preview.print("all changes made after that time will be undone");
         self.review_and_run(&preview, request, &plan, |runner| {
             runner.run(node, Operation::SavePreviousData)?;
             let restore = plan.operation(Source::stored(node, data.snapshot).on_the_node(&Id::random()?));

@@ -48,8 +48,13 @@ impl<'f> Keys<'f> {
         self.fleet.cluster.etcd_role() == RoleName::Etcd
     }
 
+    /// Adds the keys that the node may lack to the upload of `source`.
+    pub fn add_to(&self, source: &mut Source<'_>) -> Result<(), CliError> {
+        source.unseal(self.secrets.as_ref()).map(|()| source.supply(&self.only_in_file()))
+    }
+
     /// Returns the keys that only the secrets file has.
-    pub fn only_in_file(&self) -> Encryption {
+    fn only_in_file(&self) -> Encryption {
         let (Some(secrets), Some(known)) = (&self.secrets, ledger::combine(&self.summaries)) else {
             return Encryption::default();
         };
@@ -66,7 +71,7 @@ impl<'f> Keys<'f> {
 
     /// Has a control plane node decrypt the snapshot.
     pub fn verify(&self, runner: &Runner<'_>, source: &Source<'_>) -> Result<&'f Node, CliError> {
-        let source = &if self.is_external() { source.for_external_etcd() } else { source.clone() };
+        let source = &if self.is_external() { source.for_external_etcd(self.fleet) } else { source.clone() };
         let owner = source.stored.as_ref().map(|(node, _)| &node.name);
         let candidates =
             || self.summaries.iter().filter(|(node, _)| owner.is_none_or(|name| *name == node.name));

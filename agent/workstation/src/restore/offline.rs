@@ -12,8 +12,9 @@ use model::role::encryption::Encryption;
 use model::text::yaml;
 use std::path::Path;
 
-pub fn check_locally(source: &Source<'_>, secrets: Option<Secrets>) -> Result<String, CliError> {
+pub fn check_locally(mut source: Source<'_>, secrets: Option<Secrets>) -> Result<String, CliError> {
     const ANOTHER: &str = "choose another snapshot";
+    source.unseal(secrets.as_ref())?;
     let (host, data) = (&Linux::default(), source.path_of(SNAPSHOT_DATA).unwrap_or(Path::new("")));
     let failed = |cause: String, remedy: &str| {
         CliError::new(Exit::Failed, format!("{} cannot be restored: {cause}", data.display()), remedy)
@@ -23,6 +24,9 @@ pub fn check_locally(source: &Source<'_>, secrets: Option<Secrets>) -> Result<St
         encrypts: false,
         keys: secrets.map(|it| it.components.encryption_keys).unwrap_or_default(),
     });
+    if let Some(config) = source.unsealed().and_then(|it| yaml::read(it.expose()).ok()) {
+        keyring.add_config(&config);
+    }
     if let Some(path) = source.path_of(SNAPSHOT_KEYS) {
         // The parser's error could quote a key.
         let config = yaml::read(&files::read(path, "check the path")?.text);
@@ -48,7 +52,7 @@ pub fn check_locally(source: &Source<'_>, secrets: Option<Secrets>) -> Result<St
         );
         return Err(failed(
             cause,
-            "run `kindling secrets fetch`, or pass a secrets file that has these keys with --secrets",
+            "run `kindling secrets fetch`, or pass a secrets file that has these keys with --secrets, or your own encryption configuration with --encryption-config",
         ));
     }
     contents.damage().map_or_else(|| Ok(contents.describe()), |damage| Err(failed(damage, ANOTHER)))

@@ -10,6 +10,8 @@ use model::node_api::views::NodeStatus;
 use model::role::types::RoleName;
 use model::text::output::short_list;
 
+const VOLUMES: &str = "warning: a snapshot does not contain the data in volumes. A volume that was deleted after the snapshot returns as Bound, but without its data";
+
 pub struct Plan<'n> {
     /// The member that starts the new etcd cluster from the snapshot.
     pub first: &'n Node,
@@ -97,12 +99,13 @@ impl<'n> Plan<'n> {
         let steps = [
             line("stop and fence etcd on", &self.members),
             line("restore the snapshot on", &[self.first]),
-            line("set the old etcd data aside, and rejoin", &self.members),
+            line("keep the old etcd data as a snapshot, and rejoin", &self.members),
             line("restart the kubelet, and reboot if the pod CIDR has changed, on", &self.followers),
         ];
         let steps =
             steps.into_iter().flatten().enumerate().map(|(index, step)| format!("{}. {step}", index + 1));
         steps
+            .chain([VOLUMES.to_owned()])
             .chain(line(
                 "warning: these etcd members are unreachable, and must be powered off:",
                 &self.lost_members,

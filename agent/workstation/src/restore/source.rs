@@ -13,21 +13,26 @@ use serde::de::IgnoredAny;
 
 use crate::client::node_api::results::size;
 use crate::client::node_api::{Fleet, NodeError, Runner};
+use crate::console;
 use crate::project::cluster_file::Node;
 use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Expired, Secrets};
 use host::s3::download::Reader;
 use model::error::{CliError, Exit};
-use model::node_api::call::{Call, SNAPSHOT_DATA, SNAPSHOT_FILES, SNAPSHOT_KEYS, SNAPSHOT_RECORD};
+use model::node_api::call::{
+    Call, SNAPSHOT_DATA, SNAPSHOT_FILES, SNAPSHOT_KEYS, SNAPSHOT_RECORD, SNAPSHOT_SEALED_KEYS,
+};
 use model::node_api::{Id, MAX_UPLOAD_PART_BYTES};
 use model::role::S3;
 use model::role::types::Secret;
+use model::snapshot_keys::SealedKeys;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// How many of the newest snapshots in a bucket are checked for a break in the cluster's history.
 const COMPARED_SNAPSHOTS: usize = 20;
 /// Members that take their snapshots at the same time may be this many revisions apart.
 const MAX_REVISION_LAG: u64 = 100;
+const MAX_KEYS_BYTES: u64 = 4 << 20;
 const SOURCES: &str =
     "pass a snapshot file or directory, a node's snapshot as NODE:NAME or NODE:latest, or s3://BUCKET";
 
@@ -36,9 +41,34 @@ enum Location<'f> {
     File(PathBuf),
     Object(String),
     /// A file of the snapshot with this name on another node.
-    Node(&'f Node, String),
+    Node(&'f Fleet, &'f Node, String),
     /// An encryption configuration with keys from the secrets file.
     Keys(Secret),
+    /// The snapshot's own encryption configuration, decrypted.
+    Unsealed(Secret),
+}
+
+impl Location<'_> {
+    fn describe(&self, file: &str) -> String {
+        match self {
+            Self::File(path) => path.display().to_string(),
+            Self::Object(object) => format!("the S3 object {object}"),
+            Self::Node(_, from, name) => format!("{file} of {}:{name}", from.name),
+            Self::Keys(_) => "the encryption keys that only the secrets file has".into(),
+            Self::Unsealed(_) => "the snapshot's encryption configuration".into(),
+        }
+    }
+}
+
+/// Reports only the kind of the error, because the error of an S3 download could quote the signed URL.
+fn unreadable(name: &str) -> impl Fn(std::io::Error) -> CliError {
+    move |error| {
+        CliError::new(
+            Exit::Failed,
+            format!("cannot read {name}: {}", error.kind()),
+            "check the snapshot, then retry",
+        )
+    }
 }
 
 #[derive(Default, Clone)]
@@ -48,6 +78,8 @@ pub struct Source<'f> {
     /// The files to upload, each with its name in a snapshot directory.
     files: Vec<(&'static str, Location<'f>)>,
     bucket: Option<Rc<Reader>>,
+    /// Whether to accept a snapshot of another cluster, or of an incompatible Kubernetes version.
+    pub force: bool,
 }
 
 fn invalid(cause: String, remedy: &str) -> CliError {
@@ -108,6 +140,40 @@ impl<'f> Source<'f> {
         })
     }
 
+    /// Decrypts the encryption configuration that comes with a copy of a snapshot, unless a plaintext one is given.
+    ///
+    /// A failure is only a warning, because the cluster's current configuration may still read the snapshot.
+    pub fn unseal(&mut self, secrets: Option<&Secrets>) -> Result<(), CliError> {
+        let Some(at) = self.files.iter().position(|(name, _)| *name == SNAPSHOT_SEALED_KEYS) else {
+            return Ok(());
+        };
+        let (_, location) = self.files.remove(at);
+        if self.files.iter().any(|(name, _)| *name == SNAPSHOT_KEYS) {
+            return Ok(());
+        }
+        let (name, mut sealed) = (location.describe(SNAPSHOT_SEALED_KEYS), Vec::new());
+        self.open(SNAPSHOT_SEALED_KEYS, &location)?
+            .take(MAX_KEYS_BYTES)
+            .read_to_end(&mut sealed)
+            .map_err(unreadable(&name))?;
+        match secrets.map(|it| SealedKeys::open(&String::from_utf8_lossy(&sealed), &it.ca.key)) {
+            Some(Ok(config)) => self.files.push((SNAPSHOT_KEYS, Location::Unsealed(config))),
+            Some(Err(error)) => console::warn(format!("{name} {error}; continuing without its keys")),
+            None => console::warn(format!(
+                "cannot decrypt {name} without the secrets file; continuing without its keys"
+            )),
+        }
+        Ok(())
+    }
+
+    /// Returns the result of [`Self::unseal`].
+    pub fn unsealed(&self) -> Option<&Secret> {
+        self.files.iter().find_map(|(_, location)| match location {
+            Location::Unsealed(config) => Some(config),
+            _ => None,
+        })
+    }
+
     /// Adds keys to the upload, unless the snapshot comes with an encryption configuration.
     pub fn supply(&mut self, keys: &Encryption) {
         if let Some(file) = keys.file().filter(|_| self.files.iter().all(|(name, _)| *name != SNAPSHOT_KEYS))
@@ -118,28 +184,31 @@ impl<'f> Source<'f> {
 
     /// Returns the source for a control plane node that checks the snapshot of an external etcd. Its API server will never
     /// get an encryption configuration that comes with the snapshot.
-    pub fn for_external_etcd(&self) -> Self {
+    pub fn for_external_etcd(&self, fleet: &'f Fleet) -> Self {
         let mut files = self.files.clone();
         files.retain(|(name, location)| *name != SNAPSHOT_KEYS || matches!(location, Location::Keys(_)));
         if let Some((node, name)) = &self.stored {
             files.extend(
-                [SNAPSHOT_RECORD, SNAPSHOT_DATA].map(|file| (file, Location::Node(node, name.clone()))),
+                [SNAPSHOT_RECORD, SNAPSHOT_DATA]
+                    .map(|file| (file, Location::Node(fleet, node, name.clone()))),
             );
         }
-        Self { stored: None, files, bucket: self.bucket.clone() }
+        Self { stored: None, files, ..self.clone() }
     }
 
     /// Tells the node where to find the snapshot after [`Self::upload`].
     pub fn on_the_node(&self, upload: &Id) -> SnapshotSource {
-        SnapshotSource { stored: self.stored.as_ref().map(|(_, name)| name.clone()), upload: upload.clone() }
+        let stored = self.stored.as_ref().map(|(_, name)| name.clone());
+        SnapshotSource { stored, upload: upload.clone(), force: self.force }
     }
 
     fn local(path: &Path) -> Self {
         let data = if path.is_dir() { path.join(SNAPSHOT_DATA) } else { path.into() };
-        let siblings = [SNAPSHOT_KEYS, SNAPSHOT_RECORD].map(|name| (name, data.with_file_name(name)));
+        let siblings = [SNAPSHOT_KEYS, SNAPSHOT_SEALED_KEYS, SNAPSHOT_RECORD]
+            .map(|name| (name, data.with_file_name(name)));
         let mut files = Vec::from(siblings);
         files.retain(|(name, path)| {
-            path.exists() && (*name == SNAPSHOT_KEYS || data.ends_with(SNAPSHOT_DATA))
+            path.exists() && (*name != SNAPSHOT_RECORD || data.ends_with(SNAPSHOT_DATA))
         });
         files.push((SNAPSHOT_DATA, data));
         Self {
@@ -200,38 +269,32 @@ impl<'f> Source<'f> {
             .map(|file| (file, format!("{newest}/{file}")))
             .filter(|(_, object)| objects.contains(object));
         Ok(Self {
-            stored: None,
             files: files.map(|(file, object)| (file, Location::Object(object))).collect(),
             bucket: Some(Rc::new(bucket)),
+            ..Self::default()
+        })
+    }
+
+    fn open<'s>(
+        &'s self,
+        file: &'static str,
+        location: &'s Location<'_>,
+    ) -> Result<Box<dyn Read + 's>, CliError> {
+        Ok(match location {
+            Location::File(path) => Box::new(File::open(path).map_err(unreadable(&location.describe(file)))?),
+            Location::Node(fleet, from, name) => {
+                Box::new(fleet.send(from, &Call::Download { snapshot: name.clone(), file })?)
+            }
+            Location::Keys(text) | Location::Unsealed(text) => Box::new(text.expose().as_bytes()),
+            Location::Object(object) => {
+                Box::new(self.bucket.as_ref().expect("an object has a bucket").open(object)?)
+            }
         })
     }
 
     pub fn upload(&self, runner: &Runner<'_>, node: &Node, id: &Id) -> Result<(), CliError> {
         for (file, location) in &self.files {
-            let name = match location {
-                Location::File(path) => path.display().to_string(),
-                Location::Object(object) => format!("the S3 object {object}"),
-                Location::Node(from, name) => format!("{file} of {}:{name}", from.name),
-                Location::Keys(_) => "the encryption keys that only the secrets file has".into(),
-            };
-            // The error of an S3 download could quote the signed URL.
-            let unreadable = |error: std::io::Error| {
-                CliError::new(
-                    Exit::Failed,
-                    format!("cannot read {name}: {}", error.kind()),
-                    "check the snapshot, then retry",
-                )
-            };
-            let mut reader: Box<dyn Read> = match location {
-                Location::File(path) => Box::new(File::open(path).map_err(unreadable)?),
-                Location::Node(from, name) => {
-                    Box::new(runner.fleet.send(from, &Call::Download { snapshot: name.clone(), file })?)
-                }
-                Location::Keys(text) => Box::new(text.expose().as_bytes()),
-                Location::Object(object) => {
-                    Box::new(self.bucket.as_ref().expect("an object has a bucket").open(object)?)
-                }
-            };
+            let (name, mut reader) = (location.describe(file), self.open(file, location)?);
             runner.report(node, &format!("receiving {name}"));
             let (mut offset, mut reported) = (0, Instant::now());
             loop {
@@ -240,7 +303,7 @@ impl<'f> Source<'f> {
                     .by_ref()
                     .take(MAX_UPLOAD_PART_BYTES as u64)
                     .read_to_end(&mut bytes)
-                    .map_err(unreadable)?;
+                    .map_err(unreadable(&name))?;
                 if length == 0 {
                     break;
                 }

@@ -16,7 +16,7 @@ use host::api::objects::{Node, Time};
 use host::api::read::Reader;
 use host::kube::Kube;
 use host::snapshot_contents::is_listed_as;
-use model::node_api::call::View;
+use model::node_api::call::{REPLACED_SUFFIX, View};
 use model::node_api::views::StoredSnapshot;
 use model::role::types::RoleName;
 use model::text::hidden::shown;
@@ -95,7 +95,7 @@ pub fn newest_snapshot(fleet: &Fleet, reports: &[Health<'_>]) -> Option<Finding>
     // A name with a slash is a copy in `[snapshots] folder`.
     let all = successes(&lists)
         .flat_map(|(node, list)| list.iter().map(move |it| (node, it)))
-        .filter(|(_, it)| !it.name.contains('/'));
+        .filter(|(_, it)| !it.name.contains('/') && !it.name.ends_with(REPLACED_SUFFIX));
     let (node, snapshot) = all.max_by_key(|(_, it)| &it.taken)?;
     let missing = || {
         let needed = snapshot.needs_keys.as_ref().filter(|it| !it.is_empty() && !snapshot.has_keys)?;

@@ -3,11 +3,15 @@
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use time::format_description::BorrowedFormatItem;
 use time::format_description::well_known::Rfc3339;
 use time::macros::format_description;
-use time::{OffsetDateTime, UtcOffset};
+use time::{OffsetDateTime, PrimitiveDateTime, UtcOffset};
 
 use crate::text::input::Unquoted;
+
+const NAME_FORMAT: &[BorrowedFormatItem<'_>] =
+    format_description!("[year][month][day]T[hour][minute][second]Z");
 
 /// A point in time: a TOML date with a time and an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,11 +20,15 @@ pub struct Timestamp(pub OffsetDateTime);
 impl Timestamp {
     /// The time to the second, UTC, as a part of a file's name.
     pub fn in_a_name(self) -> String {
-        let format = format_description!("[year][month][day]T[hour][minute][second]Z");
         self.0
             .to_offset(UtcOffset::UTC)
-            .format(&format)
+            .format(NAME_FORMAT)
             .expect("a timestamp has every component of the format")
+    }
+
+    /// Parses the result of [`Self::in_a_name`].
+    pub fn from_a_name(text: &str) -> Option<Self> {
+        PrimitiveDateTime::parse(text, NAME_FORMAT).ok().map(|time| Self(time.assume_utc()))
     }
 }
 

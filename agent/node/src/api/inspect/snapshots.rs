@@ -2,16 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::system::snapshots::contents;
 use crate::system::snapshots::list::{KEYS, Snapshot, all, all_in};
+use crate::system::snapshots::{contents, replaced};
 use host::Host;
 use host::error::StepError;
 use model::node_api::views::StoredSnapshot;
 use model::role::NodeSpec;
 
-/// Returns the snapshots, oldest first.
+/// Returns the replaced data, and then the other snapshots, each oldest first. A workstation of release 0.5.0
+/// takes the last one as the latest.
 pub fn list(host: &dyn Host, spec: Option<&NodeSpec>) -> Result<Vec<StoredSnapshot>, StepError> {
-    let stored = |(name, Snapshot { record, pre_upgrade, directory })| {
+    let stored = |(name, Snapshot { record, pre_upgrade, directory, .. })| {
         let checked = contents::last_check(host, &directory);
         StoredSnapshot {
             name,
@@ -45,8 +46,8 @@ fn named(host: &dyn Host, spec: Option<&NodeSpec>) -> Result<Vec<(String, Snapsh
     // A broken network share must not keep the node from restoring its own snapshots.
     let copies = directory.and_then(|it| copies(host, &it).inspect_err(|error| log::warn!("{error}")).ok());
     let mut list = copies.unwrap_or_default();
-    list.extend(all(host)?.into_iter().map(|it| with_name("", it)));
-    list.sort_by_key(|(_, it)| it.record.taken);
+    list.extend(all(host)?.into_iter().chain(replaced::snapshots(host)?).map(|it| with_name("", it)));
+    list.sort_by_key(|(_, it)| (!it.replaced, it.record.taken));
     Ok(list)
 }
 

@@ -10,7 +10,7 @@ use serde::Serialize;
 use host::error::StepError;
 use host::{Command, CommandError, Host};
 use model::paths::{
-    ARCHIVES, AUDIT_LOGS, ETCD_BEFORE, ETCD_DATA, FETCHED, SNAPSHOTS, UPLOADED_UPDATE, UPLOADS,
+    ARCHIVES, AUDIT_LOGS, ETCD_BEFORE, ETCD_DATA, FETCHED, REPLACED, SNAPSHOTS, UPLOADED_UPDATE, UPLOADS,
 };
 
 /// Shorter than the client's timeout.
@@ -19,14 +19,16 @@ const MAX_ROWS: usize = 20;
 /// Has a directory NAMESPACE_NAME_UID for each pod.
 const POD_LOGS: &str = "/var/log/pods";
 const IMAGES: &str = "container images and the containers' own files";
-const CONTENTS: [(&str, &str); 12] = [
+const REPLACED_DATA: &str = "etcd's data from before a restore or a rejoin";
+const CONTENTS: [(&str, &str); 13] = [
     ("/var/lib/containerd", IMAGES),
     ("/var/lib/docker", IMAGES),
     ("/var/lib/containers", IMAGES),
     ("/var/log/journal", "the journal"),
     (AUDIT_LOGS, "the audit log"),
     (ETCD_DATA, "etcd's data"),
-    (ETCD_BEFORE, "etcd's data from before a restore or a rejoin"),
+    (REPLACED, REPLACED_DATA),
+    (ETCD_BEFORE, REPLACED_DATA),
     (SNAPSHOTS, "etcd snapshots"),
     (UPLOADS, "uploaded etcd snapshots"),
     (ARCHIVES, "container image archives"),

@@ -85,7 +85,9 @@ impl Run<'_> {
             Operation::StopPods { system, timeout_secs, force } => {
                 self.stop_pods(*system, *timeout_secs, *force)
             }
-            Operation::Prune { images, logs, snapshots } => self.prune(*images, *logs, *snapshots),
+            Operation::Prune { images, logs, snapshots, replaced } => {
+                self.prune(*images, *logs, *snapshots, *replaced)
+            }
             Operation::Reset { force } => self.reset(*force),
             Operation::RenewCerts { force } => self.renew_certs(*force),
             Operation::TakeSnapshot => self.take_snapshot(),

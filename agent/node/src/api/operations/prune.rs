@@ -1,29 +1,30 @@
 //! Frees space in /var. Each deletion is reported by name, also in a dry run.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::Run;
+use crate::api::uploads;
 use crate::system::disk_space::Space;
 use crate::system::runtime::uses_containerd_store;
-use crate::system::snapshots::{contents, list};
+use crate::system::snapshots::{contents, list, replaced};
 use crate::system::systemd::{self, Action};
 use crate::system::{files, images};
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Command, exists};
-use model::paths::{AUDIT_LOGS, FENCED, RESTORING, SPACE_RESERVE, unit};
+use model::paths::{AUDIT_LOGS, ETCD_BEFORE, FENCED, RESTORING, SPACE_RESERVE, unit};
 use model::role::types::RuntimeName;
 
 /// Each directory with the pattern of its rotated files, which no process writes.
-const ROTATED_LOGS: [(&str, &str); 4] = [
-    ("/var/log/journal", "*@*.journal*"),
-    (AUDIT_LOGS, "*-????-??-??T*"),
-    ("/var/log/pods", "*.log.*"),
-    ("/var/lib/docker/containers", "*-json.log.*"),
-];
+const CONTAINER_LOGS: [(&str, &str); 2] =
+    [("/var/log/pods", "*.log.*"), ("/var/lib/docker/containers", "*-json.log.*")];
+/// The same for the logs that record who did what. The journal is the audit log of the node API.
+const AUDIT_TRAILS: [(&str, &str); 2] =
+    [("/var/log/journal", "*@*.journal*"), (AUDIT_LOGS, "*-????-??-??T*")];
 /// systemd restarts a runtime that a full disk has stopped.
 const RUNTIME_TIMEOUT_SECS: u64 = 60;
 
@@ -46,16 +47,32 @@ impl Image {
 }
 
 impl Run<'_> {
-    /// The images come last, because the runtime needs free space to remove one.
-    pub(super) fn prune(&self, images: bool, logs: bool, snapshots: bool) -> Result<(), StepError> {
+    /// Without any kind of data, removes only the containers' rotated logs. The images come last, because the runtime
+    /// needs free space to remove one.
+    pub(super) fn prune(
+        &self,
+        images: bool,
+        logs: bool,
+        snapshots: bool,
+        replaced: bool,
+    ) -> Result<(), StepError> {
         if !self.dry_run {
             files::remove(self.host, SPACE_RESERVE)?;
         }
+        if !(images || logs || snapshots || replaced) {
+            return self.prune_logs(CONTAINER_LOGS);
+        }
+        for upload in uploads::unused(self.host)? {
+            self.remove_directory("the unfinished upload", &upload)?;
+        }
         if logs {
-            self.prune_logs()?;
+            [AUDIT_TRAILS, CONTAINER_LOGS].into_iter().try_for_each(|logs| self.prune_logs(logs))?;
         }
         if snapshots {
             self.prune_snapshots()?;
+        }
+        if replaced {
+            self.prune_replaced()?;
         }
         if images {
             self.prune_images()?;
@@ -71,8 +88,16 @@ impl Run<'_> {
         self.change(&format!("remove {what}"), || work().map(|()| (self.report)(&format!("removed {what}"))))
     }
 
-    fn prune_logs(&self) -> Result<(), StepError> {
-        for (directory, pattern) in ROTATED_LOGS {
+    fn remove_directory(&self, what: &str, directory: &Path) -> Result<(), StepError> {
+        self.remove(&format!("{what} {}", directory.display()), || files::remove(self.host, directory))
+    }
+
+    fn is_restoring(&self) -> Result<bool, StepError> {
+        Ok(exists(self.host, FENCED)? || exists(self.host, RESTORING)?)
+    }
+
+    fn prune_logs(&self, logs: [(&str, &str); 2]) -> Result<(), StepError> {
+        for (directory, pattern) in logs {
             if !exists(self.host, directory)? {
                 continue;
             }
@@ -97,7 +122,7 @@ impl Run<'_> {
 
     fn prune_snapshots(&self) -> Result<(), StepError> {
         let host = self.host;
-        if exists(host, FENCED)? || exists(host, RESTORING)? {
+        if self.is_restoring()? {
             (self.report)("keeping the snapshots, because a restore is in progress");
             return Ok(());
         }
@@ -106,11 +131,27 @@ impl Run<'_> {
             contents::last_check(host, &it.directory).is_none_or(|it| it.damage.is_none())
         };
         let older = &all[..all.iter().rposition(is_intact).unwrap_or(0)];
-        older.iter().filter(|it| !it.pre_upgrade).try_for_each(|it| {
-            self.remove(&format!("the snapshot {}", it.directory.display()), || {
-                files::remove(host, &it.directory)
-            })
-        })
+        older
+            .iter()
+            .filter(|it| !it.pre_upgrade)
+            .try_for_each(|it| self.remove_directory("the snapshot", &it.directory))
+    }
+
+    /// An unfinished restore may need the space, but its undo needs the data that it has replaced.
+    fn prune_replaced(&self) -> Result<(), StepError> {
+        let (host, is_restoring) = (self.host, self.is_restoring()?);
+        let needed = replaced::undo_target(host)?.filter(|_| is_restoring);
+        if let Some(needed) = needed {
+            (self.report)(&format!(
+                "keeping the snapshot {}, because a restore is in progress",
+                needed.name()
+            ));
+        }
+        let mut all = Vec::from_iter(
+            replaced::all(host)?.into_iter().filter(|it| Some(*it) != needed).map(|it| it.directory()),
+        );
+        all.extend((!is_restoring && exists(host, ETCD_BEFORE)?).then(|| ETCD_BEFORE.into()));
+        all.iter().try_for_each(|directory| self.remove_directory("the replaced etcd data in", directory))
     }
 
     fn prune_images(&self) -> Result<(), StepError> {

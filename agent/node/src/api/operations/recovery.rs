@@ -67,10 +67,15 @@ impl Run<'_> {
         Ok((snapshot, exists(host, &keys)?.then_some(keys)))
     }
 
+    fn check_origin(&self, restore: &Restore<'_>, source: &SnapshotSource) -> Result<(), StepError> {
+        restore.check_origin(source.force).map(|warning| warning.iter().for_each(|it| (self.report)(it)))
+    }
+
     pub(super) fn verify_snapshot(&self, source: &SnapshotSource) -> Result<(), StepError> {
         let (host, spec, (snapshot, keys)) = (self.host, self.spec()?, self.find_snapshot(source)?);
         (self.report)("decrypting the snapshot's values");
-        let result = Restore { host, spec, snapshot: &snapshot, keys: keys.as_deref(), fenced: &[] }.verify();
+        let restore = Restore { host, spec, snapshot: &snapshot, keys: keys.as_deref(), fenced: &[] };
+        let result = self.check_origin(&restore, source).and_then(|()| restore.verify());
         // `kindling status` must agree with this result.
         if snapshot.starts_with(SNAPSHOTS)
             && let Err(error) = contents::record_check(host, spec, &snapshot)
@@ -89,6 +94,7 @@ impl Run<'_> {
     pub(super) fn restore(&self, source: &SnapshotSource, fenced: &[Ipv4Addr]) -> Result<(), StepError> {
         let (host, spec, (snapshot, keys)) = (self.host, self.spec()?, self.find_snapshot(source)?);
         let restore = Restore { host, spec, snapshot: &snapshot, keys: keys.as_deref(), fenced };
+        self.check_origin(&restore, source)?;
         if self.dry_run {
             (self.report)(&restore.plan()?);
             return Ok(());
@@ -101,7 +107,8 @@ impl Run<'_> {
     pub(super) fn rejoin(&self, peer: Ipv4Addr) -> Result<(), StepError> {
         let (host, spec) = (self.host, self.spec()?);
         rejoin::check(host, spec, peer)?;
-        self.change(&format!("set this node's etcd data aside, and join the member at {peer}"), || {
+        let action = format!("keep this node's etcd data as a snapshot, and join the member at {peer}");
+        self.change(&action, || {
             self.instead_of_agent(true, || rejoin::run(host, spec, peer, &mut self.progress()))?;
             rejoin::wait_until_voting(host, spec, &mut self.progress())?;
             self.announce("Rejoined", "joined etcd as a new member");

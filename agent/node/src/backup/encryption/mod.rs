@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use crate::system::api::{api_error, retry_api};
 use crate::system::ledger::peers;
 use crate::system::snapshots::contents::{keyring, ledger_keys};
-use crate::system::snapshots::list::KEYS;
+use crate::system::snapshots::list::{KEYS, SEALED_KEYS};
 use crate::system::{encryption, files};
 use config::Config;
 use host::api::admin_client::AdminClient;
@@ -21,6 +21,7 @@ use model::file_spec::FileSpec;
 use model::paths::{ENCRYPTION_BEFORE, ENCRYPTION_CONFIG};
 use model::role::encryption::{Encryption, FLAG, PROVIDER};
 use model::role::{ControlPlaneRole, NodeSpec};
+use model::snapshot_keys::SealedKeys;
 use model::text::yaml;
 
 /// What a restore must do about encryption keys.
@@ -45,7 +46,10 @@ impl KeyPlan {
     ) -> Result<Self, StepError> {
         let (path, saved) = (config_path(spec), data.with_file_name(KEYS));
         let earlier = supplied.or(exists(host, &saved)?.then_some(&saved)).filter(|_| path.is_some());
-        let earlier = earlier.map(|path| read(host, path)).transpose()?;
+        let earlier = match earlier {
+            Some(file) => Some(read(host, file)?),
+            None => unseal(host, spec, &data.with_file_name(SEALED_KEYS))?.filter(|_| path.is_some()),
+        };
         let current = path.map(|path| read(host, path)).transpose()?;
         let mut keyring = keyring(host, spec)?;
         earlier.iter().for_each(|config| keyring.add_config(&serde_json::json!(config)));
@@ -130,6 +134,15 @@ impl KeyPlan {
     }
 }
 
+/// Decrypts the configuration in a copy of a snapshot. Returns `None` if there is none, or if the cluster's CA key has
+/// changed since: the current configuration may still read the snapshot.
+fn unseal(host: &dyn Host, spec: &NodeSpec, file: &Path) -> Result<Option<Config>, StepError> {
+    let Some((sealed, role)) = read_text(host, file)?.zip(spec.control_plane()) else { return Ok(None) };
+    let config = SealedKeys::open(&sealed, &role.pki.ca_key);
+    let config = config.inspect_err(|error| log::warn!("{} {error}", file.display()));
+    Ok(config.ok().and_then(|config| yaml::read(config.expose()).ok()))
+}
+
 fn also_reading(config: Config, keys: &Encryption) -> Config {
     match keys.file().and_then(|file| yaml::read(&file.content).ok()) {
         Some(keys) => config.reading(Some(&keys)),
@@ -150,7 +163,7 @@ fn missing_keys(config: Option<&Path>, missing: &str) -> StepError {
                 "pass a secrets file that has these keys with --secrets, or choose another snapshot"
             }
             Some(_) => {
-                "pass the encryption configuration from the time of the snapshot with --encryption-config. Each snapshot directory of a control plane node has a copy, encryption.yaml. With an external etcd, add the keys to each API server's configuration instead"
+                "pass the encryption configuration from the time of the snapshot with --encryption-config. Each snapshot on a control plane node has a copy, encryption.yaml. A copy off the node has it encrypted: pass the secrets file from that time with --secrets. With an external etcd, add the keys to each API server's configuration instead"
             }
         },
     )

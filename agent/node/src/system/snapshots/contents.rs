@@ -57,7 +57,17 @@ pub fn record_check(host: &dyn Host, spec: &NodeSpec, directory: &Path) -> Resul
         Ok(None) => (BTreeSet::new(), Some("its checksum is wrong".into())),
         Err(error) => (BTreeSet::new(), Some(format!("cannot read it: {error}"))),
     };
-    write_json(host, &directory.join(CHECK).to_string_lossy(), &Check { version: FirstVersion, keys, damage })
+    write(host, directory, &Check { version: FirstVersion, keys, damage })
+}
+
+/// Records damage that another check has found.
+pub fn record_damage(host: &dyn Host, directory: &Path, damage: String) -> Result<(), StepError> {
+    let keys = last_check(host, directory).map(|it| it.keys).unwrap_or_default();
+    write(host, directory, &Check { version: FirstVersion, keys, damage: Some(damage) })
+}
+
+fn write(host: &dyn Host, directory: &Path, check: &Check) -> Result<(), StepError> {
+    write_json(host, &directory.join(CHECK).to_string_lossy(), check)
 }
 
 pub fn last_check(host: &dyn Host, directory: &Path) -> Option<Check> {

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use host::api::objects::Time;
 use host::error::StepError;
 use host::{Host, exists, read_text};
-use model::node_api::call::{SNAPSHOT_DATA, SNAPSHOT_KEYS, SNAPSHOT_RECORD};
-use model::paths::{SNAPSHOT_BEGUN, SNAPSHOTS};
+use model::node_api::call::{SNAPSHOT_DATA, SNAPSHOT_KEYS, SNAPSHOT_RECORD, SNAPSHOT_SEALED_KEYS};
+use model::paths::{REPLACED, SNAPSHOT_BEGUN, SNAPSHOTS};
 
 /// The format version of the snapshot metadata ([`Metadata`]).
 pub const VERSION: u32 = 1;
@@ -20,6 +20,8 @@ pub const DATA: &str = SNAPSHOT_DATA;
 /// The file in a snapshot directory that holds the API server's encryption configuration. The encryption keys in this
 /// file are needed to decrypt the data in the snapshot.
 pub const KEYS: &str = SNAPSHOT_KEYS;
+/// The encrypted form of [`KEYS`], which replaces that file in a copy off the node.
+pub const SEALED_KEYS: &str = SNAPSHOT_SEALED_KEYS;
 pub const RECORD: &str = SNAPSHOT_RECORD;
 /// A marker file in a snapshot directory. It exists if the snapshot has been copied off this node.
 pub const COPIED: &str = "copied";
@@ -49,6 +51,8 @@ pub struct Snapshot {
     pub directory: PathBuf,
     /// Whether this snapshot was taken before the last upgrade, and is therefore kept until the next upgrade.
     pub pre_upgrade: bool,
+    /// Whether this is the data that a restore or a rejoin has replaced.
+    pub replaced: bool,
     #[serde(flatten)]
     pub record: Metadata,
 }
@@ -65,7 +69,7 @@ impl fmt::Display for Snapshot {
     }
 }
 
-/// Returns the etcd snapshots on this node, oldest first. Directories without a valid metadata file are skipped.
+/// Returns the snapshots that this node has taken, oldest first. Directories without a valid metadata file are skipped.
 pub fn all(host: &dyn Host) -> Result<Vec<Snapshot>, StepError> {
     all_in(host, Path::new(SNAPSHOTS))
 }
@@ -77,7 +81,8 @@ pub fn all_in(host: &dyn Host, directory: &Path) -> Result<Vec<Snapshot>, StepEr
     let is_done = |folder: &PathBuf| folder != Path::new(SNAPSHOT_BEGUN);
     for folder in names.iter().map(|name| directory.join(name)).filter(is_done) {
         if let Some(record) = record(host, &folder)? {
-            all.push(Snapshot { pre_upgrade: exists(host, folder.join(PINNED))?, directory: folder, record });
+            let (pre_upgrade, replaced) = (exists(host, folder.join(PINNED))?, folder.starts_with(REPLACED));
+            all.push(Snapshot { directory: folder, pre_upgrade, replaced, record });
         }
     }
     all.sort_by_key(|snapshot| snapshot.record.taken);

@@ -3,6 +3,8 @@
 pub mod contents;
 pub mod list;
 pub mod member;
+mod metadata;
+pub mod replaced;
 pub mod retention;
 pub mod take;
 pub mod tools;

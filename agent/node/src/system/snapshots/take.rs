@@ -6,17 +6,16 @@ use std::path::Path;
 use time::OffsetDateTime;
 
 use super::contents;
-use super::list::{COPIED, DATA, KEYS, Metadata, RECORD, Snapshot, VERSION, all};
+use super::list::{COPIED, DATA, Metadata, RECORD, Snapshot, all};
 use super::member::Member;
-use super::retention;
 use super::tools::check;
+use super::{metadata, replaced, retention};
 use crate::system::api::as_kubelet;
 use crate::system::disk_space::{MIN_FREE_PERCENT, Space};
 use crate::system::files;
-use crate::system::image::running;
 use host::api::admin_client::AdminClient;
 use host::api::cluster_configuration::{self, ClusterConfiguration};
-use host::api::objects::{Patch, Time};
+use host::api::objects::Patch;
 use host::api::read::Reader;
 use host::api::write::Writer;
 use host::error::StepError;
@@ -66,6 +65,7 @@ impl Snapshotter<'_> {
     /// Takes an etcd snapshot and verifies it with etcdutl. Then removes the expired snapshots.
     pub fn take(&self) -> Result<Snapshot, StepError> {
         let host = self.host;
+        replaced::complete_all(host, self.spec, &mut |line| log::info!("{line}"));
         let member = Member::local(host, self.spec)?;
         let status = member.status(host)?;
         self.free_disk_space(status.bytes)?;
@@ -109,10 +109,8 @@ impl Snapshotter<'_> {
             let _ = files::remove(host, SNAPSHOT_BEGUN);
         })?;
         let folder = Path::new(SNAPSHOTS).join(Timestamp(record.taken.0).in_a_name());
-        let to = folder.display().to_string();
-        host.run(&Command::new("mv", ["--no-target-directory", SNAPSHOT_BEGUN, &to]))?;
-        host.sync();
-        Ok(Snapshot { directory: folder, pre_upgrade: false, record })
+        files::rename(host, SNAPSHOT_BEGUN, &folder)?;
+        Ok(Snapshot { directory: folder, pre_upgrade: false, replaced: false, record })
     }
 
     /// Writes the etcd database, the encryption keys and the metadata file into the temporary directory
@@ -121,32 +119,12 @@ impl Snapshotter<'_> {
         let (host, spec) = (self.host, self.spec);
         let temp_dir = Path::new(SNAPSHOT_BEGUN);
         let data = temp_dir.join(DATA).display().to_string();
-        let taken = Time(save(&data)?);
-        let content = check(host, &data)?;
-        // During an upgrade, the data may already be in the format of a version that this node does not run yet.
-        let version = spec.kubernetes().map(|kubernetes| kubernetes.version).max(self.cluster_version());
-        // An upgrade does not update the role file of a node without a kubelet, so prefer its image's version.
-        let of_image = || running(host)?.version.split('-').next()?.parse().ok();
-        let record = Metadata {
-            version: VERSION,
-            cluster: spec.cluster.to_string(),
-            node: spec.name.to_string(),
-            taken,
-            kubernetes: version
-                .or_else(of_image)
-                .or(spec.etcd().map(|etcd| etcd.kubernetes))
-                .map_or(String::new(), |v| v.to_string()),
-            etcd: etcd_version,
-            revision: content.revision,
-            keys: content.total_key,
-            bytes: content.total_size,
-        };
-        self.copy_encryption_keys(&temp_dir.join(KEYS))?;
+        let taken = save(&data)?;
+        let record =
+            metadata::new(host, spec, taken, &check(host, &data)?, etcd_version, self.cluster_version());
+        metadata::copy_encryption_keys(host, spec, temp_dir)?;
         contents::record_check(host, spec, temp_dir)?;
-        let text =
-            serde_json::to_vec_pretty(&record).expect("the snapshot metadata should serialize to JSON");
-        self.write(&temp_dir.join(RECORD), &text)?;
-        Ok(record)
+        metadata::write(host, temp_dir, &record).map(|()| record)
     }
 
     /// Returns the version in the `kubeadm-config` ConfigMap, or `None` if this node cannot read it.
@@ -190,30 +168,6 @@ impl Snapshotter<'_> {
         Ok(())
     }
 
-    /// Copies the API server's encryption configuration file, if there is one, to the path `to`. After a key rotation,
-    /// the snapshot can be decrypted only with the old keys in this copy.
-    fn copy_encryption_keys(&self, to: &Path) -> Result<(), StepError> {
-        let role = self.spec.control_plane();
-        let Some(file) =
-            role.and_then(|role| role.arguments.api_server_args.get("encryption-provider-config"))
-        else {
-            return Ok(());
-        };
-        // The secrets file holds these keys. Next to the snapshot, they would let anyone with a copy decrypt it.
-        if file == model::paths::ENCRYPTION_CONFIG {
-            return Ok(());
-        }
-        let file = Path::new(file);
-        let keys = self.host.read(file).map_err(|error| StepError::file("read", file, &error))?;
-        let keys = keys.ok_or_else(|| {
-            StepError::permanent(
-                format!("encryption configuration {} does not exist, and the snapshot cannot be decrypted without it", file.display()),
-                "if the cluster uses encryption at rest, provision the encryption configuration file again, in the same way as when the node was created. If not, remove `encryption-provider-config` from [api_server_args]",
-            )
-        })?;
-        self.write(to, &keys)
-    }
-
     /// Frees disk space for a new snapshot of size `bytes`. Removes snapshots until [`TARGET_FREE_PERCENT`] percent of
     /// /var would stay free after the new snapshot is written; see [`retention::least_valuable`].
     ///
@@ -241,9 +195,5 @@ impl Snapshotter<'_> {
         let all = all(self.host)?;
         let Some(snapshot) = retention::least_valuable(&all, &self.spec.snapshots) else { return Ok(false) };
         files::remove(self.host, &snapshot.directory).map(|()| true)
-    }
-
-    fn write(&self, path: &Path, content: &[u8]) -> Result<(), StepError> {
-        self.host.write(path, content, 0o600).map_err(|error| StepError::file("write", path, &error))
     }
 }

@@ -14,7 +14,7 @@ use host::{Command, CommandError, Host, Output};
 pub const DATABASE_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// The output of `etcdutl snapshot status` for a valid snapshot.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Default, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotStatus {
     pub revision: u64,
@@ -43,6 +43,13 @@ pub fn check(host: &dyn Host, path: &str) -> Result<SnapshotStatus, StepError> {
     }
 }
 
+/// Turns an etcd database file into a snapshot in place, by appending its checksum. Safe to repeat.
+pub fn append_checksum(host: &dyn Host, database: &Path) -> Result<(), StepError> {
+    host.has_valid_checksum(database)
+        .and_then(|is_done| if is_done { Ok(()) } else { host.append_checksum(database) })
+        .map_err(|error| StepError::file("append a checksum to", database, &error))
+}
+
 /// Runs a `snapshot` command of etcdutl. Kubernetes' etcd 3.5 images lack that tool, but their etcdctl has the same commands.
 pub fn run_etcdutl(host: &dyn Host, command: &Command) -> Result<Output, CommandError> {
     match host.run(command) {
@@ -65,4 +72,24 @@ fn parse<T: DeserializeOwned>(command: &Command, output: &Output) -> Result<T, S
             "rebuild the node image with the etcd version that kubeadm requires",
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use host::linux::Linux;
+
+    #[test]
+    fn interrupted_or_repeated_append_gives_a_valid_snapshot() {
+        let (host, directory, database) = (Linux::default(), tempfile::tempdir().unwrap(), [7; 8192]);
+        let (path, mut snapshot) = (directory.path().join("etcd.db"), Vec::new());
+        host::snapshot_checksum::append(&database[..], &mut snapshot).unwrap();
+        for (written, padding) in [(0, 0), (1, 512), (31, 512), (32, 0)] {
+            std::fs::write(&path, &snapshot[..database.len() + written]).unwrap();
+            append_checksum(&host, &path).unwrap();
+            let result = std::fs::read(&path).unwrap();
+            assert!(result.starts_with(&database) && result.len() == snapshot.len() + padding, "{written}");
+            assert!(host.has_valid_checksum(&path).unwrap(), "{written}");
+        }
+    }
 }

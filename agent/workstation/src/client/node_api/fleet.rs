@@ -20,7 +20,7 @@ use host::poll::Poller;
 use host::route;
 use model::node_api::Problem;
 use model::node_api::authority::server_name;
-use model::node_api::call::{Call, LogEvent, LogRequest, View};
+use model::node_api::call::{Call, LogEvent, LogRequest, REPLACED_SUFFIX, View};
 use model::node_api::views::StoredSnapshot;
 use model::role::types::Secret;
 
@@ -137,7 +137,9 @@ impl Fleet {
     /// Finds a node's snapshot by its name. `latest` selects the newest one.
     pub fn find_snapshot(&self, node: &Node, name: &str) -> Result<StoredSnapshot, NodeError> {
         let list: Vec<StoredSnapshot> = self.get(node, View::Snapshots)?;
-        let found = list.into_iter().rfind(|it| name == "latest" || it.name == name);
+        let found = list
+            .into_iter()
+            .rfind(|it| (name == "latest" && !it.name.ends_with(REPLACED_SUFFIX)) || it.name == name);
         found.ok_or_else(|| {
             NodeError::failed(
                 node,

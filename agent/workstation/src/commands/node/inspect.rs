@@ -60,6 +60,7 @@ pub const SNAPSHOTS: Table = Table(
         ("SIZE", "bytes"),
         ("KUBERNETES", "kubernetes"),
         ("PRE-UPGRADE", "pre_upgrade"),
+        ("DAMAGE", "damage"),
     ],
 );
 pub const OPERATIONS: Table = Table(

@@ -18,6 +18,8 @@ use model::node_api::call::LogSource;
 use model::node_api::operation::{Operation, SERVICES};
 use model::text::duration;
 
+const PRUNE_KEEPS: &str = "keeping the journal, the audit logs and all etcd snapshots; to remove them, pass --logs, --snapshots or --replaced";
+
 #[derive(clap::Args)]
 #[group(id = "node-options")]
 pub struct Options {
@@ -71,7 +73,7 @@ enum Command {
         #[arg(long)]
         usage: bool,
     },
-    /// Free space in /var; without a flag, remove all three kinds of data
+    /// Free space in /var; without a flag, remove only unused images and rotated container logs
     Prune {
         #[command(flatten)]
         confirmed: Confirmed,
@@ -81,9 +83,12 @@ enum Command {
         /// Remove the rotated files of the journal, the audit log and the containers' logs
         #[arg(long)]
         logs: bool,
-        /// Remove the etcd snapshots, except the newest and the one from before the last upgrade
+        /// Remove the etcd snapshots, except the newest, the one from before the last upgrade, and those of replaced data
         #[arg(long)]
         snapshots: bool,
+        /// Remove the snapshots of the etcd data that restores and rejoins have replaced; `restore --undo` needs them
+        #[arg(long)]
+        replaced: bool,
     },
     /// Show the links, addresses, routes and listening ports
     Network(Selector),
@@ -209,14 +214,16 @@ impl Options {
             Command::Disk { selector, usage } => {
                 view.table(&selector, if usage { &inspect::USAGE } else { &inspect::DISK })
             }
-            Command::Prune { confirmed, images, logs, snapshots } => {
-                let all = !(images || logs || snapshots);
-                let prune = Operation::Prune {
-                    images: images || all,
-                    logs: logs || all,
-                    snapshots: snapshots || all,
-                };
-                confirmed.run(fleet, json, &|runner, node| runner.run(node, prune.clone()))
+            Command::Prune { confirmed, images, logs, snapshots, replaced } => {
+                let prune = |images| Operation::Prune { images, logs, snapshots, replaced };
+                confirmed.run(fleet, json, &|runner, node| {
+                    runner.run(node, prune(images))?;
+                    if !(images || logs || snapshots || replaced) {
+                        runner.run(node, prune(true))?;
+                        runner.report(node, PRUNE_KEEPS);
+                    }
+                    Ok(())
+                })
             }
             Command::Network(selector) => view.network(&selector),
             Command::Snapshots(selector) => view.table(&selector, &inspect::SNAPSHOTS),

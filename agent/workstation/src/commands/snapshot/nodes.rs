@@ -16,7 +16,7 @@ use crate::console::{self, Console, print_json};
 use crate::project::cluster_file::Node;
 use crate::snapshot::live::members;
 use model::error::{CliError, CliResult, Exit};
-use model::node_api::call::View;
+use model::node_api::call::{REPLACED_SUFFIX, View};
 use model::node_api::operation::Operation;
 use model::text::table;
 
@@ -91,10 +91,12 @@ impl Nodes {
         let recorded = (has_nodes && !is_complete).then(|| annotations::newest(&self.access).ok()).flatten();
         let record = |node: &Node| recorded.iter().flatten().find(|it| it.node == node.name.as_str());
         if json {
+            let is_replaced =
+                |it: &Value| it["name"].as_str().is_some_and(|it| it.ends_with(REPLACED_SUFFIX));
             let entry = |(node, result): &PerNode<'_, Vec<Value>>| {
                 let (stored, record): (_, Option<&Newest>) = (result.as_ref().ok(), record(node));
                 let taken = stored
-                    .and_then(|it| it.last()?["taken"].as_str())
+                    .and_then(|it| it.iter().rfind(|it| !is_replaced(it))?["taken"].as_str())
                     .or(record.and_then(|it| it.taken.as_deref()));
                 json!({ "node": node.name, "taken": taken, "copied": record.and_then(|it| it.copied.as_ref()), "snapshots": stored, "error": result.as_ref().err() })
             };

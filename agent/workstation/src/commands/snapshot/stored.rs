@@ -3,7 +3,7 @@
 use crate::client::node_api::Fleet;
 use crate::client::node_api::results::size;
 use crate::commands::completion;
-use crate::snapshot::stored;
+use crate::snapshot::stored::Download;
 use clap_complete::ArgValueCompleter;
 use model::error::{CliResult, Exit};
 use model::text::output::DRY_RUN;
@@ -29,8 +29,10 @@ impl StoredFlags {
     pub fn run(&self, fleet: &Fleet, json: bool) -> CliResult {
         let node = fleet.cluster.named(&self.node)?;
         let snapshot = fleet.find_snapshot(node, &self.snapshot)?;
+        let download = Download { fleet, node, snapshot: &snapshot, out: &self.out };
+        let missing = download.missing_files()?;
         if !self.dry_run {
-            stored::download(fleet, node, &snapshot, &self.out)?;
+            download.run(&missing)?;
         }
         let what = format!("snapshot {} ({}) to {}", snapshot.name, size(snapshot.bytes), self.out.display());
         if json {

@@ -56,7 +56,7 @@ impl Verify {
             let (mut source, keys) =
                 (Source::find(fleet, &self.snapshot, config, &file)?, Keys::find(fleet, secrets.clone()));
             if !is_local || successes(&keys.summaries).next().is_some() {
-                source.supply(&keys.only_in_file());
+                keys.add_to(&mut source)?;
                 return Ok(Some(
                     keys.verify(&Runner::new(fleet, false, self.json), &source)?.name.to_string(),
                 ));
@@ -66,7 +66,7 @@ impl Verify {
                 file.path().display()
             ));
         }
-        let summary = check_locally(&Source::find_local(&self.snapshot, config)?, secrets)?;
+        let summary = check_locally(Source::find_local(&self.snapshot, config)?, secrets)?;
         Console { json: self.json }.print(summary);
         Ok(None)
     }
