@@ -11,6 +11,9 @@ pub const ROOT_ANNOTATION: &str = "kindling/root-hash";
 /// Its value is the image version. It therefore stops matching [`VERSION_LABEL`] if the node is rolled back to an agent
 /// that does not write the annotation.
 pub const SIGNING_ANNOTATION: &str = "kindling/signs-orders";
+/// The Node annotation that shows that the agent's drains leave pods without a controller on their node. Like that of
+/// [`SIGNING_ANNOTATION`], its value is the image version.
+pub const KEEPS_PODS_ANNOTATION: &str = "kindling/keeps-pods";
 
 /// The version of the image that has this os-release(5); `None` where no bake gave it one.
 pub fn version(os_release: &str) -> Option<&str> {

@@ -45,7 +45,7 @@ pub fn draining(pods: &[Value], volumes: &[&str]) -> Fake {
 
 fn pod(name: &str, owner: &str, priority: i32) -> Value {
     json!({
-        "metadata": { "name": name, "namespace": "shop", "uid": name, "ownerReferences": [{ "kind": owner }] },
+        "metadata": { "name": name, "namespace": "shop", "uid": name, "ownerReferences": [{ "kind": owner, "name": name, "controller": true }] },
         "spec": { "priority": priority, "volumes": [{ "persistentVolumeClaim": {} }, { "emptyDir": {} }] },
     })
 }
@@ -92,10 +92,12 @@ fn proxies_leave_a_control_plane_node_while_its_pods_terminate() {
 }
 
 #[test]
-fn the_last_pod_of_cluster_dns_stays_while_another_one_is_on_its_way() {
+fn last_pod_of_a_deployment_stays_while_another_one_starts() {
     let of_dns = |name: &str, kind: &str, status: &str| {
         let mut pod = pod(name, "ReplicaSet", 0);
-        pod["metadata"]["namespace"] = "kube-system".into();
+        pod["metadata"]["ownerReferences"][0]["name"] = "dns-1".into();
+        pod["metadata"]["labels"] = json!({ "pod-template-hash": "1" });
+        pod["spec"]["nodeName"] = if name == "here" { "cp2" } else { "cp3" }.into();
         pod["status"] = json!({ "conditions": [{ "type": kind, "status": status }] });
         pod
     };
@@ -103,10 +105,29 @@ fn the_last_pod_of_cluster_dns_stays_while_another_one_is_on_its_way() {
     let mut ending = ready.clone();
     ending["metadata"]["deletionTimestamp"] = "2030-01-01T00:00:00Z".into();
     let (starting, homeless) = (of_dns("other", "Ready", "False"), of_dns("other", "PodScheduled", "False"));
+    let deployment = json!({ "metadata": { "name": "dns", "namespace": "shop", "uid": "dns" }, "spec": { "replicas": 2 } });
     for (other, leaves) in [(ready, true), (ending, false), (starting, false), (homeless, true)] {
         let host = draining(std::slice::from_ref(&here), &[]);
-        host.cluster.borrow_mut().answers.insert(paths::DNS_PODS.into(), json!({ "items": [here, other] }));
+        host.cluster.borrow_mut().answers.extend([
+            ("/api/v1/namespaces/shop/pods".into(), json!({ "items": [here, other] })),
+            ("/apis/apps/v1/namespaces/shop/deployments".into(), json!({ "items": [deployment] })),
+        ]);
         assert_eq!(step(&host, None).iter().any(|line| line.ends_with("/here/eviction")), leaves, "{other}");
+    }
+}
+
+#[test]
+fn pod_without_a_controller_stays_on_a_node_that_reboots_even_in_a_forced_drain() {
+    let mut bare = live_pod("bare", 0);
+    bare.object["metadata"]["ownerReferences"] = json!([]);
+    for forced in [&[][..], &["cp2".to_owned()]] {
+        let host = with_live_pods(vec![bare.clone(), live_pod("web", 0)], &["of-bare"]);
+        let mut upgrade_spec = upgrade_spec();
+        upgrade_spec.plan.force_drain.extend(forced.iter().cloned());
+        host.cluster.borrow_mut().upgrade = Some(crate::upgrade::stored(&upgrade_spec));
+        assert_eq!(seconds_until_reboot(&host, || {}), Ok(20));
+        let evicted = Vec::from_iter(host.cluster.borrow().pods.iter().map(|it| it.evicted_at.is_some()));
+        assert_eq!(evicted, [false, true]);
     }
 }
 

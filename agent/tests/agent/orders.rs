@@ -85,7 +85,9 @@ fn node_with_a_publisher_key_refuses_an_unsigned_update() {
 
 #[test]
 fn coordinator_does_not_drain_a_node_for_a_forged_assignment() {
-    let pod = json!({ "metadata": { "name": "web", "namespace": "shop", "uid": "1" } });
+    let owner = json!({ "kind": "Job", "name": "web", "controller": true });
+    let pod =
+        json!({ "metadata": { "name": "web", "namespace": "shop", "uid": "1", "ownerReferences": [owner] } });
     let host = draining(&[pod], &[]);
     assert!(step(&host.clone(), None).iter().any(|line| line.ends_with("/eviction")));
     let forged = json!(Assignment::new("a", 1, Task::Drain, host.wall_clock())).to_string();

@@ -38,6 +38,7 @@ struct Api {
     budgets: Vec<(&'static [&'static str], usize)>,
     requests: RefCell<Vec<String>>,
     /// The controller whose new pods never become ready.
+    /// A name such as `db-0` selects one pod.
     broken: &'static str,
 }
 
@@ -65,6 +66,10 @@ impl Api {
         self
     }
 
+    fn is_broken(&self, pod: &Pod) -> bool {
+        (pod.is_new && pod.owner == self.broken) || pod.name == self.broken
+    }
+
     fn down(&self, owners: &[&str]) -> usize {
         self.pods.borrow().iter().filter(|it| it.rounds_to_start > 0 && owners.contains(&it.owner)).count()
     }
@@ -76,13 +81,11 @@ impl Api {
             restarts.advance(self, &find());
             check();
             for pod in self.pods.borrow_mut().iter_mut() {
-                pod.rounds_to_start = pod
-                    .rounds_to_start
-                    .saturating_sub(1)
-                    .max(usize::from(pod.is_new && pod.owner == self.broken));
+                pod.rounds_to_start =
+                    pod.rounds_to_start.saturating_sub(1).max(usize::from(self.is_broken(pod)));
             }
         }
-        restarts.pending(&find()).into_iter().map(|(it, _)| it.name.clone()).collect()
+        restarts.pending(&find()).into_iter().map(|it| it.name.clone()).collect()
     }
 }
 
@@ -96,6 +99,7 @@ impl Reader for Api {
                 (it.kind, it.owner.into())
             };
             let mut metadata = metadata(&it.name);
+            metadata["uid"] = format!("{} {}", it.name, it.is_new).into();
             metadata["labels"] = json!({ "app": it.owner, "pod-template-hash": "1" });
             metadata["ownerReferences"] = json!([{ "kind": owner.0, "name": owner.1, "controller": true }]);
             metadata["creationTimestamp"] = if it.is_new { AFTER } else { BEFORE }.into();
@@ -122,6 +126,10 @@ impl Reader for Api {
                 .filter(|it| it.rounds_to_start < START_ROUNDS - 1)
                 .map(pod)
                 .collect(),
+            "nodes" => {
+                let status = json!({ "conditions": [{ "type": "Ready", "status": "True" }], "allocatable": { "pods": "110" } });
+                vec![json!({ "metadata": metadata("w1"), "status": status })]
+            }
             "poddisruptionbudgets" => self.budgets.iter().map(budget).collect(),
             plural => {
                 let listed = self
@@ -235,6 +243,45 @@ fn workload_that_does_not_recover_stops_its_namespace_until_it_is_forced() {
         restarts.abandon_stuck(&workloads::find(&api, &Stale::ClusterCa(REAL.server_trust()), &[]).unwrap())
     );
     assert_eq!(api.run(restarts, || {}), [""; 0]);
+}
+
+#[test]
+fn repeated_rotation_spares_the_healthy_replicas_of_a_degraded_workload() {
+    for (broken, at) in [("db-0", 0), ("db-2", 2)] {
+        let mut api = Api { broken, ..Api::default() }.with("StatefulSet", "db", 3, json!({}));
+        api.pods.get_mut()[at].rounds_to_start = 1;
+        assert_eq!(
+            dependents(&api, Key::Ca)["blocked"],
+            json!([
+                "the restarts in its namespace wait for StatefulSet a/db: only 2 of 3 replicas are available"
+            ])
+        );
+        for _ in 0..3 {
+            assert_eq!(api.run(&mut Restarts::default(), || assert_eq!(api.down(&["db"]), 1)), ["db"]);
+        }
+        assert_eq!(api.requests.take(), [format!("evict {broken}")]);
+        api.broken = "";
+        assert_eq!(api.run(&mut Restarts::default(), || assert!(api.down(&["db"]) <= 1)), [""; 0]);
+        assert_eq!(api.requests.take().len(), 2);
+    }
+}
+
+#[test]
+fn repeated_rotation_still_waits_for_the_workload_that_is_down() {
+    let api = Api { broken: "mon-a", ..monitors() };
+    for _ in 0..3 {
+        api.run(&mut Restarts::default(), || assert_eq!(api.down(&MONITORS), 1));
+    }
+    assert_eq!(api.requests.take(), ["evict mon-a-0"]);
+}
+
+#[test]
+fn deployment_that_cannot_start_a_second_pod_is_evicted() {
+    let mut spec = strategy("RollingUpdate");
+    spec["pod"] = json!({ "containers": [{ "ports": [{ "hostPort": 80 }] }] });
+    let api = Api::default().with("Deployment", "proxy", 1, spec);
+    assert_eq!(api.run(&mut Restarts::default(), || {}), [""; 0]);
+    assert_eq!(api.requests.take(), ["evict proxy-0"]);
 }
 
 #[test]

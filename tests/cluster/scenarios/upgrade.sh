@@ -206,14 +206,14 @@ blocked_drain() {
     kubectl cordon master1
     upgrade_command "$update" --dry-run --json >"$work/plan"
     eventually "the plan has the reason of each warning" 1 \
-        jq -e '[.warning_details[].reason] == ["blocking-disruption-budget", "pod-without-controller", "empty-dir-data"]' "$work/plan"
+        jq -e '["blocking-disruption-budget", "pod-without-controller", "empty-dir-data"] - [.warning_details[].reason] == []' "$work/plan"
     upgrade_command "$update" --yes --drain-timeout 1m >"$work/upgrade" 2>&1 || code=$?
     cat "$work/upgrade"
     eventually "the plan warned of the budget" 1 grep -q 'warning: PodDisruptionBudget default/keeps-it' "$work/upgrade"
-    eventually "and of the pod that nothing makes again" 1 grep -q 'warning: .*pod default/lonely' "$work/upgrade"
+    eventually "and of the pod without a controller" 1 grep -q 'warning: .*pod default/lonely' "$work/upgrade"
     eventually "the upgrade stopped" 1 test "$code" = 1
     eventually "it stopped because of a timeout" 1 upgrade_status '.state == "stopped" and .reason == "timed-out"'
-    eventually "it names the pod and its budget" 1 grep -q 'stopped: node1: .*cannot evict default/lonely: .*budget keeps-it' "$work/upgrade"
+    eventually "it names the pod and its budget" 1 grep -q 'stopped: node1: .*cannot evict default/lonely: PodDisruptionBudget default/keeps-it' "$work/upgrade"
     eventually "its own cordon is undone, the operator's is kept" 1 test "$(cordoned)" = master1
     kubectl uncordon master1
     upgrade_command resume --skip node1
@@ -222,8 +222,8 @@ blocked_drain() {
     eventually "its protected pod still runs" 1 kubectl wait pod/lonely --for=condition=Ready --timeout=1s
     ends_with 78 'cannot pause: .* has already finished' pause
     ends_with 0 '^done' "$update" --yes --force-drain node1
-    eventually "the forced drain deleted the protected pod" 1 test -z "$(kubectl get pod lonely --ignore-not-found -o name)"
-    kubectl delete pdb keeps-it
+    eventually "the pod without a controller has stayed" 10 kubectl wait pod/lonely --for=condition=Ready --timeout=8s
+    kubectl delete pdb/keeps-it pod/lonely
     kubectl delete -f tests/lib/tolerates-cordon.yaml
     eventually "each machine runs the new image" 1 images_are "$(<"$update/../version")"
     eventually "every node takes pods" 1 all_take_pods

@@ -1,15 +1,13 @@
 //! Drains a node, using the Eviction API so that PodDisruptionBudgets are respected.
 //!
-//! Static pods and DaemonSet pods stay. Pods without a controller and pods with `emptyDir` volumes are evicted.
-//! An upgrade uses [`RebootDrain`], and a reset calls [`before_removal`].
+//! Static pods and DaemonSet pods stay, and [`disruption`](super::disruption) decides about the others.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::admin_client::AdminClient;
-use super::dns;
-use super::objects::{DaemonSet, Node, Pod};
-use super::paths::KUBE_SYSTEM;
+use super::disruption::{Caution, Occasion, Placement, Snapshot, Verdict, Workload};
+use super::objects::{DaemonSet, Node, Pod, Time};
 use super::read::Reader;
 use super::write::Writer;
 use crate::error::StepError;
@@ -17,41 +15,33 @@ use crate::kube::KubeError;
 use crate::retry::{Attempt, RetryPolicy, wait};
 use crate::{Host, date};
 
-/// How a drain removes a pod from its node.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Removal {
-    /// Evict the pod, unless it is the last ready cluster DNS pod and a replacement is starting.
-    EvictButKeepDns,
-    Evict,
-    /// Delete the pod, ignoring its PodDisruptionBudget.
-    Delete,
-}
-
-/// The settings of the drain that precedes an upgrade reboot.
 #[derive(Clone, Copy)]
 pub struct Options {
-    /// If no pod terminates for this long, the drain evicts all remaining pods at once and stops waiting for volumes
-    /// to detach. PodDisruptionBudgets still apply.
+    /// If no pod terminates for this long, the drain drops its precautions. PodDisruptionBudgets still apply.
     pub max_stall: Duration,
-    /// Whether to delete the pods regardless of PodDisruptionBudgets, and to ignore pods that are stuck terminating.
+    /// Whether to delete the pods regardless of PodDisruptionBudgets and of their workloads' health, and to ignore pods
+    /// that are stuck terminating.
     pub force: bool,
 }
 
-/// Tracks the drain of a cordoned node that is about to reboot.
+/// Tracks the drain of a cordoned node that is about to go down.
 ///
-/// The drain takes three precautions that `kubectl drain` does not take:
+/// The drain takes three precautions, which it drops if it stalls:
 ///
 /// - It evicts low-priority pods first, because they may depend on high-priority pods such as storage drivers.
-/// - It keeps the last ready cluster DNS pod until a replacement is ready.
+/// - It keeps the last available pod of a Deployment, such as cluster DNS, until a replacement is available.
 /// - It waits for the volumes of evicted pods to detach.
-///
-/// If the drain stalls, it drops these precautions. It therefore finishes whenever `kubectl drain` would.
 #[derive(Default)]
 pub struct RebootDrain {
+    /// Whether the drain is part of a repair, so that a degraded workload holds it only until it stalls.
+    pub is_repair: bool,
+    /// Whether the node does not return, so that no pod can stay on it.
+    pub is_removal: bool,
     /// The UIDs of the pods that remain to be evicted; `None` until the node's pods are first listed.
     ///
     /// Pods that arrive later are not added. A controller may keep placing pods that tolerate the cordon on the node.
     uids: Option<BTreeSet<String>>,
+    began: Option<Time>,
     /// The monotonic time at which a pod was last seen terminating or gone.
     last_progress: Duration,
 }
@@ -71,7 +61,7 @@ impl RebootDrain {
         let is_selected = |pod: &&Pod| {
             !pod.stays() && self.uids.as_ref().is_none_or(|uids| uids.contains(&pod.metadata.uid))
         };
-        let (mut selected, staying): (Vec<&Pod>, Vec<&Pod>) =
+        let (mut selected, mut staying): (Vec<&Pod>, Vec<&Pod>) =
             pods.iter().filter(|pod| !pod.is_over()).partition(is_selected);
 
         // A pod's deletion timestamp is the end of its grace period.
@@ -82,39 +72,54 @@ impl RebootDrain {
             (self.uids, self.last_progress) = (uids, host.now());
         }
         let is_stalled = host.now().saturating_sub(self.last_progress) >= options.max_stall;
-
-        let pending = if options.force {
-            selected.retain(|pod| pod.metadata.deletion_timestamp.is_none() || is_in_grace_period(pod));
-            remove_all(client, &selected, Removal::Delete)?
-        } else if is_stalled {
-            remove_all(client, &selected, Removal::Evict)?
-        } else {
-            evict_lowest_priority(client, &mut selected)?
+        let caution = match is_stalled {
+            _ if options.force => Caution::Nothing,
+            true if self.is_repair => Caution::Budgets,
+            true => Caution::DegradedWorkloads,
+            false => Caution::Replacements,
         };
-        Ok(if pending.is_empty() && !is_stalled {
-            attached(node, &staying).into_iter().collect()
-        } else {
-            pending
-        })
-    }
-}
+        selected.retain(|pod| !options.force || !pod.is_terminating() || is_in_grace_period(pod));
 
-/// Evicts the pods that have the lowest priority in `pods`, and returns a message for each of them that still exists.
-fn evict_lowest_priority(client: &impl Writer, pods: &mut [&Pod]) -> Result<Vec<String>, KubeError> {
-    pods.sort_by_key(|pod| pod.spec.priority);
-    for equals in pods.chunk_by(|one, next| one.spec.priority == next.spec.priority) {
-        let pending = remove_all(client, equals, Removal::EvictButKeepDns)?;
-        if !pending.is_empty() {
-            return Ok(pending);
+        let began = Some(*self.began.get_or_insert_with(|| start_time(host)));
+        let mut leaving =
+            decide(client, Occasion::Drain { is_removal: self.is_removal, caution, began }, &selected)?;
+        staying.extend(leaving.extract_if(.., |(_, verdict)| *verdict == Verdict::Stay).map(|(pod, _)| pod));
+        let rank =
+            |(pod, _): &(&Pod, Verdict)| (caution == Caution::Replacements).then_some(pod.spec.priority);
+        leaving.sort_by_key(rank);
+        for equals in leaving.chunk_by(|one, next| rank(one) == rank(next)) {
+            let pending = remove_all(client, equals, options.force)?;
+            if !pending.is_empty() {
+                return Ok(pending);
+            }
         }
+        Ok(attached(node, &staying).filter(|_| !is_stalled).into_iter().collect())
     }
-    Ok(Vec::new())
 }
 
-/// Cordons the node, evicts its pods all at once, and waits until they are deleted. Succeeds if there is no such Node.
+/// Returns the current time, rounded down to the second like a pod's creation time.
+fn start_time(host: &dyn Host) -> Time {
+    let now = date(host);
+    Time(now - Duration::from_nanos(now.nanosecond().into()))
+}
+
+/// Reads the workloads of `pods`, and applies the rule.
+fn decide<'p>(
+    client: &impl Reader,
+    occasion: Occasion,
+    pods: &[&'p Pod],
+) -> Result<Vec<(&'p Pod, Verdict)>, KubeError> {
+    let namespaces =
+        BTreeSet::from_iter(pods.iter().filter(|pod| !pod.is_terminating()).map(|pod| pod.namespace()));
+    let snapshot =
+        if namespaces.is_empty() { Snapshot::default() } else { Snapshot::for_drain(client, &namespaces)? };
+    Ok(Placement::new(&snapshot).decide(occasion, pods))
+}
+
+/// Cordons the node, evicts its pods, and waits until they are deleted. Succeeds if there is no such Node.
 ///
-/// This matches `kubectl drain --ignore-daemonsets --delete-emptydir-data --force` (`pkg/drain` in k8s.io/kubectl).
-/// `remedy` is the advice for the operator that is attached to any error.
+/// It selects the same pods as `kubectl drain --ignore-daemonsets --delete-emptydir-data --force` (`pkg/drain` in
+/// k8s.io/kubectl). `remedy` is the advice for the operator that is attached to any error.
 pub fn before_removal(
     client: &AdminClient<'_>,
     node: &str,
@@ -128,10 +133,12 @@ pub fn before_removal(
     if uids.is_empty() {
         return Ok(());
     }
+    let began = Some(start_time(client.host()));
+    let occasion = Occasion::Drain { is_removal: true, caution: Caution::DegradedWorkloads, began };
     let evict = || {
         let pods = client.pods_on(node)?;
         let remaining: Vec<&Pod> = pods.iter().filter(|pod| uids.contains(&pod.metadata.uid)).collect();
-        remove_all(client, &remaining, Removal::Evict)
+        remove_all(client, &decide(client, occasion, &remaining)?, false)
     };
     let attempt = || match evict() {
         Ok(pending) if pending.is_empty() => Attempt::Ready(()),
@@ -175,25 +182,21 @@ fn attached(node: &Node, staying: &[&Pod]) -> Option<String> {
         .then(|| format!("volumes are still attached: {}", volumes.join(" ")))
 }
 
-/// Evicts or deletes each pod, and returns a message for each pod that still exists.
-fn remove_all(client: &impl Writer, pods: &[&Pod], removal: Removal) -> Result<Vec<String>, KubeError> {
+/// Evicts each pod that need not wait, or deletes it with `force`. Returns a message for each pod that still exists.
+fn remove_all(client: &impl Writer, pods: &[(&Pod, Verdict)], force: bool) -> Result<Vec<String>, KubeError> {
     let mut pending = Vec::new();
-    for pod in pods {
-        let namespace = pod.namespace();
-        let name = pod.metadata.full_name();
-        if pod.metadata.deletion_timestamp.is_some() {
-            pending.push(format!("pod {name} is terminating"));
-            continue;
-        }
-        if removal == Removal::EvictButKeepDns && namespace == KUBE_SYSTEM && is_last_dns_pod(client, pod)? {
-            pending.push(format!("cannot evict {name}: no other cluster DNS pod is ready yet"));
-            continue;
-        }
-        let result = match removal {
-            Removal::Delete => client.delete_pod(namespace, pod.name(), &pod.metadata.uid),
-            Removal::Evict | Removal::EvictButKeepDns => {
-                client.evict(namespace, pod.name(), &pod.metadata.uid)
+    for (pod, verdict) in pods {
+        let (namespace, name) = (pod.namespace(), pod.metadata.full_name());
+        let result = match verdict {
+            Verdict::Wait(hold) => {
+                let owner =
+                    pod.has_controller().then(|| format!("{}: ", Workload::of(pod))).unwrap_or_default();
+                pending.push(format!("cannot evict {name}: {owner}{hold}"));
+                continue;
             }
+            _ if pod.is_terminating() => Ok(()),
+            _ if force => client.delete_pod(namespace, pod.name(), &pod.metadata.uid),
+            _ => client.evict(namespace, pod.name(), &pod.metadata.uid),
         };
         match result {
             Ok(()) => pending.push(format!("pod {name} is terminating")),
@@ -206,17 +209,4 @@ fn remove_all(client: &impl Writer, pods: &[&Pod], removal: Removal) -> Result<V
         }
     }
     Ok(pending)
-}
-
-/// Whether `pod` is the only ready cluster DNS pod, and must stay until another DNS pod becomes ready.
-///
-/// Returns `false` if there is no other DNS pod to wait for. Finished and unschedulable pods do not count.
-///
-/// kubeadm creates no PodDisruptionBudget for CoreDNS. Kindling adds none either, because a budget would block the
-/// drain of a single-node cluster.
-fn is_last_dns_pod(client: &impl Writer, pod: &Pod) -> Result<bool, KubeError> {
-    let all = dns::pods(client)?;
-    let placed = all.iter().filter(|it| !it.is_over() && !it.has_no_place());
-    let (working, others): (Vec<&Pod>, Vec<&Pod>) = placed.partition(|it| it.is_available());
-    Ok(matches!(working[..], [only] if only.metadata.uid == pod.metadata.uid) && !others.is_empty())
 }

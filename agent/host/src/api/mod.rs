@@ -5,6 +5,7 @@ pub mod bootstrap_token;
 pub mod cluster_configuration;
 pub mod connection;
 pub mod control_planes;
+pub mod disruption;
 pub mod dns;
 pub mod drain;
 pub mod endpoint;

@@ -81,6 +81,9 @@ pub enum Operation {
         node: DnsName,
         boot_id: String,
         timeout_secs: u32,
+        /// Whether the node leaves the cluster, so that pods without a controller are evicted too.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        removal: bool,
     },
     /// On a control plane node: reverts the cordon of [`Self::Drain`].
     Uncordon {

@@ -8,6 +8,7 @@ mod apply;
 mod commands;
 mod connector;
 mod dhcp;
+mod disruption;
 mod formats;
 mod identity;
 mod kubernetes;
@@ -133,7 +134,13 @@ impl Backend for SimulatedNode {
                 json!({})
             }
             Call::Compare(_) => {
-                json!(Comparison { joined: true, changes: script.changes.clone(), ..Comparison::default() })
+                let class = script.changes.iter().map(|it| it.class).max().unwrap_or_default();
+                json!(Comparison {
+                    joined: true,
+                    changes: script.changes.clone(),
+                    class,
+                    ..Comparison::default()
+                })
             }
             Call::Get(View::Ledger) => {
                 json!(

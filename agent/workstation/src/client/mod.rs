@@ -2,6 +2,7 @@
 
 pub mod connector;
 pub mod diff;
+pub mod disruption;
 pub mod keys;
 pub mod kubernetes;
 pub mod ledger;

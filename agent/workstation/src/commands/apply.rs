@@ -13,6 +13,7 @@ use crate::apply::generation::Generation;
 use crate::apply::plan::{adds_key, plan_of, refusals};
 use crate::apply::pod_security;
 use crate::client::diff::{Comparer, Diff};
+use crate::client::disruption::Forecast;
 use crate::client::kubernetes::refused;
 use crate::client::kubernetes::token::{self, ApiAccess};
 use crate::client::ledger::{self, Owner};
@@ -96,6 +97,7 @@ impl Flags {
         let has_changes = diff.changes().next().is_some();
         let mut blockers = if has_changes { launch.refusals(&plan)? } else { Vec::new() };
         let mut warnings = launch.warnings(&plan);
+        let forecast = Forecast::check(&launch.session.kube, &plan, &mut blockers, &mut warnings);
         let rejected =
             pod_security::refusals(&launch.session.kube, &fleet.cluster, &diff).map_err(refused)?;
         if self.ignore_pod_security {
@@ -109,7 +111,7 @@ impl Flags {
                 pass.purpose()
             )
         }));
-        if let Some(exit) = self.review(&diff, &generation, blockers, warnings, dry_run) {
+        if let Some(exit) = self.review(&diff, &generation, blockers, warnings, &forecast, dry_run) {
             if exit == Exit::Done && !dry_run {
                 launch.close_stopped_apply()?;
                 generation.record_seen(fleet, None);
@@ -204,7 +206,14 @@ impl Flags {
         let warning = (node.role.runs_kubelet()
             && diff.nodes.iter().any(|it| matches!(it.class, Class::Drain | Class::Reboot)))
         .then(|| format!("--direct does not drain {}", node.name));
-        if let Some(exit) = self.review(&diff, &generation, Vec::new(), Vec::from_iter(warning), dry_run) {
+        if let Some(exit) = self.review(
+            &diff,
+            &generation,
+            Vec::new(),
+            Vec::from_iter(warning),
+            &Forecast::default(),
+            dry_run,
+        ) {
             return Ok(exit);
         }
         let (revision, runner) = (Id::random()?.to_string(), Runner::new(fleet, false, self.launch.json));
@@ -236,6 +245,7 @@ impl Flags {
         generation: &Generation,
         blockers: Vec<Refusal>,
         mut warnings: Vec<String>,
+        forecast: &Forecast,
         dry_run: bool,
     ) -> Option<Exit> {
         let refusals = Vec::from_iter(refusals(diff).chain(blockers));
@@ -254,10 +264,12 @@ impl Flags {
             }
         };
         self.launch.console().print(text.trim_end());
+        forecast.print_if_harmless(self.launch.console());
         if self.launch.json {
             println!(
                 "{}",
-                json!({ "version": 1, "state": state, "generation": generation.current(), "diff": diff, "refusals": refusals, "warnings": warnings })
+                json!({ "version": 1, "state": state, "generation": generation.current(), "diff": diff, "refusals": refusals, "warnings": warnings,
+                    "disruptions": forecast.effects() })
             );
         }
         diff.errors.values().for_each(console::error);

@@ -9,11 +9,14 @@ use serde_json::json;
 use super::flags::Selector;
 use super::flags::rollout::{LaunchFlags, print_checks};
 use super::rolling::{Rollout, probe};
+use crate::client::disruption::Forecast;
 use crate::client::node_api::old_agents;
 use crate::client::rollout::refusal::{Reason, Refusal};
 use crate::console;
+use crate::lifecycle::pods::PodGuard;
 use crate::lifecycle::{Drain, MAX_DRAIN_TIMEOUT, Power};
 use crate::project::cluster_file::Node;
+use host::api::disruption::Absence;
 use model::config::change::{Class, Outage};
 use model::error::{CliResult, Exit};
 use model::node_api::call::View;
@@ -61,9 +64,16 @@ impl Options {
                 Drain { is_skipped: self.no_drain, timeout: flags.pace.drain_timeout.min(MAX_DRAIN_TIMEOUT) };
             let power = Power { drain, force: self.force, timeout: flags.pace.health_timeout + BOOT_TIME };
             let rollout = Rollout { fleet, json: flags.json, dry_run: self.dry_run, yes: flags.yes };
-            return Ok(
-                rollout.run(&probe(fleet, &self.selector)?, &|runner, node| power.reboot(runner, node))
+            let (nodes, connect) = (probe(fleet, &self.selector)?, || flags.access.connect());
+            let guard = PodGuard::new(
+                &self.selector.select(&fleet.cluster)?,
+                Absence::Brief,
+                !self.no_drain,
+                &connect,
             );
+            return Ok(rollout.run(&nodes, &|runner, node| {
+                guard.check(runner, node).and_then(|()| power.reboot(runner, node))
+            }));
         }
         let selected = self.selector.select(&fleet.cluster)?;
         let launch = flags.connect(fleet)?;
@@ -91,6 +101,7 @@ impl Options {
             launch.plan(Work::Reboot, nodes.into_iter().filter(is_selected).map(target).collect(), &[])?;
 
         let (mut refusals, mut warnings) = (launch.refusals(&plan)?, launch.warnings(&plan));
+        let forecast = Forecast::check(&launch.session.kube, &plan, &mut refusals, &mut warnings);
         warnings.extend(
             absent.iter().map(|node| format!("{} has not joined the cluster, and is left out", node.name)),
         );
@@ -106,11 +117,13 @@ impl Options {
             old_agents::exit_for(errors.values()).or((!refusals.is_empty()).then_some(Exit::Config));
         let names = Vec::from_iter(plan.targets.keys().map(String::as_str));
         flags.console().print(format!("drain and reboot {} node(s): {}", names.len(), names.join(", ")));
+        forecast.print_if_harmless(flags.console());
         if flags.json {
             let state = if failure.is_some() { "refused" } else { "ready" };
             println!(
                 "{}",
-                json!({ "version": 1, "state": state, "nodes": names, "errors": errors, "refusals": refusals, "warnings": warnings })
+                json!({ "version": 1, "state": state, "nodes": names, "errors": errors, "refusals": refusals, "warnings": warnings,
+                    "disruptions": forecast.effects() })
             );
         }
         errors.values().for_each(console::error);

@@ -3,7 +3,7 @@
 //! A node that is unreachable from the start is reported and skipped. Any other failure stops the command, because the
 //! same change could break the next node too.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::flags::Selector;
 use super::output::print_results;
@@ -119,9 +119,9 @@ impl Rollout<'_> {
                     "fix that failure, then repeat the command for the remaining nodes",
                 ));
             }
-            let (result, messages) = (work(&runner, node), runner.take_messages());
+            let (result, details) = (work(&runner, node), runner.take_result());
             has_failed = result.is_err() && !dry_run;
-            result.map(|()| json!({ "dry_run": dry_run, "messages": messages }))
+            result.map(|()| details)
         };
         nodes.iter().map(|(node, probe)| (*node, probe.clone().and_then(|()| change(node)))).collect()
     }

@@ -6,6 +6,7 @@ use time::OffsetDateTime;
 use super::flags::rollout::{OverrideFlags, Pace};
 use super::prompt::confirm_rollout;
 use super::rollout::{Common, Control, DryRun, SourceFlags, rollback};
+use crate::client::disruption::Forecast;
 use crate::client::kubernetes::refused;
 use crate::client::ledger;
 use crate::client::node_api::Fleet;
@@ -153,13 +154,14 @@ impl Options {
             return Ok(Exit::Done);
         }
         // A refused upgrade needs no image and no warnings, and the cluster may be unable to list its pods.
-        let pods = if refusals.is_empty() {
+        let (pods, forecast) = if refusals.is_empty() {
             delivery.check(&image, &recipients)?;
-            kube.list::<Pod>(None).map_err(refused)?
+            let plan = self.plan(&before, &image, String::new()).plan;
+            (kube.list::<Pod>(None).map_err(refused)?, Forecast::of(kube, &plan).map_err(refused)?)
         } else {
-            Vec::new()
+            Default::default()
         };
-        if !self.show(session, &before, &pods, &image, &refusals)? {
+        if !self.show(session, &before, &pods, &image, refusals, &forecast)? {
             return Ok(Exit::Config);
         }
         if self.dry_run {
@@ -209,7 +211,8 @@ impl Options {
         let planned = self.plan(before, image, String::new());
         let description = describe_unneeded(&planned.plan);
         session.console.print(&description);
-        self.print_findings(before, image, &description, &[], &Vec::from_iter(self.no_cluster_file(before)));
+        let warnings = Vec::from_iter(self.no_cluster_file(before));
+        self.print_findings(before, image, &description, &[], &warnings, &Forecast::default());
         if self.dry_run {
             session.console.print(DRY_RUN);
         } else {
@@ -240,19 +243,22 @@ impl Options {
         before: &ClusterState<'_>,
         pods: &[Pod],
         image: &Image,
-        refusals: &[Refusal],
+        mut refusals: Vec<Refusal>,
+        forecast: &Forecast,
     ) -> Result<bool, StepError> {
         let planned = self.plan(before, image, String::new());
         let plan = describe(before, &planned.plan, &Durations::read(session.durations.as_deref()));
         session.console.print(&plan);
-        refusals.iter().for_each(console::error);
+        forecast.print_if_harmless(session.console);
         let mut warnings = if refusals.is_empty() {
-            warnings(&session.kube, before, pods, image.kubernetes).map_err(refused)?
+            warnings(&session.kube, before, pods, forecast, image.kubernetes).map_err(refused)?
         } else {
             Vec::new()
         };
         warnings.extend(self.no_cluster_file(before));
-        self.print_findings(before, image, &plan, refusals, &warnings);
+        refusals.extend(forecast.refusals());
+        refusals.iter().for_each(console::error);
+        self.print_findings(before, image, &plan, &refusals, &warnings, forecast);
         Ok(refusals.is_empty())
     }
 
@@ -271,6 +277,7 @@ impl Options {
         plan: &Description,
         refusals: &[Refusal],
         warnings: &[Warning],
+        forecast: &Forecast,
     ) {
         let messages: Vec<&str> = warnings.iter().map(|warning| warning.message.as_str()).collect();
         messages.iter().for_each(console::warn);
@@ -278,7 +285,8 @@ impl Options {
             let state = if refusals.is_empty() { "ready" } else { "refused" };
             let plan = json!({ "version": 1, "state": state, "image": image.version, "from": from(before),
                 "to": image.kubernetes, "plan": plan.to_string(), "steps": plan.steps, "estimated_minutes": plan.minutes,
-                "drain_timeout_minutes": self.drain_minutes(), "refusals": refusals, "warnings": messages, "warning_details": warnings });
+                "drain_timeout_minutes": self.drain_minutes(), "refusals": refusals, "warnings": messages, "warning_details": warnings,
+                "disruptions": forecast.effects() });
             println!("{plan}");
         }
     }

@@ -194,6 +194,7 @@ impl Removal {
             return Ok(());
         }
         let (host, mut drain) = (&Linux::default(), RebootDrain::default());
+        drain.is_removal = true;
         let options = Options { max_stall: MAX_DRAIN_STALL, force: false };
         let attempt = || match self
             .kube

@@ -1,6 +1,7 @@
 //! Reboots, shuts down, resets, removes or rejoins one node, with the help of other nodes.
 
 pub mod adopted;
+pub mod pods;
 pub mod shutdown;
 pub mod volumes;
 
@@ -64,10 +65,16 @@ impl Drain {
         runner.check(node, operation.clone())?;
         let via = control_plane(runner.fleet, node)?;
         let timeout_secs = self.timeout.as_secs() as u32;
-        runner.run(
-            via,
-            Operation::Drain { node: node.name.clone(), boot_id: status.boot_id.clone(), timeout_secs },
-        )?;
+        let drain = |removal| Operation::Drain {
+            node: node.name.clone(),
+            boot_id: status.boot_id.clone(),
+            timeout_secs,
+            removal,
+        };
+        // The agent of release 0.5.0 refuses the field, and evicts every pod without it.
+        let is_removal =
+            matches!(operation, Operation::Reset { .. }) && runner.check(via, drain(true)).is_ok();
+        runner.run(via, drain(is_removal))?;
         runner.run(node, operation).map(|()| status).inspect_err(|error| {
             if !error.is_unanswered()
                 && runner.run(via, Operation::Uncordon { node: node.name.clone() }).is_err()

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::workloads::{self, Method, Stale, Workload};
+use super::workloads::{self, Stale};
 use super::{Rotator, changes_cluster_ca, changes_token_key, phase};
 use crate::client::kubernetes::refused;
 use crate::project::secrets::Secrets;
 use crate::project::secrets::rotation::Phase;
+use host::api::disruption::{Effect, Placement, Step, Workload};
 use host::api::objects::Metadata;
 use host::api::read::Reader;
 use host::api::tokens;
@@ -20,10 +21,13 @@ pub struct Dependents {
     pub restarted: BTreeSet<Workload>,
     /// The pods that only their owner can replace.
     pub manual: BTreeSet<Workload>,
-    /// The restarts that a disruption budget would refuse at present, each with the reason.
+    /// The restarts that would wait at present, each with the reason.
     pub blocked: BTreeSet<String>,
     pub token_secrets: Vec<String>,
     pub bootstrap_tokens: Vec<String>,
+    /// The plan prints these as `disruptions`, like every other command.
+    #[serde(skip)]
+    pub effects: Vec<Effect>,
 }
 
 impl Dependents {
@@ -38,12 +42,16 @@ impl Dependents {
         ];
         let names = |list: Vec<Metadata>| list.iter().map(Metadata::full_name).collect();
         for stale in causes.iter().flatten() {
-            for (workload, pods) in
-                workloads::find(kube, stale, skip)?.into_iter().filter(|(_, it)| !it.stale.is_empty())
-            {
-                found.blocked.extend(pods.blocker.map(|why| format!("cannot restart {workload}: {why}")));
-                if pods.method == Method::Manual { &mut found.manual } else { &mut found.restarted }
-                    .insert(workload);
+            let workloads = workloads::find(kube, stale, skip)?;
+            let (placement, restarts) = (Placement::new(&workloads.snapshot), workloads.restarts());
+            for restart in restarts.iter().filter(|it| !it.stale.is_empty()) {
+                let is_manual = placement.next_step(restart) == Step::Manual;
+                let list = if is_manual { &mut found.manual } else { &mut found.restarted };
+                list.insert(restart.workload.clone());
+            }
+            for effect in placement.predict_restarts(&restarts).effects {
+                found.blocked.extend(effect.reason.blocks().then(|| effect.message.clone()));
+                found.effects.extend((!found.effects.contains(&effect)).then_some(effect));
             }
             if let Stale::TokenSecrets(keys) = stale {
                 found.token_secrets = names(tokens::signed_by_other_keys(kube, keys)?);

@@ -1,134 +1,132 @@
-//! Restarts the workloads that depend on a previous key, within their disruption budgets.
+//! Restarts the workloads that depend on a previous key, as [`host::api::disruption`] allows.
 //!
-//! Several workloads may form one service, as Ceph's monitors do. Each namespace therefore restarts one workload at a
-//! time, and the next one only after the pods of the previous one are available again.
+//! Each namespace restarts one workload at a time, and only while its other workloads have all their replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Rotator;
-use super::workloads::{self, Method, Pods, Stale, Workload};
+use super::workloads::{self, Found, Stale};
 use crate::client::kubernetes::refused;
 use crate::console;
 use crate::project::secrets::Secrets;
-use host::api::objects::Pod;
+use host::api::disruption::{EVICT_ANNOTATION, Hold, Placement, ROLL_ANNOTATION, Restart, Step, Workload};
 use host::api::paths;
 use host::api::upgrade::list_interval;
 use host::api::write::{Writer, send};
-use host::kube::{self, KubeError};
+use host::kube::{KubeError, Method};
 use model::error::{CliError, Exit};
 use model::text::output::short_list;
 
-/// The annotation of a pod template whose change starts a rolling update.
-const ANNOTATION: &str = "kindling/cluster-ca";
 const MAX_PARALLEL_NAMESPACES: usize = 8;
+/// How long no pod may be replaced before the reasons are printed.
+const QUIET_TIME: Duration = Duration::from_secs(20);
 
-pub type Found = BTreeMap<Workload, Pods>;
-
+/// What this command has seen. None of it allows an eviction, except for the operator's `--force`.
 #[derive(Default)]
 pub struct Restarts {
-    /// The number of available pods that each workload had before its first restart.
-    started: BTreeMap<Workload, usize>,
-    /// The workloads that `--force` no longer waits for.
+    /// The workloads whose restart this command has begun, and whether it waits for their recovery at its end.
+    started: BTreeMap<Workload, bool>,
+    /// The workloads that `--force` does not wait for.
     abandoned: BTreeSet<Workload>,
-    /// Why the API server has refused the last request for each workload.
-    refusals: BTreeMap<Workload, String>,
-}
-
-fn is_terminating(pod: &Pod) -> bool {
-    pod.metadata.deletion_timestamp.is_some()
+    /// Why each workload could not continue in the last round.
+    waits: BTreeMap<Workload, String>,
+    /// The same for the workloads that waited for another one.
+    queued: BTreeMap<Workload, String>,
 }
 
 impl Restarts {
-    /// Returns how many fewer pods are available than before the restart.
-    fn missing(&self, workload: &Workload, pods: &Pods) -> usize {
-        self.started
-            .get(workload)
-            .map_or(0, |before| pods.desired.min(*before).saturating_sub(pods.available))
-    }
-
-    fn holds_namespace(&self, workload: &Workload, pods: &Pods) -> bool {
-        let is_replacing = |pod| pods.method == Method::RollingUpdate || is_terminating(pod);
-        self.started.contains_key(workload)
-            && (self.missing(workload, pods) > 0 || pods.stale.iter().any(is_replacing))
+    fn is_recovering(&self, placement: &Placement<'_>, restart: &Restart<'_>) -> bool {
+        self.started.get(restart.workload) == Some(&true) && placement.namespace_hold(restart).is_some()
     }
 
     /// Returns the workloads that will be restarted or are recovering.
-    pub fn pending<'f>(&self, found: &'f Found) -> Vec<(&'f Workload, &'f Pods)> {
-        let is_pending = |(workload, pods): &(&Workload, &Pods)| {
+    pub fn pending<'f>(&self, found: &'f Found) -> Vec<&'f Workload> {
+        let placement = Placement::new(&found.snapshot);
+        let is_pending = |it: &Restart<'_>| {
             let has_work =
-                !pods.stale.is_empty() && (pods.method != Method::Manual || pods.changed.is_none());
-            !self.abandoned.contains(workload) && (has_work || self.holds_namespace(workload, pods))
+                !it.stale.is_empty() && (it.change.is_none() || placement.next_step(it) != Step::Manual);
+            !self.abandoned.contains(it.workload) && (has_work || self.is_recovering(&placement, it))
         };
-        found.iter().filter(is_pending).collect()
+        found.restarts().into_iter().filter(is_pending).map(|it| it.workload).collect()
     }
 
     /// Restarts what can be restarted now, and returns the workloads whose restart has begun.
     pub fn advance(&mut self, kube: &impl Writer, found: &Found) -> Vec<Workload> {
-        let mut pending = self.pending(found);
-        pending.sort_by_key(|(it, pods)| (!self.holds_namespace(it, pods), !self.started.contains_key(it)));
-        let (mut busy, mut begun) = (BTreeSet::new(), Vec::new());
-        for (workload, pods) in pending {
-            if busy.len() == MAX_PARALLEL_NAMESPACES || busy.contains(&workload.namespace) {
+        let (placement, mut restarts) = (Placement::new(&found.snapshot), found.restarts());
+        restarts.retain(|it| !self.abandoned.contains(it.workload));
+        let mut holds = Vec::from_iter(
+            restarts.iter().filter_map(|it| Some((it.workload, placement.namespace_hold(it)?))),
+        );
+        let recovering = restarts.iter().filter(|it| self.is_recovering(&placement, it));
+        let (mut busy, mut begun) =
+            (BTreeSet::from_iter(recovering.map(|it| &it.workload.namespace)), Vec::new());
+        (self.waits, self.queued) = Default::default();
+        for restart in restarts.iter().filter(|it| !it.stale.is_empty() && it.change.is_some()) {
+            let workload = restart.workload;
+            if busy.len() >= MAX_PARALLEL_NAMESPACES && !busy.contains(&workload.namespace) {
                 continue;
             }
-            let holds_namespace = self.holds_namespace(workload, pods);
-            let has_acted = self.restart(kube, workload, pods);
-            if has_acted && !self.started.contains_key(workload) {
-                self.started.insert(workload.clone(), pods.available);
-                begun.push(workload.clone());
+            let step = placement.next_step(restart);
+            let disrupts = match &step {
+                Step::Roll => true,
+                Step::Evict(pods) => pods.iter().any(|pod| pod.is_available()),
+                Step::Manual | Step::Unroll(_) | Step::Wait(_) => false,
+            };
+            let other = holds.iter().find(|(it, _)| it.namespace == workload.namespace && *it != workload);
+            if let Some((other, hold)) = other.filter(|_| disrupts) {
+                self.queued.insert(workload.clone(), format!("after {other}, of which {hold}"));
+                continue;
             }
-            busy.extend((has_acted || holds_namespace).then_some(&workload.namespace));
+            match carry_out(kube, restart, step) {
+                Ok(()) => {
+                    begun.extend((!self.started.contains_key(workload)).then(|| workload.clone()));
+                    *self.started.entry(workload.clone()).or_default() |= disrupts;
+                    holds.push((workload, Hold::Replacement));
+                    busy.insert(&workload.namespace);
+                }
+                Err(why) => self.waits.extend(why.map(|why| (workload.clone(), why))),
+            }
         }
         begun
     }
 
-    /// Returns whether the API server has accepted a request. Safe to repeat.
-    fn restart(&mut self, kube: &impl Writer, workload: &Workload, pods: &Pods) -> bool {
-        let Some(changed) = pods.changed.filter(|_| !pods.stale.is_empty()) else { return false };
-        let results: Vec<Result<(), KubeError>> = match pods.method {
-            Method::Manual => Vec::new(),
-            Method::RollingUpdate => {
-                let annotations = json!({ ANNOTATION: changed.to_string() });
-                let patch = json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } });
-                let path = paths::workload(&workload.kind, &workload.namespace, &workload.name);
-                vec![send(kube, kube::Method::Patch, &path, Some(&patch))]
-            }
-            Method::Evict => {
-                let limit = if workload.kind == "StatefulSet" { 1 } else { pods.all.div_ceil(10) };
-                let free = limit.saturating_sub(self.missing(workload, pods));
-                let running = pods.stale.iter().rev().filter(|pod| !is_terminating(pod));
-                let (available, failing): (Vec<&Pod>, Vec<&Pod>) =
-                    running.partition(|pod| pod.is_available());
-                let due = failing.into_iter().take(limit).chain(available.into_iter().take(free));
-                due.map(|pod| kube.evict(pod.namespace(), pod.name(), &pod.metadata.uid)).collect()
-            }
-        };
-        self.refusals.remove(workload);
-        self.refusals
-            .extend(results.iter().find_map(|it| Some((workload.clone(), it.as_ref().err()?.to_string()))));
-        results.iter().any(Result::is_ok)
-    }
-
     /// Stops waiting for the workloads that hold up their namespace. Returns whether there were any.
     pub fn abandon_stuck(&mut self, found: &Found) -> bool {
-        let stuck = self.pending(found).into_iter().filter(|(it, pods)| self.holds_namespace(it, pods));
-        let (stuck, before) = (Vec::from_iter(stuck.map(|(it, _)| it.clone())), self.abandoned.len());
-        self.abandoned.extend(stuck);
+        let (placement, before) = (Placement::new(&found.snapshot), self.abandoned.len());
+        let stuck = found.restarts().into_iter().filter(|it| placement.namespace_hold(it).is_some());
+        self.abandoned.extend(stuck.map(|it| it.workload.clone()));
         self.abandoned.len() > before
     }
 
-    fn describe(&self, workload: &Workload, pods: &Pods) -> String {
-        let why = match (self.missing(workload, pods), pods.blocker.as_ref().or(self.refusals.get(workload)))
-        {
-            (0, Some(why)) => format!(": {why}"),
-            (0, None) => String::new(),
-            (missing, _) => format!(": {missing} new pod(s) are not available"),
-        };
-        format!("{workload}{why}")
+    pub fn describe(&self, workload: &Workload) -> String {
+        let why = self.waits.get(workload).or(self.queued.get(workload));
+        why.map_or_else(|| workload.to_string(), |why| format!("{workload} ({why})"))
     }
+}
+
+/// Succeeds if the API server has accepted a request. The error is the reason for the wait, if there is one to report.
+fn carry_out(kube: &impl Writer, restart: &Restart<'_>, step: Step<'_>) -> Result<(), Option<String>> {
+    let Restart { workload, change, .. } = restart;
+    let patch = |own: Value, rolled: Option<&str>| {
+        let template = json!({ "metadata": { "annotations": { ROLL_ANNOTATION: rolled } } });
+        let patch = json!({ "metadata": { "annotations": { EVICT_ANNOTATION: own } }, "spec": { "template": template } });
+        let path = paths::workload(&workload.kind, &workload.namespace, &workload.name);
+        send(kube, Method::Patch, &path, Some(&patch))
+    };
+    let result: Result<(), KubeError> = match step {
+        Step::Manual => return Err(None),
+        Step::Wait(hold) => return Err(Some(hold.to_string())),
+        Step::Roll => patch(Value::Null, change.as_deref()),
+        Step::Unroll(previous) => patch(json!(change), previous),
+        Step::Evict(pods) => {
+            let results = pods.iter().map(|pod| kube.evict(pod.namespace(), pod.name(), &pod.metadata.uid));
+            results.reduce(Result::or).unwrap_or(Ok(()))
+        }
+    };
+    result.map_err(|error| Some(error.to_string()))
 }
 
 impl Rotator<'_> {
@@ -140,8 +138,9 @@ impl Rotator<'_> {
         let mut reported = BTreeSet::new();
         loop {
             let found = workloads::find(&kube, stale, self.skip).map_err(refused)?;
-            let left =
-                Vec::from_iter(found.values().flat_map(|it| &it.stale).map(|it| it.metadata.uid.clone()));
+            let left = Vec::from_iter(
+                found.restarts().into_iter().flat_map(|it| it.stale).map(|it| it.metadata.uid.clone()),
+            );
             let has_timed_out = progressed.elapsed() > timeout;
             if left != last || (has_timed_out && self.force && restarts.abandon_stuck(&found)) {
                 (last, progressed) = (left, Instant::now());
@@ -154,22 +153,25 @@ impl Rotator<'_> {
             for workload in restarts.advance(&kube, &found) {
                 self.console.print(format!("restarting {workload}"));
             }
-            for workload in restarts.refusals.keys().filter(|it| reported.insert((*it).clone())) {
-                found.get(workload).into_iter().for_each(|pods| {
-                    self.console.print(format!("waiting for {}", restarts.describe(workload, pods)));
-                });
+            if progressed.elapsed() > QUIET_TIME {
+                let waiting =
+                    restarts.waits.keys().chain(restarts.queued.keys()).map(|it| restarts.describe(it));
+                for text in waiting.filter(|it| reported.insert(it.clone())) {
+                    self.console.print(format!("waiting for {text}"));
+                }
             }
         }
     }
 
     fn check_none_left(&self, restarts: &Restarts, found: &Found, stale: &Stale) -> Result<(), CliError> {
-        let mut left = Vec::new();
-        for (workload, pods) in found {
-            if !pods.stale.is_empty() {
+        let (placement, mut left) = (Placement::new(&found.snapshot), Vec::new());
+        for restart in found.restarts() {
+            let workload = restart.workload;
+            if !restart.stale.is_empty() {
                 console::warn(format!("{workload} has pods that {}", stale.risk()));
-                left.push(restarts.describe(workload, pods));
-            } else if restarts.missing(workload, pods) > 0 {
-                console::warn(restarts.describe(workload, pods));
+                left.push(restarts.describe(workload));
+            } else if let Some(hold) = placement.namespace_hold(&restart) {
+                console::warn(format!("{workload}: {hold}"));
             }
         }
         if left.is_empty() || self.force {
@@ -178,7 +180,7 @@ impl Rotator<'_> {
         Err(CliError::new(
             Exit::Failed,
             format!("the rotation is waiting for these workloads: {}", short_list(&left)),
-            "recreate their pods, as with `kubectl rollout restart`, or let them finish, then repeat the command. If they do not use the Kubernetes API, add --force",
+            "repair the unavailable replicas, or relax the budgets. Recreate the pods that only their owner can replace, or let them finish. Then repeat the command. If the pods do not use the Kubernetes API, add --force",
         ))
     }
 }

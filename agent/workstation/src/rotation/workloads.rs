@@ -1,18 +1,18 @@
-//! Finds the pods that have loaded a previous CA or token, and determines how each workload can be restarted.
+//! Finds the pods that have loaded a previous CA or token.
 //!
 //! A pod is current if it was created after the change of what it loads. Both times come from the API servers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::path::Path;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::client::kubernetes::json::{entries, text};
 use crate::project::secrets::Secrets;
 use crate::project::secrets::rotation::Phase;
-use host::api::objects::{Metadata, Pod, PodDisruptionBudget, Time};
+use host::api::disruption::{Restart, Snapshot};
+use host::api::objects::{Pod, Time};
 use host::api::paths::{self, ROOT_CAS, SERVICE_ACCOUNT_TOKENS};
 use host::api::read::Reader;
 use host::api::tokens;
@@ -22,7 +22,6 @@ use model::pki::chain::has_same_blocks;
 
 /// How long a kubelet may take to update the volume of an existing pod.
 const VOLUME_UPDATE_TIME: time::Duration = time::Duration::minutes(2);
-const KINDS: [&str; 3] = ["DaemonSet", "Deployment", "StatefulSet"];
 
 /// What a pod loads only at its start.
 pub enum Stale {
@@ -35,43 +34,12 @@ pub enum Stale {
     TokenSecrets(BTreeSet<String>),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct Workload {
-    pub kind: String,
-    pub namespace: String,
-    pub name: String,
-}
-
-impl fmt::Display for Workload {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}/{}", self.kind, self.namespace, self.name)
-    }
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Method {
-    /// The pods are evicted, as in a drain, so the API server enforces their disruption budgets.
-    Evict,
-    /// A Deployment without a budget starts its new pods first. A rolling update would ignore a budget.
-    RollingUpdate,
-    /// Only the owner can replace the pods, or has reserved that with the strategy `OnDelete`.
-    #[default]
-    Manual,
-}
-
-/// The pods of one workload.
-#[derive(Default)]
-pub struct Pods {
-    pub stale: Vec<Pod>,
-    pub all: usize,
-    pub available: usize,
-    /// When what the pods load has changed. `None` while a new pod would still get the previous value.
-    pub changed: Option<Time>,
-    pub method: Method,
-    /// The number of pods that the controller wants.
-    pub desired: usize,
-    /// Why an eviction would be refused at present.
-    pub blocker: Option<String>,
+/// The cluster's workloads, and what their pods have loaded.
+pub struct Found {
+    pub snapshot: Snapshot,
+    /// The result of [`Stale::change_for`] for each pod that loads the changed value, by its UID.
+    changes: BTreeMap<String, Option<Time>>,
+    skip: Vec<String>,
 }
 
 /// A ConfigMap or a Secret. It has no `Debug`, because it may hold a token.
@@ -129,7 +97,8 @@ impl Stale {
         Ok(changes)
     }
 
-    /// Returns [`Pods::changed`], or `None` if the pod does not load this.
+    /// Returns when what the pod loads has changed, or `None` if the pod does not load this. The time is `None` while a
+    /// new pod would still get the previous value.
     fn change_for(&self, pod: &Pod, spec: &Value, changes: &Changes) -> Option<Option<Time>> {
         let volumes = entries(&spec["volumes"]);
         match self {
@@ -167,73 +136,46 @@ fn is_current(pod: &Pod, changed: Time) -> bool {
         || pod.runs_since((changed.0 + VOLUME_UPDATE_TIME).unix_timestamp())
 }
 
-/// Returns the workloads whose pods load `stale`, except for the pods on the nodes in `skip`.
-pub fn find(
-    kube: &impl Reader,
-    stale: &Stale,
-    skip: &[String],
-) -> Result<BTreeMap<Workload, Pods>, KubeError> {
-    let (changes, mut found) = (stale.changes(kube)?, BTreeMap::<_, Pods>::new());
+/// Reads the workloads. The nodes in `skip` are off.
+pub fn find(kube: &impl Reader, stale: &Stale, skip: &[String]) -> Result<Found, KubeError> {
+    let (times, mut changes, mut pods) = (stale.changes(kube)?, BTreeMap::new(), Vec::new());
     let (path, mut invalid) = (paths::collection::<Pod>(None), None);
-    kube.for_each(&path, |value: Value| {
-        let Ok(pod) = Pod::deserialize(&value).map_err(|error| invalid = Some(error.to_string())) else {
-            return;
-        };
-        let is_placed = pod.node().is_some_and(|node| skip.iter().all(|it| it != node));
-        let Some(changed) =
-            stale.change_for(&pod, &value["spec"], &changes).filter(|_| is_placed && !pod.is_over())
-        else {
-            return;
-        };
-        let (kind, name) = pod.workload();
-        let workload = Workload { kind: kind.into(), namespace: pod.namespace().into(), name: name.into() };
-        let pods = found.entry(workload).or_default();
-        (pods.all, pods.changed) = (pods.all + 1, changed);
-        pods.available += usize::from(pod.is_available());
-        pods.stale.extend((!changed.is_some_and(|time| is_current(&pod, time))).then_some(pod));
+    kube.for_each(&path, |value: Value| match Pod::deserialize(&value) {
+        Ok(pod) => {
+            changes.extend(
+                stale.change_for(&pod, &value["spec"], &times).map(|it| (pod.metadata.uid.clone(), it)),
+            );
+            pods.push(pod);
+        }
+        Err(error) => invalid = Some(error.to_string()),
     })?;
     invalid.map_or(Ok(()), |reason| Err(KubeError::Answer { path, reason }))?;
-    let budgets = kube.list::<PodDisruptionBudget>(None)?;
-    for kind in KINDS {
-        kube.for_each(&paths::workloads(kind), |Controller { metadata, spec, status }| {
-            let namespace = metadata.namespace.unwrap_or_default();
-            let pods =
-                found.entry(Workload { kind: kind.into(), namespace, name: metadata.name }).or_default();
-            let desired = spec["replicas"].as_u64().or(status["desiredNumberScheduled"].as_u64());
-            pods.desired = desired.and_then(|it| it.try_into().ok()).unwrap_or(usize::MAX);
-            let has_budget = pods.stale.iter().any(|pod| budgets.iter().any(|it| it.selects(pod)));
-            pods.method = if spec["updateStrategy"]["type"] == "OnDelete" {
-                Method::Manual
-            } else if spec["strategy"]["type"] == "RollingUpdate" && spec["paused"] != true && !has_budget {
-                Method::RollingUpdate
-            } else {
-                Method::Evict
-            };
-            let mut available = pods.stale.iter().filter(|pod| pod.is_available());
-            pods.blocker =
-                available.find_map(|pod| blocker(pod, &budgets)).filter(|_| pods.method == Method::Evict);
-        })?;
-    }
-    Ok(found)
+    let mut snapshot = Snapshot::with_pods(kube, pods)?;
+    snapshot.leave_out(skip);
+    Ok(Found { snapshot, changes, skip: skip.to_vec() })
 }
 
-#[derive(Deserialize)]
-struct Controller {
-    metadata: Metadata,
-    spec: Value,
-    #[serde(default)]
-    status: Value,
-}
-
-/// The API server also refuses to evict a pod that has several budgets (pkg/registry/core/pod/storage/eviction.go).
-fn blocker(pod: &Pod, budgets: &[PodDisruptionBudget]) -> Option<String> {
-    match Vec::from_iter(budgets.iter().filter(|it| it.selects(pod)))[..] {
-        [] => None,
-        [only] => (only.status.disruptions_allowed <= 0)
-            .then(|| format!("PodDisruptionBudget {} allows no disruption", only.metadata.full_name())),
-        [first, second, ..] => Some(format!(
-            "its pods have more than one PodDisruptionBudget: {} and {}",
-            first.metadata.name, second.metadata.name
-        )),
+impl Found {
+    /// Returns the workloads whose pods load the changed value, and those whose pods are all missing at present.
+    pub fn restarts(&self) -> Vec<Restart<'_>> {
+        let changed = |pod: &Pod| self.changes.get(&pod.metadata.uid).copied();
+        // A Deployment replaces the pod of a node that is off, and until then holds up its namespace.
+        let can_move =
+            |pod: &Pod| pod.workload().0 == "Deployment" && !pod.is_ready() && !pod.is_terminating();
+        let is_stale = |pod: &&Pod| {
+            pod.node().is_some_and(|node| can_move(pod) || self.skip.iter().all(|it| it != node))
+                && changed(pod).is_some_and(|it| !it.is_some_and(|time| is_current(pod, time)))
+        };
+        let mut restarts = Vec::new();
+        for (workload, replicas) in &self.snapshot.workloads {
+            let times = Vec::from_iter(replicas.pods.iter().filter_map(changed));
+            if !times.is_empty() || replicas.pods.is_empty() {
+                let change =
+                    times.into_iter().collect::<Option<Vec<_>>>().and_then(|it| it.into_iter().max());
+                let stale = replicas.pods.iter().filter(is_stale).collect();
+                restarts.push(Restart { workload, replicas, stale, change: change.map(|it| it.to_string()) });
+            }
+        }
+        restarts
     }
 }

@@ -2,13 +2,12 @@
 
 use serde::Serialize;
 
+use host::api::disruption;
+
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reason {
     RemovedApiInUse,
-    BlockingDisruptionBudget,
-    PodWithoutController,
-    EmptyDirData,
     UnhealthyDaemonSet,
     DnsUnavailable,
     UnsignedAssignments,
@@ -16,6 +15,8 @@ pub enum Reason {
     AddonEditLost,
     ManifestEditLost,
     NoClusterFile,
+    #[serde(untagged)]
+    Disruption(disruption::Reason),
 }
 
 #[derive(Debug, Serialize)]

@@ -4,11 +4,11 @@ use super::compatibility::removed_apis;
 use super::edits;
 use super::plan::{ClusterState, from, released_control_planes};
 use super::warning::{Reason, Warning};
+use crate::client::disruption::Forecast;
 use crate::client::rollout::unhealthy;
 use host::api::dns;
-use host::api::objects::{Pod, PodDisruptionBudget};
+use host::api::objects::Pod;
 use host::api::paths;
-use host::api::read::Reader;
 use host::kube::{Kube, KubeError};
 use model::role::types::KubernetesVersion;
 use model::text::output::short_list;
@@ -18,6 +18,7 @@ pub fn warnings(
     kube: &Kube,
     before: &ClusterState<'_>,
     pods: &[Pod],
+    forecast: &Forecast,
     to: KubernetesVersion,
 ) -> Result<Vec<Warning>, KubeError> {
     let mut found = Vec::new();
@@ -29,15 +30,7 @@ pub fn warnings(
             )));
         }
     }
-    for budget in kube.list::<PodDisruptionBudget>(None)? {
-        if budget.status.expected_pods > 0 && budget.status.disruptions_allowed == 0 {
-            let name = budget.metadata.full_name();
-            found.push(Reason::BlockingDisruptionBudget.because(format!(
-                "PodDisruptionBudget {name} currently allows no disruptions: the upgrade may stop at a node drain that must evict one of the budget's pods, unless their operator removes the budget first, as Longhorn does"
-            )));
-        }
-    }
-    found.extend(pods.iter().filter_map(without_controller).chain(with_empty_dir(pods)));
+    found.extend(forecast.warnings().map(|(effect, text)| Reason::Disruption(effect.reason).because(text)));
     found.extend(
         unhealthy::describe(&unhealthy::find(pods)).map(|text| Reason::UnhealthyDaemonSet.because(text)),
     );
@@ -61,27 +54,4 @@ pub fn warnings(
     }
     found.extend(edits::lost_to_flannel_update(kube)?);
     Ok(found)
-}
-
-fn without_controller(pod: &Pod) -> Option<Warning> {
-    (pod.metadata.owner_references.is_empty() && !pod.is_over() && !pod.stays()).then(|| {
-        Reason::PodWithoutController.because(format!(
-            "pod {} has no controller and will not be recreated after its node is drained",
-            pod.metadata.full_name()
-        ))
-    })
-}
-
-/// Returns one warning that lists the pods whose emptyDir volumes a drain would delete, if there are any such pods.
-fn with_empty_dir(pods: &[Pod]) -> Option<Warning> {
-    let loses_data = |pod: &&Pod| {
-        !pod.is_over() && !pod.stays() && pod.spec.volumes.iter().any(|volume| volume.empty_dir.is_some())
-    };
-    let names: Vec<String> = pods.iter().filter(loses_data).map(|pod| pod.metadata.full_name()).collect();
-    (!names.is_empty()).then(|| {
-        Reason::EmptyDirData.because(format!(
-            "draining deletes the data in the emptyDir volumes of these pods: {}",
-            short_list(&names)
-        ))
-    })
 }

@@ -4,8 +4,7 @@ use crate::api::objects::{Node, Pod, Taint};
 
 /// The taints of a node that keep the pod away.
 pub(super) fn hindered<'a>(node: &'a Node, pod: &'a Pod) -> impl Iterator<Item = &'a Taint> {
-    let tolerated = |taint: &Taint| pod.spec.tolerations.iter().any(|toleration| toleration.covers(taint));
-    node.spec.taints.iter().filter(move |taint| taint.effect != "PreferNoSchedule" && !tolerated(taint))
+    node.spec.taints.iter().filter(|taint| !pod.tolerates(taint))
 }
 
 /// The taints that keep the pod away from nodes, in words.

@@ -4,7 +4,10 @@
 mod budget;
 mod node;
 mod pod;
+mod resources;
+mod selector;
 mod time;
+mod workload;
 mod written;
 
 use std::collections::BTreeMap;
@@ -15,6 +18,9 @@ pub use self::time::Time;
 pub use budget::PodDisruptionBudget;
 pub use node::{Address, Node, NodeInfo, PRESSURES, Taint};
 pub use pod::{ContainerStatus, Phase, Pod, ROOT_CA};
+pub use resources::{Quantities, Resources};
+pub use selector::{NodeSelector, Selector};
+pub use workload::{Controller, PersistentVolume, ResourceQuota};
 pub use written::{
     Changes, ClusterRoleBinding, DeleteOptions, Eviction, MetadataPatch, NewToken, NodeSpecPatch, Object,
     Patch, Preconditions, Reference, Role, RoleBinding, Rule, Secret, readers,

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use serde::Deserialize;
 
-use super::{Condition, Metadata, condition, is_true, or_default};
+use super::{Condition, Metadata, Quantities, condition, is_true, or_default};
 
 /// Conditions of a Node that should not be true (<https://kubernetes.io/docs/reference/node/node-status/#condition>).
 pub const PRESSURES: [&str; 4] = ["MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable"];
@@ -44,6 +44,7 @@ pub struct Status {
     pub conditions: Vec<Condition>,
     #[serde(deserialize_with = "or_default")]
     pub addresses: Vec<Address>,
+    pub allocatable: Quantities,
     pub node_info: NodeInfo,
     #[serde(deserialize_with = "or_default")]
     pub volumes_attached: Vec<AttachedVolume>,

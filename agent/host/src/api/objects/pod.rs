@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::{Condition, Metadata, Taint, Time, Truth, condition, is_true, or_default};
+use super::{
+    Condition, Metadata, NodeSelector, Quantities, Resources, Selector, Taint, Time, Truth, condition,
+    is_true, or_default,
+};
 
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Pod {
@@ -27,6 +30,13 @@ pub struct Spec {
     #[serde(deserialize_with = "or_default")]
     pub tolerations: Vec<Toleration>,
     pub containers: Vec<Container>,
+    #[serde(deserialize_with = "or_default")]
+    pub init_containers: Vec<Container>,
+    /// The resources of the pod as a whole, which replace the sum of its containers.
+    pub resources: Resources,
+    pub overhead: Quantities,
+    pub host_network: bool,
+    pub restart_policy: String,
     /// The value of its PriorityClass.
     pub priority: i32,
     #[serde(deserialize_with = "or_default")]
@@ -37,11 +47,18 @@ pub struct Spec {
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Volume {
-    pub persistent_volume_claim: Option<IgnoredAny>,
+    pub persistent_volume_claim: Option<Claim>,
+    pub host_path: Option<IgnoredAny>,
     pub ephemeral: Option<IgnoredAny>,
     pub empty_dir: Option<IgnoredAny>,
     pub config_map: Option<Source>,
     pub projected: Option<Source>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Claim {
+    pub claim_name: String,
 }
 
 /// A ConfigMap, or the list of what a projected volume combines.
@@ -67,8 +84,25 @@ impl Volume {
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Affinity {
-    pub node_affinity: Option<IgnoredAny>,
-    pub pod_anti_affinity: Option<IgnoredAny>,
+    pub node_affinity: Option<Rules<NodeSelector>>,
+    pub pod_anti_affinity: Option<Rules<Vec<PodTerm>>>,
+}
+
+/// The rules of an affinity, without its preferences.
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+pub struct Rules<T> {
+    #[serde(rename = "requiredDuringSchedulingIgnoredDuringExecution")]
+    pub required: Option<T>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PodTerm {
+    pub label_selector: Option<Selector>,
+    /// An empty list selects the pod's own namespace.
+    #[serde(deserialize_with = "or_default")]
+    pub namespaces: Vec<String>,
+    pub topology_key: String,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
@@ -81,11 +115,24 @@ pub struct Toleration {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 pub struct Container {
     pub image: String,
     #[serde(deserialize_with = "or_default")]
     pub command: Vec<String>,
+    pub resources: Resources,
+    #[serde(deserialize_with = "or_default")]
+    pub ports: Vec<Port>,
+    /// Set for an init container that keeps running as a sidecar.
+    pub restart_policy: Option<IgnoredAny>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Port {
+    /// Zero unless the port is bound on the node.
+    pub host_port: u16,
+    pub protocol: String,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
@@ -236,7 +283,37 @@ impl Pod {
 
     /// Whether the pod is ready and is not being deleted.
     pub fn is_available(&self) -> bool {
-        self.is_ready() && self.metadata.deletion_timestamp.is_none()
+        self.is_ready() && !self.is_terminating()
+    }
+
+    pub fn is_terminating(&self) -> bool {
+        self.metadata.deletion_timestamp.is_some()
+    }
+
+    /// Whether anything recreates the pod. An owner that is not its controller only deletes it.
+    pub fn has_controller(&self) -> bool {
+        self.metadata.owner_references.iter().any(|owner| owner.controller)
+    }
+
+    /// Whether the pod may be scheduled on a node with this taint.
+    pub fn tolerates(&self, taint: &Taint) -> bool {
+        taint.effect == "PreferNoSchedule" || self.spec.tolerations.iter().any(|it| it.covers(taint))
+    }
+
+    pub fn host_ports(&self) -> impl Iterator<Item = &Port> {
+        self.spec.containers.iter().flat_map(|it| &it.ports).filter(|it| it.host_port != 0)
+    }
+
+    /// Returns the pod's requests or limits, as the scheduler and a quota count them
+    /// (<https://kubernetes.io/docs/concepts/workloads/pods/sidecar-containers/#resource-sharing-within-containers>).
+    pub fn total(&self, of: fn(&Resources) -> &Quantities) -> Quantities {
+        let (mut total, spec) = (Quantities::one_pod(), &self.spec);
+        let sidecars = spec.init_containers.iter().filter(|it| it.restart_policy.is_some());
+        spec.containers.iter().chain(sidecars).for_each(|it| total.add(of(&it.resources)));
+        spec.init_containers.iter().for_each(|it| total.raise_to(of(&it.resources)));
+        total.raise_to(of(&spec.resources));
+        total.add(&spec.overhead);
+        total
     }
 
     pub fn mounts_cluster_ca(&self) -> bool {

@@ -40,7 +40,13 @@ impl Run<'_> {
         AdminClient::own_first(self.host, spec, role)
     }
 
-    pub(super) fn drain(&self, name: &str, boot_id: &str, timeout_secs: u32) -> Result<(), StepError> {
+    pub(super) fn drain(
+        &self,
+        name: &str,
+        boot_id: &str,
+        timeout_secs: u32,
+        is_removal: bool,
+    ) -> Result<(), StepError> {
         let failed = |why: &dyn ToString| {
             StepError::transient(format!("cannot drain {name}: {}", why.to_string()), DRAIN_REMEDY)
         };
@@ -51,6 +57,7 @@ impl Run<'_> {
             self.announce_for(name, "Draining", &format!("draining {name}"));
             let (mut drain, options) =
                 (RebootDrain::default(), Options { max_stall: MAX_DRAIN_STALL, force: false });
+            drain.is_removal = is_removal;
             let attempt =
                 || match client.node(name).and_then(|node| drain.advance(self.host, &client, &node, options))
                 {

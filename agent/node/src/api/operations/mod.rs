@@ -93,8 +93,8 @@ impl Run<'_> {
             Operation::TakeSnapshot => self.take_snapshot(),
             Operation::UpdateKubelet => self.update_kubelet(),
             Operation::Apply { revision, timeout_secs, force } => self.apply(revision, *timeout_secs, *force),
-            Operation::Drain { node, boot_id, timeout_secs } => {
-                self.drain(node.as_str(), boot_id, *timeout_secs)
+            Operation::Drain { node, boot_id, timeout_secs, removal } => {
+                self.drain(node.as_str(), boot_id, *timeout_secs, *removal)
             }
             Operation::Uncordon { node } => self.uncordon(node.as_str()),
             Operation::DeleteNode { node, gone } => self.delete_node(node, *gone),

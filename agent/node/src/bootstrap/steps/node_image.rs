@@ -9,7 +9,7 @@ use host::api::read::Reader;
 use host::api::write::Writer;
 use host::error::StepError;
 use host::retry::Reason;
-use model::image::{Image, ROOT_ANNOTATION, SIGNING_ANNOTATION, VERSION_LABEL};
+use model::image::{Image, KEEPS_PODS_ANNOTATION, ROOT_ANNOTATION, SIGNING_ANNOTATION, VERSION_LABEL};
 
 const REMEDY: &str = "check that this node can reach the control plane endpoint. To read the kubelet log, run `kindling node logs NODE --unit kubelet`";
 
@@ -41,6 +41,7 @@ impl Reconcile for NodeImage {
         let node = own_node(cx)?.metadata;
         let same = node.labels.get(VERSION_LABEL) == Some(&self.0.version)
             && node.annotations.get(SIGNING_ANNOTATION) == Some(&self.0.version)
+            && node.annotations.get(KEEPS_PODS_ANNOTATION) == Some(&self.0.version)
             && node.annotations.get(ROOT_ANNOTATION) == self.0.root_hash.as_ref()
             && token_id(cx).is_none_or(|id| node.annotations.get(TOKEN_ANNOTATION) == Some(&id));
         Ok(if same {
@@ -60,6 +61,7 @@ impl Reconcile for NodeImage {
                 // `None` removes the previous image's hash.
                 (ROOT_ANNOTATION.to_owned(), self.0.root_hash.clone()),
                 (SIGNING_ANNOTATION.to_owned(), Some(self.0.version.clone())),
+                (KEEPS_PODS_ANNOTATION.to_owned(), Some(self.0.version.clone())),
             ]
             .into(),
             ..MetadataPatch::default()

@@ -276,6 +276,7 @@ impl Coordinator<'_> {
             let key = (name.to_owned(), assignment.since);
             let is_first_poll = !progress.drains.contains_key(&key);
             let drain = progress.drains.entry(key).or_default();
+            drain.is_repair = plan.is_rollback;
             let remaining =
                 drain.advance(view.client.host(), view.client, node, options).map_err(retryable)?;
             // The nodes acknowledge while the pods terminate. Try only once: each attempt to transfer etcd's
@@ -334,7 +335,7 @@ impl Coordinator<'_> {
             Verdict::Harmed(why) if work == Work::Reboot => Ok(Step::Failed {
                 node: name.to_owned(),
                 why: format!(
-                    "{name}: {why}; the node stays cordoned until the rollout is resumed or aborted"
+                    "{name}: {why}; the node stays cordoned until the rollout is resumed or aborted, unless pods can run nowhere else"
                 ),
             }),
             Verdict::Harmed(why) => {
@@ -347,7 +348,8 @@ impl Coordinator<'_> {
                     )));
                 }
                 self.schedule_stop(view, &format!("{name}: {why}"))?;
-                self.continue_with(view, name, Task::Revert, assignment.has_cordoned().then_some(true))
+                // A node that was uncordoned for its pods must take them back after the revert.
+                self.continue_with(view, name, Task::Revert, None)
             }
         }
     }

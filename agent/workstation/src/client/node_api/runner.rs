@@ -3,7 +3,9 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use serde::Serialize;
 use serde::de::IgnoredAny;
+use serde_json::{Map, Value, json};
 
 use super::{Fleet, NodeError, health};
 use crate::console::Console;
@@ -24,11 +26,18 @@ pub struct Runner<'f> {
     pub dry_run: bool,
     console: Console,
     messages: Mutex<Vec<String>>,
+    details: Mutex<Map<String, Value>>,
 }
 
 impl<'f> Runner<'f> {
     pub fn new(fleet: &'f Fleet, dry_run: bool, json: bool) -> Self {
-        Self { fleet, dry_run, console: Console { json }, messages: Mutex::default() }
+        Self {
+            fleet,
+            dry_run,
+            console: Console { json },
+            messages: Mutex::default(),
+            details: Mutex::default(),
+        }
     }
 
     pub fn print(&self, line: &str) {
@@ -43,6 +52,21 @@ impl<'f> Runner<'f> {
     /// Returns the messages that have been printed since the last call.
     pub fn take_messages(&self) -> Vec<String> {
         std::mem::take(&mut self.messages.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Adds a key to the current node's result in the JSON output.
+    pub fn attach(&self, key: &str, value: &impl Serialize) {
+        self.details.lock().unwrap_or_else(PoisonError::into_inner).insert(key.to_owned(), json!(value));
+    }
+
+    /// Returns the result of a node's change, from what has been printed and attached since the last call.
+    pub fn take_result(&self) -> Value {
+        let mut result = std::mem::take(&mut *self.details.lock().unwrap_or_else(PoisonError::into_inner));
+        result.extend([
+            ("dry_run".into(), json!(self.dry_run)),
+            ("messages".into(), json!(self.take_messages())),
+        ]);
+        result.into()
     }
 
     pub fn run(&self, node: &Node, operation: Operation) -> Result<(), NodeError> {

@@ -11,6 +11,8 @@ use crate::console::Console;
 use crate::project::cluster_file::Cluster;
 use crate::project::directory::CLUSTER_FILE;
 use host::api::kubeconfig::Kubeconfig;
+use host::error::StepError;
+use host::kube::Kube;
 use model::error::{CliError, Exit};
 use model::paths::ROLE_FILE;
 use model::role::RoleFile;
@@ -48,6 +50,14 @@ impl ClusterAccess {
         let config = Kubeconfig::read(&path)?;
         connector::use_kubeconfig(&path, config.proxy.as_ref())?;
         Ok((config, cluster))
+    }
+
+    /// Connects for a check of a command that otherwise needs only the node API.
+    pub fn connect(&self) -> Result<Kube, StepError> {
+        let (config, cluster) = self.load().map_err(|error| {
+            StepError::permanent(error.cause(), "pass this cluster's admin kubeconfig with --kubeconfig")
+        })?;
+        kubernetes::connect(&config, cluster.as_ref())
     }
 
     /// Connects to the endpoint, or to any control plane node.

@@ -9,10 +9,13 @@ mod shutdown;
 
 use std::time::Duration;
 
-use crate::commands::flags::{Context, FleetAccess, Selector};
-use crate::commands::rolling::{Change, Confirmed};
+use crate::client::node_api::Fleet;
+use crate::commands::flags::{ClusterAccess, ClusterFile, Context, FleetAccess, Selector};
+use crate::commands::rolling::{Change, Confirmed, Work};
 use crate::commands::snapshot::StoredFlags;
+use crate::lifecycle::pods::PodGuard;
 use crate::lifecycle::{self, Drain, Power};
+use host::api::disruption::Absence;
 use model::error::CliResult;
 use model::node_api::call::LogSource;
 use model::node_api::operation::{Operation, SERVICES};
@@ -189,6 +192,23 @@ impl PowerFlags {
     fn get(&self) -> Power {
         Power { drain: self.drain.get(), force: self.force, timeout: self.timeout }
     }
+
+    /// Runs `work` for each selected node, after the prediction of its drain.
+    fn run(
+        &self,
+        file: ClusterFile,
+        fleet: &Fleet,
+        json: bool,
+        absence: Absence,
+        work: Work<'_>,
+    ) -> CliResult {
+        let access = ClusterAccess { file, kubeconfig: None };
+        let (connect, selected) =
+            (|| access.connect(), self.confirmed.change.selector.select(&fleet.cluster)?);
+        let guard = PodGuard::new(&selected, absence, !self.drain.no_drain, &connect);
+        self.confirmed
+            .run(fleet, json, &|runner, node| guard.check(runner, node).and_then(|()| work(runner, node)))
+    }
 }
 
 impl Options {
@@ -234,9 +254,11 @@ impl Options {
                 simply(change, Operation::Restart { service, force })
             }
             Command::Reboot(flags) => {
-                flags.confirmed.run(fleet, json, &|runner, node| flags.get().reboot(runner, node))
+                flags.run(self.access.file, fleet, json, Absence::Brief, &|runner, node| {
+                    flags.get().reboot(runner, node)
+                })
             }
-            Command::Shutdown(flags) => shutdown::run(fleet, &flags.confirmed, &flags.get(), json),
+            Command::Shutdown(flags) => shutdown::run(&flags, self.access.file, fleet, json),
             Command::Reset { flags, force } => flags.reset(self.access.file, fleet, json, force),
             Command::Remove { flags, gone } => flags.remove(self.access.file, fleet, json, gone),
             Command::Rejoin(confirmed) => confirmed.run(fleet, json, &lifecycle::rejoin),

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use super::DrainFlags;
-use crate::client::kubernetes;
 use crate::client::node_api::Fleet;
 use crate::commands::flags::{ClusterAccess, ClusterFile};
 use crate::commands::rolling::{Confirmed, Work};
 use crate::lifecycle;
 use crate::lifecycle::adopted::Removal;
+use crate::lifecycle::pods::PodGuard;
 use crate::lifecycle::volumes::VolumeGuard;
-use host::error::StepError;
+use host::api::disruption::Absence;
 use model::error::CliResult;
 
 #[derive(clap::Args)]
@@ -30,18 +30,20 @@ pub struct RemovalFlags {
 impl RemovalFlags {
     pub fn reset(&self, file: ClusterFile, fleet: &Fleet, json: bool, force: bool) -> CliResult {
         let (access, drain) = (self.access(file), &self.drain.get());
-        self.run(&access, fleet, json, true, &|runner, node| lifecycle::reset(runner, node, drain, force))
+        self.run(&access, fleet, json, true, !force, &|runner, node| {
+            lifecycle::reset(runner, node, drain, force)
+        })
     }
 
     pub fn remove(&self, file: ClusterFile, fleet: &Fleet, json: bool, gone: bool) -> CliResult {
         let (access, drain) = (&self.access(file), self.drain.get());
         if fleet.cluster.adopted {
             let removal = Removal { kube: access.session(json)?.0.kube, drain, gone };
-            self.run(access, fleet, json, false, &|runner, node| removal.run(runner, node))
+            self.run(access, fleet, json, false, !gone, &|runner, node| removal.run(runner, node))
         } else if gone {
-            self.run(access, fleet, json, false, &lifecycle::remove_gone)
+            self.run(access, fleet, json, false, false, &lifecycle::remove_gone)
         } else {
-            self.run(access, fleet, json, true, &|runner, node| lifecycle::remove(runner, node, &drain))
+            self.run(access, fleet, json, true, true, &|runner, node| lifecycle::remove(runner, node, &drain))
         }
     }
 
@@ -49,24 +51,27 @@ impl RemovalFlags {
         ClusterAccess { file, kubeconfig: self.kubeconfig.clone() }
     }
 
-    /// Runs `work` for each selected node, after the check of the volumes. `needs_nodes`: whether they must respond.
+    /// Runs `work` for each selected node, after the checks of the volumes and the pods.
+    ///
+    /// `needs_nodes`: whether the nodes must respond. `drains`: whether `work` drains them, unless --no-drain is given.
     fn run(
         &self,
         access: &ClusterAccess,
         fleet: &Fleet,
         json: bool,
         needs_nodes: bool,
+        drains: bool,
         work: Work<'_>,
     ) -> CliResult {
-        let connect = || {
-            let (config, cluster) = access.load().map_err(|error| {
-                StepError::permanent(error.cause(), "pass this cluster's admin kubeconfig with --kubeconfig")
-            })?;
-            kubernetes::connect(&config, cluster.as_ref())
-        };
+        let connect = || access.connect();
         let selected = self.confirmed.change.selector.select(&fleet.cluster)?;
         let guard = VolumeGuard::new(&selected, self.abandon_volumes, &connect);
-        let work: Work<'_> = &|runner, node| guard.check(runner, node).and_then(|()| work(runner, node));
+        let pods = PodGuard::new(&selected, Absence::Removal, drains && !self.drain.no_drain, &connect);
+        let work: Work<'_> = &|runner, node| {
+            guard.check(runner, node)?;
+            pods.check(runner, node)?;
+            work(runner, node)
+        };
         if needs_nodes {
             self.confirmed.run(fleet, json, work)
         } else {

@@ -3,12 +3,15 @@
 use serde_json::json;
 use time::OffsetDateTime;
 
+use crate::client::disruption::Forecast;
 use crate::client::kubernetes::refused;
 use crate::client::ledger;
 use crate::client::node_api::Fleet;
 use crate::client::rollout::overrides::Overrides;
 use crate::client::rollout::session::Session;
+use crate::client::rollout::status::Status;
 use crate::client::rollout::store::Base;
+use crate::client::rollout::watch;
 use crate::commands::prompt::confirm_rollout;
 use crate::console;
 use crate::project::cluster_file::Cluster;
@@ -59,14 +62,20 @@ pub fn run(
     };
     overrides.apply(&mut spec.plan);
     check_and_print(session, &spec.plan)?;
-    observation.warnings(&spec.plan).iter().for_each(console::warn);
-    if dry_run && current.is_none() {
-        // There is no rollout whose status could be printed.
+    let mut warnings = observation.warnings(&spec.plan);
+    // The forecast refuses no rollback.
+    let forecast = Forecast::check(kube, &spec.plan, &mut Vec::new(), &mut warnings);
+    forecast.print_if_harmless(session.console);
+    warnings.iter().for_each(console::warn);
+    if dry_run {
         session.console.print(format!("would start this rollback\n{DRY_RUN}"));
-        session.console.event(&json!({ "version": 1, "state": "ready", "image": spec.plan.image }));
+        let mut status = match &current {
+            Some(state) => json!(Status::new(state, &watch::members(kube, state).map_err(refused)?)),
+            None => json!({ "version": 1, "state": "ready", "image": spec.plan.image }),
+        };
+        (status["warnings"], status["disruptions"]) = (json!(warnings), json!(forecast.effects()));
+        session.console.event(&status);
         return Ok(Exit::Done);
-    } else if dry_run {
-        return session.report_dry_run("start this rollback");
     }
     if !confirm_rollout(yes, session.console) {
         return Ok(Exit::Usage);

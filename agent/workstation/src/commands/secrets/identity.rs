@@ -8,6 +8,7 @@ use clap_complete::ArgValueCompleter;
 use serde_json::json;
 use time::OffsetDateTime;
 
+use crate::client::disruption::NO_EFFECT;
 use crate::client::ledger::{self, Owner};
 use crate::client::node_api::old_agents;
 use crate::commands::completion;
@@ -233,9 +234,11 @@ impl Options {
                 node.actions.iter().fold(String::new(), |text, it| text + ", " + it)
             )
         }));
-        let Dependents { restarted, manual, blocked, token_secrets, bootstrap_tokens } = &dependents;
+        let Dependents { restarted, manual, blocked, token_secrets, bootstrap_tokens, effects } = &dependents;
         lines.extend(restarted.iter().map(|it| format!("restart {it}")));
         warnings.extend(blocked.iter().map(|it| format!("the rotation would wait: {it}")));
+        warnings.extend(effects.iter().filter(|it| !it.reason.blocks()).map(|it| it.message.clone()));
+        lines.extend((effects.is_empty() && !restarted.is_empty()).then(|| NO_EFFECT.to_owned()));
         lines.extend(manual.iter().map(|it| format!("pause until you recreate the pods of {it}")));
         lines.extend(
             token_secrets
@@ -253,7 +256,8 @@ impl Options {
         console.print(lines.join("\n"));
         console.event(
             &json!({ "version": 1, "dry_run": self.dry_run, "keys": keys, "phases": phases, "diff": diff,
-            "dependents": dependents, "operators": operators, "refusals": refusals, "warnings": warnings }),
+            "dependents": dependents, "operators": operators, "refusals": refusals, "warnings": warnings,
+            "disruptions": effects }),
         );
         diff.errors.values().for_each(console::error);
         print_checks(&refusals, &warnings);
