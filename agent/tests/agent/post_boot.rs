@@ -114,6 +114,48 @@ fn node_is_reverted_if_a_daemon_set_fails_or_restarts_or_the_probe_fails() {
     }
 }
 
+/// Cordons w1, and taints the other node. Returns a function that shows the fake's cordon in the list of Nodes.
+fn make_only_worker(host: &Fake) -> impl Fn() {
+    host.cluster.borrow_mut().is_cordoned = true;
+    move || {
+        let mut cluster = host.cluster.borrow_mut();
+        let is_cordoned = cluster.is_cordoned;
+        let nodes = &mut cluster.answers.get_mut("/api/v1/nodes").unwrap()["items"];
+        nodes[0]["spec"] = json!({ "taints": [{ "key": "control-plane", "effect": "NoSchedule" }] });
+        nodes[1]["spec"] = json!({ "unschedulable": is_cordoned });
+    }
+}
+
+/// Like [`next_assignment`], but continues after a patch that only uncordons w1.
+fn next_task(host: &Fake, before_poll: impl Fn(u64)) -> Option<Task> {
+    next_assignment(host, &before_poll);
+    assert!(!host.cluster.borrow().is_cordoned);
+    next_assignment(host, before_poll).1.map(|it| it.task)
+}
+
+#[test]
+fn only_worker_is_uncordoned_for_the_pods_on_which_its_checks_depend() {
+    let host = cluster(&upgrade_spec(), NEW, Some(Task::Boot));
+    let show_cordon = make_only_worker(&host);
+    let needs_deployment = |_| {
+        show_cordon();
+        let is_cordoned = host.cluster.borrow().is_cordoned;
+        set_cni_pod(&host, !is_cordoned, 0);
+        host.cluster.borrow_mut().probe_error = is_cordoned.then(|| "no webhook".into());
+    };
+    assert_eq!(next_task(&host, needs_deployment), None);
+    assert_eq!(upgrade_data(&host, "stopping"), "");
+}
+
+#[test]
+fn only_worker_stays_schedulable_when_it_is_reverted() {
+    let host = cluster(&upgrade_spec(), NEW, Some(Task::Boot));
+    let show_cordon = make_only_worker(&host);
+    set_cni_pod(&host, false, 0);
+    assert_eq!(next_task(&host, |_| show_cordon()), Some(Task::Revert));
+    assert!(!host.cluster.borrow().is_cordoned);
+}
+
 #[test]
 fn reverted_node_boots_the_image_of_its_baseline() {
     let host = node("w1");

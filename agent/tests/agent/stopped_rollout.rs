@@ -1,10 +1,10 @@
 //! Tests the cordon of a node that has rolled back automatically, when the rollout stops and when it is resumed.
 
 use host::Host;
-use host::api::paths::DNS_PODS;
+use host::api::paths;
 use host::fake::Fake;
 use model::upgrade::{ASSIGNMENT, Assignment, Done, REPORT, Report, Task, UpgradeSpec};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::coordinator::{draining, step, upgrade_data};
 use crate::upgrade::{administrator, stored, upgrade_spec};
@@ -19,6 +19,7 @@ fn rolled_back(is_cordoned: bool, cordoned_before: bool) -> Fake {
     cluster.is_cordoned = is_cordoned;
     let node = &mut cluster.answers.get_mut("/api/v1/nodes").unwrap()["items"][0];
     node["spec"] = json!({ "unschedulable": is_cordoned });
+    node["status"]["allocatable"] = json!({ "pods": "110" });
     node["metadata"]["annotations"] =
         json!({ ASSIGNMENT: json!(assignment).to_string(), REPORT: json!(report).to_string() });
     drop(cluster);
@@ -26,19 +27,32 @@ fn rolled_back(is_cordoned: bool, cordoned_before: bool) -> Fake {
 }
 
 #[test]
-fn stop_removes_its_own_cordon_only_if_cluster_dns_has_no_other_node() {
-    for (is_scheduled, by_operator, stays_cordoned) in
-        [("False", false, false), ("False", true, true), ("True", false, true)]
-    {
+fn stop_removes_its_own_cordon_only_if_pods_have_no_other_node() {
+    // The columns: whether the node is tainted, a pod is unschedulable, and the operator has cordoned the node.
+    for (case, stays_cordoned) in [
+        ([true, true, false], false),
+        ([true, true, true], true),
+        ([true, false, false], true),
+        ([false, false, false], false),
+    ] {
+        let [is_tainted, is_pending, by_operator] = case;
         let host = rolled_back(true, by_operator);
         let pod = json!({
             "metadata": { "name": "coredns", "uid": "1" },
-            "status": { "conditions": [{ "type": "PodScheduled", "status": is_scheduled }] },
+            "spec": { "tolerations": [{ "key": "control-plane", "operator": "Exists" }] },
+            "status": { "conditions": [{ "type": "PodScheduled", "status": "False" }] },
         });
-        host.cluster.borrow_mut().answers.insert(DNS_PODS.into(), json!({ "items": [pod] }));
+        let taint = json!({ "key": "control-plane", "effect": "NoSchedule" });
+        let mut cluster = host.cluster.borrow_mut();
+        cluster
+            .answers
+            .insert(paths::pods_on(""), json!({ "items": Vec::from_iter(is_pending.then_some(pod)) }));
+        cluster.answers.get_mut("/api/v1/nodes").unwrap()["items"][0]["spec"]["taints"] =
+            Value::from_iter(is_tainted.then_some(taint));
+        drop(cluster);
         step(&host, None);
         assert_eq!(upgrade_data(&host, "phase"), "\"stopped\"");
-        assert_eq!(host.cluster.borrow().is_cordoned, stays_cordoned, "{is_scheduled} {by_operator}");
+        assert_eq!(host.cluster.borrow().is_cordoned, stays_cordoned, "{case:?}");
     }
 }
 

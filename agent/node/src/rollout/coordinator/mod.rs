@@ -7,6 +7,7 @@ mod addons;
 pub mod cluster_view;
 mod configuration;
 mod context;
+mod cordon;
 pub mod health_gate;
 mod node_checks;
 mod probe;
@@ -34,7 +35,6 @@ use host::error::StepError;
 use model::order::{Invalid, Verifier};
 use model::text::output::short_list;
 use model::upgrade::{Action, DesiredState, Next, NodeStatus, Phase, Work, before_stop, left_behind, next};
-use node_checks::uncordon_for_dns;
 use status::{MAX_BLOCKED_MINUTES, StatusWriter};
 use tasks::Step;
 
@@ -210,8 +210,6 @@ impl Coordinator<'_> {
             Next::Done => return self.finish(view, status),
             Next::Stopped(why) => {
                 let Some(actions) = before_stop(upgrade_spec, members, now) else {
-                    // An operator may not respond for days, and the cluster must be able to run pods until then.
-                    view.nodes.iter().try_for_each(|node| uncordon_for_dns(view, node)).map_err(retryable)?;
                     return status.end(Phase::Stopped, &why);
                 };
                 waits.push(format!("stopping after the current reboots: {why}"));
@@ -222,6 +220,7 @@ impl Coordinator<'_> {
         if is_aborting && actions.iter().all(|action| matches!(action, Action::Complete(_))) {
             return self.abort(view, status, &actions);
         }
+        cordon::release_changed_nodes(view);
         let (mut blocker, mut failures) = (None, Vec::new());
         for action in actions {
             if !failures.is_empty() && matches!(action, Action::Assign(..)) {

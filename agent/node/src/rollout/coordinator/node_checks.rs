@@ -8,8 +8,7 @@ use std::time::Duration;
 use super::cluster_view::ClusterView;
 use super::probe::{self, Outcome, Probe};
 use crate::system::cluster_dns::RESYNC_PERIOD;
-use host::api::dns;
-use host::api::objects::{DaemonSet, Node, Patch, Pod};
+use host::api::objects::{DaemonSet, Node, Pod};
 use host::api::read::Reader;
 use host::api::upgrade::{set_has_network, update};
 use host::api::write::Writer;
@@ -90,16 +89,13 @@ impl NodeChecks {
         has_known_fault: bool,
     ) -> Result<Result<bool, String>, KubeError> {
         let state = view.upgrade_state;
-        let why = match self.probe.advance(view.client, node, kubernetes) {
-            Ok(Outcome::Passed) if state.has_network => return Ok(Ok(true)),
-            Ok(Outcome::Passed) => {
+        let why = match self.probe.advance(view.client, node, kubernetes)? {
+            Outcome::Passed if state.has_network => return Ok(Ok(true)),
+            Outcome::Passed => {
                 return update(view.client, &set_has_network(state.upgrade_spec.attempt)).map(|()| Ok(true));
             }
-            Ok(Outcome::NodeIsFull) => return Ok(Ok(state.has_network)),
-            Ok(Outcome::Pending(why)) => why,
-            // An admission policy may forbid the pod.
-            Err(KubeError::Status { message, .. }) => format!("cannot create the probe pod: {message}"),
-            Err(error) => return Err(error),
+            Outcome::NodeIsFull => return Ok(Ok(state.has_network)),
+            Outcome::Pending(why) => why,
         };
         let has_timed_out = view.client.host().now().saturating_sub(self.started) > BASELINE_TIMEOUT;
         if has_timed_out && (has_known_fault || !state.has_network) {
@@ -135,11 +131,11 @@ impl NodeChecks {
         if view.upgrade_state.upgrade_spec.plan.class_of(node.name()) == Class::Reboot {
             self.resync(view, &starting);
         }
-        if baseline.network {
-            uncordon_for_dns(view, node)?;
-            if can_probe && let Outcome::Pending(why) = self.probe.advance(view.client, node, kubernetes)? {
-                faults.push(format!("a new pod has not reached cluster DNS and a Service: {why}"));
-            }
+        if baseline.network
+            && can_probe
+            && let Outcome::Pending(why) = self.probe.advance(view.client, node, kubernetes)?
+        {
+            faults.push(format!("a new pod has not reached cluster DNS and a Service: {why}"));
         }
         let minutes = view.upgrade_state.upgrade_spec.plan.health_timeout.unwrap_or(HEALTH_TIMEOUT_MINUTES);
         Ok(if faults.is_empty() {
@@ -224,18 +220,4 @@ fn daemon_set_pods(pods: &[Pod]) -> BTreeMap<String, &Pod> {
 fn not_ready(daemon_set: &str, pod: &Pod) -> String {
     let why = pod.fault().unwrap_or_else(|| "terminating".into());
     format!("the pod of DaemonSet {daemon_set} is not ready ({why})")
-}
-
-/// Uncordons `node` if the rollout cordoned it, and cluster DNS is down because its pods cannot be scheduled. That
-/// happens if `node` is the cluster's only node. The node keeps its assignment.
-pub fn uncordon_for_dns(view: &ClusterView<'_>, node: &Node) -> Result<(), KubeError> {
-    let has_cordoned = || view.member(node.name()).assignment.as_ref().is_some_and(Assignment::has_cordoned);
-    if !(node.spec.unschedulable && has_cordoned()) {
-        return Ok(());
-    }
-    let pods = dns::pods(view.client)?;
-    if !pods.iter().any(Pod::is_available) && pods.iter().any(Pod::has_no_place) {
-        view.client.patch_node(node.name(), &Patch::default().with_unschedulable(Some(false)))?;
-    }
-    Ok(())
 }

@@ -53,7 +53,13 @@ impl Probe {
                 client.host().wall_clock()
             );
             let path = paths::collection::<Pod>(Some(KUBE_SYSTEM));
-            send(client, Method::Post, &path, Some(&manifest(&name, node, kubernetes)))?;
+            match send(client, Method::Post, &path, Some(&manifest(&name, node, kubernetes))) {
+                // An admission policy may forbid the pod, or the pods of a webhook may still be starting.
+                Err(KubeError::Status { message, .. }) => {
+                    return Ok(Outcome::Pending(format!("cannot create the probe pod: {message}")));
+                }
+                sent => sent?,
+            }
             self.pod = Some(name);
         }
         let name = self.pod.take().expect("the probe pod was just created");

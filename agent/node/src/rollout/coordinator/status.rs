@@ -8,7 +8,7 @@ use model::upgrade::Phase;
 
 use super::cluster_view::retryable;
 use super::context::End;
-use super::probe;
+use super::{cordon, probe};
 
 /// How long failing health checks or failing API requests may block an upgrade. After this time, the upgrade stops.
 pub const MAX_BLOCKED_MINUTES: u64 = 30;
@@ -24,6 +24,9 @@ impl StatusWriter<'_> {
     pub fn set(&self, phase: Phase, message: &str) -> Result<(), StepError> {
         if (self.upgrade_state.phase, self.upgrade_state.message.as_str()) == (phase, message) {
             return Ok(());
+        }
+        if phase == Phase::Stopped {
+            cordon::release_all_nodes(self.client);
         }
         log::info!("upgrade status: {phase:?}: {message}");
         update(self.client, &set_status(phase, message)).map_err(retryable)
