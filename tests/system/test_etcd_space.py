@@ -4,7 +4,7 @@ import base64
 import json
 import os
 import threading
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 from commands import eventually
 
@@ -43,7 +43,8 @@ def rotate_key(cluster, kubectl):
     output = cluster.kindling("apply", "--yes").output
     assert "compacting etcd" in output
     after = database(cluster)
-    assert before["bytes"] > QUOTA * 0.6 and after["bytes"] < QUOTA and not after["alarms"]
+    assert before["bytes"] > QUOTA * 0.6 and after["bytes"] < QUOTA * 0.8 and not after["alarms"]
+    assert "NOSPACE" not in cluster.kindling("node", "logs", cluster.control_planes[0].name, "--container", "etcd", "--lines", 10000).stdout
     for old, new in zip(secrets, kubectl.items("secrets"), strict=True):
         assert new["data"] == old["data"] and new["metadata"]["resourceVersion"] != old["metadata"]["resourceVersion"]
 
@@ -64,7 +65,7 @@ def repair_by_deleting(cluster, kubectl):
 
 
 def repair_by_raising_the_quota(cluster, kubectl):
-    start = datetime.now(timezone.utc) + timedelta(hours=6)
+    start = datetime.now(UTC) + timedelta(hours=6)
     window = f"{start:%H}:00-{start:%H}:30"
     with cluster.kindling.started("reboot", cluster.workers[0].name, "--window", window, "--yes") as rollout:
         timer = threading.Timer(WATCH_TIMEOUT_SECONDS, rollout.kill)
@@ -86,7 +87,6 @@ def repair_by_raising_the_quota(cluster, kubectl):
     eventually(lambda: create_secrets(kubectl, "data", 1))
     cluster.kindling("rollout", "abort")
     eventually(lambda: cluster.kindling.json("rollout", "status", exit=None)["state"] == "aborted", 300)
-    cluster.wait_until_healthy()
     cluster.kindling("apply", "--yes")
 
 

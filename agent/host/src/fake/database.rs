@@ -2,7 +2,6 @@
 
 use serde_json::json;
 
-use super::Fake;
 use super::cluster::{Answer, Refusal};
 use crate::kube::{Method, Request};
 
@@ -29,59 +28,64 @@ impl FakeDatabase {
         self.secrets.len() as u64 * self.secret_bytes + self.history
     }
 
+    /// Other clients write all the time, so a file that reaches the quota raises the alarm.
+    fn grow_to(&mut self, bytes: u64) {
+        self.bytes = self.bytes.max(bytes);
+        if !self.has_alarm && self.bytes >= self.quota {
+            (self.has_alarm, self.alarms) = (true, self.alarms + 1);
+        }
+    }
+
+    /// Copies three neighbors of each discarded revision, as etcd does at worst.
+    fn compact(&mut self) {
+        self.grow_to(self.in_use() + 3 * self.history);
+        (self.history, self.compactions) = (0, self.compactions + 1);
+    }
+
     fn rewrite(&mut self, number: usize) -> Answer {
         if self.overflows_at.take_if(|it| *it == number).is_some() {
-            self.bytes = self.quota;
+            self.grow_to(self.quota);
         }
         if !self.secrets[number] {
-            if !self.has_alarm && self.bytes + self.secret_bytes >= self.quota {
-                (self.has_alarm, self.alarms) = (true, self.alarms + 1);
-            }
             if self.has_alarm {
                 return Err(Refusal::Status(500));
             }
             self.secrets[number] = true;
             self.history += self.secret_bytes;
-            self.bytes = self.bytes.max(self.in_use());
+            self.grow_to(self.in_use());
         }
         Ok("x".repeat(self.secret_bytes as usize))
     }
-}
 
-impl Fake {
-    pub(super) fn answer_as_database(&self, request: &Request<'_>) -> Option<Answer> {
-        let mut database = self.database.borrow_mut();
-        let database = database.as_mut()?;
+    /// Returns `None` for a request that does not concern the database.
+    pub(super) fn answer(&mut self, request: &Request<'_>) -> Option<Answer> {
         let body = match request.path.split('?').next()? {
-            "/metrics" => return Some(Ok(format!("etcd_server_quota_backend_bytes {:e}\n", database.quota))),
+            "/metrics" => return Some(Ok(format!("etcd_server_quota_backend_bytes {:e}\n", self.quota))),
             "/v3/maintenance/status" => {
-                json!({ "dbSize": database.bytes.to_string(), "dbSizeInUse": database.in_use().to_string(),
+                json!({ "dbSize": self.bytes.to_string(), "dbSizeInUse": self.in_use().to_string(),
                     "header": { "cluster_id": "7", "member_id": "1" }, "leader": "2",
-                    "errors": Vec::from_iter(database.has_alarm.then_some("memberID:1 alarm:NOSPACE ")) })
+                    "errors": Vec::from_iter(self.has_alarm.then_some("memberID:1 alarm:NOSPACE ")) })
             }
             "/v3/maintenance/alarm" => {
-                database.has_alarm &= request.body?["action"] != "DEACTIVATE";
+                self.has_alarm &= request.body?["action"] != "DEACTIVATE";
                 let alarm = json!({ "memberID": "1", "alarm": "NOSPACE" });
-                json!({ "alarms": Vec::from_iter(database.has_alarm.then_some(alarm)) })
+                json!({ "alarms": Vec::from_iter(self.has_alarm.then_some(alarm)) })
             }
             "/v3/kv/compaction" => {
-                (database.history, database.compactions) = (0, database.compactions + 1);
+                self.compact();
                 json!({})
             }
             "/v3/maintenance/defragment" => {
-                (database.bytes, database.defragmentations) =
-                    (database.in_use(), database.defragmentations + 1);
+                (self.bytes, self.defragmentations) = (self.in_use(), self.defragmentations + 1);
                 json!({})
             }
             "/api/v1/secrets" => {
                 let secret =
                     |n: usize| json!({ "metadata": { "namespace": "a", "name": n.to_string(), "uid": "1" } });
-                json!({ "items": Vec::from_iter((0..database.secrets.len()).map(secret)) })
+                json!({ "items": Vec::from_iter((0..self.secrets.len()).map(secret)) })
             }
             path if request.method == Method::Patch => {
-                return Some(
-                    database.rewrite(path.strip_prefix("/api/v1/namespaces/a/secrets/")?.parse().ok()?),
-                );
+                return Some(self.rewrite(path.strip_prefix("/api/v1/namespaces/a/secrets/")?.parse().ok()?));
             }
             _ => return None,
         };

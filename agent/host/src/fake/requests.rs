@@ -12,7 +12,8 @@ impl Fake {
         // Every list of the fake fits on one page.
         let path = request.path.trim_end_matches(crate::api::paths::PAGE_LIMIT).trim_end_matches(['?', '&']);
         let request = &Request { path, ..*request };
-        let answer = self.answer_as_database(request).unwrap_or_else(|| match address.port() {
+        let answer = self.database.borrow_mut().as_mut().and_then(|it| it.answer(request));
+        let answer = answer.unwrap_or_else(|| match address.port() {
             WAITING_ROOM => self.answer_as_peer(address.ip(), request),
             ETCD_CLIENT | ETCD_PEER => self.answer_as_etcd(address, request),
             _ => self.answer_as_api(address.ip(), request),

@@ -10,6 +10,7 @@ use node::api::inspect::health;
 use node::system::encryption::rewrite;
 
 const MIB: u64 = 1 << 20;
+const MEMBERS: usize = 3;
 
 /// A database with a quota of 500 MiB, in whose file Secrets use `data_mib`.
 fn database(data_mib: u64, file_mib: u64) -> FakeDatabase {
@@ -40,25 +41,22 @@ fn rewritten(database: FakeDatabase) -> (Result<String, StepError>, FakeDatabase
 
 #[test]
 fn rewrite_frees_only_as_much_space_as_it_needs() {
-    for (data_mib, file_mib, compacts, defragments) in
-        [(50, 50, false, false), (333, 333, true, false), (470, 470, true, false), (200, 499, true, true)]
-    {
+    for (data_mib, file_mib, compacts, max_defragmentations) in [
+        (50, 50, false, 0),
+        (250, 250, true, 1),
+        (333, 333, true, 1),
+        (470, 470, true, 1),
+        (200, 499, true, 2),
+    ] {
         let (result, after) = rewritten(database(data_mib, file_mib));
         let messages = result.unwrap();
-        assert!(after.secrets.iter().all(|it| *it) && after.alarms == 0, "{data_mib}");
-        assert_eq!(
-            (after.compactions > 0, after.defragmentations > 0),
-            (compacts, defragments),
-            "{data_mib}"
-        );
+        assert!(after.secrets.iter().all(|it| *it) && after.alarms == 0, "{data_mib}: {messages}");
+        assert!(after.defragmentations <= max_defragmentations * MEMBERS, "{data_mib}: {messages}");
         assert!(messages.contains(&format!("rewriting Secret 1 of {data_mib}")), "{messages}");
-        assert_eq!(messages.contains("compacting etcd"), compacts, "{messages}");
+        assert_eq!((after.compactions > 0, messages.contains("compacting etcd")), (compacts, compacts));
+        // `kindling status` reports a database from 400 MiB on.
+        assert!(after.bytes < 400 * MIB || after.bytes == data_mib * MIB, "{data_mib}: {messages}");
     }
-}
-
-#[test]
-fn rewrite_leaves_the_database_below_the_limit_that_status_reports() {
-    assert!(rewritten(database(333, 333)).1.bytes < 400 * MIB);
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Keeps etcd's database below its quota (<https://etcd.io/docs/v3.6/op-guide/maintenance/#space-quota>).
 //!
 //! The quota limits the database file. A changed object needs its space twice, until a compaction discards the old
-//! revision and lets etcd reuse that space. Only a defragmentation shrinks the file.
+//! revision and lets etcd reuse that space. The compaction itself can grow the file: bbolt stores at least two values
+//! in a leaf, and copies the remaining ones and the next leaf. Only a defragmentation shrinks the file.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use crate::retry::{Attempt, RetryPolicy, wait};
 
 /// With less free quota, etcd counts as full. To store the largest object, it copies several neighboring ones.
 pub const MIN_FREE_BYTES: u64 = 8 << 20;
-const QUOTA_REMEDY: &str = "delete objects that you do not need. Or raise `quota-backend-bytes` in [etcd_args], and run `kindling apply --direct NODE` for each etcd member, with --force if there are fewer than three or a rollout is running. Then run `kindling etcd defrag`";
+const QUOTA_REMEDY: &str = "delete objects that you do not need. Or raise `quota-backend-bytes` in [etcd_args], run `kindling apply --direct NODE`, and repeat that for any other etcd members; add --force if there are fewer than three or a rollout is running. Then run `kindling etcd defrag`";
 const CORRUPT_REMEDY: &str =
     "run `kindling etcd alarm --disarm`, then `kindling node rejoin` for the corrupt member";
 const REMEDY: &str = "run `kindling etcd status` to check the members";
@@ -53,16 +54,21 @@ impl Usage {
         self.free() / 8
     }
 
-    /// A compaction ends the watches and the paged lists that lag behind, so it waits until space is scarce. The limit
-    /// is below the one from which `kindling status` reports the database.
-    fn needs_compaction(self) -> bool {
-        self.storage.bytes_in_use + self.batch() > self.quota / 4 * 3
+    /// The limit is below the one from which `kindling status` reports the database.
+    fn is_large(self, bytes: u64) -> bool {
+        bytes > self.quota / 4 * 3
     }
 
-    /// A defragmentation blocks the member, so it must at least double a free quota that is already small.
+    /// A compaction ends the watches and the paged lists that lag behind, so it waits until space is scarce. It may
+    /// need three times the `history` that it discards.
+    fn needs_compaction(self, history: u64) -> bool {
+        self.is_large(self.storage.bytes_in_use + self.batch()) || history + self.batch() > self.free() / 4
+    }
+
+    /// A defragmentation blocks the member, so it must at least triple a free quota that is already small.
     fn needs_defragmentation(self) -> bool {
         let unused = self.storage.bytes.saturating_sub(self.storage.bytes_in_use);
-        self.free() < MIN_FREE_BYTES || (self.free() < self.quota / 10 && unused > self.free())
+        self.free() < MIN_FREE_BYTES || (self.free() < self.quota / 10 && unused / 2 > self.free())
     }
 
     fn describe(self) -> String {
@@ -77,6 +83,8 @@ pub struct Databases<'a> {
     members: Vec<Ipv4Addr>,
     /// The bytes that may be written before [`Self::prepare_write`] measures again.
     allowance: u64,
+    /// The bytes that have been written since the last compaction.
+    history: u64,
 }
 
 impl<'a> Databases<'a> {
@@ -89,7 +97,7 @@ impl<'a> Databases<'a> {
     }
 
     pub fn at(etcd: &'a Etcd<'a>, members: Vec<Ipv4Addr>) -> Self {
-        Self { etcd, members, allowance: 0 }
+        Self { etcd, members, allowance: 0, history: 0 }
     }
 
     pub fn members(&self) -> &[Ipv4Addr] {
@@ -126,16 +134,18 @@ impl<'a> Databases<'a> {
         }
     }
 
-    /// Frees space if the next writes need it. Call this before each write of a long series, and
-    /// [`Self::record_write`] after it.
+    /// Frees space if the next writes need it. Call this before each write of a long series,
+    /// [`Self::record_write`] after it, and [`Self::finish_writes`] at the end.
     pub fn prepare_write(&mut self, report: Report<'_>) -> Result<(), StepError> {
         if self.allowance > 0 {
             return Ok(());
         }
-        self.compact_if_needed(report)?;
-        let is_crowded = self.measure()?.into_iter().any(Usage::needs_defragmentation);
+        let history = self.history;
+        if self.compact_if(|it| it.needs_compaction(history), report)? {
+            self.history = 0;
+        }
         // Blocking a member while another one is down could stop etcd.
-        if is_crowded && self.check_all_respond().is_ok() {
+        if self.measure()?.into_iter().any(Usage::needs_defragmentation) && self.check_all_respond().is_ok() {
             self.defragment_all(report)?;
         }
         self.allowance = self.check_free()?;
@@ -143,24 +153,34 @@ impl<'a> Databases<'a> {
     }
 
     pub fn record_write(&mut self, bytes: usize) {
-        self.allowance = self.allowance.saturating_sub(bytes as u64 + WRITE_OVERHEAD_BYTES);
+        let bytes = bytes as u64 + WRITE_OVERHEAD_BYTES;
+        (self.allowance, self.history) = (self.allowance.saturating_sub(bytes), self.history + bytes);
+    }
+
+    /// Shrinks the database if the writes have left it near its quota.
+    pub fn finish_writes(&self, report: Report<'_>) -> Result<(), StepError> {
+        if self.compact_if(|it| it.is_large(it.storage.bytes), report)? && self.check_all_respond().is_ok() {
+            self.defragment_all(report)?;
+        }
+        Ok(())
     }
 
     /// Defragments all members, and clears a NOSPACE alarm. Fails if etcd is still full.
     pub fn reclaim(&self, report: Report<'_>) -> Result<(), StepError> {
         if !self.clear_nospace(report)? {
-            self.compact_if_needed(report)?;
+            self.compact_if(|it| it.needs_compaction(0), report)?;
             self.defragment_all(report)?;
         }
         self.check_free().map(drop)
     }
 
-    fn compact_if_needed(&self, report: Report<'_>) -> Result<(), StepError> {
+    /// Returns whether a member has needed the compaction.
+    fn compact_if(&self, is_needed: impl Fn(Usage) -> bool, report: Report<'_>) -> Result<bool, StepError> {
         let usages = self.measure()?;
-        let Some(usage) = usages.iter().find(|it| it.needs_compaction()) else { return Ok(()) };
+        let Some(usage) = usages.iter().find(|it| is_needed(**it)) else { return Ok(false) };
         report(&format!("compacting etcd, which uses {}", usage.describe()));
         self.etcd.compact(usage.address).map_err(failed)?;
-        usages.iter().try_for_each(|it| self.wait_for_compaction(it.address, report))
+        usages.iter().try_for_each(|it| self.wait_for_compaction(it.address, report)).map(|()| true)
     }
 
     /// If etcd has a NOSPACE alarm, frees as much space as possible and clears the alarm. Returns whether it had one.

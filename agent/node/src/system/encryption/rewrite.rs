@@ -55,6 +55,10 @@ pub fn rewrite(
             attempt(databases)?;
         }
     }
+    // All objects have the current key, so a failure must not repeat the rewrite.
+    if let Err(error) = databases.finish_writes(&mut |text| _ = progress(Some(text))) {
+        log::warn!("{error}");
+    }
     Ok(())
 }
 
