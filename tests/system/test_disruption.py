@@ -91,7 +91,8 @@ def test_rotation_spares_a_degraded_workload_and_evicts_a_pod_without_room_for_a
 
     plan = cluster.kindling.json(*ROTATE, "--dry-run")
     assert objects(plan["disruptions"], "degraded-workload") == [f"StatefulSet {kubectl.namespace}/db"]
-    rotate, cause = (*ROTATE, "--yes", "--health-timeout", "1m"), f"StatefulSet {kubectl.namespace}/db (only 2 of 3 replicas are available)"
+    rotate = (*ROTATE, "--yes", "--health-timeout", "1m")
+    cause = f"StatefulSet {kubectl.namespace}/db (only 2 of 3 replicas are available)"
     with cluster.kindling.started(*rotate) as interrupted:
         assert any(f"waiting for {cause}" in line for line in interrupted.stdout)
     assert cause in cluster.kindling(*rotate, exit=1).stderr

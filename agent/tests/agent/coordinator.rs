@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use host::Host;
 use host::api::admin_client::AdminClient;
+use host::api::drain::{Options, RebootDrain};
+use host::api::read::Reader;
 use host::api::{lease, paths};
 use host::fake::{Fake, FakePod};
 use model::upgrade::{ASSIGNMENT, Assignment, Done, REPORT, Report, Task};
@@ -129,6 +131,20 @@ fn pod_without_a_controller_stays_on_a_node_that_reboots_even_in_a_forced_drain(
         let evicted = Vec::from_iter(host.cluster.borrow().pods.iter().map(|it| it.evicted_at.is_some()));
         assert_eq!(evicted, [false, true]);
     }
+}
+
+#[test]
+fn pod_without_a_controller_is_evicted_before_its_node_is_removed() {
+    let mut bare = live_pod("bare", 0);
+    bare.object["metadata"]["ownerReferences"] = json!([]);
+    let (host, spec) = (with_live_pods(vec![bare], &[]), spec("cp1@v1.36.3"));
+    let client = AdminClient::own_first(&host, &spec, spec.control_plane().unwrap()).unwrap();
+    let mut drain = RebootDrain::default();
+    drain.is_removal = true;
+    let options = Options { max_stall: Duration::from_secs(60), force: false };
+    let pending = drain.advance(&host, &client, &client.nodes().unwrap()[0], options).unwrap();
+    assert_eq!(pending, ["pod shop/bare is terminating"]);
+    assert!(host.cluster.borrow().pods[0].evicted_at.is_some());
 }
 
 #[test]

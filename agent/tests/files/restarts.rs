@@ -37,8 +37,7 @@ struct Api {
     /// The controllers whose pods each budget selects, and its `maxUnavailable`.
     budgets: Vec<(&'static [&'static str], usize)>,
     requests: RefCell<Vec<String>>,
-    /// The controller whose new pods never become ready.
-    /// A name such as `db-0` selects one pod.
+    /// The controller whose new pods never become ready, or the name of one such pod.
     broken: &'static str,
 }
 
@@ -273,6 +272,16 @@ fn repeated_rotation_still_waits_for_the_workload_that_is_down() {
         api.run(&mut Restarts::default(), || assert_eq!(api.down(&MONITORS), 1));
     }
     assert_eq!(api.requests.take(), ["evict mon-a-0"]);
+}
+
+#[test]
+fn only_a_deployment_loses_its_unready_pod_on_a_skipped_node() {
+    let mut api = Api::default().with("Deployment", "web", 2, strategy("RollingUpdate"));
+    api = api.with("StatefulSet", "db", 2, json!({}));
+    api.pods.get_mut().iter_mut().step_by(2).for_each(|it| it.rounds_to_start = 1);
+    let found = workloads::find(&api, &Stale::ClusterCa(REAL.server_trust()), &["w1".into()]).unwrap();
+    Restarts::default().advance(&api, &found);
+    assert_eq!(api.requests.take(), ["evict web-0"]);
 }
 
 #[test]
