@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from commands import eventually
 
+DATABASE = "/var/lib/etcd/member/snap/db"
 ROTATED_AUDIT_LOG = "/var/log/kubernetes/audit/audit-2027-01-01T00-00-00.000.log"
 ROTATED_CONTAINER_LOG = "/var/log/pods/0.log.20270101-000000"
 UPLOADS = "/var/lib/kindling/uploads"
@@ -45,6 +46,22 @@ def test_interrupted_and_repeated_restore_keeps_the_original_data(cluster, kubec
     cluster.kindling("restore", f"{node.name}:{original}", "--yes")
     assert config_maps(kubectl) == {"precious"}
     assert len(snapshots(cluster, node, replaced=True)) == len(earlier) + 3
+
+
+def test_damaged_database_is_kept_and_does_not_block_a_restore(cluster):
+    node = cluster.control_planes[0]
+    earlier = snapshots(cluster, node, replaced=True)
+    cluster.kindling("snapshot", "now")
+    node.run("sh", "-c", "kill -STOP $(pidof etcd)")
+    # Only the two meta pages stay intact.
+    node.run("dd", "if=/dev/urandom", f"of={DATABASE}", "bs=4096", "seek=2", "count=8192", "conv=notrunc")
+    node.run("sh", "-c", "kill -KILL $(pidof etcd)")
+
+    output = cluster.kindling("restore", f"{node.name}:latest", "--yes").output
+    (damaged,) = set(snapshots(cluster, node, replaced=True)) - set(earlier)
+    assert f"{node.name}:{damaged}, but it cannot be restored" in output
+    assert exists(node, f"/var/lib/kindling/replaced/{damaged}/wal")
+    assert f"{damaged} is damaged" in cluster.kindling("restore", "--undo", "--dry-run", exit=1).output
 
 
 def test_prune_without_a_flag_keeps_backups_and_audit_logs(cluster):
