@@ -12,7 +12,7 @@ use crate::command_line::command;
 use crate::json::root;
 
 /// The programs, other than `kindling`, that an operator runs on the workstation.
-const WORKSTATION_PROGRAMS: &[&str] = &["helm", "kubectl", "make"];
+const WORKSTATION_PROGRAMS: &[&str] = &["age", "git", "helm", "kubectl", "make"];
 
 /// Programs that count as a command even without arguments. Any other single word is a key or a value.
 const NODE_PROGRAMS: &[&str] = &[

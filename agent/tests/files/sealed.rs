@@ -1,6 +1,7 @@
 //! `secrets.toml.age`: never plain on the disk, opened by an identity, and told what is missing where it is not.
 
 use std::fs;
+use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
@@ -155,4 +156,93 @@ fn a_binary_file_is_read_as_well() {
     let error = workstation::project::secrets::change::rotate(&from, NOW, false).unwrap_err().cause();
     assert!(error.contains("nothing was changed"), "{error}");
     assert_eq!(fs::read(&path).unwrap(), bytes);
+}
+
+/// Decrypts the file, edits it, and encrypts it for `to`, as an operator does with age.
+fn encrypt_again(folder: &Path, with: &Key, to: &[&Key], edit: impl Fn(&str) -> Option<String>) {
+    let path = folder.join("secrets.toml.age");
+    let text =
+        String::from_iter(decrypt(&path, with).unwrap().lines().filter_map(edit).map(|line| line + "\n"));
+    let recipients = Vec::from_iter(to.iter().map(|it| it.recipient.clone()));
+    let encryptor = workstation::project::secrets::sealed::encryptor(&recipients).unwrap();
+    let mut writer = encryptor.wrap_output(fs::File::create(path).unwrap()).unwrap();
+    writer.write_all(text.as_bytes()).and_then(|()| writer.finish()).unwrap();
+}
+
+fn decrypt(path: &Path, key: &Key) -> Option<String> {
+    let identity: Identity = fs::read_to_string(&key.file).unwrap().lines().nth(1).unwrap().parse().unwrap();
+    Some(String::from_utf8(age::decrypt(&identity, &fs::read(path).unwrap()).ok()?).unwrap())
+}
+
+#[test]
+fn file_that_was_encrypted_for_other_recipients_is_written_only_after_its_list_is_corrected() {
+    let (scratch, one, two) = sealed();
+    let (folder, new) = (scratch.path("c"), key(&scratch, "new.key"));
+    let path = folder.join("secrets.toml.age");
+    let original = fs::read(&path).unwrap();
+    for (to, cause) in [
+        (vec![&new], "which `age_recipients` does not list"),
+        (vec![&two], "encrypted for 1 recipient(s), but `age_recipients` lists 2"),
+        (vec![&two, &one, &new], "encrypted for 3 recipient(s)"),
+        (vec![&two, &new], "another program has encrypted it"),
+        (vec![&two, &one], "another program has encrypted it"),
+    ] {
+        fs::write(&path, &original).unwrap();
+        encrypt_again(&folder, &one, &to, |line| Some(line.into()));
+        let (before, identity) = (fs::read(&path).unwrap(), ["--age-identity", to[0].file.to_str().unwrap()]);
+        let run = |line: &str| kindling(&folder, &[&Vec::from_iter(line.split(' ')), &identity[..]].concat());
+        for line in [
+            "secrets rotate",
+            "secrets renew --dry-run",
+            "secrets rotate-encryption-key",
+            "secrets destroy-encryption-key key-0 --yes",
+            "secrets rotate-identity --dry-run",
+        ] {
+            let (code, said) = run(line);
+            assert!(code == Some(78) && said.contains(cause), "{line}: {said}");
+        }
+        assert_eq!(fs::read(&path).unwrap(), before);
+
+        let list = Vec::from_iter(to.iter().map(|it| &it.recipient));
+        encrypt_again(&folder, to[0], &to, |line| match line {
+            _ if line.starts_with("# Kindling encrypts this file to these age recipients") => None,
+            _ if line.starts_with("age_recipients") => Some(format!("age_recipients = {list:?}")),
+            _ => Some(line.into()),
+        });
+        for _ in 0..2 {
+            let (code, said) = run("secrets rotate");
+            assert_eq!(code, Some(0), "{said}");
+        }
+        for key in [&one, &two, &new] {
+            assert_eq!(decrypt(&path, key).is_some(), list.contains(&&key.recipient));
+        }
+    }
+}
+
+#[test]
+fn edited_list_confirms_the_recipients() {
+    let (scratch, one, two) = sealed();
+    let (folder, new) = (scratch.path("c"), key(&scratch, "new.key"));
+    encrypt_again(&folder, &one, &[&two, &new], |line| Some(line.replace(&one.recipient, &new.recipient)));
+    let (code, said) =
+        kindling(&folder, &["secrets", "rotate", "--age-identity", two.file.to_str().unwrap()]);
+    assert_eq!(code, Some(0), "{said}");
+    let path = folder.join("secrets.toml.age");
+    assert!(decrypt(&path, &new).is_some() && decrypt(&path, &one).is_none());
+}
+
+#[test]
+fn new_file_must_be_readable_with_the_identity_in_the_environment() {
+    let scratch = Scratch::new();
+    let (own, other) = (key(&scratch, "own.key"), key(&scratch, "other.key"));
+    let mut new = Command::new(env!("CARGO_BIN_EXE_kindling"));
+    new.args(["new", "c", "--age-recipient", &other.recipient])
+        .current_dir(&scratch.0)
+        .env("KINDLING_AGE_IDENTITY", &own.file);
+    let output = new.output().unwrap();
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains(&format!("add --age-recipient {}", own.recipient))
+    );
+    assert!(output.status.code() == Some(78) && !scratch.path("c").exists());
+    assert!(new.args(["--age-recipient", &own.recipient]).output().unwrap().status.success());
 }

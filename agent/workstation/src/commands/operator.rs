@@ -124,6 +124,7 @@ fn list(registry: &Registry, common: &Common) -> Exit {
 }
 
 fn add(mut registry: Registry, options: &Add) -> CliResult {
+    registry.file.check_recipients(&registry.secrets.recipients)?;
     let Add { name, role, common, .. } = options;
     let out =
         &options.out.clone().unwrap_or_else(|| options.common.inputs.cluster_file.directory().operators());
@@ -170,6 +171,7 @@ fn add(mut registry: Registry, options: &Add) -> CliResult {
 }
 
 fn revoke(mut registry: Registry, Revoke { name, id, common, dry_run }: Revoke) -> CliResult {
+    registry.file.check_recipients(&registry.secrets.recipients)?;
     // Two copies of the secrets file may each have issued a credential with this name.
     let named =
         registry.api.credentials.iter().filter(|it| Some(it.operator.name.as_str()) == name.as_deref());

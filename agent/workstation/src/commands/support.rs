@@ -61,6 +61,7 @@ impl Options {
         let mut mask = Mask::default();
         if self.secrets.is_given() || file.path().exists() {
             let (secrets, _) = Secrets::load_with(&file, None, now, Expired::All)?;
+            file.check_recipients(&secrets.recipients)?;
             mask = mask_of(&secrets);
             recipients.extend(secrets.recipients);
         }

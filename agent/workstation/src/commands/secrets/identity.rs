@@ -85,6 +85,7 @@ impl Options {
         self.request().check_usage()?;
         let (file, now) = (self.inputs.secrets(cx)?, OffsetDateTime::now_utc());
         let (cluster, secrets) = load_inputs(self.inputs.cluster_file.path(), &file, Expired::All)?;
+        file.check_recipients(&secrets.recipients)?;
         // Another copy of the secrets file may have added an operator, who needs new files too.
         let registry = Registry::load(cluster, secrets, file)?;
         let (cluster, file) = (&registry.cluster, &registry.file);

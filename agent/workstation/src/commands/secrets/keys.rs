@@ -109,6 +109,7 @@ impl FetchOptions {
 impl DestroyOptions {
     pub fn run(&self, cx: &Context) -> CliResult {
         let ((cluster, file, secrets), name) = (load(cx, &self.inputs)?, &self.name);
+        file.check_recipients(&secrets.recipients)?;
         let owner = Owner::new(&cluster, &secrets)?;
         self.check_unused(&owner, &secrets)?;
         let (fleet, needed) = (&owner.fleet, format!("{PROVIDER}/{name}"));

@@ -35,7 +35,8 @@ pub(super) struct Recipients {
 
 impl Recipients {
     pub(super) fn read(&self) -> Result<Vec<String>, Report> {
-        sealed::recipients(&self.age_recipient, &self.age_recipients_file)
+        let recipients = sealed::recipients(&self.age_recipient, &self.age_recipients_file)?;
+        sealed::check_readable(&recipients).map(|()| recipients)
     }
 }
 

@@ -6,7 +6,7 @@ use super::sealed::SecretsFile;
 use super::{Expired, Secrets};
 use crate::project::directory::Lock;
 use crate::project::files;
-use model::error::{CliError, Exit};
+use model::error::CliError;
 use model::pki::PkiError;
 
 /// Replaces the bootstrap token and the admin certificate in a secrets file. All other keys stay.
@@ -38,16 +38,7 @@ pub fn update(
 ) -> Result<Secrets, CliError> {
     let _lock = Lock::acquire(secrets.path())?;
     let (old, _) = Secrets::load_with(secrets, None, now, Expired::All)?;
-    if secrets.is_sealed() == old.recipients.is_empty() {
-        return Err(CliError::new(
-            Exit::Config,
-            format!(
-                "{} is encrypted but has no `age_recipients`, or has `age_recipients` but is not encrypted; nothing was changed",
-                secrets.path().display()
-            ),
-            "in an encrypted file, add age_recipients = [\"age1...\"] below `version`; in a plaintext file, remove that line",
-        ));
-    }
+    secrets.check_recipients(&old.recipients)?;
     let new = change(old)?;
     let bytes = new.to_file(secrets.path())?;
     if !dry_run {

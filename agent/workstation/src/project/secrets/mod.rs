@@ -11,6 +11,7 @@ pub mod kubeconfig;
 pub mod node_api;
 mod passwords;
 mod phases;
+mod recipients;
 pub mod rotation;
 pub mod sealed;
 
@@ -163,11 +164,10 @@ impl Secrets {
 
     /// The file's bytes: encrypted where it has recipients.
     pub fn to_file(&self, path: &Path) -> Result<Vec<u8>, FileError> {
-        let text = self.to_toml();
         if self.recipients.is_empty() {
-            return Ok(text.expose().as_bytes().to_vec());
+            return Ok(self.to_toml().expose().as_bytes().to_vec());
         }
-        sealed::seal(&text, &self.recipients, path)
+        sealed::seal(&self.recipients, path, |comment| self.text(comment))
     }
 
     /// Returns when the token expires, unless the cluster is bootstrapped later. `None` if it never expires.
@@ -215,6 +215,11 @@ impl Secrets {
 
     /// The text that [`Secrets::parse`] reads back.
     pub fn to_toml(&self) -> Secret {
+        self.text(&format!("{} on every write.", recipients::COMMENT))
+    }
+
+    /// `comment` precedes `age_recipients`.
+    fn text(&self, comment: &str) -> Secret {
         let is_fourth = self.rotation.is_some()
             || self.retired != Retired::default()
             || self.proxy_password.is_some()
@@ -231,10 +236,7 @@ impl Secrets {
         let mut line = |line: std::fmt::Arguments<'_>| text_line(&mut text, line);
         if !self.recipients.is_empty() {
             let list: Vec<String> = self.recipients.iter().map(|r| format!("\"{r}\"")).collect();
-            line(format_args!(
-                "# Kindling encrypts this file to these age recipients on every write.\nage_recipients = [{}]",
-                list.join(", ")
-            ));
+            line(format_args!("{comment}\nage_recipients = [{}]", list.join(", ")));
         }
         line(format_args!(
             "\n# The bootstrap token that nodes use to join. `kindling secrets renew` replaces it."

@@ -1,6 +1,7 @@
 //! `secrets.toml.age`: the secrets, encrypted for age recipients (<https://age-encryption.org/v1>). The plain text is in
 //! memory only.
 
+use std::cell::RefCell;
 use std::ffi::OsString;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -10,6 +11,7 @@ use age::x25519::{Identity, Recipient};
 use age::{Decryptor, Encryptor};
 use serde::{Deserialize, Deserializer};
 
+use super::recipients::{self, COMMENT, Header};
 use crate::project::files::{self, FileError};
 use host::input_file;
 use model::role::types::Secret;
@@ -38,17 +40,44 @@ impl SecretsFile {
         sealed.push(".age");
         let sealed = PathBuf::from(sealed);
         let path = if !path.exists() && sealed.exists() { sealed } else { path.to_path_buf() };
-        let named = || std::env::var_os(IDENTITY_VARIABLE).filter(|name| !name.is_empty()).map(PathBuf::from);
-        Self { path, identity: identity.or_else(named) }
+        Self { path, identity: identity.or_else(identity_from_environment) }
     }
 
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whether the file is encrypted.
-    pub fn is_sealed(&self) -> bool {
-        self.bytes().is_ok_and(|bytes| is_sealed(&bytes))
+    /// Fails unless the file is encrypted for exactly `listed`, its `age_recipients`. Otherwise a write would lock out a
+    /// new recipient, or give the new secrets to a removed one.
+    pub fn check_recipients(&self, listed: &[String]) -> Result<(), Report> {
+        let refuse = |cause: &str, remedy: &str| {
+            Err(files::problem(&self.path, format!("{cause}; nothing was changed"), remedy))
+        };
+        let Some(bytes) = self.bytes().ok().filter(|it| is_sealed(it)) else {
+            let cause = "the file has `age_recipients`, but is not encrypted";
+            return if listed.is_empty() {
+                Ok(())
+            } else {
+                refuse(cause, "encrypt the file with age, or remove that line")
+            };
+        };
+        let text = self.open(&bytes)?;
+        let identity = self.identity.as_deref().expect("the file has been decrypted");
+        let own = Vec::from_iter(identities(identity)?.iter().map(|it| {
+            let decryptor = Decryptor::new(ArmoredReader::new(&bytes[..]));
+            let decrypts =
+                decryptor.and_then(|file| file.decrypt([it as &dyn age::Identity].into_iter())).is_ok();
+            (it.to_public().to_string(), decrypts)
+        }));
+        let Some(doubt) = recipients::doubt(listed, &Header::of(&bytes), text.expose(), &own) else {
+            return Ok(());
+        };
+        refuse(
+            &format!("cannot confirm the file's recipients: {doubt}"),
+            &format!(
+                "decrypt the file with `age --decrypt`. Below `version`, set age_recipients = [\"age1...\"] to exactly the recipients who should read it, and delete the line that starts with `{COMMENT}`. Then encrypt it for those recipients with `age --armor --recipient`"
+            ),
+        )
     }
 
     fn bytes(&self) -> std::io::Result<Vec<u8>> {
@@ -97,6 +126,29 @@ impl SecretsFile {
             .map_err(|error| broken(format!("the age file is truncated or corrupt: {error}")))?;
         Ok(Secret::new(text))
     }
+}
+
+fn identity_from_environment() -> Option<PathBuf> {
+    std::env::var_os(IDENTITY_VARIABLE).filter(|name| !name.is_empty()).map(PathBuf::from)
+}
+
+/// Fails if the identity in the environment could not read a new secrets file for `recipients`.
+pub fn check_readable(recipients: &[String]) -> Result<(), Report> {
+    let Some(path) = identity_from_environment().filter(|it| !recipients.is_empty() && it.exists()) else {
+        return Ok(());
+    };
+    let own = Vec::from_iter(identities(&path)?.iter().map(|it| it.to_public().to_string()));
+    if own.iter().any(|it| recipients.contains(it)) {
+        return Ok(());
+    }
+    Err(files::problem(
+        &path,
+        "this identity could not decrypt the new secrets file, because it is not among the recipients; nothing was written",
+        &format!(
+            "add --age-recipient {}. To write the file only for others, unset {IDENTITY_VARIABLE}",
+            own[0]
+        ),
+    ))
 }
 
 fn is_sealed(bytes: &[u8]) -> bool {
@@ -167,17 +219,38 @@ pub fn encryptor(recipients: &[String]) -> std::io::Result<Encryptor> {
     Encryptor::with_recipients(parsed.iter().map(|r| r as &dyn age::Recipient)).map_err(std::io::Error::other)
 }
 
-/// Encrypts for all of `recipients`, in ASCII armor, so that the file can be mailed and committed.
-pub fn seal(text: &Secret, recipients: &[String], path: &Path) -> Result<Vec<u8>, FileError> {
-    let failed = |error: &dyn std::fmt::Display| FileError::Io {
+/// Lets the header be read while the encryptor still writes.
+struct SharedBuffer<'a>(&'a RefCell<Vec<u8>>);
+
+impl Write for SharedBuffer<'_> {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        self.0.borrow_mut().write(bytes)
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Encrypts for all of `listed`, in ASCII armor, so that the file can be mailed and committed. `text` returns the
+/// plaintext with the given [`recipients::comment`].
+pub(super) fn seal(
+    listed: &[String],
+    path: &Path,
+    text: impl FnOnce(&str) -> Secret,
+) -> Result<Vec<u8>, FileError> {
+    let write = || {
+        let binary = RefCell::default();
+        let mut writer = encryptor(listed)?.wrap_output(SharedBuffer(&binary))?;
+        let comment = recipients::comment(listed, &Header::of(&binary.borrow()));
+        writer.write_all(text(&comment).expose().as_bytes())?;
+        writer.finish()?;
+        let mut armor = ArmoredWriter::wrap_output(Vec::new(), Format::AsciiArmor)?;
+        armor.write_all(&binary.into_inner())?;
+        armor.finish()
+    };
+    write().map_err(|error: std::io::Error| FileError::Io {
         path: path.to_path_buf(),
         source: std::io::Error::other(format!("cannot encrypt the file: {error}")),
-    };
-    let write = || {
-        let armor = ArmoredWriter::wrap_output(Vec::new(), Format::AsciiArmor)?;
-        let mut writer = encryptor(recipients)?.wrap_output(armor)?;
-        writer.write_all(text.expose().as_bytes())?;
-        writer.finish()?.finish()
-    };
-    write().map_err(|error: std::io::Error| failed(&error))
+    })
 }
