@@ -40,14 +40,14 @@ class Step(Rotations):
         self.main.kindling("status", "--watch", "10m").succeeds()
         eventually(lambda: self.main.quietly("status").succeeds())
 
-    def apply_in(self, directory, *patterns):
+    def apply_in(self, directory, *patterns, options=()):
         """Applies a directory's files. If the secrets file is refused as stale, follows the remedy."""
         before = self.model.generation()
-        command = directory.kindling(*APPLY)
+        command = directory.kindling(*APPLY, *options)
         if command.wait() == 78 and command.has("Run `kindling secrets fetch`"):
             require(self.model.generation() == before, "a refused apply has changed the generation")
             directory.kindling("secrets", "fetch").succeeds("add the encryption key")
-            command = directory.kindling(*APPLY)
+            command = directory.kindling(*APPLY, *options)
         return command.succeeds(*patterns)
 
     def edit(self, kind):
@@ -86,15 +86,21 @@ class Step(Rotations):
             self.apply_stale_file()
 
     def apply_stale_file(self):
-        """A colleague applies an outdated cluster file. The preview must have said what that undoes."""
+        """A colleague's outdated cluster file is refused. When it is applied deliberately, the preview must say what that undoes."""
         before = self.model.made_objects()
-        command = self.apply_in(self.stale)
+        command = self.replace_from(self.stale)
         announced = set(re.findall(r"^remove: ConfigMap default/(\S+),", command.output, re.MULTILINE))
         require(announced == before - self.model.made_objects(), f"the preview has announced {announced}:\n{command.output}")
         if command.has("^started the"):
             command.succeeds(rf"the cluster has generation \d+, applied by {self.main.path.name}@")
-            command.succeeds("warning: this (directory has not seen|is the cluster file of)")
-            self.apply_in(self.main, rf"applied by {self.stale.path.name}@")
+            self.replace_from(self.main).succeeds(rf"applied by {self.stale.path.name}@")
+
+    def replace_from(self, directory):
+        """Applies files that lack the current generation. Without the flag, that must change nothing."""
+        before = self.model.generation()
+        directory.kindling(*APPLY).wait()
+        require(self.model.generation() == before, "outdated files have been applied")
+        return self.apply_in(directory, options=("--replace-generation", str(before)))
 
     def rotate(self):
         directory = self.directory

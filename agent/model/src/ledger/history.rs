@@ -1,6 +1,6 @@
 //! The past rollouts of a cluster. `kindling rollout history` shows them, and a restore replays their changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -41,8 +41,11 @@ pub struct Origin {
     pub time: u64,
     /// The keys that a configuration change changes, or the target image of an upgrade. Never a value.
     pub changes: Vec<String>,
-    /// The SHA-256 of the cluster file.
+    /// The SHA-256 of the cluster file and its `source` files.
     pub file: Option<String>,
+    /// Short digests of the changes that would undo this one. Optional: an agent may drop the field.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub reversals: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

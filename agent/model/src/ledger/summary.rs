@@ -53,6 +53,16 @@ pub struct Rollout {
     pub origin: Origin,
 }
 
+impl Rollout {
+    /// Whether `other` is this generation, or precedes it. Only a rollout without a generation depends on a clock.
+    pub fn includes(&self, other: &Self) -> bool {
+        match other.generation {
+            Some(_) => other.generation <= self.generation,
+            None => other.origin.time < self.origin.time,
+        }
+    }
+}
+
 impl Summary {
     /// Returns the rollout that has confirmed the applied configuration.
     pub fn current(&self) -> Option<&Rollout> {

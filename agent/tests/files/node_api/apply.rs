@@ -1,5 +1,7 @@
 //! What `kindling apply` and `kindling reboot` report or refuse before a rollout starts.
 
+mod colleagues;
+
 use serde_json::{Value, json};
 
 use super::{Site, kubernetes};

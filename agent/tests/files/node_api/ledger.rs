@@ -4,9 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{Site, kubernetes};
-use model::config::change::{Change, Class};
-use model::digest::sha256;
+use super::Site;
 use model::ledger::Ledger;
 use model::ledger::generation::Generation;
 use model::ledger::history::{Entry, Kind, Origin, Outcome};
@@ -16,15 +14,15 @@ use model::role::encryption::Key;
 use workstation::client::node_api::Cause;
 use workstation::project::seeds::{node_config, role_file};
 
-const ALL: [&str; 8] = ["master1", "master2", "master3", "node1", "node2", "node3", "ha1", "ha2"];
+pub const ALL: [&str; 8] = ["master1", "master2", "master3", "node1", "node2", "node3", "ha1", "ha2"];
 
 impl Site {
     pub fn read(&self, name: &str) -> String {
         fs::read_to_string(self.directory.path(name)).unwrap()
     }
 
-    /// Confirms a generation that has only `key`, as a colleague's rollout of the cluster file `file` would.
-    fn colleague_applies(&self, key: &Key, file: &str) {
+    /// Confirms a generation that has only `key`, as a colleague's rollout would.
+    fn colleague_applies(&self, key: &Key) {
         let (script, node) = (&mut *self.script.lock().unwrap(), self.cluster.node("master1").unwrap());
         let (mut role, time) =
             (role_file(&self.cluster, &self.secrets, node), 1_800_000_000 + script.ledger.number());
@@ -34,7 +32,7 @@ impl Site {
             author: Some("ada@desk".into()),
             time,
             changes: vec!["addons".into()],
-            file: Some(sha256(file)),
+            ..Origin::default()
         };
         script.ledger.history.add(&time.to_string(), Entry::new(Kind::Apply, origin, Outcome::Done));
         script.ledger.confirm(Generation::new(
@@ -52,7 +50,7 @@ fn recovered_and_outdated_files_get_the_clusters_keys_and_operators() {
     let Some(site) = Site::with_nodes(&["master2"]) else { return };
     let (outdated, key) = (site.read("secrets.toml"), Key::generate().unwrap());
     site.expect("operator add colleague --role admin --cluster-role none", 0, "colleague.pem");
-    site.colleague_applies(&key, "");
+    site.colleague_applies(&key);
     let is_current = || {
         let text = site.read("secrets.toml");
         text.split(", # ").nth(1).unwrap().starts_with(&key.name())
@@ -105,7 +103,7 @@ fn fetch_names_the_passwords_that_an_apply_would_replace() {
     site.directory.write("secrets.toml", site.secrets.to_toml().expose());
     let outdated = site.read("secrets.toml");
     site.secrets.registries.insert("r.test".into(), model::role::types::Secret::new("canary-current"));
-    site.colleague_applies(&site.secrets.components.encryption_keys[0], "");
+    site.colleague_applies(&site.secrets.components.encryption_keys[0]);
     let output = site.expect("secrets fetch --json", 0, "the password of r.test");
     assert!(
         output.contains("differing") && !output.contains("canary") && site.read("secrets.toml") == outdated
@@ -131,7 +129,7 @@ fn key_is_destroyed_only_by_name_after_its_snapshots_are_listed() {
         Key::generate().unwrap(),
         site.read("secrets.toml"),
     );
-    site.colleague_applies(&new, "");
+    site.colleague_applies(&new);
     site.script.lock().unwrap().snapshots =
         vec![json!({ "name": "monday", "taken": "", "revision": 1, "bytes": 1, "kubernetes": "",
         "pre_upgrade": false, "has_keys": false, "needs_keys": [format!("secretbox/{old}")] })];
@@ -150,43 +148,6 @@ fn key_is_destroyed_only_by_name_after_its_snapshots_are_listed() {
     site.directory.write("secrets.toml", &outdated);
     site.expect("secrets fetch", 0, &format!("remove the destroyed key {old}"));
     site.expect("render", 0, "wrote");
-}
-
-#[test]
-fn preview_warns_of_a_generation_that_the_cluster_file_may_lack() {
-    let Some(site) = Site::with_nodes(&ALL) else { return };
-    kubernetes::serve(&site.cluster, &site.secrets.ca, |_| true);
-    let (key, file) = (&site.secrets.components.encryption_keys[0], site.read("cluster.toml"));
-    let differs = |is_on: bool| {
-        site.script.lock().unwrap().changes =
-            Vec::from_iter(is_on.then(|| Change::drift("/etc/hosts", Class::Reload, Vec::new())));
-    };
-    let warnings = || {
-        serde_json::from_str::<Value>(&site.expect(
-            "apply --cluster --dry-run --json",
-            5,
-            "ada@desk at 2027-",
-        ))
-        .unwrap()["warnings"]
-            .to_string()
-    };
-    site.colleague_applies(key, "another file");
-    differs(true);
-    assert!(warnings().contains("this directory has not seen generation 1, applied by ada@desk"));
-    differs(false);
-    site.expect("apply --cluster --yes", 0, "no difference");
-    differs(true);
-    assert_eq!(warnings(), "[]");
-
-    site.colleague_applies(key, &file);
-    assert!(
-        warnings().contains("has not seen generation 2") && warnings().contains("the secrets file lacks")
-    );
-    site.colleague_applies(key, "a later file");
-    assert!(
-        warnings().contains("this is the cluster file of generation 2, so applying it undoes generation 3")
-    );
-    assert_eq!(site.expect("rollout history", 0, "AUTHOR").matches("ada@desk").count(), 3);
 }
 
 #[test]

@@ -7,3 +7,4 @@ pub mod baseline;
 pub mod generation;
 pub mod plan;
 pub mod pod_security;
+mod reversal;

@@ -55,6 +55,9 @@ pub struct Flags {
     /// Enforce Pod Security although it would reject the pods of running workloads
     #[arg(long, conflicts_with = "direct")]
     ignore_pod_security: bool,
+    /// Undo changes that this directory has not seen; N must be the cluster's current generation
+    #[arg(long, value_name = "N")]
+    replace_generation: Option<u64>,
     /// The directory for the seeds of new nodes [default: seeds in the cluster directory]
     #[arg(long, value_name = "DIRECTORY")]
     out: Option<PathBuf>,
@@ -69,6 +72,7 @@ impl Flags {
             || self.secrets.is_given()
             || self.direct.is_some()
             || self.ignore_pod_security
+            || self.replace_generation.is_some()
             || self.out.is_some()
             || self.target.is_some()
     }
@@ -96,6 +100,7 @@ impl Flags {
         let plan = plan_of(&launch, &diff, None)?;
         let has_changes = diff.changes().next().is_some();
         let mut blockers = if has_changes { launch.refusals(&plan)? } else { Vec::new() };
+        blockers.extend(generation.unreadable().filter(|_| has_changes));
         let mut warnings = launch.warnings(&plan);
         let forecast = Forecast::check(&launch.session.kube, &plan, &mut blockers, &mut warnings);
         let rejected =
@@ -111,10 +116,14 @@ impl Flags {
                 pass.purpose()
             )
         }));
-        if let Some(exit) = self.review(&diff, &generation, blockers, warnings, &forecast, dry_run) {
+        let exit = self.review(&diff, &generation, blockers, warnings, &forecast, dry_run);
+        // A skipped node may have a colleague's change that the files lack.
+        if !dry_run && exit.is_none_or(|it| it == Exit::Done) && nodes.len() == fleet.cluster.nodes.len() {
+            generation.record_seen();
+        }
+        if let Some(exit) = exit {
             if exit == Exit::Done && !dry_run {
                 launch.close_stopped_apply()?;
-                generation.record_seen(fleet, None);
             }
             return Ok(exit);
         }
@@ -127,11 +136,14 @@ impl Flags {
             launch.check_idle()?;
             stage(fleet, |node| Ok(comparer.config(node)), &diff, &plan.id, false)?;
             base.id = Some(plan.id.clone());
-            if let Some(exit) = launch.run(plan, generation.origin(&diff))? {
+            let origin = generation.start(&plan.id, &diff);
+            if let Some(exit) = launch.run(plan, origin)? {
                 return Ok(exit);
             }
         }
-        generation.record_seen(fleet, base.id.as_deref().filter(|_| has_changes));
+        if let Some(id) = base.id.filter(|_| has_changes) {
+            generation.record_finished(&id);
+        }
         let _lock = Lock::acquire(self.secrets.file_in(cx, &file.directory()).path())?;
         let out = self.out.clone().unwrap_or_else(|| file.directory().seeds());
         if !diff.new_nodes.is_empty() {
@@ -149,7 +161,7 @@ impl Flags {
         fleet: &Fleet,
         role_file: &(dyn Fn(&Node) -> RoleFile + Sync),
         reviewed: &Diff,
-        generation: &Generation,
+        generation: &Generation<'_>,
         base: &mut Base,
     ) -> Result<Option<Exit>, CliError> {
         for (number, pass) in (1..).zip(reviewed.passes.iter().copied().map(Some).chain([None])) {
@@ -182,7 +194,8 @@ impl Flags {
             launch.check_idle()?;
             stage(fleet, |node| Ok(comparer.config(node)), &diff, &plan.id, false)?;
             base.id = Some(plan.id.clone());
-            if let Some(exit) = launch.run(plan, generation.origin(&diff))? {
+            let origin = generation.start(&plan.id, &diff);
+            if let Some(exit) = launch.run(plan, origin)? {
                 return Ok(Some(exit));
             }
         }
@@ -206,24 +219,20 @@ impl Flags {
         let warning = (node.role.runs_kubelet()
             && diff.nodes.iter().any(|it| matches!(it.class, Class::Drain | Class::Reboot)))
         .then(|| format!("--direct does not drain {}", node.name));
-        if let Some(exit) = self.review(
-            &diff,
-            &generation,
-            Vec::new(),
-            Vec::from_iter(warning),
-            &Forecast::default(),
-            dry_run,
-        ) {
+        // A direct change must also work while no control plane node responds.
+        let warnings = Vec::from_iter(warning.into_iter().chain(generation.unreadable().map(|it| it.cause)));
+        if let Some(exit) =
+            self.review(&diff, &generation, Vec::new(), warnings, &Forecast::default(), dry_run)
+        {
             return Ok(exit);
         }
         let (revision, runner) = (Id::random()?.to_string(), Runner::new(fleet, false, self.launch.json));
+        let mut origin = generation.start(&revision, &diff);
         let result = stage(fleet, |node| Ok(comparer.config(node)), &diff, &revision, true).and_then(|()| {
             trial::apply(&runner, None, node, &revision, self.launch.pace.health_timeout, self.force)
         });
-        // A direct change must also work while no control plane node responds.
         let (mut additions, outcome) =
             (Ledger::default(), if result.is_ok() { Outcome::Done } else { Outcome::Stopped });
-        let mut origin = generation.origin(&diff);
         origin.changes.insert(0, format!("only {}", node.name));
         additions.history.add(&revision, Entry::new(Kind::Direct, origin, outcome));
         if let Err(error) =
@@ -242,18 +251,18 @@ impl Flags {
     fn review(
         &self,
         diff: &Diff,
-        generation: &Generation,
+        generation: &Generation<'_>,
         blockers: Vec<Refusal>,
-        mut warnings: Vec<String>,
+        warnings: Vec<String>,
         forecast: &Forecast,
         dry_run: bool,
     ) -> Option<Exit> {
-        let refusals = Vec::from_iter(refusals(diff).chain(blockers));
+        let outdated = generation.refusals(diff, self.replace_generation);
+        let refusals = Vec::from_iter(refusals(diff).chain(outdated).chain(blockers));
         let failure = old_agents::exit_for(diff.errors.values());
         let mut text = diff.to_string();
         if let Some(current) = generation.current().filter(|_| diff.changes().next().is_some()) {
             text.insert_str(0, &format!("the cluster has {}\n", ledger::describe(current)));
-            warnings.extend(generation.warning());
         }
         let state = match (failure, diff.differs()) {
             (Some(_), _) => "unknown",

@@ -16,7 +16,7 @@ use host::Host;
 use host::linux::Linux;
 use model::config::key_change::Conflict;
 use model::error::{CliError, Exit};
-use model::ledger::history::Origin;
+use model::ledger::history::{Kind, Origin};
 use model::ledger::summary::{Rollout, Summary};
 use model::node_api::call::View;
 use model::role::types::{RoleName, Timestamp};
@@ -103,9 +103,10 @@ pub fn time_of(origin: &Origin) -> String {
 /// Returns a phrase such as `generation 3, applied by ada@desk at 2026-01-31T12:00:00Z`.
 pub fn describe(rollout: &Rollout) -> String {
     let author = rollout.origin.author.as_deref().map_or("an earlier release of Kindling".into(), shown);
-    format!(
-        "generation {}, applied by {author} at {}",
-        rollout.generation.unwrap_or_default(),
-        time_of(&rollout.origin)
-    )
+    let what = match rollout.generation {
+        Some(number) => format!("generation {number}"),
+        None if rollout.kind == Kind::Direct => "a change of one node".into(),
+        None => "an unfinished change".into(),
+    };
+    format!("{what}, applied by {author} at {}", time_of(&rollout.origin))
 }

@@ -23,6 +23,7 @@ pub enum Reason {
     ChangeNotPossible,
     NodeMissingFromFile,
     PodSecurityViolation,
+    OutdatedFiles,
     StagingNotSupported,
 }
 

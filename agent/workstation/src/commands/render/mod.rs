@@ -16,7 +16,8 @@ use crate::commands::flags::{Context, Inputs, load_inputs};
 use crate::console::{self, Console};
 use crate::project::cluster_file::{self, Cluster};
 use crate::project::directory::Lock;
-use crate::project::directory::seen::{self, Seen};
+use crate::project::directory::seen::Seen;
+use crate::project::directory::versions;
 use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Expired, Secrets};
 use crate::project::seeds::hypervisor::Target;
@@ -193,7 +194,7 @@ impl RenderOptions {
         }
         let summary = ledger.summary(Default::default());
         let is_outdated =
-            seen.is_outdated(&summary, seen::digest(self.inputs.cluster_file.path()).as_deref());
+            seen.is_outdated(&summary, versions::current(self.inputs.cluster_file.path()).as_deref());
         if let Some(current) = summary.current().filter(|_| is_outdated && !self.rescue) {
             self.console().print(format!(
                 "note      the cluster file may be outdated, so the node gets the cluster-wide settings of {}",

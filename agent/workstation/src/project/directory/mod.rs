@@ -6,6 +6,7 @@
 mod lock;
 pub mod restore_attempt;
 pub mod seen;
+pub mod versions;
 
 use std::path::{Path, PathBuf};
 
