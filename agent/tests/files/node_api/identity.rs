@@ -1,4 +1,5 @@
-//! How the commands treat a secrets file or a node whose keys differ from the ledger's record.
+//! How the commands treat a secrets file or a node whose keys differ from the ledger's record, and the seeds of a
+//! running cluster.
 
 use std::fs;
 
@@ -162,4 +163,41 @@ fn status_names_the_node_whose_keys_or_ledger_differ() {
     );
     // The agent of release 0.4.0 reports neither.
     assert_eq!(findings(&phases[4], &|it| (it.identity, it.node_keys) = (Default::default(), None)), "");
+}
+
+/// Renders with the checks that the test environment turns off. Returns `joins` of each control plane seed file.
+fn joins(site: &Site, options: &str) -> Vec<bool> {
+    let mut command = site.command(&format!("render --out checked {options}"));
+    let output = command.env_remove("KINDLING_NO_ENDPOINT_CHECK").output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let files = existing::read_all(&site.directory.path("checked")).unwrap().map(Result::unwrap);
+    let mut found = Vec::from_iter(files.filter_map(|it| {
+        Some(it.role.get("control_plane")?.get("joins").is_some_and(|it| it.as_bool().unwrap()))
+    }));
+    std::fs::remove_dir_all(site.directory.path("checked")).unwrap();
+    found.dedup();
+    found
+}
+
+#[test]
+fn seeds_for_every_target_only_join_a_cluster_that_responds_at_its_endpoint() {
+    let Some(site) = Site::with_nodes(&[]) else { return };
+    assert_eq!(joins(&site, "--json"), [false]);
+    kubernetes::serve(&site.cluster, &site.secrets.ca, |_| true);
+    // The mock creates no token, like a cluster without quorum.
+    for options in
+        ["--json", "--target vsphere", "--target libvirt", "--target proxmox", "--rescue", "--node master2"]
+    {
+        assert_eq!(joins(&site, options), [true], "{options}");
+    }
+    assert_eq!(joins(&site, "--new-cluster"), [false]);
+}
+
+#[test]
+fn seeds_only_join_while_the_api_is_down_and_a_control_plane_node_runs() {
+    let Some(site) = Site::with_nodes(&["node1"]) else { return };
+    assert_eq!(joins(&site, "--json"), [false], "a restore on new disks leaves the workers running");
+    site.boot("master3", "master3");
+    assert_eq!(joins(&site, "--json"), [true]);
+    assert_eq!(joins(&site, "--node master2"), [true]);
 }

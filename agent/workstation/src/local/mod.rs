@@ -36,12 +36,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::project::cluster_file::{self, Cluster};
+use crate::project::seeds::existing;
 use boot_order::Stages;
 use choice::HostSupport;
 pub use choice::{Choice, DriverChoice};
 pub use driver::DriverName;
 pub use error::UpError;
 use interrupt::Interrupts;
+use model::role::types::RoleName;
 pub use options::{DownOptions, UpOptions};
 use plan::UpPlan;
 use preview::{Action, Preview};
@@ -82,6 +84,21 @@ fn prepare(options: &UpOptions, screen: &mut Screen) -> Result<(Cluster, PathBuf
         choice::choose(options.driver, there.as_ref().map(|plan| plan.driver), &HostSupport::here())?;
     choice.why.iter().for_each(|why| screen.say(why));
     let mut plan = UpPlan::new(&cluster, options, choice.driver)?;
+    if existing::only_join(&plan.seeds, cluster.with_role(RoleName::ControlPlane).map(|it| &it.name)) {
+        match &there {
+            Some(old) => {
+                screen.say("the seeds were rendered for this cluster while it ran; to change its settings, run `kindling apply`");
+                plan.seeds_id.clone_from(&old.seeds_id);
+            }
+            None if options.only_prepare => {}
+            None => {
+                return Err(UpError::new(
+                    "the seeds were rendered while the cluster was running, so they cannot bootstrap a new one",
+                    "run `kindling render --new-cluster`, then repeat this command",
+                ));
+            }
+        }
+    }
     match there {
         Some(old) => plan.keep_memory(&old, options)?,
         None => {

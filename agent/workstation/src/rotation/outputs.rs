@@ -30,7 +30,9 @@ impl Rotator<'_> {
 
     pub fn write_outputs(&self, secrets: &Secrets) -> Result<(), CliError> {
         let _lock = Lock::acquire(self.file.path())?;
-        seeds::write(self.cluster, secrets, &self.directory.seeds(), None, None, false)?;
+        let mut cluster = self.cluster.clone();
+        cluster.is_running = true;
+        seeds::write(&cluster, secrets, &self.directory.seeds(), None, None, false)?;
         if let Some(backup) =
             existing::move_outdated(&self.directory.seeds(), secrets, OffsetDateTime::now_utc())?
         {

@@ -1,5 +1,6 @@
 //! Implements `kindling render`.
 
+mod running;
 mod summary;
 
 use std::path::{Path, PathBuf};
@@ -8,7 +9,6 @@ use clap_complete::ArgValueCompleter;
 use time::OffsetDateTime;
 
 use crate::client::connector;
-use crate::client::kubernetes::endpoint::{self, Answer};
 use crate::client::kubernetes::token::{self, ApiAccess, REACH_THE_API, TokenError};
 use crate::client::ledger::{self, Fetched, adopt};
 use crate::commands::completion;
@@ -49,10 +49,10 @@ pub struct RenderOptions {
     /// Like --server, with the server of this kubeconfig
     #[arg(long, value_name = "FILE", conflicts_with = "new_cluster")]
     kubeconfig: Option<PathBuf>,
-    /// Render even if the seeds in --out or the endpoint belong to another cluster; such seeds move to a backup
+    /// Render seeds that bootstrap a cluster, even if one is running; seeds of another cluster in --out move to a backup
     #[arg(long, conflicts_with = "node")]
     new_cluster: bool,
-    /// Do not check which cluster runs at the endpoint; also set by KINDLING_NO_ENDPOINT_CHECK=1
+    /// Do not check whether a cluster is running, so the seeds can bootstrap one; also set by KINDLING_NO_ENDPOINT_CHECK=1
     #[arg(long)]
     no_endpoint_check: bool,
     /// Let the seeds override the settings that `kindling apply` has made until now
@@ -112,14 +112,25 @@ impl RenderOptions {
             })?;
         }
         let needs_token = node.as_ref().filter(|node| node.role.runs_kubelet());
-        match needs_token {
-            Some(node) if !self.dry_run => {
-                if let Some(created) = token_for(&cluster, &secrets, node, &access, check, &self)? {
+        let probe = |cluster: &Cluster| {
+            Ok::<_, CliError>(
+                check == IdentityCheck::SeedsAndEndpoint && running::responds(cluster, &secrets, &access)?,
+            )
+        };
+        match needs_token.filter(|_| !self.dry_run) {
+            Some(node) => match token_for(&cluster, &secrets, node, &access, check, &self)? {
+                Some(created) => {
+                    cluster.is_running = true;
                     secrets = secrets.with_token(created.token, created.expires);
                     self.follow_cluster(&mut cluster, &mut secrets, node, &seen, created.kubernetes)?;
                 }
-            }
-            _ => check_endpoint(&cluster, &secrets, &access, check)?,
+                // A cluster without quorum creates no token, but it exists. So may one whose server stalls.
+                None => {
+                    cluster.is_running =
+                        node.role == RoleName::ControlPlane && probe(&cluster).unwrap_or(true)
+                }
+            },
+            None => cluster.is_running = probe(&cluster)?,
         }
         let files = seeds::write(&cluster, &secrets, out, self.node.as_deref(), self.target, self.dry_run)?;
         let summary = Summary {
@@ -129,13 +140,17 @@ impl RenderOptions {
             files: &files,
             token_expires: secrets
                 .token_expires(&cluster)
-                .filter(|_| (node.is_none() && !cluster.adopted) || needs_token.is_some())
+                .filter(|_| {
+                    (node.is_none() && !cluster.adopted && !cluster.is_running) || needs_token.is_some()
+                })
                 .map(Timestamp),
             nodes: cluster
                 .nodes
                 .iter()
                 .filter(|it| seeds::gets_seed(&cluster, it, self.node.as_deref()))
                 .count(),
+            joins: cluster.is_running,
+            is_for_all_nodes: node.is_none(),
             target: self.target,
             may_create_token: self.dry_run && needs_token.is_some(),
         };
@@ -158,8 +173,7 @@ impl RenderOptions {
         }
         load(Expired::Refused).or_else(|report| {
             let is_running = self.identity_check() == IdentityCheck::SeedsAndEndpoint
-                && endpoint::probe(&token::address(cluster, &self.access())?, &secrets.server_trust())
-                    == Answer::SameCa;
+                && running::responds(cluster, secrets, &self.access())?;
             Ok(if is_running { load(Expired::Token) } else { Err(report) }?)
         })
     }
@@ -182,8 +196,7 @@ impl RenderOptions {
             ));
             cluster.kubernetes = version;
         }
-        let is_forwarded = connector::resolve(&token::address(cluster, &self.access())?)
-            .is_ok_and(|all| all.iter().any(connector::is_forwarded_port));
+        let is_forwarded = running::is_forwarded(cluster, &self.access())?;
         let Some(Fetched { ledger, .. }) =
             (!is_forwarded).then(|| Fetched::from(cluster, secrets).ok()).flatten()
         else {
@@ -263,51 +276,6 @@ fn warn_about_mac_addresses(cluster: &Cluster, out: &Path, only: Option<&str>) {
     }
 }
 
-fn check_endpoint(
-    cluster: &Cluster,
-    secrets: &Secrets,
-    access: &ApiAccess,
-    check: IdentityCheck,
-) -> Result<(), CliError> {
-    if check != IdentityCheck::SeedsAndEndpoint {
-        return Ok(());
-    }
-    let at = token::address(cluster, access)?;
-    match endpoint::probe(&at, &secrets.server_trust()) {
-        // A rescue seed is for a node that has joined, and keeps its keys. A joining node checks its seed again.
-        Answer::SameCa if cluster.rescue.is_none() => match token::check_keys(cluster, secrets, access) {
-            Err(error @ TokenError::Outdated(_)) => Err(error.into()),
-            _ => Ok(()),
-        },
-        Answer::Unreachable | Answer::SameCa => Ok(()),
-        Answer::OtherCa => Err(other_cluster_at(&at.to_string())),
-        Answer::NoRoute(error) => Err(CliError::new(
-            Exit::Config,
-            format!("cannot determine which cluster runs at {at}: {error}; nothing was written"),
-            error.remedy,
-        )),
-        Answer::Stalled => Err(CliError::new(
-            Exit::Config,
-            format!(
-                "cannot determine which cluster runs at {at}: the TLS handshake timed out; nothing was written"
-            ),
-            "try again, or add --no-endpoint-check",
-        )),
-    }
-}
-
-fn other_cluster_at(at: &str) -> CliError {
-    CliError::new(
-        Exit::Config,
-        format!(
-            "the server at {at} does not belong to this cluster: the CA in the secrets file did not sign its certificate; nothing was written"
-        ),
-        "to manage the cluster at that address, restore its secrets.toml from a backup or with `kindling secrets \
-         recover`. To replace it with a new cluster, render all seeds with --new-cluster. If the address is an unrelated \
-         server on this workstation's network, add --no-endpoint-check",
-    )
-}
-
 /// Creates a token in the running cluster. `None` if the cluster is unreachable and the token in the secrets file is still valid.
 fn token_for(
     cluster: &Cluster,
@@ -339,11 +307,13 @@ fn token_for(
     };
     match &error {
         TokenError::Untrusted { at, .. } if check == IdentityCheck::SeedsAndEndpoint => {
-            return Err(other_cluster_at(at));
+            return Err(running::other_cluster_at(at));
         }
         // TLS rejects a certificate's dates before it checks the issuer.
-        TokenError::Silent { source: KubeError::Ended { .. } | KubeError::Clock { .. }, .. } => {
-            check_endpoint(cluster, secrets, access, check)?;
+        TokenError::Silent { source: KubeError::Ended { .. } | KubeError::Clock { .. }, .. }
+            if check == IdentityCheck::SeedsAndEndpoint =>
+        {
+            running::check_endpoint(cluster, secrets, access)?;
         }
         _ => {}
     }

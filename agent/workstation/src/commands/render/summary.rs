@@ -22,6 +22,10 @@ pub struct Summary<'a> {
     pub files: &'a [Written],
     pub token_expires: Option<Timestamp>,
     pub nodes: usize,
+    /// Whether the cluster is running, so that the seeds only join it.
+    pub joins: bool,
+    #[serde(skip)]
+    pub is_for_all_nodes: bool,
     #[serde(skip)]
     pub target: Option<Target>,
     #[serde(skip)]
@@ -56,12 +60,21 @@ impl fmt::Display for Summary<'_> {
         } else if let Some(time) = &self.token_expires {
             writeln!(f, "the bootstrap token expires at {time}: boot new nodes before then")?;
         }
+        if self.joins {
+            writeln!(
+                f,
+                "the cluster is running, so these seeds only join it; to bootstrap a new cluster, add --new-cluster"
+            )?;
+        }
         let script = |name: &str| format!("run {}", self.directory.join(name).display());
         let boot = match self.target {
             _ if self.dry_run => return f.write_str(DRY_RUN),
             _ if self.nodes == 0 => {
                 return f
                     .write_str("next: an adopted cluster gets one seed at a time; follow `kindling status`");
+            }
+            _ if self.joins && self.is_for_all_nodes => {
+                return f.write_str("next: to change the nodes, run `kindling apply`. For a new disk, run `kindling render --node NODE`, which creates a bootstrap token");
             }
             Some(Target::Vsphere) => script("vsphere/deploy.sh OVA"),
             Some(Target::Libvirt) => script("libvirt/define.sh QCOW2"),

@@ -55,6 +55,8 @@ pub struct Cluster {
     pub rescue: Option<u64>,
     /// Not a key of the file: the members of the applied configuration, if the file may be outdated.
     pub applied_hosts: Option<BTreeMap<DnsName, Ipv4Addr>>,
+    /// Not a key of the file: whether the cluster is known to run, so that no seed may bootstrap it again.
+    pub is_running: bool,
     _validated: Validated,
 }
 
@@ -114,6 +116,7 @@ impl Cluster {
             proxmox: draft.proxmox,
             rescue: None,
             applied_hosts: None,
+            is_running: false,
             name,
             _validated: Validated,
         })

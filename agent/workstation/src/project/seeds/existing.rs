@@ -104,6 +104,13 @@ pub fn check_keys<'n>(
     Ok(())
 }
 
+/// Whether the seeds of all `control_planes` were rendered for a running cluster, so that none can bootstrap one.
+pub fn only_join<'n>(directory: &Path, mut control_planes: impl Iterator<Item = &'n DnsName>) -> bool {
+    let joins = |file: Rendered| file.role.get("control_plane")?.get("joins")?.as_bool();
+    control_planes
+        .all(|name| read(&directory.join(name.as_str()).join(USER_DATA)).ok().and_then(joins) == Some(true))
+}
+
 /// Returns the MAC address by which the seed in `directory` finds its primary interface, if it uses one.
 pub fn mac_address(directory: &Path) -> Option<String> {
     let config: serde_json::Value =

@@ -144,7 +144,7 @@ pub fn role_file(cluster: &Cluster, secrets: &Secrets, node: &Node) -> file::Rol
         *password = secrets.stats_password.clone();
     }
     if let Some(control_plane) = &mut file.control_plane {
-        control_plane.joins = secrets.is_token_of_cluster() || cluster.adopted;
+        control_plane.joins = cluster.is_running || secrets.is_token_of_cluster() || cluster.adopted;
     }
     file.with_lowest_version()
 }
