@@ -40,6 +40,8 @@ preloaded_manifests() {
     [[ ${IMAGES-} != none ]] || return 0
     if [[ -n $IMAGES_OF_KUBEADM ]]; then
         for file in flannel ${KUBERNETES_DIR:+"$KUBERNETES_DIR"/addons/*.yaml}; do addon_manifest "$(basename "$file" .yaml)"; done
+        # `kindling new` lists this add-on. A host with another image repository may not reach the add-on's registry.
+        [[ -n $IMAGE_REPOSITORY ]] || addon_manifest network-policies
     fi
     for file in "${SELECTED_ADDONS[@]}"; do printf '%s\n' "$file"; done
 }

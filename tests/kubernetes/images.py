@@ -6,7 +6,7 @@
 
 upstream-images.toml specifies each image's content.
 PROGRAMS may be empty: then the image of the tests' own tools is all that is made. Its folders update/NAME-TAG hold an etcd that only an
-update brings: its image comes into update-images beside OUT. ADDON is flannel's manifest. The archives are in `docker save`'s format with gzipped layers, which `ctr images import` and `docker load` both
+update brings: its image comes into update-images beside OUT. ADDON has the add-ons' manifests. The archives are in `docker save`'s format with gzipped layers, which `ctr images import` and `docker load` both
 take. Names and tags are what the compiled kubeadm asks for. Owner, times and order are fixed.
 """
 import fnmatch

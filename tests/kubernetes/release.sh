@@ -53,7 +53,7 @@ fetch_source() {
 	fetched "$cri_tools/$crictl/crictl-$crictl-linux-$architecture.tar.gz" "$1/crictl.tar.gz"
 	tar -xzf "$1/crictl.tar.gz" -C "$2/bin" --no-same-owner crictl
 	wanted=$("$2/bin/kubeadm" config images list --kubernetes-version "$version" 2>/dev/null) || die "this kubeadm does not name its images"
-	named=$("$here/../../image/steps/image-names" registry.k8s.io "$addons/flannel.yaml") || die "the images of $addons/flannel.yaml are not known"
+	named=$("$here/../../image/steps/image-names" registry.k8s.io "${addons[@]}") || die "cannot list the images of the add-ons"
 	for image in $wanted $named; do
 		say "fetching $image"
 		name=${image##*/}
