@@ -10,6 +10,7 @@ use std::time::Duration;
 use clap::{CommandFactory, FromArgMatches, Parser};
 use model::error::{CliError, CliResult, Exit};
 use model::text::duration;
+use model::text::shell;
 use node::commands::restore::RestoreOptions;
 use node::commands::support::RoleFileFlag;
 #[cfg(feature = "workstation")]
@@ -235,7 +236,10 @@ fn run(cli: Cli) -> CliResult {
             Some(path) if is_cluster_file(path) => Err(CliError::new(
                 Exit::Config,
                 format!("{} is a cluster file, not a role file", path.display()),
-                format!("to change the running cluster, run `kindling apply --cluster {}`", path.display()),
+                format!(
+                    "to change the running cluster, run `kindling apply --cluster {}`",
+                    shell::argument(path)
+                ),
             )),
             _ => options.run(),
         },

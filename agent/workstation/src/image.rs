@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{fs, io};
 
-use crate::project::seeds::hypervisor::quoted;
 use model::digest::sha256;
 use model::error::{CliError, Exit};
+use model::text::shell::quoted;
 
 /// Has every option of the bake. An empty value keeps the bake from inheriting an unrelated variable, such as `OUT`.
 pub type Variables = BTreeMap<String, String>;

@@ -7,6 +7,7 @@ pub mod hidden;
 pub mod input;
 #[macro_use]
 pub mod output;
+pub mod shell;
 pub mod suggest;
 pub mod syntax;
 mod table;

@@ -13,6 +13,7 @@ use host::linux::Linux;
 use model::error::Exit;
 use model::role::RoleFile;
 use model::text::input::{Report, Severity, top_keys};
+use model::text::shell;
 
 #[derive(clap::Args)]
 pub struct CheckOptions {
@@ -56,7 +57,7 @@ fn check(files: &[PathBuf], secrets: Option<&SecretsFile>, json: bool) -> Exit {
                 continue;
             }
             Kind::Secrets => {
-                let remedy = format!("run `kindling check --secrets {}`", file.display());
+                let remedy = format!("run `kindling check --secrets {}`", shell::argument(file));
                 reports.push(files::problem(
                     file,
                     "this is a secrets file, which is checked against its cluster file",

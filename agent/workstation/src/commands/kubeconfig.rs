@@ -22,6 +22,7 @@ use host::route::Target;
 use model::error::{CliError, CliResult, Exit};
 use model::pki;
 use model::text::output::DRY_RUN;
+use model::text::shell;
 use model::text::yaml;
 
 #[derive(clap::Args)]
@@ -56,7 +57,11 @@ impl Options {
             _ if self.dry_run => println!("{DRY_RUN}"),
             Some(path) => {
                 files::write(path, text.expose().as_bytes(), 0o600)?;
-                println!("wrote {0}\nnext: kubectl --kubeconfig {0} get nodes", path.display());
+                println!(
+                    "wrote {}\nnext: kubectl --kubeconfig {} get nodes",
+                    path.display(),
+                    shell::argument(path)
+                );
             }
             None => {
                 restrict_standard_output()?;

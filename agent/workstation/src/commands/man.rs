@@ -4,6 +4,7 @@ use std::path::Path;
 
 use model::error::{CliError, CliResult, Exit};
 use model::text::output::DRY_RUN;
+use model::text::shell;
 
 /// Writes a man page for `kindling`, and one for each of its commands.
 pub fn man(command: clap::Command, directory: &Path, dry_run: bool) -> CliResult {
@@ -18,7 +19,7 @@ pub fn man(command: clap::Command, directory: &Path, dry_run: bool) -> CliResult
     println!(
         "wrote the man pages to {}; to read them, run `man -l {}`",
         directory.display(),
-        directory.join("kindling.1").display()
+        shell::argument(directory.join("kindling.1"))
     );
     Ok(Exit::Done)
 }

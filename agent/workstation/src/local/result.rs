@@ -13,6 +13,7 @@ use super::state::StateDirectory;
 use super::watch::{Phase, Progress};
 use super::watched::Watched;
 use model::error::Exit;
+use model::text::shell;
 use model::text::table;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -210,7 +211,11 @@ impl UpResult {
         match self.verdict {
             Verdict::Ready => {
                 writeln!(f, "{cluster} is up after {seconds:.0} s.")?;
-                writeln!(f, "  to connect: kubectl --kubeconfig {} get nodes", self.kubeconfig.display())
+                writeln!(
+                    f,
+                    "  to connect: kubectl --kubeconfig {} get nodes",
+                    shell::argument(&self.kubeconfig)
+                )
             }
             Verdict::Failed => {
                 writeln!(f, "{cluster} is not up: a node failed. The nodes are left running.")
@@ -263,7 +268,7 @@ impl fmt::Display for UpResult {
         }
         // The binary as it was invoked, because it may not be in the PATH.
         let program = std::env::args().next().unwrap_or_else(|| "kindling".into());
-        write!(f, "  to remove: {program} down --state {}", self.state.display())
+        write!(f, "  to remove: {} down --state {}", shell::argument(program), shell::argument(&self.state))
     }
 }
 

@@ -10,6 +10,7 @@ use crate::project::batch::Written;
 use crate::project::seeds::hypervisor::Target;
 use model::role::types::Timestamp;
 use model::text::output::DRY_RUN;
+use model::text::shell;
 
 /// The text lists at most this many entries of the seeds directory.
 const MAX_LISTED: usize = 30;
@@ -66,7 +67,7 @@ impl fmt::Display for Summary<'_> {
                 "the cluster is running, so these seeds only join it; to bootstrap a new cluster, add --new-cluster"
             )?;
         }
-        let script = |name: &str| format!("run {}", self.directory.join(name).display());
+        let script = |name: &str| format!("run {}", shell::argument(self.directory.join(name)));
         let boot = match self.target {
             _ if self.dry_run => return f.write_str(DRY_RUN),
             _ if self.nodes == 0 => {
@@ -76,9 +77,9 @@ impl fmt::Display for Summary<'_> {
             _ if self.joins && self.is_for_all_nodes => {
                 return f.write_str("next: to change the nodes, run `kindling apply`. For a new disk, run `kindling render --node NODE`, which creates a bootstrap token");
             }
-            Some(Target::Vsphere) => script("vsphere/deploy.sh OVA"),
-            Some(Target::Libvirt) => script("libvirt/define.sh QCOW2"),
-            Some(Target::Proxmox) => script("proxmox/create.sh QCOW2 on a Proxmox host"),
+            Some(Target::Vsphere) => script("vsphere/deploy.sh") + " OVA",
+            Some(Target::Libvirt) => script("libvirt/define.sh") + " QCOW2",
+            Some(Target::Proxmox) => script("proxmox/create.sh") + " QCOW2 on a Proxmox host",
             None => "boot each VM with the image and its seed.img, or run `kindling up` for a local cluster"
                 .into(),
         };

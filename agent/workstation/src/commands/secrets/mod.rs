@@ -22,6 +22,7 @@ use model::error::{CliResult, Exit};
 use model::role::encryption::Key;
 use model::text::input::Report;
 use model::text::output::DRY_RUN;
+use model::text::shell;
 
 #[derive(clap::Args)]
 pub(super) struct Recipients {
@@ -224,9 +225,10 @@ impl RecoverOptions {
         println!(
             "wrote {} with the CAs and the service account key from {}\n\
              generated a new bootstrap token and a new admin certificate\n\
-             next: back up the file, then run `kindling check --secrets {0}` to find missing passwords",
+             next: back up the file, then run `kindling check --secrets {}` to find missing passwords",
             path.display(),
-            from.display()
+            from.display(),
+            shell::argument(&path)
         );
         Ok(Exit::Done)
     }

@@ -1,10 +1,11 @@
 //! Domain XML (<https://libvirt.org/formatdomain.html>) for each node, to be used with the image's qcow2.
 
-use super::shared::{is_listed, quoted, table, text};
+use super::shared::{is_listed, table, text};
 use super::vm::{Nic, Target, Vm, VmDisk};
 use crate::project::cluster_file::placement::Link;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::seeds::Output;
+use model::text::shell::quoted;
 
 pub fn outputs(cluster: &Cluster, only: Option<&str>) -> Vec<Output> {
     let (mut outputs, mut rows) = (vec![text("libvirt/define.sh", include_str!("define.sh"))], Vec::new());

@@ -11,7 +11,6 @@ use super::{Output, RenderError};
 use crate::project::cluster_file::Cluster;
 use crate::project::secrets::Secrets;
 pub use inventory::inventory;
-pub(crate) use shared::quoted;
 pub use vm::Target;
 
 /// Renders the hypervisor's files, and passes each to `consume`. With `only`, the settings and the script still cover all

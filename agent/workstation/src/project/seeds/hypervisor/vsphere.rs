@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::shared::{is_listed, quoted, table, text};
+use super::shared::{is_listed, table, text};
 use super::vm::{Target, Vm};
 use crate::console;
 use crate::project::cluster_file::placement::Size;
@@ -16,6 +16,7 @@ use crate::project::secrets::Secrets;
 use crate::project::seeds::seed::Seed;
 use crate::project::seeds::{self, Output, RenderError};
 use model::role::manifest::gzip;
+use model::text::shell::quoted;
 
 /// The largest message that open-vm-tools accepts (GUESTMSG_MAX_IN_SIZE), minus its command and key.
 const MAX_VALUE_BYTES: usize = 64 * 1024 - 128;
