@@ -13,7 +13,7 @@ balancer_seed() {
 # A cluster of one control plane node, whose address is the endpoint.
 control_plane_seed() {
     "$kindling" new "$work/cluster" --example single >/dev/null 2>&1
-    sed -i -e "s/^kubernetes = .*/kubernetes = \"$(<"$(tests/kubernetes/build)/VERSION")\"\naddons = [\"flannel\"]/" -e '/^node1 /d' \
+    sed -i -e "s/^kubernetes = .*/kubernetes = \"$(<"$(tests/kubernetes/build)/VERSION")\"/" -e 's/^addons = .*/addons = ["flannel"]/' -e '/^node1 /d' \
         -e '/^\(vip\|proxy\) = /d; s/^by = .*/by = "external"/; s/^host = .*/host = "10.0.0.101"/' "$work/cluster/cluster.toml"
     machine_seed master1
 }

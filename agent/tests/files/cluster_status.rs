@@ -46,6 +46,7 @@ fn answers() -> Observations {
         leases: ["cp1", "w1", "w2"].map(|name| lease(name, now - Duration::seconds(7))).to_vec(),
         kubelets: ["cp1", "w1"].map(|name| (name.into(), Some(now + Duration::days(200)))).to_vec(),
         reached: ["cp1", "w1"].map(|name| Probe { name: name.into(), error: None }).to_vec(),
+        network_policies: Default::default(),
         snapshots: None,
         is_adopted: false,
         database: Some(20 << 20),

@@ -208,7 +208,7 @@ fn common_mistakes_lead_to_the_right_command() {
         "note: write_files: the node gets the role file of w1 (worker)",
     );
 
-    let file = fs::read_to_string(here.0.path("cluster.toml")).unwrap();
+    let file = fs::read_to_string(here.0.path("cluster.toml")).unwrap().replace("\naddons =", "\n#");
     for line in ["runtime = \"docker\"\n", "addons = [\"flannel\"]\n"] {
         for table in ["", "[flannel]\n"] {
             here.0.write("cluster.toml", &format!("{file}{table}{line}"));
@@ -216,5 +216,41 @@ fn common_mistakes_lead_to_the_right_command() {
         }
         here.0.write("cluster.toml", &format!("{line}{file}"));
         here.expect("check", 0, "");
+    }
+}
+
+#[test]
+fn new_can_be_repeated_on_a_disk_that_was_full() {
+    let Some(here) = Workstation::empty() else { return };
+    // Each round has one more free block, so that each file is the first to fail in some round.
+    let script = r#"
+        mkdir disk && mount -t tmpfs -o size=1m,mode=0700 none disk && cd disk || exit 9
+        blocks=$("$0" new c >/dev/null && du -sk c | cut -f 1) && rm -r c || exit 9
+        for free in 0 $(seq $((blocks - 28)) 4 $((blocks - 4))); do
+            head -c $((1024 - free))k /dev/zero >filler
+            "$0" new c 2>&1 | grep -q 'free disk space' || { echo "no remedy with $free KiB"; exit 1; }
+            rm filler
+            "$0" new c && "$0" check --cluster c/cluster.toml --secrets c/secrets.toml && grep -qx /seeds/ c/.gitignore || exit 1
+            rm -r c
+        done"#;
+    let mut command = std::process::Command::new("unshare");
+    command.args(["--mount", "--net", "--map-root-user", "sh", "-c", script, env!("CARGO_BIN_EXE_kindling")]);
+    let output = command.current_dir(&here.0.0).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
+fn suggested_commands_quote_their_paths() {
+    let Some(here) = Workstation::with_seeds() else { return };
+    let name = "my k's #1 $(x) `y` \\z";
+    for (line, start, end, suffix) in [
+        ("kubeconfig --out", "next: kubectl --kubeconfig ", " get nodes", ""),
+        ("render --target libvirt --out", "next: run ", " QCOW2", "/libvirt/define.sh"),
+    ] {
+        let path = format!("{name} {}", &line[..6]);
+        let output = String::from_utf8(here.command(line).arg(&path).output().unwrap().stdout).unwrap();
+        let word = output.split_once(start).and_then(|it| it.1.split_once(end)).expect(&output).0;
+        let shell = std::process::Command::new("sh").args(["-c", &format!("printf '<%s>' {word}")]).output();
+        assert_eq!(String::from_utf8(shell.unwrap().stdout).unwrap(), format!("<{path}{suffix}>"));
     }
 }

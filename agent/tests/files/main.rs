@@ -25,6 +25,7 @@ mod keys;
 mod kubeadm;
 mod manifests;
 mod network_drop_ins;
+mod network_policies;
 mod networks;
 mod node_api;
 mod output;

@@ -145,3 +145,27 @@ fn mistakes_and_input_beyond_the_limits_are_refused_with_their_line() {
         assert!(delivered.is_none() && report.contains(expected), "{expected}: {report}");
     }
 }
+
+#[test]
+fn object_that_is_too_large_for_kubernetes_is_refused() {
+    let (secret, other) = (OBJECT.replace("ConfigMap", "Secret"), OBJECT.replace("ConfigMap", "Other"));
+    let [half, encoded] = ["x".repeat(512 << 10), "eHh4".repeat(349_525)];
+    for (text, expected) in [
+        (format!("{OBJECT}data: {{a: {half}, b: {half}}}"), None),
+        (
+            format!("{OBJECT}data: {{a: {half}, b: {half}x}}"),
+            Some("1025 KiB of data, and Kubernetes allows 1024"),
+        ),
+        (format!("{OBJECT}data: {{a: xx}}\nbinaryData: {{b: {encoded}}}"), Some("ConfigMap a")),
+        (format!("{secret}data: {{a: {encoded}eA==}}"), None),
+        (format!("{secret}data: {{a: {encoded}}}\nstringData: {{a: {half}}}"), None),
+        (format!("{secret}data: {{a: {encoded}}}\nstringData: {{b: xx}}"), Some("Secret a")),
+        (format!("{OBJECT}  annotations: {{a: {half}}}"), Some("513 KiB of annotations")),
+        (format!("{other}data: {{a: {encoded}}}"), None),
+        (format!("{other}spec: [&a {encoded}, *a, *a]"), Some("Kubernetes allows 3072 KiB")),
+    ] {
+        let (delivered, report) = deliver(&text, "");
+        assert_eq!(delivered.is_none(), expected.is_some(), "{report}");
+        assert!(report.contains(expected.unwrap_or_default()), "{report}");
+    }
+}

@@ -316,7 +316,10 @@ fn the_defaults_that_are_told_are_those_that_are_taken() {
     let mut count = 0;
     fill(&mut table, &schema::cluster(), &mut count);
     assert!(count >= 14, "only {count} defaults are told");
-    assert_eq!(format!("{:?}", cluster(&table.to_string())), format!("{:?}", cluster(WHOLE)));
+    // An explicit mode only confirms to `kindling apply` that an edit may be ignored.
+    let mut expected = cluster(WHOLE);
+    expected.manifests_without_mode.clear();
+    assert_eq!(format!("{:?}", cluster(&table.to_string())), format!("{expected:?}"));
 }
 
 /// The documentation of a key says what the key is, whether it must be there, and how it is written.

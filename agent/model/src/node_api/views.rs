@@ -31,6 +31,9 @@ pub struct NodeStatus {
     /// Whether a restore is running on this node, or will resume at its next boot.
     #[serde(default)]
     pub restoring: bool,
+    /// Whether the kernel is known to lack what the add-on `network-policies` needs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_nft_queue: bool,
     /// The credentials that this node refuses.
     pub revoked: BTreeSet<Id>,
     pub faults: Vec<Fault>,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::gate::{Backend, Reply};
 use super::inspect::usage;
-use super::inspect::{config, containers, etcd, health, ledger, services, snapshots, system};
+use super::inspect::{config, containers, etcd, health, kernel, ledger, services, snapshots, system};
 use super::operations::{cancel, store};
 use super::{comparison, load_spec, logs, mask_of, metrics, settings, uploads};
 use crate::backup::previous_data;
@@ -81,7 +81,11 @@ impl Backend for ThisNode {
 fn read(host: &dyn Host, view: View, settings: &Config) -> Result<Value, StepError> {
     Ok(match view {
         View::Status => {
-            json!(NodeStatus { revoked: settings.revoked.clone(), ..health::check(host, &load_spec(host)) })
+            json!(NodeStatus {
+                revoked: settings.revoked.clone(),
+                lacks_nft_queue: kernel::lacks_nft_queue(host),
+                ..health::check(host, &load_spec(host))
+            })
         }
         View::Record => {
             json!(status_record::load(host)?.map(|status| Status { vip: vip_state::moves(), ..status }))

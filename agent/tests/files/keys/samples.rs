@@ -123,7 +123,10 @@ pub const OF_SNAPSHOTS: [&str; 8] = [
 ];
 
 /// What no machine needs to know.
-pub const WITHOUT_TRACE: [(&str, &str); 1] = [("version", "of the file's format: an unknown one is refused")];
+pub const WITHOUT_TRACE: [(&str, &str); 2] = [
+    ("version", "of the file's format: an unknown one is refused"),
+    ("security.ignore_network_policies", "affects only the workstation's checks"),
+];
 
 fn name_of(runtime: RuntimeName) -> &'static str {
     match runtime {

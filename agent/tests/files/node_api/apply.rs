@@ -1,6 +1,7 @@
 //! What `kindling apply` and `kindling reboot` report or refuse before a rollout starts.
 
 mod colleagues;
+mod manifests;
 
 use serde_json::{Value, json};
 

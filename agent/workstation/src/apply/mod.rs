@@ -5,6 +5,7 @@
 
 pub mod baseline;
 pub mod generation;
+pub mod manifests;
 pub mod plan;
 pub mod pod_security;
 mod reversal;

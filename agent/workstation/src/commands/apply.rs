@@ -8,10 +8,10 @@ use time::OffsetDateTime;
 
 use super::completion;
 use super::flags::rollout::{LaunchFlags, print_checks};
-use super::flags::{Context, SecretsFlags, load_inputs};
+use super::flags::{Context, SecretsFlags, load_inputs_by};
 use crate::apply::generation::Generation;
 use crate::apply::plan::{adds_key, plan_of, refusals};
-use crate::apply::pod_security;
+use crate::apply::{manifests, pod_security};
 use crate::client::diff::{Comparer, Diff};
 use crate::client::disruption::Forecast;
 use crate::client::kubernetes::refused;
@@ -22,7 +22,7 @@ use crate::client::rollout::refusal::Refusal;
 use crate::client::rollout::store::Base;
 use crate::client::trial::{self, stage};
 use crate::console;
-use crate::project::cluster_file::{Cluster, Node};
+use crate::project::cluster_file::{self, Cluster, Node};
 use crate::project::directory::Lock;
 use crate::project::directory::seen::Seen;
 use crate::project::secrets::{Expired, Secrets};
@@ -79,8 +79,8 @@ impl Flags {
 
     pub fn run(&self, cx: &Context, dry_run: bool) -> CliResult {
         let file = &self.launch.access.file;
-        let (_, secrets) =
-            load_inputs(file.path(), &self.secrets.file_in(cx, &file.directory()), Expired::All)?;
+        let secrets_file = self.secrets.file_in(cx, &file.directory());
+        let (_, secrets) = load_inputs_by(cluster_file::load, file.path(), &secrets_file, Expired::All)?;
         let fleet = &self.launch.credential.connect(file)?;
         let role_file = |node: &Node| seeds::role_file(&fleet.cluster, &secrets, node);
         if let Some(name) = &self.direct {
@@ -101,6 +101,7 @@ impl Flags {
         let has_changes = diff.changes().next().is_some();
         let mut blockers = if has_changes { launch.refusals(&plan)? } else { Vec::new() };
         blockers.extend(generation.unreadable().filter(|_| has_changes));
+        blockers.extend(manifests::refusals(&fleet.cluster, &diff));
         let mut warnings = launch.warnings(&plan);
         let forecast = Forecast::check(&launch.session.kube, &plan, &mut blockers, &mut warnings);
         let rejected =
@@ -221,8 +222,8 @@ impl Flags {
         .then(|| format!("--direct does not drain {}", node.name));
         // A direct change must also work while no control plane node responds.
         let warnings = Vec::from_iter(warning.into_iter().chain(generation.unreadable().map(|it| it.cause)));
-        if let Some(exit) =
-            self.review(&diff, &generation, Vec::new(), warnings, &Forecast::default(), dry_run)
+        let blockers = manifests::refusals(&fleet.cluster, &diff);
+        if let Some(exit) = self.review(&diff, &generation, blockers, warnings, &Forecast::default(), dry_run)
         {
             return Ok(exit);
         }

@@ -31,6 +31,11 @@ impl Diagnostic for FileError {
             Self::Exists { remedy, .. } => remedy.clone(),
             Self::Open { .. } => "use a directory that you own and that no other user can write to".into(),
             Self::Locked { .. } => "wait for that command to finish, or stop it, then retry".into(),
+            Self::Io { source, .. }
+                if matches!(source.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) =>
+            {
+                "free disk space, then repeat the command".into()
+            }
             Self::Io { .. } => return None,
         })
     }

@@ -57,7 +57,7 @@ pub const EXAMPLES: [(&str, &str); 7] = [
     ("default", include_str!("cluster_file/default.toml")),
 ];
 
-/// These examples keep their cluster name, because they reproduce one particular cluster.
+/// These examples keep their cluster name and add-ons, because they reproduce one particular cluster.
 const FIXED_EXAMPLES: [&str; 2] = ["lecture", "demo"];
 /// Leaves space for the node's name in the name of a VM, which some hypervisors limit to 63 characters.
 const MAX_DERIVED_NAME_CHARS: usize = 32;
@@ -97,7 +97,16 @@ pub fn create_for(
     if !has_secrets && !existing::read_all(&seeds).is_ok_and(|mut files| files.next().is_none()) {
         return Err(NewError::ExistingSeeds { path: seeds });
     }
-    for path in [&cluster, &plain, &sealed] {
+    let cluster_text = || {
+        let text = format!("#:schema ./{}\n{}", schema::FILE, with_defaults(text));
+        if FIXED_EXAMPLES.contains(&name) {
+            return text;
+        }
+        edit::set_string(&with_addons(&text), "name", &name_of(directory)).expect("every example has a name")
+    };
+    // An unedited cluster file without secrets is what an interrupted run leaves.
+    let is_resumed = !has_secrets && files::holds(&cluster, cluster_text().as_bytes(), 0o644);
+    for path in (!is_resumed).then_some(&cluster).into_iter().chain([&plain, &sealed]) {
         if path.symlink_metadata().is_ok() {
             return Err(FileError::Exists { path: path.clone(), remedy: remedy.into() }.into());
         }
@@ -110,16 +119,15 @@ pub fn create_for(
         return Ok(paths);
     }
     files::create_private_directory(directory)?;
-    // The secrets come first: a cluster file alone would look complete.
-    files::write_new(&secrets, &generated, 0o600, remedy)?;
+    files::check_directory(&secrets)?;
     // The schema is stored next to the file, so that editors download nothing
     // (https://taplo.tamasfe.dev/configuration/directives.html#the-schema-directive).
     files::write(&schema, schema::cluster_text().as_bytes(), 0o644)?;
-    let mut text = format!("#:schema ./{}\n{}", schema::FILE, with_defaults(text));
-    if !FIXED_EXAMPLES.contains(&name) {
-        text = edit::set_string(&text, "name", &name_of(directory)).expect("every example has a name");
+    if !is_resumed {
+        files::write_new(&cluster, cluster_text().as_bytes(), 0o644, remedy)?;
     }
-    files::write_new(&cluster, text.as_bytes(), 0o644, remedy)?;
+    // The secrets come last, because a repeated run could not tell them from those of a running cluster.
+    files::write_new(&secrets, &generated, 0o600, remedy)?;
     Ok(paths)
 }
 
@@ -137,6 +145,17 @@ fn name_of(directory: &Path) -> String {
             format!("{}-{digest}", if label.is_empty() { "cluster" } else { label.trim_end_matches('-') });
     }
     label
+}
+
+/// Lists the add-ons of a new cluster, in place of the template's comment or after the Kubernetes version.
+fn with_addons(example: &str) -> String {
+    const ADDONS: &str = r#"addons = ["flannel", "network-policies"]"#;
+    let line = |start| example.lines().find(|it: &&str| it.starts_with(start));
+    if let Some(comment) = line("#addons =") {
+        return example.replacen(comment, ADDONS, 1);
+    }
+    let version = line("kubernetes =").expect("every example has a version");
+    example.replacen(version, &format!("{version}\n{ADDONS}"), 1)
 }
 
 /// Adds the tables that every new cluster gets to an example, before its `[nodes]` table and that table's comment.

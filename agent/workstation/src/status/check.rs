@@ -3,6 +3,7 @@
 use super::evaluate::evaluate;
 use super::{ClusterStatus, collect, consistency, drift, ledgers, node_reports};
 use crate::client::migration::Migration;
+use crate::client::node_api::results::successes;
 use crate::client::node_api::{Fleet, health};
 use crate::client::{connector, kubernetes};
 use crate::project::cluster_file::Cluster;
@@ -32,6 +33,10 @@ pub fn check<'f>(
         }
         status.findings.extend(fleet.and_then(|fleet| consistency::newest_snapshot(fleet, &reports)));
         status.findings.extend(fleet.into_iter().flat_map(|fleet| ledgers::findings(fleet, &reports)));
+        let without_queue =
+            successes(&reports).filter(|(node, it)| node.role.runs_kubelet() && it.lacks_nft_queue);
+        let without_queue = Vec::from_iter(without_queue.map(|(node, _)| node.name.to_string()));
+        status.findings.extend(observed.network_policies.finding(&without_queue));
         let adopted = fleet.filter(|it| it.cluster.adopted);
         status.migration = adopted.map(|fleet| Migration::of(&fleet.cluster, &observed.nodes, &reports));
         node_reports::add(&mut status, &reports);

@@ -7,7 +7,8 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::{
-    ApiServerProbe, Expected, Observations, Probe, Token, VipProbe, kubelets, pod_network, tls, vip, writes,
+    ApiServerProbe, Expected, NetworkPolicies, Observations, Probe, Token, VipProbe, kubelets, pod_network,
+    tls, vip, writes,
 };
 use crate::client::connector;
 use crate::client::kubernetes::reach;
@@ -51,6 +52,10 @@ pub fn observe(config: &Kubeconfig, cluster: Option<&Cluster>) -> Result<Observa
         leases: kube.list(Some(KUBE_NODE_LEASE))?,
         kubelets: kubelets::ends(&kube, &nodes),
         reached: pod_network::reached(&kube, &pods),
+        network_policies: match cluster {
+            Some(cluster) if cluster.ignore_network_policies => NetworkPolicies::default(),
+            _ => NetworkPolicies::read(&kube)?,
+        },
         database: kube.get(paths::METRICS).ok().and_then(|metrics| writes::database_size(&metrics)),
         ca: end_of(&config.ca),
         admin: end_of(&config.certificate),

@@ -29,6 +29,7 @@ pub enum Reason {
     CertificateInvalid,
     DnsUnavailable,
     PodNetworkUnreachable,
+    NetworkPolicyNotEnforced,
     SnapshotNotCopied,
     SnapshotOverdue,
     NoSnapshot,

@@ -12,6 +12,7 @@ mod evaluate;
 mod finding;
 mod kubelets;
 pub mod ledgers;
+mod network_policies;
 pub mod node_reports;
 mod pod_network;
 mod settle;
@@ -33,6 +34,7 @@ pub use finding::{Finding, Reason};
 use host::api::dns::Dns;
 use host::api::objects::{ConfigMap, Deployment, EndpointSlice, Lease, Node, Pod};
 use model::role::shared::Snapshots;
+pub use network_policies::NetworkPolicies;
 pub use settle::settle;
 pub use tls::{Certificate, Refusal};
 
@@ -67,6 +69,8 @@ pub struct Observations {
     pub kubelets: Vec<KubeletExpiry>,
     /// The pods that were probed through the API server, with any errors.
     pub reached: Vec<Probe>,
+    /// Empty if the cluster file ignores policies.
+    pub network_policies: NetworkPolicies,
     /// The snapshot settings, if there is a cluster file.
     pub snapshots: Option<Snapshots>,
     /// Whether the cluster file has `adopted = true`.

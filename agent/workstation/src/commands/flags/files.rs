@@ -159,7 +159,17 @@ pub fn load_inputs(
     secrets_file: &SecretsFile,
     expired: Expired,
 ) -> Result<(Cluster, Secrets), CliError> {
-    let cluster = cluster_file::load(cluster_file);
+    load_inputs_by(cluster_file::load_for_maintenance, cluster_file, secrets_file, expired)
+}
+
+/// Like [`load_inputs`], with another function that loads the cluster file.
+pub fn load_inputs_by(
+    load: impl FnOnce(&Path) -> Result<(Cluster, Report), Report>,
+    cluster_file: &Path,
+    secrets_file: &SecretsFile,
+    expired: Expired,
+) -> Result<(Cluster, Secrets), CliError> {
+    let cluster = load(cluster_file);
     let known = cluster.as_ref().ok().map(|(cluster, _)| cluster);
     let secrets = Secrets::load_with(secrets_file, known, time::OffsetDateTime::now_utc(), expired);
     match (cluster, secrets) {

@@ -5,6 +5,8 @@ mod kubernetes;
 mod node_api;
 pub mod rollout;
 
-pub use files::{AgeIdentity, ClusterFile, Context, Inputs, LocalCluster, SecretsFlags, load_inputs};
+pub use files::{
+    AgeIdentity, ClusterFile, Context, Inputs, LocalCluster, SecretsFlags, load_inputs, load_inputs_by,
+};
 pub use kubernetes::{ClusterAccess, in_cluster_directory, is_cluster_file};
 pub use node_api::{CredentialFlag, FleetAccess, Selector};

@@ -12,7 +12,7 @@ use crate::client::connector;
 use crate::client::kubernetes::token::{self, ApiAccess, REACH_THE_API, TokenError};
 use crate::client::ledger::{self, Fetched, adopt};
 use crate::commands::completion;
-use crate::commands::flags::{Context, Inputs, load_inputs};
+use crate::commands::flags::{Context, Inputs, load_inputs_by};
 use crate::console::{self, Console};
 use crate::project::cluster_file::{self, Cluster};
 use crate::project::directory::Lock;
@@ -83,7 +83,9 @@ impl RenderOptions {
         let default = || directory.seeds_to_write(self.inputs.secrets_file.is_given());
         let out = &self.out.clone().unwrap_or_else(default);
         let _lock = Lock::acquire(file.path())?;
-        let (mut cluster, mut secrets) = load_inputs(self.inputs.cluster_file.path(), &file, Expired::All)?;
+        let load = if self.node.is_some() { cluster_file::load_for_maintenance } else { cluster_file::load };
+        let (mut cluster, mut secrets) =
+            load_inputs_by(load, self.inputs.cluster_file.path(), &file, Expired::All)?;
         if let ApiAccess::Kubeconfig(path) = self.access() {
             let text = host::input_file::read_text(&path).unwrap_or_default();
             connector::use_kubeconfig(&path, host::api::kubeconfig::proxy(&text).as_ref())?;

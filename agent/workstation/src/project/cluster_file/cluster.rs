@@ -38,6 +38,9 @@ pub struct Cluster {
     pub setup: Setup,
     /// The namespaces that Pod Security does not check. `None` if `security.pod_security` is off.
     pub pod_security_exempt: Option<BTreeSet<String>>,
+    pub ignore_network_policies: bool,
+    /// The names of the manifests whose mode is "once" only by default.
+    pub manifests_without_mode: BTreeSet<String>,
     pub endpoint: Endpoint,
     pub vrrp: VrrpSettings,
     pub network: Network,
@@ -93,6 +96,8 @@ impl Cluster {
             pod_security_exempt: Some(&draft.features.security)
                 .filter(|it| it.pod_security)
                 .map(|it| it.exempt_namespaces()),
+            ignore_network_policies: draft.features.security.ignore_network_policies,
+            manifests_without_mode: draft.features.manifest_facts.without_mode.clone(),
             host: draft.features.host_settings(),
             setup: draft.features.into_setup(&nodes, &network),
             nodes,

@@ -1,6 +1,5 @@
 //! Reads the tables whose content is inline or in a separate file: `[[files]]`, `[[manifests]]` and `[[containerd]]`.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -174,7 +173,7 @@ fn read_all<T>(
     parent: &mut Section<'_, '_>,
     (key, max_bytes): (&str, usize),
     reading: Reading<'_>,
-    read: impl Fn(&mut Section<'_, '_>, &mut Vec<FileName>) -> Option<(usize, T)>,
+    mut read: impl FnMut(&mut Section<'_, '_>, &mut Vec<FileName>) -> Option<(usize, T)>,
 ) -> Vec<T> {
     parent.findings().lenient_if(reading.lenient, || {
         let mut names = Vec::new();
@@ -244,9 +243,22 @@ pub fn containerd(parent: &mut Section<'_, '_>, reading: Reading<'_>) -> Vec<Fil
     })
 }
 
-pub fn manifests(root: &mut Section<'_, '_>, reading: Reading<'_>) -> Vec<Manifest> {
+/// What the workstation's checks need to know about the manifests. The nodes receive none of it.
+#[derive(Debug, Default)]
+pub struct ManifestFacts {
+    /// The names of the manifests that do not set `mode`.
+    pub without_mode: BTreeSet<String>,
+    pub network_policies: Vec<String>,
+    pub has_policy_enforcer: bool,
+}
+
+pub fn manifests(
+    root: &mut Section<'_, '_>,
+    reading: Reading<'_>,
+    facts: &mut ManifestFacts,
+) -> Vec<Manifest> {
     const NAMESPACE: &str = "use the name of a namespace, such as \"monitoring\"";
-    let known = RefCell::new(BTreeSet::from(BUILT_IN_NAMESPACES.map(str::to_owned)));
+    let mut known = BTreeSet::from(BUILT_IN_NAMESPACES.map(str::to_owned));
     read_all(root, ("manifests", MAX_COMPRESSED_MANIFESTS_BYTES), reading, |s, names| {
         let mode = s.optional("mode", "use \"once\" or \"sync\"").unwrap_or_default();
         let namespace = s.optional::<DnsName>("namespace", NAMESPACE).map(|it| it.to_string());
@@ -256,9 +268,14 @@ pub fn manifests(root: &mut Section<'_, '_>, reading: Reading<'_>) -> Vec<Manife
         let ManifestTable { content, mode, namespace } =
             ManifestTable { content: Content::read(s, reading, names, false)?, mode, namespace };
         let mut prepared = manifest::prepare(&content.content, namespace.as_deref());
+        facts.without_mode.extend((!s.has("mode")).then(|| content.name.to_string()));
+        facts
+            .network_policies
+            .extend(prepared.network_policies.iter().map(|it| format!("{it} in {}", content.name)));
+        facts.has_policy_enforcer |= prepared.has_policy_enforcer;
         if !reading.lenient {
-            known.borrow_mut().append(&mut prepared.namespaces);
-            if let Some(name) = namespace.filter(|it| !known.borrow().contains(it)) {
+            known.append(&mut prepared.namespaces);
+            if let Some(name) = namespace.filter(|it| !known.contains(it)) {
                 let remedy =
                     "unless the namespace already exists, add a Namespace object in an earlier manifest";
                 s.warning(

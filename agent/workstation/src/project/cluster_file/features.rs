@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::content::{self, FileTable, ManifestTable, Reading};
+use super::content::{self, FileTable, ManifestFacts, ManifestTable, Reading};
 use super::hardening::set_default;
 use super::host_keys::HostKeys;
 use super::metallb::Metallb;
@@ -46,6 +46,9 @@ pub struct Features {
     /// compression.
     #[schemars(with = "Option<Vec<ManifestTable>>")]
     pub manifests: Vec<Manifest>,
+
+    #[schemars(skip)]
+    pub manifest_facts: ManifestFacts,
 
     #[schemars(with = "Option<KubeProxy>")]
     pub kube_proxy: KubeProxy,
@@ -100,6 +103,7 @@ impl Metrics {
 
 impl Features {
     pub fn read(root: &mut Section<'_, '_>, reading: Reading<'_>, images: &Images) -> Self {
+        let mut manifest_facts = ManifestFacts::default();
         Self {
             cloud_provider: root
                 .optional("cloud_provider", "use \"external\" or \"none\"")
@@ -108,7 +112,8 @@ impl Features {
             host: HostKeys::read(root, reading),
             security: root.section("security").map(Security::read).unwrap_or_default(),
             files: content::files(root, reading),
-            manifests: content::manifests(root, reading),
+            manifests: content::manifests(root, reading, &mut manifest_facts),
+            manifest_facts,
             kube_proxy: KubeProxy::read(root, images),
             metallb: root.section("metallb").map(Metallb::read),
             metrics: root.section("metrics").map(Metrics::read).unwrap_or_default(),

@@ -8,6 +8,7 @@ use std::ops::Range;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
+use super::network_policies::is_enforcer;
 use model::role::manifest::documents::{self, Document, Object};
 use model::text::hidden::shown;
 use model::text::yaml::tree::Node;
@@ -15,6 +16,12 @@ use model::text::yaml::tree::Node;
 const HOOK_ANNOTATION: &str = "helm.sh/hook";
 const INSTALL_HOOKS: [&str; 2] = ["pre-install", "post-install"];
 const MAX_ERRORS: usize = 20;
+/// Kubernetes' `MaxSecretSize`, which also applies to ConfigMaps.
+const MAX_DATA_BYTES: usize = 1 << 20;
+/// Kubernetes' `TotalAnnotationSizeLimitB`.
+const MAX_ANNOTATIONS_BYTES: usize = 256 << 10;
+/// Kubernetes' `MaxRequestBodyBytes`. etcd's limit is lower by default, but can be raised.
+const MAX_REQUEST_BYTES: usize = 3 << 20;
 const PLAIN_OBJECTS: &str =
     "use plain Kubernetes objects, such as the output of `helm template` or `kubectl kustomize`";
 
@@ -30,6 +37,8 @@ pub struct Prepared {
     pub secrets_with_keys: Vec<String>,
     /// The Namespaces that the manifest creates.
     pub namespaces: BTreeSet<String>,
+    pub network_policies: Vec<String>,
+    pub has_policy_enforcer: bool,
 }
 
 pub fn prepare(text: &str, namespace: Option<&str>) -> Prepared {
@@ -109,13 +118,60 @@ impl Prepared {
                     PLAIN_OBJECTS,
                 ));
             }
+            if let Some(excess) = excess(object).filter(|_| self.errors.len() < MAX_ERRORS) {
+                self.errors.push((
+                    format!("has {}, in the document at line {}, {excess}", describe(object), document.line),
+                    "split the object, or put the data into a container image or a volume",
+                ));
+            }
             match object.kind {
+                // Other pod networks have kinds of this name, which the API server accepts only with their CRDs.
+                Some("NetworkPolicy") if object.api_version == Some("networking.k8s.io/v1") => {
+                    self.network_policies.push(describe(object))
+                }
+                Some("DaemonSet") => self.has_policy_enforcer |= object.name().is_some_and(is_enforcer),
                 Some("Namespace") => self.namespaces.extend(object.name().map(str::to_owned)),
                 Some("Secret") if has_private_key(object.node) => {
                     self.secrets_with_keys.push(describe(object))
                 }
                 _ => {}
             }
+        }
+    }
+}
+
+/// Describes the size limit of the API server that `object` exceeds.
+fn excess(object: &Object<'_>) -> Option<String> {
+    let entries = |key| object.node.get(key).into_iter().flat_map(Node::entries);
+    let sizes = |key, size: fn(&str) -> usize| {
+        entries(key).filter_map(move |(name, value)| Some((name.text()?, size(value.text()?))))
+    };
+    let decoded: fn(&str) -> usize = |it| it.bytes().filter(|b| !b"=\r\n".contains(b)).count() * 3 / 4;
+    // A later entry replaces an earlier one, as `stringData` does with `data`.
+    let data = match (object.api_version, object.kind) {
+        (Some("v1"), Some("ConfigMap")) => {
+            BTreeMap::from_iter(sizes("data", str::len).chain(sizes("binaryData", decoded)))
+        }
+        (Some("v1"), Some("Secret")) => {
+            BTreeMap::from_iter(sizes("data", decoded).chain(sizes("stringData", str::len)))
+        }
+        _ => BTreeMap::new(),
+    };
+    let annotations = object.node.get("metadata").and_then(|it| it.get("annotations"));
+    let limits = [
+        ("data", data.values().sum(), MAX_DATA_BYTES),
+        ("annotations", annotations.map_or(0, text_bytes), MAX_ANNOTATIONS_BYTES),
+        ("keys and values", text_bytes(object.node), MAX_REQUEST_BYTES),
+    ];
+    let (what, bytes, limit): (_, usize, _) = limits.into_iter().find(|(_, bytes, limit)| bytes > limit)?;
+    Some(format!("with {} KiB of {what}, and Kubernetes allows {} KiB", bytes.div_ceil(1024), limit >> 10))
+}
+
+fn text_bytes(node: &Node) -> usize {
+    match node {
+        Node::Scalar { text, .. } => text.as_deref().map_or(0, str::len),
+        Node::Sequence(nodes) | Node::Mapping { entries: nodes, .. } => {
+            nodes.iter().map(|it| text_bytes(it)).sum()
         }
     }
 }

@@ -17,6 +17,7 @@ mod host_keys;
 mod manifest;
 mod metallb;
 mod network;
+pub mod network_policies;
 mod node;
 pub mod placement;
 mod pool;
@@ -45,10 +46,16 @@ pub fn load(path: &Path) -> Result<(Cluster, Report), Report> {
     Cluster::parse(read(path)?)
 }
 
+/// Like [`load`], for a command that installs no manifests. Policies that have never been enforced must not prevent a
+/// backup or the replacement of a node.
+pub fn load_for_maintenance(path: &Path) -> Result<(Cluster, Report), Report> {
+    Cluster::parse_with(read(path)?, Purpose::Maintenance)
+}
+
 /// Like [`load`], for a command that only needs to reach the nodes. A missing `source` file or an unusable component
 /// flag must not prevent a diagnosis or a restore.
 pub fn load_for_access(path: &Path) -> Result<(Cluster, Report), Report> {
-    Cluster::parse_with(read(path)?, true)
+    Cluster::parse_with(read(path)?, Purpose::Access)
 }
 
 fn read(path: &Path) -> Result<Source, Report> {
@@ -58,12 +65,20 @@ fn read(path: &Path) -> Result<Source, Report> {
     )
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Installation,
+    Maintenance,
+    Access,
+}
+
 impl Cluster {
     pub fn parse(source: Source) -> Result<(Self, Report), Report> {
-        Self::parse_with(source, false)
+        Self::parse_with(source, Purpose::Installation)
     }
 
-    fn parse_with(source: Source, lenient: bool) -> Result<(Self, Report), Report> {
+    fn parse_with(source: Source, purpose: Purpose) -> Result<(Self, Report), Report> {
+        let lenient = purpose == Purpose::Access;
         let directory = &source.path.with_file_name("");
         let read = model::text::input::read(source, |root| {
             let (mut draft, findings) =
@@ -73,6 +88,8 @@ impl Cluster {
                 derive::assign_macs(name, nodes, draft.vsphere.is_some(), findings);
             }
             findings.lenient_if(lenient, || check::settings(&draft, findings));
+            findings
+                .lenient_if(purpose != Purpose::Installation, || network_policies::check(&draft, findings));
             check::cluster(&draft, findings);
             if root.findings().has_errors() { None } else { Cluster::of(draft) }
         });

@@ -30,6 +30,11 @@ macro_rules! security {
             /// add-ons are always exempt. A change restarts the API servers; a namespace label needs no restart.
             #[schemars(with = "Option<Vec<String>>", example = ["longhorn-system"], extend("default" = []))]
             pub pod_security_exempt: Vec<String>,
+            /// Accepts NetworkPolicy objects although flannel is the only known part of the pod network. Set it if another
+            /// program enforces the policies, or if you do not need them. Without it, `kindling check` and
+            /// `kindling status` report each policy.
+            #[schemars(default, example = true)]
+            pub ignore_network_policies: bool,
             $(
                 $(#[doc = $doc])+
                 #[schemars(with = "Option<bool>", example = false, extend("x-default" = "true with the hardened profile"))]
@@ -41,6 +46,7 @@ macro_rules! security {
             pub fn read(mut s: Section<'_, '_>) -> Self {
                 let profile = s.optional("profile", "use \"hardened\" or \"kubeadm\"").unwrap_or_default();
                 let mut security = Self { profile, pod_security_exempt: namespaces(&mut s), ..Self::default() };
+                security.ignore_network_policies = s.optional("ignore_network_policies", "use true or false").unwrap_or_default();
                 let default = security.profile == Profile::Hardened;
                 $(security.$part = s.optional(stringify!($part), "use true or false").unwrap_or(default);)+
                 s.finish();
