@@ -190,7 +190,7 @@ fn remove_all(client: &impl Writer, pods: &[(&Pod, Verdict)], force: bool) -> Re
         let result = match verdict {
             Verdict::Wait(hold) => {
                 let owner =
-                    pod.has_controller().then(|| format!("{}: ", Workload::of(pod))).unwrap_or_default();
+                    if pod.has_controller() { format!("{}: ", Workload::of(pod)) } else { String::new() };
                 pending.push(format!("cannot evict {name}: {owner}{hold}"));
                 continue;
             }
