@@ -107,6 +107,9 @@ pub struct StoredSnapshot {
     pub pre_upgrade: bool,
     /// Whether the snapshot includes an encryption configuration.
     pub has_keys: bool,
+    /// Whether it includes that configuration in encrypted form, as a copy off the node does.
+    #[serde(default)]
+    pub has_sealed_keys: bool,
     /// The keys that the snapshot's live values need, each as `PROVIDER/KEY`. `None` if it has not been checked yet.
     #[serde(default)]
     pub needs_keys: Option<BTreeSet<String>>,

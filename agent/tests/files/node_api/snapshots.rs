@@ -54,7 +54,12 @@ fn site() -> Option<(Site, Arc<Mutex<Vec<Value>>>)> {
     site.script.lock().unwrap().snapshots = vec![stored("periodic"), stored("old-replaced")];
     let backend = Storing {
         node: SimulatedNode("master1".into(), Arc::clone(&site.script)),
-        files: [("etcd.db", database(1)), ("record.json", b"{}".into())].into(),
+        files: [
+            ("etcd.db", database(1)),
+            ("record.json", b"{}".into()),
+            ("encryption.sealed", b"keys".into()),
+        ]
+        .into(),
         operations: Arc::clone(&operations),
     };
     gate::start(TcpListener::bind(site.address("master1")).unwrap(), site.config("master1"), backend)
@@ -115,6 +120,14 @@ fn interrupted_fetch_can_be_repeated_and_overwrites_no_other_snapshot() {
     assert!(fs::read(file("etcd.db")).unwrap() == database(2) && !file("record.json").exists());
     // No etcd member is running, so the refusal precedes the download.
     site.expect("snapshot fetch d/etcd.db", 1, "d/etcd.db already exists");
+}
+
+#[test]
+fn fetch_of_a_copy_includes_its_encrypted_keys() {
+    let Some((site, _)) = site() else { return };
+    site.script.lock().unwrap().snapshots[0]["has_sealed_keys"] = true.into();
+    site.expect("snapshot fetch --from master1:periodic d", 0, "downloaded snapshot periodic");
+    assert_eq!(fs::read(site.directory.path("d/encryption.sealed")).unwrap(), b"keys");
 }
 
 #[test]

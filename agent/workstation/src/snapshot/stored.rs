@@ -34,7 +34,7 @@ impl Download<'_> {
     pub fn missing_files(&self) -> Result<Vec<&'static str>, CliError> {
         let is_stored = |file: &&str| match *file {
             SNAPSHOT_KEYS => self.snapshot.has_keys,
-            SNAPSHOT_SEALED_KEYS => false,
+            SNAPSHOT_SEALED_KEYS => self.snapshot.has_sealed_keys && !self.snapshot.has_keys,
             _ => true,
         };
         let mut missing = Vec::new();

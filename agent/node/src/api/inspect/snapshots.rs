@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::system::snapshots::list::{KEYS, Snapshot, all, all_in};
+use crate::system::snapshots::list::{KEYS, SEALED_KEYS, Snapshot, all, all_in};
 use crate::system::snapshots::{contents, replaced};
 use host::Host;
 use host::error::StepError;
@@ -22,6 +22,7 @@ pub fn list(host: &dyn Host, spec: Option<&NodeSpec>) -> Result<Vec<StoredSnapsh
             kubernetes: record.kubernetes,
             pre_upgrade,
             has_keys: host::may_exist(host, directory.join(KEYS)),
+            has_sealed_keys: host::may_exist(host, directory.join(SEALED_KEYS)),
             needs_keys: checked.as_ref().map(|it| it.keys.clone()),
             damage: checked.and_then(|it| it.damage),
         }
