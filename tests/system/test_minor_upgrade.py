@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from commands import log
+from images import BAKE_TIMEOUT_SECONDS
 
 UPGRADE_TIMEOUT_SECONDS = 2700
 # kubeadm waits 300 s for the endpoint. A reboot of the endpoint's node takes much less.
@@ -24,6 +25,7 @@ def longest_outage(kubectl, finished):
 
 @pytest.mark.topology("node-as-endpoint", kubernetes="v1.36.3")
 @pytest.mark.consumes_cluster
+@pytest.mark.timeout(UPGRADE_TIMEOUT_SECONDS + BAKE_TIMEOUT_SECONDS)
 def test_minor_upgrade_succeeds_if_the_endpoint_is_one_of_three_nodes(cluster):
     assert "the endpoint reaches only cp1" in cluster.kindling("check").output
     image, finished = cluster.image.successor(), threading.Event()
