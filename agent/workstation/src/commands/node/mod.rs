@@ -1,6 +1,7 @@
 //! Implements `kindling node`, which inspects and changes nodes through the node API.
 
 mod cancel;
+mod flags;
 pub(super) mod inspect;
 mod logs;
 mod removal;
@@ -9,12 +10,11 @@ mod shutdown;
 
 use std::time::Duration;
 
-use crate::client::node_api::Fleet;
-use crate::commands::flags::{ClusterAccess, ClusterFile, Context, FleetAccess, Selector};
-use crate::commands::rolling::{Change, Confirmed, Work};
+use crate::commands::flags::{Context, FleetAccess, Selector};
+use crate::commands::rolling::{Change, Confirmed};
 use crate::commands::snapshot::StoredFlags;
-use crate::lifecycle::pods::PodGuard;
-use crate::lifecycle::{self, Drain, Power};
+use crate::lifecycle;
+use flags::PowerFlags;
 use host::api::disruption::Absence;
 use model::error::CliResult;
 use model::node_api::call::LogSource;
@@ -156,59 +156,6 @@ enum Command {
     FetchSnapshot(StoredFlags),
     /// Apply the cluster's kubelet-config ConfigMap and the node's own kubelet settings
     UpdateKubelet(Change),
-}
-
-#[derive(clap::Args)]
-struct DrainFlags {
-    /// Do not evict the pods first; needed while the Kubernetes API is down
-    #[arg(long)]
-    no_drain: bool,
-    /// Give up if the pods have not been evicted after this time; also limits the grace period in `shutdown --all`
-    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = |text: &str| duration::parse_within(text, Duration::from_secs(1)..lifecycle::MAX_DRAIN_TIMEOUT))]
-    drain_timeout: Duration,
-}
-
-#[derive(clap::Args)]
-struct PowerFlags {
-    #[command(flatten)]
-    confirmed: Confirmed,
-    #[command(flatten)]
-    drain: DrainFlags,
-    /// Continue even if etcd loses quorum or the Kubernetes API goes down, or during an upgrade
-    #[arg(long)]
-    force: bool,
-    /// How long to wait for each node to be ready again, or to be off
-    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = duration::parse)]
-    timeout: Duration,
-}
-
-impl DrainFlags {
-    fn get(&self) -> Drain {
-        Drain { is_skipped: self.no_drain, timeout: self.drain_timeout }
-    }
-}
-
-impl PowerFlags {
-    fn get(&self) -> Power {
-        Power { drain: self.drain.get(), force: self.force, timeout: self.timeout }
-    }
-
-    /// Runs `work` for each selected node, after the prediction of its drain.
-    fn run(
-        &self,
-        file: ClusterFile,
-        fleet: &Fleet,
-        json: bool,
-        absence: Absence,
-        work: Work<'_>,
-    ) -> CliResult {
-        let access = ClusterAccess { file, kubeconfig: None };
-        let (connect, selected) =
-            (|| access.connect(), self.confirmed.change.selector.select(&fleet.cluster)?);
-        let guard = PodGuard::new(&selected, absence, !self.drain.no_drain, &connect);
-        self.confirmed
-            .run(fleet, json, &|runner, node| guard.check(runner, node).and_then(|()| work(runner, node)))
-    }
 }
 
 impl Options {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::DrainFlags;
+use super::flags::DrainFlags;
 use crate::client::node_api::Fleet;
 use crate::commands::flags::{ClusterAccess, ClusterFile};
 use crate::commands::rolling::{Confirmed, Work};

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::PowerFlags;
+use super::flags::PowerFlags;
 use crate::client::node_api::results::{PerNode, successes};
 use crate::client::node_api::{Fleet, NodeError, Runner};
 use crate::commands::flags::ClusterFile;
