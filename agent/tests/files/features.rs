@@ -14,7 +14,7 @@ use workstation::project::{new, recover};
 
 const BASE: &str =
     "version = 1\nname = 'c'\nkubernetes = 'v1.37.2'\nendpoint = { by = 'stacked', vip = '10.0.0.10' }
-network.gateway = '10.0.0.2'\nnodes.cp1 = { role = 'control-plane', address = '10.0.0.11/24' }";
+network.gateway = '10.0.0.2'\nnodes.cp1 = { role = 'control-plane', address = '10.0.0.11/24', taints = [] }";
 
 const AWS: &str = "snapshots.s3 = { endpoint = 'https://s3.eu-central-1.amazonaws.com', bucket = 'etcd', access_key = 'A' }";
 

@@ -102,7 +102,7 @@ pub fn check_nothing_is_lost(host: &dyn Host) -> Result<(), StepError> {
 pub fn has_errors(host: &dyn Host, mount: &str) -> bool {
     let device = mounts(host).into_iter().find(|(_, it)| it == mount).map(|(device, _)| device);
     let count = device.and_then(|device| {
-        readable_text(host, &format!("/sys/fs/ext4/{}/errors_count", device.strip_prefix("/dev/")?))
+        readable_text(host, format!("/sys/fs/ext4/{}/errors_count", device.strip_prefix("/dev/")?))
     });
     count.is_some_and(|count| count.trim() != "0")
 }
