@@ -25,7 +25,8 @@ def database(cluster):
 def create_secrets(kubectl, label, count, **options):
     def secret():
         metadata = {"generateName": f"{label}-", "labels": {"kind": label}}
-        return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"a": base64.b64encode(os.urandom(SECRET_BYTES)).decode()}}
+        data = {"a": base64.b64encode(os.urandom(SECRET_BYTES)).decode()}
+        return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data}
 
     secrets = {"apiVersion": "v1", "kind": "List", "items": [secret() for _ in range(count)]}
     return kubectl("create", "--filename=-", "--validate=false", input=json.dumps(secrets), **options)
