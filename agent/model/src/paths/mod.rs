@@ -93,6 +93,8 @@ pub const REVOKED: &str = "/var/lib/kindling/config/revoked.json";
 pub const KEY_HISTORY: &str = "/var/lib/kindling/config/keys.json";
 /// A marker file with which an operator vouches for the clock until the next boot.
 pub const CLOCK_CONFIRMED: &str = "/run/kindling/clock-confirmed";
+/// A marker file for a kernel that cannot run the add-on `network-policies`.
+pub const NO_NFT_QUEUE: &str = "/run/kindling/no-nft-queue";
 /// The URL of the current update, with its user name and password.
 pub const UPDATE_SOURCE: &str = "/var/lib/kindling/config/source.json";
 /// The state of the current or last trial of a configuration.

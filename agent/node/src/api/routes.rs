@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::gate::{Backend, Reply};
 use super::inspect::usage;
-use super::inspect::{config, containers, etcd, health, kernel, ledger, services, snapshots, system};
+use super::inspect::{config, containers, etcd, health, ledger, services, snapshots, system};
 use super::operations::{cancel, store};
 use super::{comparison, load_spec, logs, mask_of, metrics, settings, uploads};
 use crate::backup::previous_data;
@@ -25,7 +25,7 @@ use model::node_api::call::{Call, View};
 use model::node_api::config::Config;
 use model::node_api::operator::Operator;
 use model::node_api::views::NodeStatus;
-use model::paths::{ROLLOUT_WAKE, UPLOADED_UPDATE, unit};
+use model::paths::{NO_NFT_QUEUE, ROLLOUT_WAKE, UPLOADED_UPDATE, unit};
 use model::status::Status;
 
 pub struct ThisNode;
@@ -83,7 +83,7 @@ fn read(host: &dyn Host, view: View, settings: &Config) -> Result<Value, StepErr
         View::Status => {
             json!(NodeStatus {
                 revoked: settings.revoked.clone(),
-                lacks_nft_queue: kernel::lacks_nft_queue(host),
+                lacks_nft_queue: host::may_exist(host, NO_NFT_QUEUE),
                 ..health::check(host, &load_spec(host))
             })
         }

@@ -10,6 +10,7 @@ use crate::boot::{self, Environment, PHASES};
 use crate::bootstrap::peer_server;
 use crate::system::console::{self, Lines, Observer};
 use crate::system::facts::Facts;
+use crate::system::kernel;
 use host::linux::Linux;
 use model::error::CliResult;
 use model::role::NodeSpec;
@@ -36,6 +37,7 @@ pub fn run(role_file: &Path) -> CliResult {
     let host = Linux::default();
     let mut process = Process { host: &host, lines: Lines::new() };
     let _lock = lock("apply")?;
+    kernel::record_missing_features(&host);
     boot::run(PHASES, &host, &mut process, role_file)
 }
 

@@ -26,6 +26,7 @@ pub mod identity;
 pub mod image;
 pub mod images;
 pub mod interrupt;
+pub mod kernel;
 pub mod kubeadm;
 pub mod kubeadm_files;
 pub mod kubeadm_upgrade;

@@ -4,7 +4,6 @@ pub mod config;
 pub mod containers;
 pub mod etcd;
 pub mod health;
-pub mod kernel;
 pub mod ledger;
 pub mod services;
 pub mod snapshots;
