@@ -73,7 +73,8 @@ def test_rotation_spares_a_degraded_workload_and_evicts_a_pod_without_room_for_a
     worker, marker = cluster.workers[0], "/var/tmp/failed-replicas"
     worker.run("mkdir", "-p", marker)
     mount = {"volumeMounts": [{"name": "failed", "mountPath": "/failed"}]}
-    database = pod_spec(container=probe('test ! -e "/failed/$HOSTNAME"') | mount, volumes=[{"name": "failed", "hostPath": {"path": marker}}])
+    volumes = [{"name": "failed", "hostPath": {"path": marker}}]
+    database = pod_spec(container=probe('test ! -e "/failed/$HOSTNAME"') | mount, volumes=volumes)
     with_port = pod_spec(container={"ports": [{"containerPort": 8080, "hostPort": 18080}]})
     # The dry run does not evaluate a quota that has a scope, so the rotation must undo its rolling update.
     scope = {"matchExpressions": [{"scopeName": "PriorityClass", "operator": "In", "values": ["system-cluster-critical"]}]}

@@ -97,7 +97,8 @@ fn every_key_of_the_schema_has_a_sample_or_is_refused_without_a_node() {
         table @ ("vsphere" | "libvirt" | "proxmox") => !Diff::new(&parse(&format!("[{table}]")).unwrap().0)
             .to_string()
             .contains(&format!("[{table}] is not applied")),
-        _ => true,
+        // Only `check` and `status` read this key.
+        _ => key != "security.ignore_network_policies",
     };
     assert_eq!(
         BTreeSet::from_iter(keys.filter(needs_sample)),
