@@ -1,7 +1,8 @@
 //! Decides how the pods of one workload are replaced while their nodes keep running.
 
-use super::snapshot::DEPLOYMENT;
-use super::{Hold, Judge, Occasion, Placement, Replicas, Verdict, Workload};
+use super::placement::Placement;
+use super::snapshot::{DEPLOYMENT, Replicas, Workload};
+use super::verdict::{Hold, Judge, Occasion, Verdict};
 use crate::api::objects::{Controller, Pod};
 
 /// The annotation of a pod template whose change starts a rolling update. Its value is [`Restart::change`].
@@ -103,8 +104,7 @@ impl Placement<'_> {
     pub fn namespace_hold(&self, restart: &Restart<'_>) -> Option<Hold> {
         let Restart { workload, replicas, stale, .. } = restart;
         let controller = replicas.controller.as_ref()?;
-        let judge =
-            Judge { placement: self, occasion: Occasion::Restart, workload, replicas, taken: 0, failing: 0 };
+        let judge = Judge::new(self, Occasion::Restart, workload, replicas);
         let node = replicas
             .pods
             .iter()

@@ -2,8 +2,11 @@
 
 use serde_json::{Value, json};
 
+use std::fmt;
+
+use super::snapshot::{DAEMON_SET, DEPLOYMENT, STATEFUL_SET};
 use super::*;
-use crate::api::objects::Taint;
+use crate::api::objects::{Pod, Taint};
 use crate::api::read::Reader;
 use crate::kube::KubeError;
 

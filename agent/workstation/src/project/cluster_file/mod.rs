@@ -89,7 +89,7 @@ impl Cluster {
             }
             findings.lenient_if(lenient, || check::settings(&draft, findings));
             findings
-                .lenient_if(purpose != Purpose::Installation, || network_policies::check(&draft, findings));
+                .lenient_if(purpose != Purpose::Installation, || check::network_policies(&draft, findings));
             check::cluster(&draft, findings);
             if root.findings().has_errors() { None } else { Cluster::of(draft) }
         });

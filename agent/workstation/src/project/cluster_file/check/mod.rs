@@ -7,6 +7,7 @@ pub mod files;
 mod flags;
 mod interfaces;
 pub mod ipv6;
+mod network_policies;
 mod subnets;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,7 @@ use model::role::shared::{NODE_MASK, Networking, node_mask};
 use model::role::types::*;
 use model::role::{NEWEST_MINOR, OLDEST_KUBERNETES};
 use model::text::input::Findings;
+pub use network_policies::network_policies;
 
 /// Checks the optional settings and the component flags.
 pub fn settings(draft: &Draft, findings: &Findings) {
