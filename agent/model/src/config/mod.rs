@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::role::RoleFile;
 use crate::role::types::Secret;
 use network::NodeNetwork;
-pub use version::{FirstVersion, UnknownVersion};
+pub use version::{FirstVersion, UnknownVersion, VersionedSet};
 
 /// The size limit of a request that contains a [`NodeConfig`].
 pub const MAX_CONFIG_BYTES: usize = 4 << 20;

@@ -1,9 +1,10 @@
 //! The past rollouts of a cluster. `kindling rollout history` shows them, and a restore replays their changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::VersionedSet;
 use crate::config::change::NodeEdit;
 use crate::upgrade::{FollowUp, Plan, State, Work};
 
@@ -44,8 +45,8 @@ pub struct Origin {
     /// The SHA-256 of the cluster file and its `source` files.
     pub file: Option<String>,
     /// Short digests of the changes that would undo this one. Optional: an agent may drop the field.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub reversals: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "VersionedSet::is_empty")]
+    pub reversals: VersionedSet,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

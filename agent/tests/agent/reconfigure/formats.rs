@@ -43,6 +43,8 @@ fn stored_formats_are_read_whole_and_a_newer_version_is_refused() {
     }
     assert_lossless::<node::system::snapshots::contents::Check>("check-1");
     assert_lossless::<workstation::project::directory::seen::Seen>("seen-1");
+    assert_lossless::<workstation::project::directory::seen::Seen>("seen-1-rollouts-1");
+    assert_lossless::<model::ledger::history::Origin>("origin-reversals-1");
     assert_lossless::<host::api::revocations::SignedList>("revocations-1");
     assert_lossless::<workstation::project::directory::restore_attempt::Record>("restore-1");
     assert_lossless::<model::ledger::key_record::KeyRecord>("identity-1");

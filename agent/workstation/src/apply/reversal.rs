@@ -1,9 +1,8 @@
 //! Decides whether a change conflicts with an earlier one. The history has no values, so this compares digests.
 
-use std::collections::BTreeSet;
-
 use serde_json::{Value, json};
 
+use model::config::VersionedSet;
 use model::config::change::{Change, Class, Difference};
 use model::digest::sha256;
 use model::ledger::history::Origin;
@@ -36,13 +35,13 @@ fn is_setting(change: &Change) -> bool {
 }
 
 /// Returns the value of [`Origin::reversals`]: a digest of each key, and of what would revert its change.
-pub fn reversals<'c>(changes: impl Iterator<Item = &'c Change>) -> BTreeSet<String> {
+pub fn reversals<'c>(changes: impl Iterator<Item = &'c Change>) -> VersionedSet {
     let of_change = |change: &Change| {
         let reverted = change.values().map(|(from, to)| effects(&change.key, to, from));
         reverted.into_iter().flatten().chain([digest(json!([change.key]))])
     };
-    Some(BTreeSet::from_iter(changes.flat_map(of_change)))
-        .filter(|it| it.len() <= MAX_REVERSALS)
+    Some(VersionedSet::from_iter(changes.flat_map(of_change)))
+        .filter(|it| it.items.len() <= MAX_REVERSALS)
         .unwrap_or_default()
 }
 
@@ -52,7 +51,7 @@ pub fn overwrites(change: &Change, earlier: &Origin) -> bool {
         && if earlier.reversals.is_empty() {
             earlier.changes.contains(&change.key) || earlier.changes.len() >= MAX_LISTED_CHANGES
         } else {
-            earlier.reversals.contains(&digest(json!([change.key])))
+            earlier.reversals.items.contains(&digest(json!([change.key])))
         }
 }
 
@@ -61,7 +60,7 @@ pub fn reverts(change: &Change, earlier: &Origin) -> bool {
     let values = change.values().filter(|_| !earlier.reversals.is_empty());
     overwrites(change, earlier)
         && values.is_none_or(|(from, to)| {
-            effects(&change.key, from, to).iter().any(|it| earlier.reversals.contains(it))
+            effects(&change.key, from, to).iter().any(|it| earlier.reversals.items.contains(it))
         })
 }
 

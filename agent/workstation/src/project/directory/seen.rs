@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::ClusterDirectory;
 use crate::console;
 use crate::project::files;
-use model::config::FirstVersion;
+use model::config::{FirstVersion, VersionedSet};
 use model::ledger::history::{Kind, Outcome};
 use model::ledger::summary::{Rollout, Summary};
 use model::role::types::ClusterName;
@@ -19,8 +19,8 @@ pub struct Seen {
     /// The ID of the generation that the cluster had when it last matched this directory's cluster file.
     generation: Option<String>,
     /// The IDs of other rollouts that this directory has started or seen.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    rollouts: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "VersionedSet::is_empty")]
+    rollouts: VersionedSet,
     /// The names of the retired and the destroyed keys. A seed is not their last copy, and may be overwritten.
     pub retired: BTreeSet<String>,
     #[serde(skip)]
@@ -43,7 +43,7 @@ impl Seen {
 
     pub fn includes(&self, rollout: &Rollout, ledger: &Summary) -> bool {
         let matched = ledger.history.iter().find(|it| self.generation.as_ref() == Some(&it.id));
-        self.rollouts.contains(&rollout.id) || matched.is_some_and(|it| it.includes(rollout))
+        self.rollouts.items.contains(&rollout.id) || matched.is_some_and(|it| it.includes(rollout))
     }
 
     /// Whether the cluster file with this digest may be outdated. Any directory may have applied an imported generation.
@@ -62,7 +62,8 @@ impl Seen {
         self.generation = ledger.current().map(|it| it.id.clone());
         let kept = ledger.history.iter().filter(|it| {
             it.generation.is_none()
-                && (self.rollouts.contains(&it.id) || (it.kind, it.outcome) == (Kind::Direct, Outcome::Done))
+                && (self.rollouts.items.contains(&it.id)
+                    || (it.kind, it.outcome) == (Kind::Direct, Outcome::Done))
         });
         self.rollouts = kept.map(|it| it.id.clone()).collect();
         self.record_retired(ledger.retired.union(&ledger.destroyed));
@@ -70,7 +71,7 @@ impl Seen {
 
     /// Records a rollout before it starts, because it continues if the command is interrupted.
     pub fn record_own(mut self, rollout: &str) {
-        self.rollouts.insert(rollout.into());
+        self.rollouts.items.insert(rollout.into());
         self.write();
     }
 
