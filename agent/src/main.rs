@@ -10,7 +10,6 @@ use std::time::Duration;
 use clap::{CommandFactory, FromArgMatches, Parser};
 use model::error::{CliError, CliResult, Exit};
 use model::text::duration;
-use model::text::shell;
 use node::commands::restore::RestoreOptions;
 use node::commands::support::RoleFileFlag;
 #[cfg(feature = "workstation")]
@@ -238,7 +237,7 @@ fn run(cli: Cli) -> CliResult {
                 format!("{} is a cluster file, not a role file", path.display()),
                 format!(
                     "to change the running cluster, run `kindling apply --cluster {}`",
-                    shell::argument(path)
+                    model::text::shell::argument(path)
                 ),
             )),
             _ => options.run(),
