@@ -55,6 +55,9 @@ sync_manifests() {
     config_map synced 2 >"$work/sync.yaml"
     config_map moved 2 >"$work/added.yaml"
     sed -i 's/"crd.yaml"/"added.yaml"/' "$work/cluster.toml"
+    expect "the edit of a manifest without a mode is refused" 78 apply --cluster --yes
+    output_has 'once.yaml has been edited'
+    sed -i 's/"once.yaml"/&, mode = "once"/' "$work/cluster.toml"
     show_and_apply 'manifests.sync.yaml.sha256' 'the mode is "once"'
     eventually "objects are updated, moved and deleted" 1 config_maps_are moved=2 once=manual synced=2
     eventually "the removed manifest has left only its CRD" 1 kubectl_says '^No resources found' get widgets
